@@ -118,16 +118,19 @@ impl NodeBuilder {
 
     fn load(self) -> Result<Start, String> {
         let Self { module, data, module_file, board, workers, page, metrics } = self;
+
         let mut profile = loading::board::load(&board)?;
         if let Some(workers) = workers {
             profile = profile.with_workers(workers).map_err(|errors| errors.to_string())?;
         }
         let board = loading::board::fit_to_hardware(&board, profile, &data);
+
         let module = fogfun_host::panics::locate(module);
         let file = ModuleFile::read(&module.built_in(), module_file.as_deref())?;
         let (name, text) = file.with("");
         let mut application = loading::link(module, &name, &text, &board, Some(&data))?;
         application.warnings.iter().for_each(|warning| log::warn!("{warning}"));
+
         // A `program` cannot run here: a node starts it through a hidden subcommand of its own binary, and
         // only `fogfun::run` provides that subcommand.
         if file.app.is_some()
@@ -136,6 +139,7 @@ impl NodeBuilder {
             let remedy = "use `urlPathTemplate`, or `fogfun::run`";
             return Err(format!("{name}: `fogfun::Node` cannot start a `program`; {remedy}"));
         }
+
         let review = file.complete(Review::default(), &data);
         review.warnings().for_each(|warning| log::warn!("{warning}"));
         // If the directory is locked, another node runs there, so do not overwrite its stored schema.
@@ -144,6 +148,7 @@ impl NodeBuilder {
         {
             keep_declarations(&data, &declarations).map_err(|error| error.to_string())?;
         }
+
         if is_of_first_version(&data) {
             loading::keep_first_client_ids(&mut application);
         }

@@ -21,6 +21,7 @@ pub(super) fn remove(arguments: StateDelete) -> Result<Exit, Failure> {
     if all_ids || !names.is_empty() {
         return Err(Failure::usage("--all-objects takes only a function type: expected TYPE --all-objects"));
     }
+
     let class = class_of(&data, &function_type);
     let (mut ids, lacks) = ids_of(&data, &function_type)?;
     // The controls of a fixed id are announced before it has a state.
@@ -33,6 +34,7 @@ pub(super) fn remove(arguments: StateDelete) -> Result<Exit, Failure> {
         let text = format!("not found: no id of {function_type} has a state or a timer");
         return Err(ask::whole(&lacks, Failure(Exit::NotFound, text))?);
     }
+
     let objects = count(ids.len() as u64, "object");
     if !yes {
         print(&format!("found: {objects}"));
@@ -42,6 +44,7 @@ pub(super) fn remove(arguments: StateDelete) -> Result<Exit, Failure> {
         print("add --yes to remove them permanently");
         return ask::whole(&lacks, Exit::Done);
     }
+
     let rest = match &class {
         Some(class) => ask_to_remove(&data, &function_type, class, &ids)?,
         None => &ids,
@@ -52,6 +55,7 @@ pub(super) fn remove(arguments: StateDelete) -> Result<Exit, Failure> {
             &AdminRequest::ObjectDelete { function_type: function_type.clone(), id: id.clone() },
         )?;
     }
+
     match class {
         Some(_) => print(&format!("removed: {objects}")),
         None => print(&format!("removed: the states and timers of {objects}")),

@@ -109,6 +109,7 @@ fn check_node(Call { function_type, data, .. }: &Call) -> Result<(), Failure> {
 /// Calls the objects in the order of their ids. One that fails does not stop the others.
 fn call_all(command: &Call, call: &OperatorCall) -> Result<Exit, Failure> {
     let Call { function_type, yes, data, .. } = command;
+
     let mut ids = BTreeSet::new();
     let lacks = table::visit_rows(data, function_type, None, |row| {
         ids.insert(row.id.clone());
@@ -119,11 +120,13 @@ fn call_all(command: &Call, call: &OperatorCall) -> Result<Exit, Failure> {
         let text = format!("not found: no id of {function_type} has a state");
         return Err(ask::whole(&lacks, Failure(Exit::NotFound, text))?);
     }
+
     let objects = count(ids.len() as u64, "object");
     if !yes {
         print(&format!("found: {objects}\nadd --yes to call `{}` of each", call.name));
         return ask::whole(&lacks, Exit::Done);
     }
+
     check_node(command)?;
     let mut answered = 0;
     let mut rest = &ids[..];
@@ -135,6 +138,7 @@ fn call_all(command: &Call, call: &OperatorCall) -> Result<Exit, Failure> {
         })?;
         rest = later;
     }
+
     if answered < ids.len() {
         return Err(format!("answered: {answered} of {objects}").into());
     }

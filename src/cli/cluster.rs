@@ -46,6 +46,7 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
                     "Checking for {seconds} s whether another board is still running. Ctrl-C cancels."
                 ));
             }
+
             let lost = ask::count(&arguments.data, &AdminRequest::Recover)?;
             let status = with_data("fogfun cluster status", &arguments.data);
             print(&format!(
@@ -67,6 +68,7 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
             if let Some(risk) = risk_without(&left, &arguments.names, arguments.yes) {
                 return Err(risk.into());
             }
+
             let question = AdminRequest::RemoveBoards { names: arguments.names.clone() };
             if let [lost] = &arguments.names[..] {
                 ask::count(&arguments.data, &question)?;

@@ -38,11 +38,13 @@ pub(super) fn choose(command: &mut Command, service: &Path) -> Result<Option<Str
     if !service.is_dir() {
         return Ok(None);
     }
+
     let shown = service.display();
     let local = data.display();
     if is_of_node(data) {
         return Ok(Some(format!("Using this folder's data. For the service's data, add `--data {shown}`.")));
     }
+
     let is_denied = service.read_dir().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
     let refuse = |exit, remedy: &str| {
         let text =

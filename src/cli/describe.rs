@@ -27,8 +27,10 @@ pub(super) fn describe(module: &Specification, span: Option<&Range<u64>>) -> Val
         };
         json!({"functions": functions, "server": server, "bodyBytesMax": endpoint.transport.payload_bytes_max})
     });
+
     let egresses = module.named(Direction::Out);
     let egresses: Vec<_> = egresses.iter().map(|(_, config)| config.name().as_str()).collect();
+
     let mut subscriptions = Vec::new();
     let mut publishers = Vec::new();
     for session in module.mqtt() {
@@ -49,10 +51,12 @@ pub(super) fn describe(module: &Specification, span: Option<&Range<u64>>) -> Val
             }
         }
     }
+
     let mut schedules = Vec::new();
     for (_, config) in module.of_kind::<SchedulesConfig>() {
         schedules.extend(describe_schedules(&config, span));
     }
+
     let targets = module.target_functions();
     let mut all = json!({
         "schedules": schedules,
@@ -66,6 +70,7 @@ pub(super) fn describe(module: &Specification, span: Option<&Range<u64>>) -> Val
         "kafkaTopics": [],
         "httpEgresses": [],
     });
+
     for (list, entry) in module.connectors().iter().flat_map(|config| config.describe()) {
         match &mut all[list] {
             Value::Array(entries) => entries.push(entry),

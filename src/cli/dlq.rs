@@ -49,10 +49,12 @@ fn show_letter(show: DlqShow) -> Result<Exit, Failure> {
         ask::whole(&lacks, ())?;
         return Err(Failure(Exit::NotFound, "not found".to_owned()));
     };
+
     if show.json {
         print(&ask::list(&AdminReply::DeadLetters { letters, next }));
         return ask::unless_degraded(&lacks);
     }
+
     print(&ask::table(
         &["FIELD", "VALUE"],
         &[

@@ -92,6 +92,7 @@ fn watch(data: &Path) -> Result<FlinkStatus, Failure> {
                 if flink.is_here() || flink.has_moved() {
                     return Ok(flink.clone());
                 }
+
                 let problems = judge(&status, wall_ms()).problems.into_iter();
                 let mut problems = problems.filter(|problem| {
                     problem.kind.is_of_flink()
@@ -100,6 +101,7 @@ fn watch(data: &Path) -> Result<FlinkStatus, Failure> {
                 });
                 let problem =
                     problems.next().map(|problem| format!("  {}. {}", problem.text, problem.advice));
+
                 let now = [flink.step.to_string(), flink.words(), problem.unwrap_or_default()];
                 if now[0] != shown[0] || now != shown && shown_at.elapsed() >= Duration::from_secs(1) {
                     let changed = now.iter().zip(&shown).skip(1).filter(|(now, shown)| now != shown);
@@ -117,6 +119,7 @@ fn watch(data: &Path) -> Result<FlinkStatus, Failure> {
             }
             Err(_) => {}
         }
+
         std::thread::sleep(Duration::from_millis(100));
     }
 }

@@ -78,13 +78,16 @@ pub(super) fn install(arguments: &Install, built_in: &BuiltIn) -> Result<Exit, F
         ));
     }
     folder.map(|folder| root.require_application(folder, built_in)).transpose()?;
+
     // The service must be able to read what pip and npm write.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
+
     let has_package = root.path.join(PACKAGE_UNIT_PATH).exists();
     // An update leaves the service's unit and binary alone until the new version has started.
     let is_update = folder.is_some() && root.path.join(UNIT_PATH).exists();
     let is_foreign = root.binary() == Binary::Other;
     let needs_service = is_foreign && (folder.is_none() || !has_package || root.has_own_unit());
+
     if needs_service && !is_update {
         root.install()?;
     }
@@ -98,12 +101,14 @@ pub(super) fn install(arguments: &Install, built_in: &BuiltIn) -> Result<Exit, F
     } else if is_update && root.has_own_unit() {
         root.yield_to_package()?;
     }
+
     if has_package && is_foreign {
         print(NOT_OF_PACKAGE);
     }
     if let Some(warning) = ram::warning(&root.path.join(DATA_PATH)) {
         print(&format!("\nwarning: {warning}"));
     }
+
     match folder {
         _ if arguments.dry_run => {}
         Some(_) if root.is_system => return report(&root.path.join(DATA_PATH)),

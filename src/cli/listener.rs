@@ -32,6 +32,7 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
             ),
         ),
     ];
+
     rows.extend(declared_rows(&listener.declared, status.node.runtime_ms).into_iter().map(|text| ("", text)));
     if listener.expected > 0 && listener.kept_results > 0 {
         let results = count(listener.kept_results, "result");
@@ -51,6 +52,7 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
             "warning: each site may read and write the topics of all others: add an `accessFile`".to_owned(),
         ));
     }
+
     rows.extend(letters_dropped(status).map(|text| ("", text)));
     if let Some(id) = &listener.clean_with_qos_2 {
         let id = id.escape_debug();
@@ -59,6 +61,7 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
             format!("`{id}` uses QoS 2 without a persistent session, so its records may count twice"),
         ));
     }
+
     if listener.unrouted > 0 {
         let records = count(listener.unrouted, "record");
         let topic = &listener.unrouted_topic;
@@ -69,6 +72,7 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
         let topic = &listener.unheard_topic;
         rows.push(("", format!("{results} reached no subscriber with QoS 1 or 2, the last on {topic}")));
     }
+
     let recent = listener.recent(status.node.runtime_ms);
     rows.extend(
         recent
@@ -113,6 +117,7 @@ pub(super) fn standby_row(status: &Status) -> Option<(&'static str, String)> {
 pub(super) fn check(status: &Status) -> Vec<CheckResult> {
     let Some(listener) = status.listener() else { return Vec::new() };
     let mut report = Vec::new();
+
     if listener.unrouted > 0 {
         let records = count(listener.unrouted, "record");
         let topic = &listener.unrouted_topic;
@@ -128,8 +133,10 @@ pub(super) fn check(status: &Status) -> Vec<CheckResult> {
             advice,
         ));
     }
+
     let advice = "correct the client that `fogfun dlq list` shows; `whenFull: wait` keeps all dead letters";
     report.extend(letters_dropped(status).map(|text| CheckResult::warn(CHECK, text, advice)));
+
     for function in status.functions().filter(|function| !function.in_helpers) {
         if let Some(cost_us) = function.cost_us.filter(|cost_us| *cost_us > SLOW_US) {
             let text = format!(

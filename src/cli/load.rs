@@ -49,12 +49,14 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     let board = board_with(&arguments.board, arguments.workers)?;
     let metrics = arguments.metrics.as_deref().map(metrics_address).transpose()?;
     let page = page_address(&arguments.page)?;
+
     let file = ModuleFile::read(&module.built_in(), arguments.module.as_deref())?;
     let review = file.review_or_recall(&arguments.data)?;
     let (name, text) = file.with(&review.wiring);
     let reload = reload(&module, arguments, &board, text.clone());
     let mut application = link(module, &name, &text, &board, Some(&arguments.data))?;
     print_warnings(&application, &review);
+
     if arguments.peers.is_none() && is_of_first_version(&arguments.data) {
         keep_first_client_ids(&mut application);
     }
@@ -67,10 +69,12 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
         dry_run::prepare(&mut application)?;
     }
     let application = Arc::new(application);
+
     let others = others(arguments, &application, &text)?;
     let data = arguments.data.clone();
     let kept = keep_snapshots(arguments)?;
     let board = fit_to_hardware(&arguments.board, board, &data);
+
     if file.has_wiring()
         && let Err(error) = wiring::keep(&data, &file.whole_wiring(&review.wiring))
     {
@@ -79,6 +83,7 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
              application fails at a later start: {error}"
         );
     }
+
     // Logs the warnings about the code, and stores its declarations (classes, fields and methods). `dev` does
     // that itself, at each reload. If the directory is locked, another node runs there, whose declarations
     // must not be replaced.
@@ -86,6 +91,7 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
         review.unserved.iter().chain(review.warnings()).for_each(|finding| log::warn!("{finding}"));
         keep_declarations(&data, &review);
     }
+
     let compute = compute::Options { mode: arguments.compute, module_text: text };
     let start =
         Start { reload: Some(reload), metrics, page, kept, compute, ..Start::new(application, board, data) };
@@ -124,6 +130,7 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
         let is_alone = arguments.boards.is_none() && arguments.cluster_key.is_none();
         return if is_alone { Ok(None) } else { Err(usage("a cluster needs --peers NAME,NAME,…")) };
     };
+
     let path = arguments.cluster_key.as_ref();
     let path =
         path.ok_or_else(|| usage("--peers needs --cluster-key FILE; `fogfun cluster key FILE` creates one"))?;
@@ -131,6 +138,7 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
     let boards = arguments.boards.filter(|boards| [3, 5, 7].contains(boards));
     let boards = boards.ok_or_else(|| usage("--peers needs --boards 3, 5 or 7, the size of the cluster"))?;
     let peers: Vec<String> = peers.split(',').map(|peer| peer.trim().to_owned()).collect();
+
     if let Some(place) = application.brokers().into_iter().find(|broker| is_this_machine(&broker.host))
         && !peers.iter().all(|peer| is_this_machine(peer))
     {
@@ -145,6 +153,7 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
             "the listener would be reachable only on the active board; give it `address: 0.0.0.0`",
         ));
     }
+
     let port = arguments.cluster_port;
     let replace_after = seconds("--replace-after", arguments.replace_after, 1)?;
     // To compare their data, the boards compact their logs one after another. The interval must let all of
@@ -152,6 +161,7 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
     let turns = TURN.as_secs() * boards as u64;
     let compare_every = seconds("--compare-every", arguments.compare_every, turns)?;
     let replace = if arguments.exit_when_deposed { end_process } else { replace_process };
+
     let types = application.function_types().map(|name| xxh3_64(name.as_str().as_bytes()));
     let module = types.fold(xxh3_64(without_sources(text).as_bytes()), |module, name| module ^ name);
     Ok(Some(ClusterOptions {
@@ -192,6 +202,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         print(&fogfun_module::translate(&name, &text).map_err(|errors| errors.to_string())?);
         return Ok(Exit::Done);
     }
+
     let board = loading::board::load(&arguments.board)?;
     let file = ModuleFile::read(&module.built_in(), arguments.module.as_deref())?;
     let describes = arguments.describe || arguments.ticks.is_some();
@@ -201,6 +212,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         _ if describes => Review { wiring: file.ask()?, ..Review::default() },
         _ => accept(file.review(&arguments.data)?)?,
     };
+
     if arguments.wiring {
         if !file.has_wiring() {
             return Err(format!("{} names no Python application", file.name).into());
@@ -209,6 +221,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         print(file.own_documents.documents(wiring.trim_start_matches(OBJECTS_MARK)).trim_end());
         return Ok(Exit::Done);
     }
+
     let (name, text) = file.with(&review.wiring);
     if describes {
         // Parses the module without reading its password files, which a machine that only runs tests lacks.
@@ -221,8 +234,10 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         }
         return Ok(Exit::Done);
     }
+
     let application = link(module, &name, &text, &board, None)?;
     print_warnings(&application, &review);
+
     let connectors = application.connectors();
     let connectors = connectors.iter().map(|config| (config.name().as_str(), config.tls_files()));
     let metrics = application.metrics.iter().map(|metrics| ("metrics", metrics.broker.tls.as_ref()));
@@ -244,15 +259,18 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
             print_error(&format!("warning: {warning}. {}", CertificateStatus::ADVICE));
         }
     }
+
     if arguments.start {
         try_programs(&application)?;
     }
+
     print(&format!("valid: {name}"));
     print_contents(&application);
     for obstacle in &application.flink_incompatibilities {
         print(&format!("It cannot move to Flink: {obstacle}"));
     }
     print_next_ticks(&application);
+
     if !arguments.start
         && file.app.is_none()
         && application.endpoints.iter().any(|endpoint| endpoint.is_program())

@@ -29,6 +29,7 @@ fn drop_messages(arguments: MessagesDrop) -> Result<Exit, Failure> {
             &AdminRequest::MessageCount { function_type: function_type.to_owned(), id: id.clone() },
         )
     };
+
     let mut function_type = name.clone();
     let mut waiting = count(&function_type, &id)?;
     if waiting == 0 {
@@ -46,11 +47,13 @@ fn drop_messages(arguments: MessagesDrop) -> Result<Exit, Failure> {
             return Err(Failure(Exit::NotFound, format!("no such messages wait for {name}")));
         }
     }
+
     if !yes {
         let what = if function_type == SESSION_TYPE.as_str() { "results" } else { "messages" };
         print_waiting(what, waiting);
         return Ok(Exit::Done);
     }
+
     let question = AdminRequest::MessageDrop { function_type, id };
     let mut dropped = 0;
     // Each request drops as many messages as fit into one commit. New ones may keep arriving, so the loop
@@ -59,6 +62,7 @@ fn drop_messages(arguments: MessagesDrop) -> Result<Exit, Failure> {
         let text = if dropped == 0 { text } else { format!("{text} (dropped so far: {dropped})") };
         return Err(Failure(exit, text));
     }
+
     print(&format!("dropped: {dropped}"));
     if dropped < waiting {
         tell_of_shared_outbox(&data, &name);

@@ -148,6 +148,7 @@ fn run_as(binary: Binary, module: Module) -> ExitCode {
 fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let (program, rest) = arguments.split_first().map_or(("fogfun", &[][..]), |(first, rest)| (*first, rest));
+
     #[cfg(feature = "tools")]
     if let Some((&demo::NODE_COMMAND, rest)) = rest.split_first() {
         return ended(demo::node(rest));
@@ -169,11 +170,13 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
         print(&format!("{VERSION} features {}", Features::ALL.0));
         return Exit::Done;
     }
+
     let name = std::path::Path::new(program).file_name().and_then(|name| name.to_str()).unwrap_or("fogfun");
     if let ["--version" | "-V"] = rest {
         print(VERSION);
         return Exit::Done;
     }
+
     let rest = &addresses::with_address_split(rest)[..];
     #[cfg(feature = "tools")]
     if let Some((board, words)) = deploy::on::split(rest) {
@@ -183,6 +186,7 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
     if rest.contains(&"--on") && help::parse(name, rest).is_err() {
         return ended(Err(Failure::without("tools")));
     }
+
     let mut top = match help::parse(name, rest) {
         Ok(top) => top,
         Err(argh::EarlyExit { output, status: Ok(()) }) => {
@@ -194,6 +198,7 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
             return Exit::Usage;
         }
     };
+
     if binary == Binary::Stock
         && let Err(why) = cargo::pass_on(&top.command, rest)
     {
@@ -206,6 +211,7 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
             Err(failure) => return ended(Err(failure)),
         }
     }
+
     let done = match top.command {
         #[cfg(feature = "tools")]
         Command::New(new) => new::new(&new),

@@ -76,10 +76,12 @@ pub(super) fn new(arguments: &New) -> Result<Exit, Failure> {
             return Err(Failure::usage("choose --rust or --javascript, not both"));
         }
     };
+
     let shown = directory.display();
     if fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(format!("{shown} exists and is not empty; choose another name").into());
     }
+
     let module = module.as_deref().map(|text| ("module.yaml", text));
     for (file, text) in files.iter().chain(&module).chain(&[(".gitignore", IGNORED)]) {
         let path = directory.join(file);
@@ -88,9 +90,11 @@ pub(super) fn new(arguments: &New) -> Result<Exit, Failure> {
             .map_err(|error| format!("{}: {error}", path.display()))?;
         print(&format!("Created {}", path.display()));
     }
+
     if !(arguments.app || arguments.rust || arguments.javascript) {
         print("\nThis function uses StateFun's SDK. For a Python class, as in the tutorial, add --app.");
     }
+
     let program = std::env::args_os().next().unwrap_or_default();
     let program = match Path::new(&program) {
         // The printed command uses an absolute path, because a relative one would not work after its `cd`.

@@ -79,6 +79,7 @@ pub(super) fn correct(
     if answer.unanswered.is_some() {
         return Ok(answer.unanswered);
     }
+
     let shown = |value: Option<AdminValue>| value.as_ref().map_or_else(|| "none".to_owned(), decode::show);
     let after = held(data, address, field)?;
     if field.kind == Kind::Timestamp
@@ -90,6 +91,7 @@ pub(super) fn correct(
              `self.now`. Add an offset, or write a blank in place of the `T`",
         );
     }
+
     let now = shown(after);
     if answer.is_new {
         print(&format!("set to {now}; {} is a new object", address.join("/")));
@@ -160,11 +162,13 @@ pub(super) fn remove(data: &Path, address: [&str; 2], yes: bool) -> Result<Exit,
         }
         return Err(Failure(Exit::NotFound, text));
     }
+
     preview.print(address);
     if !yes {
         print("add --yes to remove it permanently");
         return Ok(Exit::Done);
     }
+
     if let Some(class) = &class {
         let answer = ask_object(data, address, ObjectRequest::Remove {})?;
         if let Some(error) = answer.error {
@@ -178,6 +182,7 @@ pub(super) fn remove(data: &Path, address: [&str; 2], yes: bool) -> Result<Exit,
             print_error(&format!("warning: {warning}. Repeat this command later to clear them"));
         }
     }
+
     ask::count(
         data,
         &AdminRequest::ObjectDelete { function_type: function_type.to_owned(), id: id.to_owned() },
@@ -220,6 +225,7 @@ impl Preview {
         if own.iter().any(|timer| timer.token.as_ref().is_some_and(|token| token.starts_with(TOKEN_PREFIX))) {
             staying.push("its requests that still await an answer, which may still be sent".to_owned());
         }
+
         let (function_type, id) = (function_type.to_owned(), Some(id.to_owned()));
         let letters = DeadLetterFilter {
             function_type: Some(function_type.clone()),
@@ -235,6 +241,7 @@ impl Preview {
                 staying.push(count(number, what));
             }
         }
+
         Ok(Self {
             states,
             timers: own.iter().map(|timer| decode::show_message(&timer.value)).collect(),

@@ -88,6 +88,7 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
     let mut disk = lock(data, wait_max)?;
     let Survey { salvage, boards, is_log_lost, degraded } =
         survey(data, &mut disk).map_err(|error| failed(error.into()))?;
+
     let without_log = || AcceptError::LogOfMemberLost(data.to_owned());
     let rebuilt = match (salvage, boards) {
         (_, Boards::Several) if is_log_lost => return Err(without_log()),
@@ -100,6 +101,7 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
             AcceptError::Rebuild { data: data.to_owned(), source: error }
         })?),
     };
+
     let board = BoardProfile::default();
     let opened = LmdbBase::open(&data.join("base"), start::map_bytes(&board));
     let (base, reader) = opened.map_err(|error| failed(error.into()))?;
@@ -110,6 +112,7 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
         }
         give_up_log(&mut disk, &mark, start::entropy()?).map_err(|error| failed(error.into()))?;
     }
+
     let limits = start::store_limits(&board, &reader);
     let entropy = start::entropy()?;
     let opened = match boards {
@@ -117,6 +120,7 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
         Boards::Several => Store::open_shared(disk, base, limits, entropy),
     };
     let (mut store, recovered) = opened.map_err(|error| failed(error.into()))?;
+
     let mut status = store.status();
     // The rebuild's list of losses is more precise than the store's own damage report, so that is dropped.
     status.damaged.take_if(|_| rebuilt.as_ref().is_some_and(|rebuilt| rebuilt.list.is_some()));
@@ -125,6 +129,7 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
     if lost.is_none() && is_log_damaged {
         return Err(AcceptError::LogOfMemberDamaged(data.to_owned()));
     }
+
     if recovered.degraded != degraded {
         // No node has started since this loss, so the brokers' sessions are ahead of the store. Message ids
         // are advanced and sessions restarted, or new records would be taken for duplicates.
@@ -132,6 +137,7 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
         let renewed = store.fold_all().and_then(|base| renew(base, &reader, KeyGroup::all(), random));
         renewed.map_err(|error| failed(error.into()))?;
     }
+
     store.forget_damage().and_then(|()| store.accept_degraded()).map_err(|error| failed(error.into()))?;
     threads::close(&mut store);
     Ok(AcceptedDamage { lost, rebuilt })

@@ -35,9 +35,11 @@ pub(super) fn replica(module: Module, arguments: &arguments::Replica) -> Result<
              `fogfun cluster key FILE` creates such a file"
         )));
     }
+
     let (name, text) = module_text(&module.built_in(), arguments.module.as_deref())?;
     let application = link_functions(module, &name, &text, &|name| std::env::var(name).ok())?;
     let credentials = credentials(&application, arguments.secret.as_deref())?;
+
     let inbox = Arc::default();
     with_programs(&application, Role::Replica, &inbox, |executor, programs| {
         let server =
@@ -54,6 +56,7 @@ pub(super) fn replica(module: Module, arguments: &arguments::Replica) -> Result<
             let response = replica.respond(request).await;
             response.unwrap_or_else(|refusal| answer::refused(&refusal, "GET, POST")).map(ResponseBody::Whole)
         };
+
         stateless::run(executor, &inbox, async {
             programs.all_serve().await?;
             let listener = stateless::listen(address)?;

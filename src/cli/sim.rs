@@ -94,12 +94,14 @@ impl Cases {
         let usage = |what: &str, name: &str, known: Vec<&str>| {
             Failure::usage(format!("unknown {what} `{name}`; choose from {}", known.join(", ")))
         };
+
         let workloads = match &arguments.workload {
             None => Workload::ALL.to_vec(),
             Some(name) => vec![Workload::named(name).ok_or_else(|| {
                 usage("workload", name, Workload::ALL.iter().map(|workload| workload.name()).collect())
             })?],
         };
+
         let names = arguments.without.iter().flat_map(|list| list.split(','));
         let without = names
             .map(|name| {
@@ -108,22 +110,26 @@ impl Cases {
                 })
             })
             .collect::<Result<_, _>>()?;
+
         let sabotage = match &arguments.plant {
             None => Sabotage::None,
             Some(name) => Sabotage::named(name).ok_or_else(|| {
                 usage("mistake", name, Sabotage::NAMED.iter().map(|(name, _)| *name).collect())
             })?,
         };
+
         let seeds = match (arguments.seeds, arguments.seed, arguments.minutes) {
             (None, Some(_), None) => Some(1),
             (None, None, None) => Some(SEEDS),
             (seeds, _, _) => seeds,
         };
+
         let boards = arguments.boards;
         if boards.is_some_and(|boards| ![1, 3, 5, MEMBERS_MAX].contains(&boards)) {
             let text = format!("--boards must be 1, 3, 5 or {MEMBERS_MAX}");
             return Err(Failure::usage(text));
         }
+
         let first = arguments.seed.unwrap_or(0);
         let compute = arguments.compute;
         Ok(Self { first, seeds, boards, compute, workloads, records: arguments.records, without, sabotage })

@@ -40,6 +40,7 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
         SnapshotCommand::Restore(arguments) => {
             let Restored { lacks, has_moved, setback } =
                 read(&arguments.file, |input, file| Ok(snapshots::restore(input, file, &arguments.data)?))?;
+
             if !is_step_of_deploy() {
                 print(&format!("{} has the state of the snapshot: start the node", arguments.data.display()));
             }
@@ -169,6 +170,7 @@ pub(super) fn describe(
     let entry = grouped(incoming.mark.entry);
     let epoch = incoming.mark.epoch;
     print(&format!("made   {when}\nnode   {identity:016x}\nindex  {entry}, epoch {epoch}"));
+
     let mut size = 0;
     let mut phase = Phase::Here;
     let mut functions = std::collections::BTreeMap::<String, u64>::new();
@@ -196,6 +198,7 @@ pub(super) fn describe(
             Ok(())
         })
         .map_err(|error| format!("{file}: {error}"))?;
+
     match phase {
         Phase::Here => {}
         Phase::Resting => print("flink  a move was under way; a restore cancels it"),
@@ -209,6 +212,7 @@ pub(super) fn describe(
     for session in sessions {
         print(&format!("mqtt   {session}"));
     }
+
     let whole = lacks.as_ref().map_or_else(|| "yes".to_owned(), |lacks| format!("no: {lacks}"));
     print(&format!("size   {}\nintact {whole}", bytes(size)));
     Ok(if lacks.is_some() { Exit::Degraded } else { Exit::Done })

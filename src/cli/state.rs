@@ -35,6 +35,7 @@ pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
                     entries_max: ENTRIES_OF_ADDRESS_MAX,
                 },
             };
+
             ask::shown(&get.data, &question, |reply| {
                 if matches!(&reply, AdminReply::State { entries, .. } if entries.is_empty()) {
                     addresses::warn_of_unknown_type(&get.data, &get.function_type);
@@ -156,11 +157,13 @@ fn set_directly(set: StateSet, class: &Class) -> Result<Exit, Failure> {
             held.ok_or(Failure(Exit::NotFound, text))?.value.typename
         }
     };
+
     let value = AdminValue::read(&value, &typename).map_err(|error| Failure::usage(error.to_string()))?;
     let shown = decode::show(&value);
     let request =
         AdminRequest::StateSet { function_type: function_type.clone(), id, name, value, expected: None };
     let before = entries(ask::reply(&data, &request)?)?;
+
     if let Some(before) = before.first() {
         print(&format!("set to {shown}; it was {}", decode::show(&before.value)));
     } else {

@@ -35,25 +35,30 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     if arguments.healthy || arguments.serves {
         return healthy(arguments);
     }
+
     let (line, source) = ask::line_and_source(&arguments.data, &AdminRequest::Status)?;
     let is_running = source == ask::Source::Running;
     let status = Status::decode(&line)?;
+
     let mut judgement = judge(&status, wall_ms());
     let has_obstacles = status.node.cluster.as_ref().is_some_and(ClusterStatus::has_obstacles);
     let is_degraded = status.node.degraded.is_some()
         || has_obstacles
         || judgement.problems.iter().any(Problem::is_of_board);
     let exit = if is_degraded || is_running && judgement.is_stalled() { Exit::Degraded } else { Exit::Done };
+
     if arguments.json {
         print(&line);
         return Ok(exit);
     }
+
     if !is_running {
         judgement.headline = headline_without_node(&arguments.data);
     }
     let colour = Colour::choose();
     let problems_max = if arguments.all { usize::MAX } else { PROBLEMS_MAX };
     let mut lines = answer_for_terminal(&judgement, &arguments.data, problems_max);
+
     let mut rows = rows(&status, is_running);
     if !is_running {
         rows.push(("Storage", format!("not checked: {}", with_data("fogfun doctor", &arguments.data))));
@@ -66,10 +71,12 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
         rows.iter()
             .map(|(name, text)| format!("{}{text}", paint(&format!("{name:<NAME_CHARS$}"), FAINT, colour))),
     );
+
     if !arguments.all {
         let command = with_data("fogfun status --all", &arguments.data);
         lines.push(format!("{}{command}", paint("More       ", FAINT, colour)));
     }
+
     put(&format!("{}\n", lines.join("\n")));
     if arguments.all {
         print_all(&serde_json::from_slice(line.as_bytes()).unwrap_or_default());
@@ -131,6 +138,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     if !is_running {
         return vec![("Waiting", waiting)];
     }
+
     let boards = boards(status).into_iter().chain(compared(status).map(|words| ("Compared", words)));
     let boards = boards.chain(lower_limits(status).map(|words| ("Sizes", words)));
     let own = copies(node).into_iter().find(|copy| copy.is_here).and_then(|copy| copy.computes);
@@ -146,6 +154,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
             .chain(not_shown(status))
             .collect();
     }
+
     let mqtt = || status.connectors().filter(|it| it.peer.is_none() && it.shares.is_none());
     let connected = mqtt().filter(|connector| connector.is_connected()).count();
     let uptime = duration(node.uptime_ms);
@@ -158,6 +167,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
         0 => String::new(),
         all => format!(", {connected} of {} connected", count(all, "MQTT session")),
     };
+
     let mut rows = vec![
         ("Running", format!("for {uptime}{sessions}")),
         (
@@ -168,6 +178,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
         ("Memory", format!("{memory} of {}", bytes(status.sum(|worker| worker.memory_bytes_max)))),
         ("Storage", format!("{written} written since the start")),
     ];
+
     rows.splice(3..3, oldest(status).iter().flat_map(|words| wrapped_row("Oldest", words)));
     rows.splice(2..2, describe_skips(status).iter().flat_map(|words| wrapped_row("Skipped", words)));
     rows.extend(of_processes(node).iter().flat_map(|words| wrapped_row("Processes", words)));

@@ -30,6 +30,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
         (false, _, _, []) => {}
         _ => return Err(Failure::usage("expected [TYPE [ID]], or cancel TYPE ID [TIMER]")),
     }
+
     // Schedules are listed only on the first page, and only by a running node, because they are in its
     // module.
     let status = if after.is_none() { ask::running(&data, &AdminRequest::Status)? } else { None };
@@ -39,6 +40,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
             && (id.is_none() || schedule.id.is_none() || id == schedule.id)
     };
     let schedules: Vec<_> = status.schedules().filter(is_wanted).collect();
+
     if !json && status.flink().is_some_and(FlinkStatus::has_left) {
         print_schedules(&schedules);
         print(
@@ -46,6 +48,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
         );
         return Ok(Exit::Done);
     }
+
     let mut lacks = ask::Lacks::default();
     let Page { now_ms, timers, next } =
         read(&data, function_type.as_deref(), id.as_deref(), after, max, &mut lacks)?;
@@ -55,6 +58,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     {
         addresses::warn_of_unknown_type(&data, function_type);
     }
+
     if json {
         let mut line = to_line(&AdminReply::Timers { now_ms, timers, next });
         if !schedules.is_empty() {
@@ -63,6 +67,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
         print(&line);
         return ask::whole(&lacks, Exit::Done);
     }
+
     print_schedules(&schedules);
     if timers.is_empty() {
         print(ask::whole(
@@ -71,6 +76,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
         )?);
         return Ok(Exit::Done);
     }
+
     let rows: Vec<Vec<String>> = timers.iter().map(|timer| row(timer, now_ms)).collect();
     print(&ask::table(&["DUE", "FUNCTION TYPE", "ID", "MESSAGE", "TOKEN", "FROM"], &rows));
     if let Some(next) = next {
@@ -100,6 +106,7 @@ fn cancel(data: &Path, [function_type, id]: [&str; 2], which: Option<&str>) -> R
         let exit = if named.is_empty() { Exit::NotFound } else { Exit::Usage };
         return Err(Failure(exit, "add one of these timers after the id".to_owned()));
     };
+
     let request = AdminRequest::timer_cancellation(&timer.caller, &timer.key).ok_or_else(ask::unexpected)?;
     if ask::count(data, &request)? == 0 {
         return Err(Failure(
@@ -107,6 +114,7 @@ fn cancel(data: &Path, [function_type, id]: [&str; 2], which: Option<&str>) -> R
             "not found: the timer has just fired or been replaced".to_owned(),
         ));
     }
+
     print(&format!(
         "cancelled: {}, which was due {}",
         decode::show_message(&timer.value),

@@ -54,6 +54,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
         let headline = headline_without_node(data);
         return Ok(answer(&Judgement { headline, problems: Vec::new() }, data, 0, width, colour));
     };
+
     let status = Status::decode(&line)?;
     history.add(Moment::of(&status), status.node.uptime_ms);
     let mut lines = answer(&judge(&status, wall_ms()), data, PROBLEMS_MAX, width, colour);
@@ -62,10 +63,12 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
         lines.extend(text.split_inclusive(": ").map(|part| fit(part.trim_end(), width)));
         return Ok(lines);
     }
+
     for (name, at) in [("come in", Series::In), ("go out", Series::Out)] {
         let line = format!("{:>9} a minute {name:<7}  {}", grouped(history.rate(&at)), history.line(&at));
         lines.push(fit(&line, width));
     }
+
     let Some(now) = history.moments.back() else { return Ok(lines) };
     lines.push(String::new());
     let names = now.functions.keys().map(|name| name.chars().count()).max().unwrap_or(0).clamp(8, 40);
@@ -83,6 +86,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
     if now.functions.is_empty() {
         lines.push(fit("No function has been called yet.", width));
     }
+
     lines.push(String::new());
     for Server { name, state } in servers(&status.node) {
         lines.push(fit(&format!("`{name}` {state}"), width));

@@ -20,6 +20,7 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
     let (function_type, id) = named(&address)?;
     let is_search = query.is_search();
     let asks_for_expiries = query.text.as_ref().is_some_and(|text| text.to_lowercase().contains("expire"));
+
     if is_search && let Some(word) = function_type.as_ref().filter(|word| !word.contains('/')) {
         return Err(Failure::usage(format!(
             "`{word}` is not a function type such as home/door; if a time or a text contains a space, put it \
@@ -34,11 +35,13 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
     if erase {
         return erase_journal(&data);
     }
+
     let max = max.unwrap_or(if since.is_some() { CALLS_OF_A_SPAN } else { LATEST_CALLS });
     query.calls_max = Some(u32::try_from(max).unwrap_or(u32::MAX));
     // An older node refuses a request with search options, so they are sent only if they are needed.
     let query = (is_search || full || max > CallQuery::CALLS_BY_DEFAULT as usize).then_some(query);
     let question = AdminRequest::Why { function_type: function_type.clone(), id: id.clone(), query };
+
     ask::shown(&data, &question, |reply| {
         let AdminReply::Why(mut history) = reply else {
             return Err(ask::unexpected());
@@ -51,6 +54,7 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
             print(&to_line(&AdminReply::Why(history)));
             return Ok(Exit::Done);
         }
+
         let screen = Screen {
             width: if full { usize::MAX } else { size().0 },
             colour: Colour::choose(),
@@ -58,6 +62,7 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
             is_of_one: id.is_some(),
             is_full: full,
         };
+
         if is_search && history.has_more {
             print("Earlier function calls match too. To see them, give an earlier --until.");
         } else if let Some((wanted, begin)) = since_unix_ms.zip(history.since_unix_ms)
@@ -66,8 +71,10 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
         {
             print(&format!("This board's journal of function calls begins at {}.", span::time(begin)));
         }
+
         let is_empty = history.calls.is_empty() && history.expired.is_empty();
         put(&format!("{}\n", screen.lines(&history).join("\n")));
+
         if is_empty && is_search {
             print(&format!("It was searched {}.", span::words(since_unix_ms, until_unix_ms)));
         }

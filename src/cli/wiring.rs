@@ -54,6 +54,7 @@ fn import(directory: &Path, file: &str, variables: &[(String, String)]) -> Resul
     if rustix::process::geteuid().is_root() && std::env::var_os("SUDO_UID").is_some() {
         return Err(WiringError::UnderSudo);
     }
+
     let (mut socket, of_shim) = UnixStream::pair()?;
     socket.set_read_timeout(Some(PATIENCE))?;
     let (output, stdout) = Output::new()?;
@@ -73,6 +74,7 @@ fn import(directory: &Path, file: &str, variables: &[(String, String)]) -> Resul
         .stderr(stderr)
         .process_group(0)
         .spawn()?;
+
     let mut end = String::new();
     let has_ended = socket.read_to_string(&mut end).is_ok();
     drop(socket);
@@ -80,10 +82,12 @@ fn import(directory: &Path, file: &str, variables: &[(String, String)]) -> Resul
     if !has_ended {
         return Err(WiringError::Hangs);
     }
+
     let wiring = output.text();
     if end == ExitStatus::default().to_string() && !wiring.is_empty() {
         return Ok(wiring);
     }
+
     let errors = errors.text();
     let advice = errors.lines().find_map(interpreter::advice).unwrap_or_default();
     let cause = if errors.is_empty() { end } else { errors.trim_end().to_owned() };

@@ -105,6 +105,7 @@ impl Account {
     fn on_statistics(&mut self, statistics: Statistics, totals: &mut Totals) {
         let number = statistics.count;
         let known = self.statistics.count;
+        // A count that is not the newest either fills a gap or is a duplicate.
         if number <= known {
             if self.missing.remove(&number) {
                 totals.lost -= 1;
@@ -115,11 +116,13 @@ impl Account {
             }
             return;
         }
+
         for skipped in known + 1..number {
             self.missing.insert(skipped);
             totals.lost += 1;
             self.sum += self.waiting.pop_front().unwrap_or_default();
         }
+
         totals.counted += 1;
         let is_as_sent = match self.waiting.pop_front() {
             None => false,
@@ -132,6 +135,7 @@ impl Account {
         if !is_as_sent {
             totals.wrong += 1;
         }
+
         self.statistics = statistics;
     }
 

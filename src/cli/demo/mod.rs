@@ -91,6 +91,7 @@ impl Plan {
                 "--benchmark measures one node that keeps running: leave out --kills and --boards".into()
             );
         }
+
         let seconds = options.seconds.unwrap_or(if options.benchmark { BENCHMARK_SECONDS } else { SECONDS });
         let fridges = options.fridges.unwrap_or(if options.benchmark { BENCHMARK_FRIDGES } else { FRIDGES });
         if seconds < SECONDS_MIN {
@@ -99,16 +100,19 @@ impl Plan {
         if fridges == 0 || fridges > FRIDGES_MAX {
             return Err(format!("--fridges {fridges}: must be 1 to {FRIDGES_MAX}"));
         }
+
         let kills_max = seconds.saturating_mul(KILLS_PER_SECOND_MAX);
         let kills = options.kills.unwrap_or(if options.benchmark { 0 } else { seconds.div_ceil(4) });
         if kills > kills_max {
             return Err(format!("--kills {kills}: must be at most {kills_max} in {seconds} seconds"));
         }
+
         if ![1, 3, 5].contains(&options.boards) {
             return Err(format!("--boards {}: must be 1, 3 or 5", options.boards));
         }
         let qos = Qos::from_number(options.qos).filter(|qos| *qos != Qos::AtMostOnce);
         let qos = qos.ok_or_else(|| format!("--qos {}: must be 1 or 2", options.qos))?;
+
         let style = screen::Style::choose(options);
         Ok(Self {
             time: Duration::from_secs(seconds),
@@ -142,6 +146,7 @@ impl Plan {
             _ => format!("\n      messageId: {{property: message-id, remembered: {in_flight}}}"),
         };
         let port = node::PORT_VARIABLE;
+
         format!(
             "kind: fogfun.mqtt.v1/listener
 spec:

@@ -114,12 +114,14 @@ impl<'a> Stage<'a> {
         let signals = Signals::new([Signal::Int, Signal::Term]).map_err(DemoError::SetUp)?;
         let node = NodeProcesses::new(&plan.parent_directory(), &plan.module_yaml(), plan.boards)
             .map_err(DemoError::SetUp)?;
+
         // With several boards, the two clients begin at different ones.
         let mut ports: VecDeque<u16> = node.ports().collect();
         ports.rotate_left(1);
         let mut subscriber = Client::new("demo-subscriber", ports);
         subscriber.subscribe("fridge/+/statistics");
         subscriber.subscribe("fridge/+/alarm");
+
         Ok(Self {
             plan,
             publisher: Client::new("demo-fridges", node.ports().collect()),
@@ -372,6 +374,7 @@ impl<'a> Stage<'a> {
             (_, 0) => "finished".to_owned(),
             (boards, running) => format!("{running} of {boards} boards running"),
         };
+
         let faults = totals.lost + totals.doubled + totals.out_of_order + totals.wrong;
         let sums = format!(
             "sent {}, counted {}, in flight {}; {}, {}",
@@ -381,6 +384,7 @@ impl<'a> Stage<'a> {
             count(self.kills, "kill"),
             count(faults, "miscount"),
         );
+
         let shown = self.fridges.all().iter().take(ROWS_MAX);
         let view = View {
             title: format!(
@@ -444,6 +448,7 @@ impl<'a> Stage<'a> {
         let counted = grouped(totals.counted);
         let kills = count(self.kills, "time");
         let longest = longest.as_millis();
+
         let mut words = if self.plan.is_benchmark {
             let directory = self.plan.parent_directory();
             let remedy = ", which is in RAM. To measure a disk, set TMPDIR to a directory on it";
@@ -456,6 +461,7 @@ impl<'a> Stage<'a> {
         } else {
             format!("The active board was killed {kills}, and another took over within {longest} ms.\n")
         };
+
         if !self.plan.is_benchmark {
             let alarms = count(totals.alarms, "alarm");
             words += &format!("The simulated fridges raised {alarms} for staying too warm.\n");
@@ -467,6 +473,7 @@ impl<'a> Stage<'a> {
         if let Some(end) = &self.stopped_with {
             words += &format!("The node did not stop cleanly at the end: {end}.\n");
         }
+
         words += &if is_balanced {
             format!(
                 "The counts match: {sent} events sent, {counted} counted, each fridge's count went \

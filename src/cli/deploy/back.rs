@@ -128,12 +128,14 @@ pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, Candidate), String> {
     if let Some(new) = boards.iter().find(|board| !board.has_application()) {
         return Err(format!("{} has no application yet. Run `fogfun deploy`, or add --without.", new.login));
     }
+
     let is_running =
         |kept: &Candidate| boards.iter().all(|board| board.version.as_ref() == Some(&kept.version));
     let mut all = Vec::new();
     for board in boards {
         all.extend(board.deployed.versions.candidates().into_iter().map(|kept| (board, kept)));
     }
+
     let works = boards.iter().all(|board| board.deployed.unproven.is_none());
     let candidates = all.iter().filter(|(_, kept)| match kept.slot {
         Slot::New => true,
@@ -142,6 +144,7 @@ pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, Candidate), String> {
     });
     let chosen = candidates.max_by_key(|(_, kept)| (kept.slot == Slot::New, kept.serial, kept.slot));
     let (board, kept) = chosen.ok_or(NONE)?;
+
     let has_binary =
         |binary| all.iter().any(|(_, other)| other.version == kept.version && other.binary == binary);
     if has_binary(Binary::Other) {
@@ -161,6 +164,7 @@ pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, Candidate), String> {
             board.login
         ));
     }
+
     Ok((board, kept.clone()))
 }
 

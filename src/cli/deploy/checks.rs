@@ -327,6 +327,7 @@ impl<'c> Checks<'c> {
                 );
             }
         }
+
         let is_lone = |board: &&Facts| board.has_data && board.boards.is_none();
         let mut lone = boards.iter().filter(is_lone);
         // A member that is stopped cannot report whether its cluster was formed, so its data counts as a
@@ -345,6 +346,7 @@ impl<'c> Checks<'c> {
                 self.add_removal(board, &text, SET_ASIDE);
             }
         }
+
         let members = boards.iter().filter(|board| board.boards.is_some() || board.node.cluster.is_some());
         let named = members.count() + self.settings.absent.len();
         let size = |board: &Facts| match board.node.voters {

@@ -33,10 +33,12 @@ pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
             Outcome::NoAnswer(why) => Err(why.into()),
         };
     }
+
     let passwords = Arc::default();
     if !arguments.back && !arguments.dry_run {
         sites = failed_first(&sites, arguments, &passwords)?;
     }
+
     let progress = Mutex::new(Progress::new(sites.len(), arguments));
     let fleet = Fleet { sites: &sites, arguments, passwords, progress };
     if arguments.back {
@@ -45,6 +47,7 @@ pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
         let are_well = sites.iter().map(is_well).collect::<Result<Vec<_>, _>>()?;
         fleet.progress().spare(&are_well);
     }
+
     while !fleet.progress().has_updated() && fleet.take_one() {}
     thread::scope(|scope| {
         for _ in 1..SITES_AT_ONCE_MAX {
@@ -52,6 +55,7 @@ pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
         }
         fleet.take_all();
     });
+
     Ok(fleet.sum_up())
 }
 
@@ -82,6 +86,7 @@ fn select(arguments: &Deploy) -> Result<Vec<Site>, String> {
             named.push(site);
         }
     }
+
     if let Some(other) = arguments.boards.iter().find(|word| !named.is_empty() && Site::named(word).is_none())
     {
         return Err(format!("there is no folder {SITES}/{other}. Name either sites or boards"));
@@ -94,6 +99,7 @@ fn select(arguments: &Deploy) -> Result<Vec<Site>, String> {
             "--all: there is no site. Write boards=USER@BOARD into {SITES}/NAME/deploy.conf"
         ));
     }
+
     let selected = if arguments.all { all.clone() } else { named };
     let takes_several = arguments.all || selected.len() > 1;
     if takes_several && let Some(mistake) = conflict(arguments) {
@@ -105,6 +111,7 @@ fn select(arguments: &Deploy) -> Result<Vec<Site>, String> {
         }
         return Ok(selected);
     }
+
     let folder = Site::default();
     let boards =
         if arguments.boards.is_empty() { Settings::read(&folder)?.boards } else { arguments.boards.clone() };

@@ -53,6 +53,7 @@ pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exi
         deploy_again(&ssh, settings, &survey, name.clone(), list.clone())?;
     }
     changed.announce(&arguments.name, "");
+
     let kept = if is_known {
         update_folder(&site, &name, &list, &arguments.name)
     } else {
@@ -61,6 +62,7 @@ pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exi
     if let Err(why) = kept {
         print_error(&format!("Only the boards have this change, so it would be lost in a restore: {why}."));
     }
+
     if survey.dead.is_empty() {
         return Ok(Exit::Done);
     }

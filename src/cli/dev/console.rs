@@ -64,6 +64,7 @@ impl Console {
     async fn serve(&self, client_id: &str) -> Result<(), ClientError> {
         let (mut client, ack) = Dialer::of(&self.session).connect(self.connect(client_id)).await?;
         client.send(&[self.subscribe()]).await?;
+
         // One request is in flight at a time, so one packet id suffices.
         let mut is_idle = false;
         loop {
@@ -73,6 +74,7 @@ impl Console {
                 }
                 Ok(self.records.recv().await.map_or(Input::Closed, Input::Record))
             };
+
             match smol::future::or(record, async { client.receive().await.map(Input::Packet) }).await? {
                 Input::Closed => return Ok(()),
                 Input::Record((topic, payload)) => {

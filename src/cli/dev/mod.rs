@@ -100,6 +100,7 @@ impl Runner<'_> {
         if !self.connect(specification)? {
             return Ok(Exit::Done);
         }
+
         let report =
             std::path::absolute(self.node.data().join("opened-files")).map_err(|error| error.to_string())?;
         let mut files = Files::new(directory, &report);
@@ -107,6 +108,7 @@ impl Runner<'_> {
         if !self.node.build()? {
             return Ok(Exit::Failed);
         }
+
         if self.has_ended_sessions() {
             print(
                 "The functions keep their state from the last run, but that run's MQTT sessions are gone, so \
@@ -116,8 +118,10 @@ impl Runner<'_> {
                 print(RETAINED_AGAIN);
             }
         }
+
         self.edits.on_load(review);
         self.node.start(&report)?;
+
         while !self.keyboard.poll_stop() {
             let tick = Instant::now() + TICK;
             let is_debugging =
@@ -129,6 +133,7 @@ impl Runner<'_> {
                 self.edits.on_running(self.node.data());
             }
             std::thread::sleep(tick.saturating_duration_since(Instant::now()));
+
             let Some(changed) = files.poll_change() else { continue };
             print(&format!("{} changed: reloading", changed.display()));
             files.watch_also(self.node.other_sources());

@@ -85,6 +85,7 @@ impl<'a> NodeProcess<'a> {
             }
             None => Command::new(std::env::current_exe().map_err(failed)?),
         };
+
         let Dev { module, page, board, .. } = self.arguments;
         let data = self.data();
         command.arg("run").args(module).arg("--data").arg(data).args(["--page", page, "--board", board]);
@@ -97,16 +98,19 @@ impl<'a> NodeProcess<'a> {
             command.stdin(Stdio::null());
             dev_mark::set_if_new(data).map_err(|error| format!("{}: {error}", data.display()))?;
         }
+
         // Python's bytecode cache is off, because it misses an edit within a second that keeps the file's
         // length.
         command.env(DEV_VARIABLE, "1").env("PYTHONDONTWRITEBYTECODE", "1");
         command.env(OPENED_FILES_VARIABLE, report);
+
         if self.debugger.is_none() {
             self.debugger = Debugger::open(self.data()).ok();
         }
         if let Some(debugger) = &self.debugger {
             debugger.offer_to(&mut command);
         }
+
         end_with_parent(&mut command, Signal::TERM);
         // In its own process group the node does not get Ctrl-C, so `dev` can stop it before a temporary
         // broker.

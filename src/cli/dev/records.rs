@@ -90,6 +90,7 @@ impl Records {
         if !has_plain_port && !specification.at_listener.is_empty() {
             return Err("`dev` needs the listener's plain port: remove `port: off`".to_owned());
         }
+
         self.connections.clear();
         self.is_prompt_due = true;
         self.clocks = specification.of_kind().into_iter().map(|(_, config)| config).collect();
@@ -99,6 +100,7 @@ impl Records {
             self.prepare_dry_run(specification);
             return Ok(());
         }
+
         if let Some(taken) = listener_as_broker(specification)
             && mode == Mode::Live
             && !self.is_temporary(&taken)
@@ -112,11 +114,13 @@ impl Records {
                  another `port`."
             ));
         }
+
         self.listener_port = specification.listener.as_ref().map(|listener| listener.port);
         self.brokers.retain(|broker| Some(broker.port) != self.listener_port);
         if let Some(listener) = &specification.listener {
             self.connect_to_listener(listener, &specification.at_listener.iter().collect::<Vec<_>>())?;
         }
+
         let mut rest: Vec<_> = specification.at_brokers.iter().collect();
         while let Some(&first) = rest.first() {
             let sessions: Vec<_>;
@@ -125,6 +129,7 @@ impl Records {
             let place = if self.provide(&first.broker)? { Place::Temporary } else { Place::Broker };
             self.connect_to(first.clone(), &sessions, place)?;
         }
+
         if let Some(metrics) = specification.metrics.as_ref().filter(|metrics| !metrics.broker.is_listener())
         {
             self.provide(&metrics.broker)?;
@@ -169,6 +174,7 @@ impl Records {
                 print(&format!("To fire a schedule now, type its name, for example:\n    {name}"));
             }
         }
+
         while !self.connections.iter().any(|connection| connection.records.is_full())
             && let Some(left) = end.checked_duration_since(Instant::now())
             && let Ok(line) = lines.recv_timeout(left)

@@ -26,6 +26,7 @@ pub(super) fn end(sessions: &[&Declared<SessionConfig>], data: &Path, identity: 
     if sessions.is_empty() {
         return;
     }
+
     // The lock keeps `run` from resuming an MQTT session that is about to be deleted.
     let lock = FileDisk::open_waiting(&data.join("log"), Duration::ZERO);
     let shown = data.display();
@@ -35,6 +36,7 @@ pub(super) fn end(sessions: &[&Declared<SessionConfig>], data: &Path, identity: 
              `{shown}` too. {QUEUES}"
         ));
     }
+
     let mut unreachable = Vec::new();
     for session in sessions {
         let place = session.broker.place();

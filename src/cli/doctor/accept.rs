@@ -20,6 +20,7 @@ pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
         Some(status) => of_running(data, loss_of(status))?,
         None => repair::accept(data, Duration::ZERO)?,
     };
+
     // A stopped node cannot accept the loss of records from a Kafka topic, so such a gap is reported as an
     // error.
     let at_rest = running.is_none().then(|| ask::line_and_source(data, &AdminRequest::Status).ok()).flatten();
@@ -31,6 +32,7 @@ pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
         let text = format!("{gap}. To accept that, start the node, and run this on the active board");
         return Err(Failure(Exit::Degraded, text));
     }
+
     if lost.is_none() && rebuilt.is_none() {
         print(match running {
             Some(status) if status.is_standby() => ON_STANDBY,
@@ -39,6 +41,7 @@ pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
         });
         return Ok(Exit::Done);
     }
+
     print("accepted: the node is no longer degraded");
     if let Some(lost) = lost {
         print(&format!("the node had reported: {lost}"));

@@ -98,11 +98,13 @@ fn examine_node(
         status = Status::decode(answer).unwrap_or_default();
         judge::node(&status, not_serving, &arguments.data)
     };
+
     // The LMDB base is checked first, because reading a stopped node's status locks the data directory until
     // this process exits.
     let has_data = ["log", "base"].iter().any(|name| arguments.data.join(name).is_dir());
     let base = (has_data && unreachable.is_none())
         .then(|| if running.is_some() { CheckResult::ok("base", NOT_READ) } else { base(&arguments.data) });
+
     let mut report = match (running, unreachable) {
         (Some(answer), _) => node(answer, "starting or stopping"),
         (None, Some(error)) => vec![CheckResult::fail("node", "cannot be queried", error)],
@@ -120,6 +122,7 @@ fn examine_node(
         },
     };
     report.extend(base);
+
     if let Some(status) = running.and_then(|answer| Status::decode(answer).ok()) {
         report.extend(advice::compute(&status));
         report.extend(processes::check(&status, cores::count(), cores::processes()));

@@ -34,8 +34,10 @@ pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Fail
             directory.display()
         )));
     }
+
     let source = Source::find(&module, arguments);
     let mut deployment = source.read(|| source.deployment(module))?;
+
     let mut url = "http://functions:8000".to_owned();
     let mut offset_ms = 0;
     let mut steps = vec![start_step(directory)];
@@ -56,12 +58,14 @@ pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Fail
     } else {
         check_directory(directory, &deployment)?;
     }
+
     let url = functions.as_deref().unwrap_or(&url);
     let texts = source.read(|| source.texts(&deployment, url, offset_ms))?;
     let missing = source.read(|| prepare_topics(&deployment))?;
     if has_left && texts.iter().all(|(name, text)| stays_as_it_is(directory, name, text)) {
         steps.clear();
     }
+
     for (name, text) in texts {
         write_file(directory, name, &text)?;
     }

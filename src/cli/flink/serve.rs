@@ -83,14 +83,17 @@ impl Shared {
                 "this is an endpoint for Flink StateFun",
             ));
         }
+
         let path = request.uri().path().to_owned();
         let offset_ms = path.rsplit('/').next().and_then(|last| last.parse().ok());
         let now_ms = clock::wall_ms().saturating_sub_signed(offset_ms.unwrap_or(0)).min(u64::MAX / 2);
+
         let read = self.server.read_body(request.body_mut(), self.request_bytes_max).await;
         let mut held = read.map_err(|refusal| self.explain(refusal))?;
         let body = held.bytes();
         let request = server::Request::decode(&body);
         let request = request.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+
         let mut exchange = Exchange::new(&self.endpoint.borrow(), request, now_ms);
         let mut outcome = None;
         exchange.read_path(&path);
@@ -99,6 +102,7 @@ impl Shared {
             let next = exchange.advance(&mut self.endpoint.borrow_mut(), clock::now(), outcome.take());
             let events = std::mem::take(&mut self.endpoint.borrow_mut().events);
             events.into_iter().for_each(|(kind, text)| self.inbox.push(Event::Alarm { kind, text }));
+
             match next {
                 Next::Call(call) => {
                     let _permit = self.pools[call.endpoint.0].acquire().await;

@@ -65,6 +65,7 @@ impl Copy {
             print(&format!("skip       {}: {why}", from.display()));
             Ok(None)
         };
+
         let found = match fs::metadata(from) {
             Err(_) if from.is_symlink() => return skip("a broken symbolic link"),
             found => found?,
@@ -75,6 +76,7 @@ impl Copy {
         if found.is_file() {
             return self.file(from, to, &found).map(|()| None);
         }
+
         let real = from.canonicalize()?;
         if !found.is_dir() {
             skip("neither a file nor a directory")

@@ -105,6 +105,7 @@ impl<'a> Conversion<'a> {
                 readers.extend(ingress.sources().into_iter().filter(takes).map(Reader::Other));
             }
         }
+
         if let Some(route) = header(record, "route") {
             readers.retain(|reader| matches!(reader, Reader::Mqtt(it) if it.route_name() == route));
         } else if let Some(method) = header(record, METHOD) {
@@ -118,6 +119,7 @@ impl<'a> Conversion<'a> {
                 if is_kept { it.method() == Some(method) } else { it.method().is_some_and(is_new) }
             });
         }
+
         let is_unclear =
             readers.iter().any(|it| it.has_type_of(record) || it.method() != readers[0].method());
         if readers.len() > 1 && is_unclear { None } else { readers.first().copied() }
@@ -154,6 +156,7 @@ impl<'a> Reader<'a> {
             }
             return None;
         }
+
         // With `format: raw`, a payload is the encoded value even if its type is built in.
         let (payload, is_number) = match format {
             Format::Raw if has_same_type => (Bytes::copy_from_slice(recorded.bytes()), false),
@@ -164,6 +167,7 @@ impl<'a> Reader<'a> {
                 "The payloads of `{pattern}` were recorded as numbers, so their text may have differed, as 1.50 does from 1.5."
             ));
         }
+
         if let Some(reason) = self.why_ignored(record, &payload) {
             return Some(Err((Refusal::Ignored, format!("{pattern}: {reason}"))));
         }

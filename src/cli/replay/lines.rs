@@ -26,16 +26,19 @@ pub(super) fn of_report(report: &Report) -> Vec<String> {
     };
     let mut lines = vec![format!("{records} replayed. {same} {are} the same, and {different}")];
     list(&mut lines, &report.results, |different| result(different, &report.results.first));
+
     if report.states.count > 0 {
         lines.push("These states end differently (recorded → new):".to_owned());
     }
     list(&mut lines, &report.states, state);
+
     if report.has_differences()
         && let Some(reason) = report.skipped.first.first()
     {
         let records = count(report.skipped.count, "record");
         lines.push(fit(&format!("The new code skips {records}. The first: {reason}"), usize::MAX));
     }
+
     list(&mut lines, &report.gaps, |(from_unix_ms, gap)| {
         span::gap(*from_unix_ms, gap.until_unix_ms, gap.cause.text())
     });
@@ -56,6 +59,7 @@ pub(super) fn of_report(report: &Report) -> Vec<String> {
             "Gap: {calls} left out, because their states are too large or no longer in the call journal."
         ));
     }
+
     list(&mut lines, &report.unknown, |address| {
         format!("{address} began without states, because the replayed period has no earlier call of it.")
     });

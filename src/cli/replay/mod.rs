@@ -58,6 +58,7 @@ fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
     let recording = recording(arguments)?;
     print_error(&format!("Replaying the calls {}. Nothing is published.", covered(&recording.span)));
     print_error("A function that calls a service or switches a pin by itself will do so again.");
+
     let application = Arc::new(link(module, arguments)?);
     let mut new = arguments.accept.then(|| Recording::new(recording.span.clone()));
     let mut shown = Instant::now();
@@ -67,9 +68,11 @@ fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
             shown = Instant::now();
         }
     };
+
     let scratch = TemporaryDirectory::guarded()?;
     let (report, notes) =
         shell::replay(&application, &recording, new.as_mut(), &scratch.path, &mut progress)?;
+
     print(&lines::of_report(&report).join("\n"));
     notes.iter().for_each(|note| print(&fit(note, usize::MAX)));
     if report.gaps.count + report.busy.count + report.calls_left_out > 0 {
@@ -78,6 +81,7 @@ fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
     if report.calls == 0 {
         return Err(nothing_recorded(&covered(&recording.span)));
     }
+
     if let (Some(new), Some(path)) = (&mut new, &arguments.file) {
         write(path, &mut |file| Ok(new.save(file)?))?;
         let has_failures = report.results.first.iter().any(|it| it.side == Side::New && it.result.is_err());

@@ -56,6 +56,7 @@ pub(crate) fn replay(
         renames: Vec::new(),
     };
     let new_worker = || Box::new(Worker::new(config.clone(), reader.clone(), notes.of(config.index)));
+
     with_programs_in(
         &scratch.join("sockets"),
         application,
@@ -67,12 +68,14 @@ pub(crate) fn replay(
             let mut shell = Shell { executor, programs, new, conversion };
             let span = recording.span_of_entries();
             let mut replay = Replay::new(*span.start(), &new_worker, &mut shell);
+
             let pieces = recording.entries();
             let count = pieces.len();
             for (done, entries) in pieces.enumerate() {
                 entries.into_iter().try_for_each(|entry| replay.push(entry))?;
                 progress(100 * done / count);
             }
+
             let report = replay.finish(*span.end())?;
             Ok((report, shell.conversion.notes))
         },

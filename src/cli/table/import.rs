@@ -33,14 +33,17 @@ pub(in crate::cli) fn import(arguments: &StateImport) -> Result<Exit, Failure> {
         );
         return Err(Failure(Exit::NotFound, text));
     };
+
     let unchanged = |Failure(exit, text)| Failure(exit, format!("{text}\nNothing was changed."));
     let stored = read_stored(arguments, &class, &text).map_err(unchanged)?;
     let import = Import { arguments, class, text, stored };
     let total = import.check().map_err(unchanged)?;
+
     if *dry_run {
         import.preview()?.print_preview(&import.class);
         return Ok(Exit::Done);
     }
+
     let mut summary = Summary::default();
     import.apply(total, &mut summary).map_err(|Failure(exit, text)| {
         let done = grouped(summary.rows());

@@ -46,6 +46,7 @@ impl Screen {
         }
         lines.extend(gaps.map(|gap| self.gap(gap)));
         lines.extend(expired.map(|expiry| self.expiry(expiry)));
+
         if history.calls.is_empty() && history.expired.is_empty() {
             lines.push(match history.since_ms {
                 Some(since) => format!(
@@ -59,6 +60,7 @@ impl Screen {
                 }
             });
         }
+
         if history.waiting_count > 0 {
             lines.push(format!("{} still to be handled; next:", count(history.waiting_count, "message")));
             let next = history.waiting.iter().take(WAITING_SHOWN_MAX);
@@ -67,6 +69,7 @@ impl Screen {
                 self.line(from.map_or("from outside", |from| from), &self.shown(&letter.value))
             }));
         }
+
         lines.extend(history.is_calling.then(|| "A call is under way, and has no answer yet.".to_owned()));
         if let Some(trouble) = &history.trouble {
             lines.push(paint(&fit(&format!("Now: {trouble}."), self.width), RED, self.colour));
@@ -86,9 +89,11 @@ impl Screen {
             None => format!("{time}  {}{to}: {}", sender_of(call), self.message(call)),
         };
         let mut lines = vec![paint(&fit(&head, self.width), BOLD, self.colour)];
+
         for change in &call.changes {
             self.change(change, &mut lines);
         }
+
         // Without `--full`, the internal messages of time windows are hidden. The closing of a window is
         // shown as a separate call.
         for sent in
@@ -104,6 +109,7 @@ impl Screen {
                 ),
             );
         }
+
         let is_internal = |token: &str| {
             token.starts_with(windows::TOKEN_PREFIX) || token.starts_with(questions::TOKEN_PREFIX)
         };
@@ -115,6 +121,7 @@ impl Screen {
         if call.left_out > 0 {
             lines.push(self.line("and", &format!("{} more", call.left_out)));
         }
+
         let failed = format!("failed, attempt {}", call.attempt);
         for (word, reason, style) in [
             (failed.as_str(), &call.failed, RED),
@@ -130,6 +137,7 @@ impl Screen {
                 lines.push(paint(&fit(&format!("{INDENT}{line}"), self.width), style, self.colour));
             }
         }
+
         lines.extend(self.causes(call));
         lines
     }

@@ -87,6 +87,7 @@ impl Bundle {
             unversioned: Vec::new(),
             password_of_devices: None,
         };
+
         fs::create_dir_all(bundle.path("bin"))?;
         bundle.password_of_devices = bundle.add_folder(&settings.site, application, kept)?;
         for program in boards.iter().filter_map(|board| files.program_for(board)) {
@@ -96,9 +97,11 @@ impl Bundle {
             "variables",
             &values::encode(&application.variables, &application.derived, settings.mode),
         )?;
+
         settings.mode.backend().pack(&mut bundle, settings, application, files, boards)?;
         bundle.folder.extend(bundle.files_of_folder().into_iter().map(|(name, _)| name));
         bundle.folder.extend(bundle.values.files.keys().cloned());
+
         if let Origin::Running { version } = &application.origin {
             bundle.version.clone_from(version);
         }
@@ -113,6 +116,7 @@ impl Bundle {
         if application.origin == Origin::Previous {
             bundle.write("returning", "")?;
         }
+
         let mut tar = Command::new("tar");
         tar.arg("-czf").arg(bundle.archive()).arg("-C").arg(bundle.path("")).arg(".");
         if !tar.status().is_ok_and(|status| status.success()) {

@@ -118,9 +118,11 @@ impl Application {
             has_replicas: settings.has_replicas || kept.has_replicas,
             ..Self::default()
         };
+
         let source = ModuleFile::read(&cargo::built_in(Path::new(""))?, None)?;
         let review = application.import(&source, boards)?;
         let (file, text) = source.with(&review.wiring);
+
         let may_bring_broker =
             settings.mode.properties().offers_broker && application.variable("BROKER", boards).is_none();
         if may_bring_broker {
@@ -130,6 +132,7 @@ impl Application {
         application
             .warnings
             .extend(module.warning_of_unreached_sites(&review.topics).map(|it| it.to_string()));
+
         application.name = if settings.name.is_empty() { name_of(&module) } else { settings.name.clone() };
         application.snapshots = settings.place_of_snapshots(&application.name).or(kept.snapshots.clone());
         application.note_addresses(&module);
@@ -137,18 +140,22 @@ impl Application {
         if application.package.is_none() {
             application.warnings.extend(warning_of_missing_code(&module));
         }
+
         application.has_programs = module.endpoints.iter().any(|endpoint| endpoint.is_program());
         if application.has_replicas && !application.has_programs {
             return Err(NO_PROGRAM.into());
         }
+
         let needs_mosquitto =
             may_bring_broker && module.at_brokers.iter().any(|it| it.broker.host == OF_STACK);
         if needs_mosquitto && lacks_login(&module) {
             application.add_login(&source, &text, boards)?;
         }
+
         application.outline = Outline::of(application.parse(&file, &text, boards)?);
         application.merge_users(settings, kept, boards)?;
         application.read_files(module, settings, kept)?;
+
         application.derived.clear();
         if needs_mosquitto {
             application.use_mosquitto(broker::address(
@@ -159,6 +166,7 @@ impl Application {
             ));
         }
         application.note_removed_broker(kept);
+
         application.share_variables(&text, settings.mode, boards);
         settings.mode.backend().complete(&mut application, settings, kept, boards);
         Ok(application)

@@ -40,11 +40,13 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
             "--on is for commands that query a node, such as status, why, state and dlq",
         ));
     }
+
     let words = if asks_node { with_data_of_service(words) } else { words.to_vec() };
     let words = match imported_file(&command) {
         Some(file) => with_file_as_input(words, file)?,
         None => words,
     };
+
     let (session, board) = Session::open(board)?;
     let run = |board: &Facts| session.run(board, &words, input_of(&command));
     match target {

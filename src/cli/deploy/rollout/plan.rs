@@ -153,6 +153,7 @@ pub(crate) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[F
         steps.extend(plan.step(Action::Restore, |at, _| restores && at == 0));
         steps.extend(switches);
     }
+
     if has_work || !is_settled {
         steps.extend(plan.step(Action::Await, |_, _| true));
         steps.extend(plan.step(Action::Finish, |_, _| true));

@@ -109,6 +109,7 @@ fn of_absent_boards(settings: &Settings) -> String {
 pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Failure> {
     let application = rollout.application;
     let console = &rollout.ssh.console;
+
     let mut board = observation::await_connection(rollout)?;
     let has_restarted = steps.iter().any(Step::starts_version);
     let is_in_doubt = has_restarted || rollout.boards.iter().any(|board| board.deployed.unproven.is_some());
@@ -117,6 +118,7 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Fa
     if is_in_doubt && verdict == Verdict::Works {
         rollout.accept(&board)?;
     }
+
     console.say(match verdict {
         Verdict::Works if application.origin == Origin::Previous && !has_restarted => {
             "\nThe last working version runs already. Another --back returns to the version before it, if \
@@ -133,6 +135,7 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Fa
         Verdict::Silent => "\nThe boards run the new version, but it gets no calls.",
         Verdict::Stopped => "\nThe boards have the new version, but its node has stopped.",
     });
+
     if has_restarted && verdict == Verdict::Works {
         for function_type in board.node.status.as_deref().map(watch::failing).unwrap_or_default() {
             console.warn(&format!(
@@ -145,6 +148,7 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Fa
         console.warn(&warning);
     }
     advise(rollout);
+
     let exit = show_status(rollout.ssh, &board)?;
     if application.origin == Origin::Previous
         && let Some(status) = &board.node.status
@@ -153,6 +157,7 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Fa
             console.say(&format!("\n{advice}"));
         }
     }
+
     if verdict != Verdict::Works {
         return Err(Failure(
             Exit::Degraded,

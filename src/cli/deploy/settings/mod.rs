@@ -96,6 +96,7 @@ impl Settings {
                 path.display()
             ));
         }
+
         if arguments.swarm {
             self.mode = Mode::Swarm;
         }
@@ -111,6 +112,7 @@ impl Settings {
         self.goes_back = arguments.back;
         self.accepts = arguments.accept;
         self.allows_new_user = arguments.new_user;
+
         for name in &arguments.without {
             let login = self.boards.iter().find(|login| is_named(login, name));
             let login =
@@ -119,6 +121,7 @@ impl Settings {
                 self.absent.push(login.clone());
             }
         }
+
         match self.mistake(arguments).or_else(|| conflict(arguments)) {
             Some(mistake) => Err(mistake.to_owned()),
             None => Ok(self),

@@ -38,6 +38,7 @@ pub(super) fn pack(
         bundle.add_secret(stack::REPLICA_SECRET, &random_password()?, boards)?;
     }
     let mut stack = Stack { secrets: move_secrets(bundle, application)?, ..Stack::default() };
+
     // A program that has run in the release's image may rely on its shell or its Python.
     let base_of_rust = if files.is_release_used(boards) { "fogfun-python" } else { "fogfun-base" };
     complete_context(bundle, application, base_of_rust)?;
@@ -46,6 +47,7 @@ pub(super) fn pack(
         stack.broker = Some(bundle.digest(&["mosquitto", "logins"], &password)?);
     }
     bundle.write(&format!("app/{MARK}"), &bundle.digest(&["app"], "")?)?;
+
     // The stack's text goes into the version, because a change of the node's service must change its image's
     // tag too.
     let without_digests = Stack { secrets: stack.secrets.clone(), ..Stack::default() };
@@ -53,9 +55,11 @@ pub(super) fn pack(
     bundle.version = bundle.digest_of_version(&without_digests, application)?;
     stack.node = bundle.digest(&["secrets", "variables", "mqtt-password"], &without_digests)?;
     bundle.stack = Some(stack.digest());
+
     bundle.write("base", BASE_DOCKERFILE)?;
     bundle.write("stack.yaml", &format!("{:#}\n", stack.whole(settings, application)))?;
     bundle.write("broker.yaml", &format!("{:#}\n", stack.with_broker_only(settings)))?;
+
     let mosquitto = if stack.broker.is_some() { stack::IMAGE_OF_MOSQUITTO } else { "" };
     let line = format!(
         "name={} snapshots={} image={} mosquitto={mosquitto} logins={}\n",
