@@ -28,6 +28,7 @@ pub fn check(
     is_change: bool,
 ) -> Result<(), Refusal> {
     let forbidden = |text: String| Err(Refusal::new(StatusCode::FORBIDDEN, text));
+
     let mut hosts = headers.get_all(HOST).iter();
     let host = match (hosts.next().map(|host| host.to_str()), hosts.next()) {
         (Some(Ok(host)), None) => host,
@@ -39,6 +40,7 @@ pub fn check(
              `{board}.local`"
         ));
     }
+
     let is_of_page = |origin: &str| {
         let of_host = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
         of_host.is_some_and(|origin| origin.eq_ignore_ascii_case(host))
@@ -50,6 +52,7 @@ pub fn check(
     if !is_own || !is_page && !matches!(site, b"none" | b"same-origin") {
         return forbidden("requests from other websites are not allowed".to_owned());
     }
+
     let has_token =
         headers.get(TOKEN_HEADER).is_some_and(|given| is_same(given.as_bytes(), token.as_bytes()));
     if is_change && !has_token {

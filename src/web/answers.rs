@@ -187,6 +187,7 @@ fn call(call: &CallEntry) -> Value {
             "now": change.after.as_ref().map(shown),
         })
     });
+
     let sent = call.sent.iter().map(|sent| {
         json!({
             "to": sent.to,
@@ -196,6 +197,7 @@ fn call(call: &CallEntry) -> Value {
             "payload": sent.payload.as_ref().map(shown),
         })
     });
+
     json!({
         "type": call.function_type,
         "id": call.id,

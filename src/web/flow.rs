@@ -57,6 +57,7 @@ pub fn first_message(application: &Application) -> Option<String> {
             broker.tls.is_none() && broker.web_socket_path.is_none() && connector.user.is_none()
         }
     };
+
     let mut sessions = application.mqtt().filter(|connector| in_clear(connector));
     sessions.find_map(|connector| {
         let Role::Ingress { subscriptions } = &connector.role else { return None };
@@ -67,6 +68,7 @@ pub fn first_message(application: &Application) -> Option<String> {
             Format::Json | Format::Raw => "{}",
         };
         let topic = subscription.pattern.example();
+
         let broker = &connector.broker;
         let (host, port) = match listener {
             Some(it) if broker.is_listener() => (
@@ -77,6 +79,7 @@ pub fn first_message(application: &Application) -> Option<String> {
         };
         let port = if port == 1883 { String::new() } else { format!(" -p {port}") };
         let version = if broker.protocol == Protocol::V5 { " -V 5" } else { "" };
+
         let quoted = topic.replace('\'', r"'\''");
         Some(format!("mosquitto_pub -h {host}{port}{version} -q 1 -t '{quoted}' -m '{payload}'"))
     })

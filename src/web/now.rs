@@ -96,15 +96,18 @@ pub fn now(status: &Status, history: &History, around: &HostFacts<'_>) -> Value 
         id_counts,
         first_message,
     } = around;
+
     let mut all_flows = Flows::clone(declared_flows);
     all_flows.extend(flows(status));
     let written = status.node.store.as_ref().map_or(0, |store| store.bytes_written);
     let latency = status.node.control.as_ref().map(|control| control.commit_latency).unwrap_or_default();
     let is_untouched = totals(status) == [0, 0];
+
     let Judgement { headline, mut problems } = judge(status, clock.wall_ms);
     for command in problems.iter_mut().filter_map(|problem| problem.command.as_mut()) {
         *command = with_data(command, data);
     }
+
     json!({
         "board": board,
         "data": data.to_string_lossy(),

@@ -80,6 +80,7 @@ impl Route {
             let file = files::find(path).ok_or_else(|| not_found(path))?;
             return if *method == Method::GET { Ok(Self::File(file)) } else { Err(wrong_method(method)) };
         };
+
         let undecodable = || bad(format!("`{path}` is not percent-encoded UTF-8"));
         let query = Query::read(uri.query().unwrap_or_default()).ok_or_else(undecodable)?;
         // The end of the path may be given as `?path=`, because some proxies decode `%2F` in a path to a
@@ -88,6 +89,7 @@ impl Route {
         let parts = rest.split('/').map(percent_decoded).collect::<Option<Vec<String>>>();
         let parts = parts.ok_or_else(undecodable)?;
         let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+
         let asked = match (method.as_str(), &parts[..]) {
             ("GET", ["now"]) => Self::Now,
             ("GET", ["me"]) => Self::Me,
