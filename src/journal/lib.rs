@@ -144,6 +144,7 @@ impl Journal {
                 None => AdminAnswer::Reply(reply),
             });
         });
+
         match (request, reply) {
             (AdminRequest::JournalFlush, _) if self.has_thread() => {
                 self.0.writer.jobs.push((Job::Flush, send))
@@ -154,11 +155,13 @@ impl Journal {
             (AdminRequest::Why { function_type, id, query }, AdminReply::Why(calls))
                 if query.as_ref().is_none_or(|query| query.calls_max != Some(0)) =>
             {
+                // Each search that runs or waits holds a clone of `searches`.
                 if Arc::strong_count(&self.0.searches) > SEARCHES_MAX {
                     let _gone =
                         client.try_send(AdminAnswer::Reply(AdminReply::Error { text: BUSY.to_owned() }));
                     return;
                 }
+
                 let place = Arc::clone(&self.0.searches);
                 let search = Search::new(function_type, id, query.unwrap_or_default(), *calls, wall_ms())
                     .with_renames(&self.0.renames);

@@ -113,6 +113,7 @@ impl Search {
             in_memory
                 .retain(|block| block.head.run != stored.head.run || block.head.number > stored.head.number);
         }
+
         let has_span = self.query.since_unix_ms.is_some() || self.query.until_unix_ms.is_some();
         if has_span {
             for block in &mut in_memory {
@@ -121,12 +122,14 @@ impl Search {
             timeline.update(files, &in_memory);
             timeline.select(self.query.since_unix_ms, self.query.until_unix_ms, self.now_unix_ms);
         }
+
         if !is_active {
             // The board is not recording. A placeholder header for the present makes the time since the last
             // block show as a gap, unless the node stopped cleanly.
             self.later =
                 Some((Header { from_unix_ms: self.now_unix_ms, ..Header::default() }, WantedTimes::NONE));
         }
+
         let sections = |file| has_span.then(|| timeline.of_file(file));
         self.read_file(&in_memory, sections(IN_MEMORY));
         for file in files.iter().rev() {
@@ -140,10 +143,12 @@ impl Search {
                 sections => self.read_file(&file.blocks(), sections),
             }
         }
+
         if self.found.calls.is_empty() && !is_abandoned() {
             timeline.update(files, &in_memory);
             self.found.active = timeline.periods();
         }
+
         let oldest = files.iter().find_map(File::first_head).or(in_memory.first().map(|block| block.head));
         self.finish(oldest.map(|head| head.from_unix_ms))
     }

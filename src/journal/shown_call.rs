@@ -90,6 +90,7 @@ impl CallFormatter {
                 self.bytes += fields.iter().map(field_bytes).sum::<usize>();
                 let [before, after] =
                     [before, after].map(|state| state.as_ref().map(|state| self.state(state)));
+
                 match shown.changes.iter_mut().find(|known| known.name == *name && known.subkey == subkey) {
                     Some(known) => {
                         known.after = after;
@@ -179,12 +180,14 @@ pub(super) fn has_text(call: &Call, wanted: &str) -> bool {
         is_in(topic, &text)
             || method_of(message).is_some_and(|method| is_in(topic, &format!("{method}({text})")))
     };
+
     // Match a state's new value, or `before → after`. Matching the old value alone would also find the call
     // after the wanted one.
     let is_in_change = |name: &str, before: Option<&str>, after: Option<&str>| {
         let [before, after] = [before, after].map(|text| text.unwrap_or("nothing"));
         is_in(name, after) || wanted.contains('→') && is_in(name, &format!("{before} → {after}"))
     };
+
     let is_in_effect = |effect: &Effect| match effect {
         Effect::State { name, before, after, .. } => {
             let is_in_field = |FieldChange { path, before, after }: &FieldChange| {
@@ -204,6 +207,7 @@ pub(super) fn has_text(call: &Call, wanted: &str) -> bool {
         }
         Effect::Output(output) => is_in_value(&output.to, &output.value),
     };
+
     let word = if call.refusal.is_some() { "refused" } else { "failed" };
     matches!(&call.outcome, Outcome::Failed(reason) if is_in(word, reason))
         || call.skipped.as_ref().is_some_and(|reason| is_in("skipped", reason))

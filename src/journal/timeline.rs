@@ -92,6 +92,7 @@ impl Timeline {
     pub(super) fn select(&mut self, since_unix_ms: Option<u64>, until_unix_ms: Option<u64>, now_ms: u64) {
         let since = since_unix_ms.unwrap_or(0);
         let until = until_unix_ms.unwrap_or(u64::MAX);
+
         let mut correction_ms: i64 = 0;
         let mut later: Option<Header> = None;
         for section in self.sections.iter_mut().rev() {
@@ -102,6 +103,7 @@ impl Timeline {
                 Some(later) => correction_ms += section.last.step_before(&later).unwrap_or(0),
                 None => correction_ms = 0,
             }
+
             // A time that was recorded in the future by a clock that was later corrected does not count as
             // recent.
             let recorded_until = if correction_ms == 0 { until } else { until_unix_ms.unwrap_or(now_ms) };
@@ -109,6 +111,7 @@ impl Timeline {
                 since.saturating_sub_signed(correction_ms)..=until.saturating_sub_signed(correction_ms);
             section.wanted = WantedTimes([since..=recorded_until, corrected]);
         }
+
         // Distrust times more than a day in the future. Otherwise a run that ended with its clock far ahead
         // would make all later calls count as part of the queried period.
         let credible_until = now_ms.max(since).saturating_add(DAY_MS);
