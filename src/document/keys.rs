@@ -38,6 +38,7 @@ pub fn value_type(fields: &mut Fields<'_>, format: Option<Format>, report: &mut 
         return (format == Some(Format::Json)).then(|| JSON_TYPENAME.into());
     };
     let text = fields::text(node, report)?;
+
     let allowed: &[&str] = match format? {
         Format::Raw => &BUILTINS,
         Format::Text => &[String::TYPENAME],
@@ -48,6 +49,7 @@ pub fn value_type(fields: &mut Fields<'_>, format: Option<Format>, report: &mut 
     if text == RECORD_TYPENAME || allowed.contains(&text) || !is_builtin && format != Some(Format::Number) {
         return Some(text.into());
     }
+
     let (message, help) = match format? {
         Format::Raw => (format!("there is no built-in type `{text}`"), suggest::help(text, BUILTINS)),
         Format::Number => (
