@@ -41,6 +41,7 @@ impl<'a> Method<'a> {
             ["on", "on_schedule", "on_request", "on_message", "on_window", "then"]
                 .map(|name| take(&mut function.attrs, name));
         let stored = stored_name(&mut function.attrs, &function.sig.ident)?;
+
         let mut inputs = Vec::new();
         for (kind, attributes) in
             [("Topic", &topics), ("Schedule", &schedules), ("Request", &requests), ("Message", &messages)]
@@ -52,6 +53,7 @@ impl<'a> Method<'a> {
         if function.sig.receiver().is_none() && inputs.is_empty() && windows.is_empty() && thens.is_empty() {
             return Ok(None);
         }
+
         check_signature(&function.sig)?;
         let mut parameters = parameters_of(&function.sig);
         let takes_cx = parameters.first().is_some_and(|first| last_name(&first.written) == "Cx");
@@ -59,6 +61,7 @@ impl<'a> Method<'a> {
             parameters.remove(0);
         }
         parameters.iter().try_for_each(Parameter::check)?;
+
         let mut method = Self { function, own, stored, inputs, takes_cx, parameters };
         if let Some(attribute) = thens.first() {
             method.first_parameter(attribute, "the answer, as in `answer: Answer<u32>`")?.role = Role::Answer;
