@@ -43,6 +43,7 @@ impl Subscription {
         if self.price.is_some() {
             return Reply::now("running already");
         }
+
         self.price = Some(price);
         self.failures = 0;
         let now = cx.now().timestamp();
@@ -50,6 +51,7 @@ impl Subscription {
             cx.at(paid_until, cx.me().charge());
             return Reply::now("resumed");
         }
+
         self.paid_until = Some(now);
         self.charge(cx)
     }

@@ -91,6 +91,7 @@ fn on_still_warm(context: &mut Context<'_>, patience: Duration) -> Result<(), Fu
     if WARMTH.get(context)? != Some(Warmth::Warm) {
         return Ok(());
     }
+
     WARMTH.set(context, Warmth::Alarmed)?;
     let alarms = ALARMS.update(context, |alarms| alarms.unwrap_or(0) + 1)?;
     let celsius = STATISTICS.get_or_default(context)?.last;

@@ -57,6 +57,7 @@ mod tests {
         let effects = harness.invoke(&at("kitchen"), 9.0).unwrap();
         assert!(matches!(&effects.delayed[..], [DelayedEffect::Send { delay, .. }] if *delay == PATIENCE));
         assert!(harness.invoke(&at("kitchen"), 9.5).unwrap().delayed.is_empty());
+
         let effects = harness.invoke(&at("kitchen"), 5.0).unwrap();
         assert!(matches!(&effects.delayed[..], [DelayedEffect::Cancel { token }] if token == TOKEN));
         let effects = harness.invoke(&at("kitchen"), StillWarm).unwrap();
@@ -90,6 +91,7 @@ mod tests {
         let run = Run::new(module(), YAML).unwrap();
         let run =
             readings.fold(run, |run, celsius| run.publish("fridge/cellar/temperature", celsius.to_string()));
+
         run.check(|outcome| {
             let published = outcome.texts("fridge/cellar/statistics");
             let is_right =
@@ -113,6 +115,7 @@ mod tests {
             }
             other => Err(format!("{other:?}")),
         };
+
         Run::new(module(), YAML)
             .unwrap()
             .without(Trouble::ClockJump)

@@ -138,6 +138,7 @@ fn on_result(context: &mut Context<'_>, result: OperationResult) -> Result<(), F
     let Step::Charging { failed, unknown } = order.step else {
         return Err("the processor answers what it was not asked".into());
     };
+
     match result.outcome {
         OperationOutcome::Success(_) => {
             let attempts = failed + unknown + 1;
@@ -217,11 +218,13 @@ mod tests {
         let mut shop = Shop::new();
         shop.tell(Reserved::Yes);
         assert_eq!(key(shop.tell(ChargeNow)), "17");
+
         let failed = shop.told(OperationOutcome::Failure("busy".into()));
         assert!(matches!(&failed.delayed[..], [DelayedEffect::Send { delay, .. }] if *delay == PAUSE));
         assert!(failed.operations.is_empty());
         assert_eq!(key(shop.tell(ChargeNow)), "17");
         assert_eq!(key(shop.told(OperationOutcome::Unknown)), "17");
+
         let paid = shop.told(OperationOutcome::Success("receipt".into()));
         assert_eq!(outcome(paid).as_deref(), Some("paid 5 attempts 3 unknown 1"));
     }
@@ -236,10 +239,12 @@ mod tests {
     fn a_cancelled_order_is_not_charged_and_frees_the_credit() {
         let mut shop = Shop::new();
         shop.tell(Reserved::Yes);
+
         let cancelled = shop.tell(Withdraw {});
         assert_eq!(outcome(cancelled).as_deref(), Some("cancelled"));
         assert!(matches!(&cancelled.delayed[..], [DelayedEffect::Cancel { token }] if token == TOKEN));
         assert_eq!(cancelled.messages[0].argument.get::<Release>().unwrap(), Release { cents: 5 });
+
         // On Flink, the trigger may already have been due.
         assert!(shop.tell(ChargeNow).operations.is_empty());
     }

@@ -70,6 +70,7 @@ impl Processor {
         if mood == Mood::Busy {
             return Err(FunctionError::new("the processor is busy"));
         }
+
         self.charge_once(charge)?;
         if mood == Mood::AnswerLost {
             return Err(FunctionError::new("the connection broke"));
@@ -84,6 +85,7 @@ impl Processor {
         let line = format!("called {}", charge.idempotency_key);
         let before = self.lines()?.iter().filter(|earlier| **earlier == line).count();
         self.append(&line)?;
+
         let key: usize = charge.idempotency_key.bytes().map(usize::from).sum();
         Ok(match (key + before) % 5 {
             0 => Mood::Busy,
@@ -125,6 +127,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let book = directory.path().join("book");
         let processor = Processor { book, is_forgetful, writing: Mutex::new(()) };
+
         let keys = (0..5).map(|key| key.to_string());
         let mut counts = Vec::new();
         for idempotency_key in keys {

@@ -56,6 +56,7 @@ fn on_app(context: &mut Context<'_>, says: DriverSays) -> Result<(), FunctionErr
             _ => Err("a driver whose place is not known".into()),
         };
     };
+
     match (says, known.duty) {
         (DriverSays::At { place }, Duty::Free) => {
             context.send(known.place.cell()?, Presence::Leave)?;
@@ -88,8 +89,10 @@ fn on_offer(context: &mut Context<'_>, offer: Offer) -> Result<(), FunctionError
     let Some(Known { place, duty: Duty::Free }) = KNOWN.get(context)? else {
         return context.reply(Answer::Declined);
     };
+
     // It may have entered another cell since it was named.
     context.send(place.cell()?, Presence::Leave)?;
+
     let ride = ride.id().to_owned();
     let own = context.self_address().clone();
     context.send_after_with_token(*OFFER, own, OfferOver { ride: ride.clone() }, TOKEN)?;
@@ -168,6 +171,7 @@ mod tests {
         assert_eq!(answers(bob.offered("cid-1")), [Answer::Declined]);
         assert_eq!(answers(bob.accepts("ann-1")), [Answer::Accepted]);
         assert_eq!(answers(bob.offered("cid-2")), [Answer::Declined]);
+
         let end = bob.says(DriverSays::DropOff { ride: "ann-1".to_owned(), place: HERE });
         assert_eq!(answers(end), [Answer::DroppedOff]);
         assert_eq!(bob.offered("cid-3").egress.len(), 1);

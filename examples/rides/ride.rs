@@ -61,6 +61,7 @@ fn on_found(context: &mut Context<'_>, found: Found) -> Result<(), FunctionError
     let Some(driver) = &found.driver else {
         return search(context, ride, cell + 1);
     };
+
     context.send(Address::new(DRIVER, driver)?, Offer { from: ride.from, to: ride.to })?;
     step(context, ride, Step::Offered)
 }

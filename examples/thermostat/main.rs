@@ -85,6 +85,7 @@ fn on_reading(context: &mut Context<'_>, celsius: f64) -> Result<(), FunctionErr
     let mut newest = LAST_HOUR.get(context, &share)?.unwrap_or_default();
     newest = Share { sum: newest.sum + celsius, count: newest.count + 1 };
     LAST_HOUR.set(context, &share, newest)?;
+
     let all = LAST_HOUR.values(context)?;
     let sum: f64 = all.iter().map(|share| share.sum).sum();
     let count: u32 = all.iter().map(|share| share.count).sum();
@@ -172,6 +173,7 @@ mod tests {
                 other => Err(format!("{other:?}")),
             }
         };
+
         let run = run().without(Trouble::LostSession);
         let run = (0..20).fold(run, |run, _| run.publish("zigbee2mqtt/kitchen", ZIGBEE));
         run.check(is_told_once).seeds(0..30).unwrap();
