@@ -207,7 +207,8 @@ fn comments_are_narrow_and_stand_alone() {
 #[test]
 fn sentences_name_their_actor() {
     let mut wrong = Vec::new();
-    let files = rust_files().chain(files_under(&root().join("docs"), "md")).chain([root().join("README.md")]);
+    let in_root = ["README.md", "CONTRIBUTING.md", "SECURITY.md"].map(|name| root().join(name));
+    let files = rust_files().chain(files_under(&root().join("docs"), "md")).chain(in_root);
     for path in files.filter(|path| !is_frozen(path) && !path.ends_with("tidy.rs")) {
         for (index, line) in read(&path).to_lowercase().lines().enumerate() {
             if line.split(|letter| !is_word(letter)).any(|word| HIDDEN_ACTORS.contains(&word)) {
@@ -229,7 +230,7 @@ fn links_in_the_documents_lead_somewhere() {
     let documents = ["benches", "boards", "cross", "docs", "examples", "tests"]
         .into_iter()
         .flat_map(|name| files_under(&root().join(name), "md"))
-        .chain(["README.md", "CHANGELOG.md"].map(|name| root().join(name)));
+        .chain(["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"].map(|name| root().join(name)));
     for path in documents {
         let text = read(&path);
         let dead = links_in(&text).filter(|link| !link.contains("://") && !leads_somewhere(&path, link));
@@ -245,7 +246,9 @@ fn pages_that_the_sources_name_exist() {
     for path in rust_files().filter(|path| !is_frozen(path)) {
         let text = read(&path);
         let words = text.split(|letter| !is_word(letter) && !"/.#-".contains(letter));
-        let pages = words.filter(|word| word.starts_with("docs/") && word.contains(".md"));
+        let pages = words.filter(|word| {
+            word.starts_with("docs/") && word.contains(".md") || word.starts_with("CONTRIBUTING.md")
+        });
         let dead =
             pages.filter(|page| !leads_somewhere(&root().join("README.md"), page.trim_end_matches('.')));
         wrong.extend(dead.map(|page| format!("{}: {page}", path.display())));

@@ -26,7 +26,14 @@ PICTURES = {".png", ".svg"}
 # The text, the path and the anchor of a link to another file of the repository.
 LINK = re.compile(r"\[([^\]]*)\]\(([^):#\s]+)(#[^)]*)?\)")
 # The weight of a page in the search, by the start of its path. Other pages have the weight 1.
-WEIGHTS = {"docs/guide/": 2, "docs/reference/": 2, "docs/internals/": 0.02, "tests/": 0.02, "CHANGELOG": 0.02}
+WEIGHTS = {
+    "docs/guide/": 2,
+    "docs/reference/": 2,
+    "docs/internals/": 0.02,
+    "tests/": 0.02,
+    "CHANGELOG": 0.02,
+    "CONTRIBUTING": 0.02,
+}
 
 
 def on_config(config: MkDocsConfig) -> None:

@@ -17,7 +17,7 @@
 //!
 //! Invariant: a connector sends and acknowledges nothing of an epoch before the epoch is committed.
 //!
-//! docs/internals/CONTRIBUTING.md has the steps for a new kind,
+//! CONTRIBUTING.md has the steps for a new kind,
 //! docs/internals/decisions/0018-one-seam-for-connectors.md the reasons.
 
 mod answers;
