@@ -91,6 +91,10 @@ impl Fetched {
             self.batch_end = None;
             let Some(mut batch) = Batch::take(&mut self.batches)? else { return Ok(None) };
             self.batch_end = Some(batch.end);
+            if batch.attributes & CONTROL != 0 {
+                // A marker ends its transaction, so the producer's later batches are not part of it.
+                self.aborted.retain(|aborted| !batch.is_in_transaction(*aborted));
+            }
             if self.is_hidden(&batch) || batch.end <= *next {
                 batch.records.clear();
             } else if let codec @ 1.. = batch.attributes & CODEC {
@@ -112,13 +116,12 @@ impl Fetched {
     }
 
     /// I4: whether the batch is a transaction's marker, or belongs to an aborted transaction.
-    fn is_hidden(&mut self, batch: &Batch) -> bool {
-        let covers = |&(producer, first): &(i64, i64)| producer == batch.stamp.producer && first < batch.end;
+    fn is_hidden(&self, batch: &Batch) -> bool {
         if batch.attributes & CONTROL != 0 {
-            self.aborted.retain(|aborted| !covers(aborted));
             return true;
         }
-        batch.attributes & TRANSACTIONAL != 0 && self.aborted.iter().any(covers)
+        batch.attributes & TRANSACTIONAL != 0
+            && self.aborted.iter().any(|aborted| batch.is_in_transaction(*aborted))
     }
 }
 
@@ -184,6 +187,11 @@ impl Batch {
             latest_time_ms,
             records: body.slice(4..),
         }))
+    }
+
+    /// Whether the batch belongs to the open transaction that `producer` began at the offset `first`.
+    fn is_in_transaction(&self, (producer, first): (i64, i64)) -> bool {
+        producer == self.stamp.producer && first < self.end
     }
 
     fn take_record(&mut self) -> Option<Record> {

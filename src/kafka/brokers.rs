@@ -220,7 +220,7 @@ impl Brokers {
 
     /// The leader of a partition if it is ready for a request. Connects to it if necessary.
     pub(super) fn idle_leader(&mut self, of: &TopicPartition) -> Option<i32> {
-        self.leader(of).map(|(id, _)| id).filter(|id| self.is_free(*id))
+        self.leader(of).map(|(id, _)| id).filter(|id| self.prepare_channel(*id))
     }
 
     /// The coordinator of a group if it is ready for a request. Looks for it if necessary.
@@ -228,7 +228,7 @@ impl Brokers {
         if self.coordinator.is_none() && self.paused_until.is_none() {
             self.ask_any(now, Request::FindCoordinator(group.to_owned()));
         }
-        self.coordinator.filter(|id| self.is_free(*id))
+        self.coordinator.filter(|id| self.prepare_channel(*id))
     }
 
     pub(super) fn ask_for_producer_id(&mut self, now: Instant) {
@@ -372,7 +372,8 @@ impl Brokers {
         self.channels.iter().find(|(_, channel)| channel.number() == Some(connection)).map(|(id, _)| *id)
     }
 
-    fn is_free(&mut self, id: i32) -> bool {
+    /// Opens the channel to the broker `id` if it is closed. Returns whether it is free for a request.
+    fn prepare_channel(&mut self, id: i32) -> bool {
         self.channels.get_mut(&id).is_some_and(|channel| {
             channel.open(&mut self.sockets);
             channel.is_free()
