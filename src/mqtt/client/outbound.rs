@@ -184,7 +184,7 @@ impl Outbound {
             sent.filter(|(_, entry)| entry.state == State::Open && entry.of.qos.is_some()).last();
         let verdict = self.suspects.on_connection_lost(unanswered.map(|(number, _)| number + 1));
         if let Verdict::Guilty(number) = verdict
-            && !self.learned.is_qos_to_blame(wire.protocol, self.qos_of(number))
+            && !self.learned.try_lower_qos(wire.protocol, self.qos_of(number))
         {
             let reason = format!(
                 "this record was sent {STRIKES_MAX} times with no other record in flight, and each time the \

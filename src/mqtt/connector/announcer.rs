@@ -170,7 +170,7 @@ impl Announcer {
         worker: &mut dyn KeyApi,
     ) -> Vec<OutboxRecord> {
         let mut records = Vec::new();
-        if !self.is_new(now, xxh3_64(topic.as_bytes()), incarnation) {
+        if !self.cache_topic(now, xxh3_64(topic.as_bytes()), incarnation) {
             return records;
         }
         let Role::Egress(egress) = &self.config.role else { return records };
@@ -265,7 +265,7 @@ impl Announcer {
     }
 
     /// Caches a topic. Returns whether it was missing from the cache.
-    fn is_new(&mut self, now: Instant, topic: u64, incarnation: u64) -> bool {
+    fn cache_topic(&mut self, now: Instant, topic: u64, incarnation: u64) -> bool {
         if self.known.len() >= TOPICS_KNOWN_MAX.get() {
             self.known.clear();
         }

@@ -76,7 +76,7 @@ impl LearnedLimits {
     /// Called when the broker disconnects every time one record is sent with `qos`. Returns whether the QoS
     /// may be the cause; the record is then retried with QoS 1. If that fails too, the record is the cause
     /// and QoS 2 is restored.
-    pub(super) fn is_qos_to_blame(&mut self, protocol: Protocol, qos: Option<Qos>) -> bool {
+    pub(super) fn try_lower_qos(&mut self, protocol: Protocol, qos: Option<Qos>) -> bool {
         if std::mem::take(&mut self.is_guess) {
             self.qos_max = Qos::ExactlyOnce;
             return false;

@@ -149,9 +149,9 @@ impl Queue {
     pub(crate) fn send(&mut self, writer: &mut Writer, context: &mut ListenerContext<'_>) -> u64 {
         let mut discarded = 0;
         while writer.has_room() {
-            // Call `is_ready` before `first_unsent`: it reads storage, and may find that the oldest records
-            // were dropped.
-            let is_ready = self.is_ready(writer, context);
+            // Call `prepare_next` before `first_unsent`: it reads storage, and may find that the oldest
+            // records were dropped.
+            let is_ready = self.prepare_next(writer, context);
             let precedes = self.unnumbered.first_precedes(context.state.committed);
             let is_unnumbered_first = precedes.is_some_and(|number| number <= self.first_unsent());
 
@@ -402,7 +402,9 @@ impl Queue {
         stored_bytes
     }
 
-    fn is_ready(&mut self, writer: &Writer, context: &mut ListenerContext<'_>) -> bool {
+    /// Loads the next entry from storage if necessary, and requests the commit that must precede the reuse of
+    /// its packet id. Returns whether the entry may be sent now.
+    fn prepare_next(&mut self, writer: &Writer, context: &mut ListenerContext<'_>) -> bool {
         if self.is_unread() && (!context.may_read_page() || self.read_page(context).is_none()) {
             return false;
         }
