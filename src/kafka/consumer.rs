@@ -345,30 +345,7 @@ impl Consumer {
                 let offset = part.offset.min(partition.next);
                 self.move_to(&part.of, offset, worker);
             }
-            (Action::Fetch { .. }, 0, _) => {
-                partition.end = Some(part.high_watermark);
-                partition.set_readable_end(part.offset);
-                partition.wanted_end = None;
-                partition.is_suspect = false;
-                partition.end_at_start = Some(partition.end_at_start.unwrap_or(part.offset).min(part.offset));
-                let since = partition.held_up.filter(|it| it.0 == part.offset).map_or(now, |it| it.1);
-                partition.held_up = (part.offset < part.high_watermark).then_some((part.offset, since));
-                if part.records.is_empty() && partition.held_up.is_some() && now >= since + TRANSACTION_TIME {
-                    let text = format!(
-                        "an open transaction blocks partition {} of `{}` at offset {}",
-                        part.of.partition, part.of.topic, part.offset
-                    );
-                    self.brokers.report(now, &part.of, AlarmKind::KafkaTransaction, text);
-                } else if part.records.is_empty() {
-                    self.brokers.clear_problem(&part.of);
-                } else if self.intake != Intake::Closed
-                    && self.stop_deadline.is_none()
-                    && let Some(index) = self.config.topics.iter().rposition(|it| it.name == part.of.topic)
-                {
-                    partition.is_busy = true;
-                    self.queue.push_back((part.of, Fetched::new(part.records, part.aborted), index));
-                }
-            }
+            (Action::Fetch { .. }, 0, _) => self.on_fetched(part),
             (Action::Fetch { .. }, code::OFFSET_OUT_OF_RANGE, _) => {
                 partition.seek = Some(Seek::Time(EARLIEST));
                 partition.last_epoch = None;
@@ -388,6 +365,36 @@ impl Consumer {
                 }
                 self.brokers.retry(now, &part);
             }
+        }
+    }
+
+    /// Handles a successful fetch: notes where the partition ends, and queues its records for the worker.
+    fn on_fetched(&mut self, part: Part) {
+        let now = self.now;
+        let Some(partition) = self.partitions.get_mut(&part.of) else { return };
+
+        partition.end = Some(part.high_watermark);
+        partition.set_readable_end(part.offset);
+        partition.wanted_end = None;
+        partition.is_suspect = false;
+        partition.end_at_start = Some(partition.end_at_start.unwrap_or(part.offset).min(part.offset));
+        let since = partition.held_up.filter(|it| it.0 == part.offset).map_or(now, |it| it.1);
+        partition.held_up = (part.offset < part.high_watermark).then_some((part.offset, since));
+
+        if part.records.is_empty() && partition.held_up.is_some() && now >= since + TRANSACTION_TIME {
+            let text = format!(
+                "an open transaction blocks partition {} of `{}` at offset {}",
+                part.of.partition, part.of.topic, part.offset
+            );
+            self.brokers.report(now, &part.of, AlarmKind::KafkaTransaction, text);
+        } else if part.records.is_empty() {
+            self.brokers.clear_problem(&part.of);
+        } else if self.intake != Intake::Closed
+            && self.stop_deadline.is_none()
+            && let Some(index) = self.config.topics.iter().rposition(|it| it.name == part.of.topic)
+        {
+            partition.is_busy = true;
+            self.queue.push_back((part.of, Fetched::new(part.records, part.aborted), index));
         }
     }
 

@@ -310,17 +310,7 @@ impl Producer {
             }
             (Action::Produce, error) if lane.is_unfit(error) => {
                 if let Some(record) = lane.split() {
-                    let mut text =
-                        format!("Kafka refuses the record for `{}`: {}", of.topic, describe(error));
-                    if error == code::MESSAGE_TOO_LARGE {
-                        let bytes = record.wire_bytes();
-                        text += &format!(
-                            ". Its size is about {bytes} bytes; raise the topic's `max.message.bytes`"
-                        );
-                    }
-                    worker.dead_letter(record.letter(&of.topic), Reason::new(DeadLetterKind::Refused, text));
-                    self.refused += 1;
-                    self.finish(&record);
+                    self.dead_letter(&record, of, error, worker);
                 }
             }
             (Action::Produce, error) if code::STAMP_REFUSED.contains(&error) => {
@@ -348,6 +338,19 @@ impl Producer {
         if self.lanes.get(of).is_some_and(|lane| lane.is_empty() || !delivered.is_empty()) {
             self.brokers.clear_problem(of);
         }
+    }
+
+    /// Makes a dead letter of a record that Kafka refuses with the code `error`.
+    fn dead_letter(&mut self, record: &Record, of: &TopicPartition, error: i16, worker: &mut dyn WorkerApi) {
+        let mut text = format!("Kafka refuses the record for `{}`: {}", of.topic, describe(error));
+        if error == code::MESSAGE_TOO_LARGE {
+            let bytes = record.wire_bytes();
+            text += &format!(". Its size is about {bytes} bytes; raise the topic's `max.message.bytes`");
+        }
+
+        worker.dead_letter(record.letter(&of.topic), Reason::new(DeadLetterKind::Refused, text));
+        self.refused += 1;
+        self.finish(record);
     }
 
     /// Sends each idle broker one request for the partitions that it leads. If they need different kinds of

@@ -92,16 +92,9 @@ impl Consumer {
             < self.brokers.sockets.answer_bytes_max / 2;
 
         for (id, mut partitions) in led {
-            let time_of = |partition: &Partition| match partition.seek {
-                _ if partition.is_busy => None,
-                Some(Seek::Time(time)) => Some(time),
-                Some(Seek::Back) => Some(LATEST),
-                Some(Seek::Group) | None => None,
-            };
-
             let is_partial = partitions.iter().any(|(_, partition)| partition.is_busy);
-            let action = if partitions.iter().any(|(_, partition)| time_of(partition).is_some()) {
-                partitions.retain(|(_, partition)| time_of(partition).is_some());
+            let action = if partitions.iter().any(|(_, partition)| time_to_look_up(partition).is_some()) {
+                partitions.retain(|(_, partition)| time_to_look_up(partition).is_some());
                 Action::ListOffsets { is_read_committed }
             } else if self.intake != Intake::Closed
                 && has_room
@@ -135,16 +128,31 @@ impl Consumer {
             };
 
             let part = |(of, partition): (&TopicPartition, &mut Partition)| {
-                let part = match (time_of(partition), partition.identity.unchecked_offset()) {
-                    (Some(time), _) => Part::at(of, time),
-                    (None, Some(offset)) => Part::at(of, offset),
-                    (None, None) => Part { last_epoch: partition.last_epoch, ..Part::at(of, partition.next) },
-                };
+                let part = request_part(of, partition);
                 partition.is_busy = true;
                 part
             };
             self.brokers.ask_about(self.now, id, action, partitions.into_iter().map(part).collect());
         }
+    }
+}
+
+/// The time for which the partition needs an offset from its leader, unless the partition is busy.
+fn time_to_look_up(partition: &Partition) -> Option<i64> {
+    match partition.seek {
+        _ if partition.is_busy => None,
+        Some(Seek::Time(time)) => Some(time),
+        Some(Seek::Back) => Some(LATEST),
+        Some(Seek::Group) | None => None,
+    }
+}
+
+/// The partition's entry in a request to its leader: a time to look up, or an offset to fetch from.
+fn request_part(of: &TopicPartition, partition: &Partition) -> Part {
+    match (time_to_look_up(partition), partition.identity.unchecked_offset()) {
+        (Some(time), _) => Part::at(of, time),
+        (None, Some(offset)) => Part::at(of, offset),
+        (None, None) => Part { last_epoch: partition.last_epoch, ..Part::at(of, partition.next) },
     }
 }
 
