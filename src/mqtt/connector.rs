@@ -244,6 +244,38 @@ impl MqttConnector {
             records::dead_letter_shared(record, reason, worker);
         }
     }
+
+    /// Handles all pending outputs of the session.
+    fn drain_session(&mut self, worker: &mut dyn WorkerApi) {
+        while let Some(output) = self.session.poll_output() {
+            match output {
+                SessionOutput::Publish(publish) => self.receive(publish, None, worker),
+                SessionOutput::Oversized { publish, bytes } => self.receive(publish, Some(bytes), worker),
+                SessionOutput::Refused { record, reason, scope } => {
+                    self.on_refused(record, &reason, scope, worker)
+                }
+                SessionOutput::Connect { connection } => {
+                    worker.peer().request(SocketRequest::Connect { connection })
+                }
+                SessionOutput::Transmit { connection, bytes } => {
+                    worker.peer().request(SocketRequest::Transmit { connection, bytes });
+                }
+                SessionOutput::Close { connection } => {
+                    worker.peer().request(SocketRequest::Close { connection })
+                }
+                SessionOutput::SessionEntry { number, deadline, key, value } => {
+                    worker.peer().append(number, deadline, key, value);
+                }
+                SessionOutput::GiveWay { until } => worker.peer().give_way(until),
+                SessionOutput::Leave { locations } => {
+                    let formers = self.current.formers(self.config.name.as_str(), &locations);
+                    worker.peer().leave(Parcel::new(formers));
+                }
+                SessionOutput::Event(event) => worker.event(event.kind, &event.text),
+                SessionOutput::Stopped => self.is_stopped = true,
+            }
+        }
+    }
 }
 
 impl Connector for MqttConnector {
@@ -299,34 +331,7 @@ impl Connector for MqttConnector {
             self.session.offer_report(now, *report);
         }
 
-        while let Some(output) = self.session.poll_output() {
-            match output {
-                SessionOutput::Publish(publish) => self.receive(publish, None, worker),
-                SessionOutput::Oversized { publish, bytes } => self.receive(publish, Some(bytes), worker),
-                SessionOutput::Refused { record, reason, scope } => {
-                    self.on_refused(record, &reason, scope, worker)
-                }
-                SessionOutput::Connect { connection } => {
-                    worker.peer().request(SocketRequest::Connect { connection })
-                }
-                SessionOutput::Transmit { connection, bytes } => {
-                    worker.peer().request(SocketRequest::Transmit { connection, bytes });
-                }
-                SessionOutput::Close { connection } => {
-                    worker.peer().request(SocketRequest::Close { connection })
-                }
-                SessionOutput::SessionEntry { number, deadline, key, value } => {
-                    worker.peer().append(number, deadline, key, value);
-                }
-                SessionOutput::GiveWay { until } => worker.peer().give_way(until),
-                SessionOutput::Leave { locations } => {
-                    let formers = self.current.formers(self.config.name.as_str(), &locations);
-                    worker.peer().leave(Parcel::new(formers));
-                }
-                SessionOutput::Event(event) => worker.event(event.kind, &event.text),
-                SessionOutput::Stopped => self.is_stopped = true,
-            }
-        }
+        self.drain_session(worker);
 
         let is_wanted = self.session.wants_bytes();
         if std::mem::replace(&mut self.is_read, is_wanted) != is_wanted {

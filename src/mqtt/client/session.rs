@@ -224,17 +224,7 @@ impl Session {
             ConnectorInput::Connected { connection } => self.on_connected(now, connection),
             ConnectorInput::Received { connection, bytes } => {
                 if self.connection() == Some(connection) {
-                    self.liveness.on_bytes_moved(now);
-                    self.reader.push(&bytes);
-                    self.read_packets(now);
-                    if self.wire.connection.is_some() && !self.listens_first {
-                        self.losses.on_heard(now);
-                    }
-                    // A partly received large record may delay the broker's acknowledgements, so count it as
-                    // progress.
-                    if self.reader.has_bytes() {
-                        self.liveness.on_records_moved(now);
-                    }
+                    self.on_received(now, &bytes);
                 }
             }
             ConnectorInput::Moved { connection } => {
@@ -521,6 +511,20 @@ impl Session {
         }
     }
 
+    fn on_received(&mut self, now: Instant, bytes: &[u8]) {
+        self.liveness.on_bytes_moved(now);
+        self.reader.push(bytes);
+        self.read_packets(now);
+
+        if self.wire.connection.is_some() && !self.listens_first {
+            self.losses.on_heard(now);
+        }
+        // A partly received large record may delay the broker's acknowledgements, so count it as progress.
+        if self.reader.has_bytes() {
+            self.liveness.on_records_moved(now);
+        }
+    }
+
     fn read_packets(&mut self, now: Instant) {
         while self.connection().is_some() && self.wants_bytes() {
             if self.reader.is_skipping() {
@@ -597,21 +601,24 @@ impl Session {
                     self.identity.on_changed(now);
                 }
             }
-            Packet::PingResp if self.catch_up.is_probing() => {
-                self.liveness.end_wait();
-                self.catch_up.on_probe_answered(now, self.held.count(), self.config.receive_maximum);
-            }
-            Packet::PingResp => {
-                self.liveness.end_wait();
-                let is_quiet = self.inbound.on_pong(now, self.held.is_empty());
-                if self.subscriptions.on_pong(now, is_quiet, &mut self.wire) {
-                    self.identity.on_changed(now);
-                }
-            }
+            Packet::PingResp => self.on_pingresp(now),
             Packet::Disconnect { reason } => self.on_disconnect(now, reason),
             other => {
                 self.give_up(now, PROTOCOL_ERROR, format!("the broker sent an unexpected {}", other.name()))
             }
+        }
+    }
+
+    fn on_pingresp(&mut self, now: Instant) {
+        self.liveness.end_wait();
+        if self.catch_up.is_probing() {
+            self.catch_up.on_probe_answered(now, self.held.count(), self.config.receive_maximum);
+            return;
+        }
+
+        let is_quiet = self.inbound.on_pong(now, self.held.is_empty());
+        if self.subscriptions.on_pong(now, is_quiet, &mut self.wire) {
+            self.identity.on_changed(now);
         }
     }
 

@@ -131,26 +131,8 @@ impl Server {
                     accepted.writer.on_drained();
                 }
             }
-            Input::Closed { connection } => {
-                match self
-                    .sessions
-                    .touch_connected(connection)
-                    .and_then(|session| session.connection.as_mut())
-                {
-                    Some(accepted) => accepted.on_closed(),
-                    None => self.handshakes.on_closed(connection, context),
-                }
-            }
-            Input::Interrupted { connection } => match self.sessions.touch_connected(connection) {
-                Some(session) => {
-                    session.on_interrupted(context.now);
-                    if self.dispatcher.roster.is_subscribed(session) {
-                        let first = self.dispatcher.missed.begin();
-                        self.dispatcher.roster.on_interrupted(context.now, session, first);
-                    }
-                }
-                None => self.handshakes.on_closed(connection, context),
-            },
+            Input::Closed { connection } => self.on_closed(connection, context),
+            Input::Interrupted { connection } => self.on_interrupted(connection, context),
         }
     }
 
@@ -164,6 +146,26 @@ impl Server {
             }
         } else {
             self.handshakes.on_received(connection, bytes, context);
+        }
+    }
+
+    fn on_closed(&mut self, connection: ConnectionNumber, context: &mut ListenerContext<'_>) {
+        match self.sessions.touch_connected(connection).and_then(|session| session.connection.as_mut()) {
+            Some(accepted) => accepted.on_closed(),
+            None => self.handshakes.on_closed(connection, context),
+        }
+    }
+
+    fn on_interrupted(&mut self, connection: ConnectionNumber, context: &mut ListenerContext<'_>) {
+        match self.sessions.touch_connected(connection) {
+            Some(session) => {
+                session.on_interrupted(context.now);
+                if self.dispatcher.roster.is_subscribed(session) {
+                    let first = self.dispatcher.missed.begin();
+                    self.dispatcher.roster.on_interrupted(context.now, session, first);
+                }
+            }
+            None => self.handshakes.on_closed(connection, context),
         }
     }
 

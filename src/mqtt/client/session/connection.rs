@@ -91,16 +91,7 @@ impl Session {
         }
 
         self.doubts_until = self.doubts_until.min(now + CONNECT_LATE_MAX);
-        self.peer = peer_of(&self.config, Some(ack));
-        let granted = ack.keep_alive_seconds.map(|seconds| Duration::from_secs(u64::from(seconds)));
-        self.liveness.on_connack(now, granted.unwrap_or(ticks(self.config.keep_alive)));
-        let expiry = self.config.session_expiry.as_secs();
-        if ack.session_expiry_seconds.is_some_and(|granted| u64::from(granted) < expiry) {
-            let text = "the broker keeps the session for less than `sessionExpiry`, so a long outage \
-                        loses records; raise the broker's limit";
-            self.wire.error(AlarmKind::SessionExpiryLowered, text);
-        }
-
+        self.adopt_broker_limits(now, ack);
         self.wire.connection = Some(connection);
         self.subscriptions.connected(now, ack, &mut self.wire);
         self.reports.connected(ack.wants_reports);
@@ -125,6 +116,20 @@ impl Session {
         };
         self.inbound.connected(now);
         self.outbound.connected();
+    }
+
+    /// Applies the limits and the keep-alive that CONNACK grants, and reports a shortened session expiry.
+    fn adopt_broker_limits(&mut self, now: Instant, ack: &ConnAck) {
+        self.peer = peer_of(&self.config, Some(ack));
+        let granted = ack.keep_alive_seconds.map(|seconds| Duration::from_secs(u64::from(seconds)));
+        self.liveness.on_connack(now, granted.unwrap_or(ticks(self.config.keep_alive)));
+
+        let expiry = self.config.session_expiry.as_secs();
+        if ack.session_expiry_seconds.is_some_and(|granted| u64::from(granted) < expiry) {
+            let text = "the broker keeps the session for less than `sessionExpiry`, so a long outage \
+                        loses records; raise the broker's limit";
+            self.wire.error(AlarmKind::SessionExpiryLowered, text);
+        }
     }
 
     /// Starts over with a new broker session (an incarnation): drops the old handshakes, and requeues unsent

@@ -58,15 +58,7 @@ impl Server {
             ControlFlow::Continue(())
         })?;
 
-        let mut lost = 0;
-        for kind in SESSION_KINDS {
-            context.scan(&listener_key(kind, &[]), &[], &mut |key, value| {
-                let has_session = self.recover_key(kind, key, value);
-                lost += u64::from(kind == Kind::Queued && !has_session);
-                ControlFlow::Continue(())
-            })?;
-        }
-
+        let lost = self.recover_keys(context)?;
         retained::measure(context)?;
         self.recover_roster(context)?;
         self.dispatcher.connectors.recover(context)?;
@@ -93,6 +85,19 @@ impl Server {
             self.sessions.touch(session_number);
         }
         Some(())
+    }
+
+    /// Loads the stored keys of all sessions. Returns the number of queued records whose session is gone.
+    fn recover_keys(&mut self, context: &mut ListenerContext<'_>) -> Option<u64> {
+        let mut lost = 0;
+        for kind in SESSION_KINDS {
+            context.scan(&listener_key(kind, &[]), &[], &mut |key, value| {
+                let has_session = self.recover_key(kind, key, value);
+                lost += u64::from(kind == Kind::Queued && !has_session);
+                ControlFlow::Continue(())
+            })?;
+        }
+        Some(lost)
     }
 
     /// Loads one stored filter, queued record or packet id into its session. Returns false, and schedules the

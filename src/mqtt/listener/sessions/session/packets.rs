@@ -99,26 +99,13 @@ impl Session {
                 return Ok(Step::Subscribed(self.subscribe(id, filters, allowance.room, tree, context)));
             }
             Some(Packet::Unsubscribe { id, filters }) => {
-                let named = filters.iter().map(|(filter, _)| filter);
-                let is_removed = |filter: &&SmolStr| self.filters.contains(filter) && !self.declares(filter);
-                let removed = named.filter(is_removed).cloned().collect();
-                let reasons =
-                    filters.iter().map(|(filter, _)| self.unsubscribe(filter, tree, context)).collect();
-                self.answer_filters(Answer { reasons, ..Answer::new(kind::UNSUBACK, id, 0) }, context);
-                return Ok(Step::Unsubscribed(removed));
+                return Ok(Step::Unsubscribed(self.on_unsubscribe(id, &filters, tree, context)));
             }
             Some(Packet::Ping) => {
                 connection.writer.answer(Epoch::default(), Answer::new(kind::PINGRESP, 0, 0), context)
             }
             Some(Packet::Disconnect { reason, expiry_s }) => {
-                if self.expiry_s == 0 && expiry_s.is_some_and(|seconds| seconds > 0) {
-                    return refuse(code::PROTOCOL_ERROR, "a session expiry in a clean session's DISCONNECT");
-                }
-                self.expiry_s =
-                    expiry_s.map_or(self.expiry_s, |seconds| self.granted_expiry_s(seconds, context));
-                if reason == code::SUCCESS {
-                    self.will = None;
-                }
+                self.on_disconnect(reason, expiry_s, context)?;
                 return Ok(Step::Left);
             }
         }
@@ -214,6 +201,24 @@ impl Session {
         Ok(Step::Publish(publish))
     }
 
+    /// Handles DISCONNECT, which may change the session expiry. A normal disconnect discards the will.
+    fn on_disconnect(
+        &mut self,
+        reason: u8,
+        expiry_s: Option<u32>,
+        context: &ListenerContext<'_>,
+    ) -> Result<(), Refusal> {
+        if self.expiry_s == 0 && expiry_s.is_some_and(|seconds| seconds > 0) {
+            return refuse(code::PROTOCOL_ERROR, "a session expiry in a clean session's DISCONNECT");
+        }
+
+        self.expiry_s = expiry_s.map_or(self.expiry_s, |seconds| self.granted_expiry_s(seconds, context));
+        if reason == code::SUCCESS {
+            self.will = None;
+        }
+        Ok(())
+    }
+
     /// Handles SUBSCRIBE: adds the filters, sends SUBACK and queues retained values. Returns the filters that
     /// are new.
     fn subscribe(
@@ -263,6 +268,23 @@ impl Session {
         // cause.
         self.read_retained(context);
         added
+    }
+
+    /// Handles UNSUBSCRIBE, and sends UNSUBACK. Returns the filters that were removed.
+    fn on_unsubscribe(
+        &mut self,
+        id: u16,
+        filters: &[(SmolStr, Options)],
+        tree: &mut FilterTree,
+        context: &mut ListenerContext<'_>,
+    ) -> Vec<SmolStr> {
+        let named = filters.iter().map(|(filter, _)| filter);
+        let is_removed = |filter: &&SmolStr| self.filters.contains(filter) && !self.declares(filter);
+        let removed = named.filter(is_removed).cloned().collect();
+
+        let reasons = filters.iter().map(|(filter, _)| self.unsubscribe(filter, tree, context)).collect();
+        self.answer_filters(Answer { reasons, ..Answer::new(kind::UNSUBACK, id, 0) }, context);
+        removed
     }
 
     fn unsubscribe(&mut self, filter: &str, tree: &mut FilterTree, context: &mut ListenerContext<'_>) -> u8 {
