@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_core::value::Address;
+use fogfun_core::value::{Address, TypeName};
 use fogfun_schedule::rule::{Rule, Sun};
 use fogfun_schedule::zone::Zone;
 use fogfun_schedule::{EARLIEST_MS, Missed, Schedule, SchedulesConfig, Trust};
@@ -118,11 +118,7 @@ fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut Report) -
         (None, None, Some(at)) => (at, read_at(at, offset, location, report)),
         (None, None, None) if is_misspelt => return None,
         _ => {
-            let examples = match report.language(node.begin()) {
-                Language::Yaml => "`cron: '0 7 * * MON-FRI'`, `every: 30 s` or `at: sunset`",
-                Language::Python => r#"`cron="0 7 * * MON-FRI"`, `every=30` (seconds) or `at="sunset"`"#,
-                Language::Rust => r#"`cron = "0 7 * * MON-FRI"`, `every = "30 s"` or `at = "sunset"`"#,
-            };
+            let examples = rule_examples(report.language(node.begin()));
             let help = format!("for example {examples}");
             return report.reject(
                 node.begin(),
@@ -138,14 +134,7 @@ fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut Report) -
     }
 
     let list = targets?;
-    let mut targets = Vec::new();
-    for target in fields::items(list, report)? {
-        let name = fields::type_name(target, report)?;
-        if targets.contains(&name) {
-            return report.reject(target.place, format!("the target `{name}` appears twice"), None);
-        }
-        targets.push(name);
-    }
+    let targets = read_targets(list, report)?;
     let Some(first) = targets.first() else {
         return report.reject(list.place, "`targets` must not be empty", None);
     };
@@ -170,14 +159,40 @@ fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut Report) -
     let rule = rule?;
     let expression = expression.text()?;
     let name = name.unwrap_or(expression).to_owned();
+    let number = schedule_number(&name, expression, &rule, id.as_deref());
+    Some(Schedule { name, number, rule, targets, id, missed })
+}
+
+fn rule_examples(language: Language) -> &'static str {
+    match language {
+        Language::Yaml => "`cron: '0 7 * * MON-FRI'`, `every: 30 s` or `at: sunset`",
+        Language::Python => r#"`cron="0 7 * * MON-FRI"`, `every=30` (seconds) or `at="sunset"`"#,
+        Language::Rust => r#"`cron = "0 7 * * MON-FRI"`, `every = "30 s"` or `at = "sunset"`"#,
+    }
+}
+
+fn read_targets(list: &Yaml, report: &mut Report) -> Option<Vec<TypeName>> {
+    let mut targets = Vec::new();
+    for target in fields::items(list, report)? {
+        let name = fields::type_name(target, report)?;
+        if targets.contains(&name) {
+            return report.reject(target.place, format!("the target `{name}` appears twice"), None);
+        }
+        targets.push(name);
+    }
+    Some(targets)
+}
+
+/// The hash under which a schedule's progress is stored.
+fn schedule_number(name: &str, expression: &str, rule: &Rule, id: Option<&str>) -> u64 {
     let sun = match rule {
         Rule::Sun(Sun { location, offset_ms, .. }) => {
             format!("{} {} {offset_ms}", location.latitude, location.longitude)
         }
         _ => String::new(),
     };
-    let identity = [&name, expression, &sun, id.as_deref().unwrap_or_default()].join("\0");
-    Some(Schedule { name, number: xxh3_64(identity.as_bytes()), rule, targets, id, missed })
+    let identity = [name, expression, &sun, id.unwrap_or_default()].join("\0");
+    xxh3_64(identity.as_bytes())
 }
 
 fn read_cron(node: &Yaml, report: &mut Report) -> Option<Rule> {
