@@ -20,54 +20,9 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Problem> {
             continue;
         }
 
-        let name = &connector.name;
         let place = place_of(connector);
         let since_ms = since.and_then(|since| clock.wall(since));
-        let last_error = connector.last_error.as_deref().unwrap_or_default();
-        let error = without_error_number(connection_cause(last_error, place));
-        let problem = if connector.connection == ConnectionStatus::TakenOver {
-            let text = format!(
-                "Another client uses the client id of {name} at {place}, so this node stays disconnected"
-            );
-            let advice = "Give each node a unique `clientId`, or none, and each site its own `user`. Was the \
-                data directory copied to a second board? If the broker allows a device only one connection, \
-                add `oneSession: true` to the broker's document in module.yaml.";
-            Problem::new(AlarmKind::TakenOver, text, advice)
-        } else if connector.peer.is_some() {
-            let advice = if connector.is_on_demand {
-                "Check that the server is running, and that its address and login are right. The node \
-                 retries automatically. To limit the wait, set `giveUpAfter` (`give_up_after` in Python and \
-                 Rust)."
-            } else {
-                "Check that the server is running, and that its address and login are right. The node \
-                 retries automatically."
-            };
-            Problem::new(AlarmKind::PeerAway, because(format!("{name} cannot reach {place}"), error), advice)
-                .of_connector(name)
-        } else {
-            let text = because(format!("There is no connection to the broker {place}"), error);
-            let advice = if connector.is_id_refused {
-                "The broker refuses this client id. If two boards run as this site, stop one, or give it a \
-                 different user. Otherwise choose a `clientId` that the broker accepts. The node \
-                 reconnects automatically."
-            } else if connector.is_refused {
-                "Check the user name and password. The node reconnects automatically. Messages with QoS 1 or \
-                 2 wait only while the broker keeps the node's session."
-            } else if connector.has_tls_failed {
-                "Correct the certificate, or the TLS files listed in module.yaml. The node reconnects \
-                 automatically. Messages with QoS 1 or 2 wait only while the broker keeps the node's session."
-            } else if place.starts_with("localhost:") {
-                "Check that the broker is running. The node reconnects automatically. Messages with QoS 1 or \
-                 2 wait only while the broker keeps the node's session. To use the built-in broker instead, \
-                 write `address: listener` in each ingress and egress. For Python classes and Rust objects, \
-                 add a listener to module.yaml."
-            } else {
-                "Check that the broker is running and listens for other machines. The node reconnects \
-                 automatically. Messages with QoS 1 or 2 wait only while the broker keeps the node's session."
-            };
-            Problem::new(AlarmKind::Disconnected, text, advice).with_command("fogfun doctor")
-        };
-
+        let problem = of_disconnected(connector);
         let merged = problems.entry(format!("{} {place}", problem.kind)).or_insert(problem);
         merged.since_ms = earlier(merged.since_ms, since_ms);
     }
@@ -87,6 +42,57 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Problem> {
     }
 
     problems.into_values().collect()
+}
+
+/// Describes why an ingress or egress has no connection.
+fn of_disconnected(connector: &ConnectorStatus) -> Problem {
+    let name = &connector.name;
+    let place = place_of(connector);
+    let last_error = connector.last_error.as_deref().unwrap_or_default();
+    let error = without_error_number(connection_cause(last_error, place));
+
+    if connector.connection == ConnectionStatus::TakenOver {
+        let text = format!(
+            "Another client uses the client id of {name} at {place}, so this node stays disconnected"
+        );
+        let advice = "Give each node a unique `clientId`, or none, and each site its own `user`. Was the \
+            data directory copied to a second board? If the broker allows a device only one connection, \
+            add `oneSession: true` to the broker's document in module.yaml.";
+        Problem::new(AlarmKind::TakenOver, text, advice)
+    } else if connector.peer.is_some() {
+        let advice = if connector.is_on_demand {
+            "Check that the server is running, and that its address and login are right. The node \
+             retries automatically. To limit the wait, set `giveUpAfter` (`give_up_after` in Python and \
+             Rust)."
+        } else {
+            "Check that the server is running, and that its address and login are right. The node \
+             retries automatically."
+        };
+        Problem::new(AlarmKind::PeerAway, because(format!("{name} cannot reach {place}"), error), advice)
+            .of_connector(name)
+    } else {
+        let text = because(format!("There is no connection to the broker {place}"), error);
+        let advice = if connector.is_id_refused {
+            "The broker refuses this client id. If two boards run as this site, stop one, or give it a \
+             different user. Otherwise choose a `clientId` that the broker accepts. The node \
+             reconnects automatically."
+        } else if connector.is_refused {
+            "Check the user name and password. The node reconnects automatically. Messages with QoS 1 or \
+             2 wait only while the broker keeps the node's session."
+        } else if connector.has_tls_failed {
+            "Correct the certificate, or the TLS files listed in module.yaml. The node reconnects \
+             automatically. Messages with QoS 1 or 2 wait only while the broker keeps the node's session."
+        } else if place.starts_with("localhost:") {
+            "Check that the broker is running. The node reconnects automatically. Messages with QoS 1 or \
+             2 wait only while the broker keeps the node's session. To use the built-in broker instead, \
+             write `address: listener` in each ingress and egress. For Python classes and Rust objects, \
+             add a listener to module.yaml."
+        } else {
+            "Check that the broker is running and listens for other machines. The node reconnects \
+             automatically. Messages with QoS 1 or 2 wait only while the broker keeps the node's session."
+        };
+        Problem::new(AlarmKind::Disconnected, text, advice).with_command("fogfun doctor")
+    }
 }
 
 /// Returns one problem per broker that has lost the session of an ingress in the last hour.
@@ -143,67 +149,8 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Problem> {
     for connector in status.connectors() {
         for reported in &connector.problems {
             let kind = reported.kind.known().unwrap_or(AlarmKind::KafkaWaits);
-            let advice = match kind {
-                AlarmKind::KafkaGap => GAP_ADVICE,
-                AlarmKind::Restored => {
-                    "Results that the hub had already received count twice there. Correct the hub's state if \
-                     that matters, and then clear this alarm while the node runs."
-                }
-                AlarmKind::KafkaShrunk => {
-                    "Kafka has lost records that this node has already read. Increase the topic's \
-                     replication factor. If you recreated the topic, give the ingress a new id \
-                     (docs/reference/kafka.md). Then accept the loss while the node runs."
-                }
-                AlarmKind::KafkaTransaction => {
-                    "Later records wait until the producer finishes the transaction, or it times out. \
-                     `kafka-transactions.sh find-hanging` finds abandoned transactions."
-                }
-                AlarmKind::KafkaQuota => {
-                    "Raise the quota of this user or `client.id` at Kafka. Waiting results are kept, but \
-                     unread records can still expire in Kafka."
-                }
-                AlarmKind::KafkaBatch => {
-                    "The partition is blocked. Give the node more memory, or skip the batch with `skipTo` \
-                     (docs/reference/kafka.md)."
-                }
-                AlarmKind::ResultsHeld => {
-                    "Point the subscribers at the node, with QoS 1 or 2. Five minutes after its start, the \
-                     node sends the results even if no subscriber is there."
-                }
-                AlarmKind::OtherKind => {
-                    "Give this egress another `id` (`name` in Python), and put the earlier egress back until \
-                     its results are sent. Or drop them with `fogfun messages drop`."
-                }
-                AlarmKind::ResultsRefused => {
-                    "Correct the cause, such as the access list at the receiver, and then retry the dead \
-                     letters. The node retries the waiting results automatically, and nothing is lost. If \
-                     the results are wrong, drop the dead letters: the waiting results then become dead \
-                     letters."
-                }
-                AlarmKind::ResultsLate => {
-                    "The server accepts requests, but seems to hang. Look for the cause in its log. Each \
-                     question waits until its timeout."
-                }
-                _ if clock.age_ms(reported.since_ms) < GRACE_MS => continue,
-                AlarmKind::HttpHeld => {
-                    "Correct the egress's URL, its login or the server; a changed egress needs a restart. \
-                     The node retries automatically, and nothing is lost. To limit the wait, set \
-                     `giveUpAfter` (`give_up_after` in Python and Rust)."
-                }
-                AlarmKind::HttpFailing => {
-                    "Look for the cause in the server's log. The node retries, and nothing is lost. If the \
-                     server will never accept this result, `fogfun dlq add` with the name above makes it a \
-                     dead letter. To automate that, set `refused` or `giveUpAfter` (`give_up_after` in \
-                     Python and Rust)."
-                }
-                _ if connector.flink.is_some() => {
-                    "Run `fogfun flink files`, which creates the topics, or check the user's rights at Kafka. Nothing is lost."
-                }
-                _ => {
-                    "Check the topic and the user's rights at Kafka. The node retries automatically, and \
-                     nothing is lost."
-                }
-            };
+            let age_ms = clock.age_ms(reported.since_ms);
+            let Some(advice) = advice_for(kind, connector, age_ms) else { continue };
 
             let problem = Problem::new(kind, format!("{}: {}", connector.name, reported.text), advice);
             let problem =
@@ -220,6 +167,72 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Problem> {
         }
     }
     problems
+}
+
+/// Returns the advice for a connector's problem; `None` while the problem may still be temporary.
+fn advice_for(kind: AlarmKind, connector: &ConnectorStatus, age_ms: u64) -> Option<&'static str> {
+    let advice = match kind {
+        AlarmKind::KafkaGap => GAP_ADVICE,
+        AlarmKind::Restored => {
+            "Results that the hub had already received count twice there. Correct the hub's state if \
+             that matters, and then clear this alarm while the node runs."
+        }
+        AlarmKind::KafkaShrunk => {
+            "Kafka has lost records that this node has already read. Increase the topic's \
+             replication factor. If you recreated the topic, give the ingress a new id \
+             (docs/reference/kafka.md). Then accept the loss while the node runs."
+        }
+        AlarmKind::KafkaTransaction => {
+            "Later records wait until the producer finishes the transaction, or it times out. \
+             `kafka-transactions.sh find-hanging` finds abandoned transactions."
+        }
+        AlarmKind::KafkaQuota => {
+            "Raise the quota of this user or `client.id` at Kafka. Waiting results are kept, but \
+             unread records can still expire in Kafka."
+        }
+        AlarmKind::KafkaBatch => {
+            "The partition is blocked. Give the node more memory, or skip the batch with `skipTo` \
+             (docs/reference/kafka.md)."
+        }
+        AlarmKind::ResultsHeld => {
+            "Point the subscribers at the node, with QoS 1 or 2. Five minutes after its start, the \
+             node sends the results even if no subscriber is there."
+        }
+        AlarmKind::OtherKind => {
+            "Give this egress another `id` (`name` in Python), and put the earlier egress back until \
+             its results are sent. Or drop them with `fogfun messages drop`."
+        }
+        AlarmKind::ResultsRefused => {
+            "Correct the cause, such as the access list at the receiver, and then retry the dead \
+             letters. The node retries the waiting results automatically, and nothing is lost. If \
+             the results are wrong, drop the dead letters: the waiting results then become dead \
+             letters."
+        }
+        AlarmKind::ResultsLate => {
+            "The server accepts requests, but seems to hang. Look for the cause in its log. Each \
+             question waits until its timeout."
+        }
+        _ if age_ms < GRACE_MS => return None,
+        AlarmKind::HttpHeld => {
+            "Correct the egress's URL, its login or the server; a changed egress needs a restart. \
+             The node retries automatically, and nothing is lost. To limit the wait, set \
+             `giveUpAfter` (`give_up_after` in Python and Rust)."
+        }
+        AlarmKind::HttpFailing => {
+            "Look for the cause in the server's log. The node retries, and nothing is lost. If the \
+             server will never accept this result, `fogfun dlq add` with the name above makes it a \
+             dead letter. To automate that, set `refused` or `giveUpAfter` (`give_up_after` in \
+             Python and Rust)."
+        }
+        _ if connector.flink.is_some() => {
+            "Run `fogfun flink files`, which creates the topics, or check the user's rights at Kafka. Nothing is lost."
+        }
+        _ => {
+            "Check the topic and the user's rights at Kafka. The node retries automatically, and \
+             nothing is lost."
+        }
+    };
+    Some(advice)
 }
 
 /// Reports records that Kafka deleted unread, for ingresses that are not running.

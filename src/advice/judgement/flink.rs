@@ -6,48 +6,7 @@ use super::{AlarmKind, Clock, Problem, Status};
 
 pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     let Some(flink) = status.flink() else { return Vec::new() };
-    let mut problems = Vec::new();
-
-    // Flink's silence is reported only while Kafka is reachable, because a Kafka outage has a separate alarm.
-    let has_kafka =
-        status.connectors().any(|connector| connector.flink.is_some() && connector.is_connected());
-    let is_starting = flink.step == FlinkStep::Check && flink.heard_ms.is_none();
-    let patience_ms = if is_starting { START_MS } else { FlinkStatus::SILENT_MS };
-    if flink.awaits_start {
-        let text = "The held results were discarded with `flink move --discard`, and Flink's job has not \
-            answered since"
-            .to_owned();
-        problems.push(Problem::new(AlarmKind::FlinkSilent, text, AFTER_DISCARD));
-    } else if let Some(since) = flink
-        .silent_since_ms
-        .filter(|since| has_kafka && !flink.has_restarted && clock.age_ms(*since) >= patience_ms)
-    {
-        let advice = match flink.step {
-            FlinkStep::Check => {
-                "Check that Flink's job runs and reaches `fogfun serve`, as start.sh sets it up. If `serve` \
-                 started late, Flink may take minutes to retry; restarting the job is quicker."
-            }
-            FlinkStep::Rest | FlinkStep::States | FlinkStep::Timers => {
-                "Check Flink's job and `fogfun serve`. The node is not accepting messages until the move is \
-                 finished."
-            }
-            _ => {
-                "Check that Flink's job runs, completes checkpoints and reaches `fogfun serve`. Messages \
-                 wait in Kafka. After an outage of `serve`, Flink may take minutes to retry."
-            }
-        };
-
-        // Flink also answers the node's test record late while it works through a backlog. So if anything has
-        // arrived from Flink recently, report it as behind, not as silent.
-        let is_working = flink.heard_ms.is_some_and(|heard| clock.age_ms(heard) < FlinkStatus::SILENT_MS);
-        let problem = match is_working {
-            true => Problem::new(AlarmKind::FlinkBehind, "Flink is more than 20 s behind".to_owned(), BEHIND),
-            false => Problem::new(AlarmKind::FlinkSilent, "Flink does not answer".to_owned(), advice),
-        };
-        problems.extend(
-            (!is_working || flink.has_moved()).then(|| Problem { since_ms: clock.wall(since), ..problem }),
-        );
-    }
+    let mut problems = Vec::from_iter(of_silence(status, flink, clock));
 
     problems.extend(flink.trouble.iter().map(|trouble| {
         let what = if flink.has_left() { "The application on Flink" } else { "The move to Flink" };
@@ -92,6 +51,49 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
         problems.push(Problem::new(AlarmKind::FlinkMovedOn, text, advice));
     }
     problems
+}
+
+/// Reports that Flink answers late, or not at all.
+fn of_silence(status: &Status, flink: &FlinkStatus, clock: &Clock) -> Option<Problem> {
+    if flink.awaits_start {
+        let text = "The held results were discarded with `flink move --discard`, and Flink's job has not \
+            answered since"
+            .to_owned();
+        return Some(Problem::new(AlarmKind::FlinkSilent, text, AFTER_DISCARD));
+    }
+
+    // Flink's silence is reported only while Kafka is reachable, because a Kafka outage has a separate alarm.
+    let has_kafka =
+        status.connectors().any(|connector| connector.flink.is_some() && connector.is_connected());
+    let is_starting = flink.step == FlinkStep::Check && flink.heard_ms.is_none();
+    let patience_ms = if is_starting { START_MS } else { FlinkStatus::SILENT_MS };
+    let since = flink
+        .silent_since_ms
+        .filter(|since| has_kafka && !flink.has_restarted && clock.age_ms(*since) >= patience_ms)?;
+
+    let advice = match flink.step {
+        FlinkStep::Check => {
+            "Check that Flink's job runs and reaches `fogfun serve`, as start.sh sets it up. If `serve` \
+             started late, Flink may take minutes to retry; restarting the job is quicker."
+        }
+        FlinkStep::Rest | FlinkStep::States | FlinkStep::Timers => {
+            "Check Flink's job and `fogfun serve`. The node is not accepting messages until the move is \
+             finished."
+        }
+        _ => {
+            "Check that Flink's job runs, completes checkpoints and reaches `fogfun serve`. Messages \
+             wait in Kafka. After an outage of `serve`, Flink may take minutes to retry."
+        }
+    };
+
+    // Flink also answers the node's test record late while it works through a backlog. So if anything has
+    // arrived from Flink recently, report it as behind, not as silent.
+    let is_working = flink.heard_ms.is_some_and(|heard| clock.age_ms(heard) < FlinkStatus::SILENT_MS);
+    let problem = match is_working {
+        true => Problem::new(AlarmKind::FlinkBehind, "Flink is more than 20 s behind".to_owned(), BEHIND),
+        false => Problem::new(AlarmKind::FlinkSilent, "Flink does not answer".to_owned(), advice),
+    };
+    (!is_working || flink.has_moved()).then(|| Problem { since_ms: clock.wall(since), ..problem })
 }
 
 /// How long a migration to Flink waits for its first answer without an alarm (chosen: twice Flink's startup

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::admin::IdsTooLarge;
 use fogfun_core::admin::wording::shell_quoted;
+use fogfun_core::admin::{EndpointStatus, IdsTooLarge};
 
 use super::programs::{explains_outage, serves_classes, slow_replicas};
 use super::stalls::Stall;
@@ -58,21 +58,7 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
                 };
                 Problem::new(AlarmKind::EndpointDown, text, advice)
             }
-            None if failing.is_none() => {
-                let mut text =
-                    format!("{} has not answered a call yet (at {url})", address.unwrap_or("A function"));
-                if endpoint.program.is_some() {
-                    text += &slow_replicas(&status.node);
-                }
-                let advice = if endpoint.program.is_some() {
-                    "Its messages wait. If it is not meant to take this long, look for a call without a \
-                     timeout, or one that blocks in an `async` function. The node restarts a hung program \
-                     automatically."
-                } else {
-                    "Its messages wait. If it is not meant to take this long, fix it, and restart its server."
-                };
-                Problem::new(AlarmKind::EndpointSlow, text, advice)
-            }
+            None if failing.is_none() => of_unanswered_call(status, endpoint),
             None => {
                 let text = text("Functions fail on every message");
                 let advice = "Fix the functions. Their messages wait, and nothing is lost.";
@@ -82,6 +68,24 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
         problem.since_ms = earlier(problem.since_ms, clock.wall(since));
     }
     problems.into_values().collect()
+}
+
+fn of_unanswered_call(status: &Status, endpoint: &EndpointStatus) -> Problem {
+    let url = &endpoint.url;
+    let address = endpoint.unanswered.as_deref();
+    let mut text = format!("{} has not answered a call yet (at {url})", address.unwrap_or("A function"));
+    if endpoint.program.is_some() {
+        text += &slow_replicas(&status.node);
+    }
+
+    let advice = if endpoint.program.is_some() {
+        "Its messages wait. If it is not meant to take this long, look for a call without a \
+         timeout, or one that blocks in an `async` function. The node restarts a hung program \
+         automatically."
+    } else {
+        "Its messages wait. If it is not meant to take this long, fix it, and restart its server."
+    };
+    Problem::new(AlarmKind::EndpointSlow, text, advice)
 }
 
 /// Returns one problem per remote function that fails for every id, while its endpoint answers.
