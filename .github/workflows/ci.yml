@@ -1,4 +1,5 @@
-# Runs .ci/run, which needs root on Debian 12. This workflow has not run on GitHub yet.
+# Runs the quick steps of .ci/run without privileges, and then all of it, which needs root on Debian 12.
+# This workflow has not run on GitHub yet.
 name: CI
 
 on:
@@ -10,7 +11,19 @@ permissions:
   contents: read
 
 jobs:
+  quick:
+    runs-on: ubuntu-latest
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component rustfmt,clippy
+      - run: .ci/run format lints tests
+
   run:
+    needs: quick
     runs-on: ubuntu-latest
     container:
       image: rust:1.95-bookworm
