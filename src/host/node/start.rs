@@ -30,7 +30,7 @@ use fogfun_disk::dev_mark;
 use fogfun_disk::files::{self, FileDisk, LOCK_WAIT_MAX, PathError, create_directory};
 use fogfun_disk::survey::{Boards, Survey, survey};
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_engine::start::{Blueprint, Replay};
+use fogfun_engine::start::{Blueprint, Replay, WorkerSeed};
 use fogfun_engine::time::Readings;
 use fogfun_engine::{Delivery, Engine};
 use fogfun_journal::Journal;
@@ -48,7 +48,7 @@ use super::pause::Pause;
 use super::shell::{FollowerHandover, Shell, ShellConfig};
 use super::snapshot::{self, Source};
 use super::snapshot_status::SnapshotStatus;
-use super::threads::{self, StorePath, Teardown};
+use super::threads::{self, NodeWorker, StorePath, Teardown};
 use super::view::View;
 use super::watchdog::Watchdog;
 use super::{aside, closing};
@@ -59,7 +59,7 @@ use crate::connections::listener::Ports;
 use crate::connections::tls::expiry::CertificateWatch;
 use crate::dev::{DevUse, is_under_dev};
 use crate::event::{Event, Paths};
-use crate::notes::NotesFile;
+use crate::notes::{NotesFile, WorkerNotes};
 use crate::operator::admin;
 use crate::operator::metrics::MetricsPort;
 use crate::ram;
@@ -360,34 +360,13 @@ impl Services {
         store: StorePath,
         member: Option<FollowerHandover>,
     ) -> Result<Shell, RunError> {
-        let Self {
-            start,
-            is_served,
-            dev_use,
-            supervisor,
-            journal,
-            notes,
-            paths,
-            watchdog,
-            compute,
-            ports,
-            metrics,
-        } = self;
+        reader.distrust();
+        let (clock, is_clock_synchronised) = self.resume_clock(recovered, member.as_ref());
+
+        let Self { start, is_served, notes, paths, watchdog, .. } = self;
         let Start { application, board, data, reload, metrics: _, page, kept, compute: options, embedded } =
             start;
-        reader.distrust();
-
         let placement = Placement::new(usize::from(board.workers));
-        let saved = clock_file::read(&data, recovered.identity);
-        let wall_ms = proven_wall_ms();
-        let of_cluster = member.as_ref().and_then(|joined| joined.clock).map(|clock| clock.now());
-        let readings = Readings { continued: of_cluster.or(saved.continued), wall_ms, ..saved };
-        let clock = Arc::new(Clock::start(readings.resume(&mut recovered.time)));
-        if is_served {
-            clock_file::save(&data, recovered.identity, *clock);
-        }
-        Clock::install(Arc::clone(&clock));
-
         let connector_workers =
             application.connectors().iter().map(|config| placement.owner_of(config.home_id())).collect();
         let mut suspects = notes.suspects();
@@ -399,20 +378,20 @@ impl Services {
             sizes: board.sizes(),
             application: Arc::clone(&application),
             boot: entropy()?,
-            is_clock_synchronised: wall_ms.is_some(),
-            journal,
+            is_clock_synchronised,
+            journal: self.journal,
             data: is_served.then_some(data),
             about: about(recovered, &board),
             certificates: CertificateWatch::start(application.certificate_files()),
-            dev_use,
-            supervisor,
+            dev_use: self.dev_use,
+            supervisor: self.supervisor,
             is_embedded: embedded.is_some(),
             reload,
-            metrics,
+            metrics: self.metrics,
             page,
-            ports,
+            ports: self.ports,
             snapshots: Source::new(store.clone(), reader.clone(), recovered.identity, kept),
-            compute,
+            compute: self.compute,
             member,
         };
 
@@ -438,12 +417,7 @@ impl Services {
             let index = seed.index();
             let base = reader.clone();
             let notes = notes.of(seed.index()).with_clock(*clock);
-            let build = move |now| {
-                let mut worker = seed.build(now, base, notes).map_err(|error| cannot_start(&error))?;
-                worker.start_journal();
-                Ok(worker)
-            };
-            (index, build)
+            (index, move |now| build_worker(seed, now, base, notes))
         });
         let Some((_, first)) = builds.next() else { unreachable!("a board has a worker at least") };
 
@@ -465,6 +439,37 @@ impl Services {
         allocator::return_free_pages();
         Ok(Shell::new(config, clock, board, watchdog, paths, store))
     }
+
+    /// Starts the process's clock where runtime time left off. Also returns whether the wall clock is
+    /// synchronised.
+    fn resume_clock(
+        &self,
+        recovered: &mut Recovered,
+        member: Option<&FollowerHandover>,
+    ) -> (Arc<Clock>, bool) {
+        let saved = clock_file::read(&self.start.data, recovered.identity);
+        let wall_ms = proven_wall_ms();
+        let of_cluster = member.and_then(|joined| joined.clock).map(|clock| clock.now());
+        let readings = Readings { continued: of_cluster.or(saved.continued), wall_ms, ..saved };
+
+        let clock = Arc::new(Clock::start(readings.resume(&mut recovered.time)));
+        if self.is_served {
+            clock_file::save(&self.start.data, recovered.identity, *clock);
+        }
+        Clock::install(Arc::clone(&clock));
+        (clock, wall_ms.is_some())
+    }
+}
+
+fn build_worker(
+    seed: WorkerSeed,
+    now: embassy_time::Instant,
+    base: LmdbReader,
+    notes: WorkerNotes,
+) -> Result<NodeWorker, String> {
+    let mut worker = seed.build(now, base, notes).map_err(|error| cannot_start(&error))?;
+    worker.start_journal();
+    Ok(worker)
 }
 
 /// Opens the data directory of a cluster member.

@@ -321,19 +321,7 @@ impl DirectoryContents {
                 }
             })?;
 
-        if let Some(end) = manifest.stopped.as_ref().and_then(|stopped| stopped.lost_behind(&scan.last)) {
-            scan.lost = Some(scan.lost.take().unwrap_or_else(|| end.clone()).merged(Some(end)));
-            // Drop the record of the last clean stop: new entries will reuse the numbers of the lost ones, so
-            // it no longer applies.
-            manifest.stopped = None;
-        }
-        if let Some(end) = manifest.shared_end {
-            scan.ballot = scan.ballot.max(end.ballot);
-            if end.is_lost(&listing, &scan.last) {
-                scan.lost_end = scan.lost_end.max(Some((end.term, end.entry)));
-                scan.damaged += u64::from(scan.lost.is_none());
-            }
-        }
+        compare_with_last_stop(&mut scan, &mut manifest, &listing);
         if is_log_lost {
             manifest.is_log_lost = Some(true);
             // Also mark the log's end as lost, because earlier versions ignore `is_log_lost` and read only
@@ -362,6 +350,25 @@ impl DirectoryContents {
             manifest.degraded = Some(lost.merged(manifest.degraded));
         }
         Ok(Self { listing, mark, manifest, is_manifest_whole, unfolded, scan })
+    }
+}
+
+/// Notes a loss in `scan` if the log ends earlier than the manifest recorded at the last stop. A member also
+/// keeps the ballot of that stop, unless the log has a later one.
+fn compare_with_last_stop(scan: &mut Scan, manifest: &mut Manifest, listing: &Listing) {
+    if let Some(end) = manifest.stopped.as_ref().and_then(|stopped| stopped.lost_behind(&scan.last)) {
+        scan.lost = Some(scan.lost.take().unwrap_or_else(|| end.clone()).merged(Some(end)));
+        // Drop the record of the last clean stop: new entries will reuse the numbers of the lost ones, so
+        // it no longer applies.
+        manifest.stopped = None;
+    }
+
+    if let Some(end) = manifest.shared_end {
+        scan.ballot = scan.ballot.max(end.ballot);
+        if end.is_lost(listing, &scan.last) {
+            scan.lost_end = scan.lost_end.max(Some((end.term, end.entry)));
+            scan.damaged += u64::from(scan.lost.is_none());
+        }
     }
 }
 
