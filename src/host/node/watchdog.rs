@@ -201,14 +201,15 @@ impl Feeder {
             return Duration::from_micros(self.due - now);
         }
         self.due = now.saturating_add(u64::try_from(self.interval.as_micros()).unwrap_or(u64::MAX));
-        if self.is_every_worker_alive(mark) {
+        if self.check_workers(mark) {
             self.supervisor.alive();
         }
         wake_up();
         self.interval
     }
 
-    fn is_every_worker_alive(&mut self, mark: impl Fn(usize) -> Mark) -> bool {
+    /// Records each worker's progress, and logs those that are stuck. Returns whether all are alive.
+    fn check_workers(&mut self, mark: impl Fn(usize) -> Mark) -> bool {
         let mut all = true;
         for (worker, seen) in self.seen.iter_mut().enumerate() {
             let Mark { turns, is_invoking } = mark(worker);
@@ -239,15 +240,15 @@ mod tests {
     fn a_worker_that_does_not_turn_starves_the_service_manager() {
         let supervisor = Supervisor::at("/nowhere".as_ref(), Some(Duration::from_secs(30)));
         let mut feeder = Feeder::new(supervisor, 2).unwrap();
-        assert!(feeder.is_every_worker_alive(|_| mark(0)), "both start");
-        assert!(feeder.is_every_worker_alive(|worker| mark(7 + worker as u64)));
-        assert!(!feeder.is_every_worker_alive(|_| mark(8)), "worker 1 stands still");
-        assert!(feeder.is_every_worker_alive(|_| mark(9)));
+        assert!(feeder.check_workers(|_| mark(0)), "both start");
+        assert!(feeder.check_workers(|worker| mark(7 + worker as u64)));
+        assert!(!feeder.check_workers(|_| mark(8)), "worker 1 stands still");
+        assert!(feeder.check_workers(|_| mark(9)));
         let invoking = |worker| Mark { turns: 9, is_invoking: worker == 1 };
-        assert!(!feeder.is_every_worker_alive(invoking), "worker 0 is in no invocation");
+        assert!(!feeder.check_workers(invoking), "worker 0 is in no invocation");
         let both = |_| Mark { turns: 9, is_invoking: true };
-        assert!(feeder.is_every_worker_alive(both), "a long invocation is for another to judge");
-        assert!(!feeder.is_every_worker_alive(|_| mark(9)));
+        assert!(feeder.check_workers(both), "a long invocation is for another to judge");
+        assert!(!feeder.check_workers(|_| mark(9)));
     }
 
     #[test]
