@@ -26,7 +26,7 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_process::failpoint::{self, Point};
 use fogfun_process::inbox::Inbox;
 use fogfun_process::thread_bytes_written;
-use fogfun_store::audit::{Audit, seal, unseal};
+use fogfun_store::audit::{Audit, CheckError, seal, unseal};
 use fogfun_store::{Base, Mark};
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
@@ -540,7 +540,7 @@ impl Base for LmdbBase {
             found = found.or(until);
             walked
         };
-        sought.map(|()| found).map_err(BaseError::Failed)
+        sought.map(|()| found).map_err(|error| BaseError::Failed(error.to_string()))
     }
 
     fn mark(&self) -> Result<Option<Mark>, BaseError> {
@@ -567,7 +567,7 @@ impl Base for LmdbBase {
     }
 
     fn prepare(&mut self, bytes_max: usize) -> bool {
-        self.shared.survey(bytes_max) != Ok(false)
+        !matches!(self.shared.survey(bytes_max), Ok(false))
     }
 
     fn bytes_written(&self) -> u64 {
@@ -682,6 +682,10 @@ fn commit_error(error: heed::Error, directory: &Path) -> BaseError {
 fn is_damage(error: &heed::Error) -> bool {
     use MdbError::{BadTxn, Corrupted, CursorFull, PageNotFound};
     matches!(error, heed::Error::Mdb(Corrupted | PageNotFound | CursorFull | BadTxn))
+}
+
+fn check_error(error: heed::Error) -> CheckError {
+    CheckError::Lmdb(Box::new(error))
 }
 
 fn base_error(error: heed::Error) -> BaseError {

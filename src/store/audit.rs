@@ -38,7 +38,7 @@ pub fn seek_checked(
     reader: &impl BaseRead,
     note: &dyn Fn(KeyGroup, String) -> BaseError,
     from: &[u8],
-    entries: &mut dyn FnMut(&mut Visit<'_>) -> Result<(), String>,
+    entries: &mut dyn FnMut(&mut Visit<'_>) -> Result<(), CheckError>,
     visit: &mut Visit<'_>,
 ) -> Result<(), BaseError> {
     let first = group_in(from);
@@ -62,7 +62,7 @@ pub fn seek_checked(
         }
     });
     let damage = match (read, damage) {
-        (Err(why), _) => Err(note(group, why)),
+        (Err(error), _) => Err(note(group, error.to_string())),
         (Ok(()), Some(error)) => Err(error),
         (Ok(()), None) if is_ended => Ok(()),
         (Ok(()), None) => enter(&mut group, group_in(&[u8::MAX])),
@@ -220,6 +220,45 @@ pub fn weight(key: &[u8], sealed: &[u8]) -> u64 {
 /// The message for a key group whose sum is wrong.
 pub const SUM_DIFFERS: &str = "entries are missing or outdated";
 const GROUPS: usize = KEY_GROUPS as usize;
+
+/// Why a checked read of the LMDB base fails. [`Damage`] groups its findings by these texts.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckError {
+    // A read has failed.
+    #[error("page {page} cannot be read: {source}")]
+    Unreadable { page: usize, source: std::io::Error },
+    /// LMDB's own error. It is boxed because this crate does not depend on LMDB.
+    #[error(transparent)]
+    Lmdb(Box<dyn std::error::Error + Send + Sync>),
+
+    // The B-trees are damaged.
+    #[error("the first pages do not describe the last transaction")]
+    NoHeader,
+    #[error("the list of databases is malformed")]
+    MalformedDatabases,
+    #[error("page {0} does not exist")]
+    NoPage(usize),
+    #[error("page {0} is blank, or contains another page's data")]
+    WrongPage(usize),
+    #[error("page {0} is malformed")]
+    MalformedPage(usize),
+    #[error("page {0} has keys that are out of order, or belong to another page")]
+    MisplacedKeys(usize),
+
+    // The list of free pages is damaged.
+    #[error("its list of free pages is wrong: {0}")]
+    FreeList(#[source] Box<CheckError>),
+    #[error("it refers to pages that do not exist")]
+    UnknownFreePages,
+    #[error("page {0} is not free")]
+    PageInUse(usize),
+
+    // The entries are damaged.
+    #[error("the stored sums are damaged")]
+    DamagedSums,
+    #[error(transparent)]
+    Entries(#[from] Mismatch),
+}
 
 /// Why a key group fails its check: entries fail their checksums (the text describes the first), or the sum
 /// differs.

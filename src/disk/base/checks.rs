@@ -18,7 +18,7 @@
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::AlarmKind;
@@ -27,12 +27,12 @@ use fogfun_core::state::base::BaseError;
 use fogfun_core::state::base::{Visit, bounds_of};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_process::clock::{utc, wall_ms};
-use fogfun_store::audit::{Damage, Tally};
+use fogfun_store::audit::{CheckError, Damage, Tally};
 use heed::{RoTxn, WithoutTls};
 
 use super::guard::Guard;
 use super::pages::{Keys, Roots, Source};
-use super::{Shared, stored_sums};
+use super::{Shared, check_error, stored_sums};
 
 pub(super) struct Checks {
     opened: Instant,
@@ -65,8 +65,8 @@ enum Survey {
         used: Vec<bool>,
     },
     Done,
-    /// LMDB's list of free pages is wrong, so a write could overwrite data. Holds the description.
-    Failed(String),
+    /// LMDB's list of free pages is wrong, so a write could overwrite data.
+    Failed(Arc<CheckError>),
 }
 
 impl Checks {
@@ -190,8 +190,8 @@ impl Shared {
         let mut tally = Tally::default();
         let Group { trusted_until_ms, read_since, .. } = &self.checks.groups[group.index()];
         let begun_ms = milliseconds(self.checks.opened.elapsed());
-        let used = self.add_up_group(group, source, &mut tally).unwrap_or_else(|why| {
-            self.checks.note(group, why);
+        let used = self.add_up_group(group, source, &mut tally).unwrap_or_else(|error| {
+            self.checks.note(group, error.to_string());
             Vec::new()
         });
         let is_confirmed = |_: &mut Duration| {
@@ -209,7 +209,12 @@ impl Shared {
 
     /// Adds a key group's entries to `tally`, and fails if a checksum or the group's stored sum is wrong.
     /// Returns the numbers of the pages that were read.
-    fn add_up_group(&self, group: KeyGroup, source: Source, tally: &mut Tally) -> Result<Vec<usize>, String> {
+    fn add_up_group(
+        &self,
+        group: KeyGroup,
+        source: Source,
+        tally: &mut Tally,
+    ) -> Result<Vec<usize>, CheckError> {
         let _guard = Guard::enter();
         let (transaction, roots) = self.rooted()?;
         let (from, until) = bounds_of(group);
@@ -225,13 +230,14 @@ impl Shared {
             &mut |visit| walk.entries(roots.values, keys, visit),
             &mut take,
         )?;
-        let sums = stored_sums(self, &transaction).map_err(|_| "the stored sums are damaged")?;
-        tally.compare(sums.map(|sums| sums.of(group))).map(|()| walk.used).map_err(|error| error.to_string())
+        let sums = stored_sums(self, &transaction).map_err(|_| CheckError::DamagedSums)?;
+        tally.compare(sums.map(|sums| sums.of(group)))?;
+        Ok(walk.used)
     }
 
     /// Visits the entries in `keys`, checksums included, by parsing the pages without LMDB. That is slower,
     /// but safe even in an unchecked or damaged key group.
-    pub(super) fn walk_entries(&self, keys: Keys<'_>, visit: &mut Visit<'_>) -> Result<(), String> {
+    pub(super) fn walk_entries(&self, keys: Keys<'_>, visit: &mut Visit<'_>) -> Result<(), CheckError> {
         let _guard = Guard::enter();
         let (transaction, roots) = self.rooted()?;
         let mut walk = self.pages.walk(Source::Cache, &roots);
@@ -240,7 +246,7 @@ impl Shared {
 
     /// Like [`walk_entries`](Self::walk_entries), but ignores damage in the `values` tree, so that the
     /// changes stored beside that tree are still visited.
-    pub(super) fn walk_readable(&self, keys: Keys<'_>, visit: &mut Visit<'_>) -> Result<(), String> {
+    pub(super) fn walk_readable(&self, keys: Keys<'_>, visit: &mut Visit<'_>) -> Result<(), CheckError> {
         let _guard = Guard::enter();
         let (transaction, roots) = self.rooted()?;
         let mut walk = self.pages.walk(Source::Cache, &roots);
@@ -250,13 +256,13 @@ impl Shared {
 
     /// Continues the checks that precede the first write (all key groups, then the free list) for about
     /// `bytes_max` bytes, and returns whether they are done. Fails if a write could destroy data.
-    pub(super) fn survey(&self, bytes_max: usize) -> Result<bool, String> {
+    pub(super) fn survey(&self, bytes_max: usize) -> Result<bool, Arc<CheckError>> {
         let mut bytes = 0;
         loop {
             let mut survey = locked(&self.checks.survey);
             match &mut *survey {
                 Survey::Done => return Ok(true),
-                Survey::Failed(why) => return Err(why.clone()),
+                Survey::Failed(error) => return Err(Arc::clone(error)),
                 Survey::UnderWay { .. } if bytes >= bytes_max => return Ok(false),
                 Survey::UnderWay { unchecked, used } => match unchecked.last().copied() {
                     Some(group) => {
@@ -270,13 +276,13 @@ impl Shared {
     }
 
     fn finish_survey(&self, used: &mut Vec<bool>) -> Survey {
-        let Err(why) = self.check_free_list(used) else { return Survey::Done };
-        let why = format!("its list of free pages is wrong: {why}");
-        self.checks.note_structure(why.clone());
-        Survey::Failed(why)
+        let Err(cause) = self.check_free_list(used) else { return Survey::Done };
+        let error = CheckError::FreeList(Box::new(cause));
+        self.checks.note_structure(error.to_string());
+        Survey::Failed(Arc::new(error))
     }
 
-    fn check_free_list(&self, used: &mut Vec<bool>) -> Result<(), String> {
+    fn check_free_list(&self, used: &mut Vec<bool>) -> Result<(), CheckError> {
         let (_transaction, roots) = self.rooted()?;
         let mut walk = self.pages.walk(Source::Cache, &roots);
         for root in [roots.main, roots.meta] {
@@ -287,7 +293,7 @@ impl Shared {
             mark(used, page);
         }
         let taken = free.into_iter().find(|page| mark(used, *page));
-        taken.map_or(Ok(()), |page| Err(format!("page {page} is not free")))
+        taken.map_or(Ok(()), |page| Err(CheckError::PageInUse(page)))
     }
 
     /// Begins a read transaction, which keeps LMDB from reusing its pages, and finds the root pages of its
@@ -295,9 +301,9 @@ impl Shared {
     ///
     /// LMDB first reads the id of the last commit, and then copies that commit's roots from a page that is
     /// overwritten two commits later. So this function starts again if any commit happened in between.
-    pub(super) fn rooted(&self) -> Result<(RoTxn<'_, WithoutTls>, Roots), String> {
+    pub(super) fn rooted(&self) -> Result<(RoTxn<'_, WithoutTls>, Roots), CheckError> {
         loop {
-            let transaction = self.env.read_txn().map_err(|error| error.to_string())?;
+            let transaction = self.env.read_txn().map_err(check_error)?;
             let id = transaction.id();
             let known = locked(&self.checks.roots).filter(|roots| roots.transaction == id);
             let roots = known.map_or_else(|| self.pages.roots(id), Ok);

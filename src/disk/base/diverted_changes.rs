@@ -11,11 +11,11 @@ use std::ops::{Bound, ControlFlow};
 use std::sync::atomic::Ordering;
 
 use fogfun_core::state::base::{Visit, group_in};
-use fogfun_store::audit::{Audit, seal};
+use fogfun_store::audit::{Audit, CheckError, seal};
 use heed::{RoTxn, RwTxn};
 
 use super::pages::Keys;
-use super::{MARK, Shared};
+use super::{MARK, Shared, check_error};
 
 impl Shared {
     /// Records and returns whether `meta` holds changes that were diverted there from a damaged `values`
@@ -81,16 +81,15 @@ impl Shared {
         &self,
         transaction: &RoTxn<'_>,
         keys: Keys<'_>,
-        of_tree: &mut dyn FnMut(&mut Visit<'_>) -> Result<(), String>,
+        of_tree: &mut dyn FnMut(&mut Visit<'_>) -> Result<(), CheckError>,
         visit: &mut Visit<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), CheckError> {
         if !self.is_frozen.load(Ordering::SeqCst) {
             return of_tree(visit);
         }
 
         let range = (Bound::Included(keys.from), Bound::Excluded(keys.until.unwrap_or(MARK)));
-        let mut diverted =
-            self.meta.range(transaction, &range).map_err(|error| error.to_string())?.peekable();
+        let mut diverted = self.meta.range(transaction, &range).map_err(check_error)?.peekable();
         let mut flow = ControlFlow::Continue(());
         of_tree(&mut |key, sealed| {
             let mut is_replaced = false;
@@ -116,7 +115,7 @@ impl Shared {
         while flow.is_continue()
             && let Some(next) = diverted.next()
         {
-            let (key, stored) = next.map_err(|error| error.to_string())?;
+            let (key, stored) = next.map_err(check_error)?;
             flow = change(key, stored).map_or(flow, |sealed| visit(key, sealed));
         }
         Ok(())

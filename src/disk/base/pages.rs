@@ -11,6 +11,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::PathBuf;
 
 use fogfun_core::state::base::Visit;
+use fogfun_store::audit::CheckError;
 
 use crate::page::{Database, FIRST_PAGE, HEAD_BYTES, Kind, Page, Value, database_name, free_pages};
 
@@ -50,7 +51,7 @@ pub(super) struct Keys<'k> {
 }
 
 /// Reads the B-trees of one LMDB transaction page by page, without LMDB. The caller keeps the transaction
-/// open. Errors describe the damage that was found.
+/// open.
 pub(super) struct Walk<'p> {
     pages: &'p Pages,
     /// The file, opened so that reads bypass the page cache.
@@ -67,7 +68,7 @@ impl Pages {
 
     /// Reads the B-tree root pages of the LMDB transaction with this id. Fails if two later transactions have
     /// been committed, because the second overwrites its header page.
-    pub(super) fn roots(&self, transaction: usize) -> Result<Roots, String> {
+    pub(super) fn roots(&self, transaction: usize) -> Result<Roots, CheckError> {
         let mut walk = self.walk(Source::Cache, &Roots::default());
         let of_page = |number: usize| {
             let header = walk.read(number, 1).ok()?.page().header()?;
@@ -78,7 +79,7 @@ impl Pages {
             (header.commit == transaction && header.directory.is_plain).then_some(roots)
         };
         let roots = of_page(transaction % 2).or_else(|| of_page(1 - transaction % 2));
-        let mut roots = roots.ok_or("the first pages do not describe the last transaction")?;
+        let mut roots = roots.ok_or(CheckError::NoHeader)?;
         walk.last_page = roots.last_page;
         let mut is_whole = true;
         walk.entries(roots.main, Keys::default(), &mut |name, tree| {
@@ -89,7 +90,7 @@ impl Pages {
             }
             ControlFlow::Continue(())
         })?;
-        is_whole.then_some(roots).ok_or_else(|| "the list of databases is malformed".to_owned())
+        is_whole.then_some(roots).ok_or(CheckError::MalformedDatabases)
     }
 
     pub(super) fn walk(&self, source: Source, roots: &Roots) -> Walk<'_> {
@@ -107,14 +108,14 @@ impl Walk<'_> {
         root: Option<usize>,
         keys: Keys<'_>,
         visit: &mut Visit<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), CheckError> {
         let Some(root) = root else { return Ok(()) };
         let place = TreePage { number: root, depth: 0, holds: Keys::default() };
         self.descend(place, Some(keys), visit).map(drop)
     }
 
     /// Returns the pages on LMDB's free list, which it will overwrite next.
-    pub(super) fn free_pages(&mut self, roots: &Roots) -> Result<Vec<usize>, String> {
+    pub(super) fn free_pages(&mut self, roots: &Roots) -> Result<Vec<usize>, CheckError> {
         let mut free = Vec::new();
         let mut is_whole = true;
         let Some(root) = roots.free else { return Ok(free) };
@@ -126,7 +127,7 @@ impl Walk<'_> {
             ControlFlow::Continue(())
         })?;
         is_whole &= free.iter().all(|page| *page <= roots.last_page);
-        is_whole.then_some(free).ok_or_else(|| "it refers to pages that do not exist".to_owned())
+        is_whole.then_some(free).ok_or(CheckError::UnknownFreePages)
     }
 
     /// Visits the entries with the `wanted` keys in the subtree of a page. Without `wanted` it visits all,
@@ -136,19 +137,19 @@ impl Walk<'_> {
         place: TreePage<'_>,
         wanted: Option<Keys<'_>>,
         visit: &mut Visit<'_>,
-    ) -> Result<ControlFlow<()>, String> {
+    ) -> Result<ControlFlow<()>, CheckError> {
         let TreePage { number, depth, holds } = place;
         let page = self.page(number)?;
         if depth >= DEPTH_MAX {
-            return Err(malformed(number));
+            return Err(CheckError::MalformedPage(number));
         }
 
-        let nodes = page.page().nodes().ok_or_else(|| malformed(number))?;
+        let nodes = page.page().nodes().ok_or(CheckError::MalformedPage(number))?;
         let is_branch = page.page().is(Kind::Branch);
         // LMDB ignores the first key of a branch.
         let compared = nodes.iter().skip(usize::from(is_branch)).map(|node| node.key);
         if wanted.is_some_and(|wanted| !is_searchable(compared, wanted, holds)) {
-            return Err(format!("page {number} has keys that are out of order, or belong to another page"));
+            return Err(CheckError::MisplacedKeys(number));
         }
 
         let keys = wanted.unwrap_or_default();
@@ -164,7 +165,7 @@ impl Walk<'_> {
             } else if node.key < keys.from {
                 continue;
             } else {
-                match node.value().ok_or_else(|| malformed(number))? {
+                match node.value().ok_or(CheckError::MalformedPage(number))? {
                     _ if keys.is_after(node.key) => ControlFlow::Break(()),
                     Value::Here(value) | Value::Database(value) => visit(node.key, value),
                     Value::Overflow { first, bytes } => self.visit_long(node.key, first, bytes, visit)?,
@@ -183,32 +184,32 @@ impl Walk<'_> {
         first: usize,
         bytes: usize,
         visit: &mut Visit<'_>,
-    ) -> Result<ControlFlow<()>, String> {
+    ) -> Result<ControlFlow<()>, CheckError> {
         let head = self.page(first)?;
         let end = bytes.saturating_add(HEAD_BYTES);
         let needed = end.div_ceil(self.pages.page_bytes);
         let count = (head.page().overflow_pages())
             .filter(|count| (needed..=self.last_page - first + 1).contains(count))
-            .ok_or_else(|| malformed(first))?;
+            .ok_or(CheckError::MalformedPage(first))?;
         self.used.extend(first + 1..first + count);
         let all = if needed == 1 { head } else { self.read(first, needed)? };
-        Ok(visit(key, all.bytes().get(HEAD_BYTES..end).ok_or_else(|| malformed(first))?))
+        Ok(visit(key, all.bytes().get(HEAD_BYTES..end).ok_or(CheckError::MalformedPage(first))?))
     }
 
     /// Reads the page `number`, and fails unless the page's head states that same number.
-    fn page(&mut self, number: usize) -> Result<Block, String> {
+    fn page(&mut self, number: usize) -> Result<Block, CheckError> {
         if !(FIRST_PAGE..=self.last_page).contains(&number) {
-            return Err(format!("page {number} does not exist"));
+            return Err(CheckError::NoPage(number));
         }
         let page = self.read(number, 1)?;
         if page.page().number() != Some(number) {
-            return Err(format!("page {number} is blank, or contains another page's data"));
+            return Err(CheckError::WrongPage(number));
         }
         self.used.push(number);
         Ok(page)
     }
 
-    fn read(&self, first: usize, count: usize) -> Result<Block, String> {
+    fn read(&self, first: usize, count: usize) -> Result<Block, CheckError> {
         let Pages { file, page_bytes, .. } = self.pages;
         let offset = first as u64 * *page_bytes as u64;
         let mut block =
@@ -218,7 +219,7 @@ impl Walk<'_> {
             Some(Ok(())) => Ok(()),
             Some(Err(_)) | None => file.read_exact_at(block.bytes_mut(), offset),
         };
-        read.map(|()| block).map_err(|error| format!("page {first} cannot be read: {error}"))
+        read.map(|()| block).map_err(|source| CheckError::Unreadable { page: first, source })
     }
 }
 
@@ -259,10 +260,6 @@ struct TreePage<'k> {
     depth: usize,
     /// The range of keys that the parent branches assign to this page.
     holds: Keys<'k>,
-}
-
-fn malformed(page: usize) -> String {
-    format!("page {page} is malformed")
 }
 
 /// A buffer for pages, which begins at an aligned address as direct reads require.

@@ -7,11 +7,11 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::base::{Visit, group_in};
 use fogfun_core::state::key::PREFIX_BYTES;
 use fogfun_core::value::key_group::KeyGroup;
-use fogfun_store::audit::{fails_checksum, seek_checked, unseal};
+use fogfun_store::audit::{CheckError, Mismatch, fails_checksum, seek_checked, unseal};
 
 use super::guard::Guard;
 use super::pages::Keys;
-use super::{LmdbReader, Shared, base_error};
+use super::{LmdbReader, Shared, base_error, check_error};
 
 impl BaseRead for LmdbReader {
     fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError> {
@@ -60,11 +60,11 @@ impl BaseRead for LmdbReader {
         let walked = self.shared.walk_entries(keys, &mut |key, sealed| match unseal(key, sealed) {
             Ok(value) => visit(key, value),
             Err(_) => {
-                whole = Err(fails_checksum(key));
+                whole = Err(CheckError::Entries(Mismatch::One(fails_checksum(key))));
                 ControlFlow::Break(())
             }
         });
-        walked.and(whole).map_err(|why| checks.note(group, why))
+        walked.and(whole).map_err(|error| checks.note(group, error.to_string()))
     }
 
     fn read_surviving(&self, prefix: &[u8], visit: &mut Visit<'_>) {
@@ -92,11 +92,11 @@ impl Shared {
         transaction: &heed::RoTxn<'_>,
         from: &[u8],
         visit: &mut Visit<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), CheckError> {
         let mut of_tree = |visit: &mut Visit<'_>| {
             let range = (Bound::Included(from), Bound::Unbounded);
-            for entry in self.values.range(transaction, &range).map_err(|error| error.to_string())? {
-                let (key, sealed) = entry.map_err(|error| error.to_string())?;
+            for entry in self.values.range(transaction, &range).map_err(check_error)? {
+                let (key, sealed) = entry.map_err(check_error)?;
                 // Stop at a damaged key group here too. A delete that was diverted to `meta` hides the key
                 // from `visit`, which then cannot notice that the cursor has entered such a group.
                 let is_hidden_damage =
