@@ -11,6 +11,8 @@ use fogfun_process::platform::platform;
 use fogfun_store::OpenError;
 use fogfun_store::part::NotTruncated;
 
+use crate::cluster::member::rescue::FetchError;
+
 /// Why a node does not start, stops by itself, or does not stop cleanly.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
@@ -63,6 +65,8 @@ pub enum RunError {
     // A board of a cluster.
     #[error(transparent)]
     NotTruncated(#[from] NotTruncated),
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
     #[error("the database is damaged, and this board cannot get a copy from another board yet: {0}")]
     NoCopyForBase(#[source] Box<RunError>),
     #[error(

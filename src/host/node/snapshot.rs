@@ -12,6 +12,7 @@
 //! has recorded. The writer compares each key group with its checksum, and lists the groups that differ in
 //! `Gaps`.
 
+use std::fmt::Display;
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
@@ -130,10 +131,10 @@ impl Source {
             source.reader.check_all();
             let (answer, held) = std::sync::mpsc::sync_channel(1);
             source.store.jobs.push(StoreJob::Hold { reader: source.reader.clone(), answer });
-            let held = held.recv().map_err(|_| "the node is stopping".to_owned())?;
+            let held = held.recv().map_err(|_| WriteError::Stopping)?;
             let status = source.store.summary.lock().unwrap_or_else(PoisonError::into_inner).clone();
             let lacks = status.as_ref().and_then(StoreStatus::lost);
-            write(&held.map_err(|error| error.to_string())?, source.identity, lacks, to)
+            write(&held?, source.identity, lacks, to)
         };
         if let Err(error) = spawn(to, write) {
             log::warn!("cannot start a snapshot: {error}");
@@ -156,14 +157,14 @@ impl Source {
 }
 
 /// Runs `write` on a new thread, and sends its error, if any, to the client.
-pub fn spawn(
+pub fn spawn<E: Display>(
     mut to: UnixStream,
-    write: impl FnOnce(&mut UnixStream) -> Result<(), String> + Send + 'static,
+    write: impl FnOnce(&mut UnixStream) -> Result<(), E> + Send + 'static,
 ) -> std::io::Result<()> {
     to.set_write_timeout(Some(WAIT_MAX))?;
     let body = move || {
-        if let Err(text) = write(&mut to) {
-            refuse(&to, text);
+        if let Err(error) = write(&mut to) {
+            refuse(&to, error.to_string());
         }
     };
     spawn_thread("snapshot", body).map(drop)
@@ -177,10 +178,14 @@ pub fn refuse(mut to: &UnixStream, text: String) {
 
 /// Writes a snapshot. `lacks` describes the data that the store is known to have lost, and goes into the
 /// header.
-pub fn write(held: &View, identity: u64, lacks: Option<String>, to: &mut dyn Write) -> Result<(), String> {
-    let failed = |error: BaseError| error.to_string();
-    let mark = held.encoded_mark().map_err(failed)?;
-    let sums = held.sums().map_err(failed)?;
+pub fn write(
+    held: &View,
+    identity: u64,
+    lacks: Option<String>,
+    to: &mut dyn Write,
+) -> Result<(), WriteError> {
+    let mark = held.encoded_mark()?;
+    let sums = held.sums()?;
     let members = decode_mark(&mark).and_then(|mark| Members::decode(&mark.members));
     let board = members.as_ref().map(|_| identity);
     let identity = members.map_or(identity, |members| members.cluster);
@@ -190,9 +195,9 @@ pub fn write(held: &View, identity: u64, lacks: Option<String>, to: &mut dyn Wri
     let mut sums = Sums::new();
     sealed_block::seal(&mut block, MAGIC, &head);
     loop {
-        to.write_all(&block).map_err(|error| error.to_string())?;
+        to.write_all(&block).map_err(WriteError::Output)?;
         block.clear();
-        let part = held.read_part(from_key).map_err(failed)?;
+        let part = held.read_part(from_key)?;
         sums.add(&part);
         let is_last = part.next_key.is_empty();
         if is_last && sums.encode() != head.sums {
@@ -200,7 +205,7 @@ pub fn write(held: &View, identity: u64, lacks: Option<String>, to: &mut dyn Wri
         }
         part.encode(&mut block);
         if is_last {
-            return to.write_all(&block).map_err(|error| error.to_string());
+            return to.write_all(&block).map_err(WriteError::Output);
         }
         from_key = part.next_key;
     }
@@ -301,6 +306,17 @@ const REFUSAL_BYTES_MAX: u64 = 4096;
 /// The longest snapshot block that a reader accepts: a full part, and a last record far larger than any
 /// stored value.
 const BLOCK_BYTES_MAX: u64 = (PART_BYTES + 2 * SizeLimits::HIGHEST.value_bytes) as u64;
+
+/// Why writing a snapshot failed.
+#[derive(Debug, thiserror::Error)]
+pub enum WriteError {
+    #[error("the node is stopping")]
+    Stopping,
+    #[error(transparent)]
+    Base(#[from] BaseError),
+    #[error(transparent)]
+    Output(std::io::Error),
+}
 
 /// Why reading a snapshot failed.
 #[derive(Debug, thiserror::Error)]

@@ -18,7 +18,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use md5::{Digest, Md5};
 use ring::{digest, hmac};
 
-use crate::http::client::ask_once;
+use crate::http::client::{RequestError, ask_once};
 
 pub struct Bucket {
     site: RefCell<Site>,
@@ -81,7 +81,7 @@ impl Bucket {
     }
 
     /// Lists the names and sizes of the objects directly under the prefix, ordered by name.
-    pub fn list(&self) -> Result<Vec<(String, u64)>, String> {
+    pub fn list(&self) -> Result<Vec<(String, u64)>, BucketError> {
         let mut found = Vec::new();
         let mut from = String::new();
         loop {
@@ -109,7 +109,7 @@ impl Bucket {
         Object { bucket: self, name, at: 0, bytes: Bytes::new(), next: FIRST_BYTES }
     }
 
-    pub fn remove(&self, name: &str) -> Result<(), String> {
+    pub fn remove(&self, name: &str) -> Result<(), BucketError> {
         self.ask(&Method::DELETE, name, "", None, Bytes::new()).map(drop)
     }
 
@@ -127,7 +127,7 @@ impl Bucket {
         query: &str,
         range: Option<&str>,
         body: Bytes,
-    ) -> Result<Response<Bytes>, String> {
+    ) -> Result<Response<Bytes>, BucketError> {
         let mut tries = 1;
         loop {
             let request = self.request(method, name, query, range, body.clone(), &utc(wall_ms()))?;
@@ -147,9 +147,10 @@ impl Bucket {
                         self.site.replace(other);
                         continue;
                     }
-                    (refusal(&answer), is_overloaded(answer.status()))
+                    let is_worth_a_retry = is_overloaded(answer.status());
+                    (BucketError::Refused(Box::new(answer)), is_worth_a_retry)
                 }
-                Err(error) => (error, true),
+                Err(error) => (BucketError::Unanswered(error), true),
             };
             if !is_worth_a_retry || tries >= TRIES_MAX {
                 return Err(error);
@@ -167,7 +168,7 @@ impl Bucket {
         range: Option<&str>,
         body: Bytes,
         now: &str,
-    ) -> Result<Request<FullBody>, String> {
+    ) -> Result<Request<FullBody>, BucketError> {
         let key = if name.is_empty() { String::new() } else { format!("/{}{name}", self.prefix) };
         let levels: Vec<String> = key.split('/').map(percent_encoded).collect();
         let Site { endpoint, region } = &*self.site.borrow();
@@ -207,7 +208,7 @@ impl Bucket {
         let uri = if query.is_empty() { path } else { format!("{path}?{query}") };
         let request = Request::builder().method(method).uri(uri);
         let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
-        request.body(FullBody(Some(body))).map_err(|error| error.to_string())
+        request.body(FullBody(Some(body))).map_err(BucketError::InvalidRequest)
     }
 }
 
@@ -250,7 +251,7 @@ pub struct Upload<'b> {
 
 impl Upload<'_> {
     /// Appends bytes. All pieces but the last have the same size, as Cloudflare R2 requires.
-    pub fn write(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), BucketError> {
         self.bytes.extend_from_slice(bytes);
         while self.bytes.len() >= PIECE_BYTES {
             let rest = self.bytes.split_off(PIECE_BYTES);
@@ -260,7 +261,7 @@ impl Upload<'_> {
         Ok(())
     }
 
-    fn send(&mut self, piece: Vec<u8>) -> Result<(), String> {
+    fn send(&mut self, piece: Vec<u8>) -> Result<(), BucketError> {
         if self.id.is_empty() {
             let answer = self.bucket.ask(&Method::POST, self.name, "uploads=", None, Bytes::new())?;
             self.id = element(&String::from_utf8_lossy(answer.body()), "UploadId").to_owned();
@@ -276,7 +277,7 @@ impl Upload<'_> {
         format!("uploadId={}", percent_encoded(&self.id))
     }
 
-    pub fn finish(mut self) -> Result<(), String> {
+    pub fn finish(mut self) -> Result<(), BucketError> {
         let last = std::mem::take(&mut self.bytes);
         if self.id.is_empty() {
             return self.bucket.ask(&Method::PUT, self.name, "", None, last.into()).map(drop);
@@ -293,7 +294,7 @@ impl Upload<'_> {
         // S3 may send status 200 before it has finished, and report a failure in the body.
         let answer = String::from_utf8_lossy(answer.body());
         if answer.contains("<Error>") {
-            return Err(element(&answer, "Message").to_owned());
+            return Err(BucketError::NotCompleted { message: element(&answer, "Message").to_owned() });
         }
         self.id.clear();
         Ok(())
@@ -364,13 +365,22 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(300);
 const TRIES_MAX: u32 = 5;
 const RETRY: Limit<Backoff> = Limit { real: Backoff::millis(1_000, 8_000), tiny: Backoff::millis(1, 8_000) };
 
-/// Why the `AWS_` variables describe no bucket.
+/// Why the `AWS_` variables describe no bucket, or why a request to the bucket failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BucketError {
     #[error("s3://{place}: {name} is not set")]
     Unset { place: String, name: String },
     #[error("{endpoint}: {source}")]
     Endpoint { endpoint: String, source: UrlError },
+    #[error(transparent)]
+    InvalidRequest(hyper::http::Error),
+    #[error(transparent)]
+    Unanswered(RequestError),
+    #[error("{}", refusal(.0))]
+    Refused(Box<Response<Bytes>>),
+    /// The store could not join the pieces of an upload.
+    #[error("{message}")]
+    NotCompleted { message: String },
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ fn ask_at_rest(data: &Path) -> io::Result<UnixStream> {
     let data = data.to_owned();
     // Read the data directory on a separate thread. Only that thread switches to the directory's owner, so
     // this one still writes the snapshot with the caller's permissions.
-    spawn(theirs, move |to| start::snapshot_at_rest(&data, to).map_err(|error| error.to_string()))?;
+    spawn(theirs, move |to| start::snapshot_at_rest(&data, to))?;
     Ok(ours)
 }
 

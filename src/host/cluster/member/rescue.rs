@@ -16,6 +16,7 @@ use fogfun_cluster::peer_info::{Fault, PeerInfo, Table};
 use fogfun_cluster::repair::source_for_lost_base;
 use fogfun_cluster::{BoardId, Frame};
 use fogfun_core::admin::FaultKind;
+use fogfun_core::state::base::BaseError;
 use fogfun_disk::base::LmdbBase;
 use fogfun_process::inbox::Inbox;
 
@@ -33,23 +34,22 @@ pub fn fetch_base(
     data: &Path,
     map_bytes: usize,
     mut on_part: impl FnMut(),
-) -> Result<(), String> {
+) -> Result<(), FetchError> {
     let from = find_source(&mut links, own, about)?;
     log::warn!("copying the state from {}", links.name_of(from).unwrap_or_default());
 
     // A `Copier` needs a local LMDB base to compare the copy with. The real one cannot be opened, so give it
     // an empty one.
     let empty = data.join("base.empty");
-    let (_, reader) = LmdbBase::open(&empty, map_bytes).map_err(|error| error.to_string())?;
+    let (_, reader) = LmdbBase::open(&empty, map_bytes)?;
     let _stays_open = std::fs::remove_dir_all(empty);
 
     let outputs = Arc::<Inbox<CopyOutput>>::default();
     let mut taken = std::collections::VecDeque::new();
     let emitted = Arc::clone(&outputs);
     let emit = Box::new(move |output| emitted.push(output));
-    let copier = Copier { data: data.to_owned(), map_bytes, reader, emit }
-        .spawn()
-        .map_err(|error| error.to_string())?;
+    let copier =
+        Copier { data: data.to_owned(), map_bytes, reader, emit }.spawn().map_err(FetchError::Thread)?;
     let _lives_with_its_sender = copier.send(CopyJob::Begin { from });
 
     let mut heard = Instant::now();
@@ -71,16 +71,16 @@ pub fn fetch_base(
             match output {
                 CopyOutput::Send { board, bytes } => links.send(board, Frame::Copy(bytes.into()).encode()),
                 CopyOutput::Complete => return Ok(()),
-                CopyOutput::Failed { text } => return Err(text),
+                CopyOutput::Failed { text } => return Err(FetchError::Copy { text }),
             }
         }
     }
-    Err("the other board stopped sending its copy".to_owned())
+    Err(FetchError::SourceSilent)
 }
 
 /// Returns a member from which the LMDB base can be copied. Listens to member lists and gossip until there is
 /// one whose base is intact and includes log entry `about.folded`.
-pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> Result<u64, String> {
+pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> Result<u64, FetchError> {
     let needed = about.folded;
     let row =
         PeerInfo { obstacles: Some(vec![Fault::new(FaultKind::Damaged, "the base is unreadable")]), ..about };
@@ -112,18 +112,12 @@ pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> R
         if begin.elapsed() < LISTEN_TIME {
             continue;
         }
-        let source = source_for_lost_base(&table, &members).ok_or(
-            "no board of the cluster with intact data \
-                is reachable",
-        )?;
+        let source = source_for_lost_base(&table, &members).ok_or(FetchError::NoSource)?;
         if table.of(source).is_some_and(|row| row.folded >= needed) {
             return Ok(source.0);
         }
         if begin.elapsed() >= FOLD_TIME_MAX {
-            return Err(
-                "the reachable boards' databases are too old to match this board's log: start all boards"
-                    .to_owned(),
-            );
+            return Err(FetchError::SourcesTooOld);
         }
     }
 }
@@ -137,3 +131,21 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// How long to wait for another board to write enough of its log into its LMDB base, so that the base can be
 /// copied (chosen).
 const FOLD_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// Why a board gets no copy of another board's LMDB base.
+#[derive(Debug, thiserror::Error)]
+pub enum FetchError {
+    #[error("no board of the cluster with intact data is reachable")]
+    NoSource,
+    #[error("the reachable boards' databases are too old to match this board's log: start all boards")]
+    SourcesTooOld,
+    #[error("the other board stopped sending its copy")]
+    SourceSilent,
+    #[error(transparent)]
+    Base(#[from] BaseError),
+    #[error(transparent)]
+    Thread(std::io::Error),
+    /// The thread that copies has reported this failure.
+    #[error("{text}")]
+    Copy { text: String },
+}

@@ -48,7 +48,7 @@ use hyper::{Request, Response};
 use rustls::ClientConfig;
 use smol::{LocalExecutor, Timer};
 
-pub(crate) use self::once::ask_once;
+pub(crate) use self::once::{RequestError, ask_once};
 use self::pool::Pool;
 use self::replicas::ReplicaRoute;
 pub(crate) use self::replicas::by_address;

@@ -27,7 +27,7 @@ pub(crate) fn ask_once(
     request: Request<FullBody>,
     bytes_max: usize,
     time_max: Duration,
-) -> Result<Response<Bytes>, String> {
+) -> Result<Response<Bytes>, RequestError> {
     let answered = async {
         let config = async { if url.tls { Ok(Some(Arc::new(tls::read(files).await?))) } else { Ok(None) } };
         let opened = dial::open(&url.server, config, CONNECT_TIME_MAX).await;
@@ -48,7 +48,16 @@ pub(crate) fn ask_once(
         smol::future::or(driven, answered).await
     };
     let answered = smol::block_on(timeout(time_max, answered));
-    answered.ok_or_else(|| format!("no answer within {time_max:?}"))?.map_err(|Failure { text, .. }| text)
+    answered.ok_or(RequestError::TimedOut(time_max))?.map_err(RequestError::Failed)
 }
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// Why a request got no complete response.
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    #[error("no answer within {0:?}")]
+    TimedOut(Duration),
+    #[error("{}", .0.text)]
+    Failed(Failure),
+}

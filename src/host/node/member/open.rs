@@ -151,7 +151,7 @@ fn fetch_copy(
     let version = PeerInfo::of_this_version(start.board.worker_memory_bytes());
     let about = PeerInfo { folded, module: others.module, ..version };
     supervisor.extend();
-    fetch_base(links, own, about, &start.data, map_bytes, || supervisor.extend()).map_err(RunError::Part)?;
+    fetch_base(links, own, about, &start.data, map_bytes, || supervisor.extend())?;
     log::warn!("this board has copied another board's state");
     Ok(())
 }

@@ -93,10 +93,10 @@ impl Store {
         while !rest.is_empty() {
             size += 10_007;
             let (block, behind) = rest.split_at(size.min(rest.len()));
-            upload.write(block)?;
+            upload.write(block).map_err(|error| error.to_string())?;
             rest = behind;
         }
-        upload.finish()?;
+        upload.finish().map_err(|error| error.to_string())?;
         assert!(self.stored.lock().unwrap().objects["/attic/state"] == object, "the object is another one");
         Ok(())
     }
