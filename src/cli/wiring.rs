@@ -12,14 +12,14 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, ExitStatus};
+use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 
 use fogfun_core::limits::MODULE_BYTES_MAX;
 use fogfun_disk::files::{PathError, read_small_text};
 use fogfun_host::programs::interpreter;
-use fogfun_host::programs::shim::SHIM_COMMAND;
+use fogfun_host::programs::shim::{ProgramExit, SHIM_COMMAND};
 use fogfun_process::spawn_thread;
 
 use crate::loading::module_file::OBJECTS_MARK;
@@ -83,14 +83,15 @@ fn import(directory: &Path, file: &str, variables: &[(String, String)]) -> Resul
         return Err(WiringError::Hangs);
     }
 
+    let exit = ProgramExit::parse(end);
     let wiring = output.text();
-    if end == ExitStatus::default().to_string() && !wiring.is_empty() {
+    if exit.is_success() && !wiring.is_empty() {
         return Ok(wiring);
     }
 
     let errors = errors.text();
     let advice = errors.lines().find_map(interpreter::advice).unwrap_or_default();
-    let cause = if errors.is_empty() { end } else { errors.trim_end().to_owned() };
+    let cause = if errors.is_empty() { exit.text } else { errors.trim_end().to_owned() };
     Err(WiringError::Failed { cause, advice })
 }
 

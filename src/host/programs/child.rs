@@ -25,7 +25,7 @@ use super::interpreter;
 use super::link::Link;
 use super::load::Load;
 use super::output::{self, Output};
-use super::shim::SHIM_COMMAND;
+use super::shim::{ProgramExit, SHIM_COMMAND};
 use crate::connections::reactor::Reactor;
 use crate::connections::timeout::timeout;
 
@@ -88,12 +88,13 @@ impl Child {
         pair: io::Result<(UnixStream, UnixStream)>,
         on_listening: &dyn Fn(),
     ) -> String {
-        let end = self.watch(pair, on_listening).await.unwrap_or_else(|error| error.to_string());
+        let watched = self.watch(pair, on_listening).await;
+        let exit = watched.unwrap_or_else(|error| ProgramExit { text: error.to_string(), code: None });
         self.link.take();
         self.shim.take();
         // A leftover socket file is harmless: the next start replaces it.
         let _left_behind = std::fs::remove_file(&self.socket);
-        self.describe_exit(&end)
+        self.describe_exit(&exit)
     }
 
     pub(super) fn end(&self) {
@@ -163,7 +164,7 @@ impl Child {
         &self,
         pair: io::Result<(UnixStream, UnixStream)>,
         on_listening: &dyn Fn(),
-    ) -> io::Result<String> {
+    ) -> io::Result<ProgramExit> {
         let (own, of_shim) = pair?;
         let mut own = Async::new(own)?;
         let program = Arc::clone(&self.process.program);
@@ -175,7 +176,7 @@ impl Child {
         let ended = async {
             let mut text = String::new();
             let _broken = own.read_to_string(&mut text).await;
-            text
+            ProgramExit::parse(text)
         };
         let listening = async {
             while !self.try_connect().await {
@@ -215,10 +216,10 @@ impl Child {
         true
     }
 
-    /// Describes why the program exited: the cause found in its output, if any, and then the exit status
-    /// `end`.
-    fn describe_exit(&self, end: &str) -> String {
-        if !self.has_listened.get() && end == std::process::ExitStatus::default().to_string() {
+    /// Describes why the program exited: the cause found in its output, if any, and then the exit status.
+    fn describe_exit(&self, exit: &ProgramExit) -> String {
+        let end = exit.text.as_str();
+        if !self.has_listened.get() && exit.is_success() {
             let last_words = self.output.borrow().cause().map(|words| format!("; its last output: {words}"));
             return format!(
                 "it exited without serving ({end}); a Python program must end with \

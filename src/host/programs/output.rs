@@ -10,6 +10,8 @@ use fogfun_core::admin::wording;
 use smol::Timer;
 use smol::io::AsyncReadExt;
 
+use super::shim::ProgramExit;
+
 /// Longer lines are truncated.
 const LINE_BYTES_MAX: usize = 1_000;
 /// The number of lines kept: enough for a short Python traceback.
@@ -29,7 +31,7 @@ const READ_PAUSE: Duration = Duration::from_millis(10);
 /// of its exit (chosen).
 const DYING_TIME_MAX: Duration = Duration::from_secs(2);
 /// How Python ends after an uncaught exception.
-const STATUS_OF_EXCEPTION: &str = "exit status: 1";
+const STATUS_OF_EXCEPTION: i32 = 1;
 
 /// The last lines of a program.
 pub(super) struct Output {
@@ -124,8 +126,8 @@ impl Output {
 
     /// Called when a process that has served exits with `status`. Unless an exception has ended it, its last
     /// traceback is that of a failed call, and does not explain the exit.
-    pub(super) fn on_exit_after_serving(&mut self, status: &str) {
-        if status != STATUS_OF_EXCEPTION && self.ends_with_traceback() {
+    pub(super) fn on_exit_after_serving(&mut self, status: &ProgramExit) {
+        if status.code != Some(STATUS_OF_EXCEPTION) && self.ends_with_traceback() {
             self.own = 0;
         }
     }
@@ -326,7 +328,7 @@ mod tests {
         let cause = |text: &str, status: &str| {
             let mut output = Output::new("test".to_owned());
             output.take(text.as_bytes());
-            output.on_exit_after_serving(status);
+            output.on_exit_after_serving(&ProgramExit::parse(status.to_owned()));
             output.cause()
         };
         let traceback = "Traceback (most recent call last):\n  File \"/a/f.py\", line 2, in f\nKeyError: 7\n";

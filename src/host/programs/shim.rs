@@ -36,6 +36,26 @@ pub(super) const STOP_PATIENCE: Duration = Duration::from_secs(2);
 /// Makes the OOM killer prefer programs to the node. Their messages wait until the node has restarted them.
 const OOM_SCORE: &str = "300";
 
+/// How a program has ended, as its shim reports it.
+pub struct ProgramExit {
+    /// The exit status, or why the program could not start. It is empty if the shim was killed.
+    pub text: String,
+    /// `None` unless the program exited by itself.
+    pub code: Option<i32>,
+}
+
+impl ProgramExit {
+    /// Reads what the shim has written to its socket.
+    pub fn parse(text: String) -> Self {
+        let code = text.strip_prefix("exit status: ").and_then(|code| code.parse().ok());
+        Self { text, code }
+    }
+
+    pub fn is_success(&self) -> bool {
+        self.code == Some(0)
+    }
+}
+
 /// Starts the program and returns when it has ended.
 pub fn shim(words: &[&str]) -> io::Result<()> {
     let mut node = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
@@ -102,5 +122,19 @@ fn cannot_start(program: &str, script: Option<&Script>, error: &io::Error) -> St
         (io::ErrorKind::NotFound, None) if program.contains('/') => format!("there is no file `{program}`"),
         (io::ErrorKind::NotFound, None) => format!("there is no program `{program}` in PATH"),
         _ => format!("`{program}` cannot be started: {error}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_exit_code_survives_the_shims_report() {
+        // The exit codes 0, 1 and 10, SIGHUP, and SIGSEGV with a core dump.
+        for status in [0, 1 << 8, 10 << 8, 1, 0x80 | 11].map(ExitStatus::from_raw) {
+            assert_eq!(ProgramExit::parse(status.to_string()).code, status.code(), "{status}");
+        }
+        assert_eq!(ProgramExit::parse(String::new()).code, None);
     }
 }
