@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use fogfun_core::admin::sentences::{is_invalid_request, is_unknown_request};
 use fogfun_core::admin::{AdminReply, AdminRequest, Status};
 use fogfun_disk::base::under_way;
 use fogfun_host::node::start;
@@ -143,13 +144,13 @@ pub(super) fn decode_reply(
 
 /// Explains a node's error. A node from before the journal rejects requests about the journal as invalid.
 pub(super) fn refusal(question: &AdminRequest, text: String) -> Failure {
-    if question.is_of_journal() && text.starts_with("invalid request") {
+    if question.is_of_journal() && is_invalid_request(&text) {
         return "the running node is an older version, which has no journal of function calls: update and \
                 restart it"
             .to_owned()
             .into();
     }
-    if text.starts_with("invalid request: unknown variant") {
+    if is_unknown_request(&text) {
         return "the running node is an older version without this command: update and restart it"
             .to_owned()
             .into();
@@ -161,7 +162,7 @@ pub(super) fn refusal(question: &AdminRequest, text: String) -> Failure {
 pub(super) fn journal_job(data: &Path, question: &AdminRequest) -> Result<bool, Failure> {
     let line = running(data, question)?.unwrap_or_default();
     match AdminReply::decode(line.as_bytes()) {
-        Ok(AdminReply::Error { text }) if text.starts_with("invalid request") => Err(refusal(question, text)),
+        Ok(AdminReply::Error { text }) if is_invalid_request(&text) => Err(refusal(question, text)),
         reply => Ok(matches!(reply, Ok(AdminReply::Done { .. }))),
     }
 }

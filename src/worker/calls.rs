@@ -3,6 +3,7 @@
 
 use embassy_time::Instant;
 use fogfun_core::admin::DeadLetterKind;
+use fogfun_core::admin::sentences::skip_cause;
 use fogfun_core::compute::message::Outcome;
 use fogfun_core::compute::response::steps;
 use fogfun_core::connector::Reason;
@@ -69,8 +70,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         for (record, reason) in handled.take_kept_records() {
             let address = self.instances.at(index).address.clone();
             // Strip the topic from the reason, because a dead letter shows its topic separately.
-            let cause = record.topic().and_then(|topic| reason.strip_prefix(topic)?.strip_prefix(": "));
-            let reason = Reason::new(DeadLetterKind::Skipped, cause.unwrap_or(&reason));
+            let reason = Reason::new(DeadLetterKind::Skipped, skip_cause(&reason, record.topic()));
             self.dead_letter(now, &address, record, reason, 1);
         }
     }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use fogfun_core::admin::sentences::serves_classes;
 use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{EndpointStatus, IdsTooLarge};
 
-use super::programs::{explains_outage, serves_classes, slow_replicas};
+use super::programs::{explains_outage, slow_replicas};
 use super::stalls::Stall;
 use super::{
     AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Problem, Status, because, earlier, followed_by,

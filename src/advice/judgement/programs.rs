@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::admin::sentences::cause_and_remedy;
+use fogfun_core::admin::sentences::{cause_and_remedy, serves_classes};
 use fogfun_core::admin::status::{HostStatus, ProgramStatus};
 use fogfun_core::admin::{EndpointStatus, ProgramState};
 
@@ -67,11 +67,6 @@ pub(super) fn of_stalls(node: &HostStatus, clock: &Clock, stalls: &[Stall<'_>]) 
 pub(super) fn explains_outage(node: &HostStatus, endpoint: &EndpointStatus) -> bool {
     let program = node.programs.iter().find(|program| endpoint.program.as_ref() == Some(&program.program));
     program.and_then(ProgramFault::of).is_some_and(|fault| fault != ProgramFault::KeepsEnding)
-}
-
-/// Whether `program` is the command that runs an application of Python classes.
-pub(super) fn serves_classes(program: &str) -> bool {
-    program.starts_with("python3 -m fogfun ")
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use fogfun_core::admin::sentences::serves_classes;
 use fogfun_core::admin::{Action, Migration, NameCheck, RenameStatus, UnusedAttribute, UnusedStates};
 
-use super::programs::serves_classes;
 use super::{AlarmKind, Problem, Status, because};
 
 pub(super) fn of_states(status: &Status) -> Vec<Problem> {

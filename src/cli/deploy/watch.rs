@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fogfun_core::admin::reasons::FailedCall;
+use fogfun_core::admin::sentences::is_call_of;
 use fogfun_core::admin::{ConnectorStatus, FunctionStatus, Status};
 use serde::{Deserialize, Serialize};
 
@@ -191,7 +192,7 @@ pub(crate) fn failing(status: &Status) -> Vec<&str> {
 fn causes(status: &Status, function_type: &str) -> Vec<String> {
     let mut causes = Vec::new();
     for endpoint in status.workers.iter().flat_map(|worker| &worker.endpoints) {
-        let last = endpoint.last_error.iter().filter(|it| it.call.starts_with(&format!("{function_type}/")));
+        let last = endpoint.last_error.iter().filter(|it| is_call_of(it, function_type));
         causes.extend(last.map(|failed| failed.cause.clone()));
         let failing = endpoint.failing.iter().filter(|it| it.function_type == function_type);
         causes.extend(failing.map(|failing| failing.error.clone()));

@@ -6,6 +6,7 @@
 //! Only text that comes from another process or from storage belongs here. Within a process, the producer
 //! builds a type of [`reasons`](super::reasons).
 
+use super::read::LineError;
 use super::reasons::{Exclusion, FailedCall, LinkFailure, NOTHING_TO_SAVE, OTHER_KEY};
 
 impl From<String> for Exclusion {
@@ -41,6 +42,11 @@ fn failed_call(sentence: &str) -> Option<FailedCall> {
     Some(FailedCall::new(address, url, attempt.parse().ok()?, cause))
 }
 
+/// Whether the call that failed was for an address of `function_type`.
+pub fn is_call_of(failed: &FailedCall, function_type: &str) -> bool {
+    failed.call.starts_with(&format!("{function_type}/"))
+}
+
 /// Returns the stored reason of a dead letter, with the cause of a failed call before its URL.
 pub fn cause_first(reason: &str) -> String {
     FailedCall::from(reason.to_owned()).cause_first()
@@ -73,6 +79,36 @@ pub fn trial_and_rest(refusal: &str) -> (&str, &str) {
     refusal.split_at(refusal.find(": ").unwrap_or(0))
 }
 
+/// Removes the test's id from the address in the text with which Flink refused a test state or timer.
+pub fn without_trial_id(refusal: &str, id: &str) -> String {
+    refusal.replacen(&format!("/{id}:"), ":", 1)
+}
+
+/// Returns why a program skipped a record, without the record's `topic` if the reason begins with it.
+pub fn skip_cause<'a>(reason: &'a str, topic: Option<&str>) -> &'a str {
+    topic.and_then(|topic| reason.strip_prefix(topic)?.strip_prefix(": ")).unwrap_or(reason)
+}
+
+/// Whether `program` is the command that runs an application of Python classes.
+pub fn serves_classes(program: &str) -> bool {
+    program.starts_with("python3 -m fogfun ")
+}
+
+/// Returns the error with which a node answers a request that it cannot decode.
+pub fn invalid_request(error: &LineError) -> String {
+    format!("invalid request: {error}")
+}
+
+/// Whether a node's error says that it could not decode the request.
+pub fn is_invalid_request(error: &str) -> bool {
+    error.starts_with("invalid request")
+}
+
+/// Whether a node's error says that its version does not know this kind of request.
+pub fn is_unknown_request(error: &str) -> bool {
+    error.starts_with("invalid request: unknown variant")
+}
+
 #[cfg(test)]
 mod tests {
     use std::fmt::Debug;
@@ -82,6 +118,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::admin::AdminRequest;
 
     fn assert_json<T: Serialize + DeserializeOwned + PartialEq + Debug>(reason: T, sentence: &str) {
         assert_eq!(serde_json::from_value::<T>(json!(sentence)).unwrap(), reason);
@@ -137,5 +174,30 @@ mod tests {
         assert_eq!(cause_and_remedy("signal: 11", "; install it"), ("signal: 11", ""));
         assert_eq!(damage("the base is damaged: a/f/1"), "a/f/1");
         assert_eq!(trial_and_rest("a/f: no endpoint"), ("a/f", ": no endpoint"));
+        assert_eq!(without_trial_id("a/f/trial: no endpoint", "trial"), "a/f: no endpoint");
+        assert_eq!(skip_cause("in/1: no number", Some("in/1")), "no number");
+        assert_eq!(skip_cause("in/12: no number", Some("in/1")), "in/12: no number");
+    }
+
+    #[test]
+    fn a_failed_call_is_of_one_function_type() {
+        let failed = FailedCall::new("a/fg/1", "http://b/f", 3, "no");
+        assert!(is_call_of(&failed, "a/fg"));
+        assert!(!is_call_of(&failed, "a/f"));
+    }
+
+    #[test]
+    fn the_decoders_errors_tell_an_unknown_request_from_a_malformed_one() {
+        let error = |line: &str| invalid_request(&AdminRequest::decode(line.as_bytes()).unwrap_err());
+        let status = serde_json::to_string(&AdminRequest::Status).unwrap();
+
+        let unknown = error(&status.replace("status", "newer"));
+        assert!(is_invalid_request(&unknown) && is_unknown_request(&unknown), "{unknown}");
+
+        let malformed = error(&status.replace('}', r#","newer":1}"#));
+        assert_eq!(malformed, "invalid request: unknown field `newer`");
+        assert!(is_invalid_request(&malformed) && !is_unknown_request(&malformed));
+
+        assert!(!is_invalid_request("the node is stopping"));
     }
 }

@@ -18,7 +18,7 @@
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::sentences::trial_and_rest;
+use fogfun_core::admin::sentences::{trial_and_rest, without_trial_id};
 use fogfun_core::admin::{AlarmKind, ConnectorProblem, FlinkStatus, FlinkStep};
 use fogfun_core::connector::WorkerApi;
 use fogfun_core::connector::moving::{Census, FENCE_KEY, PHASE_KEY, Phase, Query, Report};
@@ -259,7 +259,7 @@ impl Move {
         };
         let check = self.progress.guard.judge_hello(&hello, owner);
         self.on_job_check(check);
-        let trouble = trouble.map(|text| text.replacen(&format!("/{TRIAL_ID}:"), ":", 1));
+        let trouble = trouble.map(|text| without_trial_id(&text, TRIAL_ID));
         let reported = if self.is_held() { None } else { refusal };
         self.trouble = reported.and_then(Refusal::text).or(trouble);
         self.step.is_welcome |= self.progress.step == Step::Check || owner == Some(hello.number);

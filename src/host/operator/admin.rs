@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use fogfun_cluster::LifeWatch;
 use fogfun_core::admin::busy::{BUSY, CLIENTS_MAX};
+use fogfun_core::admin::sentences::invalid_request;
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest};
 use fogfun_disk::files::{DirectoryError, FileDisk, LOCK_POLL_INTERVAL, LOCK_WAIT_MAX, unless_missing};
 use fogfun_process::inbox::Inbox;
@@ -106,7 +107,7 @@ async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()
             Ok(question) => {
                 request(inbox, question).await.map_or_else(|| error_line("the node is stopping"), encode)
             }
-            Err(error) => error_line(&format!("invalid request: {error}")),
+            Err(error) => error_line(&invalid_request(&error)),
         };
 
         text.push('\n');
