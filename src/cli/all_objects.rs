@@ -72,7 +72,7 @@ fn ids_of(data: &Path, function_type: &str) -> Result<(BTreeSet<String>, ask::La
     let mut after = None;
     loop {
         let page = timers::read(data, Some(function_type), None, after, TIMERS_IN_PAGE, &mut lacks)?;
-        let own = page.timers.into_iter().filter(|it| it.caller == format!("{function_type}/{}", it.id));
+        let own = page.timers.into_iter().filter(|it| it.is_own());
         ids.extend(own.map(|timer| timer.id));
         after = page.next;
         if after.is_none() {

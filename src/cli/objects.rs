@@ -209,8 +209,7 @@ impl Preview {
         states.dedup();
 
         let pending = timers::read(data, Some(function_type), Some(id), None, LISTED_MAX, &mut lacks)?.timers;
-        let is_own = |timer: &TimerEntry| timer.caller == format!("{function_type}/{id}");
-        let (own, of_others): (Vec<_>, Vec<_>) = pending.into_iter().partition(is_own);
+        let (own, of_others): (Vec<_>, Vec<_>) = pending.into_iter().partition(TimerEntry::is_own);
         let filled =
             |topics: &[String]| topics.iter().map(|topic| topic.replace("{id}", id)).collect::<Vec<_>>();
         let other_topics = class.map(|class| filled(&class.other_topics)).unwrap_or_default();

@@ -182,14 +182,13 @@ fn print_schedules(schedules: &[&ScheduleStatus]) {
 }
 
 fn row(timer: &TimerEntry, now_ms: u64) -> Vec<String> {
-    let is_own = timer.caller == format!("{}/{}", timer.function_type, timer.id);
     vec![
         due(timer.due_ms, now_ms),
         timer.function_type.clone(),
         timer.id.clone(),
         decode::show_message(&timer.value),
         timer.token.clone().filter(|token| !token.starts_with(questions::TOKEN_PREFIX)).unwrap_or_default(),
-        if is_own { "itself".to_owned() } else { timer.caller.clone() },
+        if timer.is_own() { "itself".to_owned() } else { timer.caller.clone() },
     ]
 }
 

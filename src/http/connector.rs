@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use embassy_time::Instant;
-use fogfun_core::admin::ConnectorStatus;
+use fogfun_core::admin::{ConnectorStatus, flow_keys};
 use fogfun_core::connector::id::RepeatKey;
 use fogfun_core::connector::io::Parcel;
 use fogfun_core::connector::{
@@ -79,7 +79,7 @@ impl ConnectorConfig for HttpConfig {
     }
 
     fn flow_name(&self) -> &str {
-        "http"
+        flow_keys::HTTP_NAME
     }
 
     fn http_port(&self) -> Option<SocketAddr> {

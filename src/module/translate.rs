@@ -86,7 +86,7 @@ pub(super) fn modern(document: &Yaml, report: &mut Report) -> Vec<Yaml> {
 
 /// For Kinesis's kinds, returns the error message and a replacement as help.
 pub(super) fn refusal(kind: &str, spec: Option<&Yaml>) -> Option<(String, String)> {
-    let (system, direction) = System::of(kind).filter(|(system, _)| system.name != "Kafka")?;
+    let (system, direction) = System::of(kind).filter(|(system, _)| !system.is_kafka)?;
     let help = format!(
         "use this instead; `fogfun check --translate` prints the whole file:\n{}",
         ours((system, direction), spec, &[]).trim_end()
@@ -101,7 +101,7 @@ pub(super) fn refusal(kind: &str, spec: Option<&Yaml>) -> Option<(String, String
 /// Translates the documents and joins them into one file.
 fn documents(modern: &[Yaml], keeps_kafka: bool) -> String {
     let written = modern.iter().map(|node| match unsupported(node) {
-        Some(kind) if !keeps_kafka || kind.0.name != "Kafka" => ours(kind, node.find("spec"), modern),
+        Some(kind) if !keeps_kafka || !kind.0.is_kafka => ours(kind, node.find("spec"), modern),
         _ => lines(node).join("\n") + "\n",
     });
     written.collect::<Vec<_>>().join("---\n")
@@ -221,7 +221,7 @@ fn egress(system: &System, spec: &Yaml, own_topics: &[&str], yaml: &mut Lines) {
     yaml.field(2, "id", spec.find("id").and_then(Yaml::text).unwrap_or("example/out"));
     session(spec, &["id", "deliverySemantic"], yaml);
 
-    if system.name == "Kafka" {
+    if system.is_kafka {
         yaml.comment(2, "A Kafka record is published to its own topic; its key is not used.");
         if !own_topics.is_empty() {
             yaml.comment(
@@ -312,6 +312,7 @@ impl Lines {
 /// MQTT.
 struct System {
     name: &'static str,
+    is_kafka: bool,
     /// The part of this system's document kinds before `/ingress` or `/egress`.
     namespace: &'static str,
     /// The YAML key under which an ingress lists its Kafka topics or Kinesis streams.
@@ -333,6 +334,18 @@ impl System {
 }
 
 const SYSTEMS: [System; 2] = [
-    System { name: "Kafka", namespace: "io.statefun.kafka.v1", list: "topics", stream: "topic" },
-    System { name: "Kinesis", namespace: "io.statefun.kinesis.v1", list: "streams", stream: "stream" },
+    System {
+        name: "Kafka",
+        is_kafka: true,
+        namespace: "io.statefun.kafka.v1",
+        list: "topics",
+        stream: "topic",
+    },
+    System {
+        name: "Kinesis",
+        is_kafka: false,
+        namespace: "io.statefun.kinesis.v1",
+        list: "streams",
+        stream: "stream",
+    },
 ];

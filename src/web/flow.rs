@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fogfun_core::admin::Status;
+use fogfun_core::admin::flow_keys::{EGRESS_PREFIX, FUNCTION_PREFIX, INGRESS_PREFIX};
 use fogfun_core::connector::ConnectorConfig as _;
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::key::Direction;
@@ -21,7 +22,8 @@ pub struct FlowBox {
 /// Returns the boxes of the flow diagram: ingresses, functions, then egresses. Functions that are bound only
 /// by their namespace are not included; they are added once they are called.
 pub fn places(application: &Application) -> Vec<FlowBox> {
-    let function = |name| FlowBox { key: format!("fn:{name}"), name: format!("{name}"), detail: None };
+    let function =
+        |name| FlowBox { key: format!("{FUNCTION_PREFIX}{name}"), name: format!("{name}"), detail: None };
     let mut places = boxes(application, Direction::In);
     places.extend(application.function_types().map(function).chain(boxes(application, Direction::Out)));
     places
@@ -30,12 +32,12 @@ pub fn places(application: &Application) -> Vec<FlowBox> {
 /// Returns the boxes for the ingresses or the egresses. Those with common message counters, such as all HTTP
 /// ports, share one box.
 fn boxes(application: &Application, direction: Direction) -> Vec<FlowBox> {
-    let prefix = if direction == Direction::In { "in" } else { "out" };
+    let prefix = if direction == Direction::In { INGRESS_PREFIX } else { EGRESS_PREFIX };
     let mut boxes = Vec::<FlowBox>::new();
     for (_, config) in application.named(direction) {
         let flow = config.flow_name();
         let own = config.detail().map(|detail| detail.replace("{caller.id}", "{id}"));
-        let key = format!("{prefix}:{flow}");
+        let key = format!("{prefix}{flow}");
         if let Some(FlowBox { detail: Some(detail), .. }) = boxes.iter_mut().find(|other| other.key == key) {
             detail.extend(own.map(|own| format!(", {own}")));
         } else {
@@ -106,7 +108,7 @@ pub type Flows = BTreeMap<(String, String), u64>;
 pub fn declared_flows(application: &Application) -> Flows {
     let mut flows = Flows::new();
     let mut add = |ingress: &str, target: &str| {
-        flows.insert((format!("in:{ingress}"), format!("fn:{target}")), 0);
+        flows.insert((format!("{INGRESS_PREFIX}{ingress}"), format!("{FUNCTION_PREFIX}{target}")), 0);
     };
     for connector in application.mqtt() {
         let Role::Ingress { subscriptions } = &connector.role else { continue };
@@ -161,10 +163,11 @@ pub(crate) fn flow(
 ) -> Value {
     let mut places = places.to_vec();
     // Functions that are known only from their calls are inserted after the module's, before the egresses.
-    let behind = places.iter().rposition(|place| !place.key.starts_with("out:")).map_or(0, |last| last + 1);
+    let behind =
+        places.iter().rposition(|place| !place.key.starts_with(EGRESS_PREFIX)).map_or(0, |last| last + 1);
     for (from, to) in now.keys() {
         for key in [from, to] {
-            if let Some(name) = key.strip_prefix("fn:")
+            if let Some(name) = key.strip_prefix(FUNCTION_PREFIX)
                 && places.iter().all(|place| place.key != *key)
             {
                 let key = key.clone();
@@ -174,7 +177,7 @@ pub(crate) fn flow(
         }
     }
     let places = places.iter().map(|place| {
-        let (detail, trouble) = match place.key.strip_prefix("fn:") {
+        let (detail, trouble) = match place.key.strip_prefix(FUNCTION_PREFIX) {
             Some(function_type) => (ids.label(function_type), of_function(status, function_type)),
             None => (with_lag(status, place), of_session(status, &place.name)),
         };

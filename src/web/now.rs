@@ -8,6 +8,7 @@ use fogfun_advice::processes::servers;
 use fogfun_advice::sites;
 use fogfun_core::admin::BUCKET_BOUNDS_US;
 use fogfun_core::admin::Histogram;
+use fogfun_core::admin::flow_keys::{EGRESS_PREFIX, HTTP_NAME, INGRESS_PREFIX};
 use fogfun_core::admin::wording::with_data;
 use fogfun_core::admin::{ListenerStatus, Status, TimerEntry};
 use serde_json::{Value, json};
@@ -153,8 +154,10 @@ fn without_sites(listener: &ListenerStatus) -> ListenerStatus {
 /// Messages that came in and went out since the start.
 fn totals(status: &Status) -> [u64; 2] {
     let flows = || status.workers.iter().flat_map(|worker| &worker.flows);
-    let http_in: u64 = flows().filter(|flow| flow.from == "in:http").map(|flow| flow.count).sum();
-    let http_out: u64 = flows().filter(|flow| flow.to == "out:http").map(|flow| flow.count).sum();
+    let is_http = |key: &str, prefix: &str| key.strip_prefix(prefix) == Some(HTTP_NAME);
+    let http_in: u64 =
+        flows().filter(|flow| is_http(&flow.from, INGRESS_PREFIX)).map(|flow| flow.count).sum();
+    let http_out: u64 = flows().filter(|flow| is_http(&flow.to, EGRESS_PREFIX)).map(|flow| flow.count).sum();
     [status.received() + http_in, status.published() + http_out]
 }
 

@@ -3,6 +3,7 @@
 //! Senders and receivers are indices, so counting is one increment.
 
 use fogfun_core::admin::FlowStatus;
+use fogfun_core::admin::flow_keys::{EGRESS_PREFIX, FUNCTION_PREFIX, INGRESS_PREFIX};
 
 use super::FunctionIndex;
 
@@ -39,14 +40,17 @@ impl Flows {
         let mut flows = Vec::new();
         let from_ingresses = self.from_ingresses.iter().enumerate();
         let from_functions = self.from_functions.iter().enumerate();
-        let rows = from_ingresses.map(|(index, row)| (format!("in:{}", connector(index)), row));
-        let rows = rows.chain(from_functions.map(|(index, row)| (format!("fn:{}", function(index)), row)));
+        let rows = from_ingresses.map(|(index, row)| (format!("{INGRESS_PREFIX}{}", connector(index)), row));
+        let rows = rows
+            .chain(from_functions.map(|(index, row)| (format!("{FUNCTION_PREFIX}{}", function(index)), row)));
         for (from, Row { to_functions, to_egresses }) in rows {
             let to_functions = to_functions.iter().enumerate();
             let to_egresses = to_egresses.iter().enumerate();
-            let ways = to_functions.map(|(index, count)| (format!("fn:{}", function(index)), *count));
             let ways =
-                ways.chain(to_egresses.map(|(index, count)| (format!("out:{}", connector(index)), *count)));
+                to_functions.map(|(index, count)| (format!("{FUNCTION_PREFIX}{}", function(index)), *count));
+            let ways = ways.chain(
+                to_egresses.map(|(index, count)| (format!("{EGRESS_PREFIX}{}", connector(index)), *count)),
+            );
             let taken = ways.filter(|(_, count)| *count > 0);
             flows.extend(taken.map(|(to, count)| FlowStatus { from: from.clone(), to, count }));
         }

@@ -268,8 +268,8 @@ pub(super) fn broker(
                  in each ingress or egress that has its own `address`"
             };
             // A refused connection's error already begins with the address.
-            let error = error.to_string();
-            let text = if error.starts_with(&place) { error } else { format!("{place}: {error}") };
+            let names_place = error.unreachable_address().is_some_and(|it| it.to_string() == place);
+            let text = if names_place { error.to_string() } else { format!("{place}: {error}") };
             return vec![CheckResult::fail(&name, text, advice)];
         }
     };

@@ -38,6 +38,8 @@ pub(super) struct Conversion<'a> {
     recorded_methods: OnceCell<Vec<(String, String)>>,
     /// Notes for the user about records that the replay could not convert exactly.
     pub(super) notes: Vec<String>,
+    /// Only the first topic to which the new code no longer subscribes gets a note.
+    has_noted_lost_topic: bool,
 }
 
 /// The subscription or other source with which the new code would read a recorded record.
@@ -54,7 +56,14 @@ impl<'a> Conversion<'a> {
         let all = application.connectors();
         let ingresses =
             all.iter().filter(|it| application.make_routers(it.name()).is_empty()).cloned().collect();
-        Self { recording, ingresses, all, recorded_methods: OnceCell::new(), notes: Vec::new() }
+        Self {
+            recording,
+            ingresses,
+            all,
+            recorded_methods: OnceCell::new(),
+            notes: Vec::new(),
+            has_noted_lost_topic: false,
+        }
     }
 
     /// Decodes a recorded record again with the new code's ingress settings. Returns `None` if the recorded
@@ -70,10 +79,11 @@ impl<'a> Conversion<'a> {
             None => {
                 let is_unheard = header(record, "qos").is_some()
                     && self.all.iter().all(|it| it.pattern_of(topic).is_none());
-                if is_unheard && self.notes.iter().all(|note| !note.starts_with(UNHEARD)) {
+                if is_unheard && !self.has_noted_lost_topic {
+                    self.has_noted_lost_topic = true;
                     note = Some(format!(
-                        "{UNHEARD} `{topic}`; the replay still delivers those records, but a running \
-                             node would not."
+                        "This application no longer subscribes to `{topic}`; the replay still delivers those \
+                         records, but a running node would not."
                     ));
                 }
                 None
@@ -235,5 +245,3 @@ fn payload_of(value: &TypedValue) -> (Bytes, bool) {
 fn header<'e>(record: &'e Envelope, name: &str) -> Option<&'e str> {
     record.headers.as_ref()?.text(name)
 }
-
-const UNHEARD: &str = "This application no longer subscribes to";

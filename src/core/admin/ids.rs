@@ -268,6 +268,11 @@ pub struct TimerEntry {
 }
 
 impl TimerEntry {
+    /// Whether the target has set this timer for itself.
+    pub fn is_own(&self) -> bool {
+        self.caller == format!("{}/{}", self.function_type, self.id)
+    }
+
     /// Sorts by due time, earliest first.
     pub fn sort(timers: &mut [Self]) {
         timers.sort_by(|one, other| one.key.cmp(&other.key));

@@ -50,6 +50,7 @@ mod dead_letter_kind;
 mod event_text;
 mod fault_kind;
 mod flink;
+pub mod flow_keys;
 mod histogram;
 mod ids;
 pub mod intake;

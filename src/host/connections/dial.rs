@@ -89,10 +89,18 @@ async fn any_of(addresses: &[SocketAddr], until: Instant) -> io::Result<Async<Tc
                 socket.get_ref().set_nodelay(true)?;
                 return Ok(socket);
             }
-            Err(error) => failure = io::Error::new(error.kind(), format!("{address}: {error}")),
+            Err(cause) => failure = io::Error::new(cause.kind(), ConnectError { address: *address, cause }),
         }
     }
     Err(failure)
+}
+
+/// Why the last of a host's addresses accepted no connection.
+#[derive(Debug, thiserror::Error)]
+#[error("{address}: {cause}")]
+pub(super) struct ConnectError {
+    pub(super) address: SocketAddr,
+    cause: io::Error,
 }
 
 #[cfg(test)]

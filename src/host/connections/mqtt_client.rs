@@ -10,7 +10,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,6 +22,7 @@ use fogfun_mqtt::codec::{self, CodecError, ConnAck, Connect, Packet, Will};
 use fogfun_mqtt::config::{Broker, Protocol, SessionConfig};
 use fogfun_mqtt::listener::ListenerConfig;
 
+use super::dial::ConnectError;
 use super::network::{open, read_password};
 use super::stream::Stream;
 use super::timeout::timeout;
@@ -59,6 +60,12 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// Returns the address that accepted no connection, if that is the error.
+    pub fn unreachable_address(&self) -> Option<SocketAddr> {
+        let Self::Io(error) = self else { return None };
+        error.get_ref()?.downcast_ref::<ConnectError>().map(|error| error.address)
+    }
+
     /// Returns whether the TLS handshake failed.
     pub fn is_tls(&self) -> bool {
         let Self::Io(error) = self else { return false };
