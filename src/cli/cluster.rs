@@ -8,7 +8,7 @@ use fogfun_core::admin::AdminRequest;
 use fogfun_core::admin::status::LinksStatus;
 use fogfun_host::cluster::key::ClusterKey;
 
-use super::arguments::ClusterCommand;
+use super::arguments::{ClusterCommand, ClusterRecover, ClusterRemove};
 use super::data::with_data;
 use super::words::{duration, is_or_are};
 use super::{Exit, Failure, ask, print, status};
@@ -34,28 +34,7 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
             }
         }
         ClusterCommand::Status(arguments) => return boards::show(arguments),
-        ClusterCommand::Recover(arguments) => {
-            let node = status::of_running(&arguments.data)?.node;
-            let boards = copies(&node);
-            if boards.iter().all(|board| !board.serves) {
-                if !arguments.yes {
-                    confirm(&recover_warning(&boards, &node.cluster.unwrap_or_default().links))?;
-                }
-                let seconds = LifeWatch::TIME.as_secs();
-                print(&format!(
-                    "Checking for {seconds} s whether another board is still running. Ctrl-C cancels."
-                ));
-            }
-
-            let lost = ask::count(&arguments.data, &AdminRequest::Recover)?;
-            let status = with_data("fogfun cluster status", &arguments.data);
-            print(&format!(
-                "This board continues from its own copy, without the other {lost}. Their last commits may be \
-                 missing, and messages may count or be sent twice.\n\
-                 Now start other boards with empty data directories: they will receive a copy. `{status}` \
-                 shows their progress."
-            ));
-        }
+        ClusterCommand::Recover(arguments) => recover(arguments)?,
         ClusterCommand::HandOver(arguments) => hand_over::run(arguments)?,
         ClusterCommand::Add(arguments) => {
             return ask::done(&arguments.data, &AdminRequest::AddBoards, "boards joining");
@@ -63,22 +42,46 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
         ClusterCommand::Remove(arguments) if arguments.names.is_empty() => {
             return Err(Failure::usage("name the two boards to remove"));
         }
-        ClusterCommand::Remove(arguments) => {
-            let left = copies(&status::of_running(&arguments.data)?.node);
-            if let Some(risk) = risk_without(&left, &arguments.names, arguments.yes) {
-                return Err(risk.into());
-            }
-
-            let question = AdminRequest::RemoveBoards { names: arguments.names.clone() };
-            if let [lost] = &arguments.names[..] {
-                ask::count(&arguments.data, &question)?;
-                print(&format!("The waiting board will replace {lost} once it has a copy of the data."));
-                return Ok(Exit::Done);
-            }
-            return ask::done(&arguments.data, &question, "boards leaving");
-        }
+        ClusterCommand::Remove(arguments) => return remove(arguments),
     }
     Ok(Exit::Done)
+}
+
+fn recover(arguments: &ClusterRecover) -> Result<(), Failure> {
+    let node = status::of_running(&arguments.data)?.node;
+    let boards = copies(&node);
+    if boards.iter().all(|board| !board.serves) {
+        if !arguments.yes {
+            confirm(&recover_warning(&boards, &node.cluster.unwrap_or_default().links))?;
+        }
+        let seconds = LifeWatch::TIME.as_secs();
+        print(&format!("Checking for {seconds} s whether another board is still running. Ctrl-C cancels."));
+    }
+
+    let lost = ask::count(&arguments.data, &AdminRequest::Recover)?;
+    let status = with_data("fogfun cluster status", &arguments.data);
+    print(&format!(
+        "This board continues from its own copy, without the other {lost}. Their last commits may be \
+         missing, and messages may count or be sent twice.\n\
+         Now start other boards with empty data directories: they will receive a copy. `{status}` \
+         shows their progress."
+    ));
+    Ok(())
+}
+
+fn remove(arguments: &ClusterRemove) -> Result<Exit, Failure> {
+    let left = copies(&status::of_running(&arguments.data)?.node);
+    if let Some(risk) = risk_without(&left, &arguments.names, arguments.yes) {
+        return Err(risk.into());
+    }
+
+    let question = AdminRequest::RemoveBoards { names: arguments.names.clone() };
+    if let [lost] = &arguments.names[..] {
+        ask::count(&arguments.data, &question)?;
+        print(&format!("The waiting board will replace {lost} once it has a copy of the data."));
+        return Ok(Exit::Done);
+    }
+    ask::done(&arguments.data, &question, "boards leaving")
 }
 
 /// The warning before `recover`.

@@ -115,19 +115,7 @@ fn data_of(command: &mut Command) -> Option<(&mut PathBuf, Use)> {
         Command::Doctor(doctor) => {
             (&mut doctor.data, if doctor.accept { Use::Destroys } else { Use::Optional })
         }
-        Command::State(state) => match &mut state.command {
-            StateCommand::List(list) => (&mut list.data, Use::Keeps),
-            StateCommand::Get(get) => (&mut get.data, Use::Keeps),
-            StateCommand::Set(set) => (&mut set.data, Use::Destroys),
-            StateCommand::Delete(delete) => {
-                let only_counts =
-                    (delete.all_ids || delete.all_objects || delete.names.len() == 1) && !delete.yes;
-                (&mut delete.data, if only_counts { Use::Keeps } else { Use::Destroys })
-            }
-            StateCommand::Export(export) => (&mut export.data, Use::Keeps),
-            StateCommand::Import(import) => (&mut import.data, Use::Destroys),
-            StateCommand::Rename(rename) => (&mut rename.data, Use::Destroys),
-        },
+        Command::State(state) => data_of_state(&mut state.command),
         Command::Call(call) => {
             let only_counts = call.all_ids && !call.yes;
             (&mut call.data, if only_counts { Use::Keeps } else { Use::Destroys })
@@ -162,6 +150,22 @@ fn data_of(command: &mut Command) -> Option<(&mut PathBuf, Use)> {
         },
         _ => return None,
     })
+}
+
+fn data_of_state(command: &mut StateCommand) -> (&mut PathBuf, Use) {
+    match command {
+        StateCommand::List(list) => (&mut list.data, Use::Keeps),
+        StateCommand::Get(get) => (&mut get.data, Use::Keeps),
+        StateCommand::Set(set) => (&mut set.data, Use::Destroys),
+        StateCommand::Delete(delete) => {
+            let only_counts =
+                (delete.all_ids || delete.all_objects || delete.names.len() == 1) && !delete.yes;
+            (&mut delete.data, if only_counts { Use::Keeps } else { Use::Destroys })
+        }
+        StateCommand::Export(export) => (&mut export.data, Use::Keeps),
+        StateCommand::Import(import) => (&mut import.data, Use::Destroys),
+        StateCommand::Rename(rename) => (&mut rename.data, Use::Destroys),
+    }
 }
 
 #[cfg(test)]

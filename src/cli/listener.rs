@@ -10,28 +10,7 @@ use super::words::{bytes, count, duration, grouped};
 /// Returns the listener's rows of `status`: its clients, and each kind of problem in the last minutes.
 pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
     let Some(listener) = status.listener() else { return Vec::new() };
-    let ListenerStatus { connected, absent, queued, dropped, retained, .. } = *listener;
-    let dropped = dropped + status.node.events.get(AlarmKind::ClientLettersDropped.as_str()).unwrap_or(&0);
-    let mut rows = vec![
-        (
-            "Listener",
-            format!(
-                "{} connected, {} absent, {} of memory",
-                count(connected, "client"),
-                grouped(absent),
-                bytes(listener.memory_bytes)
-            ),
-        ),
-        (
-            "",
-            format!(
-                "{} queued, {} dropped, {} retained",
-                count(queued, "record"),
-                grouped(dropped),
-                grouped(retained)
-            ),
-        ),
-    ];
+    let mut rows = summary_rows(status, listener);
 
     rows.extend(declared_rows(&listener.declared, status.node.runtime_ms).into_iter().map(|text| ("", text)));
     if listener.expected > 0 && listener.kept_results > 0 {
@@ -79,6 +58,32 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
             .map(|trouble| ("", format!("{} × {}: {}", grouped(trouble.count), trouble.kind, trouble.text))),
     );
     rows
+}
+
+/// Returns the two rows that are always shown, which count the clients and the records.
+fn summary_rows(status: &Status, listener: &ListenerStatus) -> Vec<(&'static str, String)> {
+    let ListenerStatus { connected, absent, queued, dropped, retained, .. } = *listener;
+    let dropped = dropped + status.node.events.get(AlarmKind::ClientLettersDropped.as_str()).unwrap_or(&0);
+    vec![
+        (
+            "Listener",
+            format!(
+                "{} connected, {} absent, {} of memory",
+                count(connected, "client"),
+                grouped(absent),
+                bytes(listener.memory_bytes)
+            ),
+        ),
+        (
+            "",
+            format!(
+                "{} queued, {} dropped, {} retained",
+                count(queued, "record"),
+                grouped(dropped),
+                grouped(retained)
+            ),
+        ),
+    ]
 }
 
 /// One row for each listed MQTT session: first those with the fullest queues, then those that are away.

@@ -214,12 +214,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     };
 
     if arguments.wiring {
-        if !file.has_wiring() {
-            return Err(format!("{} names no Python application", file.name).into());
-        }
-        let wiring = file.whole_wiring(&review.wiring);
-        print(file.own_documents.documents(wiring.trim_start_matches(OBJECTS_MARK)).trim_end());
-        return Ok(Exit::Done);
+        return print_wiring(&file, &review);
     }
 
     let (name, text) = file.with(&review.wiring);
@@ -237,29 +232,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
 
     let application = link(module, &name, &text, &board, None)?;
     print_warnings(&application, &review);
-
-    let connectors = application.connectors();
-    let connectors = connectors.iter().map(|config| (config.name().as_str(), config.tls_files()));
-    let metrics = application.metrics.iter().map(|metrics| ("metrics", metrics.broker.tls.as_ref()));
-    let endpoints = application.endpoints.iter().map(|endpoint| {
-        (
-            "an endpoint",
-            Some(&endpoint.transport.tls).filter(|files| files.ca.is_some() || files.client.is_some()),
-        )
-    });
-    for (name, files) in connectors.chain(metrics).chain(endpoints) {
-        files.map(tls::config).transpose().map_err(|error| format!("{name}: {error}"))?;
-    }
-    if let Some(tls) = application.listener.as_ref().and_then(|listener| listener.tls.as_ref()) {
-        fogfun_host::connections::listener::server_config(tls)
-            .map_err(|error| format!("the listener: {error}"))?;
-    }
-    for certificate in tls::expiry::read(&application.certificate_files()) {
-        if let Some(warning) = certificate.warning(wall_ms()) {
-            print_error(&format!("warning: {warning}. {}", CertificateStatus::ADVICE));
-        }
-    }
-
+    check_tls(&application)?;
     if arguments.start {
         try_programs(&application)?;
     }
@@ -283,6 +256,42 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         print("Functions behind a URL were not called, so their names and code are not checked.");
     }
     Ok(Exit::Done)
+}
+
+fn print_wiring(file: &ModuleFile, review: &Review) -> Result<Exit, Failure> {
+    if !file.has_wiring() {
+        return Err(format!("{} names no Python application", file.name).into());
+    }
+    let wiring = file.whole_wiring(&review.wiring);
+    print(file.own_documents.documents(wiring.trim_start_matches(OBJECTS_MARK)).trim_end());
+    Ok(Exit::Done)
+}
+
+/// Loads each certificate and key, and warns of certificates that expire soon or have expired.
+fn check_tls(application: &Application) -> Result<(), Failure> {
+    let connectors = application.connectors();
+    let connectors = connectors.iter().map(|config| (config.name().as_str(), config.tls_files()));
+    let metrics = application.metrics.iter().map(|metrics| ("metrics", metrics.broker.tls.as_ref()));
+    let endpoints = application.endpoints.iter().map(|endpoint| {
+        (
+            "an endpoint",
+            Some(&endpoint.transport.tls).filter(|files| files.ca.is_some() || files.client.is_some()),
+        )
+    });
+    for (name, files) in connectors.chain(metrics).chain(endpoints) {
+        files.map(tls::config).transpose().map_err(|error| format!("{name}: {error}"))?;
+    }
+    if let Some(tls) = application.listener.as_ref().and_then(|listener| listener.tls.as_ref()) {
+        fogfun_host::connections::listener::server_config(tls)
+            .map_err(|error| format!("the listener: {error}"))?;
+    }
+
+    for certificate in tls::expiry::read(&application.certificate_files()) {
+        if let Some(warning) = certificate.warning(wall_ms()) {
+            print_error(&format!("warning: {warning}. {}", CertificateStatus::ADVICE));
+        }
+    }
+    Ok(())
 }
 
 /// Prints the warnings about the code, such as the effect of edits on stored data. Fails if a method is

@@ -149,6 +149,7 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let (program, rest) = arguments.split_first().map_or(("fogfun", &[][..]), |(first, rest)| (*first, rest));
 
+    // FogFun itself runs these hidden commands, which the parser of the command line does not know.
     #[cfg(feature = "tools")]
     if let Some((&demo::NODE_COMMAND, rest)) = rest.split_first() {
         return ended(demo::node(rest));
@@ -212,7 +213,11 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
         }
     }
 
-    let done = match top.command {
+    ended(run_command(top.command, module))
+}
+
+fn run_command(command: Command, module: Module) -> Result<Exit, Failure> {
+    match command {
         #[cfg(feature = "tools")]
         Command::New(new) => new::new(&new),
         #[cfg(feature = "tools")]
@@ -266,8 +271,7 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
         Command::Sim(_) => Err(Failure::usage(
             "this program was built without its simulator: `cargo run --profile simulator --features sim --bin fogfun -- sim`",
         )),
-    };
-    ended(done)
+    }
 }
 
 fn ended(done: Result<Exit, Failure>) -> Exit {

@@ -155,19 +155,10 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
             .collect();
     }
 
-    let mqtt = || status.connectors().filter(|it| it.peer.is_none() && it.shares.is_none());
-    let connected = mqtt().filter(|connector| connector.is_connected()).count();
+    let sessions = connected_sessions(status);
     let uptime = duration(node.uptime_ms);
     let written = bytes(node.store.as_ref().map_or(0, |store| store.bytes_written));
     let memory = bytes(status.sum(|worker| worker.memory_bytes));
-    let stopped =
-        status.workers.iter().flat_map(|worker| &worker.stopped).flat_map(|stopped| &stopped.connectors);
-    let closed = stopped.filter(|name| *name != LISTENER_NAME).count() as u64;
-    let sessions = match mqtt().count() as u64 + closed {
-        0 => String::new(),
-        all => format!(", {connected} of {} connected", count(all, "MQTT session")),
-    };
-
     let mut rows = vec![
         ("Running", format!("for {uptime}{sessions}")),
         (
@@ -189,16 +180,32 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     rows.extend(super::listener::rows(status));
     rows.extend(super::http::rows(&node.http.served));
     rows.extend(status.connectors().find_map(|connector| Some(("Clock", connector.clock.clone()?))));
-    rows.extend(status.schedules().next().and_then(|first| {
-        let time = first.sending.as_ref().or(first.next.as_ref())?;
-        let name = printable(&first.name, &[]);
-        let is_under_way = first.sending.is_some() || first.next_ms.is_some_and(|at_ms| at_ms < wall_ms());
-        Some(("Next tick", format!("{time} (`{name}`){}", if is_under_way { ", under way" } else { "" })))
-    }));
+    rows.extend(next_tick(status).map(|words| ("Next tick", words)));
     rows.extend(status.migration().map(|it| ("States", format!("`{}`: {}", it.command, it.progress()))));
     rows.extend(status.flink().map(|flink| ("Flink", flink.words())));
     rows.extend(boards);
     rows
+}
+
+/// Returns the end of the row "Running", which is empty without MQTT sessions.
+fn connected_sessions(status: &Status) -> String {
+    let mqtt = || status.connectors().filter(|it| it.peer.is_none() && it.shares.is_none());
+    let connected = mqtt().filter(|connector| connector.is_connected()).count();
+    let stopped =
+        status.workers.iter().flat_map(|worker| &worker.stopped).flat_map(|stopped| &stopped.connectors);
+    let closed = stopped.filter(|name| *name != LISTENER_NAME).count() as u64;
+    match mqtt().count() as u64 + closed {
+        0 => String::new(),
+        all => format!(", {connected} of {} connected", count(all, "MQTT session")),
+    }
+}
+
+fn next_tick(status: &Status) -> Option<String> {
+    let first = status.schedules().next()?;
+    let time = first.sending.as_ref().or(first.next.as_ref())?;
+    let name = printable(&first.name, &[]);
+    let is_under_way = first.sending.is_some() || first.next_ms.is_some_and(|at_ms| at_ms < wall_ms());
+    Some(format!("{time} (`{name}`){}", if is_under_way { ", under way" } else { "" }))
 }
 
 /// Names the queues whose oldest items have waited for more than a moment.

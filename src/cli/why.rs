@@ -63,15 +63,7 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
             is_full: full,
         };
 
-        if is_search && history.has_more {
-            print("Earlier function calls match too. To see them, give an earlier --until.");
-        } else if let Some((wanted, begin)) = since_unix_ms.zip(history.since_unix_ms)
-            && wanted < begin
-            && !history.calls.is_empty()
-        {
-            print(&format!("This board's journal of function calls begins at {}.", span::time(begin)));
-        }
-
+        print_start_note(&history, is_search, since_unix_ms);
         let is_empty = history.calls.is_empty() && history.expired.is_empty();
         put(&format!("{}\n", screen.lines(&history).join("\n")));
 
@@ -90,6 +82,18 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
         }
         Ok(if is_empty { Exit::NotFound } else { Exit::Done })
     })
+}
+
+/// Says why the list begins later than the user may expect, if it does.
+fn print_start_note(history: &IdCalls, is_search: bool, since_unix_ms: Option<u64>) {
+    if is_search && history.has_more {
+        print("Earlier function calls match too. To see them, give an earlier --until.");
+    } else if let Some((wanted, begin)) = since_unix_ms.zip(history.since_unix_ms)
+        && wanted < begin
+        && !history.calls.is_empty()
+    {
+        print(&format!("This board's journal of function calls begins at {}.", span::time(begin)));
+    }
 }
 
 /// Builds the journal search from `--since`, `--until`, `--find` and `--full`.
