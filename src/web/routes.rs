@@ -90,30 +90,25 @@ impl Route {
         let parts = parts.ok_or_else(undecodable)?;
         let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
 
-        let asked = match (method.as_str(), &parts[..]) {
+        Self::of_api(method, path, &parts, &query, body)
+    }
+
+    /// Finds the API operation. `parts` are the decoded segments after `/v1/`, and `path` is for an error.
+    fn of_api(
+        method: &Method,
+        path: &str,
+        parts: &[&str],
+        query: &Query,
+        body: &[u8],
+    ) -> Result<Self, Refusal> {
+        let asked = match (method.as_str(), parts) {
             ("GET", ["now"]) => Self::Now,
             ("GET", ["me"]) => Self::Me,
             ("GET", ["boards"]) => Self::Boards,
             ("GET", ["sites"]) => Self::Sites,
             ("GET", ["topics"]) => Self::Topics,
             ("GET", ["watch"]) => Self::Watch(query.address("state")?),
-            ("GET", ["ids"]) => {
-                let ids = StateFilter {
-                    function_type: query.text("type"),
-                    id: None,
-                    id_prefix: query.text("prefix"),
-                    text: query.text("find"),
-                };
-                let (after, entries_max) = query.page()?;
-                match (query.text("sort"), query.text("shown")) {
-                    (None, None) => Self::Question(AdminRequest::IdList { ids, after, entries_max }),
-                    (sort, shown) => {
-                        let state = sort.filter(|sort| sort != "id");
-                        let is_descending = query.number::<u32>("descending")? == Some(1);
-                        Self::SortedIds(SortedQuery { ids, shown, after, entries_max, state, is_descending })
-                    }
-                }
-            }
+            ("GET", ["ids"]) => Self::of_ids(query)?,
             ("GET", ["timers"]) => {
                 let (after, entries_max) = query.page()?;
                 let function_type = query.text("type");
@@ -178,6 +173,25 @@ impl Route {
             _ => return Err(wrong_method(method)),
         };
         Ok(asked)
+    }
+
+    fn of_ids(query: &Query) -> Result<Self, Refusal> {
+        let ids = StateFilter {
+            function_type: query.text("type"),
+            id: None,
+            id_prefix: query.text("prefix"),
+            text: query.text("find"),
+        };
+        let (after, entries_max) = query.page()?;
+
+        Ok(match (query.text("sort"), query.text("shown")) {
+            (None, None) => Self::Question(AdminRequest::IdList { ids, after, entries_max }),
+            (sort, shown) => {
+                let state = sort.filter(|sort| sort != "id");
+                let is_descending = query.number::<u32>("descending")? == Some(1);
+                Self::SortedIds(SortedQuery { ids, shown, after, entries_max, state, is_descending })
+            }
+        })
     }
 }
 
