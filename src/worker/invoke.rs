@@ -33,6 +33,7 @@ use super::invocation_outcome::InvocationOutcome;
 use super::io::ConnectorIndex;
 use super::mailbox::{WaitingMessage, key_of};
 use super::operations::{Operation, OperationKey};
+use super::rejected_continuation::without_rejection;
 use super::states::Deletes;
 use super::tokens::DUE_MS_MAX;
 use super::{Notes, SendOutcome, Suspect, UNCLEAN_ENDS_MAX, Worker};
@@ -523,7 +524,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         &mut self,
         now: Instant,
         target: &Address,
-        letter: Envelope,
+        mut letter: Envelope,
         reason: Reason,
         attempts: u32,
     ) {
@@ -531,6 +532,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let Reason { kind, text: reason } = reason;
         if self.reject_question(now, target.key_group(), target, &letter, &reason) {
             return;
+        }
+
+        if let Some(value) = without_rejection(&letter.value) {
+            letter.value = value;
         }
         let dead =
             DeadLetter { letter, reason, kind: kind.as_str().into(), attempts, at_ms: now.as_millis() };

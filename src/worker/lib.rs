@@ -72,6 +72,7 @@ mod quarantine;
 mod recording;
 mod recovery;
 mod refresh;
+mod rejected_continuation;
 mod remote;
 mod removal;
 pub mod replay;

@@ -12,7 +12,7 @@ use crate::support::wait_until;
 const APP: &str = "
 from __future__ import annotations
 from typing import List, Optional
-from fogfun import App, Failed, Function, Output, on_request
+from fogfun import App, Failed, Function, Output, Reject, on_request
 app = App('home')
 class Order(Function, app=app):
     bank = Output('http://BANK/pay', str, answer=str)
@@ -36,6 +36,17 @@ class Order(Function, app=app):
     @on_request
     def noted(self, _: str):
         return self.last
+    @on_request
+    def book(self, _: str):
+        return self.ask(self.hold, timeout=600).then(self.booked)
+    def hold(self) -> str:
+        return 'held'
+    def booked(self, answer: str | Failed):
+        RUNS.append(answer)
+        if len(RUNS) == 1:
+            raise Reject('too early')
+        self.last = f'{answer} in run {len(RUNS)}'
+RUNS = []
 ";
 
 fn with_bank() -> Option<(Stage, TcpListener)> {
@@ -189,4 +200,14 @@ fn q14_the_answer_follows_a_class_that_was_renamed_meanwhile() {
     stage.start(&[]);
     wait_until("the continuation has run", PATIENCE, || stage.ask("purchase/a/noted", "-") == "receipt");
     server.join().unwrap();
+}
+
+#[test]
+fn p9_a_continuation_that_rejects_runs_again_only_when_its_dead_letter_is_retried() {
+    let Some((stage, _bank)) = with_bank() else { return };
+    stage.send("order/a/book", "-");
+    wait_until("there is a dead letter", PATIENCE, || stage.says(&["dlq", "list"]).contains("too early"));
+
+    assert!(stage.node.command(&["dlq", "retry", "home/order/a"]).status.success());
+    assert_eq!(stage.ask("order/a/noted", "-"), "held in run 2");
 }

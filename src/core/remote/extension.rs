@@ -3,7 +3,7 @@
 //! ```text
 //! InvocationBatchRequest   1000 extension: Extension
 //! Extension                1 takes_partial_reply · 2 zone_name · 3 zone_rules
-//!                          · 4 value_bytes · 5 states_bytes
+//!                          · 4 value_bytes · 5 states_bytes · 7 removes_rejection
 //! FromFunction             1000 stop: Stop · 1001 skipped · 1002 elapsed_us · 1003 skip: Skip, …
 //!                          · 1004 unused_attribute: UnusedAttribute, … · 1005 unread: Unread, …
 //! Stop                     1 handled · 2 error · 3 is_rejection
@@ -53,6 +53,7 @@ impl Extension {
     pub fn for_program(zone: Option<&NamedZone>) -> Self {
         let mut fields = Vec::new();
         put_bool(TAKES_PARTIAL_REPLY, true, &mut fields);
+        put_bool(REMOVES_REJECTION, true, &mut fields);
         Self::with_zone(fields, zone)
     }
 
@@ -241,6 +242,8 @@ const ZONE_NAME: u32 = 2;
 const ZONE_RULES: u32 = 3;
 const VALUE_BYTES: u32 = 4;
 const STATES_BYTES: u32 = 5;
+/// Says that the worker removes the key `rejection` from the dead letter of a continuation.
+const REMOVES_REJECTION: u32 = 7;
 // Fields of FromFunction.
 const STOP: u32 = 1_000;
 const SKIPS: u32 = 1_001;
@@ -270,11 +273,11 @@ mod tests {
     fn only_a_program_is_offered_a_partial_reply_and_both_learn_the_zone() {
         let zone = NamedZone { name: "UTC".to_owned(), rules: b"UTC0".to_vec() };
         assert_eq!(Extension::for_url(None).bytes(), b"");
-        assert_eq!(Extension::for_program(None).bytes(), b"\xc2\x3e\x02\x08\x01");
+        assert_eq!(Extension::for_program(None).bytes(), b"\xc2\x3e\x04\x08\x01\x38\x01");
         assert_eq!(Extension::for_url(Some(&zone)).bytes(), b"\xc2\x3e\x0b\x12\x03UTC\x1a\x04UTC0");
         assert_eq!(
             Extension::for_program(Some(&zone)).bytes(),
-            b"\xc2\x3e\x0d\x08\x01\x12\x03UTC\x1a\x04UTC0"
+            b"\xc2\x3e\x0f\x08\x01\x38\x01\x12\x03UTC\x1a\x04UTC0"
         );
     }
 
