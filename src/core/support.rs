@@ -48,6 +48,8 @@ pub enum Feature {
     /// Values in the fields' shared outbox whose topics cross an output's. An older board would send later
     /// values of these fields through the outputs' outbox, without waiting for the earlier ones.
     CrossingFields,
+    /// The ticks that a schedule for all ids keeps for the ids that are busy.
+    WaitingTicks,
     /// A new feature goes before this variant.
     End,
 }

@@ -19,16 +19,19 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{Envelope, encode};
+use fogfun_core::support::Feature;
 use fogfun_core::value::key_group::named;
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::busy_ids::Readiness;
 use super::clock::Clock;
 use super::lateness::Lateness;
 use super::rule::Rule;
-use super::ticks::{Moment, Progress, Tick, TickInProgress, Ticks};
-use super::{Schedule, SchedulesConfig};
+use super::tick::Tick;
+use super::ticks::{Moment, Progress, TickInProgress, Ticks};
+use super::{Missed, Schedule, SchedulesConfig};
 
 impl ConnectorConfig for SchedulesConfig {
     fn name(&self) -> &TypeName {
@@ -154,32 +157,22 @@ impl Schedules {
     /// which to call this again.
     fn advance(&mut self, number: usize, moment: Moment, worker: &mut dyn WorkerApi) -> Option<Instant> {
         let config = &*self.config;
-        let Lane { schedule, target, ticks, query, .. } = &mut self.lanes[number];
-        let schedule = &config.schedules[*schedule];
+        let lane = &mut self.lanes[number];
+        let schedule = &config.schedules[lane.schedule];
         let clock = moment.clock;
-        if ticks.overdue_ms(schedule, clock, moment.now_ms).is_some_and(|time_ms| !moment.releases(time_ms)) {
+        if lane.overdue_ms(config, moment).is_some_and(|time_ms| !moment.releases(time_ms)) {
             // The worker is holding this tick back. No timeout is needed, because it notifies the connector
             // when that changes.
             return None;
         }
-        match (std::mem::replace(query, Query::Asked), ticks.progress.sending.as_ref().map(|it| it.tick)) {
-            (Query::Asked, _) => return None,
-            (Query::Answered(page), Some(tick)) => {
-                let message = config.message(schedule, tick);
-                page.addresses.iter().for_each(|address| accept(target, address.id(), &message, worker));
-                if !page.damaged.is_empty() {
-                    let name = &schedule.name;
-                    let groups = named(&page.damaged);
-                    let text = format!(
-                        "the schedule `{name}` does not reach the ids in {groups}, whose storage is damaged"
-                    );
-                    worker.event(AlarmKind::TickIncomplete, &text);
-                }
-                ticks.progress.sending = page.next.map(|after| TickInProgress { tick, after });
-                ticks.is_dirty = true;
-            }
-            _ => {}
+
+        match std::mem::replace(&mut lane.query, Query::Asked) {
+            Query::Asked => return None,
+            Query::Answered(page) => lane.send_to_page(config, page, worker),
+            Query::None => {}
         }
+
+        let Lane { target, ticks, query, .. } = lane;
         let ids = if let Some(TickInProgress { after, .. }) = &ticks.progress.sending {
             Ids::After(after.clone())
         } else {
@@ -199,8 +192,32 @@ impl Schedules {
                 }
             }
         };
-        worker.functions().list_ids(IdQuery { number, function_type: target.clone(), ids });
+        worker.functions().list_ids(id_query(number, schedule, target, ids));
         None
+    }
+
+    /// Sends the next waiting tick to each busy id that has handled its previous one.
+    fn advance_busy_ids(&mut self, number: usize, moment: Moment, worker: &mut dyn WorkerApi) {
+        let Lane { schedule, target, ticks, .. } = &mut self.lanes[number];
+        let schedule = &self.config.schedules[*schedule];
+
+        for (id, waiting) in ticks.progress.busy_ids.iter_mut() {
+            waiting.skip_missed(schedule.missed, moment.missed_before_ms);
+
+            if waiting.readiness == Readiness::Ready
+                && waiting.overdue_ms(moment.now_ms).is_some_and(|time_ms| moment.releases(time_ms))
+                && let Some(tick) = waiting.pop()
+            {
+                accept(target, id, &self.config.message(schedule, tick), worker);
+                waiting.readiness = Readiness::Unknown;
+                ticks.is_dirty = true;
+            }
+
+            if waiting.readiness == Readiness::Unknown && waiting.overdue_ms(moment.now_ms).is_some() {
+                worker.functions().list_ids(id_query(number, schedule, target, Ids::Only(id.into())));
+                waiting.readiness = Readiness::Asked;
+            }
+        }
     }
 
     /// Counts and skips the missed ticks of each schedule that is neither sending a tick nor waiting for the
@@ -225,6 +242,57 @@ impl Schedules {
 }
 
 impl Lane {
+    /// Sends the tick that is on its way to all ids, if there is one, to the ids of a page.
+    fn send_to_page(&mut self, config: &SchedulesConfig, page: IdPage, worker: &mut dyn WorkerApi) {
+        let schedule = &config.schedules[self.schedule];
+        let Progress { last_ms, sending, busy_ids, .. } = &mut self.ticks.progress;
+        let Some(TickInProgress { tick, .. }) = *sending else { return };
+
+        // A tick that can never count as missed goes straight to the mailboxes.
+        let is_requested = tick.time_ms != *last_ms;
+        let may_wait = schedule.missed != Missed::All
+            && !page.busy.is_empty()
+            && worker.shared().features().has(Feature::WaitingTicks);
+        let message = config.message(schedule, tick);
+        for address in &page.addresses {
+            let id = address.id();
+            let due = if is_requested {
+                Some(tick)
+            } else if may_wait && page.busy.contains(address) {
+                busy_ids.offer_to_busy(id, tick)
+            } else {
+                busy_ids.offer_to_idle(id, tick)
+            };
+            match due {
+                Some(due) if due == tick => accept(&self.target, id, &message, worker),
+                Some(due) => accept(&self.target, id, &config.message(schedule, due), worker),
+                None => {}
+            }
+        }
+
+        if !page.damaged.is_empty() {
+            let name = &schedule.name;
+            let groups = named(&page.damaged);
+            let text =
+                format!("the schedule `{name}` does not reach the ids in {groups}, whose storage is damaged");
+            worker.event(AlarmKind::TickIncomplete, &text);
+        }
+
+        *sending = page.next.map(|after| TickInProgress { tick, after });
+        if sending.is_none() && !is_requested {
+            busy_ids.forget_removed(tick);
+        }
+        self.ticks.is_dirty = true;
+    }
+
+    /// The time of the first tick that waits for a busy id whose messages are not failing.
+    fn waiting_ms(&self, moment: Moment, failing: &[Address]) -> Option<u64> {
+        let is_failing =
+            |id: &str| failing.iter().any(|it| *it.function_type() == self.target && it.id() == id);
+        let moving = self.ticks.progress.busy_ids.iter().filter(|(id, _)| !is_failing(id));
+        moving.filter_map(|(_, waiting)| waiting.overdue_ms(moment.now_ms)).min()
+    }
+
     /// Whether the next ticks wait, because their target id, or too many of all ids, have failing messages.
     fn is_stuck(&self, config: &SchedulesConfig, failing: &[Address]) -> bool {
         let mut of_target = failing.iter().filter(|address| *address.function_type() == self.target);
@@ -257,8 +325,11 @@ impl Connector for Schedules {
                 }
             }
             ConnectorInput::Ids(page) => {
-                let number = page.number;
-                self.lanes[number].query = Query::Answered(page);
+                let lane = &mut self.lanes[page.number];
+                match (&page.only, &schedules[lane.schedule].id) {
+                    (Some(id), None) => lane.ticks.progress.busy_ids.note_ready(id),
+                    _ => lane.query = Query::Answered(page),
+                }
             }
             ConnectorInput::Intake(intake) => self.is_intake_open = intake == Intake::Open,
             ConnectorInput::Stop { .. } => self.is_stopping = true,
@@ -296,6 +367,7 @@ impl Connector for Schedules {
             let due =
                 if has_page && has_sent_page { Some(now) } else { self.advance(number, moment, worker) };
             has_sent_page |= has_page;
+            self.advance_busy_ids(number, moment, worker);
             self.due = self.due.into_iter().chain(due.map(|due| due.max(now + PAUSE))).min();
         }
     }
@@ -337,7 +409,9 @@ impl Connector for Schedules {
     fn overdue_ms(&self, now: Instant, failing: &[Address]) -> Option<i64> {
         let moment = self.lateness.moment(now, self.clock?);
         let moving = self.lanes.iter().filter(|lane| !lane.is_stuck(&self.config, failing));
-        let first_ms = moving.filter_map(|lane| lane.overdue_ms(&self.config, moment)).min()?;
+        let times =
+            moving.flat_map(|lane| [lane.overdue_ms(&self.config, moment), lane.waiting_ms(moment, failing)]);
+        let first_ms = times.flatten().min()?;
         Some(moment.clock.runtime_ms(first_ms))
     }
 
@@ -385,6 +459,10 @@ impl Message {
         headers.push(SCHEDULE, schedule.as_bytes());
         Self(TypedValue::new(JSON_TYPENAME, json), Arc::new(headers))
     }
+}
+
+fn id_query(number: usize, schedule: &Schedule, target: &TypeName, ids: Ids) -> IdQuery {
+    IdQuery { number, function_type: target.clone(), ids, header: (SCHEDULE, schedule.name.as_str().into()) }
 }
 
 /// Passes a schedule's tick for one id to the worker. If one of the ingress's routers fails on it, the dead

@@ -14,6 +14,7 @@
 //! | a crash and a downtime before the first tick | that tick is lost | the beginning is committed first |
 //! | a downtime | ticks overtake records and each other | the worker holds them back, to keep the order |
 //! | a million ids, or a function that is down | mailboxes close the intake | a tick waits for the last |
+//! | one of all ids is stuck | its ticks pile up | they wait in the progress, and count as missed |
 //!
 //! Times are Unix milliseconds. This module reads no clock and no file.
 
@@ -21,10 +22,12 @@
 
 fogfun_core::tiny_limits_in_tests!();
 
+mod busy_ids;
 mod clock;
 mod connector;
 mod lateness;
 pub mod rule;
+mod tick;
 mod ticks;
 pub mod zone;
 

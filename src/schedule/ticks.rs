@@ -6,8 +6,10 @@
 use fogfun_core::connector::io::Hold;
 use minicbor::{Decode, Encode};
 
+use super::busy_ids::BusyIds;
 use super::clock::Clock;
 use super::rule::Rule;
+use super::tick::Tick;
 use super::zone::Zone;
 use super::{Missed, Schedule};
 
@@ -28,6 +30,8 @@ pub(super) struct Progress {
     /// The tick of an `ids: all` schedule that has reached only some of the ids so far.
     #[n(3)]
     pub(super) sending: Option<TickInProgress>,
+    #[cbor(n(4), default, skip_if = "BusyIds::is_empty")]
+    pub(super) busy_ids: BusyIds,
 }
 
 #[derive(Encode, Decode, Clone, PartialEq, Eq, Debug)]
@@ -37,15 +41,6 @@ pub(super) struct TickInProgress {
     /// The cursor after the last id that has received the tick.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub(super) after: Vec<u8>,
-}
-
-#[derive(Encode, Decode, Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Tick {
-    #[n(0)]
-    pub(super) time_ms: u64,
-    /// The earlier ticks that got no message of their own.
-    #[n(1)]
-    pub(super) missed: u64,
 }
 
 pub(super) struct Ticks {

@@ -93,6 +93,13 @@ impl Mailbox {
         self.front.iter()
     }
 
+    /// Whether a message in memory has this header. The search begins with the newest message.
+    pub(crate) fn has_header(&self, name: &str, value: &str) -> bool {
+        let newest_first = self.front.iter().chain(&self.back).rev();
+        let mut headers = newest_first.filter_map(|waiting| waiting.envelope.headers.as_ref());
+        headers.any(|headers| headers.text(name) == Some(value))
+    }
+
     /// The leading messages that one call may carry. The batch ends before the address's next own timer,
     /// because these messages may still cancel that timer.
     pub(crate) fn batch(&self) -> impl Iterator<Item = &WaitingMessage> {

@@ -238,10 +238,12 @@ pub enum ClockSource {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IdQuery {
     /// Identifies the listing that this query continues. A connector may list several function types, with
-    /// one open query for each listing.
+    /// one open query for the pages of each listing, and one for each single id.
     pub number: usize,
     pub function_type: TypeName,
     pub ids: Ids,
+    /// The name and value of the header that marks the connector's messages for this listing.
+    pub header: (&'static str, SmolStr),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -254,11 +256,15 @@ pub enum Ids {
     Only(SmolStr),
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct IdPage {
     pub number: usize,
     /// May be empty although more pages follow.
     pub addresses: Vec<Address>,
+    /// The addresses of this page whose mailboxes still have a message with the query's header.
+    pub busy: Vec<Address>,
+    /// The id of [`Ids::Only`], if the page answers such a query.
+    pub only: Option<SmolStr>,
     /// The damaged key groups that this page skipped.
     pub damaged: Vec<u16>,
     /// `None` after the last page.

@@ -182,7 +182,7 @@ impl Bench {
             |query: &IdQuery, down| matches!(query.ids, Ids::Only(_)) && query.function_type.as_str() != down;
         while let Some(at) = self.worker.queries.iter().position(|query| is_taken(query, self.worker.down)) {
             let number = self.worker.queries.remove(at).number;
-            let page = IdPage { number, addresses: Vec::new(), damaged: Vec::new(), next: None };
+            let page = IdPage { number, ..IdPage::default() };
             self.connector.handle_input(self.now, ConnectorInput::Ids(page));
             self.connector.flush(self.now, &mut self.worker);
         }
@@ -241,7 +241,7 @@ impl Bench {
             ids.iter().map(|id| Address::new(TypeName::from_static("a/f"), id).unwrap()).collect();
         let number = self.worker.queries.pop().unwrap().number;
         let next = next.map(<[u8]>::to_vec);
-        self.input(ConnectorInput::Ids(IdPage { number, addresses, damaged: Vec::new(), next }))
+        self.input(ConnectorInput::Ids(IdPage { number, addresses, next, ..IdPage::default() }))
     }
 }
 

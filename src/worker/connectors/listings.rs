@@ -29,8 +29,7 @@ use crate::storage::Storage;
 
 #[derive(Default)]
 pub(crate) struct Listings {
-    /// The connectors' queries for ids that this worker has yet to forward or answer. A connector has at most
-    /// one for each [`IdQuery::number`].
+    /// The connectors' queries for ids that this worker has yet to forward or answer.
     pending: Vec<PendingListing>,
     /// For each listing, the addresses that were returned and may not have handled the connector's message
     /// yet, each with an upper bound of that message's arrival number. Holds fewer than two pages.
@@ -40,6 +39,8 @@ pub(crate) struct Listings {
 struct PendingListing {
     connector: ConnectorIndex,
     query: IdQuery,
+    /// For a single id, an upper bound of the arrival number of the connector's message.
+    arrival: Option<u64>,
     stage: Stage,
     since: Instant,
     due: Instant,
@@ -83,7 +84,7 @@ impl Listings {
             return self.receive(now, own, connector, query);
         }
         let stage = Stage::Leaving { to, behind: channels.queued(to) };
-        self.pending.push(PendingListing { connector, query, stage, since: now, due: now });
+        self.pending.push(PendingListing { connector, query, arrival: None, stage, since: now, due: now });
     }
 
     pub(crate) fn receive(
@@ -96,6 +97,7 @@ impl Listings {
         self.pending.push(PendingListing {
             connector,
             query,
+            arrival: None,
             stage: Stage::Arrived { from },
             since: now,
             due: now,
@@ -127,7 +129,7 @@ impl Listings {
             }
             Stage::Leaving { .. } => {}
             _ if pending.is_for_page() && !parts.has_room && now < pending.since + ROOM_WAIT_MAX => {}
-            Stage::Arrived { from } => match self.list(now, connector, &pending.query, &mut parts) {
+            Stage::Arrived { from } => match self.list(now, &mut pending, &mut parts) {
                 Some(page) if from == parts.own => return Some((connector, page)),
                 Some(page) => {
                     parts.channels.pass(from, ChannelItem::IdPage(Box::new((connector, page))));
@@ -146,8 +148,7 @@ impl Listings {
     fn list(
         &mut self,
         now: Instant,
-        connector: ConnectorIndex,
-        query: &IdQuery,
+        PendingListing { connector, query, arrival, .. }: &mut PendingListing,
         Parts { storage, instances, outputs, page_bytes, .. }: &mut Parts<'_, impl BaseRead>,
     ) -> Option<IdPage> {
         // Wait while the function type is being renamed, because the listing would miss the ids whose states
@@ -155,41 +156,48 @@ impl Listings {
         if instances.is_paused(&query.function_type) {
             return None;
         }
-        let page_max = (*page_bytes / ADDRESS_BYTES).clamp(2, PAGE_MAX);
-        let listed = self.listed.entry((connector, query.number)).or_default();
-        if let Ids::Only(id) = &query.ids
-            && let Ok(address) = Address::new(query.function_type.clone(), id)
-        {
-            listed.entry(address).or_default();
-        }
-        listed.retain(|address, arrival| {
+
+        let number = query.number;
+        let is_unhandled = |address: &Address, arrival: &mut Option<u64>| {
             let last = *arrival.get_or_insert_with(|| storage.arrivals()[address.key_group().index()]);
             instances
                 .get(address)
                 .and_then(|it| it.mailbox.first_arrival())
                 .is_some_and(|first| first <= last)
-        });
-        let number = query.number;
-        let Ids::After(after) = &query.ids else {
-            return listed.is_empty().then(|| IdPage {
-                number,
-                addresses: vec![],
-                damaged: vec![],
-                next: None,
-            });
         };
+        let after = match &query.ids {
+            Ids::After(after) => after,
+            Ids::Only(id) => {
+                let address = Address::new(query.function_type.clone(), id);
+                if address.is_ok_and(|address| is_unhandled(&address, arrival)) {
+                    return None;
+                }
+                return Some(IdPage { number, only: Some(id.clone()), ..IdPage::default() });
+            }
+        };
+
+        let page_max = (*page_bytes / ADDRESS_BYTES).clamp(2, PAGE_MAX);
+        let listed = self.listed.entry((*connector, number)).or_default();
+        listed.retain(is_unhandled);
         if listed.len() > page_max / 2 {
             return None;
         }
+
         let found = Search::new(now, storage, instances).addresses(&query.function_type, after, page_max);
         let (addresses, end) = found.map_err(|error| outputs.event(AlarmKind::IdsUnread, error)).ok()?;
         listed.extend(addresses.iter().map(|address| (address.clone(), None)));
+
+        let (name, value) = &query.header;
+        let is_busy =
+            |address: &Address| instances.get(address).is_some_and(|it| it.mailbox.has_header(name, value));
+        let busy = addresses.iter().filter(|address| is_busy(address)).cloned().collect();
+
         let last = end.as_deref().and_then(group_of);
         let passed = || storage.groups(after).filter(|group| last.is_none_or(|last| *group < last));
         let damaged = passed().filter(|group| storage.is_damaged(*group)).map(KeyGroup::number).collect();
         let following = passed().last().and_then(|group| KeyGroup::from_number(group.number() + 1));
         let next = end.or_else(|| Some(kind_prefix(following?, Kind::State).to_vec()));
-        Some(IdPage { number, addresses, damaged, next })
+        Some(IdPage { number, addresses, busy, only: None, damaged, next })
     }
 }
 

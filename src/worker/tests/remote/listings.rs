@@ -1,7 +1,10 @@
 //! A schedule's tick for all ids: the list moves at the speed of the function, and passes over damage.
 
+use std::cell::RefCell;
+
 use fogfun_core::connector::io::{ClockSource, Notice, WallClock};
 use fogfun_core::state::key::group_of;
+use fogfun_core::support::{Feature, Features};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::Specification;
 use fogfun_schedule::SchedulesConfig;
@@ -35,15 +38,19 @@ fn with_ids(workers: usize, endpoint: &mut Endpoint) -> Bench {
 
 /// Restarts with a schedule that fires at the start.
 fn tick(bench: &mut Bench) {
-    schedule(bench, "at: start, ids: all");
+    schedule(bench, "remote/a", "at: start, ids: all");
 }
 
-fn schedule(bench: &mut Bench, keys: &str) {
-    let spec = format!("{{id: test/clock, schedules: [{{targets: [remote/a], {keys}}}]}}");
+fn schedule(bench: &mut Bench, target: &str, keys: &str) {
+    let spec = format!("{{id: test/clock, schedules: [{{targets: [{target}], {keys}}}]}}");
     let text = &format!("kind: fogfun.schedule.v1/ingress\nspec: {spec}");
     let (_, config) = Specification::parse("", text, &|_| None).unwrap().of_kind().remove(0);
     bench.restart_with_kind(module(|_, _| Ok(())), SchedulesConfig::clone(&config));
-    let clock = Notice::Clock(WallClock { at: bench.now, unix_ms: 0, source: ClockSource::Guess });
+    set_clock(bench, 0);
+}
+
+fn set_clock(bench: &mut Bench, unix_ms: u64) {
+    let clock = Notice::Clock(WallClock { at: bench.now, unix_ms, source: ClockSource::Guess });
     (0..bench.workers.len()).for_each(|at| bench.tell(at, WorkerInput::Broadcast(Broadcast::Notice(clock))));
 }
 
@@ -88,10 +95,138 @@ fn one_id_gets_its_next_tick_when_it_has_taken_the_last() {
         let mut bench = bench(&Ear::default(), 2);
         let mut endpoint = counter();
         let id = id_of(owner, 2);
-        schedule(&mut bench, &format!("every: 1 s, id: '{id}', missed: all"));
+        schedule(&mut bench, "remote/a", &format!("every: 1 s, id: '{id}', missed: all"));
         live_for(&mut bench, 20, |_| failed(CallFailure::Unreachable));
         assert_eq!(bench.status(owner).messages_waiting, 1);
         live_for(&mut bench, 10, |body| endpoint.answer(body));
         assert!([long(29), long(30)].contains(&count(&mut bench, &id)));
+    }
+}
+
+/// Two ids that get a tick every second. The calls of `SLOW` can hang.
+struct Meters {
+    bench: Bench,
+    endpoint: Endpoint,
+}
+
+/// A function type whose endpoint allows several calls at a time.
+const METER: &str = "shared/meter";
+const SLOW: &str = "slow-meter";
+const QUICK: &str = "quick-meter";
+
+thread_local! {
+    /// The id, the second and the `missed` of each tick that a meter has handled.
+    static TICKS: RefCell<Vec<(String, u64, u64)>> = RefCell::default();
+}
+
+fn poll_meter(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
+    if let Ok(tick) = serde_json::from_slice::<serde_json::Value>(message.bytes()) {
+        let id = context.self_address().id().to_owned();
+        let second = tick["time"].as_str().unwrap()[17..19].parse().unwrap();
+        TICKS.with_borrow_mut(|ticks| ticks.push((id, second, tick["missed"].as_u64().unwrap())));
+    }
+    COUNT.set(context, 1)
+}
+
+impl Meters {
+    fn new(workers: usize, missed: &str, features: Features) -> Self {
+        TICKS.set(Vec::new());
+        let endpoint = Endpoint::new(
+            |_| Some(Box::new(poll_meter) as Box<dyn StatefulFunction>),
+            vec![("count", "io.statefun.types/long")],
+        );
+
+        let mut meters = Self { bench: bench(&Ear::default(), workers), endpoint };
+        meters.bench.features = features;
+        for id in [SLOW, QUICK] {
+            meters.bench.send(&address(METER, id), "count");
+        }
+        meters.live(1);
+
+        schedule(&mut meters.bench, METER, &format!("every: 1 s, ids: all, missed: {missed}"));
+        meters.live(3);
+        meters
+    }
+
+    fn live(&mut self, seconds: u64) {
+        live_for(&mut self.bench, seconds, |body| self.endpoint.answer(body));
+    }
+
+    fn hang(&mut self, seconds: u64) {
+        for _ in 0..20 * seconds {
+            self.bench.pass_time(Duration::from_millis(50));
+            self.bench.live();
+            while let Some(at) = self.bench.calls.iter().position(|(_, call)| !says(&call.body, SLOW)) {
+                self.bench.calls.swap(0, at);
+                self.bench.end_call(|body| self.endpoint.answer(body));
+                self.bench.settle();
+            }
+            self.bench.live();
+        }
+    }
+
+    fn waiting(&mut self) -> u64 {
+        self.bench.statuses().iter().map(|status| status.messages_waiting).sum()
+    }
+}
+
+/// Checks that an id has handled or missed each tick up to `last_second` once. Returns the missed ones.
+fn missed_by(id: &str, last_second: u64) -> u64 {
+    let mut previous = 0;
+    let mut total = 0;
+    for (_, second, missed) in TICKS.with_borrow(Vec::clone).iter().filter(|tick| tick.0 == id) {
+        assert_eq!(*second, previous + 1 + missed, "{id}");
+        previous = *second;
+        total += missed;
+    }
+
+    assert!(previous >= last_second, "{id} has reached second {previous}");
+    total
+}
+
+#[test]
+fn one_of_all_ids_misses_the_ticks_that_have_waited_ten_seconds_for_it() {
+    for (workers, missed) in [(1, "one"), (2, "one"), (2, "none")] {
+        let mut meters = Meters::new(workers, missed, Features::ALL);
+        meters.hang(30);
+        assert_eq!(meters.waiting(), 1);
+        assert_eq!(missed_by(QUICK, 32), 0);
+
+        meters.live(5);
+        let count = missed_by(SLOW, 37);
+        assert!((18..=21).contains(&count), "{count}");
+    }
+}
+
+#[test]
+fn an_id_that_is_busy_for_five_seconds_gets_every_tick() {
+    for missed in ["one", "none"] {
+        let mut meters = Meters::new(2, missed, Features::ALL);
+        meters.hang(5);
+        meters.live(5);
+        assert_eq!(missed_by(SLOW, 12), 0);
+    }
+}
+
+#[test]
+fn a_busy_id_misses_no_tick_with_missed_all_or_beside_an_older_board() {
+    for (missed, features) in [("all", Features::ALL), ("one", Features::before(Feature::WaitingTicks))] {
+        let mut meters = Meters::new(2, missed, features);
+        meters.hang(30);
+        meters.live(5);
+        assert_eq!(missed_by(SLOW, 37), 0);
+    }
+}
+
+#[test]
+fn the_missed_ticks_of_a_busy_id_are_counted_through_a_crash() {
+    for missed in ["one", "none"] {
+        let mut meters = Meters::new(2, missed, Features::ALL);
+        meters.hang(20);
+        meters.bench.restart(3);
+        set_clock(&mut meters.bench, 23_000);
+
+        meters.live(10);
+        assert!(missed_by(SLOW, 32) >= 8);
     }
 }
