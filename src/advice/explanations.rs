@@ -436,7 +436,7 @@ explain! {
             "The clock was set back, so a schedule waits until the clock has passed its last tick. If that \
              tick's time was wrong, give the schedule a new `name` (in Python and Rust, rename its method).";
         DowntimeNotCounted =>
-            "The clock was set too late after the start to count the downtime, so some timers fire and some \
+            "The clock was set too late, or a second power cut came first, so some timers fire and some \
              states expire later. Enable `systemd-time-wait-sync`.";
         KafkaClock =>
             "Kafka refuses the board's time, so results have no timestamp until a restart.";

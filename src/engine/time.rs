@@ -15,7 +15,8 @@
 //!
 //! **Invariant.** A frame has a proven pair (runtime time and synchronised Unix time, read together) only if
 //! the process that wrote the frame read that pair. With an older pair, a later start would subtract a
-//! downtime from durations that began after that downtime.
+//! downtime from durations that began after that downtime. So a node that writes a frame, and ends before its
+//! clock is synchronised, [loses the downtime](Readings::has_lost_downtime).
 
 use embassy_time::Instant;
 use fogfun_core::state::epoch::TimeStamp;
@@ -30,6 +31,10 @@ pub struct Readings {
     pub reached_ms: u64,
     /// The Unix time in milliseconds, if the kernel reports its clock as synchronised.
     pub wall_ms: Option<u64>,
+    /// The proven pair from which the previous start had yet to compute its downtime.
+    pub awaited: Option<(u64, u64)>,
+    /// Whether an earlier run on this data directory is known to have had a synchronised clock.
+    pub was_synchronised: bool,
 }
 
 impl Readings {
@@ -45,8 +50,23 @@ impl Readings {
             (None, None) => Instant::from_millis(stopped_ms),
         };
         stamp.runtime_ms = now.as_millis();
-        stamp.proven.take_if(|_| self.continued.is_some() || self.wall_ms.is_some());
+
+        let is_counted = match self.continued {
+            // If the previous start has written no frame, its downtime can still be computed.
+            Some(_) => stamp.proven != self.awaited,
+            None => self.wall_ms.is_some(),
+        };
+        if is_counted {
+            stamp.proven = None;
+        }
         now
+    }
+
+    /// Whether a downtime can never be counted, because the last frame was written before the clock was
+    /// synchronised. Call this before [`resume`](Self::resume) changes the `stamp`.
+    pub fn has_lost_downtime(self, stamp: TimeStamp) -> bool {
+        let has_rebooted = self.continued.is_none();
+        stamp.proven.is_none() && (self.awaited.is_some() || has_rebooted && self.was_synchronised)
     }
 }
 
@@ -96,6 +116,33 @@ mod tests {
             let continued = Some(Instant::from_millis(continued_ms));
             let readings = Readings { continued, ..synchronised(WALL_MS + 60_000) };
             assert_eq!(resumed(readings, PROVEN), (expected_ms, None));
+        }
+    }
+
+    #[test]
+    fn a_restart_awaits_the_downtime_of_a_start_that_has_written_no_frame() {
+        let continued = Some(Instant::from_millis(5_000));
+        let readings = Readings { continued, awaited: PROVEN, ..Readings::default() };
+
+        assert_eq!(resumed(readings, PROVEN), (5_000, PROVEN));
+        assert_eq!(resumed(readings, Some((800, WALL_MS + 60_000))), (5_000, None));
+    }
+
+    #[test]
+    fn a_downtime_is_lost_if_a_run_has_ended_before_its_clock_was_synchronised() {
+        let reboot = Readings { was_synchronised: true, ..synchronised(WALL_MS) };
+        let restart = Readings { continued: Some(Instant::from_millis(5_000)), ..reboot };
+
+        for (case, readings, proven, is_lost) in [
+            ("a second power cut", Readings { awaited: PROVEN, ..reboot }, None, true),
+            ("a second power cut, and another leader", reboot, None, true),
+            ("a restart before the clock is set", Readings { awaited: PROVEN, ..restart }, None, true),
+            ("the clock was set in time", Readings { awaited: Some((1, 1)), ..reboot }, PROVEN, false),
+            ("a restart while the time server is away", restart, None, false),
+            ("a new directory", synchronised(WALL_MS), None, false),
+            ("a clock that was never synchronised", Readings::default(), None, false),
+        ] {
+            assert_eq!(readings.has_lost_downtime(TimeStamp { runtime_ms: 900, proven }), is_lost, "{case}");
         }
     }
 

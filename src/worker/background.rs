@@ -239,6 +239,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.downtime = Some(Box::new(Downtime::new(self.storage.arrivals())));
     }
 
+    /// Raises an alarm if timers wait, because they will not count an earlier downtime. Call it right after
+    /// the start.
+    pub fn report_lost_downtime(&mut self) {
+        if self.timers.count() > 0 {
+            let text = "the node's previous run ended before the clock was set, so timers from before this \
+                        start may fire late by the time for which the board was off: see `fogfun timers`";
+            self.outputs.event(AlarmKind::DowntimeNotCounted, text.to_owned());
+        }
+    }
+
     /// Handles the news that the board was off for `time` before this start, which is known only once the
     /// clock is synchronised. Begins to subtract that downtime from older timers and expiry times.
     pub(super) fn learn_downtime(&mut self, now: Instant, time: Duration) {

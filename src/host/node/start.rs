@@ -361,7 +361,9 @@ impl Services {
         member: Option<FollowerHandover>,
     ) -> Result<Shell, RunError> {
         reader.distrust();
-        let (clock, is_clock_synchronised) = self.resume_clock(recovered, member.as_ref());
+        let last_stamp = recovered.time;
+        let (clock, readings) = self.resume_clock(recovered, member.as_ref());
+        let has_lost_downtime = self.is_served && readings.has_lost_downtime(last_stamp);
 
         let Self { start, is_served, notes, paths, watchdog, .. } = self;
         let Start { application, board, data, reload, metrics: _, page, kept, compute: options, embedded } =
@@ -378,7 +380,7 @@ impl Services {
             sizes: board.sizes(),
             application: Arc::clone(&application),
             boot: entropy()?,
-            is_clock_synchronised,
+            is_clock_synchronised: readings.wall_ms.is_some(),
             journal: self.journal,
             data: is_served.then_some(data),
             about: about(recovered, &board),
@@ -417,7 +419,14 @@ impl Services {
             let index = seed.index();
             let base = reader.clone();
             let notes = notes.of(seed.index()).with_clock(*clock);
-            (index, move |now| build_worker(seed, now, base, notes))
+            let build = move |now| -> Result<NodeWorker, String> {
+                let mut worker = build_worker(seed, now, base, notes)?;
+                if has_lost_downtime {
+                    worker.report_lost_downtime();
+                }
+                Ok(worker)
+            };
+            (index, build)
         });
         let Some((_, first)) = builds.next() else { unreachable!("a board has a worker at least") };
 
@@ -440,13 +449,12 @@ impl Services {
         Ok(Shell::new(config, clock, board, watchdog, paths, store))
     }
 
-    /// Starts the process's clock where runtime time left off. Also returns whether the wall clock is
-    /// synchronised.
+    /// Starts the process's clock where runtime time left off. Also returns the readings that it has used.
     fn resume_clock(
         &self,
         recovered: &mut Recovered,
         member: Option<&FollowerHandover>,
-    ) -> (Arc<Clock>, bool) {
+    ) -> (Arc<Clock>, Readings) {
         let saved = clock_file::read(&self.start.data, recovered.identity);
         let wall_ms = proven_wall_ms();
         let of_cluster = member.and_then(|joined| joined.clock).map(|clock| clock.now());
@@ -454,10 +462,10 @@ impl Services {
 
         let clock = Arc::new(Clock::start(readings.resume(&mut recovered.time)));
         if self.is_served {
-            clock_file::save(&self.start.data, recovered.identity, *clock);
+            clock_file::save(&self.start.data, recovered.identity, *clock, recovered.time.proven);
         }
         Clock::install(Arc::clone(&clock));
-        (clock, wall_ms.is_some())
+        (clock, readings)
     }
 }
 

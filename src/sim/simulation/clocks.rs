@@ -42,7 +42,7 @@ impl Simulation {
             };
         }
         let wall_ms = (synchronised_after == Some(0)).then(|| self.wall_ms(index));
-        let runtime = Readings { continued, reached_ms: 0, wall_ms }.resume(stamp);
+        let runtime = Readings { continued, wall_ms, ..Readings::default() }.resume(stamp);
         let board = &mut self.boards[index.0];
         board.set_runtime(self.now, runtime);
         board.has_rebooted = false;

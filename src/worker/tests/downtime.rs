@@ -140,3 +140,17 @@ fn after_too_many_fresh_states_none_is_shortened_and_the_worker_says_so() {
     assert_eq!(ear.take(), ["old fired 2", "old has 2", "100 has 2"]);
     assert_eq!(bench.events_of("downtime-not-counted").len(), 1);
 }
+
+#[test]
+fn a_lost_downtime_is_reported_only_if_timers_wait() {
+    for (text, alarms) in [("look 2", 0), ("set 2", 1)] {
+        let mut bench = bench(&Ear::default(), 1, limits());
+        tell(&mut bench, "x", text);
+        bench.fold();
+
+        bench.restart(1);
+        bench.workers[0].report_lost_downtime();
+        tell(&mut bench, "x", "look 2");
+        assert_eq!(bench.events_of("downtime-not-counted").len(), alarms);
+    }
+}
