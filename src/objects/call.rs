@@ -52,7 +52,7 @@ pub struct Target(Result<Address, String>);
 pub(crate) struct Message {
     pub(crate) to: Address,
     pub(crate) call: StoredCall,
-    key: SmolStr,
+    pub(crate) key: SmolStr,
 }
 
 /// The JSON of a call. Only Python passes arguments by name.
@@ -64,6 +64,16 @@ pub(crate) struct StoredCall {
     pub(crate) args: Vec<Box<RawValue>>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) kwargs: BTreeMap<String, Box<RawValue>>,
+    /// The key of a timer for `forget`, which may have to set itself again. An object's own timer without a
+    /// key omits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key: Option<SmolStr>,
+}
+
+impl StoredCall {
+    pub(crate) fn is_removal(&self) -> bool {
+        self.method == "forget" && self.args.is_empty() && self.kwargs.is_empty()
+    }
 }
 
 impl<R> Call<R> {

@@ -285,7 +285,13 @@ impl Effects<'_, '_> {
         self.context.send(message.to, call)
     }
 
-    fn set_timer(&mut self, delay: Duration, message: Message) -> Result {
+    fn set_timer(&mut self, delay: Duration, mut message: Message) -> Result {
+        if message.call.is_removal()
+            && (!message.key.is_empty() || message.to != *self.context.self_address())
+        {
+            message.call.key = Some(message.key.clone());
+        }
+
         let token = message.token(self.context.self_address());
         let call = self.encode(&message.call)?;
         self.context.send_after_with_token(delay, message.to, call, &token)

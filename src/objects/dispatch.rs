@@ -33,7 +33,7 @@ use serde::Deserialize;
 
 use crate::arguments::{Arguments, Called, Source, Stop};
 use crate::built_in;
-use crate::call::StoredCall;
+use crate::call::{Message, StoredCall};
 use crate::class::{InputKind, Method};
 use crate::cx::{Cx, Effects};
 use crate::egress::Egresses;
@@ -262,6 +262,16 @@ impl Dispatcher {
 
     fn on_call(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         let call: StoredCall = parse(message)?;
+        if call.is_removal()
+            && (call.key.is_some() || context.caller() == Some(context.self_address()))
+            && let Some(delay) = self.served.removal_delay(context)?
+        {
+            let own = context.self_address();
+            let token =
+                Message { to: own.clone(), key: call.key.clone().unwrap_or_default(), call }.token(own);
+            return Ok(context.send_after_with_token(delay, own.clone(), message.clone(), &token)?);
+        }
+
         match (self.named(&call.method), call.method.as_str()) {
             (Ok(index), _) => self.call(context, index, message, Source::Call(&call, None), None),
             // Every Python class has the methods `forget` and `_expired`, so accept calls to them in Rust

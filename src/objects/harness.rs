@@ -1,7 +1,7 @@
 //! A [`Harness`] tests an application by its topics, without a node or a broker.
 //!
 //! It uses the node's own code to read the module, to decode a record and to encode a result. It delivers
-//! messages itself, in the order in which they were sent.
+//! messages itself, in the order in which they were sent. As on a node, closed windows overtake.
 
 mod effects;
 mod inputs;
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use fogfun_core::admin::objects::{ANNOUNCE_TYPENAME, FORGET_TOKEN};
 use fogfun_core::admin::questions::TOKEN_PREFIX;
+use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::compute::helper::Provider;
 use fogfun_core::connector::format::Format;
 use fogfun_core::connector::{FAILURE_TYPENAME, MessageId, Outgoing, REFUSAL_TYPENAME, REPLY_TYPE};
@@ -322,7 +323,14 @@ impl Harness {
     }
 
     fn apply(&mut self, sender: &Address, effects: of_call::Effects) -> Result {
+        let is_own_window = |it: &Message| it.target == *sender && is_closed_window(&it.argument);
+        let must_overtake =
+            effects.messages.iter().any(is_own_window) && self.messages.iter().any(|it| it.target == *sender);
         self.messages.extend(effects.messages);
+        if must_overtake {
+            self.messages.make_contiguous().sort_by_key(|message| !is_own_window(message));
+        }
+
         for effect in effects.delayed {
             self.apply_delayed(sender, effect)?;
         }

@@ -400,6 +400,11 @@ fn a_cancelled_timer_that_fires_after_a_crash_is_found() {
 }
 
 #[test]
+fn a_window_that_is_handled_again_after_a_crash_is_found() {
+    found_and_passes_without(|seed| Case::planted(seed, Sabotage::ForgetsTombstone), "closed window");
+}
+
+#[test]
 fn each_tick_counts_once_on_one_board_and_on_three() {
     holds(1, Workload::Schedules, seeds(20));
     holds(3, Workload::Schedules, seeds(8));

@@ -14,6 +14,7 @@
 //! | admin changes are durable | every acknowledged value is there at the end |
 //! | nothing leaves before its sync | [`watch`](super::watch) compares the wire with the durable log |
 //! | a cancelled timer never fires | a door publishes only the timer that it has set last |
+//! | closed windows come first | a meter has got each window once and in order before its next reading |
 //! | a question has one answer | each ticket is published once, with what the server has done |
 //! | no duration ends early | a timer's result, or the loss of a state, comes after its time |
 //! | each tick counts once | every tick follows the one before by its period, and none comes early |
@@ -212,6 +213,7 @@ impl Case {
         let workload = match sabotage {
             Sabotage::OperatesAfterUnknown => Workload::Trees,
             Sabotage::AgesFreshData | Sabotage::ForgetsCancellation => Workload::Timers,
+            Sabotage::ForgetsTombstone => Workload::Timers,
             Sabotage::TrustsBase | Sabotage::HidesDamage => Workload::Damage,
             Sabotage::KeepsHungProgram | Sabotage::BlamesNoMessage => Workload::Hangs,
             Sabotage::BlamesBystanders | Sabotage::TrustsSilentReplica => Workload::Programs,

@@ -533,6 +533,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if mailbox.first(address, self.storage.base(), self.account.page_bytes())?.is_none() {
             return Ok(false);
         }
+        mailbox.end_overtaking();
         self.remote.drop_batch(index, &mut self.instances);
         self.offload.discard_response(index);
         self.look_again(index);

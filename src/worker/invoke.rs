@@ -8,6 +8,7 @@ use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind, EventText};
 use fogfun_core::backoff::Backoff;
 use fogfun_core::connector::{FAILURE_TYPENAME, REPLY_TYPE, Reason};
@@ -284,12 +285,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.consume_first(now, index);
             self.instances.at(index).mailbox.forget_first();
         }
+        let must_overtake = effects.messages.iter().any(|message| is_closed_window(&message.argument))
+            && !self.instances.at(index).mailbox.is_empty();
         for message in effects.messages.drain(..) {
             let SendOutcome { is_here, to } = self.forward(now, group, message);
             sent_here += u64::from(is_here);
             if let (Some(from), Some(to)) = (function, to) {
                 self.functions.flows().passed(from, to);
             }
+        }
+        if must_overtake {
+            self.instances.at(index).mailbox.begin_overtaking();
         }
         if let Some(sender) = &sender
             && !(effects.delayed.is_empty() && effects.operations.is_empty())
@@ -411,16 +417,21 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn consume_first(&mut self, now: Instant, at: InstanceIndex) {
         let Instance { address, hash, mailbox, failures, .. } = self.instances.at(at);
         *failures = 0;
-        let Some(WaitingMessage { arrival, persisted, envelope, .. }) = mailbox.in_memory().next() else {
+        let Some(WaitingMessage { envelope, .. }) = mailbox.in_memory().next() else {
             return;
         };
-        if *persisted != Epoch(0) {
-            self.epochs.delete(&key_of(address, *arrival));
+        if let Some(arrival) = mailbox.first_key() {
+            self.epochs.delete(&key_of(address, arrival));
         }
+        let may_leave_tombstone = mailbox.is_overtaking();
         if !self.config.suspects.is_empty() {
             let address_hash = *hash;
             let message_hash = envelope_hash(envelope);
             self.clear_suspect(now, address_hash, message_hash);
+        }
+        if may_leave_tombstone {
+            self.instances.touch(at);
+            self.epochs.add_dirty(MESSAGE_BYTES);
         }
         self.epochs.mark_deferrable(now);
     }

@@ -5,21 +5,26 @@
 //! ```
 //! Arrival numbers ascend from `front` through the spilled range to `back`. A message may be spilled once its
 //! epoch is folded. Messages are consumed in order, so consumed messages that remain in the base form a
-//! prefix.
+//! prefix. Only [closed windows](windows) are handled out of turn.
 
+mod message;
 mod timers;
+mod windows;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use embassy_time::Instant;
+use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Key, Kind, address_prefix};
-use fogfun_core::state::value::{Envelope, TimerMark, decode_envelope, encode_marked_envelope};
+use fogfun_core::state::value::{TimerMark, decode_closed_window, decode_envelope, encode_marked_envelope};
 use fogfun_core::value::Address;
+pub(crate) use message::WaitingMessage;
 use timers::OwnTimers;
+use windows::ClosedWindows;
 
 use super::REPLAYED;
 use super::damage::damaged;
@@ -31,17 +36,7 @@ pub(crate) struct Mailbox {
     back: VecDeque<WaitingMessage>,
     memory_bytes: usize,
     timers: OwnTimers,
-}
-
-#[derive(Debug, Clone)]
-pub(crate) struct WaitingMessage {
-    /// The message's number in its key group, which together with the address identifies it.
-    pub(crate) arrival: u64,
-    /// The epoch whose log frame stores this message; 0 if it is not stored yet.
-    pub(crate) persisted: Epoch,
-    /// When it entered the mailbox; `Instant::MIN` if that was before the worker started.
-    pub(crate) since: Instant,
-    pub(crate) envelope: Envelope,
+    windows: Option<Box<ClosedWindows>>,
 }
 
 /// The `count` messages with arrival numbers `from..=to` that only the base holds.
@@ -57,6 +52,10 @@ pub(crate) struct SpilledRange {
 
 impl Mailbox {
     pub(crate) fn push(&mut self, waiting: WaitingMessage) {
+        if is_closed_window(&waiting.envelope.value) {
+            self.change_windows(|windows| windows.add(waiting.arrival));
+        }
+
         let end = if self.spilled.is_none() { &mut self.front } else { &mut self.back };
         debug_assert!(end.back().is_none_or(|last| last.arrival < waiting.arrival));
         self.memory_bytes += waiting.memory_bytes();
@@ -77,9 +76,13 @@ impl Mailbox {
         if self.front.is_empty() && self.spilled.is_some() {
             self.read_page(address, base, page_bytes)?;
         }
-        Ok(self.front.front())
+        if self.windows.is_some() {
+            self.load_windows(address, base, page_bytes)?;
+        }
+        Ok(self.leading().front())
     }
 
+    /// The lowest arrival number in the mailbox.
     pub(crate) fn first_arrival(&self) -> Option<u64> {
         self.front.front().map(|first| first.arrival).or(self.spilled.map(|spilled| spilled.from))
     }
@@ -88,9 +91,9 @@ impl Mailbox {
         self.front.front().map(|first| first.since).or(self.spilled.map(|spilled| spilled.since[0]))
     }
 
-    /// The leading messages that are in memory, oldest first.
+    /// The leading messages that are in memory, in the order of their calls.
     pub(crate) fn in_memory(&self) -> impl Iterator<Item = &WaitingMessage> {
-        self.front.iter()
+        self.leading().iter()
     }
 
     /// Whether a message in memory has this header. The search begins with the newest message.
@@ -101,17 +104,60 @@ impl Mailbox {
     }
 
     /// The leading messages that one call may carry. The batch ends before the address's next own timer,
-    /// because these messages may still cancel that timer.
+    /// because these messages may still cancel that timer. Closed windows share no batch with other
+    /// messages, which they may overtake.
     pub(crate) fn batch(&self) -> impl Iterator<Item = &WaitingMessage> {
-        let following = self.front.iter().skip(1).take_while(|it| self.timers.mark_of(it.arrival).is_none());
-        self.front.front().into_iter().chain(following)
+        let is_window = |it: &WaitingMessage| self.windows.is_some() && is_closed_window(&it.envelope.value);
+        let first = self.leading().front();
+        let is_of_windows = first.is_some_and(is_window);
+        let may_follow = move |it: &&WaitingMessage| {
+            self.timers.mark_of(it.arrival).is_none() && is_window(it) == is_of_windows
+        };
+        first.into_iter().chain(self.in_memory().skip(1).take_while(may_follow))
     }
 
     /// If the message that [`first`](Self::first) returned is a timer that the address set for itself with a
-    /// token, returns the token's hash or `Cancelled`.
+    /// token, returns the token's hash or `Cancelled`. A window that is handled already is `Cancelled` too.
     #[inline]
     pub(crate) fn first_mark(&self) -> Option<TimerMark> {
-        self.timers.mark_of(self.front.front()?.arrival)
+        let first = self.leading().front()?;
+        if self.windows.as_ref().is_some_and(|windows| windows.is_handled(first)) {
+            return Some(TimerMark::Cancelled);
+        }
+        self.timers.mark_of(first.arrival)
+    }
+
+    /// The arrival number of the key that must be deleted when the first message is removed. There is none if
+    /// the message is not stored, or if it has overtaken another.
+    #[inline]
+    pub(crate) fn first_key(&self) -> Option<u64> {
+        let oldest = self.front.front().filter(|oldest| oldest.persisted != Epoch(0))?;
+        (self.leading().front()?.arrival == oldest.arrival).then_some(oldest.arrival)
+    }
+
+    /// Makes the closed windows the first messages. The address must be between two calls.
+    pub(crate) fn begin_overtaking(&mut self) {
+        if self.windows.is_some() {
+            self.change_windows(ClosedWindows::begin_overtaking);
+        }
+    }
+
+    /// Returns to the order of arrival. The address must be between two calls.
+    pub(crate) fn end_overtaking(&mut self) {
+        if self.windows.is_some() {
+            self.change_windows(ClosedWindows::end_overtaking);
+        }
+    }
+
+    /// Whether closed windows come first. Removing one may leave a tombstone for the next cut.
+    #[inline]
+    pub(crate) fn is_overtaking(&self) -> bool {
+        self.windows.as_ref().is_some_and(|windows| windows.ahead().is_some())
+    }
+
+    /// Called at startup for each closed window and each tombstone in the log or the base.
+    pub(crate) fn recover_window(&mut self, arrival: u64, mark: Option<TimerMark>) {
+        self.change_windows(|windows| windows.recover(arrival, mark));
     }
 
     pub(crate) fn mark_timer(&mut self, arrival: u64, mark: TimerMark) {
@@ -162,27 +208,62 @@ impl Mailbox {
     /// Removes the first message like [`pop`](Self::pop), without returning it.
     #[inline]
     pub(crate) fn forget_first(&mut self) {
-        if let Some(waiting) = self.front.pop_front() {
+        if self.windows.is_some() {
+            self.pop();
+        } else if let Some(waiting) = self.front.pop_front() {
             self.memory_bytes -= waiting.memory_bytes();
             self.timers.remove(waiting.arrival);
         }
     }
 
     /// Removes the message that [`first`](Self::first) returned.
+    #[inline(never)]
     pub(crate) fn pop(&mut self) -> Option<WaitingMessage> {
+        let first = if self.is_overtaking() { self.pop_window() } else { self.pop_oldest() };
+        if self.is_empty() {
+            self.on_deleted(u64::MAX);
+        }
+        first
+    }
+
+    fn pop_oldest(&mut self) -> Option<WaitingMessage> {
         let waiting = self.front.pop_front()?;
         self.memory_bytes -= waiting.memory_bytes();
         self.timers.remove(waiting.arrival);
+        self.on_deleted(waiting.arrival);
         Some(waiting)
     }
 
+    fn pop_window(&mut self) -> Option<WaitingMessage> {
+        let window = self.change_windows(ClosedWindows::pop)?;
+        if self.front.front().is_some_and(|oldest| oldest.arrival == window.arrival) {
+            return self.pop_oldest();
+        }
+
+        // A window that was never stored needs no tombstone.
+        for part in [&mut self.front, &mut self.back] {
+            if let Ok(index) = part.binary_search_by_key(&window.arrival, |waiting| waiting.arrival)
+                && part[index].persisted == Epoch(0)
+            {
+                self.memory_bytes -= part[index].memory_bytes();
+                return part.remove(index);
+            }
+        }
+        self.change_windows(|windows| windows.add_tombstone(window.arrival));
+        Some(window)
+    }
+
     /// Writes the messages that are not stored yet into the frame, and returns whether there were any. Also
-    /// writes the timers that this epoch has cancelled.
+    /// writes the timers that this epoch has cancelled, and its tombstones.
     pub(crate) fn cut(&mut self, address: &Address, epoch: Epoch, frame: &mut FrameBuilder) -> bool {
         for (arrival, envelope) in self.timers.take_rewrites() {
             let mark = Some(TimerMark::Cancelled);
             frame.put(&key_of(address, arrival), |out| encode_marked_envelope(&envelope, mark, out));
         }
+        if let Some(windows) = &mut self.windows {
+            windows.cut(|arrival| key_of(address, arrival), frame);
+        }
+
         let mut any = false;
         for waiting in self.front.iter_mut().chain(&mut self.back) {
             if waiting.persisted == Epoch(0) {
@@ -203,6 +284,10 @@ impl Mailbox {
 
     /// Evicts the messages that the base holds, except the first `keep`.
     pub(crate) fn spill(&mut self, folded: Epoch, keep: usize) {
+        if self.windows.is_some() {
+            self.change_windows(|windows| windows.spill(keep));
+        }
+
         let mut freed = 0;
         let mut range = self.spilled;
         let mut evict = |waiting: &WaitingMessage| {
@@ -281,6 +366,7 @@ impl Mailbox {
     /// Removes a message that the replayed log deletes.
     pub(crate) fn replay_delete(&mut self, arrival: u64) {
         self.timers.remove(arrival);
+        self.on_deleted(arrival);
         let found = self.front.binary_search_by_key(&arrival, |waiting| waiting.arrival);
         if let Some(waiting) = found.ok().and_then(|index| self.front.remove(index)) {
             self.memory_bytes -= waiting.memory_bytes();
@@ -298,7 +384,10 @@ impl Mailbox {
 
     pub(crate) fn assert_sum(&self) {
         let envelopes = self.front.iter().chain(&self.back);
-        debug_assert_eq!(self.memory_bytes, envelopes.map(WaitingMessage::memory_bytes).sum::<usize>());
+        debug_assert_eq!(
+            self.memory_bytes - self.window_bytes(),
+            envelopes.map(WaitingMessage::memory_bytes).sum::<usize>()
+        );
     }
 
     /// The number of waiting messages, in memory or spilled.
@@ -317,6 +406,89 @@ impl Mailbox {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.front.is_empty() && self.spilled.is_none() && self.back.is_empty()
+    }
+
+    #[inline]
+    fn leading(&self) -> &VecDeque<WaitingMessage> {
+        self.windows.as_ref().and_then(|windows| windows.ahead()).unwrap_or(&self.front)
+    }
+
+    fn on_deleted(&mut self, arrival: u64) {
+        if self.windows.is_some() {
+            self.change_windows(|windows| windows.on_deleted(arrival));
+        }
+    }
+
+    /// Changes what the mailbox knows about its closed windows, and accounts for the memory.
+    #[cold]
+    fn change_windows<T>(&mut self, change: impl FnOnce(&mut ClosedWindows) -> T) -> T {
+        self.memory_bytes -= self.window_bytes();
+        let result = change(self.windows.get_or_insert_default());
+        self.windows.take_if(|windows| windows.is_empty());
+        self.memory_bytes += self.window_bytes();
+        result
+    }
+
+    fn window_bytes(&self) -> usize {
+        self.windows.as_ref().map_or(0, |windows| windows.memory_bytes())
+    }
+
+    /// Copies a page of the overtaking windows, unless one is loaded.
+    #[cold]
+    fn load_windows(
+        &mut self,
+        address: &Address,
+        base: &impl BaseRead,
+        page_bytes: usize,
+    ) -> Result<(), BaseError> {
+        let Some(arrivals) = self.windows.as_ref().and_then(|windows| windows.unloaded()) else {
+            return Ok(());
+        };
+
+        let mut page = VecDeque::new();
+        let mut bytes = 0;
+        let mut add = |window: WaitingMessage| {
+            bytes += window.memory_bytes();
+            page.push_back(window);
+            let is_full = page.len() >= PAGE_MESSAGES || bytes >= page_bytes;
+            if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        if windows_in(&self.front, &arrivals).try_for_each(&mut add).is_continue()
+            && self.visit_spilled_windows(address, base, &arrivals, &mut add)?.is_continue()
+        {
+            _ = windows_in(&self.back, &arrivals).try_for_each(&mut add);
+        }
+
+        self.change_windows(|windows| windows.load(page));
+        Ok(())
+    }
+
+    fn visit_spilled_windows(
+        &self,
+        address: &Address,
+        base: &impl BaseRead,
+        arrivals: &Range<u64>,
+        mut visit: impl FnMut(WaitingMessage) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, BaseError> {
+        let mut flow = ControlFlow::Continue(());
+        let Some(spilled) = self.spilled.filter(|spilled| spilled.to >= arrivals.start) else {
+            return Ok(flow);
+        };
+
+        let first = key_of(address, spilled.from.max(arrivals.start)).to_vec();
+        let last = key_of(address, spilled.to.min(arrivals.end - 1)).to_vec();
+        base.seek(&first, &mut |key, value| {
+            if key > last.as_slice() {
+                return ControlFlow::Break(());
+            }
+            if let Some(window) = decode_closed_window(value)
+                && let Some(Key::Mailbox { arrival, .. }) = Key::decode(key)
+            {
+                flow = visit(WaitingMessage::recovered(arrival, window));
+            }
+            flow
+        })?;
+        Ok(flow)
     }
 
     fn read_page<B: BaseRead>(
@@ -394,15 +566,14 @@ impl SpilledRange {
     }
 }
 
-impl WaitingMessage {
-    /// A message that the log or the base holds.
-    pub(crate) fn recovered(arrival: u64, envelope: Envelope) -> Self {
-        Self { arrival, persisted: REPLAYED, since: Instant::MIN, envelope }
-    }
-
-    pub(crate) fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + self.envelope.heap_bytes()
-    }
+/// Copies the closed windows that have one of these arrival numbers.
+fn windows_in(
+    part: &VecDeque<WaitingMessage>,
+    arrivals: &Range<u64>,
+) -> impl Iterator<Item = WaitingMessage> {
+    let position = |arrival| part.partition_point(|waiting| waiting.arrival < arrival);
+    let messages = part.range(position(arrivals.start)..position(arrivals.end));
+    messages.filter(|waiting| is_closed_window(&waiting.envelope.value)).cloned()
 }
 
 fn put(

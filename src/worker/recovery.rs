@@ -15,7 +15,7 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, Kind, address_of, group_of, kind_prefix};
 use fogfun_core::state::migration::{FORMER_NAMES_KEY, MIGRATION_KEY};
 use fogfun_core::state::value::{
-    decode_counter, decode_envelope, decode_operation, decode_timer_mark, decode_unsent,
+    decode_closed_window, decode_counter, decode_envelope, decode_operation, decode_timer_mark, decode_unsent,
 };
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
@@ -109,6 +109,7 @@ impl Recovery {
         }
         let waiting = instances.iter().filter(|(_, instance)| !instance.mailbox.is_empty());
         for index in waiting.map(|(index, _)| index).collect::<Vec<_>>() {
+            instances.at(index).mailbox.begin_overtaking();
             instances.requeue(index);
         }
         let mut unfinished = RemainingWork { connectors: self.connectors, ..RemainingWork::default() };
@@ -158,9 +159,7 @@ impl Recovery {
                 if let Some(value) = value {
                     let envelope = decode_envelope(value).ok_or_else(damaged)?;
                     mailbox.replay_put(WaitingMessage::recovered(arrival, envelope));
-                    if let Some(mark) = decode_timer_mark(value) {
-                        instances.mark_timer(index, arrival, mark);
-                    }
+                    note_timer_or_window(instances, &address, arrival, value);
                 } else {
                     mailbox.replay_delete(arrival);
                     let consumed = self.consumed.entry(address).or_default();
@@ -267,10 +266,7 @@ impl Recovery {
             if arrival <= consumed {
                 return Some(());
             }
-            if let Some(mark) = decode_timer_mark(value) {
-                let index = instances.find_or_insert(&address);
-                instances.mark_timer(index, arrival, mark);
-            }
+            note_timer_or_window(instances, &address, arrival, value);
             if let Some(index) = instances.find(&address) {
                 let mailbox = &mut instances.at(index).mailbox;
                 if !mailbox.leave_in_base(arrival) {
@@ -320,6 +316,18 @@ impl RemainingWork {
             _ => unreachable!("no other kind is kept so"),
         }
         Some(())
+    }
+}
+
+/// Tells a mailbox if one of its stored messages is a closed window or a timer of its own.
+fn note_timer_or_window(instances: &mut Instances, address: &Address, arrival: u64, value: &[u8]) {
+    let mark = decode_timer_mark(value);
+    if decode_closed_window(value).is_some() {
+        let index = instances.find_or_insert(address);
+        instances.at(index).mailbox.recover_window(arrival, mark);
+    } else if let Some(mark) = mark {
+        let index = instances.find_or_insert(address);
+        instances.mark_timer(index, arrival, mark);
     }
 }
 

@@ -40,3 +40,4 @@ mod symptoms;
 mod tables;
 mod wall_clock;
 mod why;
+mod windows;

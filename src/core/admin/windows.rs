@@ -3,10 +3,18 @@
 
 use serde_json::Value;
 
+use crate::value::TypedValue;
+
 pub const STATE_TYPENAME: &str = "fogfun.types/windows";
 pub const MESSAGE_TYPENAME: &str = "fogfun.types/windows-message";
 /// The prefix of the cancellation tokens of the timers that close time windows.
 pub const TOKEN_PREFIX: &str = "windows-";
+
+/// Whether a message is a closed window. Its last member is then an object, where the timer has a number.
+#[inline]
+pub fn is_closed_window(message: &TypedValue) -> bool {
+    message.typename == MESSAGE_TYPENAME && message.bytes().ends_with(b"}}")
+}
 
 /// Describes the state or an internal message of time windows for the operator. Returns `None` for a value of
 /// any other type. `time` formats Unix milliseconds.

@@ -11,6 +11,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use prost::Message as _;
 use smol_str::SmolStr;
 
+use crate::admin::windows::is_closed_window;
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, StateValue};
 use crate::function::testing::{AnyDirectory, MemoryState};
 use crate::function::{Context, StatefulFunction};
@@ -106,17 +107,23 @@ impl Endpoint {
         let mut changed = BTreeMap::new();
         let may_stop = self.replies_in_part && batch.extension.is_some_and(|offer| offer.takes_partial_reply);
         let mut stop = None;
+        let mut has_closed_window = false;
         for (handled, invocation) in (0..).zip(batch.invocations) {
+            if may_stop && has_closed_window {
+                stop = Some(wire::Stop { handled, is_for_window: true, ..wire::Stop::default() });
+                break;
+            }
             let caller = invocation.caller.and_then(wire::Address::into_address);
             let argument = invocation.argument.map(wire::TypedValue::into_value).unwrap_or_default();
             let mut effects = Effects::default();
             let context = Context::new(&target, caller.as_ref(), None, 0, &mut effects, &mut state, &SDK);
             let ran = catch_unwind(AssertUnwindSafe(|| context.run(&mut **function, &argument)));
+            has_closed_window = effects.messages.iter().any(|sent| is_closed_window(&sent.argument));
             if let Err(error) = ran.map_err(|_| "it panicked".to_owned())? {
                 let error = error.to_string();
                 let is_rejection = error == REJECTS;
                 if may_stop && (handled > 0 || is_rejection) {
-                    stop = Some(wire::Stop { handled, error, is_rejection });
+                    stop = Some(wire::Stop { handled, error, is_rejection, is_for_window: false });
                     break;
                 }
                 return Err(error);

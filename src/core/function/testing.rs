@@ -272,7 +272,8 @@ struct WaitingMessage {
 impl OwnMessages {
     fn note(&mut self, sender: &Address, effects: &Effects, now_ms: u64) {
         for message in effects.messages.iter().filter(|message| is_of_windows(message)) {
-            self.0.push(WaitingMessage { due_ms: now_ms, token: None, message: message.clone() });
+            // As on a node, a closed window comes before the overdue timers.
+            self.0.push(WaitingMessage { due_ms: 0, token: None, message: message.clone() });
         }
         for effect in &effects.delayed {
             if let Some(token) = effect.token() {

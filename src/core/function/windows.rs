@@ -35,6 +35,7 @@ use jiff::{Timestamp, ZonedDateTime};
 use open_window::{Open, Weight};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 use state::{AHEAD_MS_MAX, GRACE_MS, STEPS_MAX, State, Timer};
 pub use summary::Summary;
 
@@ -52,6 +53,9 @@ const DURATION_MS_MAX: i64 = 366 * DAY_MS;
 /// The earliest valid time of a reading: the beginning of 2001. A clock that was never set shows 1970 or
 /// 2000.
 const TIME_MS_MIN: i64 = 978_307_200_000;
+
+/// How long after a window's timer a postponed removal follows. Chosen: far above the rounding of delays.
+const REMOVAL_MARGIN_MS: i64 = 1_000;
 
 /// Aggregates the readings of each id in time windows. Like [`PersistedValue`], this handle holds no data.
 ///
@@ -443,6 +447,21 @@ impl From<WindowError> for FunctionError {
 /// Returns the name of the `Windows` that sent a message of the type [`MESSAGE_TYPENAME`].
 pub fn sender_of(message: &TypedValue) -> Result<String, FunctionError> {
     Ok(serde_json::from_slice::<Message<serde::de::IgnoredAny>>(message.bytes())?.windows)
+}
+
+/// If a downtime has delayed a window in the state `name`, returns how long a timed removal must wait for it.
+pub fn removal_delay(context: &mut Context<'_>, name: &SmolStr) -> Result<Option<Duration>, FunctionError> {
+    // An unreadable state must not prevent its own removal.
+    let timer = context.stored(name, |stored| {
+        serde_json::from_slice::<State<serde::de::IgnoredAny>>(&stored.value).ok()?.timer()
+    })?;
+    let Some(timer) = timer.flatten().filter(|timer| timer.overdue_until_ms.is_some()) else {
+        return Ok(None);
+    };
+
+    // A timer whose time has passed was cancelled by the operator, or has become a dead letter.
+    let delay_ms = timer.due_ms + REMOVAL_MARGIN_MS - context.now().timestamp().as_millisecond();
+    Ok((delay_ms > 0).then(|| Duration::from_millis(delay_ms.unsigned_abs())))
 }
 
 fn changed<A: Default>(value: Option<A>, change: impl Fn(&mut A)) -> A {

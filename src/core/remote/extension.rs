@@ -3,17 +3,18 @@
 //! ```text
 //! InvocationBatchRequest   1000 extension: Extension
 //! Extension                1 takes_partial_reply · 2 zone_name · 3 zone_rules
-//!                          · 4 value_bytes · 5 states_bytes · 7 removes_rejection
+//!                          · 4 value_bytes · 5 states_bytes · 6 takes_window_stop · 7 removes_rejection
 //! FromFunction             1000 stop: Stop · 1001 skipped · 1002 elapsed_us · 1003 skip: Skip, …
 //!                          · 1004 unused_attribute: UnusedAttribute, … · 1005 unread: Unread, …
-//! Stop                     1 handled · 2 error · 3 is_rejection
+//! Stop                     1 handled · 2 error · 3 is_rejection · 4 is_for_window
 //! Skip                     1 position, … · 2 method · 3 reason · 4 is_kept
 //! UnusedAttribute          1 state · 2 attribute
 //! Unread                   1 position · 2 asked · 3 reason
 //! ```
 //! A reply with a `Stop` is *partial*. Its result has the effects of the first `handled` messages, the next
 //! message has failed, and the rest did not run. A caller that skips the field would take all messages as
-//! handled, so a function sends it only if the request has `takes_partial_reply`.
+//! handled, so a function sends it only if the request has `takes_partial_reply`. With `takes_window_stop`,
+//! it also stops after a message that has closed a time window, and then no message has failed.
 
 use smol_str::SmolStr;
 
@@ -74,7 +75,8 @@ impl Extension {
         Self { fields, limits: None, encoded }
     }
 
-    /// Adds the current size limits for states to the requests that a program gets.
+    /// Adds the current size limits for states to the requests that a program gets from a worker. They
+    /// also ask it to stop at a closed window, which only a worker delivers before the rest of the batch.
     pub fn set_limits(&mut self, limits: StateLimits) {
         if self.limits.replace(limits) == Some(limits) {
             return;
@@ -82,6 +84,7 @@ impl Extension {
         let mut fields = self.fields.clone();
         put_number(VALUE_BYTES, limits.value_bytes as u64, &mut fields);
         put_number(STATES_BYTES, limits.states_bytes as u64, &mut fields);
+        put_bool(TAKES_WINDOW_STOP, true, &mut fields);
         self.encoded.clear();
         put_bytes(EXTENSION, &fields, &mut self.encoded);
     }
@@ -107,6 +110,8 @@ pub enum StopCause {
     Failure,
     /// The function wants the message to become a dead letter at once.
     Rejection,
+    /// The message has not run, because the one before it has closed a time window.
+    ClosedWindow,
 }
 
 /// Why a reply that covers only part of its batch is invalid. None of its effects are applied.
@@ -142,8 +147,13 @@ impl Stop {
                 HANDLED => handled = field.varint()?,
                 ERROR => error = printable(field.bytes()?),
                 IS_REJECTION if field.bool()? => cause = StopCause::Rejection,
+                IS_FOR_WINDOW if field.bool()? => cause = StopCause::ClosedWindow,
                 _ => {}
             }
+        }
+        // A reply that makes no progress must use up an attempt.
+        if cause == StopCause::ClosedWindow && handled == 0 {
+            cause = StopCause::Failure;
         }
         match u32::try_from(handled) {
             Ok(handled) if handled < sent => Ok(Self { handled, error, cause }),
@@ -242,6 +252,7 @@ const ZONE_NAME: u32 = 2;
 const ZONE_RULES: u32 = 3;
 const VALUE_BYTES: u32 = 4;
 const STATES_BYTES: u32 = 5;
+const TAKES_WINDOW_STOP: u32 = 6;
 /// Says that the worker removes the key `rejection` from the dead letter of a continuation.
 const REMOVES_REJECTION: u32 = 7;
 // Fields of FromFunction.
@@ -264,6 +275,7 @@ const ATTRIBUTE: u32 = 2;
 const HANDLED: u32 = 1;
 const ERROR: u32 = 2;
 const IS_REJECTION: u32 = 3;
+const IS_FOR_WINDOW: u32 = 4;
 
 #[cfg(test)]
 mod tests {

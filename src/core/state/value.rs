@@ -27,7 +27,7 @@ use std::sync::Arc;
 use minicbor::{Decode, Encode};
 use smol_str::SmolStr;
 
-use crate::admin::DeadLetterKind;
+use crate::admin::{DeadLetterKind, windows};
 use crate::value::message::Headers;
 use crate::value::payload::allocation_bytes;
 use crate::value::payload::{Payload, text_heap_bytes};
@@ -147,6 +147,17 @@ pub fn decode_timer_mark(bytes: &[u8]) -> Option<TimerMark> {
     }
     let mark = minicbor::decode::<EnvelopeOnDisk<'_>>(bytes).ok()?.timer_mark?;
     Some(NonZeroU64::new(mark).map_or(TimerMark::Cancelled, TimerMark::Token))
+}
+
+/// Decodes a mailbox message only if it is a closed time window. Recovery calls this for every message.
+pub fn decode_closed_window(bytes: &[u8]) -> Option<Envelope> {
+    let mut decoder = minicbor::Decoder::new(bytes);
+    decoder.array().ok()?;
+    let _caller: Option<AddressOnDisk<'_>> = decoder.decode().ok()?;
+    if decoder.str().ok()? != windows::MESSAGE_TYPENAME {
+        return None;
+    }
+    decode_envelope(bytes).filter(|envelope| windows::is_closed_window(&envelope.value))
 }
 
 pub fn encode_unsent(target: &Address, letter: &Envelope, out: &mut Vec<u8>) {

@@ -320,6 +320,7 @@ impl Remote {
         self.is_split = true;
         match stop.cause {
             StopCause::Failure => Some(stop.error),
+            StopCause::ClosedWindow => None,
             StopCause::Rejection => {
                 if let Some(Item::Message(letter)) = batch.peek(0) {
                     batch.failures += 1;

@@ -9,7 +9,7 @@ use fogfun_core::connector::io::Hold;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::{FrameBuilder, read_sections};
 use fogfun_core::state::key::{HTTP_OUTBOX, Key, Kind};
-use fogfun_core::state::value::{TimerMark, decode_timer_mark};
+use fogfun_core::state::value::{TimerMark, decode_closed_window, decode_timer_mark};
 use fogfun_kafka::fake_broker::Mistake;
 use fogfun_store::fake::disk::Lie;
 use fogfun_worker::io::{CatchUpItem, ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
@@ -110,6 +110,8 @@ pub enum Sabotage {
     AgesFreshData,
     /// Frames omit that a timer was cancelled in its mailbox.
     ForgetsCancellation,
+    /// Frames omit that a closed window has overtaken other messages, and is handled.
+    ForgetsTombstone,
     /// A schedule's progress moves to the frame after that of its tick.
     NotesTickLate,
     /// Frames omit the progress of schedules.
@@ -202,7 +204,7 @@ pub enum ListenerMistake {
 
 impl Sabotage {
     /// The mistakes that `fogfun sim --plant` accepts, by name.
-    pub const NAMED: [(&'static str, Self); 113] = [
+    pub const NAMED: [(&'static str, Self); 114] = [
         ("acknowledges-before-sync", Self::AnswersBeforeSync),
         ("believes-record-before-sync", Self::TellsRecordsBeforeSync),
         ("forgets-late-messages", Self::ForgetsLate),
@@ -240,6 +242,7 @@ impl Sabotage {
         ("forgets-time", Self::ForgetsTime),
         ("ages-fresh-data", Self::AgesFreshData),
         ("forgets-cancellation", Self::ForgetsCancellation),
+        ("forgets-tombstone", Self::ForgetsTombstone),
         ("notes-tick-late", Self::NotesTickLate),
         ("forgets-ticks", Self::ForgetsTicks),
         ("trusts-guess", Self::TrustsGuess),
@@ -381,6 +384,7 @@ impl Sabotage {
                 | Self::TearsFrame
                 | Self::ForgetsLate
                 | Self::ForgetsCancellation
+                | Self::ForgetsTombstone
                 | Self::DeletesQuestionLate
                 | Self::Kafka(Mistake::ForgetsBatch | Mistake::DefersOffsets)
         )
@@ -468,7 +472,12 @@ impl SabotageState {
             self.channels.forget_late(worker, &mut changes);
         }
         if sabotage == Sabotage::ForgetsCancellation {
-            changes.retain(|key, value| !is_cancellation(key, value.as_deref()));
+            changes
+                .retain(|key, value| !is_cancellation(key, value.as_deref()) || is_window(value.as_deref()));
+        }
+        if sabotage == Sabotage::ForgetsTombstone {
+            changes
+                .retain(|key, value| !is_cancellation(key, value.as_deref()) || !is_window(value.as_deref()));
         }
         self.deferred.insert(worker, deferred);
         let mut frame = FrameBuilder::default();
@@ -527,6 +536,10 @@ fn alter_catch_up(sabotage: Sabotage, item: &mut ChannelItem) {
 fn is_cancellation(key: &[u8], value: Option<&[u8]>) -> bool {
     matches!(Key::decode(key), Some(Key::Mailbox { .. }))
         && value.and_then(decode_timer_mark) == Some(TimerMark::Cancelled)
+}
+
+fn is_window(value: Option<&[u8]>) -> bool {
+    value.and_then(decode_closed_window).is_some()
 }
 
 /// The offset of the kind in a key, after the key group.

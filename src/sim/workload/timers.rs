@@ -4,12 +4,14 @@
 //! whether the state exists. The subscriber measures in virtual time, which runs on during power cuts.
 //!
 //! Some records also check that a cancelled timer never fires. They make a [`door`] cancel and replace
-//! timers that have fallen due behind a slow message.
+//! timers that have fallen due behind a slow message. Others give a [`meter`] a backlog, which its closed
+//! windows must overtake.
 
 use std::collections::BTreeMap;
 use std::time::Duration as StdDuration;
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::admin::windows::MESSAGE_TYPENAME;
 use fogfun_core::function::{Context, Expiration, FunctionError, PersistedValue};
 use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_module::Module;
@@ -38,7 +40,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     let mut subscriber = Client::connect("subscriber");
     subscriber.subscribe("out/#");
     let module = Module::new().function("timers/alarm", || alarm).function("timers/door", || door);
-    let application = linked(module, MODULE);
+    let application = linked(module.function("timers/meter", || meter), MODULE);
     let mut simulation = Simulation::new(plan, application, vec![Client::connect("publisher"), subscriber]);
     simulation.set_recorder(recorder);
     if !simulation.run_until_subscribed() {
@@ -56,6 +58,11 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
             pending.0.insert(format!("out/door-{number}"), (simulation.now(), 1));
             let topic = format!("doors/door-{number}");
             simulation.client(PUBLISHER).publish(&topic, b"open", Qos::ExactlyOnce, vec![]);
+        }
+        if number % RECORDS_PER_METER == 1 {
+            pending.0.insert(format!("out/meter-{number}"), (simulation.now(), 0));
+            let topic = format!("meters/meter-{number}");
+            simulation.client(PUBLISHER).publish(&topic, b"begin", Qos::ExactlyOnce, vec![]);
         }
         pending.watch(&mut simulation, random.u64(0..3_000))?;
     }
@@ -87,6 +94,9 @@ impl PendingTimers {
             let topic = String::from_utf8_lossy(&publish.topic).into_owned();
             if publish.payload[..] == *b"stale" {
                 return Err(format!("{topic}: a timer has fired although it was cancelled or replaced"));
+            }
+            if publish.payload[..] == *b"misplaced" {
+                return Err(format!("{topic}: a closed window is late, lost or repeated"));
             }
             let (set_at, seconds) = self.0.remove(&topic).ok_or_else(|| format!("{topic}: fired twice"))?;
             let age_ms = (simulation.now() - set_at).as_millis();
@@ -143,6 +153,46 @@ fn door(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionE
     }
 }
 
+/// Sends itself the readings 0, 3, 6 and 9 at once. Each but the last closes two slow windows with the next
+/// two numbers, so all numbers must arrive in order.
+fn meter(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
+    let own = context.self_address();
+    let began_ms = PersistedValue::<u64>::new("began");
+    if context.caller().is_none() {
+        began_ms.set(context, context.now_ms())?;
+        return (0..=LAST_READING).step_by(3).try_for_each(|number| context.send(own.clone(), number));
+    }
+
+    let is_window = message.typename == MESSAGE_TYPENAME;
+    let number: u64 = if is_window {
+        String::from_utf8_lossy(message.bytes()).trim_matches(|it: char| !it.is_ascii_digit()).parse()?
+    } else {
+        message.get()?
+    };
+    if is_window && context.now_ms() < began_ms.get_or_default(context)? + number * WINDOW_MS {
+        return Err(FunctionError::new("still busy"));
+    }
+
+    let count = PersistedValue::<u64>::new("count").update(context, |count| count.unwrap_or(0) + 1)?;
+    let is_misplaced = count != number + 1;
+    if is_misplaced || number == LAST_READING {
+        let verdict = if is_misplaced { "misplaced" } else { "complete" };
+        let record = MqttRecord::new(format!("out/{}", own.id()), verdict.to_owned());
+        return context.egress(&TypeName::from_static("timers/out"), record);
+    }
+    if !is_window {
+        for next in [number + 1, number + 2] {
+            let window = format!(r#"{{"windows":"hours","closed":{{"value":{next}}}}}"#);
+            context.send(own.clone(), TypedValue::new(MESSAGE_TYPENAME, window.into_bytes()))?;
+        }
+    }
+    Ok(())
+}
+
+const RECORDS_PER_METER: u64 = 5;
+const LAST_READING: u64 = 9;
+/// How long a window of a meter keeps failing, which leaves time for commits and crashes.
+const WINDOW_MS: u64 = 150;
 const RECORDS_PER_DOOR: u64 = 3;
 /// How long a slow message of a door keeps failing.
 const BUSY_MS: i64 = 300;
@@ -159,6 +209,7 @@ spec:
   topics:
     - {topic: 'in/{id}', qos: 2, format: text, targets: [timers/alarm]}
     - {topic: 'doors/{id}', qos: 2, format: text, targets: [timers/door]}
+    - {topic: 'meters/{id}', qos: 2, format: text, targets: [timers/meter]}
 ---
 kind: fogfun.mqtt.v1/egress
 spec: {id: timers/out, address: mqtt://broker, qos: 2}

@@ -81,7 +81,7 @@ impl Instances {
             // A timer is always the first message of its batch, so only the first message can be a timer
             // whose call has started.
             let is_in_call = is_sender || *status == Status::Calling || *called_envelopes > 0;
-            let begun = if is_in_call { mailbox.first_arrival() } else { None };
+            let begun = if is_in_call && !mailbox.is_overtaking() { mailbox.first_arrival() } else { None };
             for arrival in mailbox.find_timers(&marks).filter(|arrival| Some(*arrival) != begun) {
                 found.0.push((index, mailbox.read(address, arrival, base)?));
             }

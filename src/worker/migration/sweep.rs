@@ -19,6 +19,7 @@ use std::ops::ControlFlow;
 
 use embassy_time::Instant;
 use fogfun_core::admin::Action;
+use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::connector::moving::{IS_MOVING, Phase};
 use fogfun_core::function::effects::{Change, Mutation, StateValue};
 use fogfun_core::state::base::BaseRead;
@@ -380,11 +381,15 @@ impl Sweep {
                 }
                 let renamed_mark = |mark| tokens::renamed_mark(mark, &waiting.envelope.value, renaming);
                 let mark = mark.map(|mark| renamed_mark(mark).unwrap_or(mark));
-                let arrival = parts.storage.next_arrival(to.key_group());
-                let to = parts.instances.find_or_insert(to);
-                parts.instances.append(waiting.since, to, arrival, waiting.envelope);
-                if let Some(mark) = mark {
-                    parts.instances.mark_timer(to, arrival, mark);
+                let is_tombstone =
+                    mark == Some(TimerMark::Cancelled) && is_closed_window(&waiting.envelope.value);
+                if !is_tombstone {
+                    let arrival = parts.storage.next_arrival(to.key_group());
+                    let to = parts.instances.find_or_insert(to);
+                    parts.instances.append(waiting.since, to, arrival, waiting.envelope);
+                    if let Some(mark) = mark {
+                        parts.instances.mark_timer(to, arrival, mark);
+                    }
                 }
                 parts.epochs.add_dirty(bytes);
                 self.written = parts.epochs.working();
@@ -490,11 +495,13 @@ impl<B: BaseRead> Parts<'_, B> {
         let first = mailbox.first(address, self.storage.base(), self.account.page_bytes());
         first.map_err(|error| error.to_string())?;
         let mark = mailbox.first_mark();
+        if let Some(arrival) = mailbox.first_key() {
+            self.epochs.delete(&key_of(address, arrival));
+        }
         let Some(waiting) = mailbox.pop() else { return Ok(None) };
         *failures = 0;
-        if waiting.persisted != Epoch(0) {
-            self.epochs.delete(&key_of(address, waiting.arrival));
-        }
+        // A closed window may have left a tombstone.
+        self.instances.touch(index);
         self.epochs.mark_dirty(self.now);
         self.remote.drop_batch(index, self.instances);
         self.offload.discard_response(index);

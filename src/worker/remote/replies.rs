@@ -2,6 +2,7 @@
 
 use embassy_time::Duration;
 use fogfun_core::admin::Counter;
+use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::remote::call::{CallFailure, Failure};
@@ -27,7 +28,7 @@ pub(crate) struct HandledMessages {
     pub(crate) messages: u32,
     /// The duration of the call.
     took: Duration,
-    /// Set if the function stopped at a failed message, and so handled only a part of the batch.
+    /// Set if the function handled only a part of the batch.
     stop: Option<Stop>,
     skipped: u32,
     /// How many of the skipped messages are answers to the function's own requests that came too late.
@@ -70,8 +71,16 @@ impl Remote {
         }
         match reply.map_err(|error| failure_of(&error))? {
             Reply::Done => {
-                let stop =
+                let mut stop =
                     Stop::read(body, envelopes).map_err(|error| FunctionError::new(error.to_string()))?;
+                // An older Python package runs on after a closed window. That window will overtake the failed
+                // message, and must not get its error.
+                if let Some(stop) = &mut stop
+                    && stop.handled > 0
+                    && effects.messages.iter().any(|sent| is_closed_window(&sent.argument))
+                {
+                    stop.cause = StopCause::ClosedWindow;
+                }
                 let handled = stop.as_ref().map_or(envelopes, |stop| stop.handled);
                 let batch = self.calls.batch(context.index);
                 let RemoteType { config, specs, .. } = &self.types[function.0];
@@ -190,7 +199,8 @@ impl Remote {
     }
 
     fn consumed(&mut self, context: &mut CallContext<'_, impl BaseRead>, handled: HandledMessages) {
-        let &mut Batch { function, envelopes, .. } = self.calls.batch(context.index);
+        let function = self.calls.batch(context.index).function;
+        let envelopes = handled.messages;
         context.instances.queue_next(context.index);
         self.note_success(context, handled);
         self.finish_batch(context, envelopes);
@@ -204,6 +214,13 @@ impl Remote {
         handled: HandledMessages,
         stop: Stop,
     ) -> NextAction {
+        if stop.cause == StopCause::ClosedWindow {
+            // The next batch is sized by the messages that ran, since it will probably end as early.
+            context.instance().timed_size = TimedSize::default();
+            self.consumed(context, handled);
+            return NextAction::Nothing;
+        }
+
         let function = self.calls.batch(context.index).function;
         self.states_known(function.0, context.instances);
         if stop.handled > 0 {
@@ -216,9 +233,10 @@ impl Remote {
         // Reset the batch size. Otherwise each of many bad messages would cost a request that carries all the
         // messages behind it.
         instance.timed_size = TimedSize::default();
-        match stop.cause {
-            StopCause::Failure => self.fail(context, Failure::new(CallFailure::BadResponse, stop.error)),
-            StopCause::Rejection => self.reject(context, &stop.error),
+        if stop.cause == StopCause::Rejection {
+            self.reject(context, &stop.error)
+        } else {
+            self.fail(context, Failure::new(CallFailure::BadResponse, stop.error))
         }
     }
 

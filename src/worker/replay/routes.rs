@@ -1,11 +1,14 @@
 //! The messages on their way between functions: in the recording, and in the replay.
 //!
-//! A *route* is a sender and a target. A message of the new code waits for the turn of a recorded message on
-//! its route. Invariant: once [`pop_surplus`](Routes::pop_surplus) returns `None`, no route has more new
-//! messages than recorded ones.
+//! A *route* is a sender and a target. Closed windows have a route of their own, because they overtake other
+//! messages. A message of the new code waits for the turn of a recorded message on its route.
+//!
+//! Invariant: once [`pop_surplus`](Routes::pop_surplus) returns `None`, no route has more new messages than
+//! recorded ones.
 
 use std::collections::{HashMap, VecDeque};
 
+use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::journal::{Call, Effect, SentMessage};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypedValue};
@@ -13,10 +16,17 @@ use foldhash::fast::FixedState;
 
 #[derive(Default)]
 pub(super) struct Routes {
-    by_ends: HashMap<[Address; 2], Route, FixedState>,
+    by_ends: HashMap<RouteEnds, Route, FixedState>,
     /// The sender and target of each route that may now have more new messages than recorded ones, listed
     /// once per message.
-    changed: VecDeque<[Address; 2]>,
+    changed: VecDeque<RouteEnds>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct RouteEnds {
+    sender: Address,
+    target: Address,
+    is_of_windows: bool,
 }
 
 #[derive(Default)]
@@ -34,14 +44,14 @@ pub(super) enum Turn {
 impl Routes {
     pub(super) fn add_recorded(&mut self, call: &Call) {
         for SentMessage { target, value, .. } in messages_of(call) {
-            let route = self.by_ends.entry([call.address.clone(), target.clone()]).or_default();
+            let route = self.by_ends.entry(RouteEnds::of(&call.address, target, value)).or_default();
             route.recorded.push_back(value.clone());
         }
     }
 
     pub(super) fn add_new(&mut self, call: &Call) {
         for SentMessage { target, value, .. } in messages_of(call) {
-            let ends = [call.address.clone(), target.clone()];
+            let ends = RouteEnds::of(&call.address, target, value);
             self.by_ends.entry(ends.clone()).or_default().new.push_back(value.clone());
             self.changed.push_back(ends);
         }
@@ -55,7 +65,7 @@ impl Routes {
         target: &Address,
         value: &TypedValue,
     ) -> Option<Turn> {
-        let ends = [sender.clone(), target.clone()];
+        let ends = RouteEnds::of(sender, target, value);
         let route = self.by_ends.get_mut(&ends)?;
         let position = route.recorded.iter().position(|recorded| recorded == value)?;
         // The earlier messages on this route arrived during a gap in the journal, or the operator dropped
@@ -76,7 +86,7 @@ impl Routes {
             if let Some(route) = self.by_ends.get_mut(&ends)
                 && route.new.len() > route.recorded.len()
             {
-                let [sender, target] = ends;
+                let RouteEnds { sender, target, .. } = ends;
                 return Some((target, envelope(&sender, route.new.pop_front()?)));
             }
         }
@@ -85,9 +95,15 @@ impl Routes {
 
     /// Whether a message of another sender is on its way to `target`.
     pub(super) fn has_rival(&self, sender: Option<&Address>, target: &Address) -> bool {
-        self.by_ends
-            .iter()
-            .any(|([from, to], route)| to == target && Some(from) != sender && !route.new.is_empty())
+        self.by_ends.iter().any(|(ends, route)| {
+            ends.target == *target && Some(&ends.sender) != sender && !route.new.is_empty()
+        })
+    }
+}
+
+impl RouteEnds {
+    fn of(sender: &Address, target: &Address, value: &TypedValue) -> Self {
+        Self { sender: sender.clone(), target: target.clone(), is_of_windows: is_closed_window(value) }
     }
 }
 

@@ -184,7 +184,7 @@ fn a_due_timer_is_cancelled_whatever_is_stored_before_and_after_the_cancellation
     }
 }
 
-fn follow(bench: &mut Bench, schedule: &str) {
+pub(super) fn follow(bench: &mut Bench, schedule: &str) {
     for step in schedule.split_whitespace() {
         match step {
             "commit" => drop(bench.commit()),

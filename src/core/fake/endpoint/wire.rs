@@ -58,6 +58,8 @@ pub struct Stop {
     pub error: String,
     #[prost(bool, tag = "3")]
     pub is_rejection: bool,
+    #[prost(bool, tag = "4")]
+    pub is_for_window: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

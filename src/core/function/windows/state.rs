@@ -67,6 +67,10 @@ pub(super) struct Timer {
     /// When the timer fires, by the node's clock.
     #[serde(rename = "due")]
     pub(super) due_ms: i64,
+    /// The event time that the id's clock would have reached by the end of a downtime. It is set only while
+    /// the timer stands for a window that would have closed by then.
+    #[serde(rename = "overdue_until", default, skip_serializing_if = "Option::is_none")]
+    pub(super) overdue_until_ms: Option<i64>,
 }
 
 impl<A> State<A> {
@@ -146,8 +150,8 @@ impl<A> State<A> {
         if time_ms - expected_ms > step_ms && has_room { expected_ms } else { time_ms }
     }
 
-    /// Handles the timer, and returns the windows that it closes. An overdue timer closes none, and is set
-    /// again so that readings from the downtime can arrive first.
+    /// Handles the timer, and returns the windows that it closes. If the readings have timestamps, an overdue
+    /// timer closes none, and is set again so that readings from the downtime can arrive first.
     pub(super) fn on_timer(
         &mut self,
         timer: Timer,
@@ -155,12 +159,23 @@ impl<A> State<A> {
         silence_ms: i64,
         now_ms: i64,
     ) -> Vec<Open<A>> {
-        if now_ms - timer.due_ms > OVERDUE_MS {
-            self.timer = Some(Timer { due_ms: now_ms + lateness_ms.max(silence_ms).max(GRACE_MS), ..timer });
-            return Vec::new();
+        let delay_ms = now_ms - timer.due_ms;
+        if delay_ms <= OVERDUE_MS {
+            return self.advance(timer.clock_ms, lateness_ms, now_ms);
         }
-        self.timer = None;
-        self.advance(timer.clock_ms, lateness_ms, now_ms)
+        if self.counts_at_call_time(timer, silence_ms) {
+            return self.advance(now_ms.max(timer.clock_ms), lateness_ms, now_ms);
+        }
+
+        let due_ms = now_ms + lateness_ms.max(silence_ms).max(GRACE_MS);
+        let overdue_until_ms = Some(timer.overdue_until_ms.unwrap_or(timer.clock_ms) + delay_ms);
+        self.timer = Some(Timer { due_ms, overdue_until_ms, ..timer });
+        Vec::new()
+    }
+
+    /// Whether the latest reading had no timestamp. A timestamp would have added the silence to the timer.
+    fn counts_at_call_time(&self, timer: Timer, silence_ms: i64) -> bool {
+        self.lag_ms == 0 && timer.due_ms - timer.clock_ms < silence_ms.min(OVERDUE_MS)
     }
 
     /// Advances the id's event-time clock, returns the windows that this closes, and plans the timer for the
@@ -184,7 +199,8 @@ impl<A> State<A> {
             let due_ms = runs_from_ms + clock_ms - self.clock_ms.max(earliest.start_ms - AHEAD_MS_MAX);
             let is_on_time = |waiting: &Timer| (0..=TIMER_SLACK_MS).contains(&(waiting.due_ms - due_ms));
             let fits = |waiting: &Timer| waiting.clock_ms == clock_ms && (!has_moved || is_on_time(waiting));
-            self.timer.filter(fits).unwrap_or(Timer { clock_ms, due_ms })
+            let overdue_until_ms = self.timer.and_then(|it| it.overdue_until_ms).filter(|ms| clock_ms <= *ms);
+            self.timer.filter(fits).unwrap_or(Timer { clock_ms, due_ms, overdue_until_ms })
         });
         closed
     }

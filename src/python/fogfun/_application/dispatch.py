@@ -34,7 +34,7 @@ from .._questions.continuations import may_continue
 from .._questions.open_questions import QUESTIONS
 from .._values.json import read_json
 from .._values.typed import CONTENT, TYPENAME
-from .._windows import Windows
+from .._windows import Windows, removal_delay
 from .built_in import OPERATOR, BuiltInCall, announce_controls, exists, is_new
 from .operator_call import OPERATOR_CALL, run_call
 
@@ -174,10 +174,20 @@ class Dispatcher:
             return method.function(instance)
         call = read_json(encoded)
         method = self._named(call["method"])
+        if method is self.members.removal:
+            return self._pass_removal(instance, call)
         args, kwargs = method.decode_call(call)
         if not args and not kwargs:
             self._by_bare_call[method.bare_call.value] = method
         return method.function(instance, *args, **kwargs)
+
+    def _pass_removal(self, instance: Any, call: dict[str, Any]) -> Any:
+        """A timer for `forget` sets itself again while a window is open that a downtime has delayed."""
+        context = instance.context
+        is_timer = "key" in call or context.caller == context.address
+        if is_timer and (delay := removal_delay(context, self.members.windows)):
+            return instance.after(delay, key=call.get("key", "")).forget()
+        return instance.forget()
 
     def _matching(self, headers: bytes) -> list[tuple[Method, dict[str, str]]]:
         topic = find_header(headers, "topic")

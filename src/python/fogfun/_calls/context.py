@@ -59,6 +59,7 @@ class Extension(NamedTuple):
     takes_partial_reply: bool
     zone: Zone | None
     limits: Limits | None
+    takes_window_stop: bool
     removes_rejection: bool
 
 
@@ -73,6 +74,7 @@ class CallContext(UserFacingContext):
         "_function",
         "_target",
         "argument",
+        "has_closed_window",
         "has_ended",
         "headers",
         "rejection",
@@ -106,6 +108,7 @@ class CallContext(UserFacingContext):
         self.unix_seconds = seconds
         self._extension = extension
         self.has_ended = False
+        self.has_closed_window = False
         self.unawaited: CodeType | None = None
         # For each answer that a class could not read: who was asked, and the reason.
         self.unread: tuple[tuple[str, str], ...] = ()

@@ -59,6 +59,8 @@ class Members:
             self.built_in.add("forget")
         for attribute in sorted(self.built_in):
             self.methods[attribute] = Method(cls.__name__, attribute, getattr(root, attribute), ())
+        self.removal = self.methods["forget"] if "forget" in self.built_in else None
+        """The method `forget`, unless the class has its own."""
         self.by_function = {method.function: method for method in self.methods.values()}
         """The proxy adds its stand-ins."""
         states = [spec.name for field in self.fields.values() for spec in field.specs]

@@ -14,11 +14,11 @@ from .._calls.context import SERVED, TIMER_CHANGE
 from .._calls.effects import encode_timer
 from .._calls.records import now
 from .._values.sent import AwaitableSent, Sent
-from .._values.typed import LazyMessage
+from .._values.typed import LazyMessage, to_value
 from .._values.zones import timer_delay
 from .declarations import to_timedelta
 from .members import Members
-from .methods import Method
+from .methods import CALL, Method
 from .tokens import tokens
 
 
@@ -50,7 +50,7 @@ class Proxy:
 
 
 def proxy_class(members: Members) -> type[Proxy]:
-    body: dict[str, Any] = {name: _stand_in(members.typename, it) for name, it in members.methods.items()}
+    body: dict[str, Any] = {name: _stand_in(members, it) for name, it in members.methods.items()}
     members.by_function.update(zip(body.values(), members.methods.values()))
     body.update(dict.fromkeys(members.fields, property(fset=_refuse_field)))
     return type(f"{members.cls.__name__}Proxy", (Proxy,), {**body, "__slots__": (), "_served": members})
@@ -101,7 +101,9 @@ def delay_until(time: datetime | TimeOfDay, context: Any) -> timedelta:
     return timer_delay(time, now(context), context.time_zone)
 
 
-def _stand_in(typename: str, method: Method) -> Callable[..., Sent]:
+def _stand_in(members: Members, method: Method) -> Callable[..., Sent]:
+    typename = members.typename
+    is_removal = method is members.removal
     result = AwaitableSent(method) if method.is_async else Sent(method)
 
     def send(proxy: Proxy, /, *args: Any, **kwargs: Any) -> Sent:
@@ -111,6 +113,9 @@ def _stand_in(typename: str, method: Method) -> Callable[..., Sent]:
         if delay_ms is None:
             context.send(message)
             return result
+        if is_removal and (key != "" or (typename, id) != (context.address.typename, context.address.id)):
+            # The timer may have to set itself again. An own timer without a key is known by its sender.
+            message = LazyMessage(typename, id, to_value(CALL, {"method": method.name, "key": f"{key}"}))
         token = _claim_token(context, typename, id, method, key)
         context.add_effect(TIMER_CHANGE, (encode_timer, DelayedMessage(False, delay_ms, message, token)))
         return result

@@ -3,10 +3,12 @@
     ToFunction           100 batch: 1 target, 2 state (1 name, 2 value), 3 invocation, 1000 extension
     extension            1 the node takes a partial reply, 2 name of the time zone, 3 its rules,
                          4 and 5 the limits on one state and on all states of an id,
+                         6 the node takes a stop at a closed window,
                          7 the node removes `rejection` from the dead letter of a continuation
     invocation           1 caller, 2 argument, 1000 the headers of a record
     FromFunction         100 result, see `_calls.effects`
-                         1000 stop: 1 messages handled, 2 the next one's error, 3 it is a rejection
+                         1000 stop: 1 messages handled, 2 the next one's error, 3 it is a rejection,
+                              4 nothing has failed, but a closed window must come first
                          1001 how many of the handled messages were skipped
                          1002 in a frame, how much later than the first each further message began
                          1003 skipped messages: 1 position (repeats), 2 method, 3 reason, 4 to be kept
@@ -176,6 +178,10 @@ class Handler:
                     notes = _notes(typename, skipped, handled)
                     return effects.encode(specs) + notes + unread + _stop(handled, error) + times
                 raise
+            if context.has_closed_window and extension.takes_window_stop and handled + 1 < len(messages):
+                times = _times(elapsed_us) if by_message else b""
+                notes = _notes(typename, skipped, handled + 1)
+                return effects.encode(specs) + notes + unread + _stop_for_window(handled + 1) + times
         reply = effects.encode(specs)
         if (skipped or UNUSED) and extension.takes_partial_reply:
             reply += _notes(typename, skipped, len(messages))
@@ -274,6 +280,10 @@ def _stop(handled: int, error: BaseException) -> bytes:
     return field(b"\xc2\x3e", count + field(b"\x12", report(error)) + rejection)
 
 
+def _stop_for_window(handled: int) -> bytes:
+    return field(b"\xc2\x3e", b"\x08" + varint(handled) + b"\x20\x01")
+
+
 def _read_call(request: bytes) -> Call:
     target = extension = b""
     states = {}
@@ -298,7 +308,7 @@ def _read_extension(encoded: bytes) -> Extension:
     parts = dict(fields(encoded))
     zone = Zone(parts[2].decode(), parts.get(3, b"")) if 2 in parts else None
     limits = Limits(parts[4], parts[5]) if 4 in parts else None
-    return Extension(bool(parts.get(1)), zone, limits, bool(parts.get(7)))
+    return Extension(bool(parts.get(1)), zone, limits, bool(parts.get(6)), bool(parts.get(7)))
 
 
 def _read_address(encoded: bytes) -> AddressParts:

@@ -17,6 +17,7 @@ Invariants:
 - A reading counts in all of its windows, or `add` raises an error and changes nothing.
 
 A closed window travels as a message, so that a failure of `on_close` holds up no reading and no other window.
+The node delivers it before the waiting records, so the call that closes it ends its batch.
 All times here are Unix milliseconds.
 """
 
@@ -29,7 +30,7 @@ import math
 import zlib
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import Any, Callable
+from typing import Any, Callable, Iterable
 
 from statefun import Context, Message, ValueSpec, simple_type
 
@@ -39,7 +40,7 @@ from .._calls.headers import is_from_function
 from .._values.plain import state_json, to_plain
 from .._values.states import check_keys
 from .._values.time_text import parse_time
-from .._values.typed import WINDOWS_MESSAGE, LazyMessage, to_value
+from .._values.typed import CONTENT, TYPENAME, WINDOWS_MESSAGE, LazyMessage, to_value
 from .._values.zones import Zone, local_time, occurrences, with_fixed_offset
 from .calendar import DAY, SECOND, is_step, windows_at
 from .weights import complete_weight, insert_reading, weighted_mean
@@ -63,6 +64,8 @@ _GRACE = 120 * SECOND
 _TIMER_SLACK = SECOND
 # If the node's clock is set back by at most this much, no reading at the call's time is late.
 _SET_BACK_MAX = 60 * SECOND
+# How long after a window's timer a postponed removal follows. It is far above the rounding of delays.
+_REMOVAL_MARGIN = SECOND
 
 _AFTER_SILENCE = (
     "A timer has closed it. Set `silence` above the longest pause or outage, and skip repeated readings"
@@ -125,7 +128,11 @@ class _State:
     open: list[dict[str, Any]] = field(default_factory=list)
     """The `start`, `end` and `value` of each open window, in the order of their ends."""
     timer: dict[str, int] | None = None
-    """The `clock` that the timer stands for, and when it is `due` by the node's time."""
+    """The `clock` that the timer stands for, and when it is `due` by the node's time.
+
+    `overdue_until` is the clock that the id would have reached by the end of a downtime. It is present only
+    while the timer stands for a window that would have closed by then.
+    """
     recent: list[list[float]] = field(default_factory=list)
     """The latest readings, if the windows are weighted."""
 
@@ -290,14 +297,21 @@ class Windows(ValueSpec):
         state = self._load(context)
         if state.timer is None or state.timer["due"] != said["due"]:
             return None
+
+        now = _now(context)
         clock = state.timer["clock"]
-        if _now(context) - said["due"] > _OVERDUE:
-            state.timer = {"clock": clock, "due": _now(context) + max(self._lateness, self._silence, _GRACE)}
+        delay = now - said["due"]
+        # A reading with a time of its own would have added the silence to the timer.
+        counts_at_call_time = state.lag == 0 and said["due"] - clock < min(self._silence, _OVERDUE)
+        if delay <= _OVERDUE:
+            self._advance(context, state, clock, grace=0)
+        elif counts_at_call_time:
+            self._advance(context, state, max(now, clock), grace=0)
+        else:
+            state.timer["due"] = now + max(self._lateness, self._silence, _GRACE)
+            state.timer["overdue_until"] = state.timer.get("overdue_until", clock) + delay
             self._store(context, state)
             self._send_timer(context, state.timer)
-        else:
-            state.timer = None
-            self._advance(context, state, clock, grace=0)
         return None
 
     def _advance(self, context: CallContext, state: _State, clock: int, *, grace: int) -> None:
@@ -314,6 +328,7 @@ class Windows(ValueSpec):
         for window in closed:
             complete_weight(state.recent, window)
             context.send(self._message(context, {"closed": window}))
+            context.has_closed_window = True
         if state.timer and state.timer != waiting:
             self._send_timer(context, state.timer)
 
@@ -331,6 +346,8 @@ class Windows(ValueSpec):
             and (not has_moved or 0 <= waiting["due"] - due <= _TIMER_SLACK)
         ):
             return waiting
+        if waiting and clock <= waiting.get("overdue_until", 0):
+            return {"clock": clock, "due": due, "overdue_until": waiting["overdue_until"]}
         return {"clock": clock, "due": due}
 
     def _send_timer(self, context: CallContext, timer: dict[str, int]) -> None:
@@ -392,6 +409,18 @@ def handle_windows_message(specs: list[Any], context: CallContext, message: Mess
     raise Reject(
         f"the windows `{said['windows']}` are no longer in the `specs` of {context.address.typename}"
     )
+
+
+def removal_delay(context: CallContext, names: Iterable[str]) -> timedelta:
+    """Returns how long a timed removal must wait for those of these windows that a downtime has delayed."""
+    delay = 0
+    for stored in map(context.stored, names):
+        if stored and stored[TYPENAME] == _STATE.typename and stored[CONTENT]:
+            timer = json.loads(stored[CONTENT])["timer"]
+            if timer and "overdue_until" in timer:
+                # A timer whose time has passed was cancelled by the operator, or has become a dead letter.
+                delay = max(delay, timer["due"] + _REMOVAL_MARGIN - _now(context))
+    return timedelta(milliseconds=delay)
 
 
 def _takes_two_arguments(function: Any) -> bool:

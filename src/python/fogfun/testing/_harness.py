@@ -30,7 +30,7 @@ from .._questions.answers import CLIENT, CONTINUATION
 from .._questions.asking import QUESTION
 from .._serving.batch import Handler, bound_functions
 from .._values.states import JSON_TYPE, check_keys
-from .._values.typed import CONTENT, KAFKA_RECORD, NOTHING_AT, RECORD_TYPE, LazyMessage, read_state, to_state, value_parts
+from .._values.typed import CONTENT, KAFKA_RECORD, NOTHING_AT, RECORD_TYPE, WINDOWS_MESSAGE, LazyMessage, read_state, to_state, value_parts
 from .._values.wire import field as wire_field, varint
 from .._values.zones import Zone, in_zone, local_time
 from . import _rules
@@ -66,6 +66,8 @@ class Harness:
         self._start_ms = self._milliseconds(start or datetime.now().astimezone())
         self._has_started = False
         self._is_catching_up = False
+        self._overdue = Effects()
+        self._window_errors: List[Exception] = []
         self._skipped: List[str] = []
         self._caught: List[Exception] = []
         # For the waiting message of each rejected continuation, the error that it raises instead of running.
@@ -319,7 +321,7 @@ class Harness:
 
         As on a node, the messages that these records cause wait behind all of them. When the block ends, they
         are delivered and the overdue timers fire. The value of the block then has what the functions have sent
-        for those. Missed ticks are not sent; `tick` sends one.
+        for those, and for closed windows, which do not wait. Missed ticks are not sent; `tick` sends one.
         """
         end_ms = self._end_ms(time)
         if end_ms < self._unix_ms():
@@ -328,10 +330,14 @@ class Harness:
         self._clock.now_ms = end_ms - self._start_ms
         self._has_started = False
         self._is_catching_up = True
+        self._overdue = total
+        self._window_errors = []
         try:
             yield total
         finally:
             self._is_catching_up = False
+        if self._window_errors:
+            raise self._window_errors[0]
         extend(total, self.advance(0))
 
     def _end_ms(self, time: Union[timedelta, float, datetime]) -> int:
@@ -439,6 +445,30 @@ class Harness:
         return bool(its and own and its["server"] == own["server"])
 
     def _call(self, message: Message, caller: Optional[Address], headers: bytes = b"") -> Effects:
+        if self._is_catching_up:
+            self._deliver_windows((message.target_typename, message.target_id))
+        return self._invoke(message, caller, headers)
+
+    def _deliver_windows(self, address: Address) -> None:
+        """Delivers the windows that an address has closed during `downtime`, before its next record."""
+        while window := next((it for it in self._waiting if _is_window_of(address, *it)), None):
+            self._waiting.remove(window)
+            try:
+                extend(self._overdue, self._invoke(*window, b""))
+            except Exception as error:
+                # The record is not at fault, so the error is raised when the block ends.
+                self._window_errors.append(error)
+
+    def _enqueue(self, messages: List[Message], sender: Address) -> None:
+        """As on a node, closed windows overtake the messages that wait for their address."""
+        has_closed_window = any(message.typed_value.typename == WINDOWS_MESSAGE for message in messages)
+        targets = ((message.target_typename, message.target_id) for message, _ in self._waiting)
+        must_overtake = has_closed_window and sender in targets
+        self._waiting += [(message, sender) for message in messages]
+        if must_overtake:
+            self._waiting.sort(key=lambda waiting: not _is_window_of(sender, *waiting))
+
+    def _invoke(self, message: Message, caller: Optional[Address], headers: bytes) -> Effects:
         _rules.check_input(message)
         address = (message.target_typename, message.target_id)
         specs = self._handler.function(address[0]).storage_spec.specs
@@ -455,7 +485,7 @@ class Harness:
                 self._handler.function(target)
         self._clock.apply(address, specs, result)
         _store(result.state_mutations, states)
-        self._waiting += [(message, address) for message in messages]
+        self._enqueue(messages, address)
         continuations = (message for message in messages if message.value_typename() == CONTINUATION)
         self._rejections.update(zip(continuations, self._caught))
         # As in the node, a record that cannot be published does not undo the call.
@@ -501,6 +531,10 @@ class Harness:
             reply = self._handler.handle_sync(request, lambda: False)
         _rules.check_size("for `payload_max_bytes`, the reply", reply, reply_bytes_max)
         return FromFunction.FromString(reply).invocation_result
+
+
+def _is_window_of(address: Address, message: Message, sender: Address) -> bool:
+    return sender == address and message.typed_value.typename == WINDOWS_MESSAGE
 
 
 def _typename(function: Union[str, Type[Function]]) -> str:

@@ -1,0 +1,240 @@
+"""A class with windows has the same results after a wait as on time.
+
+src/worker/tests/windows/objects.rs has the same tests for an object in Rust.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import random
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+from contextlib import suppress
+from datetime import datetime, timezone
+from http.client import HTTPConnection
+from pathlib import Path
+
+from fogfun import Reject
+from fogfun._serving.command import find_command
+from fogfun.testing import Harness
+
+from ..support import SOURCES, load, quick_or_thorough
+
+START = datetime(2026, 1, 1, tzinfo=timezone.utc)
+HOUR = 3600
+HEADERS = {"content-type": "application/json", "prefer": "wait=30"}
+CHARGER = """from __future__ import annotations
+from fogfun import *
+app = App("home", zone="UTC", port=8090)
+START = 1767225600
+
+class Charger(Function, app=app):
+    kwh: float = 0
+
+    @on_request
+    def run(self, *, steps: str):
+        for step in steps.split(", "):
+            verb, _, text = step.partition(" ")
+            minutes = int(text or 0)
+            if verb == "untimed": self.slides.add(1)
+            if verb == "hours": self.hours.add(1 + minutes % 7, START + 60 * minutes)
+            if verb == "slides": self.slides.add(1, START + 60 * minutes)
+            if verb == "bill": Desk.of(self.id).note(f"bill {self.kwh:g}")
+            if verb == "forget": self.forget()
+            if verb == "expire": self.after(60 * minutes).forget()
+            if verb == "expire-with-key": self.after(60 * minutes, key="k").forget()
+            if verb == "expire-by-desk": Desk.of(self.id).expire(minutes)
+            if verb == "stay": self.cancel(self.forget, key="k")
+            if verb == "reject": raise Reject(f"rejected at {self.kwh}")
+
+    @on_window(3600)
+    def hours(self, hour: Window):
+        if hour.sum > 6:
+            raise Reject("too much")
+        self.kwh += hour.sum
+        Desk.of(self.id).note(f"hour {self.kwh:g}")
+        self.after(36000, key=str(self.kwh)).run(steps="bill")
+
+    @on_window(7200, step=3600)
+    def slides(self, slide: Window):
+        Desk.of(self.id).note(f"slide {slide.count}")
+
+class Desk(Function, app=app):
+    results: list[str] = []
+
+    def note(self, result: str):
+        self.results.append(result)
+
+    def expire(self, minutes: int):
+        Charger.of(self.id).after(60 * minutes).forget()
+
+    @on_request
+    def feed(self, *, records: list[str]):
+        for record in records:
+            Charger.of(self.id).run(steps=record)
+
+    @on_request
+    def read(self) -> list[str]:
+        return self.results
+"""
+STILL_CLOCK = """
+import fogfun._windows
+fogfun._windows._now = lambda _: 1000 * START
+"""
+
+
+def draw_records(seed):
+    draw = random.Random(seed)
+    minute = -10_000
+    records = []
+    for _ in range(30):
+        steps = []
+        for verb in draw.choices(["forget", "reject", "bill", "slides", "hours"], [1, 1, 3, 4, 7], k=3):
+            minute += draw.randrange(-10, 45)
+            steps.append(f"{verb} {minute}")
+        records.append(", ".join(steps[: draw.randint(1, 3)]))
+    return records
+
+
+def run(harness, steps):
+    return harness.request("/home/charger/x/run", {"steps": steps})
+
+
+def results(harness):
+    return harness.state("home/desk", "x", "results")
+
+
+class BacklogTest(unittest.TestCase):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = Path(folder.name)
+        with socket.socket() as probe:
+            probe.bind(("127.0.0.1", 0))
+            self.port = probe.getsockname()[1]
+        (self.folder / "app.py").write_text(CHARGER.replace("8090", str(self.port)) + STILL_CLOCK)
+        (self.folder / "module.yaml").write_text("kind: fogfun.python.v1/app\nspec: {file: app.py}\n")
+
+        path = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+        environment = {**os.environ, "PATH": path, "PYTHONPATH": str(SOURCES)}
+        words = [find_command(), "run", "--page", "off", "--data", "data"]
+        with (self.folder / "log").open("w") as log:
+            node = subprocess.Popen(words, cwd=self.folder, env=environment, stdout=log, stderr=log)
+        self.addCleanup(node.wait)
+        self.addCleanup(node.terminate)
+
+        deadline = time.monotonic() + 120
+        while node.poll() is None and time.monotonic() < deadline:
+            with suppress(OSError, AssertionError):
+                self.post("desk/x/read")
+                return
+            time.sleep(0.1)
+        self.fail((self.folder / "log").read_text())
+
+    def post(self, path, **body):
+        connection = HTTPConnection("127.0.0.1", self.port, timeout=120)
+        try:
+            connection.request("POST", f"/home/{path}", json.dumps(body), HEADERS)
+            response = connection.getresponse()
+            self.assertIn(response.status, (200, 204))
+            return json.loads(response.read() or "null")
+        finally:
+            connection.close()
+
+    def command(self, *words):
+        words = [find_command(), *words, "--json", "--data", "data"]
+        return json.loads(subprocess.check_output(words, cwd=self.folder))
+
+    def outcome(self, id, backlogs):
+        for records in backlogs:
+            self.post(f"desk/{id}/feed", records=records)
+            # The first request waits for the records, and the second for their windows in any order.
+            self.post(f"charger/{id}/run", steps="")
+            self.post(f"charger/{id}/run", steps="")
+
+        states = self.command("state", "list", "--max", "1000")["entries"]
+        timers = self.command("timers", "--id", id, "--max", "100")["timers"]
+        letters = self.command("dlq", "list", "--id", id)["letters"]
+        return {
+            "results": self.post(f"desk/{id}/read"),
+            "states": {state["name"]: state["value"] for state in states if state["id"] == id},
+            "timers": {timer["token"]: timer["value"] for timer in timers},
+            "dead letters": [(letter["reason"].replace(id, ""), letter["value"]) for letter in letters],
+        }
+
+    def test_a_backlog_has_the_outcome_of_single_records_on_a_node_and_in_the_harness(self):
+        for seed in range(quick_or_thorough(4, 40)):
+            records = draw_records(seed)
+            live = self.outcome(f"live{seed}", [[record] for record in records])
+            self.assertEqual(self.outcome(f"late{seed}", [records]), live, f"seed {seed}")
+
+            harness = Harness(load(CHARGER), start=START)
+            with suppress(Reject), harness.downtime(0):
+                for record in records:
+                    with suppress(Reject):
+                        run(harness, record)
+            for _ in records:
+                with suppress(Reject):
+                    harness.deliver()
+            self.assertEqual(results(harness), live["results"], f"seed {seed}")
+
+
+class DowntimeTest(unittest.TestCase):
+    def after_downtime(self, steps):
+        harness = Harness(load(CHARGER), start=START)
+        run(harness, steps)
+        with harness.downtime(5 * HOUR):
+            pass
+        return harness
+
+    def assert_removed(self, harness):
+        self.assertEqual([harness.state("home/charger", "x", it) for it in ("hours", "slides")], [None, None])
+
+    def test_overdue_has_the_effects_of_the_windows(self):
+        harness = Harness(load(CHARGER), start=START)
+        with harness.downtime(5 * HOUR) as overdue:
+            run(harness, "hours 0, hours 60")
+            billing = run(harness, "bill")
+        self.assertEqual(billing.messages[0][2]["args"], ["bill 1"])
+        self.assertEqual([call["args"] for _, _, call in overdue.messages], [["hour 1"]])
+
+    def test_the_error_of_a_window_is_raised_when_the_block_ends(self):
+        harness = Harness(load(CHARGER), start=START)
+        with self.assertRaisesRegex(Reject, "too much"), harness.downtime(5 * HOUR):
+            run(harness, "hours 6, hours 60")
+            run(harness, "bill")
+        harness.deliver()
+        self.assertEqual(results(harness), ["bill 0"])
+
+    def test_overdue_windows_without_times_close_at_once(self):
+        harness = self.after_downtime("untimed, expire 180")
+        self.assertEqual(results(harness), ["slide 1", "slide 1"])
+        self.assert_removed(harness)
+
+    def test_a_timed_removal_waits_for_overdue_windows_with_times(self):
+        for verb in ("expire", "expire-with-key", "expire-by-desk"):
+            harness = self.after_downtime(f"slides 0, {verb} 180")
+            harness.advance(60)
+            run(harness, "slides 0")
+            harness.advance(63 * 60)
+            self.assertEqual(results(harness), ["slide 2", "slide 2"])
+            self.assert_removed(harness)
+
+    def test_a_removal_that_waits_can_be_cancelled(self):
+        harness = self.after_downtime("hours 0, expire-with-key 180")
+        run(harness, "stay")
+        harness.advance(180)
+        run(harness, "bill")
+        self.assertEqual(results(harness), ["hour 1", "bill 1"])
+
+    def test_neither_an_earlier_nor_a_direct_removal_waits(self):
+        self.assert_removed(self.after_downtime("hours 0, expire 30"))
+
+        harness = self.after_downtime("hours 0")
+        run(harness, "forget")
+        self.assert_removed(harness)
