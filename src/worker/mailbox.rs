@@ -12,6 +12,7 @@ mod timers;
 mod windows;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::num::NonZeroU64;
 use std::ops::{ControlFlow, Range};
 
 use embassy_time::Instant;
@@ -44,7 +45,7 @@ pub(crate) struct Mailbox {
 pub(crate) struct SpilledRange {
     pub(crate) from: u64,
     pub(crate) to: u64,
-    pub(crate) count: u64,
+    pub(crate) count: NonZeroU64,
     /// When the first and the last message entered the mailbox. The others are assumed to be evenly spaced
     /// between them.
     pub(crate) since: [Instant; 2],
@@ -292,9 +293,10 @@ impl Mailbox {
         let mut range = self.spilled;
         let mut evict = |waiting: &WaitingMessage| {
             freed += waiting.memory_bytes();
-            range
-                .get_or_insert(SpilledRange::at(waiting.arrival, waiting.since))
-                .add(waiting.arrival, waiting.since);
+            match &mut range {
+                Some(range) => range.add(waiting.arrival, waiting.since),
+                None => range = Some(SpilledRange::at(waiting.arrival, waiting.since)),
+            }
         };
         let is_held = |waiting: &WaitingMessage| waiting.persisted != Epoch(0) && waiting.persisted <= folded;
         if self.spilled.is_none() {
@@ -396,7 +398,7 @@ impl Mailbox {
     }
 
     pub(crate) fn spilled_count(&self) -> u64 {
-        self.spilled.map_or(0, |spilled| spilled.count)
+        self.spilled.map_or(0, |spilled| spilled.count.get())
     }
 
     /// Whether the newest message has not been written to a log frame yet.
@@ -533,35 +535,35 @@ impl Mailbox {
             ControlFlow::Continue(())
         })?;
         damage?;
-        if ended || spilled.count <= front.len() as u64 {
-            self.spilled = None;
-            self.front.append(&mut self.back);
-        } else {
-            let count = spilled.count - front.len() as u64;
+        let unread = spilled.count.get().saturating_sub(front.len() as u64);
+        if !ended && let Some(count) = NonZeroU64::new(unread) {
             let since = [spilled.since_of(front.len() as u64), spilled.since[1]];
             self.spilled = Some(SpilledRange { from: last + 1, to: spilled.to, count, since });
+        } else {
+            self.spilled = None;
+            self.front.append(&mut self.back);
         }
         Ok(())
     }
 }
 
 impl SpilledRange {
-    /// A range that has no message yet.
+    /// A range of one message.
     pub(crate) fn at(arrival: u64, since: Instant) -> Self {
-        Self { from: arrival, to: arrival, count: 0, since: [since; 2] }
+        Self { from: arrival, to: arrival, count: NonZeroU64::MIN, since: [since; 2] }
     }
 
     pub(crate) fn add(&mut self, arrival: u64, since: Instant) {
         self.from = self.from.min(arrival);
         self.to = self.to.max(arrival);
-        self.count += 1;
+        self.count = self.count.saturating_add(1);
         self.since = [self.since[0].min(since), self.since[1].max(since)];
     }
 
     /// Estimates when the message at this position entered the mailbox.
     fn since_of(&self, position: u64) -> Instant {
         let [first, last] = self.since.map(|since| since.as_ticks());
-        let step = (last - first) / self.count.saturating_sub(1).max(1);
+        let step = (last - first) / (self.count.get() - 1).max(1);
         Instant::from_ticks((first + step * position).min(last))
     }
 }

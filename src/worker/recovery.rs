@@ -277,8 +277,8 @@ impl Recovery {
             }
             in_base
                 .entry(address)
-                .or_insert(SpilledRange::at(arrival, Instant::MIN))
-                .add(arrival, Instant::MIN);
+                .and_modify(|range| range.add(arrival, Instant::MIN))
+                .or_insert(SpilledRange::at(arrival, Instant::MIN));
             Some(())
         })
     }
