@@ -1,10 +1,10 @@
 //! A schedule's tick for all ids: the list moves at the speed of the function, and passes over damage.
 
-use std::cell::RefCell;
-
+use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::connector::io::{ClockSource, Notice, WallClock};
 use fogfun_core::state::key::group_of;
 use fogfun_core::support::{Feature, Features};
+use fogfun_core::value::Value;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::Specification;
 use fogfun_schedule::SchedulesConfig;
@@ -114,26 +114,27 @@ const METER: &str = "shared/meter";
 const SLOW: &str = "slow-meter";
 const QUICK: &str = "quick-meter";
 
-thread_local! {
-    /// The id, the second and the `missed` of each tick that a meter has handled.
-    static TICKS: RefCell<Vec<(String, u64, u64)>> = RefCell::default();
-}
+/// The ticks that a meter has missed. `COUNT` has the second of its last tick.
+const MISSED: PersistedValue<i64> = PersistedValue::new("missed");
 
+/// Checks that the meter handles or misses each tick once.
 fn poll_meter(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
-    if let Ok(tick) = serde_json::from_slice::<serde_json::Value>(message.bytes()) {
-        let id = context.self_address().id().to_owned();
-        let second = tick["time"].as_str().unwrap()[17..19].parse().unwrap();
-        TICKS.with_borrow_mut(|ticks| ticks.push((id, second, tick["missed"].as_u64().unwrap())));
-    }
-    COUNT.set(context, 1)
+    let Ok(tick) = serde_json::from_slice::<serde_json::Value>(message.bytes()) else {
+        return COUNT.set(context, 0);
+    };
+    let second: i64 = tick["time"].as_str().unwrap()[17..19].parse().unwrap();
+    let missed = tick["missed"].as_i64().unwrap();
+    assert_eq!(second, COUNT.get(context)?.unwrap() + 1 + missed);
+
+    MISSED.update(context, |total| total.unwrap_or(0) + missed)?;
+    COUNT.set(context, second)
 }
 
 impl Meters {
     fn new(workers: usize, missed: &str, features: Features) -> Self {
-        TICKS.set(Vec::new());
         let endpoint = Endpoint::new(
             |_| Some(Box::new(poll_meter) as Box<dyn StatefulFunction>),
-            vec![("count", "io.statefun.types/long")],
+            vec![("count", "io.statefun.types/long"), ("missed", "io.statefun.types/long")],
         );
 
         let mut meters = Self { bench: bench(&Ear::default(), workers), endpoint };
@@ -168,20 +169,20 @@ impl Meters {
     fn waiting(&mut self) -> u64 {
         self.bench.statuses().iter().map(|status| status.messages_waiting).sum()
     }
-}
 
-/// Checks that an id has handled or missed each tick up to `last_second` once. Returns the missed ones.
-fn missed_by(id: &str, last_second: u64) -> u64 {
-    let mut previous = 0;
-    let mut total = 0;
-    for (_, second, missed) in TICKS.with_borrow(Vec::clone).iter().filter(|tick| tick.0 == id) {
-        assert_eq!(*second, previous + 1 + missed, "{id}");
-        previous = *second;
-        total += missed;
+    /// Checks that an id has reached the tick of `last_second`, and returns how many it has missed.
+    fn missed_by(&mut self, id: &str, last_second: i64) -> i64 {
+        let second = self.state(id, "count");
+        assert!(second >= last_second, "{id} has reached second {second}");
+        self.state(id, "missed")
     }
 
-    assert!(previous >= last_second, "{id} has reached second {previous}");
-    total
+    fn state(&mut self, id: &str, name: &str) -> i64 {
+        let request =
+            AdminRequest::StateGet { function_type: METER.into(), id: id.into(), name: name.into() };
+        let AdminReply::State { entries, .. } = self.bench.ask_all(request) else { panic!() };
+        i64::decode(&BASE64_STANDARD.decode(&entries[0].value.bytes).unwrap()).unwrap()
+    }
 }
 
 #[test]
@@ -190,10 +191,10 @@ fn one_of_all_ids_misses_the_ticks_that_have_waited_ten_seconds_for_it() {
         let mut meters = Meters::new(workers, missed, Features::ALL);
         meters.hang(30);
         assert_eq!(meters.waiting(), 1);
-        assert_eq!(missed_by(QUICK, 32), 0);
+        assert_eq!(meters.missed_by(QUICK, 32), 0);
 
         meters.live(5);
-        let count = missed_by(SLOW, 37);
+        let count = meters.missed_by(SLOW, 37);
         assert!((18..=21).contains(&count), "{count}");
     }
 }
@@ -204,7 +205,7 @@ fn an_id_that_is_busy_for_five_seconds_gets_every_tick() {
         let mut meters = Meters::new(2, missed, Features::ALL);
         meters.hang(5);
         meters.live(5);
-        assert_eq!(missed_by(SLOW, 12), 0);
+        assert_eq!(meters.missed_by(SLOW, 12), 0);
     }
 }
 
@@ -214,7 +215,7 @@ fn a_busy_id_misses_no_tick_with_missed_all_or_beside_an_older_board() {
         let mut meters = Meters::new(2, missed, features);
         meters.hang(30);
         meters.live(5);
-        assert_eq!(missed_by(SLOW, 37), 0);
+        assert_eq!(meters.missed_by(SLOW, 37), 0);
     }
 }
 
@@ -227,6 +228,6 @@ fn the_missed_ticks_of_a_busy_id_are_counted_through_a_crash() {
         set_clock(&mut meters.bench, 23_000);
 
         meters.live(10);
-        assert!(missed_by(SLOW, 32) >= 8);
+        assert!(meters.missed_by(SLOW, 32) >= 8);
     }
 }
