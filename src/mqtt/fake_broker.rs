@@ -15,7 +15,7 @@
 //! It has no wills, authorisation, subscription identifiers or outgoing topic aliases. It never exceeds a
 //! client's Receive Maximum, which Mosquitto 2.0 does after the first acknowledgement.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::BytesMut;
 use embassy_time::{Duration, Instant};
@@ -42,6 +42,8 @@ pub struct Broker {
     turns: BTreeMap<String, usize>,
     outputs: VecDeque<BrokerOutput>,
     dropped: u64,
+    /// The ids of the clients that have had too many PUBLISHes in flight.
+    over_window: BTreeSet<String>,
 }
 
 #[derive(Debug)]
@@ -119,6 +121,11 @@ impl Broker {
     /// Records dropped because a session's queue was full.
     pub fn dropped(&self) -> u64 {
         self.dropped
+    }
+
+    /// Whether this client has ever exceeded [`BrokerSettings::receive_maximum`] with QoS 2.
+    pub fn has_exceeded_window(&self, client_id: &str) -> bool {
+        self.over_window.contains(client_id)
     }
 
     /// Changes [`BrokerSettings::refusal`]. With 0 the broker takes every topic.
@@ -318,6 +325,11 @@ impl Broker {
                 }
                 self.send(connection, &Packet::PubRec { id, reason });
             }
+        }
+
+        let window = usize::from(self.settings.receive_maximum);
+        if self.sessions.get(client_id).is_some_and(|session| session.received.len() > window) {
+            self.over_window.insert(client_id.to_owned());
         }
     }
 

@@ -178,6 +178,10 @@ pub struct Counts {
     pub log_ends_lost: u64,
     /// Records with QoS 0 that a crash has taken from an epoch that was cut late.
     pub readings_lost: u64,
+    /// Results of a shared session that have waited for longer than `giveUpAfter`.
+    pub results_expired: usize,
+    /// Results that have arrived again because the broker lost a shared session.
+    pub results_repeated: usize,
     pub programs_replaced: u64,
     /// How often a process or a replica has ended or hung by itself.
     pub sicknesses: u64,

@@ -102,7 +102,12 @@ fn bursts_for_more_ids_than_fit_in_memory_end_whatever_crashes() {
 
 #[test]
 fn outputs_keep_the_order_of_their_calls_whatever_crashes() {
-    holds(1, Workload::Order, seeds(20));
+    let wanted: Vec<Wanted> = vec![
+        ("a crash", |counts| counts.crashes > 0),
+        ("an expired result", |counts| counts.results_expired > 0),
+        ("a result in flight in a lost session", |counts| counts.results_repeated > 0),
+    ];
+    pass(|seed| Case::new(Workload::Order, seed), seeds(40), wanted);
     holds(3, Workload::Order, seeds(6));
 }
 

@@ -40,6 +40,26 @@ impl Simulation {
         }
     }
 
+    /// Runs until the first moment at which a session has taken all published records, so that their results
+    /// are still in flight. Returns false if that takes more than a few seconds.
+    pub fn run_until_taken(&mut self, connector: usize) -> bool {
+        let client_id = self.application.at_brokers[connector].client_id_of(self.identity());
+        let end = self.now + TAKEN_MAX;
+        while self.step(end) {
+            let is_publishing = self.clients.iter().any(|(_, client)| client.is_publishing());
+            if !is_publishing && self.broker.is_drained(&client_id) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Whether a session of the node has ever had more results in flight than the broker allows.
+    pub fn has_exceeded_window(&self) -> bool {
+        let mut sessions = self.application.at_brokers.iter();
+        sessions.any(|session| self.broker.has_exceeded_window(&session.client_id_of(self.identity())))
+    }
+
     /// Restarts the board with another application, as after a change of `module.yaml`.
     pub fn restart_with(&mut self, application: Arc<Application>) {
         self.trace.remark(self.now, "module.yaml changes");
@@ -117,3 +137,4 @@ impl Simulation {
 const LISTENING_MAX: Duration = Duration::from_secs(3_600);
 /// The virtual time within which a board must drain the broker's queue, despite faults.
 const DRAINED_MAX: Duration = Duration::from_secs(600);
+const TAKEN_MAX: Duration = Duration::from_secs(5);

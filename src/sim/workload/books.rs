@@ -4,7 +4,7 @@ mod arrivals;
 mod checks;
 mod meddler;
 mod recovery;
-mod unproven_releases;
+pub(super) mod unproven_releases;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use crate::simulation::Simulation;
 
 /// Counts, by topic, the records that the node logged as possibly lost and that never arrived
 /// (docs/internals/decisions/0007-releases-after-a-lost-session.md).
-pub(super) fn lost_counts(simulation: &Simulation, received: &[Publish]) -> BTreeMap<String, i64> {
+pub(crate) fn lost_counts(simulation: &Simulation, received: &[Publish]) -> BTreeMap<String, i64> {
     let logged = simulation.logged.get("release-unproven").map(Vec::as_slice).unwrap_or_default();
     let named = logged.iter().filter_map(|text| {
         let (place, rest) = text.split_once(": message ")?;
