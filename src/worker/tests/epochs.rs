@@ -31,6 +31,25 @@ fn two_workers(ear: &Ear, channel_bytes: u32) -> Bench {
 }
 
 #[test]
+fn the_status_shows_an_epoch_that_is_cut_but_not_yet_committed() {
+    let mut bench = Bench::new(1, limits(), module(|_, _| Ok(())));
+    let epochs = |bench: &mut Bench| {
+        let status = bench.status(0);
+        (status.committed_epoch, status.working_epoch)
+    };
+    bench.commit();
+    let (committed, working) = epochs(&mut bench);
+    assert_eq!(working, committed + 1);
+
+    bench.cut();
+    bench.gather();
+    assert_eq!(epochs(&mut bench), (committed, working + 1));
+
+    bench.tell_committed();
+    assert_eq!(epochs(&mut bench), (working, working + 1));
+}
+
+#[test]
 fn a_letter_that_comes_between_cut_and_barrier_is_in_the_frame_and_deleted_by_the_next() {
     let ear = Ear::default();
     let mut bench = two_workers(&ear, 64 * 1024);
