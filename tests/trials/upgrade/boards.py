@@ -1,0 +1,295 @@
+"""The parts of tests/trials/upgrade/run: boards.py FOGFUN SOURCES EARLIER_FOGFUN EARLIER_SOURCES [PART...]
+
+Version 0.1.2 sends the crossing field `power` in the session of the outputs, and later versions send it in
+that of the fields. While an egress changes its session, the trial stalls only the former one. So a result
+that does not wait for that session overtakes the older ones.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+from broker import Broker, StallingRelay
+from processes import Bed, Node, claim, cluster_options, serving, until
+
+METERS = ["attic", "cellar"]
+CALLS_PER_ROUND = 25
+
+TOTAL = "total/%s"
+POWER = "home/%s/power"
+ALARM = "home/alarm/%s"
+VALVE = "valve/%s"
+TOPICS = [TOTAL, POWER, ALARM, VALVE]
+
+# Each is a part of a client id.
+OUTPUTS = b"-mqtt-outputs-"
+FIELDS = b"-mqtt-fields-"
+OWN_OF_POWER = b"power"
+OWN_SESSIONS = [OWN_OF_POWER, b"total", b"alarm", b"valve"]
+
+MODULE = """kind: fogfun.python.v1/app
+spec: {file: app.py}
+---
+kind: fogfun.mqtt.v1/broker
+spec:
+  address: mqtt://127.0.0.1:%d
+  %s
+"""
+
+
+class Version(NamedTuple):
+    program: str
+    sources: str
+
+
+def try_upgrade(bed: Bed, new: Version, old: Version) -> None:
+    cluster = Cluster(bed, old)
+    cluster.relay.stall_only(OUTPUTS, FIELDS)
+    cluster.count()
+
+    first, second, last = cluster.standbys_first()
+    cluster.install(first, new)
+    cluster.install(second, new)
+    cluster.crash_leader()
+    cluster.hand_over(last)
+    cluster.install(last, new)
+
+    cluster.relay.stall_only(OUTPUTS)
+    cluster.crash_while_sending()
+    cluster.check_results("an upgrade, with takeovers by both versions")
+    cluster.check_order_of_outputs()
+
+    cluster.relay.stall_only(OUTPUTS)
+    cluster.count()
+    cluster.await_results(POWER)
+    claim("after the upgrade, the crossing field does not wait for the outputs")
+
+
+def try_mixed(bed: Bed, new: Version, old: Version) -> None:
+    """While one board has 0.1.2, a newer leader gives the crossing field a session of its own."""
+    cluster = Cluster(bed, old)
+    first, second, last = cluster.standbys_first()
+    cluster.install(first, new)
+    cluster.install(second, new)
+
+    for leader, successor, former_session in [(first, last, OWN_OF_POWER), (last, first, OUTPUTS)]:
+        cluster.hand_over(leader)
+        cluster.await_results(*TOPICS)
+        cluster.relay.stall_only(former_session)
+        cluster.count()
+
+        cluster.hand_over(successor)
+        cluster.crash_while_sending()
+        cluster.check_results(f"a takeover by the {'older' if successor is last else 'newer'} version")
+
+    cluster.hand_over(first)
+    cluster.relay.stall_only(OWN_OF_POWER)
+    cluster.count()
+    cluster.install(last, new)
+    cluster.crash_while_sending()
+    cluster.check_results("the upgrade of the last standby")
+    cluster.check_order_of_outputs()
+
+
+def try_abandoned(bed: Bed, new: Version, old: Version) -> None:
+    cluster = Cluster(bed, old)
+    cluster.relay.stall_only(OUTPUTS)
+    cluster.count()
+
+    for version in [new, old]:
+        for board in cluster.standbys_first():
+            cluster.install(board, version)
+        cluster.crash_while_sending()
+
+    cluster.check_results("a return to 0.1.2 before the crossing field has changed its session")
+    cluster.check_order_of_outputs()
+
+
+def try_separated(bed: Bed, new: Version, old: Version) -> None:
+    cluster = Cluster(bed, old)
+    cluster.relay.stall_only(OUTPUTS, FIELDS)
+    cluster.count()
+    for board in cluster.standbys_first():
+        cluster.install(board, new)
+
+    cluster.write_module("oneSession: false")
+    cluster.crash_all()
+    cluster.crash_while_sending()
+    cluster.check_results("an upgrade and `oneSession: false`")
+
+    cluster.relay.stall_only(*OWN_SESSIONS)
+    cluster.count()
+    cluster.write_module("")
+    cluster.crash_all()
+    cluster.crash_while_sending()
+    cluster.check_results("the return to shared sessions")
+
+
+def try_back(bed: Bed, new: Version, old: Version) -> None:
+    cluster = Cluster(bed, new)
+    cluster.relay.stall_only(OUTPUTS, FIELDS)
+    cluster.count()
+
+    for board in cluster.standbys_first():
+        cluster.install(board, old)
+    cluster.relay.stall_only(FIELDS)
+    cluster.crash_while_sending()
+
+    # Version 0.1.2 does not wait for the results of `power` in the outbox of the fields.
+    cluster.check_results("a return to 0.1.2, which may reorder only the crossing field", unordered=POWER)
+    cluster.check_order_of_outputs()
+
+
+class Cluster:
+    """Three boards and their broker. After each change or fault, the meters count one more round."""
+
+    def __init__(self, bed: Bed, version: Version) -> None:
+        self.bed = bed
+        self.broker = Broker(bed)
+        self.relay = StallingRelay(self.broker.port)
+        self.counted = 0
+
+        shutil.copy(Path(__file__).with_name("app.py"), bed.directory)
+        self.write_module("")
+        options = cluster_options(bed, version.program, 3)
+        self.boards = [Board(bed, version, f"board{number}", options[number]) for number in range(3)]
+        self.count()
+        self.await_results(*TOPICS)
+
+    def write_module(self, broker_key: str) -> None:
+        self.bed.write("module.yaml", MODULE % (self.relay.port, broker_key))
+
+    def standbys_first(self) -> list[Board]:
+        leader = serving(self.boards)
+        return sorted(self.boards, key=lambda board: board is leader)
+
+    def install(self, board: Board, version: Version) -> None:
+        board.process.terminate()
+        board.process.wait()
+        board.switch_to(version)
+        board.start()
+        self.count()
+
+    def hand_over(self, board: Board) -> None:
+        def is_handed_over() -> bool:
+            serving(self.boards).ask("cluster", "hand-over", board.address)
+            return board.is_serving()
+
+        until(f"{board.name} serves", is_handed_over, pause=1)
+        self.count()
+
+    def crash_while_sending(self) -> None:
+        for crash in [self.crash_leader, self.crash_all]:
+            self.relay.let_pass(10)
+            crash()
+
+    def crash_leader(self) -> None:
+        leader = serving(self.boards)
+        leader.kill()
+        serving(self.boards)
+        leader.start()
+        self.count()
+
+    def crash_all(self) -> None:
+        for board in self.boards:
+            board.kill()
+        for board in self.boards:
+            board.start()
+        self.count()
+
+    def count(self) -> None:
+        until("both standbys are up to date", self.is_whole, pause=0.3)
+        self.counted += CALLS_PER_ROUND
+        until(f"the meters have counted to {self.counted}", self.ask_to_count, pause=0.3)
+
+    def is_whole(self) -> bool:
+        for board in self.boards:
+            status = json.loads(board.ask("cluster", "status", "--json") or "{}")
+            states = sorted(member["state"] for member in status.get("boards", []))
+            if states != ["active", "up-to-date", "up-to-date"]:
+                return False
+        return True
+
+    def ask_to_count(self) -> bool:
+        """Returns whether the meters have finished. They ignore a repeated request."""
+        for meter in METERS:
+            self.broker.publish(f"count/{meter}", self.counted)
+
+        leader = serving(self.boards)
+        totals = (leader.ask("state", "get", "home/meter", meter, "total") for meter in METERS)
+        return all(str(self.counted) in total.split() for total in totals)
+
+    def await_results(self, *patterns: str) -> None:
+        topics = [pattern % meter for pattern in patterns for meter in METERS]
+        until(
+            f"each of {topics} has {self.counted} results",
+            lambda: all(len(set(self.broker.numbers(topic))) == self.counted for topic in topics),
+        )
+
+    def check_results(self, situation: str, unordered: str | None = None) -> None:
+        self.relay.stall_only()
+        self.await_results(*TOPICS)
+        # A result that is sent twice would precede those of this round.
+        self.count()
+        self.await_results(*TOPICS)
+
+        for pattern in TOPICS:
+            for meter in METERS:
+                numbers = self.broker.numbers(pattern % meter)
+                if pattern == unordered:
+                    numbers.sort()
+                assert numbers == list(range(1, self.counted + 1)), f"{pattern % meter}: {numbers}"
+        assert "home/" not in serving(self.boards).ask("dlq", "list")
+        claim(
+            f"{self.counted * len(TOPICS) * len(METERS)} results arrive once and in order after {situation}"
+        )
+
+    def check_order_of_outputs(self) -> None:
+        for meter in METERS:
+            of_call = [ALARM % meter, VALVE % meter]
+            topics = [topic for topic, _ in self.broker.records if topic in of_call]
+            assert topics == of_call * self.counted, topics
+        claim("the two outputs keep the order of their calls")
+
+
+class Board(Node):
+    """A node that finds its binary and its Python package through links."""
+
+    def __init__(self, bed: Bed, version: Version, name: str, options: list[object]) -> None:
+        self.address = f"127.0.0.1:{options[-1]}"
+        self.links = Version(f"{bed.directory}/{name}-fogfun", f"{bed.directory}/{name}-sources")
+        self.switch_to(version)
+        through = ["env", f"PYTHONPATH={self.links.sources}/src/python"]
+        super().__init__(bed, self.links.program, name, "module.yaml", *options, through=through)
+
+    def switch_to(self, version: Version) -> None:
+        for link, target in zip(self.links, version):
+            Path(link).unlink(missing_ok=True)
+            Path(link).symlink_to(target)
+
+
+PARTS = {
+    "upgrade": try_upgrade,
+    "mixed": try_mixed,
+    "abandoned": try_abandoned,
+    "separated": try_separated,
+    "back": try_back,
+}
+
+
+def main(arguments: list[str]) -> None:
+    os.environ["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    new = Version(*arguments[:2])
+    old = Version(*arguments[2:4])
+    for part in arguments[4:] or PARTS:
+        with Bed() as bed:
+            PARTS[part](bed, new, old)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
