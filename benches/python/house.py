@@ -95,6 +95,7 @@ def main() -> None:
     add_other_version(parser)
     parser.add_argument("--classes", type=int, nargs="+", default=[1, 15, 150])
     parser.add_argument("--in-flight", type=int, default=1000, help="Mosquitto's max_inflight_messages")
+    parser.add_argument("--sync-ms", type=int, default=0, help="how long strace delays each sync of a node")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=5, help="of each measurement")
     arguments = parser.parse_args()
@@ -104,7 +105,7 @@ def main() -> None:
         versions["other"] = arguments.other
     with ExitStack() as beds:
         runs = {
-            (peer, classes): Run(beds.enter_context(Bed()), version, classes, arguments.in_flight)
+            (peer, classes): Run(beds.enter_context(Bed()), version, classes, arguments)
             for classes in arguments.classes
             for peer, version in versions.items()
         }
@@ -122,14 +123,16 @@ def main() -> None:
 class Run:
     """A version of FogFun or the script, with a broker of its own. It is idle between its turns."""
 
-    def __init__(self, bed: Bed, version: list[str] | None, classes: int, in_flight: int) -> None:
+    def __init__(
+        self, bed: Bed, version: list[str] | None, classes: int, arguments: argparse.Namespace
+    ) -> None:
         self.bed = bed
         self.version = version
         self.port = bed.port()
         self.figures: Figures = defaultdict(list)
-        broker = start_broker(bed, self.port, f"max_inflight_messages {in_flight}\n")
+        broker = start_broker(bed, self.port, f"max_inflight_messages {arguments.in_flight}\n")
         if version:
-            self.node = start_node(bed, self.port, classes, *version)
+            self.node = start_node(bed, self.port, classes, arguments.sync_ms, *version)
             python = children(self.node[1:])
         else:
             self.node = []
@@ -169,11 +172,16 @@ class Run:
         return int(json.loads(status)["node"]["store"]["syncs"])
 
 
-def start_node(bed: Bed, port: int, classes: int, binary: str, python_path: str) -> list[int]:
+def start_node(bed: Bed, port: int, classes: int, sync_ms: int, binary: str, python_path: str) -> list[int]:
     """Returns the node and its shim."""
     bed.write("app.py", HEAD + "".join(CLASS % {"kind": kind} for kind in range(classes)))
     bed.write("module.yaml", MODULE % port)
     command = [binary, "run", "module.yaml", "--data", "data", "--board", "rpi3bplus", "--page", "off"]
+    if sync_ms:
+        # The node keeps its process id, and stops for no other call.
+        inject = f"--inject=fdatasync:delay_exit={sync_ms * 1000}"
+        command = ["strace", "-Df", "--seccomp-bpf", "--trace=fdatasync", inject, "-o/dev/null", *command]
+
     node = bed.start("node", *command, env=os.environ | {"PYTHONPATH": python_path})
     await_line(bed, "node", "ready")
     await_line(bed, "node", "is serving")
