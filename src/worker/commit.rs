@@ -21,6 +21,7 @@ use fogfun_core::state::value::encode_envelope;
 use fogfun_core::value::message::Message;
 
 use super::channels::{credit_of, split};
+use super::connectors::ValueOutcome;
 use super::io::{ChannelItem, WorkerIndex};
 use super::mailbox::key_of;
 use super::memory::Share;
@@ -107,8 +108,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if is_late && let Some((_, frame)) = self.epochs.late_frame(group) {
                 frame.put(&key_of(&target, arrival), |out| encode_envelope(&envelope, out));
             }
-            let is_in_backlog = self.deliver_to_connector(now, &target, envelope, Some(arrival));
-            if is_late && !is_in_backlog {
+            let outcome = self.deliver_to_connector(now, &target, envelope, Some(arrival));
+            if is_late && outcome == ValueOutcome::Handled {
                 self.delete_late(&target, arrival);
             }
             return;

@@ -50,6 +50,7 @@ mod moving;
 mod order;
 mod orphans;
 mod outflow;
+mod per_connector;
 mod questions;
 mod records;
 mod refill;
@@ -61,6 +62,7 @@ mod stored_keys;
 use awake::Awake;
 use backlog::Backlog;
 use deadlines::LoadReport;
+pub(super) use drive::ValueOutcome;
 use former_outboxes::FormerOutbox;
 use growth::Growth;
 use held_senders::{Allowance, Room};
@@ -70,18 +72,18 @@ pub(super) use moving::{relayed_timer, stand_in};
 use order::OrderGroup;
 use orphans::Orphan;
 use outflow::{Counts, Outflow};
+use per_connector::PerConnector;
 use questions::Failures;
 pub(super) use questions::OLDER_BOARD;
 pub(super) use refused_results::TopicHash;
 pub(super) use stored_keys::StoredConnectors;
 
 pub(super) struct Connectors {
-    /// One per connector of the module, by [`ConnectorIndex`].
-    slots: Vec<Slot>,
+    slots: PerConnector<Slot>,
     /// The slots whose connector runs here, in ascending order.
-    open: Vec<usize>,
+    open: Vec<ConnectorIndex>,
     /// The first open slot for each name under which connectors store their data.
-    by_name: BTreeMap<SmolStr, usize>,
+    by_name: BTreeMap<SmolStr, ConnectorIndex>,
     awake: Awake,
     order_groups: Vec<OrderGroup>,
     former_outboxes: Vec<FormerOutbox>,
@@ -95,7 +97,7 @@ pub(super) struct Connectors {
     may_have_backlog: bool,
     growth: Growth,
     /// The slots whose connector has received a value since its last flush.
-    unflushed: Vec<usize>,
+    unflushed: Vec<ConnectorIndex>,
     bytes: MemoryUse,
     /// The stored sessions that the module does not name, with their unsent records; or why they cannot be
     /// read. A running node lists only those that have some.
@@ -156,7 +158,7 @@ struct Slot {
 
 struct Home {
     address: Address,
-    group: KeyGroup,
+    key_group: KeyGroup,
 }
 
 impl Connectors {
@@ -175,7 +177,7 @@ impl Connectors {
                 outbox_owner: config.outbox_owner().and_then(index_of),
                 posted_types: config.posted_types(),
                 order_group,
-                home: address.map(|address| Home { group: address.key_group(), address }),
+                home: address.map(|address| Home { key_group: address.key_group(), address }),
                 flow: module.iter().take_while(|other| other.flow_name() != config.flow_name()).count(),
                 connector: None,
                 routers: Vec::new(),
@@ -200,7 +202,7 @@ impl Connectors {
             all_egresses: egresses.clone().count(),
             own_egresses: 0,
             outboxes: order_groups.len() + egresses.filter(|slot| slot.order_group.is_none()).count(),
-            slots,
+            slots: slots.into(),
             open: Vec::new(),
             by_name: BTreeMap::new(),
             awake: Awake::new(module.len()),
@@ -266,7 +268,7 @@ impl Connectors {
     }
 
     pub(super) fn is_open(&self, connector: ConnectorIndex) -> bool {
-        self.slots[connector.0].connector.is_some()
+        self.slots[connector].connector.is_some()
     }
 
     pub(super) fn are_stopped(&self) -> bool {
@@ -285,7 +287,7 @@ impl Connectors {
     pub(super) fn add_stopped(&self, stopped: &mut Stopped) {
         let names = self.orphans.iter().flatten().map(|orphan| orphan.name.clone());
         stopped.connectors.extend(names.filter(|name| stopped.groups.contains(&KeyGroup::of(name).number())));
-        let is_stopped = |home: &Home| stopped.groups.contains(&home.group.number());
+        let is_stopped = |home: &Home| stopped.groups.contains(&home.key_group.number());
         for slot in self.slots.iter().filter(|slot| slot.home.as_ref().is_some_and(is_stopped)) {
             let is_closed = slot.connector.is_none() || slot.condition.is_closed;
             stopped.connectors.extend(is_closed.then(|| slot.config.name().to_string()));
@@ -319,7 +321,7 @@ impl Connectors {
     }
 
     pub(super) fn flow_of(&self, connector: ConnectorIndex) -> usize {
-        self.slots[connector.0].flow
+        self.slots[connector].flow
     }
 
     pub(super) fn flow_names(&self) -> Vec<&str> {
@@ -344,7 +346,7 @@ impl Connectors {
         // raises one alarm.
         let largest =
             self.slots.iter().filter(|slot| slot.is_held_up()).max_by_key(|slot| slot.backlog.bytes());
-        for slot in &self.slots {
+        for slot in self.slots.iter() {
             let Some(mut connector) = slot.status(&status) else { continue };
             if largest.is_some_and(|largest| largest.config.name() == slot.config.name()) {
                 connector.backlog_percent = self.growth.percent();
@@ -352,8 +354,8 @@ impl Connectors {
             } else if slot.is_held_up() {
                 connector.backlog_percent = self.growth.percent_of(slot.backlog.bytes());
             }
-            if let Some(owner) = slot.awaited_outboxes.first() {
-                connector.waits_for = Some(self.slots[owner.0].config.name().to_string());
+            if let Some(&owner) = slot.awaited_outboxes.first() {
+                connector.waits_for = Some(self.slots[owner].config.name().to_string());
                 connector.unmoved_since_ms = None;
             }
             status.connectors.push(connector);
@@ -397,11 +399,11 @@ impl Connectors {
     }
 
     /// The slot of the connector that runs on this worker and stores its data under this name.
-    fn find(&self, name: &str) -> Option<usize> {
+    fn find(&self, name: &str) -> Option<ConnectorIndex> {
         self.by_name.get(name).copied()
     }
 
-    fn runs_here(&self, index: usize) -> bool {
+    fn runs_here(&self, index: ConnectorIndex) -> bool {
         self.open.binary_search(&index).is_ok()
     }
 
@@ -411,13 +413,13 @@ impl Connectors {
 
     /// The group whose order the results of an egress follow now.
     #[inline]
-    fn order_group(&self, index: usize) -> Option<&OrderGroup> {
+    fn order_group(&self, index: ConnectorIndex) -> Option<&OrderGroup> {
         let slot = &self.slots[index];
         let group = &self.order_groups[slot.order_group?];
         (!slot.is_separate()).then_some(group)
     }
 
-    fn on_backlog_grown(&mut self, index: usize) {
+    fn on_backlog_grown(&mut self, index: ConnectorIndex) {
         self.awake.wake(index);
         self.may_have_backlog = true;
     }
@@ -432,13 +434,13 @@ impl Connectors {
 
     /// Whether this is an ingress that a move to Flink has closed. Records that are posted to it wait in its
     /// backlog.
-    fn is_closed_by_move(&self, index: usize) -> bool {
+    fn is_closed_by_move(&self, index: ConnectorIndex) -> bool {
         self.phase().closes_ingresses() && self.slots[index].is_ingress()
     }
 
     /// The slot of the ingress that a dead letter belongs to. If several ingresses store their data under
     /// this name, the dead letter's topic decides.
-    fn find_ingress(&self, name: &str, letter: &Envelope) -> Option<usize> {
+    fn find_ingress(&self, name: &str, letter: &Envelope) -> Option<ConnectorIndex> {
         let topic = letter.headers.as_ref().and_then(|headers| headers.text("topic")).unwrap_or_default();
         let reads = |slot: &Slot| slot.is_named(name) && slot.config.pattern_of(topic).is_some();
         let index = self.open.iter().copied().find(|&index| reads(&self.slots[index])).or(self.find(name));
@@ -463,13 +465,13 @@ impl Connectors {
         }
     }
 
-    fn flush_later(&mut self, index: usize) {
+    fn flush_later(&mut self, index: ConnectorIndex) {
         if !std::mem::replace(&mut self.slots[index].is_unflushed, true) {
             self.unflushed.push(index);
         }
     }
 
-    fn read_condition(&mut self, index: usize) -> Condition {
+    fn read_condition(&mut self, index: ConnectorIndex) -> Condition {
         let slot = &mut self.slots[index];
         let old = slot.condition.bytes;
         let sum = self.bytes;
@@ -489,7 +491,7 @@ impl Connectors {
 
     /// Whether an egress's outbox can take more: it is within its equal share of `outboxes_bytes`, and the
     /// connector itself has room.
-    fn has_outbox_room(&self, index: usize, outboxes_bytes: usize) -> bool {
+    fn has_outbox_room(&self, index: ConnectorIndex, outboxes_bytes: usize) -> bool {
         let bytes_max = self.outbox_bytes_max(outboxes_bytes);
         if let Some(group) = self.order_group(index) {
             return group.outbox_bytes <= bytes_max;
@@ -502,7 +504,7 @@ impl Connectors {
 
     /// Whether a new result of this sender must go to the stored backlog instead of the outbox, because the
     /// sender already has results held there, or has used up its share of the outbox.
-    fn holds_back(&self, index: usize, sender: Option<&Address>, outboxes_bytes: usize) -> bool {
+    fn holds_back(&self, index: ConnectorIndex, sender: Option<&Address>, outboxes_bytes: usize) -> bool {
         let slot = &self.slots[index];
         let queue = slot.queue_of(sender);
         let is_trusted = queue.is_moving || !slot.condition.is_away;
@@ -512,7 +514,7 @@ impl Connectors {
     }
 
     /// How much of its share of an outbox a sender has left for records from the stored backlog.
-    fn room_of(&self, index: usize, sender: Option<&Address>, outboxes_bytes: usize) -> Room {
+    fn room_of(&self, index: ConnectorIndex, sender: Option<&Address>, outboxes_bytes: usize) -> Room {
         let queue = self.slots[index].queue_of(sender);
         let is_trusted = queue.is_moving && self.has_outbox_room(index, outboxes_bytes);
         let allowance = if is_trusted { Allowance::Moving } else { Allowance::Still };
@@ -521,7 +523,7 @@ impl Connectors {
 
     /// If a sender whose records were left in the backlog has room in the outbox again, returns the arrival
     /// number from which to read them.
-    fn held_due(&self, index: usize, outboxes_bytes: usize) -> Option<u64> {
+    fn held_due(&self, index: ConnectorIndex, outboxes_bytes: usize) -> Option<u64> {
         let is_due = |sender: Option<&Address>| self.room_of(index, sender, outboxes_bytes) == Room::Half;
         self.slots[index].backlog.held.first_of(is_due)
     }

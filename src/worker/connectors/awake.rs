@@ -13,13 +13,15 @@ use std::collections::BTreeSet;
 
 use embassy_time::Instant;
 
+use super::per_connector::PerConnector;
+use crate::io::ConnectorIndex;
+
 pub(super) struct Awake {
-    /// By slot.
-    states: Vec<State>,
+    states: PerConnector<State>,
     /// The slots that are awake, in ascending order.
-    slots: Vec<usize>,
+    slots: Vec<ConnectorIndex>,
     /// The timeouts of the sleeping connectors, each with its slot.
-    timeouts: BTreeSet<(Instant, usize)>,
+    timeouts: BTreeSet<(Instant, ConnectorIndex)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,20 +33,21 @@ enum State {
 
 impl Awake {
     pub(super) fn new(count: usize) -> Self {
-        Self { states: vec![State::Called; count], slots: (0..count).collect(), timeouts: BTreeSet::new() }
+        let states = PerConnector::from(vec![State::Called; count]);
+        Self { slots: states.indices().collect(), states, timeouts: BTreeSet::new() }
     }
 
-    pub(super) fn slots(&self) -> &[usize] {
+    pub(super) fn slots(&self) -> &[ConnectorIndex] {
         &self.slots
     }
 
     /// The first slot that is awake, from `index` on. A loop with it may wake and put to sleep.
-    pub(super) fn next(&self, index: usize) -> Option<usize> {
+    pub(super) fn next(&self, index: ConnectorIndex) -> Option<ConnectorIndex> {
         self.slots.get(self.position_of(index)).copied()
     }
 
     #[inline]
-    pub(super) fn wake(&mut self, index: usize) {
+    pub(super) fn wake(&mut self, index: ConnectorIndex) {
         if let State::Asleep { until } = std::mem::replace(&mut self.states[index], State::Called) {
             self.end_sleep(index, until);
         }
@@ -69,11 +72,11 @@ impl Awake {
         }
     }
 
-    pub(super) fn was_called_since_cut(&self, index: usize) -> bool {
+    pub(super) fn was_called_since_cut(&self, index: ConnectorIndex) -> bool {
         self.states[index] == State::Called
     }
 
-    pub(super) fn put_to_sleep(&mut self, index: usize, until: Option<Instant>) {
+    pub(super) fn put_to_sleep(&mut self, index: ConnectorIndex, until: Option<Instant>) {
         self.states[index] = State::Asleep { until };
         self.slots.remove(self.position_of(index));
         if let Some(due) = until {
@@ -81,14 +84,14 @@ impl Awake {
         }
     }
 
-    fn end_sleep(&mut self, index: usize, until: Option<Instant>) {
+    fn end_sleep(&mut self, index: ConnectorIndex, until: Option<Instant>) {
         self.slots.insert(self.position_of(index), index);
         if let Some(due) = until {
             self.timeouts.remove(&(due, index));
         }
     }
 
-    fn position_of(&self, index: usize) -> usize {
+    fn position_of(&self, index: ConnectorIndex) -> usize {
         self.slots.partition_point(|other| *other < index)
     }
 }

@@ -26,7 +26,7 @@ pub(super) struct LoadReport {
 impl Connectors {
     /// Whether a result has not expired yet, but might before its turn in the outbox.
     #[inline]
-    pub(super) fn would_leave_late(&self, now: Instant, index: usize, result: &Envelope) -> bool {
+    pub(super) fn would_leave_late(&self, now: Instant, index: ConnectorIndex, result: &Envelope) -> bool {
         let slot = &self.slots[index];
         if !slot.has_expiring_backlog {
             return false;
@@ -39,7 +39,7 @@ impl Connectors {
 
     fn outbox_load(&self, egress: &Slot) -> Option<OutboxLoad> {
         let owner = match egress.outbox_owner {
-            Some(owner) if !egress.is_separate() => &self.slots[owner.0],
+            Some(owner) if !egress.is_separate() => &self.slots[owner],
             _ => egress,
         };
         owner.connector.as_ref().map_or(owner.reported_load, |connector| connector.outbox_load())
@@ -48,7 +48,7 @@ impl Connectors {
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Whether the first result of a backlog must stay there, and has a number up to `last`.
-    pub(super) fn first_would_leave_late(&mut self, now: Instant, index: usize, last: u64) -> bool {
+    pub(super) fn first_would_leave_late(&mut self, now: Instant, index: ConnectorIndex, last: u64) -> bool {
         let slot = &self.connectors.slots[index];
         if !slot.has_expiring_backlog || self.connectors.outbox_load(slot).is_none() {
             return false;
@@ -61,8 +61,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// At a start, finds the workers that need the load of a shared outbox on this one.
     pub(super) fn plan_load_reports(&mut self) {
         let mut reports = Vec::<LoadReport>::new();
-        for (index, slot) in self.connectors.slots.iter().enumerate() {
-            let egress = ConnectorIndex(index);
+        for egress in self.connectors.slots.indices() {
+            let slot = &self.connectors.slots[egress];
             if slot.has_expiring_backlog
                 && let Some(owner) = slot.outbox_owner.filter(|owner| self.connectors.is_open(*owner))
                 && let Some(worker) = self.other_worker_of(egress)
@@ -78,7 +78,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn report_outbox_loads(&mut self, now: Instant) {
         for position in 0..self.connectors.load_reports.len() {
             let LoadReport { owner, egress, reported, .. } = self.connectors.load_reports[position];
-            if let Some(load) = self.connectors.outbox_load(&self.connectors.slots[owner.0])
+            if let Some(load) = self.connectors.outbox_load(&self.connectors.slots[owner])
                 && reported != Some(load)
             {
                 self.connectors.load_reports[position].reported = Some(load);

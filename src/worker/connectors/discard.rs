@@ -34,11 +34,11 @@ impl Connectors {
         listener.map_or(0, |listener| listener.queued_for(name))
     }
 
-    fn find_listener(&self) -> Option<usize> {
+    fn find_listener(&self) -> Option<ConnectorIndex> {
         self.open.iter().copied().find(|&index| self.slots[index].role == ConnectorRole::Listener)
     }
 
-    fn find_egress(&self, name: &str) -> Option<usize> {
+    fn find_egress(&self, name: &str) -> Option<ConnectorIndex> {
         self.find(name).filter(|&index| self.slots[index].only_sends())
     }
 }
@@ -76,19 +76,24 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let count = self.connectors.count_queued(name);
         let Some(index) = self.connectors.find_listener() else { return Ok(0) };
         let mut ended = Ok(());
-        self.drive(now, ConnectorIndex(index), |listener, api| ended = listener.end_queues(now, name, api));
+        self.drive(now, index, |listener, api| ended = listener.end_queues(now, name, api));
         ended?;
         let what = format!("the operator dropped its queue of {}", wording::count(count, "record"));
         self.outputs.event(AlarmKind::MessagesDropped, EventText::about(name, &what));
         Ok(count)
     }
 
-    fn drop_of_egress(&mut self, now: Instant, index: usize, address: &Address) -> Result<u64, BaseError> {
+    fn drop_of_egress(
+        &mut self,
+        now: Instant,
+        index: ConnectorIndex,
+        address: &Address,
+    ) -> Result<u64, BaseError> {
         let mut backlog = std::mem::take(&mut self.connectors.slots[index].backlog);
         let dropped = self.drop_backlog(now, address, &mut backlog);
         self.connectors.slots[index].backlog = backlog;
         let mut count = dropped?;
-        self.drive(now, ConnectorIndex(index), |egress, _| count += egress.drop_unsent(now));
+        self.drive(now, index, |egress, _| count += egress.drop_unsent(now));
         Ok(count)
     }
 

@@ -28,6 +28,15 @@ use crate::mailbox::key_of;
 use crate::memory::Share;
 use crate::{Notes, Worker, WorkerStart};
 
+/// What became of a value that was passed to a connector.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ValueOutcome {
+    /// The connector took the value, or the value became a dead letter.
+    Handled,
+    /// The value is stored in the connector's backlog, under its arrival number.
+    InBacklog,
+}
+
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Opens the connectors that run on this worker, and ends the sessions that the module no longer names.
     pub(crate) fn open_connectors(
@@ -42,7 +51,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         // The stored entries, by the name under which connectors store their data. Each connector removes its
         // own entries when it opens.
         let mut homes = Vec::<(&str, StoredEntries)>::new();
-        for (index, config) in module.iter().enumerate() {
+        for (index, config) in self.connectors.slots.indices().zip(module.iter()) {
             let name = config.home_id();
             let mut stored = Vec::new();
             let mut first_waiting = None;
@@ -69,7 +78,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 if !self.storage.is_sound(group) {
                     self.connectors.slots[index].backlog = Backlog::read_surviving(&self.storage, &address);
                     let request = SocketRequest::Reached { is_reached: false };
-                    self.outputs.request(ShellRequest::Socket { connector: ConnectorIndex(index), request });
+                    self.outputs.request(ShellRequest::Socket { connector: index, request });
                     if let Some(connector) = config.clone().open_without_storage(opening(stored, None)) {
                         self.add_connector(index, connector, ids);
                     }
@@ -102,7 +111,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.end_unnamed(now, node.identity, connectors)
     }
 
-    fn add_connector(&mut self, index: usize, connector: Box<dyn Connector>, ids: MessageId) {
+    fn add_connector(&mut self, index: ConnectorIndex, connector: Box<dyn Connector>, ids: MessageId) {
         let slot = &mut self.connectors.slots[index];
         slot.records = connector.unsent();
         slot.connector = Some(connector);
@@ -152,18 +161,18 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Passes an input to every connector of this worker.
     pub(crate) fn notify_connectors(&mut self, now: Instant, input: impl Fn() -> ConnectorInput) {
         for position in 0..self.connectors.open.len() {
-            self.handle_connector_input(now, ConnectorIndex(self.connectors.open[position]), input());
+            self.handle_connector_input(now, self.connectors.open[position], input());
         }
     }
 
     /// Tells the connectors that are awake about a commit, and puts the idle egresses to sleep.
     pub(crate) fn tell_committed(&mut self, now: Instant, epoch: Epoch) {
-        let mut from = 0;
+        let mut from = ConnectorIndex(0);
         while let Some(index) = self.connectors.awake.next(from) {
-            from = index + 1;
+            from = ConnectorIndex(index.0 + 1);
             let is_committed = !self.connectors.awake.was_called_since_cut(index);
-            if self.connectors.is_open(ConnectorIndex(index)) {
-                self.handle_connector_input(now, ConnectorIndex(index), ConnectorInput::Committed { epoch });
+            if self.connectors.is_open(index) {
+                self.handle_connector_input(now, index, ConnectorInput::Committed { epoch });
             }
             let slot = &self.connectors.slots[index];
             if is_committed && slot.is_idle() {
@@ -175,8 +184,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Tells the connectors that the process was frozen, so records in their sockets may be stale. It does
     /// not flush them, because a schedule must first read the clock again.
     pub(crate) fn tell_frozen(&mut self, now: Instant) {
-        for (index, slot) in self.connectors.slots.iter_mut().enumerate() {
-            if let Some(connector) = &mut slot.connector {
+        for index in self.connectors.slots.indices() {
+            if let Some(connector) = &mut self.connectors.slots[index].connector {
                 self.connectors.awake.wake(index);
                 connector.handle_input(now, ConnectorInput::Notice(Notice::Frozen));
             }
@@ -190,7 +199,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let index = self.connectors.open[position];
             let is_closed = self.connectors.is_closed_by_move(index);
             let intake = if is_closed { Intake::Closed } else { self.account.intake() };
-            self.handle_connector_input(now, ConnectorIndex(index), ConnectorInput::Intake(intake));
+            self.handle_connector_input(now, index, ConnectorInput::Intake(intake));
         }
     }
 
@@ -198,19 +207,20 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// connectors to the same peer.
     pub(crate) fn give_way(&mut self, now: Instant, connector: ConnectorIndex, until: Instant) {
         for beside in self.config.application.connectors_beside(connector.0) {
+            let beside = ConnectorIndex(beside);
             if self.connectors.runs_here(beside) {
-                self.handle_connector_input(now, ConnectorIndex(beside), ConnectorInput::GiveWay { until });
+                self.handle_connector_input(now, beside, ConnectorInput::GiveWay { until });
             }
         }
     }
 
     pub(crate) fn handle_connector_timeouts(&mut self, now: Instant) {
         self.connectors.awake.wake_due(now);
-        let mut from = 0;
+        let mut from = ConnectorIndex(0);
         while let Some(index) = self.connectors.awake.next(from) {
-            from = index + 1;
+            from = ConnectorIndex(index.0 + 1);
             if self.connectors.slots[index].poll_timeout().is_some_and(|due| due <= now) {
-                self.drive(now, ConnectorIndex(index), |connector, _| connector.handle_timeout(now));
+                self.drive(now, index, |connector, _| connector.handle_timeout(now));
             }
         }
         let own = self.config.index;
@@ -227,10 +237,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Asks a schedule ingress to fire the schedule `name` now. Returns whether the ingress runs on this
     /// worker.
     pub(crate) fn trigger(&mut self, now: Instant, ingress: &str, name: String) -> bool {
-        let connector = self.connectors.find(ingress).map(ConnectorIndex);
-        connector
-            .map(|connector| self.handle_connector_input(now, connector, ConnectorInput::Trigger(name)))
-            .is_some()
+        let Some(index) = self.connectors.find(ingress) else { return false };
+        self.handle_connector_input(now, index, ConnectorInput::Trigger(name));
+        true
     }
 
     /// Tells an egress to make a dead letter of the result that has been failing longest. Returns the number
@@ -244,7 +253,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         };
         self.check_may_answer(index)?;
         let is_found = self.call_connector(now, index, Via::SetAside, |egress, api| egress.set_aside(api));
-        self.drive(now, ConnectorIndex(index), |_, _| ());
+        self.drive(now, index, |_, _| ());
         Ok(is_found.into())
     }
 
@@ -254,7 +263,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         while let Some(&index) = self.connectors.unflushed.get(next) {
             self.connectors.slots[index].is_unflushed = false;
             let all_news = std::mem::take(&mut self.connectors.slots[index].news);
-            self.drive(now, ConnectorIndex(index), |connector, api| {
+            self.drive(now, index, |connector, api| {
                 all_news.into_iter().for_each(|news| connector.handle_news(now, news, api));
             });
             next += 1;
@@ -266,7 +275,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn drive(
         &mut self,
         now: Instant,
-        ConnectorIndex(index): ConnectorIndex,
+        index: ConnectorIndex,
         call: impl FnOnce(&mut dyn Connector, &mut dyn WorkerApi),
     ) {
         self.call_connector(now, index, Via::Peer, |connector, api| {
@@ -286,7 +295,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn call_connector<T>(
         &mut self,
         now: Instant,
-        index: usize,
+        index: ConnectorIndex,
         via: Via,
         call: impl FnOnce(&mut dyn Connector, &mut dyn WorkerApi) -> T,
     ) -> T {
@@ -320,7 +329,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn pass_envelope(
         &mut self,
         now: Instant,
-        ConnectorIndex(index): ConnectorIndex,
+        index: ConnectorIndex,
         from: KeyGroup,
         envelope: Envelope,
     ) {
@@ -331,8 +340,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 _ = self.forward(now, from, join(home.address.clone(), envelope))
             }
             Some(home) => {
-                self.epochs.store_counter(home.group);
-                let arrival = self.next_arrival_of(index, home.group);
+                self.epochs.store_counter(home.key_group);
+                let arrival = self.next_arrival_of(index, home.key_group);
                 self.queue_value(now, index, arrival, envelope);
             }
             None => _ = self.send_value(now, index, 0, envelope, true),
@@ -340,14 +349,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Passes a message to the connector with its address. `arrival` is set if the message came from a
-    /// channel and already has a number. Returns whether it has entered the backlog.
+    /// channel and already has a number.
     pub(crate) fn deliver_to_connector(
         &mut self,
         now: Instant,
         target: &Address,
         envelope: Envelope,
         arrival: Option<u64>,
-    ) -> bool {
+    ) -> ValueOutcome {
         let group = target.key_group();
         let arrival = arrival.unwrap_or_else(|| self.next_arrival_at(target, group));
         self.epochs.store_counter(group);
@@ -359,13 +368,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.epochs.mark_dirty(now);
         // A connector in a damaged key group is not opened.
         if !self.storage.is_sound(group) {
-            match self.connectors.slots.iter().position(|slot| slot.is_named(target.id())) {
+            match self.connectors.slots.position(|slot| slot.is_named(target.id())) {
                 Some(index) => self.push_backlog(index, arrival, &envelope),
                 // The module no longer declares this egress, so this is an unsent message that was resent at
                 // startup. Store it in the egress's backlog.
                 None => Backlog::default().push(&mut self.storage, target, arrival, &envelope),
             }
-            return true;
+            return ValueOutcome::InBacklog;
         }
         self.dead_letter(
             now,
@@ -374,13 +383,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Reason::new(DeadLetterKind::NoSession, "the module has no session of this name"),
             1,
         );
-        false
+        ValueOutcome::Handled
     }
 
     /// Marks the working epoch as changed because a connector gets a value. For an ingress the change is
     /// deferrable, because the ingress decides itself whether its record needs a prompt commit.
     #[inline]
-    fn mark_value_for(&mut self, now: Instant, index: usize) {
+    fn mark_value_for(&mut self, now: Instant, index: ConnectorIndex) {
         if self.connectors.slots[index].is_ingress() {
             self.epochs.mark_deferrable(now);
         } else {
@@ -388,9 +397,15 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Passes a value to a connector or its backlog. Returns whether it has entered the backlog.
+    /// Passes a value to a connector or its backlog.
     #[inline]
-    fn queue_value(&mut self, now: Instant, index: usize, arrival: u64, mut envelope: Envelope) -> bool {
+    fn queue_value(
+        &mut self,
+        now: Instant,
+        index: ConnectorIndex,
+        arrival: u64,
+        mut envelope: Envelope,
+    ) -> ValueOutcome {
         let slot = &self.connectors.slots[index];
         let is_ingress = slot.takes_in(&envelope);
         let must_wait = slot.backlog.has_line() || slot.condition.is_closed;
@@ -404,20 +419,23 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.count_record(now, index);
             }
             self.push_backlog(index, arrival, &envelope);
-            return true;
+            return ValueOutcome::InBacklog;
         } else if is_ingress {
             self.pass_to_ingress(now, index, Via::Peer, &envelope);
-            return false;
+            return ValueOutcome::Handled;
         }
         if envelope.value.typename == REQUEST_TYPENAME
             && let Err(reason) = self.check_request(index)
         {
             self.dead_letter_for(now, index, envelope, Reason::new(DeadLetterKind::NotPublishable, reason));
-            return false;
+            return ValueOutcome::Handled;
         }
         // A value from another connector of a shared session bypasses the backlog. It may be a refusal, which
         // must block its topic before the backlog sends more results of that topic.
-        if slot.shares_outbox() && slot.is_posted(&envelope) && !self.storage.is_damaged(slot.home().group) {
+        if slot.shares_outbox()
+            && slot.is_posted(&envelope)
+            && !self.storage.is_damaged(slot.home().key_group)
+        {
             return self.send_value(now, index, arrival, envelope, true);
         }
         if let Some(egress) = &slot.connector {
@@ -428,7 +446,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             && self.connectors.holds_back(index, envelope.caller.as_ref(), outboxes_bytes)
         {
             self.push_backlog(index, arrival, &envelope);
-            return true;
+            return ValueOutcome::InBacklog;
         }
         let is_bounded = slot.shares_outbox() && !slot.is_separate() || slot.overflows_to_backlog();
         let must_wait = must_wait
@@ -437,14 +455,20 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let has_room = !must_wait && (!is_bounded || self.connectors.has_outbox_room(index, outboxes_bytes));
         if has_room && let Some(topic) = slot.held_topic(&envelope) {
             self.hold(now, index, topic, arrival, envelope);
-            return true;
+            return ValueOutcome::InBacklog;
         }
         self.send_value(now, index, arrival, envelope, has_room)
     }
 
     /// Passes an ingress a record that another connector has posted, or one that was stored undecoded.
     #[inline]
-    pub(super) fn pass_to_ingress(&mut self, now: Instant, index: usize, via: Via, envelope: &Envelope) {
+    pub(super) fn pass_to_ingress(
+        &mut self,
+        now: Instant,
+        index: ConnectorIndex,
+        via: Via,
+        envelope: &Envelope,
+    ) {
         let is_posted = self.connectors.slots[index].is_posted(envelope);
         self.call_connector(now, index, via, |ingress, api| {
             if is_posted {
@@ -455,16 +479,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         });
     }
 
-    /// Passes a value to a connector with an outbox. Returns whether it has entered the backlog instead.
+    /// Passes a value to a connector with an outbox, or to its backlog if the outbox has no room.
     #[inline]
     pub(super) fn send_value(
         &mut self,
         now: Instant,
-        index: usize,
+        index: ConnectorIndex,
         arrival: u64,
         mut envelope: Envelope,
         has_room: bool,
-    ) -> bool {
+    ) -> ValueOutcome {
         let slot = &self.connectors.slots[index];
         let is_posted = slot.is_posted(&envelope);
         let is_result = !(is_posted && slot.shares_outbox());
@@ -503,10 +527,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     SentAt { runtime_ms: now.as_millis(), unix_ms: None }.write(&mut envelope);
                 }
                 self.push_backlog(index, arrival, &envelope);
-                return true;
+                return ValueOutcome::InBacklog;
             }
         }
-        false
+        ValueOutcome::Handled
     }
 
     /// Checks that a connector's dead letter can be retried.

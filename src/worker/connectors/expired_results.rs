@@ -12,12 +12,13 @@ use fogfun_core::state::value::Envelope;
 
 use super::Slot;
 use super::backlog::MOVED_BYTES;
+use crate::io::ConnectorIndex;
 use crate::{Notes, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Makes dead letters of the backlog's results that have waited longer than `giveUpAfter`, one page per
     /// call. The commit of that page triggers the next call.
-    pub(super) fn give_up_expired(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+    pub(super) fn give_up_expired(&mut self, now: Instant, index: ConnectorIndex) -> Result<(), BaseError> {
         let due = self.connectors.slots[index].backlog.next_sweep.unwrap_or(now);
         let swept = if due <= now { self.sweep_page(now, index) } else { Ok(()) };
         let next = self.connectors.slots[index].backlog.next_sweep.filter(|next| now < *next);
@@ -25,7 +26,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         swept
     }
 
-    fn sweep_page(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+    fn sweep_page(&mut self, now: Instant, index: ConnectorIndex) -> Result<(), BaseError> {
         let address = self.connectors.slots[index].home().address.clone();
         let mut room = self.account.page_bytes();
         // An expired record takes no room in the outbox.

@@ -32,8 +32,7 @@ pub(super) struct FormerOutbox {
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// At a start, closes the egresses whose earlier results may be in the outbox of another session.
     pub(super) fn await_former_outboxes(&mut self, now: Instant, module: &AllConfigs) {
-        for (index, config) in module.iter().enumerate() {
-            let owner = ConnectorIndex(index);
+        for (owner, config) in self.connectors.slots.indices().zip(module.iter()) {
             let waiting = config.possible_former_members(module, self.connectors.features);
             for &egress in &waiting {
                 self.connectors.close_egress(egress, owner);
@@ -70,7 +69,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return;
         }
 
-        let owner = &mut self.connectors.slots[outbox.owner.0].connector;
+        let owner = &mut self.connectors.slots[outbox.owner].connector;
         if owner.as_mut().is_some_and(|owner| owner.log_progress(now)) {
             self.drive(now, outbox.owner, |_, _| ());
         }
@@ -86,7 +85,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return false;
         }
 
-        self.first_in_backlog(owner.0, u64::MAX).is_some_and(|first| first.value.typename == RESULT_TYPENAME)
+        self.first_in_backlog(owner, u64::MAX).is_some_and(|first| first.value.typename == RESULT_TYPENAME)
     }
 }
 
@@ -94,7 +93,7 @@ impl FormerOutbox {
     /// Removes and returns the waiting egresses that have no result in the outbox.
     fn take_finished(&mut self, connectors: &Connectors) -> Vec<ConnectorIndex> {
         // An owner in a damaged key group is not opened.
-        let Some(owner) = &connectors.slots[self.owner.0].connector else {
+        let Some(owner) = &connectors.slots[self.owner].connector else {
             return std::mem::take(&mut self.waiting);
         };
 
@@ -105,7 +104,7 @@ impl FormerOutbox {
         self.searched_length = length;
 
         let unfinished = owner.egresses_in_outbox();
-        let name_of = |egress: ConnectorIndex| connectors.slots[egress.0].config.name().as_str();
+        let name_of = |egress: ConnectorIndex| connectors.slots[egress].config.name().as_str();
         self.waiting.extract_if(.., |egress| !unfinished.contains(name_of(*egress))).collect()
     }
 }
@@ -113,8 +112,8 @@ impl FormerOutbox {
 impl Connectors {
     fn close_egress(&mut self, egress: ConnectorIndex, former_owner: ConnectorIndex) {
         if self.is_open(egress) {
-            self.slots[egress.0].awaited_outboxes.push(former_owner);
-            self.read_condition(egress.0);
+            self.slots[egress].awaited_outboxes.push(former_owner);
+            self.read_condition(egress);
         }
     }
 
@@ -124,9 +123,9 @@ impl Connectors {
         egress: ConnectorIndex,
         former_owner: ConnectorIndex,
     ) {
-        let slot = &mut self.slots[egress.0];
+        let slot = &mut self.slots[egress];
         slot.awaited_outboxes.retain(|owner| *owner != former_owner);
         slot.outflow.restart_measurement(now);
-        self.read_condition(egress.0);
+        self.read_condition(egress);
     }
 }

@@ -29,6 +29,7 @@ use fogfun_core::value::key_group::KeyGroup;
 
 use super::backlog::MOVED_BYTES;
 use super::growth::LowWater;
+use crate::io::ConnectorIndex;
 use crate::memory::Share;
 use crate::{Notes, SESSION_TYPE, Worker};
 
@@ -50,13 +51,13 @@ impl OrderGroup {
         let mut keys = Vec::new();
         let mut groups = Vec::<Self>::new();
         let mut join = |key| {
-            let group = keys.iter().position(|other| *other == key).unwrap_or(keys.len());
-            if group == keys.len() {
+            let order_index = keys.iter().position(|other| *other == key).unwrap_or(keys.len());
+            if order_index == keys.len() {
                 keys.push(key);
                 groups.push(Self::default());
             }
-            groups[group].egresses += 1;
-            group
+            groups[order_index].egresses += 1;
+            order_index
         };
         let of_connectors = module.iter().map(|config| config.order_key().map(&mut join)).collect();
         (groups, of_connectors)
@@ -65,12 +66,13 @@ impl OrderGroup {
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// At a start, makes the new results of an egress's group follow those that the egress has stored.
-    pub(super) fn recover_order(&mut self, index: usize) {
+    pub(super) fn recover_order(&mut self, index: ConnectorIndex) {
         let slot = &self.connectors.slots[index];
-        let Some(group) = slot.order_group else { return };
-        let group = &mut self.connectors.order_groups[group];
-        group.last_arrival = group.last_arrival.max(self.storage.arrivals()[slot.home().group.index()]);
-        group.has_line |= slot.backlog.has_line();
+        let Some(order_index) = slot.order_group else { return };
+        let order_group = &mut self.connectors.order_groups[order_index];
+        order_group.last_arrival =
+            order_group.last_arrival.max(self.storage.arrivals()[slot.home().key_group.index()]);
+        order_group.has_line |= slot.backlog.has_line();
     }
 
     /// Issues the arrival number of a message to a function or a connector.
@@ -87,24 +89,24 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Issues the arrival number of a value for a connector on this worker.
     #[inline]
-    pub(super) fn next_arrival_of(&mut self, index: usize, key_group: KeyGroup) -> u64 {
-        let Some(group) = self.connectors.slots[index].order_group else {
+    pub(super) fn next_arrival_of(&mut self, index: ConnectorIndex, key_group: KeyGroup) -> u64 {
+        let Some(order_index) = self.connectors.slots[index].order_group else {
             return self.storage.next_arrival(key_group);
         };
-        let group = &mut self.connectors.order_groups[group];
-        self.storage.restore_arrival(key_group, group.last_arrival);
-        group.last_arrival = self.storage.next_arrival(key_group);
-        group.last_arrival
+        let order_group = &mut self.connectors.order_groups[order_index];
+        self.storage.restore_arrival(key_group, order_group.last_arrival);
+        order_group.last_arrival = self.storage.next_arrival(key_group);
+        order_group.last_arrival
     }
 
     /// Moves a page of a group's oldest results to the shared outbox, if that has room.
-    pub(super) fn refill_in_order(&mut self, now: Instant, group: usize) {
-        let outbox_bytes = self.connectors.order_groups[group].outbox_bytes;
+    pub(super) fn refill_in_order(&mut self, now: Instant, order_index: usize) {
+        let outbox_bytes = self.connectors.order_groups[order_index].outbox_bytes;
         let bytes_max = self.connectors.outbox_bytes_max(self.account.share(Share::Outboxes));
         if outbox_bytes > bytes_max || !self.has_room_to_refill(outbox_bytes) {
             return;
         }
-        let merged = self.lines_of(group).filter(|&index| !self.connectors.slots[index].is_separate());
+        let merged = self.lines_of(order_index).filter(|&index| !self.connectors.slots[index].is_separate());
         let mut heads: BinaryHeap<_> = merged.map(|index| self.head_of(index)).collect();
         let mut room = self.account.page_bytes();
         while room > 0
@@ -126,8 +128,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 heads.push(self.head_of(index));
             }
         }
-        let has_line = self.lines_of(group).next().is_some();
-        self.connectors.order_groups[group].has_line = has_line;
+        let has_line = self.lines_of(order_index).next().is_some();
+        self.connectors.order_groups[order_index].has_line = has_line;
         self.flush_connectors(now);
     }
 
@@ -135,7 +137,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn refill_up_to(
         &mut self,
         now: Instant,
-        index: usize,
+        index: ConnectorIndex,
         last: u64,
         room: usize,
     ) -> Result<usize, BaseError> {
@@ -157,17 +159,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// The undamaged egresses of a group whose backlogs have a line.
-    fn lines_of(&self, group: usize) -> impl Iterator<Item = usize> {
+    fn lines_of(&self, order_index: usize) -> impl Iterator<Item = ConnectorIndex> {
         self.connectors.awake.slots().iter().copied().filter(move |&index| {
             let slot = &self.connectors.slots[index];
-            slot.order_group == Some(group)
+            slot.order_group == Some(order_index)
                 && slot.backlog.has_line()
-                && !self.storage.is_damaged(slot.home().group)
+                && !self.storage.is_damaged(slot.home().key_group)
         })
     }
 
     /// An egress's entry in the heap of a merge.
-    fn head_of(&self, index: usize) -> Reverse<(u64, usize)> {
+    fn head_of(&self, index: ConnectorIndex) -> Reverse<(u64, ConnectorIndex)> {
         Reverse((self.connectors.slots[index].backlog.first(), index))
     }
 }

@@ -104,7 +104,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Checks that a function may send an `HttpRequest` to this egress: the egress must support it, and so
     /// must all boards of the cluster.
     #[cold]
-    pub(super) fn check_request(&self, index: usize) -> Result<(), &'static str> {
+    pub(super) fn check_request(&self, index: ConnectorIndex) -> Result<(), &'static str> {
         if !self.connectors.slots[index].config.takes_requests() {
             return Err("only an HTTP egress has named placeholders: send the plain value");
         }
@@ -114,7 +114,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(())
     }
 
-    fn check_question(&self, index: usize, question: &Envelope) -> Result<(), String> {
+    fn check_question(&self, index: ConnectorIndex, question: &Envelope) -> Result<(), String> {
         let config = &self.connectors.slots[index].config;
         if !config.answers_questions() {
             let name = config.name();
@@ -134,7 +134,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn pass_question(
         &mut self,
         now: Instant,
-        ConnectorIndex(index): ConnectorIndex,
+        index: ConnectorIndex,
         from: KeyGroup,
         mut question: Envelope,
     ) {
@@ -152,7 +152,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         {
             Headers::stamp(&mut question.headers, time_ms);
         }
-        self.pass_envelope(now, ConnectorIndex(index), from, question);
+        self.pass_envelope(now, index, from, question);
     }
 
     /// Tells the asker that its question to `asked` had no effect. Returns `false`, and does nothing, if the
@@ -243,7 +243,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Refuses an operator's command that would make an egress answer open questions during a move to Flink,
     /// because the states of the asking functions are in transit.
-    pub(super) fn check_may_answer(&self, index: usize) -> Result<(), String> {
+    pub(super) fn check_may_answer(&self, index: ConnectorIndex) -> Result<(), String> {
         if self.connectors.slots[index].config.answers_questions()
             && self.connectors.phase().closes_ingresses()
         {

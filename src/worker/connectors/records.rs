@@ -48,7 +48,7 @@ use crate::{Notes, Worker};
 pub(super) struct LentWorker<'a, B, N> {
     pub(super) worker: &'a mut Worker<B, N>,
     pub(super) now: Instant,
-    pub(super) index: usize,
+    pub(super) index: ConnectorIndex,
     pub(super) via: Via,
 }
 
@@ -122,7 +122,7 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
         // A record with a deduplication key waits in the backlog if damage to its key group prevents the
         // lookup, or if earlier records wait there.
         let slot = &worker.connectors.slots[index];
-        let group = slot.home().group;
+        let group = slot.home().key_group;
         let has_key = record.repeat_key.is_some();
         let is_behind_others = !matches!(via, Via::Backlog { .. }) && !slot.backlog.is_empty();
         if !has_key || !is_behind_others && worker.storage.is_sound(group) {
@@ -189,12 +189,12 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
     }
 
     fn send_after_commit(&mut self, parcel: Parcel) {
-        let request = ShellRequest::Parcel { connector: ConnectorIndex(self.index), parcel };
+        let request = ShellRequest::Parcel { connector: self.index, parcel };
         self.worker.outputs.promise(self.worker.epochs.await_commit(self.now), request);
     }
 
     fn send_now(&mut self, parcel: Parcel) {
-        self.worker.outputs.request(ShellRequest::Parcel { connector: ConnectorIndex(self.index), parcel });
+        self.worker.outputs.request(ShellRequest::Parcel { connector: self.index, parcel });
     }
 
     fn peer(&mut self) -> &mut dyn PeerApi {
@@ -238,11 +238,11 @@ impl<B: BaseRead, N: Notes> SharedApi for LentWorker<'_, B, N> {
 
 impl<B: BaseRead, N: Notes> PeerApi for LentWorker<'_, B, N> {
     fn request(&mut self, request: SocketRequest) {
-        self.worker.outputs.request(ShellRequest::Socket { connector: ConnectorIndex(self.index), request });
+        self.worker.outputs.request(ShellRequest::Socket { connector: self.index, request });
     }
 
     fn append(&mut self, number: u64, deadline: Instant, key: Vec<u8>, value: Vec<u8>) {
-        let connector = ConnectorIndex(self.index);
+        let connector = self.index;
         self.worker.outputs.push(WorkerOutput::SessionEntry { connector, number, deadline, key, value });
     }
 
@@ -251,12 +251,12 @@ impl<B: BaseRead, N: Notes> PeerApi for LentWorker<'_, B, N> {
     }
 
     fn give_way(&mut self, until: Instant) {
-        let broadcast = Broadcast::GiveWay(ConnectorIndex(self.index), until);
+        let broadcast = Broadcast::GiveWay(self.index, until);
         self.worker.outputs.push(WorkerOutput::Broadcast(broadcast));
     }
 
     fn leave(&mut self, formers: Parcel) {
-        let of = LeftBy::Session(ConnectorIndex(self.index));
+        let of = LeftBy::Session(self.index);
         self.worker.outputs.request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
     }
 }
@@ -297,7 +297,7 @@ impl<B: BaseRead, N: Notes> KeyApi for LentWorker<'_, B, N> {
 impl<B: BaseRead, N: Notes> FunctionApi for LentWorker<'_, B, N> {
     fn list_ids(&mut self, query: IdQuery) {
         let Worker { config, connectors, channels, .. } = &mut *self.worker;
-        let asked = (ConnectorIndex(self.index), query);
+        let asked = (self.index, query);
         connectors.listings.ask(self.now, asked, (config.index, config.placement), channels);
     }
 
@@ -313,7 +313,7 @@ impl<B: BaseRead, N: Notes> FunctionApi for LentWorker<'_, B, N> {
             slot.outcomes.refuse(self.now, 1, reason);
         }
         let home = slot.home();
-        let (group, egress) = (home.group, home.address.clone());
+        let (group, egress) = (home.key_group, home.address.clone());
         self.worker.send_answer(self.now, group, [egress, asker], answer, end);
     }
 
@@ -324,7 +324,7 @@ impl<B: BaseRead, N: Notes> FunctionApi for LentWorker<'_, B, N> {
 
 impl<B: BaseRead, N: Notes> PostApi for LentWorker<'_, B, N> {
     fn post(&mut self, to: ConnectorIndex, value: TypedValue) {
-        let from = self.worker.connectors.slots[self.index].home().group;
+        let from = self.worker.connectors.slots[self.index].home().key_group;
         self.worker.pass_to_connector(self.now, to, from, None, value);
     }
 
@@ -370,7 +370,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn route(
         &mut self,
         now: Instant,
-        index: usize,
+        index: ConnectorIndex,
         via: Via,
         mut record: Decoded<'_>,
     ) -> Result<Taken, Reason> {
@@ -382,7 +382,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         // stored under the record's id.
         let slot = &self.connectors.slots[index];
         let id = record.id.as_deref().unwrap_or_default();
-        let from = slot.home.as_ref().map_or_else(|| KeyGroup::of(id), |home| home.group);
+        let from = slot.home.as_ref().map_or_else(|| KeyGroup::of(id), |home| home.key_group);
         let flow = slot.flow;
         let mut seen = None;
         if let Some(RepeatKey { scope, id: message_id, remembered }) = record.repeat_key.take() {
@@ -426,7 +426,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Makes a dead letter of a record that no function will get.
-    fn refuse(&mut self, now: Instant, index: usize, undecoded: Envelope, refusal: Refusal, reason: Reason) {
+    fn refuse(
+        &mut self,
+        now: Instant,
+        index: ConnectorIndex,
+        undecoded: Envelope,
+        refusal: Refusal,
+        reason: Reason,
+    ) {
         if self.journal.needs_entry(now) {
             self.note_refusal(now, index, &undecoded, refusal, &reason.text);
         }
@@ -438,7 +445,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn note_refusal(
         &mut self,
         now: Instant,
-        index: usize,
+        index: ConnectorIndex,
         undecoded: &Envelope,
         refusal: Refusal,
         reason: &str,
@@ -459,21 +466,27 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.record_refusal(now, addressees, &record, Refusal::Ignored, "its message id was seen before");
     }
 
-    pub(super) fn count_record(&mut self, now: Instant, index: usize) {
+    pub(super) fn count_record(&mut self, now: Instant, index: ConnectorIndex) {
         self.outputs.count(Counter::RecordsIn);
         let slot = &mut self.connectors.slots[index];
         slot.records += 1;
         slot.outcomes.count(now, 1);
     }
 
-    pub(super) fn dead_letter_for(&mut self, now: Instant, index: usize, letter: Envelope, reason: Reason) {
+    pub(super) fn dead_letter_for(
+        &mut self,
+        now: Instant,
+        index: ConnectorIndex,
+        letter: Envelope,
+        reason: Reason,
+    ) {
         let slot = &mut self.connectors.slots[index];
         slot.outcomes.refuse(now, 1, &reason.text);
         let target = slot.home().address.clone();
         self.dead_letter(now, &target, letter, reason, 1);
     }
 
-    pub(super) fn push_backlog(&mut self, index: usize, arrival: u64, envelope: &Envelope) {
+    pub(super) fn push_backlog(&mut self, index: ConnectorIndex, arrival: u64, envelope: &Envelope) {
         let slot = &mut self.connectors.slots[index];
         let address = slot.home().address.clone();
         slot.backlog.push(&mut self.storage, &address, arrival, envelope);

@@ -16,6 +16,7 @@ use super::held_senders::Room;
 use super::records::Via;
 use super::{Slot, TopicHash, expired_results};
 use crate::damage::unless_damaged;
+use crate::io::ConnectorIndex;
 use crate::mailbox::key_of;
 use crate::memory::{Share, Stage};
 use crate::{Notes, Worker};
@@ -41,12 +42,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     fn refill_outboxes(&mut self, now: Instant) {
-        let mut from = 0;
+        let mut from = ConnectorIndex(0);
         while let Some(index) = self.connectors.awake.next(from) {
-            from = index + 1;
+            from = ConnectorIndex(index.0 + 1);
             let slot = &self.connectors.slots[index];
             if !slot.backlog.is_empty()
-                && self.storage.is_sound(slot.home().group)
+                && self.storage.is_sound(slot.home().key_group)
                 && !self.connectors.is_closed_by_move(index)
                 && let Err(error) = self.advance_backlog(now, index)
             {
@@ -63,7 +64,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Returns the most bytes by which a backlog or an order group has grown while it could drain.
     fn observe_backlogs(&mut self, now: Instant) -> u64 {
         let connectors = &mut self.connectors;
-        let is_sound = |slot: &Slot| !self.storage.is_damaged(slot.home().group);
+        let is_sound = |slot: &Slot| !self.storage.is_damaged(slot.home().key_group);
         let mut grown = 0;
         for &index in connectors.awake.slots() {
             let slot = &mut connectors.slots[index];
@@ -89,7 +90,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Reports that a backlog cannot be read. Damage has an alarm of its own.
-    pub(super) fn report_unreadable(&mut self, index: usize, error: BaseError) {
+    pub(super) fn report_unreadable(&mut self, index: ConnectorIndex, error: BaseError) {
         if let Err(error) = unless_damaged::<()>(Err(error)) {
             let text = EventText::about(self.connectors.slots[index].config.name(), &error.to_string());
             self.outputs.event(AlarmKind::BacklogUnread, text);
@@ -97,7 +98,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Reports the records of a backlog that no read can find any more.
-    pub(super) fn report_lost(&mut self, index: usize) {
+    pub(super) fn report_lost(&mut self, index: ConnectorIndex) {
         let slot = &mut self.connectors.slots[index];
         if let lost @ 1.. = slot.backlog.take_lost() {
             let reason = format!("storage has lost {}", wording::count(lost, "record"));
@@ -106,7 +107,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    fn advance_backlog(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+    fn advance_backlog(&mut self, now: Instant, index: ConnectorIndex) -> Result<(), BaseError> {
         if self.connectors.slots[index].has_expiring_backlog {
             self.give_up_expired(now, index)?;
         }
@@ -125,7 +126,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Moves records from an egress's backlog to its outbox: first a page of those that were skipped earlier,
     /// if their senders have room again, and then a page of the unread ones.
-    fn refill_outbox(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+    fn refill_outbox(&mut self, now: Instant, index: ConnectorIndex) -> Result<(), BaseError> {
         let outboxes_bytes = self.account.share(Share::Outboxes);
         let records = self.connectors.slots[index].backlog.records();
         let held_due = self.connectors.held_due(index, outboxes_bytes);
@@ -150,7 +151,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(())
     }
 
-    fn refill_from_held(&mut self, now: Instant, index: usize, from: u64) -> Result<(), BaseError> {
+    fn refill_from_held(&mut self, now: Instant, index: ConnectorIndex, from: u64) -> Result<(), BaseError> {
         let slot = &mut self.connectors.slots[index];
         let address = slot.home().address.clone();
         let page = slot.backlog.read_held(&self.storage, &address, from, self.account.page_bytes())?;
@@ -169,7 +170,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(())
     }
 
-    fn refill_from_line(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+    fn refill_from_line(&mut self, now: Instant, index: ConnectorIndex) -> Result<(), BaseError> {
         let outboxes_bytes = self.account.share(Share::Outboxes);
         let slot = &mut self.connectors.slots[index];
         let address = slot.home().address.clone();
@@ -196,7 +197,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Returns the first record of a backlog, unless its number is above `last` or it is unreadable. A refill
     /// reports the latter.
-    pub(super) fn first_in_backlog(&mut self, index: usize, last: u64) -> Option<Envelope> {
+    pub(super) fn first_in_backlog(&mut self, index: ConnectorIndex, last: u64) -> Option<Envelope> {
         let slot = &mut self.connectors.slots[index];
         let address = slot.home().address.clone();
         slot.backlog.read_line_up_to(&self.storage, &address, last, 1).ok()?.records.pop()?.envelope
@@ -222,7 +223,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn move_to_outbox(
         &mut self,
         now: Instant,
-        index: usize,
+        index: ConnectorIndex,
         address: &Address,
         mut record: BacklogRecord,
     ) {

@@ -12,6 +12,7 @@ use fogfun_core::state::value::Envelope;
 use super::Slot;
 use super::backlog::MOVED_BYTES;
 use super::refused_results::{Step, TopicHash};
+use crate::io::ConnectorIndex;
 use crate::{Notes, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
@@ -20,7 +21,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn take_refused(
         &mut self,
         now: Instant,
-        index: usize,
+        index: ConnectorIndex,
         mut letter: Envelope,
         reason: Reason,
         topic: Option<RefusedTopic<'_>>,
@@ -30,7 +31,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if slot.role != ConnectorRole::Egress || !self.dead_letters.would_drop(&home.address, reason.kind) {
             return self.dead_letter_for(now, index, letter, reason);
         }
-        let group = home.group;
+        let group = home.key_group;
         let refused = &slot.backlog.refused;
         let hash = topic.map_or(TopicHash::UNORDERED, |topic| refused.hash_for(topic.name));
         refused.age_of_refused(now, hash).write(&mut letter);
@@ -53,7 +54,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn hold(
         &mut self,
         now: Instant,
-        index: usize,
+        index: ConnectorIndex,
         topic: TopicHash,
         arrival: u64,
         envelope: Envelope,
@@ -68,7 +69,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Retries refused results by moving a page of them from the backlog to the outbox, if a retry is due.
-    pub(super) fn retry_refused(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+    pub(super) fn retry_refused(&mut self, now: Instant, index: ConnectorIndex) -> Result<(), BaseError> {
         let slot = &mut self.connectors.slots[index];
         let unsent = slot.connector.as_ref().map_or(0, |egress| egress.unsent());
         let from = match slot.backlog.refused.step(now, slot.records, unsent) {

@@ -16,15 +16,21 @@ use crate::io::{ChannelItem, ConnectorIndex, WorkerIndex};
 use crate::{Notes, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
-    pub(super) fn post_at_once(&mut self, now: Instant, from: usize, to: ConnectorIndex, value: TypedValue) {
+    pub(super) fn post_at_once(
+        &mut self,
+        now: Instant,
+        from: ConnectorIndex,
+        to: ConnectorIndex,
+        value: TypedValue,
+    ) {
         let envelope = Envelope { caller: None, value, headers: None };
         self.epochs.mark_dirty(now);
         let Some(worker) = self.other_worker_of(to) else {
-            let from = self.connectors.slots[from].home().group;
+            let from = self.connectors.slots[from].home().key_group;
             return self.pass_envelope(now, to, from, envelope);
         };
 
-        let receiver = &mut self.connectors.slots[to.0];
+        let receiver = &mut self.connectors.slots[to];
         if let Some(load) = &mut receiver.reported_load {
             load.queued += 1;
         }
@@ -37,19 +43,19 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
 
         match news {
-            News::OutboxLoad { owner, load } => self.connectors.slots[owner.0].reported_load = Some(load),
+            News::OutboxLoad { owner, load } => self.connectors.slots[owner].reported_load = Some(load),
             // The connector may not have been opened, because its key group is damaged.
-            _ if !self.connectors.runs_here(to.0) => {}
+            _ if !self.connectors.runs_here(to) => {}
             News::FormerOutboxSent { owner } => self.connectors.release_egress(now, to, owner),
             News::FormerSession { .. } | News::Session(_) => {
-                self.connectors.slots[to.0].news.push(news);
-                self.connectors.flush_later(to.0);
+                self.connectors.slots[to].news.push(news);
+                self.connectors.flush_later(to);
             }
         }
     }
 
     pub(super) fn other_worker_of(&self, connector: ConnectorIndex) -> Option<WorkerIndex> {
-        let worker = self.config.placement.owner(self.connectors.slots[connector.0].home().group);
+        let worker = self.config.placement.owner(self.connectors.slots[connector].home().key_group);
         (worker != self.config.index).then_some(worker)
     }
 }

@@ -47,7 +47,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
         };
         let Some(gateway) = self.connectors.moving.gateway() else { return };
-        if !self.connectors.open.contains(&gateway.0) {
+        if !self.connectors.open.contains(&gateway) {
             self.channels.pass(from, ChannelItem::Move(Box::new(MoveItem::Report(report))));
         } else if let Some(report) = self.connectors.moving.gather(now, self.config.index, report) {
             self.drive(now, gateway, |connector, api| connector.handle_parcel(&Parcel::new(report), api));
@@ -77,8 +77,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let unsent = self.channels.unsent_count() as u64;
         let operations = (self.operations.running_count() + self.operations.waiting_count()) as u64;
         let waiting = self.instances.held().envelopes + operations + unsent;
-        let backlog =
-            self.connectors.moving.gateway().map_or(0, |gateway| slots[gateway.0].backlog.records());
+        let backlog = self.connectors.moving.gateway().map_or(0, |gateway| slots[gateway].backlog.records());
         let undelivered = self.timers.count() as u64 + unsent + backlog;
         let (sent, received) = self.channels.traffic();
         Report::Census(Census { waiting, undelivered, sent, received })
@@ -98,8 +97,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Delivers what a function on Flink sends to the node.
-    pub(crate) fn take_from_gateway(&mut self, now: Instant, index: usize, message: Message) {
-        let from = self.connectors.slots[index].home().group;
+    pub(crate) fn take_from_gateway(&mut self, now: Instant, index: ConnectorIndex, message: Message) {
+        let from = self.connectors.slots[index].home().key_group;
         self.epochs.add_dirty(credit_of(&message) as usize);
         let name = if *message.target.function_type() == SESSION_TYPE {
             TypeName::parse(message.target.id()).ok()

@@ -230,7 +230,7 @@ fn q7_the_time_on_the_way_to_the_egress_counts() {
     fogfun_core::value::message::Headers::stamp(&mut envelope.headers, NOON_MS);
     let message = join(Address::new(crate::SESSION_TYPE, WEB.as_str()).unwrap(), envelope);
     let now = rig.bench.now;
-    rig.bench.workers[0].take_from_gateway(now, rig.connector.0, message);
+    rig.bench.workers[0].take_from_gateway(now, rig.connector, message);
     assert_eq!(rig.commit(&[]), []);
     assert_eq!(rig.heard("a"), ["1 rejected: the timeout has passed"]);
 }
