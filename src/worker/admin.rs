@@ -12,13 +12,12 @@ use find::SearchFilter;
 use fogfun_core::admin::wording;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, AdminValue, AlarmKind, Counter, DeadLetterFilter, EventText, IdCalls,
-    QueueKind, StateEntry, Stopped, WorkerStatus,
+    QueueKind, Stopped, WorkerStatus,
 };
 use fogfun_core::function::effects::{Change, Mutation};
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, address_of};
-use fogfun_core::state::value::{DeadLetter, decode_dead_letter};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::{Headers, Message};
 use fogfun_core::value::payload::Payload;
@@ -27,11 +26,11 @@ use letters::Letters;
 
 use super::channels::{credit_of, join};
 use super::delayed::TimerKey;
-use super::instances::{Instance, InstanceIndex, Status};
+use super::instances::{Instance, InstanceIndex, Instances, Status};
 use super::io::ShellRequest;
 use super::memory::Stage;
 use super::states::Deletes;
-use super::{Notes, SESSION_TYPE, Worker};
+use super::{Notes, SESSION_TYPE, Worker, refresh};
 
 mod find;
 mod letters;
@@ -91,7 +90,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 show::list_timers(now, &self.timers, self.storage.base(), target, &after, count(entries_max))
             }
             AdminRequest::StateGet { function_type, id, name } => {
-                self.read_state(now, [&function_type, &id, &name])
+                self.search(now).read_state([&function_type, &id, &name], &self.account)
             }
             AdminRequest::StateSet { function_type, id, name, value, expected } => {
                 self.set_state(now, [&function_type, &id, &name], &value, expected.as_ref())
@@ -106,9 +105,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             AdminRequest::Objects { function_type, .. } => {
                 Err(format!("`{function_type}` is not a function type"))
             }
-            AdminRequest::EntitySettingsGet => self.read_entity_settings(),
-            AdminRequest::EntitySettingsSet { json } => Ok(self.write_entity_settings(now, &json)),
-            AdminRequest::RetainedList { after } => self.list_retained(&cursor(after)?),
+            AdminRequest::EntitySettingsGet => {
+                refresh::read_entity_settings(self.connectors.features(), &self.storage)
+            }
+            AdminRequest::EntitySettingsSet { json } => {
+                Ok(refresh::write_entity_settings(now, &json, &mut self.storage, &mut self.epochs))
+            }
+            AdminRequest::RetainedList { after } => refresh::list_retained(&cursor(after)?, &self.storage),
             AdminRequest::ObjectDelete { function_type, id } => {
                 Ok(AdminReply::Done { count: self.delete_object(now, &parse_address(&function_type, &id)?)? })
             }
@@ -157,7 +160,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Ok(AdminReply::Done { count: self.drop_results(now, &egress)? })
             }
             AdminRequest::MessageCount { function_type, id } => {
-                let mailboxes = self.mailboxes(&function_type, id.as_deref())?;
+                let mailboxes = self.instances.mailboxes(&function_type, id.as_deref())?;
                 Ok(AdminReply::Done { count: mailboxes.iter().map(|(_, count)| count).sum() })
             }
             AdminRequest::MessageDrop { function_type, id } => {
@@ -201,7 +204,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let found = self.letters().find(letters)?;
         let count = found.len() as u64;
         for key in found {
-            if let Some(dead) = self.read_dead_letter(&key)? {
+            if let Some(dead) = self.letters().read(&key)? {
                 self.connectors.forget_refusals(&key);
                 self.dead_letters.remove(now, key, &dead, &mut self.storage, &mut self.epochs);
             }
@@ -249,7 +252,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             WorkerStatus {
                 queues,
                 worker: self.config.index.0,
-                failed_questions: self.failed_questions(),
+                failed_questions: self.connectors.failed_questions(),
                 working_epoch: self.epochs.working().0,
                 committed_epoch: self.epochs.committed().0,
                 memory_bytes: self.memory_used() as u64,
@@ -265,7 +268,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     .catch_up()
                     .is_some_and(|it| it.holds_any(now, &self.timers, &self.connectors)),
                 messages_unbound: unbound.into_iter().collect(),
-                too_large: self.too_large_status(),
+                too_large: self.too_large.status(&self.instances),
                 dead_letters: self.dead_letters.count(),
                 dead_letter_piles: self.dead_letters.status(&self.storage),
                 addresses_retrying: retrying,
@@ -312,7 +315,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         // The result of a call in flight is based on the old state, and would overwrite this change.
         self.offload.discard_response(index);
         self.remote.outdate(index);
-        self.look_again(index);
+        self.too_large.look_again(index, &mut self.instances);
         self.journal.outdate_baselines();
         let has_room = self.lifecycle.is_at_rest() || self.fits(0);
         let mut deletes = Deletes::default();
@@ -351,7 +354,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             // The dead letter may be gone: an earlier retry in this loop may have failed at once, and its new
             // dead letter may have displaced this one.
-            let Some(dead) = self.read_dead_letter(&key)? else { continue };
+            let Some(dead) = self.letters().read(&key)? else { continue };
             let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(&key) else { continue };
             let Some(target) = address_of(function_type, id) else { continue };
             let is_record = *target.function_type() == SESSION_TYPE;
@@ -409,17 +412,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(AdminReply::State { entries: before, next: None })
     }
 
-    /// Answers with all entries of a state, unless they are too many for the worker's memory.
-    fn read_state(&self, now: Instant, state: [&str; 3]) -> Result<AdminReply, String> {
-        let name = state[2];
-        let most = self.account.limit() / size_of::<StateEntry>();
-        let entries = self.search(now).entries(state, most + 1)?;
-        if entries.len() > most {
-            return Err(format!("`{name}` has more than {most} entries: read it with `fogfun state list`"));
-        }
-        Ok(AdminReply::State { entries, next: None })
-    }
-
     /// Sends an operator's message to a function. It is refused whenever the node would not accept a record.
     fn send_test_message(
         &mut self,
@@ -472,7 +464,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     ) -> Result<AdminReply, String> {
         let mut count = 0;
         let mut unread = None;
-        for (index, _) in self.mailboxes(function_type, id)? {
+        for (index, _) in self.instances.mailboxes(function_type, id)? {
             while count == 0 || !self.epochs.is_full() {
                 match self.drop_first(now, index) {
                     Ok(true) => count += 1,
@@ -497,7 +489,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// limit or there is no room for more dead letters.
     fn set_aside_failing(&mut self, now: Instant, function_type: &str) -> Result<AdminReply, String> {
         let mut count = 0;
-        for (index, _) in self.mailboxes(function_type, None)? {
+        for (index, _) in self.instances.mailboxes(function_type, None)? {
             let Instance { address, mailbox, group, .. } = self.instances.at(index);
             if !self.dead_letters.has_room(address.function_type()) {
                 if count > 0 {
@@ -536,7 +528,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         mailbox.end_overtaking();
         self.remote.drop_batch(index, &mut self.instances);
         self.offload.discard_response(index);
-        self.look_again(index);
+        self.too_large.look_again(index, &mut self.instances);
         self.consume_first(now, index);
         let instance = self.instances.at(index);
         instance.mailbox.forget_first();
@@ -544,17 +536,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.instances.set_status(index, Status::Idle);
         }
         Ok(true)
-    }
-
-    /// The matching instances that have messages, with the number of them.
-    fn mailboxes(&self, function_type: &str, id: Option<&str>) -> Result<Vec<(InstanceIndex, u64)>, String> {
-        let function_type = TypeName::parse(function_type).map_err(|error| error.to_string())?;
-        let matching = self.instances.iter().filter(|(_, Instance { address, mailbox, .. })| {
-            *address.function_type() == function_type
-                && id.is_none_or(|id| id == address.id())
-                && !mailbox.is_empty()
-        });
-        Ok(matching.map(|(index, instance)| (index, instance.mailbox.count())).collect())
     }
 
     /// Answers a request, and reports which of the requested key groups are left out because they are
@@ -608,10 +589,18 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn letters(&self) -> Letters<'_, B> {
         Letters { storage: &self.storage, application: &*self.config.application }
     }
+}
 
-    fn read_dead_letter(&self, key: &[u8]) -> Result<Option<DeadLetter>, String> {
-        let value = self.storage.read(key).map_err(|error| error.to_string())?;
-        Ok(value.and_then(|value| decode_dead_letter(&value)))
+impl Instances {
+    /// The matching instances that have messages, with the number of them.
+    fn mailboxes(&self, function_type: &str, id: Option<&str>) -> Result<Vec<(InstanceIndex, u64)>, String> {
+        let function_type = TypeName::parse(function_type).map_err(|error| error.to_string())?;
+        let matching = self.iter().filter(|(_, Instance { address, mailbox, .. })| {
+            *address.function_type() == function_type
+                && id.is_none_or(|id| id == address.id())
+                && !mailbox.is_empty()
+        });
+        Ok(matching.map(|(index, instance)| (index, instance.mailbox.count())).collect())
     }
 }
 

@@ -23,8 +23,9 @@ use fogfun_core::function::effects::Effects;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::Address;
 
-use super::instances::{INSTANCE_BYTES, InstanceIndex, Status};
-use super::memory::{Share, Stage};
+use super::channels::Channels;
+use super::instances::{INSTANCE_BYTES, InstanceIndex, Instances, Status};
+use super::memory::{Account, Share, Stage};
 use super::{Notes, SESSION_TYPE, Worker};
 
 #[derive(Default)]
@@ -51,6 +52,44 @@ impl Admission {
         self.vain_evictions = 0;
         self.consumed = self.consumed.saturating_add(messages).min(CONSUMED_MAX);
     }
+
+    /// Whether an invocation that consumes `envelopes` messages must wait, because its own messages would go
+    /// to idle ids while too many ids already have waiting messages.
+    #[inline]
+    pub(super) fn wakes_too_many(
+        &self,
+        index: InstanceIndex,
+        envelopes: u32,
+        effects: &Effects,
+        instances: &Instances,
+        channels: &Channels,
+        account: &Account,
+    ) -> bool {
+        if effects.messages.is_empty() || self.turn == Some(index) {
+            return false;
+        }
+        if woken_bytes(instances, channels) < account.share(Share::WaitingIdsMax) {
+            return false;
+        }
+        let Some(sender) = instances.peek(index) else { return false };
+        let is_finished = sender.mailbox.count() <= u64::from(envelopes);
+        let wakes = |target: &Address| {
+            if *target == sender.address { is_finished } else { may_be_idle(target, instances) }
+        };
+        let woken = effects.messages.iter().filter(|message| wakes(&message.target)).count();
+        woken > usize::from(is_finished)
+    }
+
+    /// The bytes by which a stuck worker may exceed its memory limit when it applies an invocation's effects.
+    #[inline]
+    pub(super) fn overdraft_bytes(&self) -> usize {
+        self.overdraft_bytes
+    }
+
+    fn is_turn_under_way(&self, instances: &Instances) -> bool {
+        let sender = self.turn.and_then(|index| instances.peek(index));
+        sender.is_some_and(|it| matches!(it.status(), Status::Queued | Status::Held | Status::Calling))
+    }
 }
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
@@ -60,7 +99,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         // memory limit, so that the timers of other functions still fire.
         let is_draining = self.is_finishing_work() || self.channels.unsent_count() > 0;
         let share = if is_draining { Share::WaitingIds } else { Share::WaitingIdsMax };
-        if self.woken_bytes() < self.account.share(share) {
+        if woken_bytes(&self.instances, &self.channels) < self.account.share(share) {
             return true;
         }
         // Above the limit, still admit one timer per `CONSUMED_PER_TIMER` consumed messages, so that a steady
@@ -74,36 +113,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Whether other workers must stop sending until fewer of this worker's ids have waiting messages.
     pub(super) fn is_full_of_ids(&self) -> bool {
-        self.has_most_waiting_ids() && self.is_finishing_work()
+        has_most_waiting_ids(&self.instances, &self.account) && self.is_finishing_work()
     }
 
-    /// Whether the next fold would free much memory, by evicting the instances that have no message.
-    pub(super) fn has_many_finished_ids(&self) -> bool {
-        let held = self.instances.held();
-        let needed_bytes = held.waiting_bytes + held.envelope_bytes + held.state_bytes;
-        self.instances.memory_bytes().saturating_sub(needed_bytes) > self.account.share(Share::WaitingIds)
-    }
-
-    /// Whether an invocation that consumes `envelopes` messages must wait, because its own messages would go
-    /// to idle ids while too many ids already have waiting messages.
-    #[inline]
-    pub(super) fn wakes_too_many(&self, index: InstanceIndex, envelopes: u32, effects: &Effects) -> bool {
-        if effects.messages.is_empty() || self.admission.turn == Some(index) {
-            return false;
-        }
-        if self.woken_bytes() < self.account.share(Share::WaitingIdsMax) {
-            return false;
-        }
-        let Some(sender) = self.instances.peek(index) else { return false };
-        let is_finished = sender.mailbox.count() <= u64::from(envelopes);
-        let wakes = |target: &Address| {
-            if *target == sender.address { is_finished } else { self.may_be_idle(target) }
-        };
-        let woken = effects.messages.iter().filter(|message| wakes(&message.target)).count();
-        woken > usize::from(is_finished)
-    }
-
-    /// Suspends an address whose effects [wake too many ids](Self::wakes_too_many).
+    /// Suspends an address whose effects [wake too many ids](Admission::wakes_too_many).
     pub(super) fn wait_for_fewer_ids(&mut self, index: InstanceIndex) {
         self.outputs.count(Counter::WaitedForMemory);
         self.instances.suspend(index, self.epochs.folded());
@@ -115,7 +128,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     #[inline]
     pub(super) fn balance_waiting_ids(&mut self) {
         if self.admission.overdraft_bytes > 0 {
-            self.admission.overdraft_bytes = self.admission.overdraft_bytes.min(self.excess_of_waiting_ids());
+            let excess = excess_of_waiting_ids(&self.instances, &self.account);
+            self.admission.overdraft_bytes = self.admission.overdraft_bytes.min(excess);
         }
         if !self.admission.senders.is_empty() && self.has_room_for_sender() {
             self.admission.turn = self.admission.senders.pop();
@@ -139,14 +153,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let awaited_bytes = self.instances.awaited_bytes().unwrap_or(0);
             let wanted =
                 (self.memory_used() + awaited_bytes).saturating_sub(self.account.stage(Stage::CloseIntake));
-            self.admission.overdraft_bytes = wanted.min(self.excess_of_waiting_ids());
+            self.admission.overdraft_bytes =
+                wanted.min(excess_of_waiting_ids(&self.instances, &self.account));
         }
-    }
-
-    /// The bytes by which a stuck worker may exceed its memory limit when it applies an invocation's effects.
-    #[inline]
-    pub(super) fn overdraft_bytes(&self) -> usize {
-        self.admission.overdraft_bytes
     }
 
     fn has_room_for_sender(&self) -> bool {
@@ -156,7 +165,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return false;
         }
         if self.is_finishing_work() {
-            return !self.has_most_waiting_ids() && !self.is_turn_under_way();
+            return !has_most_waiting_ids(&self.instances, &self.account)
+                && !self.admission.is_turn_under_way(&self.instances);
         }
         // Count the memory of waiting ids without the suspended senders, or those would wait for each other
         // forever. Any other id waits for its function, or for memory.
@@ -165,36 +175,36 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         of_others < self.account.stage(Stage::CloseIntake)
     }
 
-    fn is_turn_under_way(&self) -> bool {
-        let sender = self.admission.turn.and_then(|index| self.instances.peek(index));
-        sender.is_some_and(|it| matches!(it.status(), Status::Queued | Status::Held | Status::Calling))
-    }
-
-    /// Whether the address is a function with an empty mailbox, or a function on another worker.
-    fn may_be_idle(&self, address: &Address) -> bool {
-        let function_type = address.function_type();
-        *function_type != SESSION_TYPE
-            && *function_type != REPLY_TYPE
-            && !self.instances.has_messages(address)
-    }
-
-    /// The memory of the ids with waiting messages, and of the unsent messages for ids on other workers.
-    fn woken_bytes(&self) -> usize {
-        self.instances.held().waiting_bytes + self.channels.memory_bytes()
-    }
-
     fn is_finishing_work(&self) -> bool {
         self.instances.has_runnable()
             || self.remote.calls().in_flight() + self.offload.calls().in_flight() > 0
     }
+}
 
-    fn has_most_waiting_ids(&self) -> bool {
-        self.instances.held().waiting_bytes >= self.account.share(Share::WaitingIdsMax)
-    }
+/// Whether the next fold would free much memory, by evicting the instances that have no message.
+pub(super) fn has_many_finished_ids(instances: &Instances, account: &Account) -> bool {
+    let held = instances.held();
+    let needed_bytes = held.waiting_bytes + held.envelope_bytes + held.state_bytes;
+    instances.memory_bytes().saturating_sub(needed_bytes) > account.share(Share::WaitingIds)
+}
 
-    fn excess_of_waiting_ids(&self) -> usize {
-        self.instances.held().waiting_bytes.saturating_sub(self.account.share(Share::WaitingIds))
-    }
+fn excess_of_waiting_ids(instances: &Instances, account: &Account) -> usize {
+    instances.held().waiting_bytes.saturating_sub(account.share(Share::WaitingIds))
+}
+
+fn has_most_waiting_ids(instances: &Instances, account: &Account) -> bool {
+    instances.held().waiting_bytes >= account.share(Share::WaitingIdsMax)
+}
+
+/// The memory of the ids with waiting messages, and of the unsent messages for ids on other workers.
+fn woken_bytes(instances: &Instances, channels: &Channels) -> usize {
+    instances.held().waiting_bytes + channels.memory_bytes()
+}
+
+/// Whether the address is a function with an empty mailbox, or a function on another worker.
+fn may_be_idle(address: &Address, instances: &Instances) -> bool {
+    let function_type = address.function_type();
+    *function_type != SESSION_TYPE && *function_type != REPLY_TYPE && !instances.has_messages(address)
 }
 
 /// While too many ids have waiting messages, one due timer may fire per this many consumed messages. Timers

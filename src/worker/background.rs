@@ -8,10 +8,9 @@ use fogfun_core::connector::io::{ConnectorInput, Notice, WallClock};
 use fogfun_core::connector::moving::Phase;
 use fogfun_core::remote::method::pass_token;
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Key;
 
-use super::catch_up::{self, CatchUp};
+use super::catch_up;
 use super::channels::{credit_of, join};
 use super::connectors::relayed_timer;
 use super::delayed::{DelayedMessage, TimerKey};
@@ -84,18 +83,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Starts a catch-up, which holds timers back until the records from the downtime are handled. The very
-    /// first start of an application needs none.
-    pub(super) fn prepare_catch_up(&mut self, last_committed: Epoch) {
-        let mut catch_up = CatchUp::new(&self.config);
-        if let Some(catch_up) = catch_up.as_mut()
-            && last_committed != Epoch(0)
-        {
-            catch_up.begin();
-        }
-        self.lifecycle.run(catch_up);
-    }
-
     /// If the process was frozen past a timeout, starts a catch-up for the timers and notifies the
     /// connectors.
     #[inline]
@@ -113,7 +100,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.apply_hold(now);
         }
         if delay > LIVE_DELAY_MAX {
-            self.tell_frozen(now);
+            self.connectors.tell_frozen(now);
         }
     }
 

@@ -9,6 +9,7 @@ use fogfun_core::connector::MemoryUse;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 
+use super::admission::has_many_finished_ids;
 use super::instances::{InstanceIndex, Instances};
 use super::io::WorkerOutput;
 use super::memory::{IntakeChange, Share, Stage};
@@ -50,12 +51,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Whether an invocation's effects of this size fit below `Stage::Suspend`. The memory above that level
     /// is reserved for messages from other workers and for one remote call.
     pub(super) fn fits(&self, bytes: usize) -> bool {
-        self.memory_used() - self.overdraft_bytes() + bytes <= self.account.stage(Stage::Suspend)
+        self.memory_used() - self.admission.overdraft_bytes() + bytes <= self.account.stage(Stage::Suspend)
     }
 
     /// The largest effects that [fit](Self::fits).
     pub(super) fn room_for_effects(&self) -> usize {
-        self.account.stage(Stage::Suspend).saturating_sub(self.memory_used() - self.overdraft_bytes())
+        self.account
+            .stage(Stage::Suspend)
+            .saturating_sub(self.memory_used() - self.admission.overdraft_bytes())
     }
 
     /// Whether this worker may grant credit to the others: all that they could send must fit, and the worker
@@ -70,7 +73,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 if self.connectors.has_backlog() { self.storage.overlay().memory_bytes() } else { 0 };
             self.connectors.bytes().outbox + backlogs > self.account.share(Share::Messages)
         };
-        let can_shrink = || is_full_of_outbox() || self.has_many_finished_ids();
+        let can_shrink = || is_full_of_outbox() || has_many_finished_ids(&self.instances, &self.account);
         let fits = !self.is_above(Stage::WithholdCredit) || has_unsent && !can_shrink();
         fits && !self.is_full_of_messages() && !self.is_full_of_ids() && self.account.may_grant_credit()
     }

@@ -21,7 +21,7 @@ use fogfun_core::state::value::encode_envelope;
 use fogfun_core::value::message::Message;
 
 use super::channels::{credit_of, split};
-use super::connectors::ValueOutcome;
+use super::connectors::{ValueOutcome, follow_rename};
 use super::io::{ChannelItem, WorkerIndex};
 use super::mailbox::key_of;
 use super::memory::Share;
@@ -65,7 +65,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     let is_late = self.channels.receive_post(from);
                     self.receive(now, message, is_late);
                 }
-                ChannelItem::News(news) => self.send_news(now, news.0, news.1),
+                ChannelItem::News(news) => {
+                    self.connectors.send_news(now, news.0, news.1, &self.config, &mut self.channels)
+                }
                 ChannelItem::Barrier(epoch) if epoch == self.epochs.working() => {
                     self.cut(now, epoch, Some(from))
                 }
@@ -96,12 +98,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// has already cut, whose frame must then store it.
     fn receive(&mut self, now: Instant, mut message: Message, is_late: bool) {
         self.epochs.mark_deferrable(now);
-        self.follow_rename(&mut message);
+        follow_rename(&mut message, &mut self.timers, &self.storage);
         let group = message.target.key_group();
         if *message.target.function_type() == REPLY_TYPE {
             return self.deliver(now, group, message);
         }
-        let arrival = self.next_arrival_at(&message.target, group);
+        let arrival = self.connectors.next_arrival_at(&message.target, group, &mut self.storage);
         self.epochs.add_dirty(credit_of(&message) as usize);
         let (target, envelope) = split(message);
         if *target.function_type() == SESSION_TYPE {
@@ -110,7 +112,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             let outcome = self.deliver_to_connector(now, &target, envelope, Some(arrival));
             if is_late && outcome == ValueOutcome::Handled {
-                self.delete_late(&target, arrival);
+                self.connectors.delete_late(&target, arrival, &mut self.storage, &mut self.epochs);
             }
             return;
         }

@@ -74,7 +74,7 @@ use orphans::Orphan;
 use outflow::{Counts, Outflow};
 use per_connector::PerConnector;
 use questions::Failures;
-pub(super) use questions::OLDER_BOARD;
+pub(super) use questions::follow_rename;
 pub(super) use refused_results::TopicHash;
 pub(super) use stored_keys::StoredConnectors;
 
@@ -428,7 +428,7 @@ impl Connectors {
         self.may_have_backlog = false;
         self.growth = Growth::default();
         for group in &mut self.order_groups {
-            group.has_line = false;
+            group.on_backlogs_empty();
         }
     }
 
@@ -483,8 +483,7 @@ impl Connectors {
             outbox: sum.outbox - old.outbox + new.outbox,
         };
         if let Some(group) = slot.order_group {
-            let group = &mut self.order_groups[group];
-            group.outbox_bytes = group.outbox_bytes - old.outbox + new.outbox;
+            self.order_groups[group].on_outbox_resized(old.outbox, new.outbox);
         }
         slot.condition
     }
@@ -494,11 +493,11 @@ impl Connectors {
     fn has_outbox_room(&self, index: ConnectorIndex, outboxes_bytes: usize) -> bool {
         let bytes_max = self.outbox_bytes_max(outboxes_bytes);
         if let Some(group) = self.order_group(index) {
-            return group.outbox_bytes <= bytes_max;
+            return group.outbox_bytes() <= bytes_max;
         }
         let slot = &self.slots[index];
         // The egresses of a group divide its share while they are still separate.
-        let parts = slot.order_group.map_or(1, |group| self.order_groups[group].egresses);
+        let parts = slot.order_group.map_or(1, |group| self.order_groups[group].egresses());
         slot.current_condition().bytes.outbox <= bytes_max / parts && slot.room() > 0
     }
 

@@ -43,9 +43,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Invokes an instance with its first message.
     pub(crate) fn invoke_first(&mut self, now: Instant, index: InstanceIndex, effects: &mut Effects) {
         debug_assert_eq!(self.instances.at(index).status(), Status::Queued);
-        if !self.too_large.is_empty() {
-            self.too_large.remove(&index);
-        }
+        self.too_large.remove(index);
         if self.waits_for_repair(now, index) {
             return;
         }
@@ -235,7 +233,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Err(size) = self.config.limits.sizes.check_effects(bytes) {
             return Err(ApplyError::Failed(too_many_effects(size)));
         }
-        if self.wakes_too_many(index, envelopes, effects) {
+        if self.admission.wakes_too_many(
+            index,
+            envelopes,
+            effects,
+            &self.instances,
+            &self.channels,
+            &self.account,
+        ) {
             return Err(ApplyError::TooManyIds);
         }
         let deletes = self.prepare_clears(index, effects, bytes).map_err(ApplyError::Failed)?;
@@ -250,7 +255,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.admission.on_applied(index, envelopes);
         for answer in &unread {
-            self.report_unread(now, index, answer);
+            self.connectors.report_unread(now, &self.instances.at(index).address, answer, &mut self.outputs);
         }
         if self.journal.needs_entry(now) {
             self.journal.next_call().unread = unread;
@@ -267,7 +272,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             catch_up.on_call(self.instances.at(index), envelopes as usize, &mut self.channels);
         }
         self.apply_state(index, deletes, effects);
-        self.cancel_found(now, &own_timers);
+        self.timers.cancel_found(now, &own_timers, &mut self.epochs);
         if !cancellations.is_empty() {
             self.epochs.mark_dirty(now);
             self.instances.cancel_timers(cancellations);

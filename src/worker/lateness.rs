@@ -11,6 +11,7 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::TypeName;
 use fogfun_core::watch::Trend;
 
+use super::instances::Instances;
 use super::{Notes, Worker};
 
 #[derive(Default)]
@@ -50,7 +51,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
         let empty = |name: &'a str| (name, QueueStatus { name: name.to_owned(), ..QueueStatus::default() });
         let mut mailboxes: BTreeMap<_, _> = functions.map(empty).collect();
-        for (function_type, mut queue) in self.mailbox_status(now) {
+        for (function_type, mut queue) in mailbox_status(now, &self.instances) {
             // Due timers refill these mailboxes, so only the timers show whether the function catches up.
             if self.overtaking.has_lane(function_type) {
                 queue.is_behind &= timers.is_behind;
@@ -69,22 +70,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         queues
     }
 
-    /// Describes the mailboxes of each function that has messages.
-    fn mailbox_status(&self, now: Instant) -> impl Iterator<Item = (&TypeName, QueueStatus)> {
-        let mut mailboxes = ByFunction::default();
-        for (_, instance) in self.instances.iter() {
-            if let Some(since) = instance.mailbox.oldest_since() {
-                mailboxes.add(instance.address.function_type(), instance.mailbox.count(), since);
-            }
-        }
-        mailboxes.0.into_iter().filter_map(move |(name, (length, oldest))| {
-            let trend = self.instances.trend_of(name)?;
-            // Messages from before a restart count as waiting since this start.
-            let oldest = oldest.max(trend.began().unwrap_or(now));
-            Some((name, trend.status(now, (QueueKind::Mailboxes, name.as_str()), length, Some(oldest))))
-        })
-    }
-
     /// When the first timer was due, if it should have fired. A catch-up after a downtime and a move to Flink
     /// hold timers on purpose.
     #[inline]
@@ -101,4 +86,20 @@ impl<'a> ByFunction<'a> {
         *length += count;
         *oldest = since.min(*oldest);
     }
+}
+
+/// Describes the mailboxes of each function that has messages.
+fn mailbox_status(now: Instant, instances: &Instances) -> impl Iterator<Item = (&TypeName, QueueStatus)> {
+    let mut mailboxes = ByFunction::default();
+    for (_, instance) in instances.iter() {
+        if let Some(since) = instance.mailbox.oldest_since() {
+            mailboxes.add(instance.address.function_type(), instance.mailbox.count(), since);
+        }
+    }
+    mailboxes.0.into_iter().filter_map(move |(name, (length, oldest))| {
+        let trend = instances.trend_of(name)?;
+        // Messages from before a restart count as waiting since this start.
+        let oldest = oldest.max(trend.began().unwrap_or(now));
+        Some((name, trend.status(now, (QueueKind::Mailboxes, name.as_str()), length, Some(oldest))))
+    })
 }

@@ -25,6 +25,12 @@
 //! worker must do next. The worker knows no protocol: each ingress and egress is a
 //! [`Connector`](fogfun_core::connector::Connector).
 //!
+//! Connectors are the exception, because they do call back. `call_connector` takes a connector out of its
+//! slot, and lends it the whole worker as a [`WorkerApi`](fogfun_core::connector::WorkerApi). The connector
+//! may then route a record, or post a value to another connector, which is called in turn. A connector is
+//! never entered twice: a value for one that is being called goes to its backlog. So a method that may lend
+//! the worker belongs to [`Worker`], however few fields it names.
+//!
 //! Sources: Chandy and Lamport, "Distributed Snapshots" (1985); StateFun's feedback loop.
 
 #![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
@@ -83,12 +89,12 @@ mod table;
 mod tokens;
 mod too_large;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use admission::Admission;
 use channels::{Channels, split};
-use connectors::Connectors;
+use connectors::{Connectors, follow_rename};
 use dead_letters::DeadLetters;
 use delayed::Timers;
 use downtime::Downtime;
@@ -129,6 +135,7 @@ use recovery::Recovery;
 use remote::Remote;
 use serde::{Deserialize, Serialize};
 use storage::Storage;
+use too_large::OversizedIds;
 
 #[derive(Clone)]
 pub struct WorkerConfig {
@@ -259,9 +266,7 @@ pub struct Worker<B, N> {
     /// The addresses with a remote call in the working epoch whose reply is expected soon, so that the cut
     /// waits for it. Each is removed when its reply is applied.
     quick_calls: HashSet<InstanceIndex, FixedState>,
-    /// The addresses that wait for a higher size limit, each with the reason. Each is removed at its next
-    /// turn.
-    too_large: BTreeMap<InstanceIndex, String>,
+    too_large: OversizedIds,
     offload: Offload,
     journal: JournalBuffer,
     expiry: Expiry,
@@ -325,7 +330,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             dead_letters: DeadLetters::new(&config),
             remote: Remote::new(config.limits.calls_bytes),
             quick_calls: HashSet::default(),
-            too_large: BTreeMap::new(),
+            too_large: OversizedIds::default(),
             offload: Offload::default(),
             journal: JournalBuffer::new(config.placement.worker_count()),
             expiry: Expiry::default(),
@@ -378,7 +383,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.expiry.hurry(now);
             }
             self.open_connectors(now, &start, sessions, unfinished.connectors)?;
-            self.prepare_catch_up(start.epoch);
+            self.lifecycle.prepare_catch_up(start.epoch, &self.config);
             for (group, number, message) in unfinished.unsent {
                 self.epochs.delete(&Key::Unsent { group, number });
                 self.send(now, group, message);
@@ -394,7 +399,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.with_migrator(now, |migrator, parts| migrator.resume(parts));
         } else {
             self.lifecycle.rest();
-            self.count_records_at_rest(start.identity, unfinished.connectors);
+            self.connectors.count_records_at_rest(
+                start.identity,
+                unfinished.connectors,
+                &self.storage,
+                &self.config,
+            );
         }
         self.settle(now);
         Ok(())
@@ -540,7 +550,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Sends a message without marking the working epoch dirty, so that its commit can still be deferred. The
     /// cause of the message has marked it already.
     fn forward(&mut self, now: Instant, from: KeyGroup, mut message: Message) -> SendOutcome {
-        self.follow_rename(&mut message);
+        follow_rename(&mut message, &mut self.timers, &self.storage);
         if let Some(index) = self.instances.find(&message.target) {
             // An instance in memory belongs to one of this worker's groups, and is never a connector.
             let Instance { address, function, group, .. } = self.instances.at(index);
@@ -610,7 +620,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.release_waiting_egresses(now);
         self.flush_connectors(now);
         self.advance_backlogs(now);
-        self.report_outbox_loads(now);
+        self.connectors.report_outbox_loads(now, &self.config, &mut self.channels);
         self.balance_memory(now);
         self.observe_lateness(now);
         let has_room = !self.channels.is_empty() && self.has_room();
@@ -651,6 +661,10 @@ const REPLAYED: Epoch = Epoch(1);
 /// A placeholder for the working epoch's number until the cut. It exceeds every folded epoch, so data with
 /// this number is never evicted.
 const WORKING: Epoch = Epoch(u64::MAX);
+
+/// Why the worker refuses to use a feature that not all boards are known to support.
+const OLDER_BOARD: &str = "a board of the cluster runs an older FogFun, or has not connected \
+    since its upgrade: see `fogfun status`, and upgrade or remove that board";
 
 /// The stable index of a function.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -5,7 +5,9 @@
 //! finished.
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::state::epoch::Epoch;
 
+use super::WorkerConfig;
 use super::catch_up::{CatchUp, LiveTimers};
 use super::io::{Activity, WorkerOutput};
 use super::outputs::Outputs;
@@ -31,10 +33,6 @@ impl Lifecycle {
 
     pub(super) fn is_at_rest(&self) -> bool {
         self.is_at_rest
-    }
-
-    pub(super) fn run(&mut self, catch_up: Option<CatchUp>) {
-        self.catch_up = catch_up;
     }
 
     pub(super) fn catch_up(&self) -> Option<&CatchUp> {
@@ -88,6 +86,18 @@ impl Lifecycle {
             outputs.push(WorkerOutput::Stopped);
         }
         self.is_stopped = is_stopped;
+    }
+
+    /// Starts a catch-up, which holds timers back until the records from the downtime are handled. The very
+    /// first start of an application needs none.
+    pub(super) fn prepare_catch_up(&mut self, last_committed: Epoch, config: &WorkerConfig) {
+        let mut catch_up = CatchUp::new(config);
+        if let Some(catch_up) = catch_up.as_mut()
+            && last_committed != Epoch(0)
+        {
+            catch_up.begin();
+        }
+        self.catch_up = catch_up;
     }
 }
 

@@ -19,10 +19,11 @@ use fogfun_core::support::Feature;
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 
-use super::connectors::OLDER_BOARD;
+use super::epochs::Epochs;
 use super::instances::{Instance, InstanceIndex};
 use super::io::ShellRequest;
-use super::{Notes, Worker};
+use super::outputs::Outputs;
+use super::{Notes, OLDER_BOARD, Worker};
 
 /// The admin requests that wait for objects. The admin socket and the live web page limit their number.
 #[derive(Default)]
@@ -48,6 +49,44 @@ struct OpenMessage {
 impl OpenRequests {
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         self.0.iter().map(|request| request.deadline).min()
+    }
+
+    fn reply_if_complete(
+        &mut self,
+        now: Instant,
+        request: OpenRequest,
+        epochs: &mut Epochs,
+        outputs: &mut Outputs,
+    ) {
+        if !request.messages.is_empty() {
+            return self.0.push(request);
+        }
+        let reply = AdminReply::Objects { answers: request.answers };
+        outputs.promise(epochs.await_commit(now), ShellRequest::Admin { request: request.number, reply });
+    }
+
+    fn take_answer(
+        &mut self,
+        now: Instant,
+        answer: ObjectAnswer,
+        epochs: &mut Epochs,
+        outputs: &mut Outputs,
+    ) -> bool {
+        let is_it =
+            |message: &OpenMessage| message.arrival == answer.ticket && message.address.id() == answer.id;
+        let Some(position) = self.0.iter().position(|it| it.messages.iter().any(is_it)) else {
+            return false;
+        };
+        let mut request = self.0.swap_remove(position);
+        if !answer.is_deferred() {
+            request.messages.retain(|message| !is_it(message));
+            request.answers.push(answer);
+        } else if let Some(message) = request.messages.iter_mut().find(|message| is_it(message)) {
+            message.is_deferred = true;
+        }
+        epochs.mark_dirty(now);
+        self.reply_if_complete(now, request, epochs, outputs);
+        true
     }
 }
 
@@ -81,7 +120,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 }
             }
         }
-        self.reply_if_complete(now, request);
+        self.open_requests.reply_if_complete(now, request, &mut self.epochs, &mut self.outputs);
     }
 
     fn why_not_asked(&self, function_type: &TypeName, request: &ObjectRequest) -> Option<&'static str> {
@@ -142,7 +181,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     #[cold]
     pub(super) fn take_object_answer(&mut self, now: Instant, id: &str, json: &[u8]) {
         if let Ok(answer) = serde_json::from_slice::<ObjectAnswer>(json) {
-            self.take_answer(now, ObjectAnswer { id: id.to_owned(), ..answer });
+            let answer = ObjectAnswer { id: id.to_owned(), ..answer };
+            self.open_requests.take_answer(now, answer, &mut self.epochs, &mut self.outputs);
         }
     }
 
@@ -150,37 +190,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// waiting.
     pub(super) fn fail_built_in(&mut self, now: Instant, id: &str, arrival: u64, reason: &str) -> bool {
         let error = Some(reason.to_owned());
-        self.take_answer(
-            now,
-            ObjectAnswer { id: id.to_owned(), ticket: arrival, error, ..ObjectAnswer::default() },
-        )
-    }
-
-    fn take_answer(&mut self, now: Instant, answer: ObjectAnswer) -> bool {
-        let is_it =
-            |message: &OpenMessage| message.arrival == answer.ticket && message.address.id() == answer.id;
-        let Some(position) = self.open_requests.0.iter().position(|it| it.messages.iter().any(is_it)) else {
-            return false;
-        };
-        let mut request = self.open_requests.0.swap_remove(position);
-        if !answer.is_deferred() {
-            request.messages.retain(|message| !is_it(message));
-            request.answers.push(answer);
-        } else if let Some(message) = request.messages.iter_mut().find(|message| is_it(message)) {
-            message.is_deferred = true;
-        }
-        self.epochs.mark_dirty(now);
-        self.reply_if_complete(now, request);
-        true
-    }
-
-    fn reply_if_complete(&mut self, now: Instant, request: OpenRequest) {
-        if !request.messages.is_empty() {
-            return self.open_requests.0.push(request);
-        }
-        let reply = AdminReply::Objects { answers: request.answers };
-        self.outputs
-            .promise(self.epochs.await_commit(now), ShellRequest::Admin { request: request.number, reply });
+        let answer = ObjectAnswer { id: id.to_owned(), ticket: arrival, error, ..ObjectAnswer::default() };
+        self.open_requests.take_answer(now, answer, &mut self.epochs, &mut self.outputs)
     }
 
     pub(super) fn withdraw_late_requests(&mut self, now: Instant) {
@@ -202,7 +213,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 }
                 request.answers.push(answer);
             }
-            self.reply_if_complete(now, request);
+            self.open_requests.reply_if_complete(now, request, &mut self.epochs, &mut self.outputs);
         }
     }
 

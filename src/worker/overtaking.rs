@@ -22,8 +22,9 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::value::{Address, TypeName};
 
-use super::delayed::{DelayedMessage, TimerKey, entry_bytes};
-use super::memory::Share;
+use super::delayed::{DelayedMessage, TimerKey, Timers, entry_bytes};
+use super::memory::{Account, Share};
+use super::storage::Storage;
 use super::{Notes, Worker};
 
 #[derive(Default)]
@@ -88,6 +89,33 @@ impl Overtaking {
             LaneName::Of(function_type) => function_type == target.function_type(),
         }
     }
+
+    fn read_lane(
+        &self,
+        name: &LaneName,
+        from: &TimerKey,
+        until_ms: u64,
+        timers: &Timers,
+        storage: &Storage<impl BaseRead>,
+        account: &Account,
+    ) -> Result<Page, BaseError> {
+        let mut page = Page::default();
+        let mut visits = 0;
+        let mut bytes = 0;
+        timers.visit_from(storage.base(), from, &mut |timer, delayed| {
+            if timer.due_ms() > until_ms || visits == VISITS_MAX || bytes > account.page_bytes() {
+                page.next = Some(timer.clone());
+                return ControlFlow::Break(());
+            }
+            visits += 1;
+            if self.is_in_lane(name, &delayed.target) {
+                bytes += entry_bytes(timer, delayed);
+                page.timers.push((timer.clone(), delayed.clone()));
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(page)
+    }
 }
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
@@ -110,7 +138,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 continue;
             }
             if next.due_ms() <= until_ms {
-                let pause = match self.read_lane(&name, &next, until_ms) {
+                let Self { overtaking, timers, storage, account, .. } = self;
+                let pause = match overtaking.read_lane(&name, &next, until_ms, timers, storage, account) {
                     Ok(page) => {
                         self.fire_page(now, name, page);
                         SEARCH_PAUSE
@@ -132,25 +161,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         // This deletes the stored copy.
         self.timers.take_shown(timer, &delayed, &mut self.epochs);
         self.fire(now, timer, DelayedMessage { persisted: Epoch(0), ..delayed });
-    }
-
-    fn read_lane(&self, name: &LaneName, from: &TimerKey, until_ms: u64) -> Result<Page, BaseError> {
-        let mut page = Page::default();
-        let mut visits = 0;
-        let mut bytes = 0;
-        self.timers.visit_from(self.storage.base(), from, &mut |timer, delayed| {
-            if timer.due_ms() > until_ms || visits == VISITS_MAX || bytes > self.account.page_bytes() {
-                page.next = Some(timer.clone());
-                return ControlFlow::Break(());
-            }
-            visits += 1;
-            if self.overtaking.is_in_lane(name, &delayed.target) {
-                bytes += entry_bytes(timer, delayed);
-                page.timers.push((timer.clone(), delayed.clone()));
-            }
-            ControlFlow::Continue(())
-        })?;
-        Ok(page)
     }
 
     fn fire_page(&mut self, now: Instant, name: LaneName, page: Page) {

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use embassy_time::Instant;
 use fogfun_core::admin::objects::ANNOUNCE_TYPENAME;
-use fogfun_core::connector::REPLY_TYPE;
+use fogfun_core::connector::{Decoded, REPLY_TYPE};
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, StateAccess};
 use fogfun_core::journal::{
     Baseline, Call, EARLIER_VALUES_MAX, Effect, Event, Outcome, Output, Refusal, SentMessage,
@@ -16,11 +16,11 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use fogfun_core::value::message::{EgressRecord, Message};
 
+use super::Notes;
 use super::admin::Search;
 use super::call_context::CallContext;
 use super::instances::Instance;
-use super::journal_buffer::NextCall;
-use super::{Notes, Worker};
+use super::journal_buffer::{JournalBuffer, NextCall};
 
 /// The most bytes of states in a baseline, the journal's snapshot of an address (chosen: an address with this
 /// much state writes 12 MB a day).
@@ -222,7 +222,7 @@ impl<B: BaseRead> CallContext<'_, B> {
     }
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl JournalBuffer {
     /// Records that an ingress did not deliver a record to these addresses.
     #[inline(never)]
     pub(super) fn record_refusal(
@@ -232,16 +232,37 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         record: &Envelope,
         refusal: Refusal,
         reason: &str,
+        notes: &impl Notes,
     ) {
-        let unix_ms = self.notes.wall_ms_of_call(now);
+        let unix_ms = notes.wall_ms_of_call(now);
         for address in addressees {
-            if self.journal.is_recording(now) {
+            if self.is_recording(now) {
                 let call = Call::refused(address, record.clone(), unix_ms * 1000, refusal, reason);
-                self.journal.write(now, unix_ms, Event::Call(call));
-            } else if self.journal.needs_entry(now) {
-                self.journal.begin_gap(now, unix_ms);
+                self.write(now, unix_ms, Event::Call(call));
+            } else if self.needs_entry(now) {
+                self.begin_gap(now, unix_ms);
             }
         }
+    }
+
+    #[cold]
+    pub(super) fn note_repeat(
+        &mut self,
+        now: Instant,
+        Decoded { targets, id, value, headers, .. }: Decoded<'_>,
+        notes: &impl Notes,
+    ) {
+        let Some(id) = id else { return };
+        let addressees = targets.iter().filter_map(|target| Address::new(target.clone(), &id).ok()).collect();
+        let record = Envelope { caller: None, value, headers };
+        self.record_refusal(
+            now,
+            addressees,
+            &record,
+            Refusal::Ignored,
+            "its message id was seen before",
+            notes,
+        );
     }
 }
 

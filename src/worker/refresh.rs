@@ -12,44 +12,51 @@ use fogfun_core::limits::Limit;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::key::{Key, Kind, listener_key};
 use fogfun_core::state::value::{decode_remembered, encode_remembered};
-use fogfun_core::support::Feature;
+use fogfun_core::support::{Feature, Features};
 
-use super::connectors::OLDER_BOARD;
-use super::{Notes, Worker};
+use super::OLDER_BOARD;
+use super::epochs::Epochs;
+use super::storage::Storage;
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
-    pub(super) fn read_entity_settings(&self) -> Result<AdminReply, String> {
-        if !self.connectors.features().has(Feature::Announcements) {
-            return Err(OLDER_BOARD.to_owned());
+pub(super) fn read_entity_settings(
+    features: Features,
+    storage: &Storage<impl BaseRead>,
+) -> Result<AdminReply, String> {
+    if !features.has(Feature::Announcements) {
+        return Err(OLDER_BOARD.to_owned());
+    }
+    let stored = storage.read(&SETTINGS_KEY.to_vec()).map_err(|error| error.to_string())?;
+    let (_, json) = decode_remembered(stored.as_deref().unwrap_or_default());
+    Ok(AdminReply::EntitySettings { json: String::from_utf8_lossy(json).into_owned() })
+}
+
+pub(super) fn write_entity_settings(
+    now: Instant,
+    json: &str,
+    storage: &mut Storage<impl BaseRead>,
+    epochs: &mut Epochs,
+) -> AdminReply {
+    epochs.mark_dirty(now);
+    epochs.add_dirty(json.len());
+    storage.write(SETTINGS_KEY.to_vec(), Some(encode_remembered(NEVER_MS, json.as_bytes())));
+    AdminReply::Done { count: 1 }
+}
+
+pub(super) fn list_retained(after: &[u8], storage: &Storage<impl BaseRead>) -> Result<AdminReply, String> {
+    let mut records = Vec::new();
+    let mut bytes = 0;
+    let mut next = None;
+    let scanned = storage.scan(&listener_key(Kind::Retained, &[]), after, &mut |key, value| {
+        records.push(BASE64_STANDARD.encode(value));
+        bytes += value.len();
+        if bytes < PAGE_BYTES.get() {
+            return ControlFlow::Continue(());
         }
-        let stored = self.storage.read(&SETTINGS_KEY.to_vec()).map_err(|error| error.to_string())?;
-        let (_, json) = decode_remembered(stored.as_deref().unwrap_or_default());
-        Ok(AdminReply::EntitySettings { json: String::from_utf8_lossy(json).into_owned() })
-    }
-
-    pub(super) fn write_entity_settings(&mut self, now: Instant, json: &str) -> AdminReply {
-        self.epochs.mark_dirty(now);
-        self.epochs.add_dirty(json.len());
-        self.storage.write(SETTINGS_KEY.to_vec(), Some(encode_remembered(NEVER_MS, json.as_bytes())));
-        AdminReply::Done { count: 1 }
-    }
-
-    pub(super) fn list_retained(&self, after: &[u8]) -> Result<AdminReply, String> {
-        let mut records = Vec::new();
-        let mut bytes = 0;
-        let mut next = None;
-        let scanned = self.storage.scan(&listener_key(Kind::Retained, &[]), after, &mut |key, value| {
-            records.push(BASE64_STANDARD.encode(value));
-            bytes += value.len();
-            if bytes < PAGE_BYTES.get() {
-                return ControlFlow::Continue(());
-            }
-            next = Some(hex::encode(key));
-            ControlFlow::Break(())
-        });
-        scanned.map_err(|error| error.to_string())?;
-        Ok(AdminReply::Retained { records, next })
-    }
+        next = Some(hex::encode(key));
+        ControlFlow::Break(())
+    });
+    scanned.map_err(|error| error.to_string())?;
+    Ok(AdminReply::Retained { records, next })
 }
 
 /// Earlier versions ignore this key, because no egress has its id.

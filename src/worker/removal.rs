@@ -11,8 +11,10 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::Address;
 
 use super::admin::Search;
-use super::delayed::{DelayedMessage, TimerKey};
+use super::delayed::{DelayedMessage, TimerKey, Timers};
+use super::epochs::Epochs;
 use super::instances::{InstanceIndex, is_forget};
+use super::storage::Storage;
 use super::{Notes, Worker};
 
 pub(super) type FoundTimers = Vec<(TimerKey, DelayedMessage)>;
@@ -51,24 +53,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 effects.mutations.push(Mutation { name: name.into(), change: Change::Clear });
             }
         }
-        self.own_timers(&address)
-    }
-
-    pub(super) fn cancel_found(&mut self, now: Instant, timers: &[(TimerKey, DelayedMessage)]) {
-        for (key, timer) in timers {
-            self.timers.take_shown(key, timer, &mut self.epochs);
-            self.epochs.mark_dirty(now);
-        }
+        self.timers.own_timers(&address, &self.storage)
     }
 
     /// Removes an id's data without calling its function. Returns the number of removed states and timers.
     pub(super) fn delete_object(&mut self, now: Instant, address: &Address) -> Result<u64, String> {
-        let timers = self.own_timers(address)?;
+        let timers = self.timers.own_timers(address, &self.storage)?;
         let names = Search::new(now, &self.storage, &self.instances).state_names(address)?;
         for name in &names {
             self.change_state(now, [address.function_type().as_str(), address.id(), name], Change::Clear)?;
         }
-        self.cancel_found(now, &timers);
+        self.timers.cancel_found(now, &timers, &mut self.epochs);
         let mut count = names.len() + timers.len();
         if let Some(index) = self.instances.find(address) {
             let mailbox = &self.instances.at(index).mailbox;
@@ -92,15 +87,28 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 "this timer is the timeout of an open question: wait for it, or remove the object".to_owned()
             );
         }
-        self.cancel_found(now, &timers);
+        self.timers.cancel_found(now, &timers, &mut self.epochs);
         self.journal.outdate_baselines();
         Ok(!timers.is_empty())
     }
+}
 
-    fn own_timers(&self, address: &Address) -> Result<FoundTimers, String> {
-        let mut timers =
-            self.timers.sent_by(self.storage.base(), address).map_err(|error| error.to_string())?;
+impl Timers {
+    fn own_timers(&self, address: &Address, storage: &Storage<impl BaseRead>) -> Result<FoundTimers, String> {
+        let mut timers = self.sent_by(storage.base(), address).map_err(|error| error.to_string())?;
         timers.retain(|(_, timer)| timer.target == *address);
         Ok(timers)
+    }
+
+    pub(super) fn cancel_found(
+        &mut self,
+        now: Instant,
+        timers: &[(TimerKey, DelayedMessage)],
+        epochs: &mut Epochs,
+    ) {
+        for (key, timer) in timers {
+            self.take_shown(key, timer, epochs);
+            epochs.mark_dirty(now);
+        }
     }
 }

@@ -14,8 +14,51 @@ use fogfun_core::admin::{AlarmKind, EventText, IdsTooLarge};
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::state::base::BaseRead;
 
-use super::instances::InstanceIndex;
+use super::instances::{InstanceIndex, Instances};
 use super::{Notes, Worker};
+
+/// The addresses that wait for a higher size limit, each with the reason. Each is removed at its next turn.
+#[derive(Default)]
+pub(super) struct OversizedIds {
+    reasons: BTreeMap<InstanceIndex, String>,
+}
+
+impl OversizedIds {
+    pub(super) fn insert(&mut self, index: InstanceIndex, reason: String) {
+        self.reasons.insert(index, reason);
+    }
+
+    #[inline]
+    pub(super) fn remove(&mut self, index: InstanceIndex) {
+        if !self.reasons.is_empty() {
+            self.reasons.remove(&index);
+        }
+    }
+
+    /// Ends the wait of an address whose states or messages the operator has changed.
+    pub(super) fn look_again(&self, index: InstanceIndex, instances: &mut Instances) {
+        if self.reasons.contains_key(&index) {
+            instances.retry(Instant::MAX, |waiting| waiting == index);
+        }
+    }
+
+    /// Counts the waiting ids of each function type, and gives one id and its reason as an example.
+    pub(super) fn status(&self, instances: &Instances) -> Vec<IdsTooLarge> {
+        let mut by_type = BTreeMap::new();
+        for (index, reason) in &self.reasons {
+            let Some(instance) = instances.peek(*index) else { continue };
+            let function_type = instance.address.function_type();
+            let waiting = by_type.entry(function_type).or_insert_with(|| IdsTooLarge {
+                function_type: function_type.to_string(),
+                ids: 0,
+                id: instance.address.id().to_owned(),
+                reason: reason.clone(),
+            });
+            waiting.ids += 1;
+        }
+        by_type.into_values().collect()
+    }
+}
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Makes an address wait if this turn has found a value that is too large, and returns whether it does.
@@ -39,13 +82,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.instances.wait_for_limit(index, now + LOOK_AGAIN_AFTER);
     }
 
-    /// Ends the wait of an address whose states or messages the operator has changed.
-    pub(super) fn look_again(&mut self, index: InstanceIndex) {
-        if self.too_large.contains_key(&index) {
-            self.instances.retry(Instant::MAX, |waiting| waiting == index);
-        }
-    }
-
     /// Applies the cluster's size limits. Calls in flight are repeated, because their requests were built
     /// with the old limits.
     pub(super) fn change_sizes(&mut self, sizes: SizeLimits) {
@@ -58,25 +94,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.remote.outdate(index);
                 self.offload.discard_response(index);
             }
-            self.instances.retry(Instant::MAX, |index| self.too_large.contains_key(&index));
+            self.instances.retry(Instant::MAX, |index| self.too_large.reasons.contains_key(&index));
         }
-    }
-
-    /// Counts the waiting ids of each function type, and gives one id and its reason as an example.
-    pub(super) fn too_large_status(&self) -> Vec<IdsTooLarge> {
-        let mut by_type = BTreeMap::new();
-        for (index, reason) in &self.too_large {
-            let Some(instance) = self.instances.peek(*index) else { continue };
-            let function_type = instance.address.function_type();
-            let waiting = by_type.entry(function_type).or_insert_with(|| IdsTooLarge {
-                function_type: function_type.to_string(),
-                ids: 0,
-                id: instance.address.id().to_owned(),
-                reason: reason.clone(),
-            });
-            waiting.ids += 1;
-        }
-        by_type.into_values().collect()
     }
 }
 

@@ -25,6 +25,7 @@ use crate::damage::unless_damaged;
 use crate::dead_letters::DeadLetters;
 use crate::instances::{Instance, Instances};
 use crate::journal_buffer::JournalBuffer;
+use crate::memory::Account;
 use crate::overlay::seek_with_newer;
 use crate::storage::Storage;
 
@@ -530,6 +531,17 @@ impl<'s, B: BaseRead> Search<'s, B> {
             });
         }
         found
+    }
+
+    /// Answers with all entries of a state, unless they are too many for the worker's memory.
+    pub(super) fn read_state(&self, state: [&str; 3], account: &Account) -> Result<AdminReply, String> {
+        let name = state[2];
+        let most = account.limit() / size_of::<StateEntry>();
+        let entries = self.entries(state, most + 1)?;
+        if entries.len() > most {
+            return Err(format!("`{name}` has more than {most} entries: read it with `fogfun state list`"));
+        }
+        Ok(AdminReply::State { entries, next: None })
     }
 }
 

@@ -112,6 +112,11 @@ impl<B: BaseRead> Letters<'_, B> {
         }
         Ok(())
     }
+
+    pub(super) fn read(&self, key: &[u8]) -> Result<Option<DeadLetter>, String> {
+        let value = self.storage.read(key).map_err(|error| error.to_string())?;
+        Ok(value.and_then(|value| decode_dead_letter(&value)))
+    }
 }
 
 /// A parsed filter for dead letters. `None` matches everything.

@@ -28,6 +28,7 @@ use fogfun_core::value::Address;
 use super::growth::LowWater;
 use super::held_senders::HeldSenders;
 use super::refused_results::{RefusedResults, TopicHash};
+use crate::epochs::Epochs;
 use crate::mailbox::key_of;
 use crate::storage::Storage;
 
@@ -80,6 +81,27 @@ impl BacklogRecord {
     /// Returns `None` unless the record is a refused result.
     pub(super) fn topic(&self) -> Option<TopicHash> {
         TopicHash::read(self.envelope.as_ref()?)
+    }
+
+    /// Deletes the key of a record that has left its backlog.
+    pub(super) fn delete(
+        &self,
+        now: Instant,
+        address: &Address,
+        storage: &mut Storage<impl BaseRead>,
+        epochs: &mut Epochs,
+    ) {
+        epochs.mark_dirty(now);
+        epochs.add_dirty(self.bytes + MOVED_BYTES);
+        // Keep the delete in memory only if a later read could find the record again. Usually later reads
+        // start after it, and the delete goes only into the frame.
+        let key = key_of(address, self.arrival);
+        match key.to_vec() {
+            bytes if self.topic().is_some() || storage.overlay().shadows(&bytes) => {
+                storage.write(bytes, None)
+            }
+            _ => epochs.delete(&key),
+        }
     }
 }
 

@@ -12,8 +12,10 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 
 use super::{Connectors, Slot};
+use crate::WorkerConfig;
+use crate::channels::Channels;
 use crate::io::{ConnectorIndex, WorkerIndex};
-use crate::{Notes, Worker};
+use crate::storage::Storage;
 
 /// The reports about a shared outbox on this worker to another worker, which has an expiring egress of it.
 pub(super) struct LoadReport {
@@ -44,45 +46,54 @@ impl Connectors {
         };
         owner.connector.as_ref().map_or(owner.reported_load, |connector| connector.outbox_load())
     }
-}
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Whether the first result of a backlog must stay there, and has a number up to `last`.
-    pub(super) fn first_would_leave_late(&mut self, now: Instant, index: ConnectorIndex, last: u64) -> bool {
-        let slot = &self.connectors.slots[index];
-        if !slot.has_expiring_backlog || self.connectors.outbox_load(slot).is_none() {
+    pub(super) fn first_would_leave_late(
+        &mut self,
+        now: Instant,
+        index: ConnectorIndex,
+        last: u64,
+        storage: &Storage<impl BaseRead>,
+    ) -> bool {
+        let slot = &self.slots[index];
+        if !slot.has_expiring_backlog || self.outbox_load(slot).is_none() {
             return false;
         }
 
-        let first = self.first_in_backlog(index, last);
-        first.is_some_and(|first| self.connectors.would_leave_late(now, index, &first))
+        let first = self.first_in_backlog(index, last, storage);
+        first.is_some_and(|first| self.would_leave_late(now, index, &first))
     }
 
     /// At a start, finds the workers that need the load of a shared outbox on this one.
-    pub(super) fn plan_load_reports(&mut self) {
+    pub(super) fn plan_load_reports(&mut self, config: &WorkerConfig) {
         let mut reports = Vec::<LoadReport>::new();
-        for egress in self.connectors.slots.indices() {
-            let slot = &self.connectors.slots[egress];
+        for egress in self.slots.indices() {
+            let slot = &self.slots[egress];
             if slot.has_expiring_backlog
-                && let Some(owner) = slot.outbox_owner.filter(|owner| self.connectors.is_open(*owner))
-                && let Some(worker) = self.other_worker_of(egress)
+                && let Some(owner) = slot.outbox_owner.filter(|owner| self.is_open(*owner))
+                && let Some(worker) = self.other_worker_of(egress, config)
                 && !reports.iter().any(|report| report.owner == owner && report.worker == worker)
             {
                 reports.push(LoadReport { owner, worker, egress, reported: None });
             }
         }
-        self.connectors.load_reports = reports;
+        self.load_reports = reports;
     }
 
     #[inline]
-    pub(crate) fn report_outbox_loads(&mut self, now: Instant) {
-        for position in 0..self.connectors.load_reports.len() {
-            let LoadReport { owner, egress, reported, .. } = self.connectors.load_reports[position];
-            if let Some(load) = self.connectors.outbox_load(&self.connectors.slots[owner])
+    pub(crate) fn report_outbox_loads(
+        &mut self,
+        now: Instant,
+        config: &WorkerConfig,
+        channels: &mut Channels,
+    ) {
+        for position in 0..self.load_reports.len() {
+            let LoadReport { owner, egress, reported, .. } = self.load_reports[position];
+            if let Some(load) = self.outbox_load(&self.slots[owner])
                 && reported != Some(load)
             {
-                self.connectors.load_reports[position].reported = Some(load);
-                self.send_news(now, egress, News::OutboxLoad { owner, load });
+                self.load_reports[position].reported = Some(load);
+                self.send_news(now, egress, News::OutboxLoad { owner, load }, config, channels);
             }
         }
     }

@@ -58,7 +58,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         let address = Address::new(SESSION_TYPE, name).map_err(|error| error.to_string())?;
         if let Some(index) = self.connectors.find_egress(name) {
-            self.check_may_answer(index)?;
+            self.connectors.check_may_answer(index)?;
         }
         self.epochs.mark_dirty(now);
         let dropped = match self.connectors.find_egress(name) {
@@ -142,13 +142,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 let refused = backlog.read_refused(&self.storage, of, from, page_bytes)?;
                 for (_, record) in refused.records {
                     backlog.remove(&record);
-                    self.delete_from_backlog(now, of, &record);
+                    record.delete(now, of, &mut self.storage, &mut self.epochs);
                 }
                 backlog.refused.end_read(refused.end);
             }
             for record in page {
                 backlog.remove(&record);
-                self.delete_from_backlog(now, of, &record);
+                record.delete(now, of, &mut self.storage, &mut self.epochs);
                 if let Some(envelope) = &record.envelope {
                     self.reject_question(now, of.key_group(), of, envelope, "the operator dropped it");
                 }

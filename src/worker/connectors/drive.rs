@@ -18,15 +18,17 @@ use fogfun_core::value::question::QUESTION_TYPENAME;
 use fogfun_core::value::request::REQUEST_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 
-use super::StoredConnectors;
 use super::backlog::Backlog;
 use super::listings::Parts;
 use super::records::{LentWorker, Via};
+use super::{Connectors, Slot, StoredConnectors};
 use crate::channels::join;
+use crate::epochs::Epochs;
 use crate::io::{ConnectorIndex, LeftBy, ShellRequest};
 use crate::mailbox::key_of;
 use crate::memory::Share;
-use crate::{Notes, Worker, WorkerStart};
+use crate::storage::Storage;
+use crate::{Notes, Worker, WorkerConfig, WorkerStart};
 
 /// What became of a value that was passed to a connector.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,7 +48,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         start: SessionStart,
         mut connectors: StoredConnectors,
     ) -> Result<(), BaseError> {
-        self.check_phase()?;
+        self.connectors.check_phase(&self.config)?;
         let module = &AllConfigs::from(self.config.application.connectors());
         // The stored entries, by the name under which connectors store their data. Each connector removes its
         // own entries when it opens.
@@ -80,7 +82,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     let request = SocketRequest::Reached { is_reached: false };
                     self.outputs.request(ShellRequest::Socket { connector: index, request });
                     if let Some(connector) = config.clone().open_without_storage(opening(stored, None)) {
-                        self.add_connector(index, connector, ids);
+                        self.connectors.add_connector(index, connector, ids, &self.config);
                     }
                     continue;
                 }
@@ -98,31 +100,22 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 if config.skips_message_ids() {
                     self.storage.skip_arrivals(group, seed);
                 }
-                self.recover_order(index);
+                self.connectors.recover_order(index, &self.storage);
             }
-            self.add_connector(index, config.clone().open(now, opening(stored, first_waiting)), ids);
+            self.connectors.add_connector(
+                index,
+                config.clone().open(now, opening(stored, first_waiting)),
+                ids,
+                &self.config,
+            );
         }
         for (name, rest) in homes.into_iter().filter(|(_, rest)| !rest.is_empty()) {
             self.connectors.kept.extend(self.config.application.retire(name, rest, node.identity).kept);
         }
 
         self.await_former_outboxes(now, module);
-        self.plan_load_reports();
+        self.connectors.plan_load_reports(&self.config);
         self.end_unnamed(now, node.identity, connectors)
-    }
-
-    fn add_connector(&mut self, index: ConnectorIndex, connector: Box<dyn Connector>, ids: MessageId) {
-        let slot = &mut self.connectors.slots[index];
-        slot.records = connector.unsent();
-        slot.connector = Some(connector);
-        slot.routers = self.config.application.make_routers(slot.config.name());
-        slot.ids = ids;
-        if let Some(home) = &slot.home {
-            self.connectors.by_name.entry(home.address.id().into()).or_insert(index);
-        }
-        self.connectors.open.push(index);
-        self.connectors.read_condition(index);
-        self.connectors.flush_later(index);
     }
 
     pub(crate) fn handle_left(&mut self, now: Instant, of: LeftBy) {
@@ -177,17 +170,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let slot = &self.connectors.slots[index];
             if is_committed && slot.is_idle() {
                 self.connectors.awake.put_to_sleep(index, slot.poll_timeout());
-            }
-        }
-    }
-
-    /// Tells the connectors that the process was frozen, so records in their sockets may be stale. It does
-    /// not flush them, because a schedule must first read the clock again.
-    pub(crate) fn tell_frozen(&mut self, now: Instant) {
-        for index in self.connectors.slots.indices() {
-            if let Some(connector) = &mut self.connectors.slots[index].connector {
-                self.connectors.awake.wake(index);
-                connector.handle_input(now, ConnectorInput::Notice(Notice::Frozen));
             }
         }
     }
@@ -251,7 +233,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                  name is running"
             ));
         };
-        self.check_may_answer(index)?;
+        self.connectors.check_may_answer(index)?;
         let is_found = self.call_connector(now, index, Via::SetAside, |egress, api| egress.set_aside(api));
         self.drive(now, index, |_, _| ());
         Ok(is_found.into())
@@ -333,7 +315,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         from: KeyGroup,
         envelope: Envelope,
     ) {
-        self.mark_value_for(now, index);
+        self.connectors.slots[index].mark_value_for(now, &mut self.epochs);
         let slot = &self.connectors.slots[index];
         match &slot.home {
             Some(home) if slot.connector.is_none() => {
@@ -341,7 +323,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             Some(home) => {
                 self.epochs.store_counter(home.key_group);
-                let arrival = self.next_arrival_of(index, home.key_group);
+                let arrival = self.connectors.next_arrival_of(index, home.key_group, &mut self.storage);
                 self.queue_value(now, index, arrival, envelope);
             }
             None => _ = self.send_value(now, index, 0, envelope, true),
@@ -358,18 +340,19 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         arrival: Option<u64>,
     ) -> ValueOutcome {
         let group = target.key_group();
-        let arrival = arrival.unwrap_or_else(|| self.next_arrival_at(target, group));
+        let arrival =
+            arrival.unwrap_or_else(|| self.connectors.next_arrival_at(target, group, &mut self.storage));
         self.epochs.store_counter(group);
 
         if let Some(index) = self.connectors.find(target.id()) {
-            self.mark_value_for(now, index);
+            self.connectors.slots[index].mark_value_for(now, &mut self.epochs);
             return self.queue_value(now, index, arrival, envelope);
         }
         self.epochs.mark_dirty(now);
         // A connector in a damaged key group is not opened.
         if !self.storage.is_sound(group) {
             match self.connectors.slots.position(|slot| slot.is_named(target.id())) {
-                Some(index) => self.push_backlog(index, arrival, &envelope),
+                Some(index) => self.connectors.push_backlog(index, arrival, &envelope, &mut self.storage),
                 // The module no longer declares this egress, so this is an unsent message that was resent at
                 // startup. Store it in the egress's backlog.
                 None => Backlog::default().push(&mut self.storage, target, arrival, &envelope),
@@ -384,17 +367,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             1,
         );
         ValueOutcome::Handled
-    }
-
-    /// Marks the working epoch as changed because a connector gets a value. For an ingress the change is
-    /// deferrable, because the ingress decides itself whether its record needs a prompt commit.
-    #[inline]
-    fn mark_value_for(&mut self, now: Instant, index: ConnectorIndex) {
-        if self.connectors.slots[index].is_ingress() {
-            self.epochs.mark_deferrable(now);
-        } else {
-            self.epochs.mark_dirty(now);
-        }
     }
 
     /// Passes a value to a connector or its backlog.
@@ -416,16 +388,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             || is_ingress && self.connectors.is_closed_by_move(index)
         {
             if is_ingress {
-                self.count_record(now, index);
+                self.connectors.slots[index].count_record(now, &mut self.outputs);
             }
-            self.push_backlog(index, arrival, &envelope);
+            self.connectors.push_backlog(index, arrival, &envelope, &mut self.storage);
             return ValueOutcome::InBacklog;
         } else if is_ingress {
             self.pass_to_ingress(now, index, Via::Peer, &envelope);
             return ValueOutcome::Handled;
         }
         if envelope.value.typename == REQUEST_TYPENAME
-            && let Err(reason) = self.check_request(index)
+            && let Err(reason) = self.connectors.check_request(index)
         {
             self.dead_letter_for(now, index, envelope, Reason::new(DeadLetterKind::NotPublishable, reason));
             return ValueOutcome::Handled;
@@ -445,12 +417,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if slot.orders_by_sender
             && self.connectors.holds_back(index, envelope.caller.as_ref(), outboxes_bytes)
         {
-            self.push_backlog(index, arrival, &envelope);
+            self.connectors.push_backlog(index, arrival, &envelope, &mut self.storage);
             return ValueOutcome::InBacklog;
         }
         let is_bounded = slot.shares_outbox() && !slot.is_separate() || slot.overflows_to_backlog();
         let must_wait = must_wait
-            || self.connectors.order_group(index).is_some_and(|group| group.has_line)
+            || self.connectors.order_group(index).is_some_and(|group| group.has_line())
             || self.connectors.would_leave_late(now, index, &envelope);
         let has_room = !must_wait && (!is_bounded || self.connectors.has_outbox_room(index, outboxes_bytes));
         if has_room && let Some(topic) = slot.held_topic(&envelope) {
@@ -526,7 +498,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 if self.connectors.slots[index].order_group.is_some() && SentAt::read(&envelope).is_none() {
                     SentAt { runtime_ms: now.as_millis(), unix_ms: None }.write(&mut envelope);
                 }
-                self.push_backlog(index, arrival, &envelope);
+                self.connectors.push_backlog(index, arrival, &envelope, &mut self.storage);
                 return ValueOutcome::InBacklog;
             }
         }
@@ -577,16 +549,68 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         ingresses.len() as u64
     }
+}
+
+impl Connectors {
+    fn add_connector(
+        &mut self,
+        index: ConnectorIndex,
+        connector: Box<dyn Connector>,
+        ids: MessageId,
+        config: &WorkerConfig,
+    ) {
+        let slot = &mut self.slots[index];
+        slot.records = connector.unsent();
+        slot.connector = Some(connector);
+        slot.routers = config.application.make_routers(slot.config.name());
+        slot.ids = ids;
+        if let Some(home) = &slot.home {
+            self.by_name.entry(home.address.id().into()).or_insert(index);
+        }
+        self.open.push(index);
+        self.read_condition(index);
+        self.flush_later(index);
+    }
+
+    /// Tells the connectors that the process was frozen, so records in their sockets may be stale. It does
+    /// not flush them, because a schedule must first read the clock again.
+    pub(crate) fn tell_frozen(&mut self, now: Instant) {
+        for index in self.slots.indices() {
+            if let Some(connector) = &mut self.slots[index].connector {
+                self.awake.wake(index);
+                connector.handle_input(now, ConnectorInput::Notice(Notice::Frozen));
+            }
+        }
+    }
 
     /// Deletes the copy of a connector's message that was stored because it arrived after this worker's cut.
     /// Call it if the connector took the message without putting it into its backlog.
-    pub(crate) fn delete_late(&mut self, target: &Address, arrival: u64) {
+    pub(crate) fn delete_late(
+        &self,
+        target: &Address,
+        arrival: u64,
+        storage: &mut Storage<impl BaseRead>,
+        epochs: &mut Epochs,
+    ) {
         let key = key_of(target, arrival);
-        if self.connectors.has_backlog() {
+        if self.has_backlog() {
             // The key may lie inside a backlog, whose reads must skip it until the delete is folded.
-            self.storage.write(key.to_vec(), None);
+            storage.write(key.to_vec(), None);
         } else {
-            self.epochs.delete(&key);
+            epochs.delete(&key);
+        }
+    }
+}
+
+impl Slot {
+    /// Marks the working epoch as changed because a connector gets a value. For an ingress the change is
+    /// deferrable, because the ingress decides itself whether its record needs a prompt commit.
+    #[inline]
+    fn mark_value_for(&self, now: Instant, epochs: &mut Epochs) {
+        if self.is_ingress() {
+            epochs.mark_deferrable(now);
+        } else {
+            epochs.mark_dirty(now);
         }
     }
 }

@@ -19,6 +19,7 @@ use fogfun_core::state::base::BaseRead;
 
 use super::Connectors;
 use crate::io::ConnectorIndex;
+use crate::storage::Storage;
 use crate::{Notes, Worker};
 
 /// An outbox on this worker for which egresses of other sessions wait.
@@ -38,7 +39,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.connectors.close_egress(egress, owner);
             }
 
-            if !waiting.is_empty() && self.other_worker_of(owner).is_none() {
+            if !waiting.is_empty() && self.connectors.other_worker_of(owner, &self.config).is_none() {
                 self.connectors.former_outboxes.push(FormerOutbox { owner, waiting, searched_length: None });
             }
         }
@@ -54,7 +55,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
 
         for mut outbox in std::mem::take(&mut self.connectors.former_outboxes) {
-            if !self.has_results_in_backlog(outbox.owner) {
+            if !self.connectors.has_results_in_backlog(outbox.owner, &self.storage) {
                 self.release_from(now, &mut outbox);
             }
             if !outbox.waiting.is_empty() {
@@ -75,17 +76,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
 
         for egress in finished {
-            self.send_news(now, egress, News::FormerOutboxSent { owner: outbox.owner });
+            self.connectors.send_news(
+                now,
+                egress,
+                News::FormerOutboxSent { owner: outbox.owner },
+                &self.config,
+                &mut self.channels,
+            );
         }
-    }
-
-    /// Whether results have yet to enter the outbox, because they were between two workers at the last cut.
-    fn has_results_in_backlog(&mut self, owner: ConnectorIndex) -> bool {
-        if !self.connectors.is_open(owner) {
-            return false;
-        }
-
-        self.first_in_backlog(owner, u64::MAX).is_some_and(|first| first.value.typename == RESULT_TYPENAME)
     }
 }
 
@@ -127,5 +125,15 @@ impl Connectors {
         slot.awaited_outboxes.retain(|owner| *owner != former_owner);
         slot.outflow.restart_measurement(now);
         self.read_condition(egress);
+    }
+
+    /// Whether results have yet to enter the outbox, because they were between two workers at the last cut.
+    fn has_results_in_backlog(&mut self, owner: ConnectorIndex, storage: &Storage<impl BaseRead>) -> bool {
+        if !self.is_open(owner) {
+            return false;
+        }
+
+        self.first_in_backlog(owner, u64::MAX, storage)
+            .is_some_and(|first| first.value.typename == RESULT_TYPENAME)
     }
 }

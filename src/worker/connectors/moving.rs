@@ -107,7 +107,7 @@ impl MoveState {
     }
 
     /// Passes a query of the gateway, which runs on this worker, to the workers that answer it.
-    fn ask(
+    pub(super) fn ask(
         &mut self,
         now: Instant,
         query: Query,

@@ -27,22 +27,24 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 
+use super::Connectors;
 use super::backlog::MOVED_BYTES;
-use super::growth::LowWater;
+use super::growth::{Level, LowWater};
 use crate::io::ConnectorIndex;
 use crate::memory::Share;
+use crate::storage::Storage;
 use crate::{Notes, SESSION_TYPE, Worker};
 
 #[derive(Default)]
 pub(super) struct OrderGroup {
     /// The number of its egresses, on all workers.
-    pub(super) egresses: usize,
+    egresses: usize,
     last_arrival: u64,
     /// Whether one of its backlogs may have a line.
-    pub(super) has_line: bool,
+    has_line: bool,
     /// The bytes that its egresses on this worker have in the shared outbox.
-    pub(super) outbox_bytes: usize,
-    pub(super) low_water: LowWater,
+    outbox_bytes: usize,
+    low_water: LowWater,
 }
 
 impl OrderGroup {
@@ -62,43 +64,40 @@ impl OrderGroup {
         let of_connectors = module.iter().map(|config| config.order_key().map(&mut join)).collect();
         (groups, of_connectors)
     }
+
+    pub(super) fn egresses(&self) -> usize {
+        self.egresses
+    }
+
+    #[inline]
+    pub(super) fn has_line(&self) -> bool {
+        self.has_line
+    }
+
+    pub(super) fn outbox_bytes(&self) -> usize {
+        self.outbox_bytes
+    }
+
+    pub(super) fn on_backlog_grown(&mut self) {
+        self.has_line = true;
+    }
+
+    pub(super) fn on_backlogs_empty(&mut self) {
+        self.has_line = false;
+    }
+
+    /// Accounts for a change in the bytes that one of its egresses has in the shared outbox.
+    pub(super) fn on_outbox_resized(&mut self, old_bytes: usize, new_bytes: usize) {
+        self.outbox_bytes = self.outbox_bytes - old_bytes + new_bytes;
+    }
+
+    /// Returns the bytes by which its backlogs have grown while they could drain.
+    pub(super) fn observe_backlogs(&mut self, level: Level) -> u64 {
+        self.low_water.observe(level)
+    }
 }
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// At a start, makes the new results of an egress's group follow those that the egress has stored.
-    pub(super) fn recover_order(&mut self, index: ConnectorIndex) {
-        let slot = &self.connectors.slots[index];
-        let Some(order_index) = slot.order_group else { return };
-        let order_group = &mut self.connectors.order_groups[order_index];
-        order_group.last_arrival =
-            order_group.last_arrival.max(self.storage.arrivals()[slot.home().key_group.index()]);
-        order_group.has_line |= slot.backlog.has_line();
-    }
-
-    /// Issues the arrival number of a message to a function or a connector.
-    #[inline]
-    pub(crate) fn next_arrival_at(&mut self, target: &Address, key_group: KeyGroup) -> u64 {
-        if !self.connectors.order_groups.is_empty()
-            && *target.function_type() == SESSION_TYPE
-            && let Some(index) = self.connectors.find(target.id())
-        {
-            return self.next_arrival_of(index, key_group);
-        }
-        self.storage.next_arrival(key_group)
-    }
-
-    /// Issues the arrival number of a value for a connector on this worker.
-    #[inline]
-    pub(super) fn next_arrival_of(&mut self, index: ConnectorIndex, key_group: KeyGroup) -> u64 {
-        let Some(order_index) = self.connectors.slots[index].order_group else {
-            return self.storage.next_arrival(key_group);
-        };
-        let order_group = &mut self.connectors.order_groups[order_index];
-        self.storage.restore_arrival(key_group, order_group.last_arrival);
-        order_group.last_arrival = self.storage.next_arrival(key_group);
-        order_group.last_arrival
-    }
-
     /// Moves a page of a group's oldest results to the shared outbox, if that has room.
     pub(super) fn refill_in_order(&mut self, now: Instant, order_index: usize) {
         let outbox_bytes = self.connectors.order_groups[order_index].outbox_bytes;
@@ -106,29 +105,32 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if outbox_bytes > bytes_max || !self.has_room_to_refill(outbox_bytes) {
             return;
         }
-        let merged = self.lines_of(order_index).filter(|&index| !self.connectors.slots[index].is_separate());
-        let mut heads: BinaryHeap<_> = merged.map(|index| self.head_of(index)).collect();
+        let merged = self
+            .connectors
+            .lines_of(order_index, &self.storage)
+            .filter(|&index| !self.connectors.slots[index].is_separate());
+        let mut heads: BinaryHeap<_> = merged.map(|index| self.connectors.head_of(index)).collect();
         let mut room = self.account.page_bytes();
         while room > 0
             && let Some(Reverse((_, index))) = heads.pop()
             && !self.connectors.slots[index].condition.is_closed
         {
             let last = heads.peek().map_or(u64::MAX, |Reverse((first, _))| *first);
-            if self.first_would_leave_late(now, index, last) {
+            if self.connectors.first_would_leave_late(now, index, last, &self.storage) {
                 break;
             }
             match self.refill_up_to(now, index, last, room) {
                 Ok(bytes) => room = room.saturating_sub(bytes),
                 Err(error) => {
-                    self.report_unreadable(index, error);
+                    self.connectors.slots[index].report_unreadable(error, &mut self.outputs);
                     continue;
                 }
             }
             if self.connectors.slots[index].backlog.has_line() {
-                heads.push(self.head_of(index));
+                heads.push(self.connectors.head_of(index));
             }
         }
-        let has_line = self.lines_of(order_index).next().is_some();
+        let has_line = self.connectors.lines_of(order_index, &self.storage).next().is_some();
         self.connectors.order_groups[order_index].has_line = has_line;
         self.flush_connectors(now);
     }
@@ -154,22 +156,72 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Some(next) = page.next {
             self.connectors.slots[index].backlog.skip_to(next);
         }
-        self.report_lost(index);
+        self.connectors.slots[index].report_lost(&mut self.outputs);
         Ok(bytes)
+    }
+}
+
+impl Connectors {
+    /// At a start, makes the new results of an egress's group follow those that the egress has stored.
+    pub(super) fn recover_order(&mut self, index: ConnectorIndex, storage: &Storage<impl BaseRead>) {
+        let slot = &self.slots[index];
+        let Some(order_index) = slot.order_group else { return };
+        let order_group = &mut self.order_groups[order_index];
+        order_group.last_arrival =
+            order_group.last_arrival.max(storage.arrivals()[slot.home().key_group.index()]);
+        order_group.has_line |= slot.backlog.has_line();
+    }
+
+    /// Issues the arrival number of a value for a connector on this worker.
+    #[inline]
+    pub(super) fn next_arrival_of(
+        &mut self,
+        index: ConnectorIndex,
+        key_group: KeyGroup,
+        storage: &mut Storage<impl BaseRead>,
+    ) -> u64 {
+        let Some(order_index) = self.slots[index].order_group else {
+            return storage.next_arrival(key_group);
+        };
+        let order_group = &mut self.order_groups[order_index];
+        storage.restore_arrival(key_group, order_group.last_arrival);
+        order_group.last_arrival = storage.next_arrival(key_group);
+        order_group.last_arrival
+    }
+
+    /// Issues the arrival number of a message to a function or a connector.
+    #[inline]
+    pub(crate) fn next_arrival_at(
+        &mut self,
+        target: &Address,
+        key_group: KeyGroup,
+        storage: &mut Storage<impl BaseRead>,
+    ) -> u64 {
+        if !self.order_groups.is_empty()
+            && *target.function_type() == SESSION_TYPE
+            && let Some(index) = self.find(target.id())
+        {
+            return self.next_arrival_of(index, key_group, storage);
+        }
+        storage.next_arrival(key_group)
     }
 
     /// The undamaged egresses of a group whose backlogs have a line.
-    fn lines_of(&self, order_index: usize) -> impl Iterator<Item = ConnectorIndex> {
-        self.connectors.awake.slots().iter().copied().filter(move |&index| {
-            let slot = &self.connectors.slots[index];
+    fn lines_of(
+        &self,
+        order_index: usize,
+        storage: &Storage<impl BaseRead>,
+    ) -> impl Iterator<Item = ConnectorIndex> {
+        self.awake.slots().iter().copied().filter(move |&index| {
+            let slot = &self.slots[index];
             slot.order_group == Some(order_index)
                 && slot.backlog.has_line()
-                && !self.storage.is_damaged(slot.home().key_group)
+                && !storage.is_damaged(slot.home().key_group)
         })
     }
 
     /// An egress's entry in the heap of a merge.
     fn head_of(&self, index: ConnectorIndex) -> Reverse<(u64, ConnectorIndex)> {
-        Reverse((self.connectors.slots[index].backlog.first(), index))
+        Reverse((self.slots[index].backlog.first(), index))
     }
 }

@@ -10,11 +10,12 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, group_of};
 use fogfun_core::value::key_group::KeyGroup;
 
-use super::StoredConnectors;
 use super::backlog::Backlog;
+use super::{Connectors, StoredConnectors};
 use crate::damage::unless_damaged;
 use crate::io::{Leaving, LeftBy, ShellRequest};
-use crate::{Notes, Worker};
+use crate::storage::Storage;
+use crate::{Notes, Worker, WorkerConfig};
 
 #[derive(Default)]
 pub(super) struct Orphan {
@@ -41,7 +42,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         identity: u64,
         connectors: StoredConnectors,
     ) -> Result<(), BaseError> {
-        let unnamed = self.retire_unnamed(identity, connectors)?;
+        let unnamed = self.connectors.retire_unnamed(identity, connectors, &self.storage, &self.config)?;
         if let Some(refusal) = self.connectors.refusal() {
             return Err(BaseError::Conflict(refusal));
         }
@@ -78,42 +79,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.end_session(now, Orphan { name: name.to_owned(), retired, ..Orphan::default() });
     }
 
-    /// Counts the records that wait for peers while the node is stopped. An offline command has no module, so
-    /// all stored sessions count as undeclared.
-    pub(crate) fn count_records_at_rest(&mut self, identity: u64, connectors: StoredConnectors) {
-        self.connectors.orphans =
-            self.retire_unnamed(identity, connectors).map_err(|error| error.to_string());
-    }
-
-    /// Reads the stored sessions that the module does not name.
-    fn retire_unnamed(
-        &mut self,
-        identity: u64,
-        mut connectors: StoredConnectors,
-    ) -> Result<Vec<Orphan>, BaseError> {
-        let groups = self.storage.groups(&[]);
-        let slots = &self.connectors.slots;
-        let is_named = |name: &str| slots.iter().any(|slot| slot.is_named(name));
-        let mut all = Vec::new();
-        for (name, stored) in connectors.take_unnamed(self.storage.base(), groups, is_named)? {
-            let mut outbox = Vec::new();
-            for (key, _) in &stored {
-                if let Some(Key::Outbox { incarnation, number, .. }) = Key::decode(key) {
-                    outbox.push((incarnation, number));
-                }
-            }
-            let mut retired = self.config.application.retire(&name, stored, identity);
-            self.connectors.kept.extend(retired.kept.take());
-            let backlog = match connectors.backlog_of(&name) {
-                Some(address) => unless_damaged(Backlog::recover(&self.storage, address))?
-                    .unwrap_or_else(|| Backlog::read_surviving(&self.storage, address)),
-                None => Backlog::default(),
-            };
-            all.push(Orphan { name, retired, outbox, backlog });
-        }
-        Ok(all)
-    }
-
     /// Ends a session, unless it has unsent records. Those are sent when the module declares the session
     /// again.
     pub(super) fn end_session(&mut self, now: Instant, orphan: Orphan) {
@@ -137,5 +102,51 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let of = LeftBy::Unnamed { key, value };
             self.outputs.request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
         }
+    }
+}
+
+impl Connectors {
+    /// Reads the stored sessions that the module does not name.
+    fn retire_unnamed(
+        &mut self,
+        identity: u64,
+        mut connectors: StoredConnectors,
+        storage: &Storage<impl BaseRead>,
+        config: &WorkerConfig,
+    ) -> Result<Vec<Orphan>, BaseError> {
+        let groups = storage.groups(&[]);
+        let slots = &self.slots;
+        let is_named = |name: &str| slots.iter().any(|slot| slot.is_named(name));
+        let mut all = Vec::new();
+        for (name, stored) in connectors.take_unnamed(storage.base(), groups, is_named)? {
+            let mut outbox = Vec::new();
+            for (key, _) in &stored {
+                if let Some(Key::Outbox { incarnation, number, .. }) = Key::decode(key) {
+                    outbox.push((incarnation, number));
+                }
+            }
+            let mut retired = config.application.retire(&name, stored, identity);
+            self.kept.extend(retired.kept.take());
+            let backlog = match connectors.backlog_of(&name) {
+                Some(address) => unless_damaged(Backlog::recover(storage, address))?
+                    .unwrap_or_else(|| Backlog::read_surviving(storage, address)),
+                None => Backlog::default(),
+            };
+            all.push(Orphan { name, retired, outbox, backlog });
+        }
+        Ok(all)
+    }
+
+    /// Counts the records that wait for peers while the node is stopped. An offline command has no module, so
+    /// all stored sessions count as undeclared.
+    pub(crate) fn count_records_at_rest(
+        &mut self,
+        identity: u64,
+        connectors: StoredConnectors,
+        storage: &Storage<impl BaseRead>,
+        config: &WorkerConfig,
+    ) {
+        self.orphans =
+            self.retire_unnamed(identity, connectors, storage, config).map_err(|error| error.to_string());
     }
 }

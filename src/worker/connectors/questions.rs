@@ -24,10 +24,13 @@ use fogfun_core::value::message::{Headers, Message};
 use fogfun_core::value::question::{ANSWER_TYPENAME, Question, RawAnswer};
 use fogfun_core::watch::Outcomes;
 
+use super::Connectors;
 use crate::channels::credit_of;
-use crate::instances::InstanceIndex;
+use crate::delayed::Timers;
 use crate::io::ConnectorIndex;
-use crate::{Notes, SESSION_TYPE, Worker};
+use crate::outputs::Outputs;
+use crate::storage::Storage;
+use crate::{Notes, OLDER_BOARD, SESSION_TYPE, Worker};
 
 /// The recent failures of questions (requests whose answer a function awaits), for `status`.
 #[derive(Default)]
@@ -69,7 +72,7 @@ impl Failures {
     }
 }
 
-impl super::Connectors {
+impl Connectors {
     #[cold]
     pub(crate) fn note_unanswered(&mut self, now: Instant, asked: &str, reason: &str) {
         self.failures.add(now, asked, QuestionFailure::Unanswered, reason, false);
@@ -94,40 +97,65 @@ impl super::Connectors {
             }
         }
     }
-}
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn failed_questions(&self) -> Vec<FailedQuestions> {
-        self.connectors.failures.recent.clone()
+        self.failures.recent.clone()
     }
 
     /// Checks that a function may send an `HttpRequest` to this egress: the egress must support it, and so
     /// must all boards of the cluster.
     #[cold]
     pub(super) fn check_request(&self, index: ConnectorIndex) -> Result<(), &'static str> {
-        if !self.connectors.slots[index].config.takes_requests() {
+        if !self.slots[index].config.takes_requests() {
             return Err("only an HTTP egress has named placeholders: send the plain value");
         }
-        if !self.connectors.features.has(Feature::Parameters) {
+        if !self.features.has(Feature::Parameters) {
             return Err(OLDER_BOARD);
         }
         Ok(())
     }
 
     fn check_question(&self, index: ConnectorIndex, question: &Envelope) -> Result<(), String> {
-        let config = &self.connectors.slots[index].config;
+        let config = &self.slots[index].config;
         if !config.answers_questions() {
             let name = config.name();
             return Err(format!("`{name}` gives no answers: it must be an HTTP egress with `answers: true`"));
         }
         let question = Question::for_egress(question.value.bytes()).map_err(|error| error.to_string())?;
         let needed = if question.request.has_parameters() { Feature::Parameters } else { Feature::Questions };
-        if !self.connectors.features.has(needed) {
+        if !self.features.has(needed) {
             return Err(OLDER_BOARD.to_owned());
         }
         Ok(())
     }
 
+    /// Refuses an operator's command that would make an egress answer open questions during a move to Flink,
+    /// because the states of the asking functions are in transit.
+    pub(super) fn check_may_answer(&self, index: ConnectorIndex) -> Result<(), String> {
+        if self.slots[index].config.answers_questions() && self.phase().closes_ingresses() {
+            return Err("the application is moving to Flink: wait until the move is complete".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Reports in the log and in `status` that `asker` could not read a question's answer.
+    #[cold]
+    pub(crate) fn report_unread(
+        &mut self,
+        now: Instant,
+        asker: &Address,
+        unread: &Unread,
+        outputs: &mut Outputs,
+    ) {
+        let Unread { asked, reason, .. } = unread;
+        let text = format!("could not read an answer from `{asked}`, so the question failed: {reason}");
+        let text = EventText::of_address(asker, &text);
+        outputs.event(AlarmKind::QuestionsFailing, text);
+        self.failures.add(now, asked, QuestionFailure::Unread, reason, false);
+    }
+}
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Passes a function's question to an egress, or answers it with a rejection if the egress cannot take
     /// it. `from` is a key group of this worker.
     #[cold]
@@ -139,7 +167,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         mut question: Envelope,
     ) {
         let config = &self.connectors.slots[index].config;
-        if let Err(reason) = self.check_question(index, &question)
+        if let Err(reason) = self.connectors.check_question(index, &question)
             && let Ok(egress) = Address::new(SESSION_TYPE, config.name().as_str())
             && self.reject_question(now, from, &egress, &question, &reason)
         {
@@ -205,58 +233,39 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.epochs.add_dirty(credit_of(&message) as usize);
         self.send(now, from, message);
     }
+}
 
-    /// Reports in the log and in `status` that the function at `index` could not read a question's answer.
-    #[cold]
-    pub(crate) fn report_unread(&mut self, now: Instant, index: InstanceIndex, unread: &Unread) {
-        let Unread { asked, reason, .. } = unread;
-        let text = format!("could not read an answer from `{asked}`, so the question failed: {reason}");
-        let text = EventText::of_address(&self.instances.at(index).address, &text);
-        self.outputs.event(AlarmKind::QuestionsFailing, text);
-        self.connectors.failures.add(now, asked, QuestionFailure::Unread, reason, false);
-    }
+#[cold]
+fn owner_of_timeout(
+    answer: &Message,
+    timers: &mut Timers,
+    storage: &Storage<impl BaseRead>,
+) -> Option<Address> {
+    let ticket = RawAnswer::ticket_of(&answer.argument)?;
+    // Strip the ticket's last part, which is the question's index within `ask_all`. The timer's token
+    // omits it.
+    let (ticket, _) = ticket.rsplit_once('.')?;
+    let token = format!("{TOKEN_PREFIX}{ticket}");
+    timers.recall(storage.base(), answer.target.id(), &token).ok()??.sender()
+}
 
-    /// Readdresses the answer to a question if the asking class was renamed meanwhile. The answer goes to the
-    /// class that holds the question's timeout timer.
-    ///
-    /// A question keeps the former type of a renamed asker, because the question's key depends on that type.
-    /// The rename has moved the timer to the new type. The timer is still found, because tokens belong to the
-    /// id.
-    #[inline]
-    pub(crate) fn follow_rename(&mut self, message: &mut Message) {
-        if message.argument.typename == ANSWER_TYPENAME
-            && let Some(asker) = self.owner_of_timeout(message)
-        {
-            message.target = asker;
-        }
-    }
-
-    #[cold]
-    fn owner_of_timeout(&mut self, answer: &Message) -> Option<Address> {
-        let ticket = RawAnswer::ticket_of(&answer.argument)?;
-        // Strip the ticket's last part, which is the question's index within `ask_all`. The timer's token
-        // omits it.
-        let (ticket, _) = ticket.rsplit_once('.')?;
-        let token = format!("{TOKEN_PREFIX}{ticket}");
-        self.timers.recall(self.storage.base(), answer.target.id(), &token).ok()??.sender()
-    }
-
-    /// Refuses an operator's command that would make an egress answer open questions during a move to Flink,
-    /// because the states of the asking functions are in transit.
-    pub(super) fn check_may_answer(&self, index: ConnectorIndex) -> Result<(), String> {
-        if self.connectors.slots[index].config.answers_questions()
-            && self.connectors.phase().closes_ingresses()
-        {
-            return Err("the application is moving to Flink: wait until the move is complete".to_owned());
-        }
-        Ok(())
+/// Readdresses the answer to a question if the asking class was renamed meanwhile. The answer goes to the
+/// class that holds the question's timeout timer.
+///
+/// A question keeps the former type of a renamed asker, because the question's key depends on that type.
+/// The rename has moved the timer to the new type. The timer is still found, because tokens belong to the
+/// id.
+#[inline]
+pub(crate) fn follow_rename(message: &mut Message, timers: &mut Timers, storage: &Storage<impl BaseRead>) {
+    if message.argument.typename == ANSWER_TYPENAME
+        && let Some(asker) = owner_of_timeout(message, timers, storage)
+    {
+        message.target = asker;
     }
 }
 
 /// The most entries in the list of failed questions. Chosen: more than `status` can usefully show.
 const FAILURES_MAX: usize = 16;
-pub(crate) const OLDER_BOARD: &str = "a board of the cluster runs an older FogFun, or has not connected \
-    since its upgrade: see `fogfun status`, and upgrade or remove that board";
 /// The shortest outage whose refusals are forgotten. Chosen: a shorter one cannot raise `mostly-refused` by
 /// itself, so the alarm then means that the service fails repeatedly.
 const OUTAGE_QUESTIONS_MIN: u64 = 10;

@@ -36,11 +36,13 @@ use fogfun_core::value::message::{Headers, IngressRecord, Message};
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::value::{Address, TypedValue};
 
-use super::Slot;
 use super::moving::relayed;
+use super::{Connectors, Slot};
 use crate::channels::credit_of;
 use crate::deduplication::DeduplicationEntry;
 use crate::io::{Broadcast, ConnectorIndex, Leaving, LeftBy, ShellRequest, WorkerOutput};
+use crate::outputs::Outputs;
+use crate::storage::Storage;
 use crate::{Notes, Worker};
 
 /// The `WorkerApi` that the connector at `index` uses to call back into the worker, for the length of one
@@ -100,7 +102,7 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
             envelope
         };
         match via {
-            Via::Peer => worker.count_record(now, index),
+            Via::Peer => worker.connectors.slots[index].count_record(now, &mut worker.outputs),
             Via::Retry { .. } => worker.outputs.count(Counter::RecordsIn),
             Via::Backlog { .. } | Via::SetAside => {}
         }
@@ -138,7 +140,7 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
         let envelope = stamped(&worker.notes);
         let arrival = worker.stored_arrival(group);
         worker.epochs.add_dirty(ACCEPTED_BYTES + envelope.value.bytes().len());
-        worker.push_backlog(index, arrival, &envelope);
+        worker.connectors.push_backlog(index, arrival, &envelope, &mut worker.storage);
     }
 
     fn offer(&mut self, record: Decoded<'_>) -> Taken {
@@ -156,7 +158,7 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
         match taken {
             Taken::Accepted => {
                 worker.epochs.mark_dirty(self.now);
-                worker.count_record(self.now, self.index);
+                worker.connectors.slots[self.index].count_record(self.now, &mut worker.outputs);
             }
             Taken::Refused(_) => worker.outputs.count(Counter::RecordsRefused),
             Taken::Repeated => {}
@@ -228,7 +230,8 @@ impl<B: BaseRead, N: Notes> SharedApi for LentWorker<'_, B, N> {
     }
 
     fn tell(&mut self, to: ConnectorIndex, news: News) {
-        self.worker.send_news(self.now, to, news);
+        let Worker { config, connectors, channels, .. } = &mut *self.worker;
+        connectors.send_news(self.now, to, news, config, channels);
     }
 
     fn features(&self) -> Features {
@@ -355,7 +358,8 @@ impl<B: BaseRead, N: Notes> PostApi for LentWorker<'_, B, N> {
 
 impl<B: BaseRead, N: Notes> GatewayApi for LentWorker<'_, B, N> {
     fn ask(&mut self, query: Query) {
-        self.worker.ask_about_move(self.now, query);
+        let Worker { config, connectors, channels, .. } = &mut *self.worker;
+        connectors.moving.ask(self.now, query, (config.index, config.placement), channels);
     }
 
     fn deliver(&mut self, message: Message) {
@@ -392,7 +396,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if !entry.insert(&message_id, remembered) {
                 self.remember(now, entry);
                 self.outputs.count(Counter::RecordsRepeated);
-                self.note_repeat(now, record);
+                self.journal.note_repeat(now, record, &self.notes);
                 return Ok(Taken::Repeated);
             }
             seen = Some(entry);
@@ -455,22 +459,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if addressees.is_empty() {
             addressees.push(slot.home().address.clone());
         }
-        self.record_refusal(now, addressees, undecoded, refusal, reason);
-    }
-
-    #[cold]
-    fn note_repeat(&mut self, now: Instant, Decoded { targets, id, value, headers, .. }: Decoded<'_>) {
-        let Some(id) = id else { return };
-        let addressees = targets.iter().filter_map(|target| Address::new(target.clone(), &id).ok()).collect();
-        let record = Envelope { caller: None, value, headers };
-        self.record_refusal(now, addressees, &record, Refusal::Ignored, "its message id was seen before");
-    }
-
-    pub(super) fn count_record(&mut self, now: Instant, index: ConnectorIndex) {
-        self.outputs.count(Counter::RecordsIn);
-        let slot = &mut self.connectors.slots[index];
-        slot.records += 1;
-        slot.outcomes.count(now, 1);
+        self.journal.record_refusal(now, addressees, undecoded, refusal, reason, &self.notes);
     }
 
     pub(super) fn dead_letter_for(
@@ -484,16 +473,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         slot.outcomes.refuse(now, 1, &reason.text);
         let target = slot.home().address.clone();
         self.dead_letter(now, &target, letter, reason, 1);
-    }
-
-    pub(super) fn push_backlog(&mut self, index: ConnectorIndex, arrival: u64, envelope: &Envelope) {
-        let slot = &mut self.connectors.slots[index];
-        let address = slot.home().address.clone();
-        slot.backlog.push(&mut self.storage, &address, arrival, envelope);
-        if let Some(group) = slot.order_group {
-            self.connectors.order_groups[group].has_line = true;
-        }
-        self.connectors.on_backlog_grown(index);
     }
 
     /// Issues a key group's next arrival number, and makes the working epoch store the group's counter, so
@@ -565,6 +544,30 @@ impl Slot {
                 .map_err(|error| Reason::new(DeadLetterKind::Router, format!("a router failed: {error}")))?;
         }
         Ok(())
+    }
+
+    pub(super) fn count_record(&mut self, now: Instant, outputs: &mut Outputs) {
+        outputs.count(Counter::RecordsIn);
+        self.records += 1;
+        self.outcomes.count(now, 1);
+    }
+}
+
+impl Connectors {
+    pub(super) fn push_backlog(
+        &mut self,
+        index: ConnectorIndex,
+        arrival: u64,
+        envelope: &Envelope,
+        storage: &mut Storage<impl BaseRead>,
+    ) {
+        let slot = &mut self.slots[index];
+        let address = slot.home().address.clone();
+        slot.backlog.push(storage, &address, arrival, envelope);
+        if let Some(group) = slot.order_group {
+            self.order_groups[group].on_backlog_grown();
+        }
+        self.on_backlog_grown(index);
     }
 }
 

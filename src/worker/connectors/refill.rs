@@ -10,15 +10,16 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 
-use super::backlog::{BacklogRecord, MOVED_BYTES};
+use super::backlog::BacklogRecord;
 use super::growth::Level;
 use super::held_senders::Room;
 use super::records::Via;
-use super::{Slot, TopicHash, expired_results};
+use super::{Connectors, Slot, TopicHash, expired_results};
 use crate::damage::unless_damaged;
 use crate::io::ConnectorIndex;
-use crate::mailbox::key_of;
 use crate::memory::{Share, Stage};
+use crate::outputs::Outputs;
+use crate::storage::Storage;
 use crate::{Notes, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
@@ -31,7 +32,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if !self.lifecycle.is_stopping() {
             self.refill_outboxes(now);
         }
-        let is_outrun = self.observe_backlogs(now) > self.account.stage(Stage::OpenIntake) as u64;
+        let grown_bytes = self.connectors.observe_backlogs(now, &self.storage);
+        let is_outrun = grown_bytes > self.account.stage(Stage::OpenIntake) as u64;
         let bytes = self.connectors.backlog_bytes();
         let bytes_max = self.connectors.backlog_bytes_max(self.config.limits.backlog_bytes_max);
         self.connectors.growth.observe(now, bytes, bytes_max);
@@ -51,59 +53,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 && !self.connectors.is_closed_by_move(index)
                 && let Err(error) = self.advance_backlog(now, index)
             {
-                self.report_unreadable(index, error);
+                self.connectors.slots[index].report_unreadable(error, &mut self.outputs);
             }
         }
         for group in 0..self.connectors.order_groups.len() {
-            if self.connectors.order_groups[group].has_line {
+            if self.connectors.order_groups[group].has_line() {
                 self.refill_in_order(now, group);
             }
-        }
-    }
-
-    /// Returns the most bytes by which a backlog or an order group has grown while it could drain.
-    fn observe_backlogs(&mut self, now: Instant) -> u64 {
-        let connectors = &mut self.connectors;
-        let is_sound = |slot: &Slot| !self.storage.is_damaged(slot.home().key_group);
-        let mut grown = 0;
-        for &index in connectors.awake.slots() {
-            let slot = &mut connectors.slots[index];
-            slot.observe_outflow(now);
-            if slot.order_group.is_none() && !slot.backlog.is_empty() {
-                let can_drain = is_sound(slot) && !slot.overflows_to_backlog();
-                let level = Level { bytes: slot.backlog.bytes_without_refused(), can_drain };
-                grown = grown.max(slot.backlog.low_water.observe(level));
-            }
-        }
-        for (number, group) in connectors.order_groups.iter_mut().enumerate() {
-            let mut level = Level { bytes: 0, can_drain: true };
-            let awake = connectors.awake.slots().iter().map(|&index| &connectors.slots[index]);
-            for slot in awake.filter(|slot| slot.order_group == Some(number) && is_sound(slot)) {
-                level.can_drain &= !slot.condition.is_away && !slot.condition.is_closed;
-                if !slot.has_expiring_backlog {
-                    level.bytes += slot.backlog.bytes_without_refused();
-                }
-            }
-            grown = grown.max(group.low_water.observe(level));
-        }
-        grown
-    }
-
-    /// Reports that a backlog cannot be read. Damage has an alarm of its own.
-    pub(super) fn report_unreadable(&mut self, index: ConnectorIndex, error: BaseError) {
-        if let Err(error) = unless_damaged::<()>(Err(error)) {
-            let text = EventText::about(self.connectors.slots[index].config.name(), &error.to_string());
-            self.outputs.event(AlarmKind::BacklogUnread, text);
-        }
-    }
-
-    /// Reports the records of a backlog that no read can find any more.
-    pub(super) fn report_lost(&mut self, index: ConnectorIndex) {
-        let slot = &mut self.connectors.slots[index];
-        if let lost @ 1.. = slot.backlog.take_lost() {
-            let reason = format!("storage has lost {}", wording::count(lost, "record"));
-            self.outputs
-                .event(AlarmKind::BacklogDamaged, EventText::about(slot.home().address.id(), &reason));
         }
     }
 
@@ -136,13 +92,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let is_line_due = self.connectors.slots[index].backlog.has_line()
             && self.connectors.has_outbox_room(index, outboxes_bytes)
             && self.connectors.held_due(index, outboxes_bytes).is_none()
-            && !self.first_would_leave_late(now, index, u64::MAX);
+            && !self.connectors.first_would_leave_late(now, index, u64::MAX, &self.storage);
         if is_line_due {
             self.refill_from_line(now, index)?;
         } else if held_due.is_none() {
             return Ok(());
         }
-        self.report_lost(index);
+        self.connectors.slots[index].report_lost(&mut self.outputs);
         let slot = &self.connectors.slots[index];
         if slot.orders_by_sender && slot.backlog.records() == records {
             self.connectors.read_again_at(now);
@@ -195,29 +151,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(())
     }
 
-    /// Returns the first record of a backlog, unless its number is above `last` or it is unreadable. A refill
-    /// reports the latter.
-    pub(super) fn first_in_backlog(&mut self, index: ConnectorIndex, last: u64) -> Option<Envelope> {
-        let slot = &mut self.connectors.slots[index];
-        let address = slot.home().address.clone();
-        slot.backlog.read_line_up_to(&self.storage, &address, last, 1).ok()?.records.pop()?.envelope
-    }
-
-    /// Deletes the key of a record that has left its backlog.
-    pub(super) fn delete_from_backlog(&mut self, now: Instant, address: &Address, record: &BacklogRecord) {
-        self.epochs.mark_dirty(now);
-        self.epochs.add_dirty(record.bytes + MOVED_BYTES);
-        // Keep the delete in memory only if a later read could find the record again. Usually later reads
-        // start after it, and the delete goes only into the frame.
-        let key = key_of(address, record.arrival);
-        match key.to_vec() {
-            bytes if record.topic().is_some() || self.storage.overlay().shadows(&bytes) => {
-                self.storage.write(bytes, None)
-            }
-            _ => self.epochs.delete(&key),
-        }
-    }
-
     /// Deletes a record from a backlog, and passes it to its connector. If the peer has refused an earlier
     /// result of the same topic, the record stays in the backlog behind that one.
     pub(super) fn move_to_outbox(
@@ -238,7 +171,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.hold(now, index, topic, arrival, envelope);
             return;
         }
-        self.delete_from_backlog(now, address, &record);
+        record.delete(now, address, &mut self.storage, &mut self.epochs);
         if is_retry && let Some(envelope) = &mut record.envelope {
             TopicHash::erase(envelope);
         }
@@ -255,6 +188,66 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 AlarmKind::BacklogDamaged,
                 EventText::about(address.id(), &format!("record {arrival} is damaged on storage")),
             ),
+        }
+    }
+}
+
+impl Connectors {
+    /// Returns the most bytes by which a backlog or an order group has grown while it could drain.
+    fn observe_backlogs(&mut self, now: Instant, storage: &Storage<impl BaseRead>) -> u64 {
+        let is_sound = |slot: &Slot| !storage.is_damaged(slot.home().key_group);
+        let mut grown = 0;
+        for &index in self.awake.slots() {
+            let slot = &mut self.slots[index];
+            slot.observe_outflow(now);
+            if slot.order_group.is_none() && !slot.backlog.is_empty() {
+                let can_drain = is_sound(slot) && !slot.overflows_to_backlog();
+                let level = Level { bytes: slot.backlog.bytes_without_refused(), can_drain };
+                grown = grown.max(slot.backlog.low_water.observe(level));
+            }
+        }
+        for (number, group) in self.order_groups.iter_mut().enumerate() {
+            let mut level = Level { bytes: 0, can_drain: true };
+            let awake = self.awake.slots().iter().map(|&index| &self.slots[index]);
+            for slot in awake.filter(|slot| slot.order_group == Some(number) && is_sound(slot)) {
+                level.can_drain &= !slot.condition.is_away && !slot.condition.is_closed;
+                if !slot.has_expiring_backlog {
+                    level.bytes += slot.backlog.bytes_without_refused();
+                }
+            }
+            grown = grown.max(group.observe_backlogs(level));
+        }
+        grown
+    }
+
+    /// Returns the first record of a backlog, unless its number is above `last` or it is unreadable. A refill
+    /// reports the latter.
+    pub(super) fn first_in_backlog(
+        &mut self,
+        index: ConnectorIndex,
+        last: u64,
+        storage: &Storage<impl BaseRead>,
+    ) -> Option<Envelope> {
+        let slot = &mut self.slots[index];
+        let address = slot.home().address.clone();
+        slot.backlog.read_line_up_to(storage, &address, last, 1).ok()?.records.pop()?.envelope
+    }
+}
+
+impl Slot {
+    /// Reports that a backlog cannot be read. Damage has an alarm of its own.
+    pub(super) fn report_unreadable(&self, error: BaseError, outputs: &mut Outputs) {
+        if let Err(error) = unless_damaged::<()>(Err(error)) {
+            let text = EventText::about(self.config.name(), &error.to_string());
+            outputs.event(AlarmKind::BacklogUnread, text);
+        }
+    }
+
+    /// Reports the records of a backlog that no read can find any more.
+    pub(super) fn report_lost(&mut self, outputs: &mut Outputs) {
+        if let lost @ 1.. = self.backlog.take_lost() {
+            let reason = format!("storage has lost {}", wording::count(lost, "record"));
+            outputs.event(AlarmKind::BacklogDamaged, EventText::about(self.home().address.id(), &reason));
         }
     }
 }

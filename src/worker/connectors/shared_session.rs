@@ -11,9 +11,10 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypedValue;
 
-use crate::channels::join;
+use super::Connectors;
+use crate::channels::{Channels, join};
 use crate::io::{ChannelItem, ConnectorIndex, WorkerIndex};
-use crate::{Notes, Worker};
+use crate::{Notes, Worker, WorkerConfig};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn post_at_once(
@@ -25,7 +26,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     ) {
         let envelope = Envelope { caller: None, value, headers: None };
         self.epochs.mark_dirty(now);
-        let Some(worker) = self.other_worker_of(to) else {
+        let Some(worker) = self.connectors.other_worker_of(to, &self.config) else {
             let from = self.connectors.slots[from].home().key_group;
             return self.pass_envelope(now, to, from, envelope);
         };
@@ -36,26 +37,39 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.channels.post(worker, join(receiver.home().address.clone(), envelope));
     }
+}
 
-    pub(crate) fn send_news(&mut self, now: Instant, to: ConnectorIndex, news: News) {
-        if let Some(worker) = self.other_worker_of(to) {
-            return self.channels.pass(worker, ChannelItem::News(Box::new((to, news))));
+impl Connectors {
+    pub(super) fn other_worker_of(
+        &self,
+        connector: ConnectorIndex,
+        config: &WorkerConfig,
+    ) -> Option<WorkerIndex> {
+        let worker = config.placement.owner(self.slots[connector].home().key_group);
+        (worker != config.index).then_some(worker)
+    }
+
+    pub(crate) fn send_news(
+        &mut self,
+        now: Instant,
+        to: ConnectorIndex,
+        news: News,
+        config: &WorkerConfig,
+        channels: &mut Channels,
+    ) {
+        if let Some(worker) = self.other_worker_of(to, config) {
+            return channels.pass(worker, ChannelItem::News(Box::new((to, news))));
         }
 
         match news {
-            News::OutboxLoad { owner, load } => self.connectors.slots[owner].reported_load = Some(load),
+            News::OutboxLoad { owner, load } => self.slots[owner].reported_load = Some(load),
             // The connector may not have been opened, because its key group is damaged.
-            _ if !self.connectors.runs_here(to) => {}
-            News::FormerOutboxSent { owner } => self.connectors.release_egress(now, to, owner),
+            _ if !self.runs_here(to) => {}
+            News::FormerOutboxSent { owner } => self.release_egress(now, to, owner),
             News::FormerSession { .. } | News::Session(_) => {
-                self.connectors.slots[to].news.push(news);
-                self.connectors.flush_later(to);
+                self.slots[to].news.push(news);
+                self.flush_later(to);
             }
         }
-    }
-
-    pub(super) fn other_worker_of(&self, connector: ConnectorIndex) -> Option<WorkerIndex> {
-        let worker = self.config.placement.owner(self.connectors.slots[connector].home().key_group);
-        (worker != self.config.index).then_some(worker)
     }
 }

@@ -12,29 +12,12 @@ use fogfun_core::value::question::QUESTION_TYPENAME;
 
 use super::{damage, read_page, relayed, unbound};
 use crate::channels::{credit_of, join, split};
+use crate::connectors::Connectors;
 use crate::instances::{Instance, InstanceIndex};
 use crate::io::{ChannelItem, MoveItem};
-use crate::{Notes, Worker};
+use crate::{Notes, Worker, WorkerConfig};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Refuses to start if the module cannot continue from the stored phase of the move.
-    pub(crate) fn check_phase(&self) -> Result<(), BaseError> {
-        let phase = self.connectors.phase();
-        if phase != Phase::Here && self.connectors.moving.gateway().is_none() {
-            return Err(BaseError::Conflict(NO_GATEWAY.to_owned()));
-        }
-        match self.config.application.why_not_on_flink() {
-            Some(why) if phase.has_left() => Err(BaseError::Conflict(format!("{HAS_MOVED}, and {why}"))),
-            _ => Ok(()),
-        }
-    }
-
-    /// Passes a query of the Flink gateway, which runs on this worker, to the workers that must answer it.
-    pub(crate) fn ask_about_move(&mut self, now: Instant, query: Query) {
-        let Self { config, connectors, channels, .. } = self;
-        connectors.moving.ask(now, query, (config.index, config.placement), channels);
-    }
-
     /// Handles the next queued item of a move to Flink: answers a query of the gateway, or passes a worker's
     /// report on to the gateway.
     pub(crate) fn advance_move(&mut self, now: Instant) {
@@ -119,5 +102,19 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return self.pass_question(now, egress, from, split(message).1);
         }
         self.pass_to_connector(now, egress, from, message.caller, message.argument);
+    }
+}
+
+impl Connectors {
+    /// Refuses to start if the module cannot continue from the stored phase of the move.
+    pub(crate) fn check_phase(&self, config: &WorkerConfig) -> Result<(), BaseError> {
+        let phase = self.phase();
+        if phase != Phase::Here && self.moving.gateway().is_none() {
+            return Err(BaseError::Conflict(NO_GATEWAY.to_owned()));
+        }
+        match config.application.why_not_on_flink() {
+            Some(why) if phase.has_left() => Err(BaseError::Conflict(format!("{HAS_MOVED}, and {why}"))),
+            _ => Ok(()),
+        }
     }
 }
