@@ -30,6 +30,7 @@ use super::instances::{Instance, InstanceIndex, Instances, Status};
 use super::io::ShellRequest;
 use super::memory::Stage;
 use super::states::Deletes;
+use super::task_error::TaskError;
 use super::{Notes, SESSION_TYPE, Worker, refresh};
 
 mod find;
@@ -56,9 +57,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.outputs.promise(awaited, ShellRequest::Admin { request, reply });
     }
 
-    fn answer(&mut self, now: Instant, question: AdminRequest) -> Result<AdminReply, String> {
+    fn answer(&mut self, now: Instant, question: AdminRequest) -> Result<AdminReply, TaskError> {
         if let Some(refusal) = self.connectors.phase().refusal(&question) {
-            return Err(refusal.to_owned());
+            return Err(TaskError::refused(refusal));
         }
         match question {
             AdminRequest::Status => Ok(AdminReply::Status(Box::new(self.status(now)?))),
@@ -87,7 +88,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             AdminRequest::Timers { function_type, id, after, entries_max } => {
                 let after = TimerKey::from_bytes(cursor(after)?);
                 let target = [function_type.as_deref(), id.as_deref()];
-                show::list_timers(now, &self.timers, self.storage.base(), target, &after, count(entries_max))
+                Ok(show::list_timers(
+                    now,
+                    &self.timers,
+                    self.storage.base(),
+                    target,
+                    &after,
+                    count(entries_max),
+                )?)
             }
             AdminRequest::StateGet { function_type, id, name } => {
                 self.search(now).read_state([&function_type, &id, &name], &self.account)
@@ -103,7 +111,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Ok(AdminReply::Done { count: 1 })
             }
             AdminRequest::Objects { function_type, .. } => {
-                Err(format!("`{function_type}` is not a function type"))
+                Err(TaskError::Refused(format!("`{function_type}` is not a function type")))
             }
             AdminRequest::EntitySettingsGet => {
                 refresh::read_entity_settings(self.connectors.features(), &self.storage)
@@ -111,7 +119,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             AdminRequest::EntitySettingsSet { json } => {
                 Ok(refresh::write_entity_settings(now, &json, &mut self.storage, &mut self.epochs))
             }
-            AdminRequest::RetainedList { after } => refresh::list_retained(&cursor(after)?, &self.storage),
+            AdminRequest::RetainedList { after } => {
+                Ok(refresh::list_retained(&cursor(after)?, &self.storage)?)
+            }
             AdminRequest::ObjectDelete { function_type, id } => {
                 Ok(AdminReply::Done { count: self.delete_object(now, &parse_address(&function_type, &id)?)? })
             }
@@ -128,7 +138,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Ok(AdminReply::Done { count: self.send_test_record(now, &topic, payload.as_bytes()) })
             }
             AdminRequest::Migrate { migration } => {
-                self.with_migrator(now, |migrator, parts| migrator.begin(parts, migration))?;
+                self.with_migrator(now, |migrator, parts| migrator.begin(parts, migration))
+                    .map_err(TaskError::Refused)?;
                 Ok(AdminReply::Migration { status: self.passes.migrator.latest().map(Box::new) })
             }
             AdminRequest::MigrationProgress => {
@@ -147,7 +158,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             AdminRequest::DeadLetterRetry { letters } => self.retry_dead_letters(now, &letters),
             AdminRequest::DeadLetterDrop { letters } => self.drop_dead_letters(now, &letters),
             AdminRequest::DeadLetterAdd { egress } => {
-                Ok(AdminReply::Done { count: self.set_aside(now, &egress)? })
+                Ok(AdminReply::Done { count: self.set_aside(now, &egress).map_err(TaskError::Refused)? })
             }
             AdminRequest::MessageCount { function_type, id: Some(egress) }
                 if function_type == SESSION_TYPE.as_str() =>
@@ -170,7 +181,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Ok(AdminReply::Done { count: self.connectors.count_queued(&name) })
             }
             AdminRequest::ClientQueueDrop { name } => {
-                Ok(AdminReply::Done { count: self.drop_queued(now, &name)? })
+                Ok(AdminReply::Done { count: self.drop_queued(now, &name).map_err(TaskError::Refused)? })
             }
             AdminRequest::MessageSetAside { function_type } => self.set_aside_failing(now, &function_type),
             AdminRequest::MessageSend { function_type, id, value } => {
@@ -178,20 +189,20 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             AdminRequest::Trigger { ingress, name } => match self.trigger(now, &ingress, name) {
                 true => Ok(AdminReply::Done { count: 1 }),
-                false => Err(format!("the ingress `{ingress}` is not running")),
+                false => Err(TaskError::Refused(format!("the ingress `{ingress}` is not running"))),
             },
             AdminRequest::AcceptDegraded | AdminRequest::Snapshot => {
-                Err("this request must go to the store, not to a worker".to_owned())
+                Err(TaskError::refused("this request must go to the store, not to a worker"))
             }
             AdminRequest::Recover
             | AdminRequest::AddBoards
             | AdminRequest::RemoveBoards { .. }
-            | AdminRequest::HandOver { .. } => Err("this board is not part of a cluster".to_owned()),
+            | AdminRequest::HandOver { .. } => Err(TaskError::refused("this board is not part of a cluster")),
         }
     }
 
     /// Reports what waits for one function type and id. The host adds its past calls from the journal file.
-    fn why(&self, now: Instant, address: Option<(String, String)>) -> Result<AdminReply, String> {
+    fn why(&self, now: Instant, address: Option<(String, String)>) -> Result<AdminReply, TaskError> {
         let mut calls = IdCalls { now_ms: now.as_millis(), ..IdCalls::default() };
         if let Some((function_type, id)) = address {
             let address = parse_address(&function_type, &id)?;
@@ -200,7 +211,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(AdminReply::Why(Box::new(calls)))
     }
 
-    fn drop_dead_letters(&mut self, now: Instant, letters: &DeadLetterFilter) -> Result<AdminReply, String> {
+    fn drop_dead_letters(
+        &mut self,
+        now: Instant,
+        letters: &DeadLetterFilter,
+    ) -> Result<AdminReply, TaskError> {
         let found = self.letters().find(letters)?;
         let count = found.len() as u64;
         for key in found {
@@ -212,7 +227,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(AdminReply::Done { count })
     }
 
-    fn status(&self, now: Instant) -> Result<WorkerStatus, String> {
+    fn status(&self, now: Instant) -> Result<WorkerStatus, TaskError> {
         let mut unbound = BTreeMap::<String, u64>::new();
         let cost = |index| {
             (self.offload.cost(index).measured_us(), self.offload.is_sent_out(self.config.compute, index))
@@ -247,48 +262,46 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
         }
         let invocations = (Counter::Invocations.to_string(), self.functions.invocations());
-        self.connectors.add_status(
-            now,
-            WorkerStatus {
-                queues,
-                worker: self.config.index.0,
-                failed_questions: self.connectors.failed_questions(),
-                working_epoch: self.epochs.working().0,
-                committed_epoch: self.epochs.committed().0,
-                memory_bytes: self.memory_used() as u64,
-                memory_bytes_max: self.account.limit() as u64,
-                instances: self.instances.count() as u64,
-                messages_waiting: self.instances.held().envelopes,
-                messages_spilled: spilled,
-                messages_unsent: self.channels.unsent_count() as u64,
-                messages_delayed: self.timers.count() as u64,
-                timers_wait_for: self.lifecycle.catch_up().and_then(|catch_up| catch_up.status()),
-                timers_held: self
-                    .lifecycle
-                    .catch_up()
-                    .is_some_and(|it| it.holds_any(now, &self.timers, &self.connectors)),
-                messages_unbound: unbound.into_iter().collect(),
-                too_large: self.too_large.status(&self.instances),
-                dead_letters: self.dead_letters.count(),
-                dead_letter_piles: self.dead_letters.status(&self.storage),
-                addresses_retrying: retrying,
-                calls_out: (self.remote.calls().in_flight() + self.offload.calls().in_flight()) as u64,
-                addresses_held: (self.remote.held() + self.offload.held()) as u64,
-                endpoints: self.remote.status(&self.instances),
-                operations_running: self.operations.running_count() as u64,
-                operations_waiting: self.operations.waiting_count() as u64,
-                saturated: self.instances.is_saturated(),
-                stopped: self.stopped_status(),
-                migration: self.passes.migrator.running(),
-                renames: self.passes.migrator.rename_status(&self.config, &self.instances),
-                functions: functions.into_values().collect(),
-                flows: self.functions.flow_status(&self.connectors.flow_names()),
-                next_timers: show::next_timers(&self.timers, self.storage.base(), self.epochs.committed())?,
-                intake_closed: self.intake_status(),
-                counters: self.outputs.counters().chain([invocations]).collect(),
-                ..WorkerStatus::default()
-            },
-        )
+        let status = WorkerStatus {
+            queues,
+            worker: self.config.index.0,
+            failed_questions: self.connectors.failed_questions(),
+            working_epoch: self.epochs.working().0,
+            committed_epoch: self.epochs.committed().0,
+            memory_bytes: self.memory_used() as u64,
+            memory_bytes_max: self.account.limit() as u64,
+            instances: self.instances.count() as u64,
+            messages_waiting: self.instances.held().envelopes,
+            messages_spilled: spilled,
+            messages_unsent: self.channels.unsent_count() as u64,
+            messages_delayed: self.timers.count() as u64,
+            timers_wait_for: self.lifecycle.catch_up().and_then(|catch_up| catch_up.status()),
+            timers_held: self
+                .lifecycle
+                .catch_up()
+                .is_some_and(|it| it.holds_any(now, &self.timers, &self.connectors)),
+            messages_unbound: unbound.into_iter().collect(),
+            too_large: self.too_large.status(&self.instances),
+            dead_letters: self.dead_letters.count(),
+            dead_letter_piles: self.dead_letters.status(&self.storage),
+            addresses_retrying: retrying,
+            calls_out: (self.remote.calls().in_flight() + self.offload.calls().in_flight()) as u64,
+            addresses_held: (self.remote.held() + self.offload.held()) as u64,
+            endpoints: self.remote.status(&self.instances),
+            operations_running: self.operations.running_count() as u64,
+            operations_waiting: self.operations.waiting_count() as u64,
+            saturated: self.instances.is_saturated(),
+            stopped: self.stopped_status(),
+            migration: self.passes.migrator.running(),
+            renames: self.passes.migrator.rename_status(&self.config, &self.instances),
+            functions: functions.into_values().collect(),
+            flows: self.functions.flow_status(&self.connectors.flow_names()),
+            next_timers: show::next_timers(&self.timers, self.storage.base(), self.epochs.committed())?,
+            intake_closed: self.intake_status(),
+            counters: self.outputs.counters().chain([invocations]).collect(),
+            ..WorkerStatus::default()
+        };
+        self.connectors.add_status(now, status).map_err(TaskError::refused)
     }
 
     pub(super) fn change_state(
@@ -296,21 +309,23 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         state: [&str; 3],
         change: Change,
-    ) -> Result<(), String> {
+    ) -> Result<(), TaskError> {
         let [function_type, id, name] = state;
         let address = parse_address(function_type, id)?;
         if name.is_empty() || name.len() > STATE_NAME_BYTES_MAX {
-            return Err(format!("a state's name must have 1 to {STATE_NAME_BYTES_MAX} bytes"));
+            return Err(TaskError::Refused(format!(
+                "a state's name must have 1 to {STATE_NAME_BYTES_MAX} bytes"
+            )));
         }
         if !self.storage.owns(address.key_group()) {
-            return Err(format!("{address} belongs to another worker"));
+            return Err(TaskError::Refused(format!("{address} belongs to another worker")));
         }
         if self.instances.is_paused(address.function_type()) {
-            return Err(format!(
+            return Err(TaskError::Refused(format!(
                 "the states of {function_type} are being renamed or deleted: see `fogfun status`"
-            ));
+            )));
         }
-        self.storage.base().check(address.key_group()).map_err(|error| error.to_string())?;
+        self.storage.base().check(address.key_group())?;
         let index = self.instances.find_or_insert(&address);
         // The result of a call in flight is based on the old state, and would overwrite this change.
         self.offload.discard_response(index);
@@ -325,9 +340,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             // A small state can be deleted even while memory is full.
             let bytes_max =
                 if has_room { self.account.clear_bytes_max() / 2 } else { self.account.page_bytes() };
-            let prepared =
-                states.prepare_clear(&address, self.storage.states(), name, &mut deletes, bytes_max);
-            is_complete = prepared.map_err(|error| error.to_string())?;
+            is_complete =
+                states.prepare_clear(&address, self.storage.states(), name, &mut deletes, bytes_max)?;
         }
         self.epochs.add_dirty(deletes.bytes);
         states.delete(&address, deletes);
@@ -336,14 +350,21 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.instances.touch(index);
         self.epochs.mark_dirty(now);
-        is_complete.then_some(()).ok_or_else(|| {
-            format!("`{name}` is too large to delete at once; only a part was deleted: repeat the command")
-        })
+        if !is_complete {
+            return Err(TaskError::Refused(format!(
+                "`{name}` is too large to delete at once; only a part was deleted: repeat the command"
+            )));
+        }
+        Ok(())
     }
 
     /// Retries dead letters in key order, which is the order of failure within an address. Retries at least
     /// one, and stops when memory or the epoch is full. The remaining dead letters are kept.
-    fn retry_dead_letters(&mut self, now: Instant, letters: &DeadLetterFilter) -> Result<AdminReply, String> {
+    fn retry_dead_letters(
+        &mut self,
+        now: Instant,
+        letters: &DeadLetterFilter,
+    ) -> Result<AdminReply, TaskError> {
         let mut count = 0;
         let mut error = None;
         for key in self.letters().find(letters)? {
@@ -376,7 +397,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             count += 1;
         }
         match error {
-            Some(text) if count == 0 => Err(text),
+            Some(text) if count == 0 => Err(TaskError::Refused(text)),
             _ => Ok(AdminReply::Done { count }),
         }
     }
@@ -387,24 +408,24 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         [function_type, id, name]: [&str; 3],
         value: &AdminValue,
         expected: Option<&AdminValue>,
-    ) -> Result<AdminReply, String> {
+    ) -> Result<AdminReply, TaskError> {
         // Two entries suffice to tell a table state from a single-value state.
         let before = self.search(now).entries([function_type, id, name], 2)?;
         if expected.is_some() && expected != before.first().map(|entry| &entry.value) {
-            return Err(format!("`{name}` has changed since it was read"));
+            return Err(TaskError::Refused(format!("`{name}` has changed since it was read")));
         }
         if before.is_empty() && !self.config.application.binds(function_type) {
-            return Err(if self.lifecycle.is_at_rest() {
+            return Err(TaskError::Refused(if self.lifecycle.is_at_rest() {
                 format!(
                     "there is no state `{name}` yet, and only a running node knows whether the function \
                      `{function_type}` would read it: start the node first"
                 )
             } else {
                 format!("no function is bound to the type `{function_type}`")
-            });
+            }));
         }
-        let mut value = set::decode_value(value)?;
-        set::check(&before, name, &value)?;
+        let mut value = set::decode_value(value).map_err(TaskError::Refused)?;
+        set::check(&before, name, &value).map_err(TaskError::Refused)?;
         let expires_in_ms = before.first().and_then(|entry| entry.expires_in_ms);
         value.expires_at_ms = expires_in_ms.map(|after| now.as_millis().saturating_add(after));
         let change = Change::Put { subkey: Payload::EMPTY, value };
@@ -418,16 +439,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         target: Address,
         value: &AdminValue,
-    ) -> Result<AdminReply, String> {
+    ) -> Result<AdminReply, TaskError> {
         let function_type = target.function_type();
         if !self.config.application.binds(function_type.as_str()) {
-            return Err(format!("no function is bound to the type `{function_type}`"));
+            return Err(TaskError::Refused(format!("no function is bound to the type `{function_type}`")));
         }
         if !self.storage.owns(target.key_group()) {
-            return Err(format!("{target} belongs to another worker"));
+            return Err(TaskError::Refused(format!("{target} belongs to another worker")));
         }
         self.check_takes_messages()?;
-        let value = set::decode_value(value)?;
+        let value = set::decode_value(value).map_err(TaskError::Refused)?;
         let argument = TypedValue::new(value.typename, value.value);
         // A function in an external program expects record headers on every message that has no caller.
         let mut headers = None;
@@ -447,9 +468,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(AdminReply::Done { count: 1 })
     }
 
-    fn check_takes_messages(&self) -> Result<(), String> {
+    fn check_takes_messages(&self) -> Result<(), TaskError> {
         if self.intake_status().is_some() || self.lifecycle.is_stopping() {
-            return Err("the node is not accepting messages right now: see `fogfun status`".to_owned());
+            return Err(TaskError::refused(
+                "the node is not accepting messages right now: see `fogfun status`",
+            ));
         }
         Ok(())
     }
@@ -461,7 +484,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         function_type: &str,
         id: Option<&str>,
-    ) -> Result<AdminReply, String> {
+    ) -> Result<AdminReply, TaskError> {
         let mut count = 0;
         let mut unread = None;
         for (index, _) in self.instances.mailboxes(function_type, id)? {
@@ -480,14 +503,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let what = format!("the operator dropped {}", wording::count(count, "message"));
             self.outputs.event(AlarmKind::MessagesDropped, EventText::about(function_type, &what));
         } else if let Some(error) = unread {
-            return Err(error.to_string());
+            return Err(error.into());
         }
         Ok(AdminReply::Done { count })
     }
 
     /// Makes dead letters of the failed messages that wait for a retry, until the epoch reaches its size
     /// limit or there is no room for more dead letters.
-    fn set_aside_failing(&mut self, now: Instant, function_type: &str) -> Result<AdminReply, String> {
+    fn set_aside_failing(&mut self, now: Instant, function_type: &str) -> Result<AdminReply, TaskError> {
         let mut count = 0;
         for (index, _) in self.instances.mailboxes(function_type, None)? {
             let Instance { address, mailbox, group, .. } = self.instances.at(index);
@@ -495,9 +518,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 if count > 0 {
                     break;
                 }
-                return Err(format!(
+                return Err(TaskError::Refused(format!(
                     "{function_type} has no room for more dead letters: retry or drop some first"
-                ));
+                )));
             }
             if count > 0 && self.epochs.is_full() {
                 break;
@@ -542,7 +565,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// damaged.
     fn answer_despite_damage(&mut self, now: Instant, question: AdminRequest) -> AdminReply {
         let answer = |worker: &mut Self, question| {
-            worker.answer(now, question).unwrap_or_else(|text| AdminReply::Error { text })
+            worker.answer(now, question).unwrap_or_else(|error| AdminReply::Error { text: error.to_string() })
         };
         if question == AdminRequest::Status || question.is_of_journal() {
             return answer(self, question);
@@ -593,8 +616,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
 impl Instances {
     /// The matching instances that have messages, with the number of them.
-    fn mailboxes(&self, function_type: &str, id: Option<&str>) -> Result<Vec<(InstanceIndex, u64)>, String> {
-        let function_type = TypeName::parse(function_type).map_err(|error| error.to_string())?;
+    fn mailboxes(
+        &self,
+        function_type: &str,
+        id: Option<&str>,
+    ) -> Result<Vec<(InstanceIndex, u64)>, TaskError> {
+        let function_type = TypeName::parse(function_type).map_err(TaskError::refused)?;
         let matching = self.iter().filter(|(_, Instance { address, mailbox, .. })| {
             *address.function_type() == function_type
                 && id.is_none_or(|id| id == address.id())
@@ -608,15 +635,15 @@ fn count(entries_max: u32) -> usize {
     usize::try_from(entries_max).unwrap_or(usize::MAX).max(1)
 }
 
-fn decode_hex(text: &str) -> Result<Vec<u8>, String> {
-    hex::decode(text).map_err(|error| format!("`{text}` is not a valid key: {error}"))
+fn decode_hex(text: &str) -> Result<Vec<u8>, TaskError> {
+    hex::decode(text).map_err(|error| TaskError::Refused(format!("`{text}` is not a valid key: {error}")))
 }
 
-fn cursor(after: Option<String>) -> Result<Vec<u8>, String> {
+fn cursor(after: Option<String>) -> Result<Vec<u8>, TaskError> {
     decode_hex(&after.unwrap_or_default())
 }
 
-fn parse_address(function_type: &str, id: &str) -> Result<Address, String> {
-    let function_type = TypeName::parse(function_type).map_err(|error| error.to_string())?;
-    Address::new(function_type, id).map_err(|error| error.to_string())
+fn parse_address(function_type: &str, id: &str) -> Result<Address, TaskError> {
+    let function_type = TypeName::parse(function_type).map_err(TaskError::refused)?;
+    Address::new(function_type, id).map_err(TaskError::refused)
 }

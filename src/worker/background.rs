@@ -269,7 +269,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         match downtime.step(Pass { now, storage, timers, instances, epochs, account }) {
             Ok(true) => return,
             Ok(false) => {}
-            Err(text) => self.outputs.event(AlarmKind::DowntimeNotCounted, text),
+            Err(error) => self.outputs.event(AlarmKind::DowntimeNotCounted, downtime.explain(&error)),
         }
         self.downtime = None;
     }

@@ -22,6 +22,7 @@ use fogfun_core::connector::{
     SenderQueue, StoredEntries,
 };
 use fogfun_core::function::router::Router;
+use fogfun_core::state::base::BaseError;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
@@ -101,7 +102,7 @@ pub(super) struct Connectors {
     bytes: MemoryUse,
     /// The stored sessions that the module does not name, with their unsent records; or why they cannot be
     /// read. A running node lists only those that have some.
-    orphans: Result<Vec<Orphan>, String>,
+    orphans: Result<Vec<Orphan>, BaseError>,
     /// Stored keys that no connector of the module uses. They are kept because a later module may need them
     /// again.
     kept: Vec<Box<dyn KeptKeys>>,
@@ -330,7 +331,11 @@ impl Connectors {
 
     /// Adds the connectors to `status`, and the records and keys that removed connectors have left in
     /// storage.
-    pub(super) fn add_status(&self, now: Instant, mut status: WorkerStatus) -> Result<WorkerStatus, String> {
+    pub(super) fn add_status(
+        &self,
+        now: Instant,
+        mut status: WorkerStatus,
+    ) -> Result<WorkerStatus, &BaseError> {
         for orphan in self.orphans.as_ref()?.iter().filter(|orphan| orphan.unsent() > 0) {
             status.records_without_session += orphan.unsent();
             status.egresses_without_session.push(orphan.name.clone());

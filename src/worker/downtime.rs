@@ -19,7 +19,7 @@ use std::ops::ControlFlow;
 use embassy_time::{Duration, Instant};
 use fogfun_core::function::effects::{Change, Mutation, StateValue};
 use fogfun_core::limits::Limit;
-use fogfun_core::state::base::BaseRead;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::{Key, address_of};
 use fogfun_core::value::Address;
@@ -31,6 +31,7 @@ use super::epochs::Epochs;
 use super::instances::Instances;
 use super::memory::Account;
 use super::storage::Storage;
+use super::task_error::TaskError;
 
 /// The progress of subtracting a downtime from older timers and expiry times. It exists from a start with an
 /// unknown downtime until the subtraction is done.
@@ -100,23 +101,25 @@ impl Downtime {
     }
 
     /// Subtracts the downtime from the next page of timers or states. Returns whether another page follows.
-    /// The error is a text for the log.
-    pub(super) fn step(&mut self, pass: Pass<'_, impl BaseRead>) -> Result<bool, String> {
+    pub(super) fn step(&mut self, pass: Pass<'_, impl BaseRead>) -> Result<bool, TaskError> {
         self.due = Some(pass.now + STEP_PAUSE);
-        let seconds = self.time.as_secs();
-        let explain =
-            |why| format!("{why}; some timers or states from before this start expire {seconds} s late");
         self.cursor = match &self.cursor {
             Cursor::Timers(after) => {
-                let last = self.shorten_timers(pass, after).map_err(explain)?;
+                let last = self.shorten_timers(pass, after)?;
                 last.map_or(Cursor::States(Vec::new()), Cursor::Timers)
             }
-            Cursor::States(after) => match self.shorten_states(pass, after).map_err(explain)? {
+            Cursor::States(after) => match self.shorten_states(pass, after)? {
                 Some(last) => Cursor::States(last),
                 None => return Ok(false),
             },
         };
         Ok(true)
+    }
+
+    /// The alarm's text for a step that failed.
+    pub(super) fn explain(&self, error: &TaskError) -> String {
+        let seconds = self.time.as_secs();
+        format!("{error}; some timers or states from before this start expire {seconds} s late")
     }
 
     /// Makes a page of the timers from before the start due earlier, by the downtime. Returns the last timer
@@ -125,20 +128,19 @@ impl Downtime {
         &self,
         pass: Pass<'_, impl BaseRead>,
         after: &TimerKey,
-    ) -> Result<Option<TimerKey>, String> {
+    ) -> Result<Option<TimerKey>, BaseError> {
         let Pass { now, storage, timers, epochs, account, .. } = pass;
         let mut page = Vec::new();
         let mut room = account.page_bytes();
         let mut last = None;
-        let visited = timers.visit(storage.base(), after, &mut |timer, delayed| {
+        timers.visit(storage.base(), after, &mut |timer, delayed| {
             if timer.number() <= self.arrivals[timer.group().index()] {
                 page.push((timer.clone(), delayed.clone()));
             }
             room = room.saturating_sub(entry_bytes(timer, delayed));
             last = (room == 0).then(|| timer.clone());
             if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        });
-        visited.map_err(|error| error.to_string())?;
+        })?;
         for (timer, delayed) in page {
             let Some(sender) = timer.sender() else { continue };
             timers.take_shown(&timer, &delayed, epochs);
@@ -154,13 +156,17 @@ impl Downtime {
 
     /// Makes a page of the states from before the start expire earlier, by the downtime. Returns the key of
     /// the last state examined, or `None` if no states remain.
-    fn shorten_states(&self, pass: Pass<'_, impl BaseRead>, after: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    fn shorten_states(
+        &self,
+        pass: Pass<'_, impl BaseRead>,
+        after: &[u8],
+    ) -> Result<Option<Vec<u8>>, TaskError> {
         let Pass { now, storage, instances, epochs, account, .. } = pass;
         let Some(written) = &self.written else {
-            return Err(format!(
+            return Err(TaskError::Refused(format!(
                 "functions wrote more than {WRITTEN_MAX} expiring states before the node could subtract \
                  its downtime from the older ones"
-            ));
+            )));
         };
         let mut page = Vec::new();
         let mut room = account.page_bytes();

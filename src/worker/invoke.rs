@@ -224,7 +224,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let unread = std::mem::take(&mut self.journal.next_call().unread);
         let own_timers = self
             .prepare_removal(now, index, effects)
-            .map_err(|text| ApplyError::Failed(FunctionError::new(text)))?;
+            .map_err(|error| ApplyError::Failed(FunctionError::new(error.to_string())))?;
         let cancellations = self
             .instances
             .prepare_cancellations(index, &effects.delayed, self.storage.base())

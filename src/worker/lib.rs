@@ -86,6 +86,7 @@ mod replayed_states;
 mod states;
 mod storage;
 mod table;
+mod task_error;
 mod tokens;
 mod too_large;
 

@@ -23,6 +23,7 @@ use super::epochs::Epochs;
 use super::instances::{Instance, InstanceIndex};
 use super::io::ShellRequest;
 use super::outputs::Outputs;
+use super::task_error::TaskError;
 use super::{Notes, OLDER_BOARD, Worker};
 
 /// The admin requests that wait for objects. The admin socket and the live web page limit their number.
@@ -116,7 +117,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             match self.send_built_in(now, function_type, ask) {
                 Ok(message) => request.messages.push(message),
                 Err(error) => {
-                    request.answers.push(ObjectAnswer { id, error: Some(error), ..ObjectAnswer::default() })
+                    let error = Some(error.to_string());
+                    request.answers.push(ObjectAnswer { id, error, ..ObjectAnswer::default() })
                 }
             }
         }
@@ -150,16 +152,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         function_type: &TypeName,
         ask: &ObjectAsk,
-    ) -> Result<OpenMessage, String> {
-        let address = Address::new(function_type.clone(), &ask.id).map_err(|error| error.to_string())?;
-        let call = serde_json::to_vec(&ask.request).map_err(|error| error.to_string())?;
+    ) -> Result<OpenMessage, TaskError> {
+        let address = Address::new(function_type.clone(), &ask.id).map_err(TaskError::refused)?;
+        let call = serde_json::to_vec(&ask.request).map_err(TaskError::refused)?;
         self.config
             .limits
             .sizes
             .check_argument(call.len())
-            .map_err(|size| format!("the request has {size}"))?;
+            .map_err(|size| TaskError::Refused(format!("the request has {size}")))?;
         let group = address.key_group();
-        self.storage.base().check(group).map_err(|error| error.to_string())?;
+        self.storage.base().check(group)?;
 
         let arrival = self.stored_arrival(group);
         let mut marked = Headers::new();

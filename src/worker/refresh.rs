@@ -9,7 +9,7 @@ use embassy_time::Instant;
 use fogfun_core::admin::AdminReply;
 use fogfun_core::admin::objects::ENTITY_SETTINGS_ID;
 use fogfun_core::limits::Limit;
-use fogfun_core::state::base::BaseRead;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, Kind, listener_key};
 use fogfun_core::state::value::{decode_remembered, encode_remembered};
 use fogfun_core::support::{Feature, Features};
@@ -17,15 +17,16 @@ use fogfun_core::support::{Feature, Features};
 use super::OLDER_BOARD;
 use super::epochs::Epochs;
 use super::storage::Storage;
+use super::task_error::TaskError;
 
 pub(super) fn read_entity_settings(
     features: Features,
     storage: &Storage<impl BaseRead>,
-) -> Result<AdminReply, String> {
+) -> Result<AdminReply, TaskError> {
     if !features.has(Feature::Announcements) {
-        return Err(OLDER_BOARD.to_owned());
+        return Err(TaskError::refused(OLDER_BOARD));
     }
-    let stored = storage.read(&SETTINGS_KEY.to_vec()).map_err(|error| error.to_string())?;
+    let stored = storage.read(&SETTINGS_KEY.to_vec())?;
     let (_, json) = decode_remembered(stored.as_deref().unwrap_or_default());
     Ok(AdminReply::EntitySettings { json: String::from_utf8_lossy(json).into_owned() })
 }
@@ -42,11 +43,11 @@ pub(super) fn write_entity_settings(
     AdminReply::Done { count: 1 }
 }
 
-pub(super) fn list_retained(after: &[u8], storage: &Storage<impl BaseRead>) -> Result<AdminReply, String> {
+pub(super) fn list_retained(after: &[u8], storage: &Storage<impl BaseRead>) -> Result<AdminReply, BaseError> {
     let mut records = Vec::new();
     let mut bytes = 0;
     let mut next = None;
-    let scanned = storage.scan(&listener_key(Kind::Retained, &[]), after, &mut |key, value| {
+    storage.scan(&listener_key(Kind::Retained, &[]), after, &mut |key, value| {
         records.push(BASE64_STANDARD.encode(value));
         bytes += value.len();
         if bytes < PAGE_BYTES.get() {
@@ -54,8 +55,7 @@ pub(super) fn list_retained(after: &[u8], storage: &Storage<impl BaseRead>) -> R
         }
         next = Some(hex::encode(key));
         ControlFlow::Break(())
-    });
-    scanned.map_err(|error| error.to_string())?;
+    })?;
     Ok(AdminReply::Retained { records, next })
 }
 

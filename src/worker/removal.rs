@@ -7,7 +7,7 @@
 use embassy_time::Instant;
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation};
-use fogfun_core::state::base::BaseRead;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::value::Address;
 
 use super::admin::Search;
@@ -15,6 +15,7 @@ use super::delayed::{DelayedMessage, TimerKey, Timers};
 use super::epochs::Epochs;
 use super::instances::{InstanceIndex, is_forget};
 use super::storage::Storage;
+use super::task_error::TaskError;
 use super::{Notes, Worker};
 
 pub(super) type FoundTimers = Vec<(TimerKey, DelayedMessage)>;
@@ -28,7 +29,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         index: InstanceIndex,
         effects: &mut Effects,
-    ) -> Result<FoundTimers, String> {
+    ) -> Result<FoundTimers, TaskError> {
         match effects.delayed.iter().rposition(is_forget) {
             Some(position) => self.complete_removal(now, index, effects, position),
             None => Ok(Vec::new()),
@@ -42,7 +43,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         index: InstanceIndex,
         effects: &mut Effects,
         position: usize,
-    ) -> Result<FoundTimers, String> {
+    ) -> Result<FoundTimers, TaskError> {
         let address = self.instances.at(index).address.clone();
         let is_own = |it: &mut DelayedEffect| matches!(it, DelayedEffect::Send { message, .. } if message.target == address);
         effects.delayed.extract_if(..position, is_own).for_each(drop);
@@ -53,11 +54,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 effects.mutations.push(Mutation { name: name.into(), change: Change::Clear });
             }
         }
-        self.timers.own_timers(&address, &self.storage)
+        Ok(self.timers.own_timers(&address, &self.storage)?)
     }
 
     /// Removes an id's data without calling its function. Returns the number of removed states and timers.
-    pub(super) fn delete_object(&mut self, now: Instant, address: &Address) -> Result<u64, String> {
+    pub(super) fn delete_object(&mut self, now: Instant, address: &Address) -> Result<u64, TaskError> {
         let timers = self.timers.own_timers(address, &self.storage)?;
         let names = Search::new(now, &self.storage, &self.instances).state_names(address)?;
         for name in &names {
@@ -70,22 +71,26 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let fired: Vec<u64> = mailbox.find_timers(&mailbox.timer_marks().collect()).collect();
             count += fired.len();
             for arrival in fired {
-                self.withdraw(now, index, arrival).map_err(|error| error.to_string())?;
+                self.withdraw(now, index, arrival)?;
             }
         }
         Ok(count as u64)
     }
 
     /// Cancels one timer of `sender`, whose key is in hexadecimal digits. Returns whether it was pending.
-    pub(super) fn cancel_timer(&mut self, now: Instant, sender: &Address, key: &str) -> Result<bool, String> {
-        let mut timers =
-            self.timers.sent_by(self.storage.base(), sender).map_err(|error| error.to_string())?;
+    pub(super) fn cancel_timer(
+        &mut self,
+        now: Instant,
+        sender: &Address,
+        key: &str,
+    ) -> Result<bool, TaskError> {
+        let mut timers = self.timers.sent_by(self.storage.base(), sender)?;
         timers.retain(|(found, _)| hex::encode(found.bytes()) == key);
         if timers.iter().any(|(_, timer)| timer.token.as_ref().is_some_and(|it| it.starts_with(TOKEN_PREFIX)))
         {
-            return Err(
-                "this timer is the timeout of an open question: wait for it, or remove the object".to_owned()
-            );
+            return Err(TaskError::refused(
+                "this timer is the timeout of an open question: wait for it, or remove the object",
+            ));
         }
         self.timers.cancel_found(now, &timers, &mut self.epochs);
         self.journal.outdate_baselines();
@@ -94,8 +99,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 }
 
 impl Timers {
-    fn own_timers(&self, address: &Address, storage: &Storage<impl BaseRead>) -> Result<FoundTimers, String> {
-        let mut timers = self.sent_by(storage.base(), address).map_err(|error| error.to_string())?;
+    fn own_timers(
+        &self,
+        address: &Address,
+        storage: &Storage<impl BaseRead>,
+    ) -> Result<FoundTimers, BaseError> {
+        let mut timers = self.sent_by(storage.base(), address)?;
         timers.retain(|(_, timer)| timer.target == *address);
         Ok(timers)
     }

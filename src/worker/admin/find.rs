@@ -28,6 +28,7 @@ use crate::journal_buffer::JournalBuffer;
 use crate::memory::Account;
 use crate::overlay::seek_with_newer;
 use crate::storage::Storage;
+use crate::task_error::TaskError;
 
 /// The most work, counted in entries read, that one list or search request does unless it is for a single id.
 /// It is about 1 ms on a PC, which a record may have to wait at each step of its processing.
@@ -162,7 +163,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
     }
 
     /// The first entries of one state.
-    pub(super) fn entries(&self, state: [&str; 3], entries_max: usize) -> Result<Vec<StateEntry>, String> {
+    pub(super) fn entries(&self, state: [&str; 3], entries_max: usize) -> Result<Vec<StateEntry>, TaskError> {
         Ok(self.list_state(&SearchFilter::of_state(state), &[], entries_max)?.0)
     }
 
@@ -172,7 +173,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         wanted: &SearchFilter,
         after: &[u8],
         entries_max: usize,
-    ) -> Result<(Vec<StateEntry>, Option<String>), String> {
+    ) -> Result<(Vec<StateEntry>, Option<String>), TaskError> {
         let mut entries = Vec::new();
         let mut last = Vec::new();
         let mut is_cut = false;
@@ -198,7 +199,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         ids_max: usize,
         dead_letters: &DeadLetters,
         journal: &JournalBuffer,
-    ) -> Result<AdminReply, String> {
+    ) -> Result<AdminReply, TaskError> {
         let mut found = BTreeMap::<Vec<u8>, VisitedId>::new();
         let mut until = self.visit_states(wanted, after, EndsAfter::Address, &mut |key, value| {
             let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
@@ -267,7 +268,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         function_type: &TypeName,
         after: &[u8],
         count_max: usize,
-    ) -> Result<(Vec<Address>, Option<Vec<u8>>), String> {
+    ) -> Result<(Vec<Address>, Option<Vec<u8>>), TaskError> {
         let wanted =
             SearchFilter { function_type: Some(function_type.to_string()), ..SearchFilter::default() };
         let mut found = Vec::<Address>::new();
@@ -294,7 +295,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         &self,
         after: &[u8],
         visit: &mut dyn FnMut(&[u8], StateValue) -> ControlFlow<()>,
-    ) -> Result<Option<Vec<u8>>, String> {
+    ) -> Result<Option<Vec<u8>>, TaskError> {
         self.visit_page(&SearchFilter::default(), after, visit)
     }
 
@@ -305,7 +306,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         name: Option<&str>,
         after: &[u8],
         visit: &mut dyn FnMut(&[u8], StateValue) -> ControlFlow<()>,
-    ) -> Result<Option<Vec<u8>>, String> {
+    ) -> Result<Option<Vec<u8>>, TaskError> {
         let function_type = Some(function_type.to_string());
         let wanted = SearchFilter { function_type, name: name.map(str::to_owned), ..SearchFilter::default() };
         self.visit_page(&wanted, after, visit)
@@ -334,7 +335,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
     }
 
     /// The names of an address's states that have an unexpired entry.
-    pub(crate) fn state_names(&self, address: &Address) -> Result<Vec<String>, String> {
+    pub(crate) fn state_names(&self, address: &Address) -> Result<Vec<String>, TaskError> {
         let filter = StateFilter::of(address.function_type().to_string(), address.id().to_owned());
         let mut names = Vec::new();
         self.visit_states(&SearchFilter::of(filter), &[], EndsAfter::Entry, &mut |key, _| {
@@ -346,7 +347,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
     }
 
     /// Whether a state has an unexpired entry.
-    pub(crate) fn has_entries(&self, state: [&str; 3]) -> Result<bool, String> {
+    pub(crate) fn has_entries(&self, state: [&str; 3]) -> Result<bool, TaskError> {
         let mut has_entries = false;
         self.visit_states(&SearchFilter::of_state(state), &[], EndsAfter::Entry, &mut |_, _| {
             has_entries = true;
@@ -358,7 +359,11 @@ impl<'s, B: BaseRead> Search<'s, B> {
     /// Counts a page of ids by function type. For functions in programs it also counts the state names,
     /// because only programs declare their states. The last cursor points to the key groups of the next
     /// worker.
-    pub(super) fn count_stored(&self, application: &dyn Wiring, after: &[u8]) -> Result<AdminReply, String> {
+    pub(super) fn count_stored(
+        &self,
+        application: &dyn Wiring,
+        after: &[u8],
+    ) -> Result<AdminReply, TaskError> {
         let mut counts = BTreeMap::<(String, Option<String>), u64>::new();
         let mut last_address = Vec::new();
         let mut is_in_program = false;
@@ -396,7 +401,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         wanted: &SearchFilter,
         after: &[u8],
         visit: &mut dyn FnMut(&[u8], StateValue) -> ControlFlow<()>,
-    ) -> Result<Option<Vec<u8>>, String> {
+    ) -> Result<Option<Vec<u8>>, TaskError> {
         let mut last = None;
         let mut go = |key: &[u8], value| {
             last = visit(key, value).is_break().then(|| key.to_vec());
@@ -413,7 +418,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         after: &[u8],
         ends_after: EndsAfter,
         visit: &mut dyn FnMut(&[u8], StateValue) -> Go,
-    ) -> Result<Option<Vec<u8>>, String> {
+    ) -> Result<Option<Vec<u8>>, TaskError> {
         if wanted.id.as_ref().is_some_and(|id| id.len() > ID_BYTES_MAX) {
             return Ok(None);
         }
@@ -466,7 +471,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
                         return ControlFlow::Break(());
                     }
                     let Some(value) = decode_state(value) else {
-                        result = Some(Err(format!("the base is damaged at {}", key.escape_ascii())));
+                        result = Some(Err(TaskError::UndecodableState { key: key.to_vec() }));
                         return ControlFlow::Break(());
                     };
                     if value.is_expired(self.now_ms) {
@@ -479,7 +484,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
                     }
                     ControlFlow::Break(())
                 });
-                if unless_damaged(sought).map_err(|error| error.to_string())?.is_none() {
+                if unless_damaged(sought)?.is_none() {
                     break;
                 }
                 match (result, next) {
@@ -534,12 +539,14 @@ impl<'s, B: BaseRead> Search<'s, B> {
     }
 
     /// Answers with all entries of a state, unless they are too many for the worker's memory.
-    pub(super) fn read_state(&self, state: [&str; 3], account: &Account) -> Result<AdminReply, String> {
+    pub(super) fn read_state(&self, state: [&str; 3], account: &Account) -> Result<AdminReply, TaskError> {
         let name = state[2];
         let most = account.limit() / size_of::<StateEntry>();
         let entries = self.entries(state, most + 1)?;
         if entries.len() > most {
-            return Err(format!("`{name}` has more than {most} entries: read it with `fogfun state list`"));
+            return Err(TaskError::Refused(format!(
+                "`{name}` has more than {most} entries: read it with `fogfun state list`"
+            )));
         }
         Ok(AdminReply::State { entries, next: None })
     }

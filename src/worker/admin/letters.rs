@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use fogfun_core::admin::{AdminReply, AdminValue, DeadLetterEntry, DeadLetterFilter, DeadLetterGroup};
-use fogfun_core::state::base::BaseRead;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, Kind, group_of, kind_prefix};
 use fogfun_core::state::value::{DeadLetter, decode_dead_letter};
 use fogfun_core::value::key_group::KeyGroup;
@@ -16,6 +16,7 @@ use super::show::short;
 use crate::SESSION_TYPE;
 use crate::damage::unless_damaged;
 use crate::storage::Storage;
+use crate::task_error::TaskError;
 
 /// A view for listing and grouping the stored dead letters. `application` supplies the topic patterns by
 /// which they are grouped.
@@ -30,7 +31,7 @@ impl<B: BaseRead> Letters<'_, B> {
         letters: &DeadLetterFilter,
         after: &[u8],
         entries_max: usize,
-    ) -> Result<AdminReply, String> {
+    ) -> Result<AdminReply, TaskError> {
         let mut found = Vec::<DeadLetterEntry>::new();
         let mut is_cut = false;
         self.visit(letters, after, &mut |key, address, dead| {
@@ -46,7 +47,7 @@ impl<B: BaseRead> Letters<'_, B> {
     }
 
     /// The keys of the matching dead letters, in key order, which for each address is the order of failure.
-    pub(super) fn find(&self, letters: &DeadLetterFilter) -> Result<Vec<Vec<u8>>, String> {
+    pub(super) fn find(&self, letters: &DeadLetterFilter) -> Result<Vec<Vec<u8>>, TaskError> {
         let mut found = Vec::new();
         self.visit(letters, &[], &mut |key, _, _| {
             found.push(key.to_vec());
@@ -55,7 +56,7 @@ impl<B: BaseRead> Letters<'_, B> {
         Ok(found)
     }
 
-    pub(super) fn group(&self) -> Result<AdminReply, String> {
+    pub(super) fn group(&self) -> Result<AdminReply, TaskError> {
         let mut groups = BTreeMap::<u64, DeadLetterGroup>::new();
         self.visit(&DeadLetterFilter::default(), &[], &mut |_, [function_type, id], dead| {
             let number = cause_of(self.application, function_type, id, &dead);
@@ -89,7 +90,7 @@ impl<B: BaseRead> Letters<'_, B> {
         letters: &DeadLetterFilter,
         after: &[u8],
         visit: &mut dyn FnMut(&[u8], [&str; 2], DeadLetter) -> ControlFlow<()>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TaskError> {
         let wanted = WantedLetters::parse(letters)?;
         let mut flow = ControlFlow::Continue(());
         for group in self.storage.groups(after).filter(|group| wanted.group.is_none_or(|only| only == *group))
@@ -105,7 +106,7 @@ impl<B: BaseRead> Letters<'_, B> {
                 }
                 flow
             });
-            unless_damaged(scanned).map_err(|error| error.to_string())?;
+            unless_damaged(scanned)?;
             if flow.is_break() {
                 break;
             }
@@ -113,8 +114,8 @@ impl<B: BaseRead> Letters<'_, B> {
         Ok(())
     }
 
-    pub(super) fn read(&self, key: &[u8]) -> Result<Option<DeadLetter>, String> {
-        let value = self.storage.read(key).map_err(|error| error.to_string())?;
+    pub(super) fn read(&self, key: &[u8]) -> Result<Option<DeadLetter>, BaseError> {
+        let value = self.storage.read(key)?;
         Ok(value.and_then(|value| decode_dead_letter(&value)))
     }
 }
@@ -131,7 +132,7 @@ struct WantedLetters<'a> {
 }
 
 impl<'a> WantedLetters<'a> {
-    fn parse(letters: &'a DeadLetterFilter) -> Result<Self, String> {
+    fn parse(letters: &'a DeadLetterFilter) -> Result<Self, TaskError> {
         let DeadLetterFilter { key, function_type, id, reason, group: letter_group } = letters;
         let mut function_type = function_type.as_deref();
         let mut id = id.as_deref();
@@ -146,8 +147,9 @@ impl<'a> WantedLetters<'a> {
             }
         }
         let group = exact.as_deref().and_then(group_of).or_else(|| id.map(KeyGroup::of));
-        let number =
-            |text: &str| u64::from_str_radix(text, 16).map_err(|_| format!("`{text}` is not a group"));
+        let number = |text: &str| {
+            u64::from_str_radix(text, 16).map_err(|_| TaskError::Refused(format!("`{text}` is not a group")))
+        };
         let letter_group = letter_group.as_deref().map(number).transpose()?;
         Ok(Self { key: exact, group, function_type, id, reason: reason.as_deref(), letter_group })
     }
@@ -181,11 +183,13 @@ fn shown(key: &[u8], [function_type, id]: [&str; 2], dead: DeadLetter) -> DeadLe
 }
 
 /// Function type and id of `namespace/name/id`; the id may hold slashes.
-fn split_address(text: &str) -> Result<(&str, &str), String> {
+fn split_address(text: &str) -> Result<(&str, &str), TaskError> {
     let mut slashes = text.match_indices('/');
     match (slashes.next(), slashes.next()) {
         (Some(_), Some((end, _))) => Ok((&text[..end], &text[end + 1..])),
-        _ => Err(format!("`{text}` is neither a dead letter's key nor an address `namespace/name/id`")),
+        _ => Err(TaskError::Refused(format!(
+            "`{text}` is neither a dead letter's key nor an address `namespace/name/id`"
+        ))),
     }
 }
 

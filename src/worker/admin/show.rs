@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 use fogfun_core::admin::{AdminReply, AdminValue, IdCalls, TimerEntry, WaitingEntry};
 use fogfun_core::limits::Limit;
-use fogfun_core::state::base::BaseRead;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::value::{Address, TypedValue};
 
@@ -56,7 +56,7 @@ pub(super) fn list_timers(
     [function_type, id]: [Option<&str>; 2],
     after: &TimerKey,
     entries_max: usize,
-) -> Result<AdminReply, String> {
+) -> Result<AdminReply, BaseError> {
     let is_wanted = |target: &Address| {
         function_type.is_none_or(|wanted| wanted == target.function_type().as_str())
             && id.is_none_or(|wanted| wanted == target.id())
@@ -65,7 +65,7 @@ pub(super) fn list_timers(
     let mut last = None;
     let mut looked_at = 0;
     let mut is_cut = false;
-    let visited = pending.visit(base, after, &mut |key, delayed| {
+    pending.visit(base, after, &mut |key, delayed| {
         is_cut = timers.len() >= entries_max || looked_at >= TIMERS_LOOKED_AT_MAX.get();
         if is_cut {
             return ControlFlow::Break(());
@@ -74,8 +74,7 @@ pub(super) fn list_timers(
         last = Some(key.clone());
         timers.extend(is_wanted(&delayed.target).then(|| timer(key, delayed)));
         ControlFlow::Continue(())
-    });
-    visited.map_err(|error| error.to_string())?;
+    })?;
     let next = if is_cut { last.map(|last| hex::encode(last.bytes())) } else { None };
     Ok(AdminReply::Timers { now_ms: now.as_millis(), timers, next })
 }
@@ -86,16 +85,15 @@ pub(super) fn next_timers(
     pending: &Timers,
     base: &impl BaseRead,
     committed: Epoch,
-) -> Result<Vec<TimerEntry>, String> {
+) -> Result<Vec<TimerEntry>, BaseError> {
     let committed = committed.max(REPLAYED);
     let mut timers = Vec::new();
-    let visited = pending.visit(base, &TimerKey::default(), &mut |key, delayed| {
+    pending.visit(base, &TimerKey::default(), &mut |key, delayed| {
         if delayed.persisted != Epoch(0) && delayed.persisted <= committed {
             timers.push(timer(key, delayed));
         }
         if timers.len() < NEXT_TIMERS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    });
-    visited.map_err(|error| error.to_string())?;
+    })?;
     Ok(timers)
 }
 

@@ -14,6 +14,7 @@ use super::Connectors;
 use super::backlog::Backlog;
 use super::held_senders::Room;
 use crate::io::ConnectorIndex;
+use crate::task_error::TaskError;
 use crate::{Notes, SESSION_TYPE, Worker};
 
 impl Connectors {
@@ -45,27 +46,26 @@ impl Connectors {
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Drops the results of an egress until the epoch is full. Returns their number.
-    pub(crate) fn drop_results(&mut self, now: Instant, name: &str) -> Result<u64, String> {
+    pub(crate) fn drop_results(&mut self, now: Instant, name: &str) -> Result<u64, TaskError> {
         if self.connectors.count_results(name) == 0 || !self.storage.is_sound(KeyGroup::of(name)) {
             return Ok(0);
         }
         // Without the module, an egress cannot be distinguished from an ingress, whose session must be kept.
         if self.lifecycle.is_at_rest() {
-            return Err(format!(
+            return Err(TaskError::Refused(format!(
                 "only a running node can drop the results of `{name}`: start the node, with or without \
                  that egress"
-            ));
+            )));
         }
-        let address = Address::new(SESSION_TYPE, name).map_err(|error| error.to_string())?;
+        let address = Address::new(SESSION_TYPE, name).map_err(TaskError::refused)?;
         if let Some(index) = self.connectors.find_egress(name) {
-            self.connectors.check_may_answer(index)?;
+            self.connectors.check_may_answer(index).map_err(TaskError::Refused)?;
         }
         self.epochs.mark_dirty(now);
-        let dropped = match self.connectors.find_egress(name) {
-            Some(index) => self.drop_of_egress(now, index, &address),
-            None => self.drop_of_orphan(now, &address),
+        let count = match self.connectors.find_egress(name) {
+            Some(index) => self.drop_of_egress(now, index, &address)?,
+            None => self.drop_of_orphan(now, &address)?,
         };
-        let count = dropped.map_err(|error| error.to_string())?;
         let what = format!("the operator dropped {}", wording::count(count, "result"));
         self.outputs.event(AlarmKind::MessagesDropped, EventText::about(name, &what));
         Ok(count)

@@ -184,7 +184,8 @@ impl Listings {
         }
 
         let found = Search::new(now, storage, instances).addresses(&query.function_type, after, page_max);
-        let (addresses, end) = found.map_err(|error| outputs.event(AlarmKind::IdsUnread, error)).ok()?;
+        let (addresses, end) =
+            found.map_err(|error| outputs.event(AlarmKind::IdsUnread, error.to_string())).ok()?;
         listed.extend(addresses.iter().map(|address| (address.clone(), None)));
 
         let (name, value) = &query.header;

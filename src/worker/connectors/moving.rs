@@ -199,7 +199,8 @@ fn read_page(
     });
     let following = storage.groups(after).last().and_then(|last| KeyGroup::from_number(last.number() + 1));
     match (damage(storage), end) {
-        (Some(text), _) | (_, Err(text)) => Report::Obstacle(text),
+        (Some(text), _) => Report::Obstacle(text),
+        (None, Err(error)) => Report::Obstacle(error.to_string()),
         (None, Ok(end)) => {
             Report::States(entries, end.or_else(|| Some(kind_prefix(following?, Kind::State).to_vec())))
         }

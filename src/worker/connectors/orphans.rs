@@ -146,7 +146,6 @@ impl Connectors {
         storage: &Storage<impl BaseRead>,
         config: &WorkerConfig,
     ) {
-        self.orphans =
-            self.retire_unnamed(identity, connectors, storage, config).map_err(|error| error.to_string());
+        self.orphans = self.retire_unnamed(identity, connectors, storage, config);
     }
 }

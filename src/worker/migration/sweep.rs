@@ -22,7 +22,7 @@ use fogfun_core::admin::Action;
 use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::connector::moving::{IS_MOVING, Phase};
 use fogfun_core::function::effects::{Change, Mutation, StateValue};
-use fogfun_core::state::base::BaseRead;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::{Key, address_of};
 use fogfun_core::state::migration::Stage;
@@ -48,6 +48,7 @@ use crate::offload::Offload;
 use crate::outputs::Outputs;
 use crate::remote::Remote;
 use crate::storage::Storage;
+use crate::task_error::TaskError;
 
 /// The parts of the worker that a step of a migration reads and changes.
 pub(crate) struct Parts<'a, B> {
@@ -163,7 +164,7 @@ impl Sweep {
         if self.stage != Stage::Check && (self.waits_for_fold || is_storage_full || parts.epochs.is_full()) {
             return Step::NoRoom;
         }
-        self.report.problem = self.run_task(parts).err();
+        self.report.problem = self.run_task(parts).err().map(|error| error.to_string());
         // A problem during the check aborts the migration. A later stage cannot be undone, so it is retried.
         self.report.is_done = match self.report.problem {
             Some(_) => self.stage == Stage::Check,
@@ -172,9 +173,9 @@ impl Sweep {
         if self.report.problem.is_some() && !self.report.is_done { Step::Failed } else { Step::Made }
     }
 
-    fn run_task(&mut self, parts: &mut Parts<'_, impl BaseRead>) -> Result<(), String> {
+    fn run_task(&mut self, parts: &mut Parts<'_, impl BaseRead>) -> Result<(), TaskError> {
         if self.stage == Stage::Check && parts.phase != Phase::Here {
-            return Err(IS_MOVING.to_owned());
+            return Err(TaskError::refused(IS_MOVING));
         }
         parts.require_sound_storage()?;
         let rest = match self.tasks.front().cloned() {
@@ -196,7 +197,7 @@ impl Sweep {
         Ok(())
     }
 
-    fn count(&mut self, parts: &Parts<'_, impl BaseRead>) -> Result<Rest, String> {
+    fn count(&mut self, parts: &Parts<'_, impl BaseRead>) -> Result<Rest, TaskError> {
         let (page, next) = parts.read_states(&self.plan.source, &self.cursor)?;
         for entry in &page {
             if self.count_entry(entry)
@@ -231,7 +232,7 @@ impl Sweep {
         &mut self,
         parts: &mut Parts<'_, impl BaseRead>,
         target: &Scope,
-    ) -> Result<Rest, String> {
+    ) -> Result<Rest, TaskError> {
         let (page, next) = parts.read_states(target, &self.cursor)?;
         for state in page.chunk_by(|one, other| one.address == other.address && one.name == other.name) {
             if parts.has_counterpart(&state[0], &self.plan.source)? {
@@ -248,7 +249,7 @@ impl Sweep {
         Ok(self.go_on(next))
     }
 
-    fn move_states(&mut self, parts: &mut Parts<'_, impl BaseRead>) -> Result<Rest, String> {
+    fn move_states(&mut self, parts: &mut Parts<'_, impl BaseRead>) -> Result<Rest, TaskError> {
         let (page, next) = parts.read_states(&self.plan.source, &self.cursor)?;
         for entry in page {
             self.count_entry(&entry);
@@ -263,12 +264,12 @@ impl Sweep {
         Ok(self.go_on(next))
     }
 
-    fn readdress_timers(&mut self, parts: &mut Parts<'_, impl BaseRead>) -> Result<Rest, String> {
+    fn readdress_timers(&mut self, parts: &mut Parts<'_, impl BaseRead>) -> Result<Rest, BaseError> {
         let mut page = Vec::new();
         let mut room = parts.account.page_bytes();
         let mut next = None;
         let after = TimerKey::from_bytes(self.cursor.clone());
-        let visited = parts.timers.visit(parts.storage.base(), &after, &mut |timer, delayed| {
+        parts.timers.visit(parts.storage.base(), &after, &mut |timer, delayed| {
             page.push((timer.clone(), delayed.clone()));
             room = room.saturating_sub(entry_bytes(timer, delayed));
             if room > 0 {
@@ -276,8 +277,7 @@ impl Sweep {
             }
             next = Some(timer.bytes().to_vec());
             ControlFlow::Break(())
-        });
-        visited.map_err(|error| error.to_string())?;
+        })?;
         for (timer, delayed) in page {
             let Some(mut sender) = timer.sender() else { continue };
             let mut renamed = DelayedMessage { persisted: Epoch(0), ..delayed.clone() };
@@ -329,7 +329,7 @@ impl Sweep {
         &mut self,
         parts: &mut Parts<'_, impl BaseRead>,
         renaming: &Renaming,
-    ) -> Result<Rest, String> {
+    ) -> Result<Rest, BaseError> {
         let instances = &*parts.instances;
         let moves: Vec<_> = mailboxes(instances, &renaming.new, &renaming.old)
             .filter(|(new, old)| instances.has_messages(old) || self.may_name_windows(instances, new))
@@ -354,7 +354,7 @@ impl Sweep {
         &mut self,
         parts: &mut Parts<'_, impl BaseRead>,
         renaming: &Renaming,
-    ) -> Result<Rest, String> {
+    ) -> Result<Rest, BaseError> {
         let moves: Vec<_> =
             mailboxes(parts.instances, &renaming.old, &renaming.new).take(MAILBOXES_MAX).collect();
         let moved = self.transfer(parts, renaming, &moves)?;
@@ -368,7 +368,7 @@ impl Sweep {
         parts: &mut Parts<'_, impl BaseRead>,
         renaming: &Renaming,
         moves: &[(Address, Address)],
-    ) -> Result<u64, String> {
+    ) -> Result<u64, BaseError> {
         let mut room = parts.account.page_bytes();
         let mut moved = 0;
         for (from, to) in moves {
@@ -407,12 +407,12 @@ impl Sweep {
         &mut self,
         parts: &mut Parts<'_, impl BaseRead>,
         renaming: &Renaming,
-    ) -> Result<Rest, String> {
+    ) -> Result<Rest, BaseError> {
         let Renaming { old, new } = renaming;
         let mut room = parts.account.page_bytes();
         while room > 0 {
             let moved = parts.dead_letters.move_first(parts.now, old, new, parts.storage, parts.epochs);
-            let Some(bytes) = moved.map_err(|error| error.to_string())? else { return Ok(Rest::Nothing) };
+            let Some(bytes) = moved? else { return Ok(Rest::Nothing) };
             self.report.counts.dead_letters += 1;
             self.written = parts.epochs.working();
             room = room.saturating_sub(ENTRY_BYTES + bytes);
@@ -428,15 +428,15 @@ impl Sweep {
 }
 
 impl<B: BaseRead> Parts<'_, B> {
-    fn require_sound_storage(&self) -> Result<(), String> {
+    fn require_sound_storage(&self) -> Result<(), TaskError> {
         if self.storage.groups(&[]).any(|group| self.storage.is_damaged(group)) {
-            return Err("storage is damaged: run `fogfun doctor`".to_owned());
+            return Err(TaskError::refused("storage is damaged: run `fogfun doctor`"));
         }
         Ok(())
     }
 
     /// Returns the page of entries that follows `after`, and the cursor of the next page if there may be one.
-    fn read_states(&self, scope: &Scope, after: &[u8]) -> Result<(Vec<Entry>, Option<Vec<u8>>), String> {
+    fn read_states(&self, scope: &Scope, after: &[u8]) -> Result<(Vec<Entry>, Option<Vec<u8>>), TaskError> {
         let mut page = Vec::new();
         let mut room = self.account.page_bytes();
         let search = Search::new(self.now, self.storage, self.instances);
@@ -454,16 +454,16 @@ impl<B: BaseRead> Parts<'_, B> {
     }
 
     /// Whether the entry's state also exists, for the same id, under the rename's other name `other`.
-    fn has_counterpart(&self, entry: &Entry, other: &Scope) -> Result<bool, String> {
+    fn has_counterpart(&self, entry: &Entry, other: &Scope) -> Result<bool, TaskError> {
         let state = [other.function_type.as_str(), entry.address.id(), other.name_for(&entry.name)];
         Search::new(self.now, self.storage, self.instances).has_entries(state)
     }
 
     /// Whether the sender's id has a timer with the token of `timer`.
-    fn has_timer(&mut self, sender: &Address, timer: &DelayedMessage) -> Result<bool, String> {
+    fn has_timer(&mut self, sender: &Address, timer: &DelayedMessage) -> Result<bool, BaseError> {
         let Some(token) = &timer.token else { return Ok(false) };
         let found = self.timers.recall(self.storage.base(), sender.id(), token);
-        Ok(found.map_err(|error| error.to_string())?.is_some())
+        Ok(found?.is_some())
     }
 
     fn change(&mut self, address: &Address, name: &str, change: Change) {
@@ -486,14 +486,13 @@ impl<B: BaseRead> Parts<'_, B> {
     fn take_first_message(
         &mut self,
         index: InstanceIndex,
-    ) -> Result<Option<(WaitingMessage, Option<TimerMark>)>, String> {
+    ) -> Result<Option<(WaitingMessage, Option<TimerMark>)>, BaseError> {
         let group = self.instances.at(index).group;
         if !self.storage.is_sound(group) {
             return Ok(None);
         }
         let Instance { address, mailbox, failures, .. } = self.instances.at(index);
-        let first = mailbox.first(address, self.storage.base(), self.account.page_bytes());
-        first.map_err(|error| error.to_string())?;
+        mailbox.first(address, self.storage.base(), self.account.page_bytes())?;
         let mark = mailbox.first_mark();
         if let Some(arrival) = mailbox.first_key() {
             self.epochs.delete(&key_of(address, arrival));
