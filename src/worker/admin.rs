@@ -61,6 +61,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Some(refusal) = self.connectors.phase().refusal(&question) {
             return Err(TaskError::refused(refusal));
         }
+
         match question {
             AdminRequest::Status => Ok(AdminReply::Status(Box::new(self.status(now)?))),
             AdminRequest::StateList { states, after, entries_max } => {
@@ -255,12 +256,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Status::WaitingForMemory | Status::Damaged | Status::Paused => {}
             }
         }
+
         let queues = self.queue_status(now, functions.keys().map(String::as_str));
         for queue in queues.iter().filter(|queue| queue.kind == QueueKind::Mailboxes) {
             if let Some(function) = functions.get_mut(&queue.name) {
                 function.lag_seconds = queue.age_ms / 1000;
             }
         }
+
         let invocations = (Counter::Invocations.to_string(), self.functions.invocations());
         let status = WorkerStatus {
             queues,
@@ -326,12 +329,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             )));
         }
         self.storage.base().check(address.key_group())?;
+
         let index = self.instances.find_or_insert(&address);
         // The result of a call in flight is based on the old state, and would overwrite this change.
         self.offload.discard_response(index);
         self.remote.outdate(index);
         self.too_large.look_again(index, &mut self.instances);
         self.journal.outdate_baselines();
+
         let has_room = self.lifecycle.is_at_rest() || self.fits(0);
         let mut deletes = Deletes::default();
         let mut is_complete = true;
@@ -343,6 +348,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             is_complete =
                 states.prepare_clear(&address, self.storage.states(), name, &mut deletes, bytes_max)?;
         }
+
         self.epochs.add_dirty(deletes.bytes);
         states.delete(&address, deletes);
         if is_complete {
@@ -350,6 +356,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.instances.touch(index);
         self.epochs.mark_dirty(now);
+
         if !is_complete {
             return Err(TaskError::Refused(format!(
                 "`{name}` is too large to delete at once; only a part was deleted: repeat the command"
@@ -373,6 +380,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if count > 0 && !has_room {
                 break;
             }
+
             // The dead letter may be gone: an earlier retry in this loop may have failed at once, and its new
             // dead letter may have displaced this one.
             let Some(dead) = self.letters().read(&key)? else { continue };
@@ -383,6 +391,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 error.get_or_insert(text);
                 continue;
             }
+
             self.connectors.forget_refusals(&key);
             // Delete the dead letter before retrying it, so that there is room to store it again if the retry
             // fails.
@@ -396,6 +405,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             count += 1;
         }
+
         match error {
             Some(text) if count == 0 => Err(TaskError::Refused(text)),
             _ => Ok(AdminReply::Done { count }),

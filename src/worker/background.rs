@@ -31,10 +31,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if !self.timers.resume(now) || self.holds_timers() {
             return;
         }
+
         let page_bytes = self.account.page_bytes();
         let has_left = self.connectors.phase().has_left();
         let until_ms = if has_left { Some(u64::MAX) } else { self.timers.released_until_ms(now) };
         let Some(until_ms) = until_ms else { return };
+
         while self.timers.first_due_ms().is_some_and(|due_ms| due_ms <= until_ms) {
             if self.epochs.is_full() || !self.has_room_to_fire() {
                 return self.timers.postpone(Instant::MAX);
@@ -43,6 +45,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.overtake_timers(now, until_ms);
                 return self.timers.postpone(Instant::MAX);
             }
+
             match self.timers.pop_due(self.storage.base(), until_ms, page_bytes) {
                 Ok(Some((timer, delayed))) => self.fire(now, &timer, delayed),
                 Ok(None) => {}
@@ -56,6 +59,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 }
             }
         }
+
         self.overtaking.reset();
     }
 
@@ -118,6 +122,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         while self.lifecycle.catch_up().is_some_and(|catch_up| !catch_up.is_idle()) {
             self.apply_hold(now);
             self.fire_live_timers(now);
+
             let Self {
                 lifecycle,
                 connectors,

@@ -259,6 +259,7 @@ impl CatchUp {
                 parts.outputs.event(AlarmKind::CatchUpIncomplete, text);
             }
         }
+
         if let Some((to, item)) = self.outbox.pop_front() {
             if to == self.own {
                 self.receive(now, to, item);
@@ -267,10 +268,12 @@ impl CatchUp {
             }
             return true;
         }
+
         if self.search_at.is_some_and(|due| due <= now) {
             self.search_at = Some(now + SEARCH_INTERVAL);
             self.find_failing(&mut parts);
         }
+
         let Some(mut open) = self.round.take() else { return false };
         // During and after a move to Flink, a round waits for nothing, because the move controls timers and
         // ticks.
@@ -281,6 +284,7 @@ impl CatchUp {
             self.round = Some(open);
             return false;
         }
+
         let mut queued_for = |to: WorkerIndex| if to == self.own { 0 } else { parts.channels.queued(to) };
         let report = RoundReport {
             number: open.round.number,

@@ -343,10 +343,12 @@ impl Connectors {
         for kept in &self.kept {
             kept.add_status(&mut status);
         }
+
         for &index in &self.open {
             self.slots[index].config.add_status(&mut status);
             self.slots[index].add_progress(now, &mut status);
         }
+
         // The egress with the largest backlog reports the storage that all of them fill, so that an outage
         // raises one alarm.
         let largest =
@@ -365,6 +367,7 @@ impl Connectors {
             }
             status.connectors.push(connector);
         }
+
         Ok(status)
     }
 

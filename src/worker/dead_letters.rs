@@ -192,20 +192,24 @@ impl DeadLetters {
         let group = target.key_group();
         let key = Key::DeadLetter { id, function_type, number: storage.next_arrival(group) }.to_vec();
         epochs.store_counter(group);
+
         let mut value = Vec::new();
         encode_dead_letter(dead, &mut value);
         epochs.add_dirty(key.len() + value.len());
         let name = GroupName::of(function_type, id, &dead.kind);
         self.index(name.clone(), dead.at_ms, &key, key.len() + value.len());
         storage.write(key, Some(value));
+
         let topic = dead.letter.topic().map(|topic| format!("{topic}: ")).unwrap_or_default();
         let reason = format!("{topic}{}", dead.reason);
         outputs.event(AlarmKind::DeadLetter, EventText::at(&name.of, target, &reason));
+
         while self.drops(&name)
             && let Some((at_ms, key)) = self.surplus(&name)
         {
             self.unindex(&name, at_ms, &key);
             let Some(group) = group_of(&key) else { continue };
+
             let dropped = self.groups.entry(name.clone()).or_default().dropped.entry(group).or_default();
             *dropped += 1;
             let mut value = Vec::new();
@@ -214,6 +218,7 @@ impl DeadLetters {
             epochs.add_dirty(key.len() + counter.len() + value.len());
             storage.write(key, None);
             storage.write(counter, Some(value));
+
             let text =
                 format!("{name}: too many dead letters; keeping the first and the newest: `fogfun dlq list`");
             outputs.event(AlarmKind::DeadLettersDropped, text);

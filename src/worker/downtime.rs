@@ -168,6 +168,7 @@ impl Downtime {
                  its downtime from the older ones"
             )));
         };
+
         let mut page = Vec::new();
         let mut room = account.page_bytes();
         let last = Search::new(now, storage, instances).visit_some(after, &mut |key, value| {
@@ -188,6 +189,7 @@ impl Downtime {
             }
             if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
+
         for (address, mutation, bytes) in page {
             let index = instances.find_or_insert(&address);
             instances.at(index).states.apply(&address, mutation, account.limit());

@@ -127,6 +127,7 @@ impl Expiry {
                 self.from = start;
                 break false;
             }
+
             let mut next = None;
             let sought = storage.base().seek(&start, &mut |key, value| {
                 entries -= 1;
@@ -134,6 +135,7 @@ impl Expiry {
                     next = Some(key.to_vec());
                     return ControlFlow::Break(());
                 }
+
                 let due_ms = due_ms(key, value);
                 is_any |= due_ms.is_some();
                 if due_ms.is_some_and(|due_ms| due_ms <= now.as_millis()) {
@@ -142,12 +144,14 @@ impl Expiry {
                 next = (entries == 0).then(|| [key, &[0]].concat());
                 if next.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             });
+
             if unless_damaged(sought)?.is_none() {
                 next = bounds_of(group_in(&start)).1;
             }
             let Some(next) = next else { break true };
             from = next;
         };
+
         self.is_any |= is_any;
         Ok((due, is_over))
     }

@@ -215,6 +215,7 @@ impl Instances {
         if let Some(index) = self.find(address) {
             return index;
         }
+
         let instance = Instance {
             address: address.clone(),
             hash: xxhash_rust::xxh3::xxh3_64_with_seed(
@@ -233,6 +234,7 @@ impl Instances {
             timed_size: TimedSize::default(),
             touched: Epoch(0),
         };
+
         let index = match self.free.pop() {
             Some(index) => {
                 self.groups[index.0] = instance.group;

@@ -44,6 +44,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn invoke_first(&mut self, now: Instant, index: InstanceIndex, effects: &mut Effects) {
         debug_assert_eq!(self.instances.at(index).status(), Status::Queued);
         self.too_large.remove(index);
+
         if self.waits_for_repair(now, index) {
             return;
         }
@@ -59,6 +60,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.wait_for_memory(index, 0);
             return;
         }
+
         let outcome = self.call(now, index, effects);
         self.instances.touch_if_dirty(index);
         // Check here whether a state was too large or damaged, because the function may have ignored the read
@@ -66,6 +68,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.waits_for_limit(now, index) || self.waits_for_repair(now, index) {
             return;
         }
+
         match outcome {
             InvocationOutcome::Succeeded => match self.apply(now, index, 1, effects) {
                 Ok(()) => self.instances.queue_next(index),
@@ -229,6 +232,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             .instances
             .prepare_cancellations(index, &effects.delayed, self.storage.base())
             .map_err(|error| ApplyError::Failed(error.into()))?;
+
         let bytes = effects_bytes(effects) + cancellations.bytes();
         if let Err(size) = self.config.limits.sizes.check_effects(bytes) {
             return Err(ApplyError::Failed(too_many_effects(size)));
@@ -243,6 +247,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         ) {
             return Err(ApplyError::TooManyIds);
         }
+
         let deletes = self.prepare_clears(index, effects, bytes).map_err(ApplyError::Failed)?;
         let bytes = bytes + deletes.bytes;
         if !self.fits(bytes) {
@@ -253,6 +258,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 return Err(ApplyError::NoRoom(bytes));
             }
         }
+
+        // Nothing can fail from here on, so the effects are applied completely.
         self.admission.on_applied(index, envelopes);
         for answer in &unread {
             self.connectors.report_unread(now, &self.instances.at(index).address, answer, &mut self.outputs);
@@ -271,12 +278,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Some(catch_up) = self.lifecycle.catch_up_mut() {
             catch_up.on_call(self.instances.at(index), envelopes as usize, &mut self.channels);
         }
+
         self.apply_state(index, deletes, effects);
         self.timers.cancel_found(now, &own_timers, &mut self.epochs);
         if !cancellations.is_empty() {
             self.epochs.mark_dirty(now);
             self.instances.cancel_timers(cancellations);
         }
+
         let instance = self.instances.at(index);
         let group = instance.group;
         let function = instance.function;
@@ -286,10 +295,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let is_sender_named =
             !(effects.delayed.is_empty() && effects.egress.is_empty() && effects.operations.is_empty());
         let sender = is_sender_named.then(|| instance.address.clone());
+
         for _ in 0..envelopes {
             self.consume_first(now, index);
             self.instances.at(index).mailbox.forget_first();
         }
+
         let must_overtake = effects.messages.iter().any(|message| is_closed_window(&message.argument))
             && !self.instances.at(index).mailbox.is_empty();
         for message in effects.messages.drain(..) {
@@ -302,6 +313,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if must_overtake {
             self.instances.at(index).mailbox.begin_overtaking();
         }
+
         if let Some(sender) = &sender
             && !(effects.delayed.is_empty() && effects.operations.is_empty())
         {
@@ -321,6 +333,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.operations.insert(key, Operation { address: sender.clone(), operation, request });
             }
         }
+
         for EgressRecord { egress, value } in effects.egress.drain(..) {
             let Some(egress) = self.config.application.egress(&egress).map(ConnectorIndex) else {
                 unreachable!("a context accepts only the module's egresses")
@@ -331,6 +344,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.epochs.mark_result(now);
             self.pass_to_connector(now, egress, group, sender.clone(), value);
         }
+
         if let Some(function) = function {
             let counts = self.functions.counts(function);
             counts.r#in += u64::from(envelopes);

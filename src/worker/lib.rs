@@ -373,11 +373,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.expiry.note_written(1);
         self.account.set_log_full(start.is_log_full);
         self.connectors.set_features(start.features);
+
         let Self { passes, storage, instances, timers, dead_letters, .. } = self;
         let unfinished =
             std::mem::take(&mut passes.recovery).finish(storage, instances, timers, dead_letters)?;
         passes.migrator.recover(&self.config, storage.base(), instances)?;
         self.connectors.moving().recover(self.storage.base());
+
         if let Some(sessions) = start.sessions {
             self.with_migrator(now, |migrator, parts| migrator.declare(parts));
             if start.is_log_full {
@@ -385,6 +387,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             self.open_connectors(now, &start, sessions, unfinished.connectors)?;
             self.lifecycle.prepare_catch_up(start.epoch, &self.config);
+
             for (group, number, message) in unfinished.unsent {
                 self.epochs.delete(&Key::Unsent { group, number });
                 self.send(now, group, message);
@@ -394,6 +397,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if self.connectors.moving().take_change() {
                 self.tell_intake(now);
             }
+
             for operation in unfinished.operations {
                 self.end_operation(now, operation, OperationOutcome::Unknown);
             }
@@ -407,12 +411,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 &self.config,
             );
         }
+
         self.settle(now);
         Ok(())
     }
 
     pub fn handle_input(&mut self, now: Instant, input: WorkerInput) {
         self.watch_for_freeze(now);
+
         match input {
             WorkerInput::Channel { from, items } => self.handle_channel(now, from, items),
             WorkerInput::Cut { epoch } => self.cut(now, epoch, None),
@@ -469,6 +475,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             WorkerInput::Admin { request, question } => self.handle_admin(now, request, question),
             WorkerInput::AnswerNow { request } => self.outputs.release_answer(request),
         }
+
         self.settle(now);
     }
 
@@ -618,18 +625,22 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.timers.waits_for_room() {
             self.fire_timers(now);
         }
+
         self.release_waiting_egresses(now);
         self.flush_connectors(now);
         self.advance_backlogs(now);
         self.connectors.report_outbox_loads(now, &self.config, &mut self.channels);
+
         self.balance_memory(now);
         self.observe_lateness(now);
+
         let has_room = !self.channels.is_empty() && self.has_room();
         self.channels.flush(has_room, &mut self.outputs);
         self.remote.watch_delays(now, &self.instances, &mut self.epochs);
         if self.epochs.uncommitted().is_none() {
             self.journal.flush(&mut self.outputs);
         }
+
         let is_stopping = self.lifecycle.is_stopping();
         let (sent, handled) = self.channels.traffic();
         let activity = Activity {
@@ -645,6 +656,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             handled,
             working: self.epochs.working(),
         };
+
         // A stopping worker need not wait for messages that full storage blocks, because they are already
         // durable.
         let is_quiet = is_stopping

@@ -299,6 +299,7 @@ impl Mailbox {
             }
         };
         let is_held = |waiting: &WaitingMessage| waiting.persisted != Epoch(0) && waiting.persisted <= folded;
+
         if self.spilled.is_none() {
             // Move the newer messages to `back`. Otherwise a mailbox that keeps receiving messages would
             // never spill.
@@ -307,6 +308,7 @@ impl Mailbox {
                 self.back = self.front.split_off(held);
             }
         }
+
         // Only a suffix of `front` may be spilled, so that the spilled range stays contiguous.
         while self.front.len() > keep && self.front.back().is_some_and(is_held) {
             if let Some(waiting) = self.front.pop_back() {
@@ -318,6 +320,7 @@ impl Mailbox {
                 evict(&waiting);
             }
         }
+
         if freed > 0 {
             self.spilled = range;
             self.front.shrink_to_fit();
@@ -502,9 +505,11 @@ impl Mailbox {
         let Some(spilled) = self.spilled else {
             return Ok(());
         };
+
         let prefix = address_prefix(Kind::Mailbox, address, None);
         let mut from = prefix.clone();
         from.extend_from_slice(&spilled.from.to_be_bytes());
+
         let mut damage = Ok(());
         let mut last = spilled.from;
         let front = &mut self.front;
@@ -522,6 +527,7 @@ impl Mailbox {
                 ended = false;
                 return ControlFlow::Break(());
             }
+
             let Some(envelope) = decode_envelope(value) else {
                 damage = Err(damaged(key));
                 return ControlFlow::Break(());
@@ -535,6 +541,7 @@ impl Mailbox {
             ControlFlow::Continue(())
         })?;
         damage?;
+
         let unread = spilled.count.get().saturating_sub(front.len() as u64);
         if !ended && let Some(count) = NonZeroU64::new(unread) {
             let since = [spilled.since_of(front.len() as u64), spilled.since[1]];

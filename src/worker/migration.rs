@@ -277,10 +277,12 @@ impl Migrator {
             self.due = Some(parts.now + STEP_PAUSE);
             return;
         }
+
         self.begin_declared(parts);
         while let Some((from, item)) = self.inbox.pop_front() {
             self.handle_item(parts, from, item);
         }
+
         self.due = None;
         let Some(sweep) = &mut self.sweep else { return };
         let pause = match sweep.step(parts) {
@@ -291,12 +293,14 @@ impl Migrator {
             Step::Made => STEP_PAUSE,
             Step::Failed => RETRY_PAUSE,
         };
+
         let report = sweep.report().clone();
         if report.is_done {
             self.sweep = None;
         } else {
             self.due = Some(parts.now + pause);
         }
+
         let coordinator = coordinator_of(parts.config);
         if coordinator == parts.config.index {
             // Send the report in the next step, so that a read that keeps failing does not cause a busy loop.

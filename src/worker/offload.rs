@@ -263,6 +263,7 @@ impl Offload {
         let learned = entry(&mut self.types, function.0);
         let batch = self.calls.batch(context.index);
         batch.wall_ms = wall_ms;
+
         let bytes_max = config.limits.sizes.effects_bytes.min(EFFECTS_BYTES_DEFAULT);
         let usual =
             learned.response_bytes.min(account.share(Share::Call).min(bytes_max) / 4).max(RESPONSE_BYTES_MIN);
@@ -270,6 +271,7 @@ impl Offload {
         let room = usual.max(batch.response_bytes);
         let mut request = Request::new(address, now_ms, wall_ms, room);
         request.sizes = config.limits.sizes;
+
         let mut bytes = 0;
         for waiting in mailbox.batch().take(if batch.ends > 0 { 1 } else { learned.cost.batch() }) {
             request.add_message(&waiting.envelope);
@@ -280,11 +282,13 @@ impl Offload {
             }
         }
         batch.is_outdated = false;
+
         let mut view = context.storage.view(address, states, now_ms, config.limits.sizes);
         learned.reads.copy(&mut view, &mut request)?;
         if !batch.reads.copy(&mut view, &mut request, bytes_max / 2)? {
             return Ok(None);
         }
+
         let request = request.encode();
         let bytes = request.len().saturating_add(room);
         Ok((bytes <= bytes_max).then_some((request, bytes)))

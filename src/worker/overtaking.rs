@@ -125,18 +125,21 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.instances.has_pause_or_detour() || self.connectors.phase().has_left() {
             return;
         }
+
         let at_start = || Lane { next: Some(TimerKey::default()), waits_for: None };
         self.overtaking.lanes.entry(LaneName::Common).or_insert_with(at_start);
         if self.overtaking.paused_until.is_some_and(|until| now < until) {
             self.overtaking.next_search = self.overtaking.paused_until;
             return;
         }
+
         let mut timeouts = Vec::new();
         for (name, lane) in self.overtaking.lanes.clone() {
             let Some(next) = lane.next else { continue };
             if lane.waits_for.is_some_and(|target| !self.may_overtake(&target)) {
                 continue;
             }
+
             if next.due_ms() <= until_ms {
                 let Self { overtaking, timers, storage, account, .. } = self;
                 let pause = match overtaking.read_lane(&name, &next, until_ms, timers, storage, account) {
@@ -153,6 +156,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 timeouts.push(Instant::from_millis(next.due_ms()));
             }
         }
+
         self.overtaking.next_search = timeouts.into_iter().min();
     }
 

@@ -168,6 +168,7 @@ impl<B: BaseRead> CallContext<'_, B> {
     fn effects_of(&mut self, effects: &Effects, earlier: &[Effects]) -> Vec<Effect> {
         let Instance { address, states, .. } = self.instances.at(self.index);
         let mut view = self.storage.view(address, states, self.now.as_millis(), SizeLimits::HIGHEST);
+
         let mut all = Vec::new();
         for Mutation { name, change } in &effects.mutations {
             let (subkey, after) = match change {
@@ -175,6 +176,7 @@ impl<B: BaseRead> CallContext<'_, B> {
                 Change::Delete { subkey } => (Some(&**subkey), None),
                 Change::Clear => (None, None),
             };
+
             let mut written = earlier.iter().flat_map(|effects| &effects.mutations);
             let before = match written.rfind(|written| written.name == *name) {
                 Some(Mutation { change: Change::Put { value, .. }, .. }) => Some(value.clone()),
@@ -184,12 +186,15 @@ impl<B: BaseRead> CallContext<'_, B> {
                 }
                 _ => None,
             };
+
             let subkey = subkey.map(|subkey| subkey.to_vec().into());
             all.push(Effect::State { name: name.as_str().to_owned(), subkey, before, after });
         }
+
         for message in &effects.messages {
             all.push(sent(message, None, None));
         }
+
         for effect in &effects.delayed {
             all.push(match effect {
                 DelayedEffect::Send { delay, message, token } => {
@@ -198,10 +203,12 @@ impl<B: BaseRead> CallContext<'_, B> {
                 DelayedEffect::Cancel { token } => Effect::Cancel(token.as_str().to_owned()),
             });
         }
+
         for operation in &effects.operations {
             let to = operation.operation.to_string();
             all.push(Effect::Output(Output { to, value: operation.request.clone(), published: None }));
         }
+
         for EgressRecord { egress, value } in &effects.egress {
             // An announcement is not a result, so `why` must not show it and a replay must not compare it.
             if value.typename == ANNOUNCE_TYPENAME {
@@ -211,6 +218,7 @@ impl<B: BaseRead> CallContext<'_, B> {
             let published = published.map(|(topic, payload)| (topic, payload.into()));
             all.push(Effect::Output(Output { to: egress.to_string(), value: value.clone(), published }));
         }
+
         all
     }
 

@@ -85,6 +85,7 @@ impl Recovery {
         dead_letters: &mut DeadLetters,
     ) -> Result<RemainingWork, BaseError> {
         storage.replay_into().0.shrink();
+
         let mut in_base = BTreeMap::new();
         for group in storage.groups(&[]) {
             let mut read = || {
@@ -103,6 +104,7 @@ impl Recovery {
                 storage.check(group);
             }
         }
+
         for (address, spilled) in in_base {
             let index = instances.find_or_insert(&address);
             instances.at(index).mailbox.adopt_spilled(spilled);
@@ -112,6 +114,7 @@ impl Recovery {
             instances.at(index).mailbox.begin_overtaking();
             instances.requeue(index);
         }
+
         let mut unfinished = RemainingWork { connectors: self.connectors, ..RemainingWork::default() };
         for (key, value) in self.pending {
             if group_of(&key).is_none_or(|group| storage.is_sound(group))
@@ -137,9 +140,11 @@ impl Recovery {
         if !storage.owns(key.group()) {
             return Ok(());
         }
+
         let hides =
             value.is_none() && unless_damaged(self.may_be_in_base(storage, &key, bytes))?.unwrap_or(true);
         let (replayed, overlay) = storage.replay_into();
+
         match key {
             Key::Session { .. } | Key::Progress { .. } | Key::Outbox { .. } | Key::Accepted { .. } => {
                 self.connectors.replay(bytes, value, hides);
@@ -212,6 +217,7 @@ impl Recovery {
             Key::Session { .. } | Key::Progress { .. } | Key::Outbox { .. } | Key::Accepted { .. } => {}
             Key::Unsent { .. } | Key::AsyncOperation { .. } => {}
         }
+
         if self.in_base.is_none() {
             let mut keys = BTreeSet::new();
             for group in storage.groups(&[]) {

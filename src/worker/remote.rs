@@ -308,6 +308,7 @@ impl Remote {
         if batch.probe.is_none() {
             batch.waits_since.get_or_insert(context.now);
         }
+
         let function = &mut self.types[batch.function.0];
         match function.learning {
             StateDiscovery::Known => {}
@@ -326,6 +327,7 @@ impl Remote {
                 }
             }
         }
+
         let bounds = ReplyBounds {
             usual_bytes: function.reply_growth.room_bytes().max(context.config.limits.usual_reply_bytes),
             body_bytes_max: function.config.body_bytes_max(&context.config.limits.sizes),
@@ -335,6 +337,7 @@ impl Remote {
         if self.calls.in_flight() > 0 && room < reply_bytes {
             return NextAction::WaitForMemory(reply_bytes);
         }
+
         let batch = self.calls.batch(context.index);
         let instance = context.instances.at(context.index);
         let function = &mut self.types[batch.function.0];
@@ -354,10 +357,12 @@ impl Remote {
                 self.awaited.insert(batch.function.0);
             }
         }
+
         if batch.permit == Some(Pace::Offender) {
             batch.history.suspect();
             batch.envelopes = batch.envelopes.min(1);
         }
+
         let breaker = &mut self.breakers[function.breaker].breaker;
         breaker.afford(self.budget.window(function.breaker));
         let may_go =
@@ -369,17 +374,20 @@ impl Remote {
         if !batch.is_admitted() {
             batch.admit(context.now);
         }
+
         if let StateDiscovery::Asking { leader, until } = &mut function.learning
             && *leader == context.index
         {
             until.get_or_insert(context.now + HELD_MAX);
         }
+
         // Probes keep a message that hangs its function from marking a live URL as down. They alternate with
         // real requests, because an endpoint without an SDK may not answer probes.
         let failures = self.breakers[function.breaker].breaker.is_down().map_or(0, |(failures, _)| failures);
         if failures % 2 == 1 {
             batch.probe.get_or_insert(Probe::Availability);
         }
+
         match self.request(context) {
             Ok(body) => {
                 let spare_bytes = context.account.share(Share::CallsWithoutFold);

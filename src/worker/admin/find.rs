@@ -205,6 +205,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
                 return Go::On;
             };
+
             let cursor = after_address(function_type, id);
             if !found.contains_key(&cursor) {
                 found.retain(|_, found| found.is_wanted);
@@ -212,10 +213,12 @@ impl<'s, B: BaseRead> Search<'s, B> {
                     return Go::Stop;
                 }
             }
+
             let found = found.entry(cursor).or_default();
             found.is_wanted |= wanted.has_text(id, Some(&value));
             found.take(name, subkey, &value)
         })?;
+
         found.retain(|_, found| found.is_wanted);
         if found.len() > ids_max {
             // The states of the last id may be incomplete.
@@ -225,10 +228,13 @@ impl<'s, B: BaseRead> Search<'s, B> {
         {
             *looked_at = after_address(function_type, id);
         }
+
+        // An id in memory may have no state, so the search above has not visited it.
         for group in self.storage.groups(after).filter(|group| wanted.is_in(*group)) {
             if until.as_deref().and_then(group_of).is_some_and(|last| group > last) {
                 break;
             }
+
             for instance in self.in_memory(group, wanted) {
                 let function_type = instance.address.function_type().as_str();
                 let id = instance.address.id();
@@ -238,11 +244,13 @@ impl<'s, B: BaseRead> Search<'s, B> {
                     found.entry(cursor).or_default();
                 }
             }
+
             while found.len() > ids_max {
                 found.pop_last();
                 until = found.last_key_value().map(|(cursor, _)| cursor.clone());
             }
         }
+
         let letters = dead_letters.by_address();
         let entry = |(cursor, found): (Vec<u8>, VisitedId)| {
             let (function_type, id) = address_before(&cursor)?;
@@ -371,6 +379,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
                 return Go::On;
             };
+
             let address = after_address(function_type, id);
             if address != last_address {
                 last_address = address;
@@ -382,6 +391,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             }
             if subkey.is_empty() { Go::On } else { Go::ToNextState }
         })?;
+
         let next = match end {
             // Continue after the last address, so that the rest of its table is not counted again.
             Some(end) => Some(end.max(last_address)),
@@ -391,6 +401,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
                 following.map(|group| kind_prefix(group, Kind::State).to_vec())
             }
         };
+
         let states =
             counts.into_iter().map(|((function_type, name), ids)| StoredStates { function_type, name, ids });
         Ok(AdminReply::StoredStates { states: states.collect(), next: next.map(hex::encode) })
@@ -435,6 +446,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
                 None => kind_prefix(group, Kind::State).to_vec(),
             };
             let mut from = after.max(&prefix[..]).max(first_wanted.as_deref().unwrap_or_default()).to_vec();
+
             loop {
                 // The callback of a seek stops it with either the result of the search or the key for the
                 // next seek.
@@ -452,6 +464,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
                     if key <= after {
                         return ControlFlow::Continue(());
                     }
+
                     if work >= work_max && !last.is_empty() && ends_after.is_between(&last, key) {
                         result = Some(Ok(Some(last.clone())));
                         return ControlFlow::Break(());
@@ -459,6 +472,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
                     work += wanted.work(value);
                     last.clear();
                     last.extend_from_slice(key);
+
                     next = wanted.next_with_prefix(group, id);
                     if next.is_some() {
                         return ControlFlow::Break(());
@@ -470,6 +484,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
                         next = Some(after_state(function_type, id, name));
                         return ControlFlow::Break(());
                     }
+
                     let Some(value) = decode_state(value) else {
                         result = Some(Err(TaskError::UndecodableState { key: key.to_vec() }));
                         return ControlFlow::Break(());
@@ -477,6 +492,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
                     if value.is_expired(self.now_ms) {
                         return ControlFlow::Continue(());
                     }
+
                     match visit(key, value) {
                         Go::On => return ControlFlow::Continue(()),
                         Go::ToNextState => next = Some(after_state(function_type, id, name)),
@@ -484,6 +500,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
                     }
                     ControlFlow::Break(())
                 });
+
                 if unless_damaged(sought)?.is_none() {
                     break;
                 }
@@ -494,6 +511,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
                 }
             }
         }
+
         Ok(None)
     }
 

@@ -114,6 +114,7 @@ impl LiveTimers {
         if self.poll_timeout().is_none_or(|at| at > now) {
             return due;
         }
+
         let mut with_overdue = BTreeSet::new();
         let mut pending = BTreeSet::new();
         let mut unseen_from_ms = now.as_millis() + 1;
@@ -125,6 +126,7 @@ impl LiveTimers {
                 return ControlFlow::Break(());
             }
             visits += 1;
+
             let Some(sender) = timer.sender() else { return ControlFlow::Continue(()) };
             let slot = slot_of(&sender, timer, delayed.token.as_deref());
             if self.timers.get(&slot).is_some_and(|live| live.number == timer.number()) {
@@ -138,11 +140,13 @@ impl LiveTimers {
             }
             ControlFlow::Continue(())
         });
+
         // Forget the timers that are no longer pending, unless the read failed. A lasting read error is
         // reported later, when the held timers fire.
         if visited.is_ok() {
             self.timers.retain(|slot, live| live.due_ms >= unseen_from_ms || pending.contains(slot));
         }
+
         self.first_due_ms = self.timers.values().map(|live| live.due_ms).min();
         self.paused_until = now + PAUSE_MIN + PAUSE_PER_VISIT * visits;
         due

@@ -136,6 +136,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 }
                 None => backlog.read_line(&self.storage, of, page_bytes)?,
             };
+
             if page.is_empty()
                 && let Some(from) = backlog.refused.begin_drop()
             {
@@ -146,6 +147,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 }
                 backlog.refused.end_read(refused.end);
             }
+
             for record in page {
                 backlog.remove(&record);
                 record.delete(now, of, &mut self.storage, &mut self.epochs);
@@ -155,6 +157,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             backlog.take_lost();
         }
+
         Ok(before - backlog.records())
     }
 }

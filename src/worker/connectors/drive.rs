@@ -50,6 +50,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     ) -> Result<(), BaseError> {
         self.connectors.check_phase(&self.config)?;
         let module = &AllConfigs::from(self.config.application.connectors());
+
         // The stored entries, by the name under which connectors store their data. Each connector removes its
         // own entries when it opens.
         let mut homes = Vec::<(&str, StoredEntries)>::new();
@@ -71,12 +72,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 module,
             };
             let ids = MessageId::stem(node.identity ^ node.ids, group);
+
             if let Some(address) = self.connectors.slots[index].home.as_ref().map(|home| home.address.clone())
             {
                 if !self.storage.owns(group) {
                     continue;
                 }
                 self.connectors.own_egresses += usize::from(self.connectors.slots[index].stores_results());
+
                 if !self.storage.is_sound(group) {
                     self.connectors.slots[index].backlog = Backlog::read_surviving(&self.storage, &address);
                     let request = SocketRequest::Reached { is_reached: false };
@@ -86,6 +89,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     }
                     continue;
                 }
+
                 if homes.iter().all(|(id, _)| *id != name) {
                     homes.push((name, connectors.take(self.storage.base(), name)?));
                 }
@@ -93,6 +97,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     stored = std::mem::take(rest);
                     rest.extend(stored.extract_if(.., |(key, value)| !config.uses(key, value)));
                 }
+
                 let mut backlog = Backlog::recover(&self.storage, &address)?;
                 first_waiting =
                     backlog.read_line(&self.storage, &address, 1)?.pop().and_then(|it| it.envelope);
@@ -102,6 +107,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 }
                 self.connectors.recover_order(index, &self.storage);
             }
+
             self.connectors.add_connector(
                 index,
                 config.clone().open(now, opening(stored, first_waiting)),
@@ -109,6 +115,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 &self.config,
             );
         }
+
         for (name, rest) in homes.into_iter().filter(|(_, rest)| !rest.is_empty()) {
             self.connectors.kept.extend(self.config.application.retire(name, rest, node.identity).kept);
         }
@@ -381,6 +388,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let slot = &self.connectors.slots[index];
         let is_ingress = slot.takes_in(&envelope);
         let must_wait = slot.backlog.has_line() || slot.condition.is_closed;
+
         // Store the value in the backlog if its connector is being called (a loop), or if it is a record that
         // must wait. During a stop all records are stored, which breaks such a loop.
         if slot.connector.is_none()
@@ -396,12 +404,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.pass_to_ingress(now, index, Via::Peer, &envelope);
             return ValueOutcome::Handled;
         }
+
         if envelope.value.typename == REQUEST_TYPENAME
             && let Err(reason) = self.connectors.check_request(index)
         {
             self.dead_letter_for(now, index, envelope, Reason::new(DeadLetterKind::NotPublishable, reason));
             return ValueOutcome::Handled;
         }
+
         // A value from another connector of a shared session bypasses the backlog. It may be a refusal, which
         // must block its topic before the backlog sends more results of that topic.
         if slot.shares_outbox()
@@ -410,9 +420,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         {
             return self.send_value(now, index, arrival, envelope, true);
         }
+
         if let Some(egress) = &slot.connector {
             egress.stamp(now, &mut envelope);
         }
+
         let outboxes_bytes = self.account.share(Share::Outboxes);
         if slot.orders_by_sender
             && self.connectors.holds_back(index, envelope.caller.as_ref(), outboxes_bytes)
@@ -420,6 +432,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.connectors.push_backlog(index, arrival, &envelope, &mut self.storage);
             return ValueOutcome::InBacklog;
         }
+
         let is_bounded = slot.shares_outbox() && !slot.is_separate() || slot.overflows_to_backlog();
         let must_wait = must_wait
             || self.connectors.order_group(index).is_some_and(|group| group.has_line())
@@ -464,6 +477,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let slot = &self.connectors.slots[index];
         let is_posted = slot.is_posted(&envelope);
         let is_result = !(is_posted && slot.shares_outbox());
+
         let sent = if !is_posted {
             let value = Outgoing { envelope: &envelope, message_id: slot.ids.with(arrival), has_room };
             self.call_connector(now, index, Via::Peer, |connector, api| {
@@ -477,6 +491,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         } else {
             Err(SendError::NoRoom { time_ms: None })
         };
+
         match sent {
             Ok(()) => {
                 self.connectors.slots[index].records += u64::from(is_result);

@@ -105,11 +105,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if outbox_bytes > bytes_max || !self.has_room_to_refill(outbox_bytes) {
             return;
         }
+
         let merged = self
             .connectors
             .lines_of(order_index, &self.storage)
             .filter(|&index| !self.connectors.slots[index].is_separate());
         let mut heads: BinaryHeap<_> = merged.map(|index| self.connectors.head_of(index)).collect();
+
         let mut room = self.account.page_bytes();
         while room > 0
             && let Some(Reverse((_, index))) = heads.pop()
@@ -119,6 +121,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if self.connectors.first_would_leave_late(now, index, last, &self.storage) {
                 break;
             }
+
             match self.refill_up_to(now, index, last, room) {
                 Ok(bytes) => room = room.saturating_sub(bytes),
                 Err(error) => {
@@ -130,6 +133,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 heads.push(self.connectors.head_of(index));
             }
         }
+
         let has_line = self.connectors.lines_of(order_index, &self.storage).next().is_some();
         self.connectors.order_groups[order_index].has_line = has_line;
         self.flush_connectors(now);

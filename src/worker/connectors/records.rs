@@ -101,12 +101,14 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
             }
             envelope
         };
+
         match via {
             Via::Peer => worker.connectors.slots[index].count_record(now, &mut worker.outputs),
             Via::Retry { .. } => worker.outputs.count(Counter::RecordsIn),
             Via::Backlog { .. } | Via::SetAside => {}
         }
         worker.epochs.mark_deferrable(now);
+
         let record = match record {
             Ok(record) => record,
             Err(Undecodable::Ignored(kind)) => {
@@ -121,6 +123,7 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
                 return worker.refuse(now, index, stamped(&worker.notes), Refusal::Undecodable, reason);
             }
         };
+
         // A record with a deduplication key waits in the backlog if damage to its key group prevents the
         // lookup, or if earlier records wait there.
         let slot = &worker.connectors.slots[index];
@@ -137,6 +140,7 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
                 }
             }
         }
+
         let envelope = stamped(&worker.notes);
         let arrival = worker.stored_arrival(group);
         worker.epochs.add_dirty(ACCEPTED_BYTES + envelope.value.bytes().len());
@@ -382,12 +386,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Err(size) = sizes.check_argument(record.value.bytes().len()) {
             return Err(Reason::new(DeadLetterKind::TooLong, format!("the payload has {size}")));
         }
+
         // An ingress that runs on every worker has no key group (`home`), so its deduplication entries are
         // stored under the record's id.
         let slot = &self.connectors.slots[index];
         let id = record.id.as_deref().unwrap_or_default();
         let from = slot.home.as_ref().map_or_else(|| KeyGroup::of(id), |home| home.key_group);
         let flow = slot.flow;
+
         let mut seen = None;
         if let Some(RepeatKey { scope, id: message_id, remembered }) = record.repeat_key.take() {
             let id = slot.home.as_ref().map_or(id, |home| home.address.id());
@@ -401,11 +407,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             seen = Some(entry);
         }
+
+        // Find all targets first, so that a record whose routing fails is neither sent nor remembered.
         let mut messages = std::mem::take(&mut self.connectors.routed);
         self.connectors.slots[index].address(record, &*self.config.application, sizes, &mut messages)?;
         if let Some(entry) = seen {
             self.remember(now, entry);
         }
+
         for mut message in messages.drain(..) {
             if self.config.application.is_in_program(message.target.function_type())
                 && let Some(time_ms) = via.time_ms(&self.notes)
@@ -413,6 +422,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Headers::stamp(&mut message.headers, time_ms);
             }
             self.epochs.add_dirty(credit_of(&message) as usize);
+
             let to = if self.connectors.phase().has_left() {
                 let to = self.functions.index_of(message.target.function_type());
                 self.send(now, from, relayed(message));
@@ -424,6 +434,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.functions.flows().came_in(flow, to);
             }
         }
+
         messages.shrink_to(ROUTED_KEPT);
         self.connectors.routed = messages;
         Ok(Taken::Accepted)

@@ -80,6 +80,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 return Ok(());
             }
         };
+
         let address = slot.home().address.clone();
         let page = slot.backlog.read_refused(&self.storage, &address, from, self.account.page_bytes())?;
         let mut end = page.end;
@@ -89,11 +90,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if !slot.backlog.refused.is_due(topic) {
                 continue;
             }
+
             // Checking the result's age may make the egress wait for a clock.
             if !slot.has_expired(now, envelope) && slot.current_condition().is_closed {
                 end = Some(record.arrival);
                 break;
             }
+
             let sent = SentAt::read(envelope);
             let entered = slot.records;
             self.move_to_outbox(now, index, &address, record);
@@ -102,10 +105,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 slot.backlog.refused.on_retry(topic, sent, slot.records);
             }
         }
+
         if let lost @ 1.. = self.connectors.slots[index].backlog.refused.end_read(end) {
             let reason = format!("storage has lost {}", wording::count(lost, "record"));
             self.outputs.event(AlarmKind::BacklogDamaged, EventText::about(address.id(), &reason));
         }
+
         self.connectors.read_condition(index);
         self.connectors.read_again_at(now);
         self.flush_connectors(now);

@@ -278,12 +278,14 @@ impl Sweep {
             next = Some(timer.bytes().to_vec());
             ControlFlow::Break(())
         })?;
+
         for (timer, delayed) in page {
             let Some(mut sender) = timer.sender() else { continue };
             let mut renamed = DelayedMessage { persisted: Epoch(0), ..delayed.clone() };
             if !self.readdress(&mut sender, &mut renamed) {
                 continue;
             }
+
             // The renamed class may have run already and set a timer with the new token. That timer replaces
             // this one.
             let is_replaced = renamed.token != delayed.token && parts.has_timer(&sender, &renamed)?;
@@ -297,6 +299,7 @@ impl Sweep {
                 self.report.counts.timers += 1;
             }
         }
+
         Ok(self.go_on(next))
     }
 

@@ -202,12 +202,14 @@ impl Remote {
         if !context.storage.is_sound(context.instances.at(context.index).group) {
             return NextAction::WaitForRepair;
         }
+
         if let Some(function) = context.instance().function {
             context.functions.counts(function).invocation_failures += 1;
         }
         let (policy, mut failed) = self.record_failure(context, &failure.text);
         let batch = self.calls.batch(context.index);
         batch.history.note_failed_attempt(context.now);
+
         if batch.envelopes > 1 {
             batch.split.begin(batch.envelopes, 1);
             batch.envelopes = 0;
@@ -215,6 +217,7 @@ impl Remote {
             context.outputs.event(AlarmKind::BatchFailed, text);
             return context.requeue();
         }
+
         batch.history.blamed_attempts = batch.history.blamed_attempts.saturating_add(1);
         if failure.kind.has_response() {
             batch.history.error = Some(failure.text.clone());
@@ -223,6 +226,7 @@ impl Remote {
             // earlier attempt.
             failed.cause = format!("{}; an earlier attempt: {error}", failed.cause);
         }
+
         let is_too_large = failure.kind == CallFailure::TooLarge;
         let is_last = is_too_large
             || batch.history.blamed_attempts >= Caller::Node.attempts_max(failure.kind, &policy.retry);

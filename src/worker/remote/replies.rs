@@ -60,6 +60,7 @@ impl Remote {
         let &mut Batch { function, envelopes, began, specs_version, .. } = self.calls.batch(context.index);
         let specs = &mut self.types[function.0].specs;
         let reply = context.collect(effects, |invocation| apply_reply(body, specs, invocation));
+
         if matches!(reply, Err(ReplyError::StateType { .. }))
             && !self.calls.batch(context.index).history.has_outdated_specs
         {
@@ -69,6 +70,7 @@ impl Remote {
             context.instances.requeue(context.index);
             return Ok(None);
         }
+
         match reply.map_err(|error| failure_of(&error))? {
             Reply::Done => {
                 let mut stop =
@@ -85,12 +87,15 @@ impl Remote {
                 let batch = self.calls.batch(context.index);
                 let RemoteType { config, specs, .. } = &self.types[function.0];
                 batch.sizes.check_states(context, config, specs, effects)?;
+
                 let skipped = skipped(body, handled);
                 let skips = if skipped > 0 { skips(body, handled) } else { Vec::new() };
                 let late_answers = late_answers(context, &skips);
                 let skipped_records = self.note_methods(context, received, handled, &skips);
+
                 effects.round_delays_up();
                 context.check_tokens(effects)?;
+
                 if context.journal.is_recording(context.now) {
                     let specs = &self.types[function.0].specs;
                     let took_us = Some((context.now - began).as_micros());
@@ -105,6 +110,7 @@ impl Remote {
                     };
                 }
                 context.journal.next_call().unread = unread_answers(body);
+
                 Ok(Some(HandledMessages {
                     messages: handled,
                     took,
@@ -119,6 +125,7 @@ impl Remote {
                 if new == 0 && specs.version() == specs_version {
                     return Err(FunctionError::new("it asks for states that it was sent"));
                 }
+
                 self.free_reply(context.index);
                 context.instances.requeue(context.index);
                 self.states_known(function.0, context.instances);
@@ -165,6 +172,7 @@ impl Remote {
         // Discard the per-message effects that were kept for the journal. They remain if the reply was not
         // applied.
         context.journal.next_call().each_message.clear();
+
         match applied {
             Err(ApplyError::NoRoom(bytes)) => {
                 let is_yielded = self.yield_reply(context.index, context.instances);

@@ -33,9 +33,11 @@ impl Remote {
         if batch.probe.is_some() {
             return Ok(encode_request(&context.instance().address, std::iter::empty(), std::iter::empty()));
         }
+
         if batch.envelopes == 0 {
             batch.asked_at = context.now;
         }
+
         let values = read_states(context, specs, batch.asked_at)?;
         let states_bytes = values.iter().flatten().map(state_bytes).sum();
         let limit = config.body_bytes_max(&context.config.limits.sizes);
@@ -44,12 +46,14 @@ impl Remote {
             let reason = format!("its states total {states_bytes} bytes; the limit is {limit}. {remedy}");
             return Err(NoRequest::TooLarge(reason));
         }
+
         let Instance { address, mailbox, timed_size, .. } = context.instances.at(context.index);
         let recipient = Recipient::of(config);
         if recipient == Recipient::Program {
             let value_bytes = context.config.limits.sizes.value_bytes;
             extension.set_limits(StateLimits { value_bytes, states_bytes: limit });
         }
+
         if batch.envelopes == 0 {
             let most = size.now().min(timed_size.now()).min(batch.split.now().unwrap_or(u32::MAX));
             let most = if batch.permit == Some(Pace::Offender) { 1 } else { most };
@@ -60,6 +64,7 @@ impl Remote {
         }
         // Some messages of an earlier attempt may have been spilled since.
         batch.envelopes = batch.envelopes.min(mailbox.in_memory().count().try_into().unwrap_or(u32::MAX));
+
         batch.sizes.states_bytes = states_bytes;
         batch.specs_version = specs.version();
         let envelopes = mailbox.in_memory().take(batch.envelopes as usize).map(|waiting| &waiting.envelope);

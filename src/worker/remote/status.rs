@@ -16,11 +16,13 @@ impl Remote {
                 || self.types.iter().enumerate().filter(|(_, function)| function.breaker == index);
             let for_permits: usize = functions().map(|(_, function)| function.permits.waiting()).sum();
             let failing: Vec<_> = functions().filter_map(|(function, _)| self.failing(function)).collect();
+
             let batches =
                 self.calls.iter().filter(|(_, batch)| self.types[batch.function.0].breaker == index);
             let since =
                 |batch: &Batch| batch.history.timed_out_since.or(batch.is_in_flight().then_some(batch.began));
             let unanswered = batches.filter_map(|(instance, batch)| Some((since(batch)?, instance))).min();
+
             let programs = || functions().filter(|(_, function)| function.is_program());
             EndpointStatus {
                 url: url.url.to_string(),
@@ -48,6 +50,7 @@ impl Remote {
                 last_error: url.last_error.clone(),
             }
         };
+
         self.breakers.iter().enumerate().map(of).collect()
     }
 
