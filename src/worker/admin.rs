@@ -89,14 +89,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             AdminRequest::Timers { function_type, id, after, entries_max } => {
                 let after = TimerKey::from_bytes(cursor(after)?);
                 let target = [function_type.as_deref(), id.as_deref()];
-                Ok(show::list_timers(
-                    now,
-                    &self.timers,
-                    self.storage.base(),
-                    target,
-                    &after,
-                    count(entries_max),
-                )?)
+                let base = self.storage.base();
+                Ok(show::list_timers(now, &self.timers, base, target, &after, count(entries_max))?)
             }
             AdminRequest::StateGet { function_type, id, name } => {
                 self.search(now).read_state([&function_type, &id, &name], &self.account)
@@ -304,6 +298,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             counters: self.outputs.counters().chain([invocations]).collect(),
             ..WorkerStatus::default()
         };
+
+        // The connectors keep their error from the start for later requests, so only its text is passed on.
         self.connectors.add_status(now, status).map_err(TaskError::refused)
     }
 

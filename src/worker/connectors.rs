@@ -164,41 +164,12 @@ struct Home {
 
 impl Connectors {
     pub(super) fn new(module: &[Arc<dyn ConnectorConfig>]) -> Self {
-        let index_of =
-            |name: &TypeName| module.iter().position(|config| config.name() == name).map(ConnectorIndex);
-        let slot = |(config, order_group): (&Arc<dyn ConnectorConfig>, Option<usize>)| {
-            // The name's length was checked when the module was read.
-            let address = Address::new(SESSION_TYPE, config.home_id()).ok();
-            let address = if config.residence() == Residence::Owner { address } else { None };
-            Slot {
-                config: Arc::clone(config),
-                role: config.role(),
-                orders_by_sender: config.orders_by_sender(),
-                has_expiring_backlog: config.has_expiring_backlog(),
-                outbox_owner: config.outbox_owner().and_then(index_of),
-                posted_types: config.posted_types(),
-                order_group,
-                home: address.map(|address| Home { key_group: address.key_group(), address }),
-                flow: module.iter().take_while(|other| other.flow_name() != config.flow_name()).count(),
-                connector: None,
-                routers: Vec::new(),
-                ids: MessageId::NONE,
-                condition: Condition::default(),
-                is_unflushed: false,
-                news: Vec::new(),
-                awaited_outboxes: Vec::new(),
-                reported_load: None,
-                backlog: Backlog::default(),
-                records: 0,
-                away_since: None,
-                outflow: Outflow::with_rate(config.rate_interval()),
-                outcomes: Outcomes::default(),
-            }
-        };
+        let slot = |(config, order_group)| Slot::new(config, order_group, module);
         let find = |role| module.iter().position(|config| config.role() == role).map(ConnectorIndex);
         let (order_groups, group_of_each) = OrderGroup::all_of(module);
         let slots: Vec<_> = module.iter().zip(group_of_each).map(slot).collect();
         let egresses = slots.iter().filter(|slot| slot.stores_results());
+
         Self {
             all_egresses: egresses.clone().count(),
             own_egresses: 0,
@@ -547,6 +518,43 @@ impl Connectors {
 }
 
 impl Slot {
+    fn new(
+        config: &Arc<dyn ConnectorConfig>,
+        order_group: Option<usize>,
+        module: &[Arc<dyn ConnectorConfig>],
+    ) -> Self {
+        let index_of =
+            |name: &TypeName| module.iter().position(|config| config.name() == name).map(ConnectorIndex);
+        // The name's length was checked when the module was read.
+        let address = Address::new(SESSION_TYPE, config.home_id()).ok();
+        let address = if config.residence() == Residence::Owner { address } else { None };
+
+        Self {
+            config: Arc::clone(config),
+            role: config.role(),
+            orders_by_sender: config.orders_by_sender(),
+            has_expiring_backlog: config.has_expiring_backlog(),
+            outbox_owner: config.outbox_owner().and_then(index_of),
+            posted_types: config.posted_types(),
+            order_group,
+            home: address.map(|address| Home { key_group: address.key_group(), address }),
+            flow: module.iter().take_while(|other| other.flow_name() != config.flow_name()).count(),
+            connector: None,
+            routers: Vec::new(),
+            ids: MessageId::NONE,
+            condition: Condition::default(),
+            is_unflushed: false,
+            news: Vec::new(),
+            awaited_outboxes: Vec::new(),
+            reported_load: None,
+            backlog: Backlog::default(),
+            records: 0,
+            away_since: None,
+            outflow: Outflow::with_rate(config.rate_interval()),
+            outcomes: Outcomes::default(),
+        }
+    }
+
     fn home(&self) -> &Home {
         let Some(home) = &self.home else { unreachable!("{} has no home to store in", self.config.name()) };
         home

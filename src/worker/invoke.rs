@@ -4,24 +4,17 @@
 //! error, its message becomes a dead letter. Retries write nothing to storage. Effects that do not fit the
 //! memory account are discarded, and the address waits.
 
-use std::cell::Cell;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::windows::is_closed_window;
-use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind, EventText};
+use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
 use fogfun_core::backoff::Backoff;
 use fogfun_core::connector::{FAILURE_TYPENAME, REPLY_TYPE, Reason};
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, OperationEffect};
-use fogfun_core::function::{
-    CallClock, Context, FunctionError, Remark, StatefulFunction, panicked, too_many_effects,
-};
-use fogfun_core::remote::extension::{Skip, Unread};
+use fogfun_core::function::{FunctionError, StatefulFunction, panicked, too_many_effects};
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::{DeadLetter, Envelope, TimerMark};
-use fogfun_core::value::message::{EgressRecord, METHOD, QUEUED};
-use fogfun_core::value::question::ANSWER_TYPENAME;
+use fogfun_core::value::message::{EgressRecord, METHOD};
 use fogfun_core::value::{Address, TypedValue};
 
 use super::call_context::ApplyError;
@@ -30,14 +23,15 @@ use super::connectors::stand_in;
 use super::delayed::{DelayedMessage, TimerKey};
 use super::functions::Bound;
 use super::instances::{Instance, InstanceIndex, Status};
+use super::invocation::{Completion, Invocation, envelope_hash};
 use super::invocation_outcome::InvocationOutcome;
 use super::io::ConnectorIndex;
-use super::mailbox::{WaitingMessage, key_of};
+use super::mailbox::{Mailbox, WaitingMessage, key_of};
 use super::operations::{Operation, OperationKey};
 use super::rejected_continuation::without_rejection;
 use super::states::Deletes;
 use super::tokens::DUE_MS_MAX;
-use super::{Notes, SendOutcome, Suspect, UNCLEAN_ENDS_MAX, Worker};
+use super::{Notes, SendOutcome, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Invokes an instance with its first message.
@@ -108,27 +102,27 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
+    /// Runs an instance's function on its first message, or says why it cannot run here.
     fn call(&mut self, now: Instant, index: InstanceIndex, effects: &mut Effects) -> InvocationOutcome {
         let page_bytes = self.account.page_bytes();
         let Self { instances, functions, storage, notes, config, remote, offload, journal, .. } = self;
         let Instance { address, mailbox, states, hash, function, group, .. } = instances.at(index);
         let address = &*address;
-        let hash = *hash;
-        if let Err(error) = mailbox.first(address, storage.base(), page_bytes) {
-            return InvocationOutcome::Failed(error.into());
-        }
-        let Some(waiting) = mailbox.in_memory().next() else { return InvocationOutcome::NothingWaits };
-        if mailbox.first_mark() == Some(TimerMark::Cancelled) {
-            return InvocationOutcome::Cancelled;
-        }
         let application = &*config.application;
+
+        let envelope = match first_envelope(mailbox, address, storage.base(), page_bytes) {
+            Ok(envelope) => envelope,
+            Err(outcome) => return outcome,
+        };
         if self.connectors.phase().has_left() {
-            return stand_in(address, &waiting.envelope, application, effects);
+            return stand_in(address, envelope, application, effects);
         }
         let sizes = config.limits.sizes;
-        if let Err(size) = sizes.check_argument(waiting.envelope.value.bytes().len()) {
+        if let Err(size) = sizes.check_argument(envelope.value.bytes().len()) {
             return InvocationOutcome::TooLarge(size);
         }
+
+        // Only a function that runs in this process gets past this step.
         let function_type = address.function_type();
         let function_index = *function.get_or_insert_with(|| functions.index_of(function_type));
         let add_remote =
@@ -146,73 +140,35 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Bound::Remote(first) => return InvocationOutcome::Remote(remote.at_process(first, *group)),
             Bound::Nowhere => return InvocationOutcome::Unbound,
         };
-        let message_hash = envelope_hash(&waiting.envelope);
-        let is_it = |suspect: &&Suspect| (suspect.address_hash, suspect.message_hash) == (hash, message_hash);
-        let ends: u64 = config.suspects.iter().filter(is_it).map(|suspect| suspect.ends).sum();
-        if ends >= UNCLEAN_ENDS_MAX {
+
+        let invocation = Invocation::new(now, address, *hash, envelope, function_index, is_timed);
+        if invocation.is_poisoned(&config.suspects) {
             return InvocationOutcome::Poisoned;
         }
-        effects.clear();
-        let Envelope { caller, value: argument, headers } = &waiting.envelope;
-        let now_ms = now.as_millis();
-        let mut view = storage.view(address, states, now_ms, sizes);
-        let caller = caller.as_ref();
-        let headers = headers.as_deref();
-        let begun_us = if is_timed { notes.clock_us() } else { None };
-        notes.name_function(function_index.0, address.function_type().as_str());
-        notes.begin(hash, message_hash);
-        let unix_us = Cell::new(journal.replayed_unix_us());
-        let unix_ms = || {
-            let reading = unix_us.get().unwrap_or_else(|| notes.wall_ms_of_call(now) * 1000);
-            unix_us.set(Some(reading));
-            reading / 1000
-        };
-        let clock = CallClock { unix_ms: &unix_ms, zone: application.zone_rules() };
-        let context = Context::new(address, caller, headers, now_ms, effects, &mut view, application);
-        let mut context = context.with_clock(clock).with_sizes(sizes);
-        let result = catch_unwind(AssertUnwindSafe(|| function.invoke(&mut context, argument)));
-        let remark = context.take_remark();
-        let is_answer = || argument.typename == ANSWER_TYPENAME;
-        notes.end();
-        if let Some(begun_us) = begun_us {
-            let took_us = notes.clock_us().map(|ended_us| ended_us.saturating_sub(begun_us));
-            journal.next_call().took_us = took_us;
-            journal.next_call().unix_us = unix_us.get();
-            offload.observe(function_index, took_us.unwrap_or(0));
+
+        let view = storage.view(address, states, now.as_millis(), sizes);
+        let (completion, timing) =
+            invocation.run(function, view, effects, config, notes, journal.replayed_unix_us());
+        if let Some(timing) = timing {
+            timing.record(function_index, journal, offload);
         }
-        match result {
-            Ok(Ok(())) => {
-                if let Err(error) = self.timers.check_tokens(storage.base(), address, effects) {
-                    return InvocationOutcome::Failed(error);
-                }
-                match remark {
-                    None => {}
-                    Some(Remark::Unread { asked, reason }) => {
-                        journal.next_call().unread = vec![Unread { position: 0, asked, reason }];
-                    }
-                    Some(Remark::Unanswered { asked, reason }) => {
-                        self.connectors.note_unanswered(now, &asked, &reason);
-                    }
-                    Some(Remark::Skipped(reason)) => {
-                        self.outputs.count(if is_answer() {
-                            Counter::AnswersLate
-                        } else {
-                            Counter::RecordsSkipped
-                        });
-                        if journal.is_recording(now) {
-                            journal.next_call().skips =
-                                vec![Some(Skip { reason: reason.into(), ..Skip::default() })];
-                        }
-                    }
-                }
-                InvocationOutcome::Succeeded
-            }
-            Ok(Err(error)) => InvocationOutcome::Failed(error),
-            Err(panic) => {
+
+        let remark = match completion {
+            Completion::Returned(remark) => remark,
+            Completion::Failed(error) => return InvocationOutcome::Failed(error),
+            Completion::Panicked(panic) => {
                 functions.forget(function_index);
-                InvocationOutcome::Failed(panicked(&*panic))
+                return InvocationOutcome::Failed(panicked(&*panic));
             }
+        };
+        if let Err(error) = self.timers.check_tokens(storage.base(), address, effects) {
+            return InvocationOutcome::Failed(error);
         }
+
+        if let Some(remark) = remark {
+            invocation.report(remark, journal, &mut self.connectors, &mut self.outputs);
+        }
+        InvocationOutcome::Succeeded
     }
 
     /// Applies the effects of a successful invocation in StateFun's order, and consumes its messages. The
@@ -237,14 +193,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Err(size) = self.config.limits.sizes.check_effects(bytes) {
             return Err(ApplyError::Failed(too_many_effects(size)));
         }
-        if self.admission.wakes_too_many(
-            index,
-            envelopes,
-            effects,
-            &self.instances,
-            &self.channels,
-            &self.account,
-        ) {
+        let Self { admission, instances, channels, account, .. } = self;
+        if admission.wakes_too_many(index, envelopes, effects, instances, channels, account) {
             return Err(ApplyError::TooManyIds);
         }
 
@@ -286,6 +236,20 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.instances.cancel_timers(cancellations);
         }
 
+        self.consume_and_send(now, index, envelopes, effects);
+        self.epochs.add_dirty(bytes);
+        Ok(())
+    }
+
+    /// Consumes an invocation's messages, and passes on its own messages, timers, operations and results.
+    #[inline]
+    fn consume_and_send(
+        &mut self,
+        now: Instant,
+        index: InstanceIndex,
+        envelopes: u32,
+        effects: &mut Effects,
+    ) {
         let instance = self.instances.at(index);
         let group = instance.group;
         let function = instance.function;
@@ -317,16 +281,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Some(sender) = &sender
             && !(effects.delayed.is_empty() && effects.operations.is_empty())
         {
-            let mut delayed = effects.delayed.drain(..).peekable();
-            while let Some(effect) = delayed.next() {
-                // Skip a cancel if the next effect has the same token. That effect replaces the timer anyway,
-                // and can then be recognised as a postponement, whose commit may be deferred.
-                let is_redundant = matches!(effect, DelayedEffect::Cancel { .. })
-                    && delayed.peek().is_some_and(|next| next.token() == effect.token());
-                if !is_redundant {
-                    self.apply_delayed(now, sender, effect);
-                }
-            }
+            self.apply_timers(now, sender, effects);
             for OperationEffect { operation, request } in effects.operations.drain(..) {
                 self.epochs.mark_dirty(now);
                 let key = OperationKey { group, number: self.storage.next_arrival(group) };
@@ -352,8 +307,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             counts.out_remote += sent - sent_here;
             counts.out_egress += sent_out;
         }
-        self.epochs.add_dirty(bytes);
-        Ok(())
     }
 
     /// Lists the entries of the states that an invocation clears, so that deleting them cannot fail. Returns
@@ -392,6 +345,20 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         if states.is_dirty() {
             self.instances.touch(at);
+        }
+    }
+
+    #[inline]
+    fn apply_timers(&mut self, now: Instant, sender: &Address, effects: &mut Effects) {
+        let mut delayed = effects.delayed.drain(..).peekable();
+        while let Some(effect) = delayed.next() {
+            // Skip a cancel if the next effect has the same token. That effect replaces the timer anyway,
+            // and can then be recognised as a postponement, whose commit may be deferred.
+            let is_redundant = matches!(effect, DelayedEffect::Cancel { .. })
+                && delayed.peek().is_some_and(|next| next.token() == effect.token());
+            if !is_redundant {
+                self.apply_delayed(now, sender, effect);
+            }
         }
     }
 
@@ -573,6 +540,24 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
+/// Loads the first message. Fails if it is unreadable, absent or a cancelled timer.
+#[inline]
+fn first_envelope<'m>(
+    mailbox: &'m mut Mailbox,
+    address: &Address,
+    base: &impl BaseRead,
+    page_bytes: usize,
+) -> Result<&'m Envelope, InvocationOutcome> {
+    if let Err(error) = mailbox.first(address, base, page_bytes) {
+        return Err(InvocationOutcome::Failed(error.into()));
+    }
+    let Some(waiting) = mailbox.in_memory().next() else { return Err(InvocationOutcome::NothingWaits) };
+    if mailbox.first_mark() == Some(TimerMark::Cancelled) {
+        return Err(InvocationOutcome::Cancelled);
+    }
+    Ok(&waiting.envelope)
+}
+
 /// Whether a timer's postponement may be lost in a crash without harm. The postponement is about the interval
 /// of the sensor that renews the timer, so this holds if the next reading will arrive well before the old due
 /// time.
@@ -588,27 +573,6 @@ const DUE_SOON_MS: u64 = 10_000;
 /// The dead-letter reason for a message that crashed the process too often, and is not invoked again.
 const POISON_REASON: &str =
     "it ended the process too often: an abort, no memory, or longer than invocation_max_ms";
-
-/// Hashes all of a function's input except its address. The hash is stable across restarts and boards,
-/// because boards tell each other which messages may have crashed them.
-fn envelope_hash(envelope: &Envelope) -> u64 {
-    use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
-    let Envelope { caller, value: argument, headers } = envelope;
-    let mut hash = xxh3_64(argument.bytes());
-    let mut add = |bytes: &[u8]| hash = xxh3_64_with_seed(bytes, hash);
-    add(argument.typename.as_bytes());
-    if let Some(caller) = caller {
-        add(caller.function_type().as_str().as_bytes());
-        add(caller.id().as_bytes());
-    }
-    // A record that crashes the process is redelivered with the `QUEUED` header, and must have the same hash.
-    let all = headers.iter().flat_map(|headers| headers.iter());
-    for (name, value) in all.filter(|(name, _)| *name != QUEUED) {
-        add(name.as_bytes());
-        add(value);
-    }
-    hash
-}
 
 /// Approximate bytes that applied effects take in memory and in the frame.
 fn effects_bytes(effects: &Effects) -> usize {

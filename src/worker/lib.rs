@@ -58,6 +58,7 @@ mod expiry;
 mod flows;
 mod functions;
 mod instances;
+mod invocation;
 mod invocation_outcome;
 mod invoke;
 pub mod io;
@@ -422,36 +423,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         match input {
             WorkerInput::Channel { from, items } => self.handle_channel(now, from, items),
             WorkerInput::Cut { epoch } => self.cut(now, epoch, None),
-            WorkerInput::Broadcast(Broadcast::Committed(epoch)) => self.handle_committed(now, epoch),
-            WorkerInput::Broadcast(Broadcast::Folded(epoch)) => self.handle_folded(now, epoch),
-            WorkerInput::Broadcast(Broadcast::LogFull(is_full)) => {
-                self.account.set_log_full(is_full);
-                if is_full {
-                    self.expiry.hurry(now);
-                }
-            }
-            WorkerInput::Broadcast(Broadcast::NotFolded) => self.account.fold_failed(),
-            WorkerInput::Broadcast(Broadcast::GiveWay(connector, until)) => {
-                self.give_way(now, connector, until)
-            }
-            WorkerInput::Broadcast(Broadcast::Downtime(time)) => self.learn_downtime(now, time),
-            WorkerInput::Broadcast(Broadcast::Notice(notice)) => self.handle_notice(now, notice),
-            WorkerInput::Broadcast(Broadcast::Serving(endpoint, process)) => {
-                self.remote.hasten(now, endpoint, process, &mut self.instances)
-            }
-            WorkerInput::Broadcast(Broadcast::Reloaded) => self.remote.outdate_specs(),
-            WorkerInput::Broadcast(Broadcast::Support(support)) => {
-                self.change_sizes(support.sizes);
-                self.connectors.set_features(support.features);
-            }
-            WorkerInput::Broadcast(Broadcast::SameModule) => self.passes.migrator.on_same_module(now),
-            WorkerInput::Broadcast(Broadcast::NameChecked(index, check)) => {
-                self.with_migrator(now, |migrator, parts| migrator.on_name_checked(parts, index, check));
-            }
-            WorkerInput::Broadcast(Broadcast::Stop(deadline)) => {
-                self.lifecycle.stop(deadline);
-                self.notify_connectors(now, || ConnectorInput::Stop { deadline });
-            }
+            WorkerInput::Broadcast(broadcast) => self.handle_broadcast(now, broadcast),
             WorkerInput::Synced { connector, record } => {
                 self.handle_connector_input(now, connector, ConnectorInput::Synced { record });
             }
@@ -547,6 +519,39 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     pub fn working_epoch(&self) -> Epoch {
         self.epochs.working()
+    }
+
+    fn handle_broadcast(&mut self, now: Instant, broadcast: Broadcast) {
+        match broadcast {
+            Broadcast::Committed(epoch) => self.handle_committed(now, epoch),
+            Broadcast::Folded(epoch) => self.handle_folded(now, epoch),
+            Broadcast::LogFull(is_full) => {
+                self.account.set_log_full(is_full);
+                if is_full {
+                    self.expiry.hurry(now);
+                }
+            }
+            Broadcast::NotFolded => self.account.fold_failed(),
+            Broadcast::GiveWay(connector, until) => self.give_way(now, connector, until),
+            Broadcast::Downtime(time) => self.learn_downtime(now, time),
+            Broadcast::Notice(notice) => self.handle_notice(now, notice),
+            Broadcast::Serving(endpoint, process) => {
+                self.remote.hasten(now, endpoint, process, &mut self.instances)
+            }
+            Broadcast::Reloaded => self.remote.outdate_specs(),
+            Broadcast::Support(support) => {
+                self.change_sizes(support.sizes);
+                self.connectors.set_features(support.features);
+            }
+            Broadcast::SameModule => self.passes.migrator.on_same_module(now),
+            Broadcast::NameChecked(index, check) => {
+                self.with_migrator(now, |migrator, parts| migrator.on_name_checked(parts, index, check));
+            }
+            Broadcast::Stop(deadline) => {
+                self.lifecycle.stop(deadline);
+                self.notify_connectors(now, || ConnectorInput::Stop { deadline });
+            }
+        }
     }
 
     /// Delivers a message locally or over a channel. `from` is the sender's key group.

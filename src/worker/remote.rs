@@ -310,22 +310,13 @@ impl Remote {
         }
 
         let function = &mut self.types[batch.function.0];
-        match function.learning {
-            StateDiscovery::Known => {}
-            // An address that has a permit does not wait for the function's declared states, because others
-            // may wait for that permit.
-            StateDiscovery::Unknown | StateDiscovery::Asking { .. } if batch.permit.is_some() => {}
-            StateDiscovery::Unknown => {
-                function.learning = StateDiscovery::Asking { leader: context.index, until: None }
-            }
-            StateDiscovery::Asking { leader, until } => {
-                if leader != context.index && until.is_none_or(|until| context.now < until) {
-                    function.held.push_back(context.index);
-                    self.awaited.insert(batch.function.0);
-                    context.instances.set_status(context.index, Status::Held);
-                    return NextAction::Nothing;
-                }
-            }
+        // An address that has a permit does not wait for the function's declared states, because others may
+        // wait for that permit.
+        if batch.permit.is_none() && !function.learning.admit(context.now, context.index) {
+            function.held.push_back(context.index);
+            self.awaited.insert(batch.function.0);
+            context.instances.set_status(context.index, Status::Held);
+            return NextAction::Nothing;
         }
 
         let bounds = ReplyBounds {
@@ -338,6 +329,44 @@ impl Remote {
             return NextAction::WaitForMemory(reply_bytes);
         }
 
+        if !self.try_admit(context) {
+            context.instances.set_status(context.index, Status::Held);
+            return NextAction::Nothing;
+        }
+
+        let batch = self.calls.batch(context.index);
+        let function = &mut self.types[batch.function.0];
+        if let StateDiscovery::Asking { leader, until } = &mut function.learning
+            && *leader == context.index
+        {
+            until.get_or_insert(context.now + HELD_MAX);
+        }
+
+        // Probes keep a message that hangs its function from marking a live URL as down. They alternate with
+        // real requests, because an endpoint without an SDK may not answer probes.
+        let failures = self.breakers[function.breaker].breaker.is_down().map_or(0, |(failures, _)| failures);
+        if failures % 2 == 1 {
+            batch.probe.get_or_insert(Probe::Availability);
+        }
+
+        match self.request(context) {
+            Ok(body) => {
+                let spare_bytes = context.account.share(Share::CallsWithoutFold);
+                let spare_bytes = spare_bytes.saturating_sub(self.calls.memory_bytes()).min(room);
+                self.calls.batch(context.index).sizes.choose_room(bounds, body.len(), spare_bytes);
+                self.transmit(context, body)
+            }
+            Err(NoRequest::TooLarge(reason)) => NextAction::WaitForLimit(reason),
+            Err(NoRequest::Unread(error)) => {
+                self.leave(context);
+                self.blame(context, &Failure::new(CallFailure::BadResponse, error.to_string()))
+            }
+        }
+    }
+
+    /// Asks for the function's permit, and then asks the circuit breaker. Returns whether the call may go.
+    #[inline]
+    fn try_admit(&mut self, context: &mut CallContext<'_, impl BaseRead>) -> bool {
         let batch = self.calls.batch(context.index);
         let instance = context.instances.at(context.index);
         let function = &mut self.types[batch.function.0];
@@ -367,40 +396,10 @@ impl Remote {
         breaker.afford(self.budget.window(function.breaker));
         let may_go =
             batch.permit.is_some() && (batch.is_admitted() || breaker.ask(context.now, context.index));
-        if !may_go {
-            context.instances.set_status(context.index, Status::Held);
-            return NextAction::Nothing;
-        }
-        if !batch.is_admitted() {
+        if may_go && !batch.is_admitted() {
             batch.admit(context.now);
         }
-
-        if let StateDiscovery::Asking { leader, until } = &mut function.learning
-            && *leader == context.index
-        {
-            until.get_or_insert(context.now + HELD_MAX);
-        }
-
-        // Probes keep a message that hangs its function from marking a live URL as down. They alternate with
-        // real requests, because an endpoint without an SDK may not answer probes.
-        let failures = self.breakers[function.breaker].breaker.is_down().map_or(0, |(failures, _)| failures);
-        if failures % 2 == 1 {
-            batch.probe.get_or_insert(Probe::Availability);
-        }
-
-        match self.request(context) {
-            Ok(body) => {
-                let spare_bytes = context.account.share(Share::CallsWithoutFold);
-                let spare_bytes = spare_bytes.saturating_sub(self.calls.memory_bytes()).min(room);
-                self.calls.batch(context.index).sizes.choose_room(bounds, body.len(), spare_bytes);
-                self.transmit(context, body)
-            }
-            Err(NoRequest::TooLarge(reason)) => NextAction::WaitForLimit(reason),
-            Err(NoRequest::Unread(error)) => {
-                self.leave(context);
-                self.blame(context, &Failure::new(CallFailure::BadResponse, error.to_string()))
-            }
-        }
+        may_go
     }
 
     fn transmit(&mut self, context: &mut CallContext<'_, impl BaseRead>, body: Bytes) -> NextAction {
@@ -493,6 +492,22 @@ impl RemoteType {
         match self.learning {
             StateDiscovery::Asking { until, .. } if !self.held.is_empty() => until,
             StateDiscovery::Asking { .. } | StateDiscovery::Unknown | StateDiscovery::Known => None,
+        }
+    }
+}
+
+impl StateDiscovery {
+    /// Returns whether an address may call now. While the function's states are unknown, the first address
+    /// asks for them, and the others wait.
+    #[inline]
+    fn admit(&mut self, now: Instant, index: InstanceIndex) -> bool {
+        match *self {
+            Self::Known => true,
+            Self::Unknown => {
+                *self = Self::Asking { leader: index, until: None };
+                true
+            }
+            Self::Asking { leader, until } => leader == index || until.is_some_and(|until| now >= until),
         }
     }
 }

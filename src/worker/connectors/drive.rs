@@ -108,12 +108,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.connectors.recover_order(index, &self.storage);
             }
 
-            self.connectors.add_connector(
-                index,
-                config.clone().open(now, opening(stored, first_waiting)),
-                ids,
-                &self.config,
-            );
+            let connector = config.clone().open(now, opening(stored, first_waiting));
+            self.connectors.add_connector(index, connector, ids, &self.config);
         }
 
         for (name, rest) in homes.into_iter().filter(|(_, rest)| !rest.is_empty()) {
