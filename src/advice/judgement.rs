@@ -141,6 +141,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     let clock = Clock::of(node, wall_ms);
     let alone = ClusterStatus::default();
     let cluster = node.cluster.as_ref().unwrap_or(&alone);
+
     let mut problems = of_faults(cluster, &node.platform);
     // If `of_faults` has reported this board's storage fault, the same fault from `of_storage` is dropped
     // below.
@@ -152,6 +153,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
             |problem| !has_own_faults || !matches!(problem.kind, AlarmKind::Latched | AlarmKind::Degraded),
         ),
     );
+
     problems.extend(brokers::of_gaps(status));
     problems.extend(damage::of_stopped_groups(status));
     problems.extend(boards::of_refused(cluster));
@@ -162,6 +164,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     problems.extend(of_snapshots(node.snapshots.as_ref(), wall_ms));
     problems.extend(helpers::of_helpers(node));
     problems.extend(of_certificates(node, wall_ms));
+
     if node.serving {
         problems.extend(of_intake(status, &clock));
         problems.extend(of_brokers(status, &clock));
@@ -174,6 +177,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         problems.extend(former_sessions::of_former_sessions(node));
         problems.extend(former_sessions::of_former_outboxes(status, &clock));
         problems.extend(former_sessions::of_removed_egresses(status));
+
         let stalls = stalls::find(status, &clock);
         problems.extend(of_endpoints(status, &clock, &stalls));
         problems.extend(programs::of_stalls(node, &clock, &stalls));
@@ -183,6 +187,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         problems.extend(of_failing(status, &clock));
         problems.extend(questions::of_questions(status, &clock));
     }
+
     problems.extend(obstacles::of_obstacles(cluster, &problems));
     problems.extend(obstacles::of_other_code(cluster, &node.platform));
     problems.extend(listener::of_other_users(cluster));
@@ -191,12 +196,15 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     problems.extend(of_unbound(status));
     problems.extend(of_too_large(status));
     problems.extend(states::of_states(status));
+
+    // These checks come last, because some of them depend on the problems found so far.
     if node.serving {
         problems.extend(progress::of_progress(status, &clock, &problems));
         problems.extend(declared_sessions::of_sites(status));
         problems.extend(symptoms::of_symptoms(status, &clock, &problems));
         problems.extend(brokers::of_lost_sessions(status, &clock));
     }
+
     listener::mention_qos_0(status, &mut problems);
     let (mut problems, others): (Vec<_>, Vec<_>) = problems.into_iter().partition(|problem| problem.halts);
     problems.extend(others);

@@ -86,21 +86,25 @@ impl Fetched {
                 }
                 *next = batch.end.max(*next);
             }
+
             self.open = None;
             self.bytes.1 = 0;
             self.batch_end = None;
+
             let Some(mut batch) = Batch::take(&mut self.batches)? else { return Ok(None) };
             self.batch_end = Some(batch.end);
             if batch.attributes & CONTROL != 0 {
                 // A marker ends its transaction, so the producer's later batches are not part of it.
                 self.aborted.retain(|aborted| !batch.is_in_transaction(*aborted));
             }
+
             if self.is_hidden(&batch) || batch.end <= *next {
                 batch.records.clear();
             } else if let codec @ 1.. = batch.attributes & CODEC {
                 batch.records = inflate(codec, &batch.records, inflated_bytes_max)?.into();
                 self.bytes.1 = batch.records.len();
             }
+
             self.leader_epoch = (batch.leader_epoch >= 0).then_some(batch.leader_epoch);
             self.open = Some(batch);
         }

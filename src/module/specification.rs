@@ -42,6 +42,7 @@ impl Specification {
         report.time_zone = environment("TZ");
         let time = TimeSettings::of_system(report.time_zone.as_deref());
         let mut module = Self { source, time, ..Self::default() };
+
         let variables = RefCell::new(Vec::new());
         let noted = |name: &str| {
             let value = environment(name)?;
@@ -50,12 +51,14 @@ impl Specification {
         };
         let mut documents = yaml::read(text, Some(&noted), &mut report);
         report.variables = variables.into_inner();
+
         merge_wiring(text, &mut documents, &mut report);
         share_broker(&mut documents, &mut report);
         if documents.is_empty() {
             let help = "for example a document of kind `fogfun.mqtt.v1/ingress`".to_owned();
             report.add_unless_any(Span::NOWHERE, "the file is empty", help);
         }
+
         if let [only] = documents.as_slice()
             && translate::is_old_form(only)
         {
@@ -64,14 +67,17 @@ impl Specification {
         for protocol in PROTOCOLS {
             protocol.adjust(&mut documents, &mut report);
         }
+
         // Schedules need the module's time zone, wherever its document is in the file.
         let is_of_time = |document: &&Yaml| document.find("kind").and_then(Yaml::text) == Some(TIME_KIND);
         let (of_time, others): (Vec<_>, Vec<_>) = documents.iter().partition(is_of_time);
         for document in of_time.into_iter().chain(others) {
             module.read(document, &mut report);
         }
+
         module.share_sessions(&documents, &mut report);
         module.share_outboxes(&documents);
+
         module.check_ids(&mut report);
         module.check_entities(&mut report);
         module.check_echoes(&mut report);
@@ -84,10 +90,12 @@ impl Specification {
         module.check_ports(&mut report);
         module.check_endpoints(&mut report);
         module.check_processes(&mut report);
+
         let declared = module.declared();
         for protocol in PROTOCOLS {
             protocol.check(&declared, &mut report);
         }
+
         module.warnings = report.take_warnings();
         // Use the default board until `with_board`. Its warnings are discarded, since it may not apply.
         let unheard = &mut Report::new(Arc::clone(&module.source));

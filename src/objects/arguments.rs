@@ -207,6 +207,7 @@ impl<'a> Arguments<'a> {
             }
             _ => "",
         };
+
         let reason = format!("{method} cannot read `{name}`: {error}{remedy}");
         match self.source {
             Source::Request(_) => Stop::Error(rejection(reason)),

@@ -302,8 +302,10 @@ impl Harness {
                 )?,
             );
         }
+
         let state = self.states.entry(target.clone()).or_default();
         state.expire(self.now_ms);
+
         let mut effects = of_call::Effects::default();
         let clock = CallClock { unix_ms: &|| self.now_ms, zone: self.application.zone_rules() };
         let context = Context::new(
@@ -315,6 +317,7 @@ impl Harness {
             state,
             &self.application,
         );
+
         if let Some(function) = self.functions.get_mut(function_type) {
             function.invoke(&mut context.with_clock(clock), argument)?;
         }

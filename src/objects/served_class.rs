@@ -224,6 +224,7 @@ fn mistake_of(method: &Method) -> Option<String> {
     let has_schedule = method.inputs.iter().any(|input| matches!(input.kind, InputKind::Schedule(_)));
     let takes_records = method.topics().next().is_some() || method.takes_any_message();
     let payloads: Vec<&str> = method.payloads().map(|parameter| parameter.name).collect();
+
     if takes_records && payloads.len() > 1 {
         return Some(format!(
             "has the parameters `{}`, but only one can take the payload. Any other must have the name of a \
@@ -231,6 +232,7 @@ fn mistake_of(method: &Method) -> Option<String> {
             payloads.join("`, `")
         ));
     }
+
     for parameter in &method.parameters {
         let name = parameter.name;
         let is_required = !parameter.shape.is_optional();

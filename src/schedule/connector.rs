@@ -123,6 +123,8 @@ impl Schedules {
                 }
             }
         }
+
+        // Each lane takes its progress out of `removed`, which leaves that of former schedules.
         for (index, schedule) in config.schedules.iter().enumerate() {
             for target in schedule.targets.iter().cloned() {
                 let number = xxh3_64_with_seed(target.as_str().as_bytes(), schedule.number);
@@ -131,6 +133,7 @@ impl Schedules {
                 lanes.push(Lane { schedule: index, target, number, ticks, query: Query::None });
             }
         }
+
         for TickInProgress { tick, .. } in
             removed.iter().filter_map(|(_, progress)| progress.sending.as_ref())
         {
@@ -138,6 +141,7 @@ impl Schedules {
             let text = format!("a schedule was changed or removed before its tick of {time} reached all ids");
             events.push((AlarmKind::TickIncomplete, text));
         }
+
         Self {
             config,
             lanes,

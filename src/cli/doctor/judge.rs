@@ -255,6 +255,7 @@ pub(super) fn broker(
 ) -> Vec<CheckResult> {
     let name = format!("broker {}", session.name);
     let place = format!("{}:{}", session.broker.host, session.broker.port);
+
     let broker = match read {
         Ok(broker) => broker,
         Err(error) => {
@@ -273,6 +274,7 @@ pub(super) fn broker(
             return vec![CheckResult::fail(&name, text, advice)];
         }
     };
+
     let ack = &broker.ack;
     if ack.reason != 0 {
         let text = format!("{place} refuses: {}", describe_connack(session.broker.protocol, ack.reason));
@@ -287,17 +289,20 @@ pub(super) fn broker(
             "check the user name, the password, and the broker's ACL and log",
         )];
     }
+
     let mut found = Vec::new();
     if ack.session_present {
         let text = format!("{place} replaces the client id by the user name; its $SYS was not read");
         let advice = "this check disconnects a running node for a moment; its session is kept";
         found.push(CheckResult::warn(&name, text, advice));
     }
+
     if roles.iter().any(|role| qos_wanted(role) > ack.qos_max) {
         let text = format!("{place} allows at most QoS {}", ack.qos_max as u8);
         let advice = "exactly once needs QoS 2: raise `max_qos`, or lower the QoS in module.yaml";
         found.push(CheckResult::fail(&name, text, advice));
     }
+
     let receive_maximum = ack.receive_maximum.unwrap_or(u16::MAX);
     if session.broker.protocol == Protocol::V311 {
         let text = format!(
@@ -313,6 +318,7 @@ pub(super) fn broker(
             "set `max_inflight_messages 1000` in mosquitto.conf: a low value limits the messages per commit";
         found.push(CheckResult::warn(&name, text, advice));
     }
+
     let wanted = session.session_expiry.as_secs();
     let granted = ack.session_expiry_seconds;
     if let Some(granted) = granted.map(u64::from).filter(|granted| *granted < wanted) {
@@ -320,22 +326,26 @@ pub(super) fn broker(
         let advice = "raise `persistent_client_expiration`: records for a node that is off longer are lost";
         found.push(CheckResult::fail(&name, text, advice));
     }
+
     let retains = roles.iter().any(|role| matches!(role, Role::Egress(egress) if egress.retain));
     if retains && !ack.retain_available {
         let text = format!("{place} keeps no retained records");
         found.push(CheckResult::warn(&name, text, "set `retain_available true` in mosquitto.conf"));
     }
+
     if broker.keeps_qos_0 == Some(false) {
         let text = format!("{place} drops what devices publish with QoS 0 while the node is disconnected");
         let advice = "set `queue_qos0_messages true` in mosquitto.conf: Tasmota publishes only with QoS 0 \
             (docs/reference/mosquitto.md)";
         found.push(CheckResult::warn(&name, text, advice));
     }
+
     if let Some(dropped) = broker.dropped.filter(|dropped| *dropped > 0) {
         let text = format!("{place} has dropped {dropped} records since its start");
         let advice = "raise `max_queued_messages`: messages that the broker drops are lost (docs/reference/mosquitto.md)";
         found.push(CheckResult::warn(&name, text, advice));
     }
+
     if found.is_empty() {
         let version = broker.version.as_deref().unwrap_or("version unknown");
         let dropped = if broker.dropped.is_some() { "nothing dropped" } else { "its $SYS is not readable" };

@@ -216,12 +216,14 @@ impl Handlers {
             let missing = || format!("no handler takes the tick of the schedule `{schedule}`; add `on_tick`");
             return handler.ok_or_else(|| FunctionError::terminal(missing()));
         }
+
         if message.typename == windows::MESSAGE_TYPENAME {
             let name = windows::sender_of(message)?;
             let handler = self.windows.get(name.as_str()).map(Arc::as_ref);
             let missing = || format!("no handler takes the windows `{name}`; add `on_window`");
             return handler.ok_or_else(|| FunctionError::terminal(missing()));
         }
+
         if message.typename == ANSWER_TYPENAME
             && let Some(egress) = context.caller().filter(|caller| *caller.function_type() == SESSION_TYPE)
         {
@@ -229,9 +231,11 @@ impl Handlers {
             let missing = || format!("no handler takes the answers of `{}`; add `on_answer`", egress.id());
             return handler.ok_or_else(|| FunctionError::terminal(missing()));
         }
+
         if let Some(handler) = self.typed.iter().find(|handler| (handler.has_typename)(&message.typename)) {
             return Ok(&*handler.call);
         }
+
         let json_handlers = self.json_handlers().count();
         if is_plain(&message.typename) && json_handlers > 0 {
             return match self.json_handlers().next() {
@@ -243,6 +247,7 @@ impl Handlers {
                 _ => self.choose_by_shape(message),
             };
         }
+
         self.fallback.as_deref().ok_or_else(|| self.not_taken(&message.typename))
     }
 
@@ -263,6 +268,7 @@ impl Handlers {
                 }
             }
         }
+
         let chosen = match (&fitting[..], &self.fallback) {
             ([], Some(fallback)) => return Ok(&**fallback),
             ([], None) => {
@@ -277,6 +283,7 @@ impl Handlers {
                 ))
             })?,
         };
+
         refuse_faulty(chosen, failures, message)?;
         Ok(&*chosen.call)
     }

@@ -314,6 +314,7 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         let now_ms = now.timestamp().as_millisecond();
         let time_ms = time.map_or(state.call_time_ms(now_ms), Timestamp::as_millisecond);
         self.check_time(time_ms, now_ms, zone)?;
+
         let spans = self.calendar.spans_at(time_ms, zone);
         if let Some(closed) = spans.iter().find(|span| span.end <= state.closed_until_ms()) {
             let remedy = if time.is_some() && state.has_run_on(self.calendar.step_ms()) {
@@ -331,8 +332,10 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
                 text(closed.end, zone)
             )));
         }
+
         state = state.with_reading(spans, time_ms, |value| update(value, time_ms))?;
         state.hold(held, time_ms);
+
         let waiting = state.timer();
         let clock_ms = state.believed_time_ms(time_ms.min(now_ms), self.calendar.step_ms(), now_ms);
         // The timer waits for delayed readings only if they have timestamps. A reading without one is counted

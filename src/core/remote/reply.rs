@@ -180,15 +180,18 @@ fn delay(message: &[u8], context: &mut Context<'_>) -> Result<(), ReplyError> {
         }
         Ok(())
     })?;
+
     if is_cancellation {
         return context.cancel(token).map_err(|source| ReplyError::Cancellation { source });
     }
+
     let Ok(millis) = u64::try_from(delay_ms) else {
         return Err(ReplyError::NegativeDelay { target: target.to_text(), delay_ms });
     };
     let to = address(target)?;
     let delay = Duration::from_millis(millis);
     let value = argument.to_typed_value();
+
     let sent = if token.is_empty() {
         context.send_after(delay, to, value)
     } else {
@@ -237,10 +240,12 @@ fn mutate(message: &[u8], specs: &Specs, context: &mut Context<'_>) -> Result<()
         }
         Ok(())
     })?;
+
     let Some(spec) = specs.get(name) else {
         return Err(ReplyError::UndeclaredState { name: clipped(name) });
     };
     let name = spec.name.clone();
+
     let staged = match kind {
         DELETE => context.stage(&name, Change::Delete { subkey: Payload::EMPTY }),
         MODIFY if spec.takes(value.typename) => {

@@ -135,12 +135,14 @@ impl Spec {
                 _ => {}
             }
         }
+
         if name.is_empty() || name.len() > STATE_NAME_BYTES_MAX {
             return Err(SpecError::Name { name: clipped(name) });
         }
         if typename.len() > TYPENAME_BYTES_MAX {
             return Err(SpecError::TypeName { name: name.into() });
         }
+
         let life = u64::try_from(after_ms).ok().filter(|&ms| ms > 0).map(Duration::from_millis);
         let expiration = match (mode, life) {
             (0, _) => Expiration::None,
@@ -149,6 +151,7 @@ impl Spec {
             (1 | 2, None) => return Err(SpecError::Life { name: name.into(), after_ms }),
             _ => return Err(SpecError::Mode { name: name.into(), mode }),
         };
+
         let typename = if typename.is_empty() { SmolStr::new_static(UNSET) } else { typename.into() };
         Ok(Self { name: name.into(), typename, expiration })
     }

@@ -203,6 +203,7 @@ impl<'a> Key<'a> {
                 out.extend_from_slice(rest);
             }
         }
+
         assert!(out.len() - start <= crate::limits::BASE_KEY_BYTES_MAX, "a key longer than the base takes");
     }
 
@@ -216,6 +217,7 @@ impl<'a> Key<'a> {
         let group = group_of(bytes)?;
         let kind = Kind::from_byte(*bytes.get(2)?)?;
         let mut rest = Reader(&bytes[PREFIX_BYTES..]);
+
         let key = match kind {
             Kind::Session => Key::Session { id: rest.short()? },
             Kind::Progress => {
@@ -259,6 +261,7 @@ impl<'a> Key<'a> {
                 Key::Listener { kind, rest: rest.take_all() }
             }
         };
+
         (rest.0.is_empty() && key.group() == group).then_some(key)
     }
 

@@ -133,6 +133,7 @@ impl Bucket {
             let request = self.request(method, name, query, range, body.clone(), &utc(wall_ms()))?;
             let site = self.site.borrow().clone();
             let answer = ask_once(&site.endpoint, &self.tls, request, ANSWER_BYTES_MAX, ANSWER_TIME_MAX);
+
             let (error, is_worth_a_retry) = match answer {
                 Ok(answer) if answer.status().is_success() => return Ok(answer),
                 // The requested range starts after the end of the object, so return an empty body.
@@ -152,6 +153,7 @@ impl Bucket {
                 }
                 Err(error) => (BucketError::Unanswered(error), true),
             };
+
             if !is_worth_a_retry || tries >= TRIES_MAX {
                 return Err(error);
             }

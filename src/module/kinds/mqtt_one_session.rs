@@ -68,12 +68,14 @@ impl Specification {
             if self.at_brokers.iter().filter(uses).all(|session| session.is_egress()) {
                 self.at_brokers.extend(ingress_without_topics(broker, first, report));
             }
+
             let party: Vec<_> = self.at_brokers.iter().filter(uses).cloned().collect();
             let Some(owner) = party.iter().find(|session| !session.is_egress()) else { continue };
             for member in party.iter().filter(|member| member.name != owner.name) {
                 check_member(member, owner, report);
             }
             check_topics(&party, report);
+
             let shared = SharedSession {
                 owner: owner.name.clone(),
                 sharing: Sharing::OneSession,
@@ -85,6 +87,7 @@ impl Specification {
             for session in self.at_brokers.iter_mut().filter(|session| is_at(&session.spec, broker)) {
                 Arc::make_mut(&mut session.config).shared = Some(shared.clone());
             }
+
             for SourcedEgress { index, source, .. } in sources_of(&self.at_brokers, |session| uses(&session))
             {
                 let config = Arc::make_mut(&mut self.at_brokers[index].config);

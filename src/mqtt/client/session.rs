@@ -480,6 +480,7 @@ impl Session {
                 ConnectionStatus::Waiting
             }
         };
+
         let silent_since = self.liveness.silent_since(self.socket());
         let unmoved_since = self.liveness.moved_at().max(self.outbound.rests_until());
         ConnectorStatus {

@@ -14,6 +14,7 @@ pub(super) fn problems(
     let language = comparison.language;
     let failing = format!("waiting calls of {title} would become dead letters");
     let by_key = |key: &str| now.iter().find(|parameter| parameter.key == key);
+
     let mut problems = Vec::new();
     let mut filled = Vec::new();
     for (position, old) in before.iter().enumerate() {
@@ -37,6 +38,7 @@ pub(super) fn problems(
             ));
             return problems;
         };
+
         if new.key != old.key && by_key(&old.key).is_some() {
             problems.push(format!(
                 "waiting calls of {title} would pass their `{}` as `{}`. Keep the order of the parameters, and \
@@ -45,11 +47,13 @@ pub(super) fn problems(
             ));
             return problems;
         }
+
         if old.is_required {
             filled.push(new);
         }
         problems.extend(comparison.problems(&old.shape, &new.shape, &format!("{title}({})", new.name)));
     }
+
     for new in now.iter().filter(|new| new.is_required && !filled.contains(new)) {
         problems.push(format!(
             "{failing}, because they may lack `{}`. {}",

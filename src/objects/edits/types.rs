@@ -110,10 +110,13 @@ impl<'a> Comparison<'a> {
         let (Some(old), Some(new)) = (self.before.get(old_name), self.now.get(new_name)) else {
             return Vec::new();
         };
+
+        // A recursive type leads back to a pair that is already being compared.
         if self.open.contains(&pair) {
             return Vec::new();
         }
         self.open.push(pair);
+
         // In Python, an attribute that has just got a `Key` still reads the values stored under its name.
         let with_new_key = || new.iter().filter(|(key, _)| !old.contains_key(*key)).map(|(_, it)| it);
         let reader_of = |key: &String| new.get(key).or_else(|| with_new_key().find(|it| it.name == *key));
@@ -127,6 +130,7 @@ impl<'a> Comparison<'a> {
                 None => problems.push(self.language.lost_attribute(&attribute.name, key, path)),
             }
         }
+
         let stored: Vec<&Attribute> = old.keys().filter_map(reader_of).collect();
         for attribute in new.values().filter(|it| it.is_required && !stored.contains(it)) {
             problems.push(format!(
@@ -135,6 +139,7 @@ impl<'a> Comparison<'a> {
                 self.language.default_of_attribute()
             ));
         }
+
         self.open.pop();
         problems
     }

@@ -46,23 +46,28 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
     if timeout.is_zero() {
         return Err(FunctionError::terminal("the timeout of a question must be above zero"));
     }
+
     if let Some(reply) = &reply {
         reply.note_deferred(context)?;
     }
+
     let answers = parts.iter().map(|_| None).collect();
     let open = StoredQuestion { then, answers, is_list, reply };
     if parts.is_empty() {
         return open.send_continuation(context);
     }
+
     let mut questions = OpenQuestions::load(context)?;
     let ticket = new_ticket(context, &questions, &open)?;
     let is_of_service =
         |part: &Part| matches!(part.0, PartKind::Outside { asked: QuestionTarget::Service(_), .. });
     let delay = if parts.iter().any(is_of_service) { timeout.saturating_add(EGRESS_GRACE) } else { timeout };
+
     let mut texts = Vec::new();
     for (number, part) in parts.into_iter().enumerate() {
         texts.push(send(context, egresses, part, &format!("{ticket}.{number}"), timeout)?);
     }
+
     let timer = json!({"ticket": ticket, "waits_for": waits_for(&texts, &text_of(&open.then)?)});
     let timer = json_value(TIMEOUT_TYPENAME, timer.to_string().as_bytes());
     context.send_after_with_token(
@@ -71,6 +76,7 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
         timer,
         &format!("{TOKEN_PREFIX}{ticket}"),
     )?;
+
     questions.0.insert(ticket, open);
     check_limits(context, &questions)?;
     questions.store(context)

@@ -37,6 +37,7 @@ impl Summary {
         if !number.is_finite() {
             return Err(WindowError::Unusable(format!("the reading {number} is not a finite number")));
         }
+
         let mut summary = summary.unwrap_or(Self {
             count: 0,
             sum: 0.0,
@@ -47,12 +48,14 @@ impl Summary {
             first_ms: time_ms,
             last_ms: time_ms,
         });
+
         summary.count += 1;
         summary.sum += number;
         if !summary.sum.is_finite() {
             let text = format!("the reading {number:e} makes the sum of its window infinite");
             return Err(WindowError::Unusable(text));
         }
+
         summary.min = summary.min.min(number);
         summary.max = summary.max.max(number);
         if time_ms < summary.first_ms {

@@ -135,6 +135,7 @@ impl Member {
             self.results = std::mem::take(&mut former.results);
             self.phase = Phase::Finishing { former, is_told: false };
         }
+
         match &mut self.phase {
             Phase::Separate(own) => own.flush(now, worker),
             Phase::Finishing { former, is_told } => {
