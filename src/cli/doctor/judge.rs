@@ -258,36 +258,12 @@ pub(super) fn broker(
 
     let broker = match read {
         Ok(broker) => broker,
-        Err(error) => {
-            let advice = if error.is_tls() {
-                "correct the certificate, or the files that module.yaml names. The node keeps trying to \
-                 connect"
-            } else {
-                "check that the broker is running and listens for other machines \
-                 (docs/reference/mosquitto.md). The node keeps trying to connect. To do without a broker, \
-                 write `address: listener` in a document of kind `fogfun.mqtt.v1/broker` in module.yaml, and \
-                 in each ingress or egress that has its own `address`"
-            };
-            // A refused connection's error already begins with the address.
-            let names_place = error.unreachable_address().is_some_and(|it| it.to_string() == place);
-            let text = if names_place { error.to_string() } else { format!("{place}: {error}") };
-            return vec![CheckResult::fail(&name, text, advice)];
-        }
+        Err(error) => return vec![unreachable_broker(&name, &place, error)],
     };
 
     let ack = &broker.ack;
     if ack.reason != 0 {
-        let text = format!("{place} refuses: {}", describe_connack(session.broker.protocol, ack.reason));
-        if may_refuse_client_id(session, ack.reason) {
-            let advice = "this check uses its own client id, and the broker may accept only the node's id: \
-                see whether `fogfun status` shows the running node as connected";
-            return vec![CheckResult::warn(&name, text, advice)];
-        }
-        return vec![CheckResult::fail(
-            &name,
-            text,
-            "check the user name, the password, and the broker's ACL and log",
-        )];
+        return vec![refused_login(&name, &place, session, ack.reason)];
     }
 
     let mut found = Vec::new();
@@ -352,6 +328,32 @@ pub(super) fn broker(
         found.push(CheckResult::ok(&name, format!("{place}, {version}; {dropped}")));
     }
     found
+}
+
+fn unreachable_broker(name: &str, place: &str, error: &ClientError) -> CheckResult {
+    let advice = if error.is_tls() {
+        "correct the certificate, or the files that module.yaml names. The node keeps trying to \
+         connect"
+    } else {
+        "check that the broker is running and listens for other machines \
+         (docs/reference/mosquitto.md). The node keeps trying to connect. To do without a broker, \
+         write `address: listener` in a document of kind `fogfun.mqtt.v1/broker` in module.yaml, and \
+         in each ingress or egress that has its own `address`"
+    };
+    // A refused connection's error already begins with the address.
+    let names_place = error.unreachable_address().is_some_and(|it| it.to_string() == place);
+    let text = if names_place { error.to_string() } else { format!("{place}: {error}") };
+    CheckResult::fail(name, text, advice)
+}
+
+fn refused_login(name: &str, place: &str, session: &SessionConfig, reason: u8) -> CheckResult {
+    let text = format!("{place} refuses: {}", describe_connack(session.broker.protocol, reason));
+    if may_refuse_client_id(session, reason) {
+        let advice = "this check uses its own client id, and the broker may accept only the node's id: \
+            see whether `fogfun status` shows the running node as connected";
+        return CheckResult::warn(name, text, advice);
+    }
+    CheckResult::fail(name, text, "check the user name, the password, and the broker's ACL and log")
 }
 
 /// Whether the CONNACK code `reason` may mean that the broker refused only the client id. AWS IoT Core
