@@ -200,16 +200,6 @@ pub fn read(stream: &mut BytesMut, protocol: Protocol, bytes_max: u32) -> Result
     Ok(Some(packet))
 }
 
-/// Returns the protocol version of a client's CONNECT, or `None` until enough bytes have arrived.
-pub fn protocol_of_connect(stream: &[u8]) -> Option<Protocol> {
-    let head = 1 + stream.iter().skip(1).take(4).take_while(|byte| **byte >= 0x80).count() + 1;
-    // Skip the protocol name (2 length bytes and `MQTT`) to read the protocol level.
-    match stream.get(head + 6)? {
-        5 => Some(Protocol::V5),
-        _ => Some(Protocol::V311),
-    }
-}
-
 /// Returns the offset and length of the body of the first packet in `stream`.
 pub fn fixed_header(stream: &[u8]) -> Result<Option<(usize, usize)>, CodecError> {
     let length = variable_length(stream.get(1..).unwrap_or_default())?;

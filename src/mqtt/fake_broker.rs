@@ -177,7 +177,7 @@ impl Broker {
                 return;
             };
             if found.client_id.is_none() {
-                match codec::protocol_of_connect(&found.input) {
+                match protocol_of_connect(&found.input) {
                     Some(protocol) => found.protocol = protocol,
                     None => return,
                 }
@@ -541,6 +541,16 @@ impl BrokerSession {
                 return self.next_id;
             }
         }
+    }
+}
+
+/// Returns the protocol version of a client's CONNECT, or `None` until enough bytes have arrived.
+pub(crate) fn protocol_of_connect(stream: &[u8]) -> Option<Protocol> {
+    let head = 1 + stream.iter().skip(1).take(4).take_while(|byte| **byte >= 0x80).count() + 1;
+    // Skip the protocol name (2 length bytes and `MQTT`) to read the protocol level.
+    match stream.get(head + 6)? {
+        5 => Some(Protocol::V5),
+        _ => Some(Protocol::V311),
     }
 }
 

@@ -1,6 +1,7 @@
 use bytes::Bytes;
 
 use super::*;
+use crate::fake_broker::protocol_of_connect;
 
 fn publish(qos: Qos) -> Publish {
     Publish {
