@@ -362,8 +362,8 @@ impl Connector for MqttConnector {
         self.results.stamp(now, envelope);
     }
 
-    fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
-        self.results.has_expired(now, waiting)
+    fn check_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
+        self.results.check_expired(now, waiting)
     }
 
     fn deadline_of(&self, waiting: &Envelope) -> Option<Instant> {

@@ -532,7 +532,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 break;
             }
             let Some(reason) = self.remote.error_of(index) else { continue };
-            let is_readable = self.storage.is_sound(*group)
+            let is_readable = self.storage.check_sound(*group)
                 && mailbox.first(address, self.storage.base(), self.account.page_bytes()).is_ok();
             if is_readable && self.instances.cancel_retry(index) {
                 let (mut context, remote, _) = self.context(now, index);
@@ -547,7 +547,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Drops the first message in an address's mailbox. Returns whether there was one to drop.
     fn drop_first(&mut self, now: Instant, index: InstanceIndex) -> Result<bool, BaseError> {
         let group = self.instances.at(index).group;
-        if !self.storage.is_sound(group) {
+        if !self.storage.check_sound(group) {
             return Ok(false);
         }
         let Instance { address, mailbox, .. } = self.instances.at(index);

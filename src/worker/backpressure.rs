@@ -232,7 +232,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Requests a fold when memory is short, opens or closes the intake, and resumes addresses that now fit.
     pub(super) fn balance_memory(&mut self, now: Instant) {
-        let is_due = self.account.is_fold_due(now, self.bytes_towards_fold());
+        let is_due = self.account.poll_fold_due(now, self.bytes_towards_fold());
         if self.epochs.can_fold() && !self.account.is_fold_wanted() && (is_due || self.is_blocked_on_memory())
         {
             self.account.want_fold();

@@ -126,8 +126,8 @@ impl Channels {
         self.with(from).received
     }
 
-    pub(super) fn has_sent(&mut self, to: WorkerIndex, messages: u64) -> bool {
-        messages <= self.with(to).sent
+    pub(super) fn has_sent(&self, to: WorkerIndex, messages: u64) -> bool {
+        messages <= self.channels[self.position_of(to)].sent
     }
 
     /// Sends waiting messages as far as the new credit allows, and deletes their stored copies.
@@ -235,8 +235,14 @@ impl Channels {
     }
 
     fn with(&mut self, peer: WorkerIndex) -> &mut Channel {
+        let position = self.position_of(peer);
+        &mut self.channels[position]
+    }
+
+    #[inline]
+    fn position_of(&self, peer: WorkerIndex) -> usize {
         debug_assert_ne!(peer, self.own);
-        &mut self.channels[peer.0 - usize::from(self.own < peer)]
+        peer.0 - usize::from(self.own < peer)
     }
 }
 

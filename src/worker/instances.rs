@@ -303,7 +303,7 @@ impl Instances {
 
     /// Whether a function's ids with waiting messages use at most its part of `bytes`, which all functions
     /// share equally.
-    pub(crate) fn is_within_part(&mut self, function_type: &TypeName, bytes: usize) -> bool {
+    pub(crate) fn check_within_part(&mut self, function_type: &TypeName, bytes: usize) -> bool {
         self.update_load();
         self.loads
             .of(function_type)

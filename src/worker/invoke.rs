@@ -507,7 +507,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     #[inline]
     pub(super) fn waits_for_repair(&mut self, now: Instant, at: InstanceIndex) -> bool {
         let group = self.instances.at(at).group;
-        if self.storage.is_sound(group) {
+        if self.storage.check_sound(group) {
             return false;
         }
         self.abandon_call(now, at);

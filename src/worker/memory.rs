@@ -250,7 +250,7 @@ impl Account {
 
     /// Whether memory is short, and another fold of the log into the LMDB base is worth the disk wear.
     #[inline]
-    pub(super) fn is_fold_due(&mut self, now: Instant, used: usize) -> bool {
+    pub(super) fn poll_fold_due(&mut self, now: Instant, used: usize) -> bool {
         if used <= self.stage(Stage::Fold) {
             self.next_fold = None;
             return false;

@@ -189,7 +189,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let has_room = !self.epochs.is_full() && self.has_room_to_fire();
         has_room
             && (is_here || self.channels.unsent_count() == 0)
-            && self.instances.is_within_part(target.function_type(), self.account.share(Share::OvertakingIds))
+            && self
+                .instances
+                .check_within_part(target.function_type(), self.account.share(Share::OvertakingIds))
     }
 }
 

@@ -117,7 +117,7 @@ impl Recovery {
 
         let mut unfinished = RemainingWork { connectors: self.connectors, ..RemainingWork::default() };
         for (key, value) in self.pending {
-            if group_of(&key).is_none_or(|group| storage.is_sound(group))
+            if group_of(&key).is_none_or(|group| storage.check_sound(group))
                 && let Some(value) = value
             {
                 unfinished.adopt(storage, &key, &value).ok_or_else(|| damaged(&key))?;
@@ -213,7 +213,7 @@ impl Recovery {
                 return Ok(false);
             }
             Key::Delayed { .. } if self.expects_short_fold => return Ok(true),
-            Key::Delayed { .. } => return self.is_delayed_in_base(storage.base(), key.group(), bytes),
+            Key::Delayed { .. } => return self.probe_base_for_timer(storage.base(), key.group(), bytes),
             Key::Session { .. } | Key::Progress { .. } | Key::Outbox { .. } | Key::Accepted { .. } => {}
             Key::Unsent { .. } | Key::AsyncOperation { .. } => {}
         }
@@ -233,7 +233,7 @@ impl Recovery {
         Ok(self.in_base.as_ref().is_some_and(|keys| keys.contains(bytes)))
     }
 
-    fn is_delayed_in_base(
+    fn probe_base_for_timer(
         &mut self,
         base: &impl BaseRead,
         group: KeyGroup,

@@ -170,7 +170,7 @@ impl<B: BaseRead> Storage<B> {
     /// Whether a key group is undamaged, so that the worker may use it. A group's first use verifies its
     /// checksums.
     #[inline]
-    pub(super) fn is_sound(&mut self, group: KeyGroup) -> bool {
+    pub(super) fn check_sound(&mut self, group: KeyGroup) -> bool {
         self.check(group);
         if self.base().is_damaged(group) {
             self.stopped.insert(group);

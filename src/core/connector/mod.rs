@@ -111,7 +111,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         false
     }
 
-    /// Whether values [expire](Connector::has_expired) in the egress's backlog. The worker then bounds the
+    /// Whether values [expire](Connector::check_expired) in the egress's backlog. The worker then bounds the
     /// outbox even while the peer is connected, and lets the backlog grow instead of pausing the functions.
     fn has_expiring_backlog(&self) -> bool {
         false
@@ -347,7 +347,7 @@ pub trait Connector {
 
     /// Whether the first value of an [expiring backlog](ConnectorConfig::has_expiring_backlog) has waited for
     /// too long. The worker then makes a dead letter of it.
-    fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
+    fn check_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
         false
     }
 

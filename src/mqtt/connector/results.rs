@@ -130,7 +130,7 @@ impl Results {
         }
     }
 
-    pub(super) fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
+    pub(super) fn check_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
         let Some(expiry) = &mut self.expiry else { return false };
         expiry.sweep(now, age_of(waiting))
     }

@@ -80,7 +80,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 }
                 self.connectors.own_egresses += usize::from(self.connectors.slots[index].stores_results());
 
-                if !self.storage.is_sound(group) {
+                if !self.storage.check_sound(group) {
                     self.connectors.slots[index].backlog = Backlog::read_surviving(&self.storage, &address);
                     let request = SocketRequest::Reached { is_reached: false };
                     self.outputs.request(ShellRequest::Socket { connector: index, request });
@@ -137,7 +137,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         if notice == Notice::LossAccepted {
             for (key, value) in self.connectors.accept_loss() {
-                if group_of(&key).is_some_and(|group| self.storage.is_sound(group)) {
+                if group_of(&key).is_some_and(|group| self.storage.check_sound(group)) {
                     self.handle_left(now, LeftBy::Unnamed { key, value });
                 }
             }
@@ -353,7 +353,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.epochs.mark_dirty(now);
         // A connector in a damaged key group is not opened.
-        if !self.storage.is_sound(group) {
+        if !self.storage.check_sound(group) {
             match self.connectors.slots.position(|slot| slot.is_named(target.id())) {
                 Some(index) => self.connectors.push_backlog(index, arrival, &envelope, &mut self.storage),
                 // The module no longer declares this egress, so this is an unsent message that was resent at

@@ -34,7 +34,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let slot = &mut self.connectors.slots[index];
             let first = slot.backlog.read_line(&self.storage, &address, 1)?.pop();
             let Some(first) =
-                first.filter(|it| it.envelope.as_ref().is_none_or(|it| slot.has_expired(now, it)))
+                first.filter(|it| it.envelope.as_ref().is_none_or(|it| slot.check_expired(now, it)))
             else {
                 slot.backlog.next_sweep = Some(now + SWEEP_PAUSE);
                 break;
@@ -49,8 +49,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 }
 
 impl Slot {
-    pub(super) fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
-        self.connector.as_mut().is_some_and(|connector| connector.has_expired(now, waiting))
+    pub(super) fn check_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
+        self.connector.as_mut().is_some_and(|connector| connector.check_expired(now, waiting))
     }
 }
 

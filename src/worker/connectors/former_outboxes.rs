@@ -55,7 +55,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
 
         for mut outbox in std::mem::take(&mut self.connectors.former_outboxes) {
-            if !self.connectors.has_results_in_backlog(outbox.owner, &self.storage) {
+            if !self.connectors.probe_backlog_for_results(outbox.owner, &self.storage) {
                 self.release_from(now, &mut outbox);
             }
             if !outbox.waiting.is_empty() {
@@ -128,7 +128,7 @@ impl Connectors {
     }
 
     /// Whether results have yet to enter the outbox, because they were between two workers at the last cut.
-    fn has_results_in_backlog(&mut self, owner: ConnectorIndex, storage: &Storage<impl BaseRead>) -> bool {
+    fn probe_backlog_for_results(&mut self, owner: ConnectorIndex, storage: &Storage<impl BaseRead>) -> bool {
         if !self.is_open(owner) {
             return false;
         }

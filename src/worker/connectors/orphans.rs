@@ -55,7 +55,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 );
                 self.outputs.event(AlarmKind::FeatureMissing, text);
             }
-            if self.storage.is_sound(KeyGroup::of(&orphan.name)) {
+            if self.storage.check_sound(KeyGroup::of(&orphan.name)) {
                 self.end_session(now, orphan);
             }
         }
@@ -67,7 +67,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Reports the records that a removed connector has left under the keys with this prefix.
     fn report_queued(&mut self, now: Instant, name: &str, prefix: &[u8]) {
-        if !group_of(prefix).is_some_and(|group| self.storage.owns(group) && self.storage.is_sound(group)) {
+        if !group_of(prefix).is_some_and(|group| self.storage.owns(group) && self.storage.check_sound(group))
+        {
             return;
         }
         let mut unsent = 0;

@@ -130,11 +130,11 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
         let group = slot.home().key_group;
         let has_key = record.repeat_key.is_some();
         let is_behind_others = !matches!(via, Via::Backlog { .. }) && !slot.backlog.is_empty();
-        if !has_key || !is_behind_others && worker.storage.is_sound(group) {
+        if !has_key || !is_behind_others && worker.storage.check_sound(group) {
             match worker.route(now, index, via, record) {
                 Ok(Taken::Accepted) => return worker.epochs.add_dirty(ACCEPTED_BYTES),
                 Ok(_) => return,
-                Err(_) if has_key && !worker.storage.is_sound(group) => {}
+                Err(_) if has_key && !worker.storage.check_sound(group) => {}
                 Err(reason) => {
                     return worker.refuse(now, index, stamped(&worker.notes), Refusal::Unrouted, reason);
                 }

@@ -49,7 +49,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             from = ConnectorIndex(index.0 + 1);
             let slot = &self.connectors.slots[index];
             if !slot.backlog.is_empty()
-                && self.storage.is_sound(slot.home().key_group)
+                && self.storage.check_sound(slot.home().key_group)
                 && !self.connectors.is_closed_by_move(index)
                 && let Err(error) = self.advance_backlog(now, index)
             {
@@ -166,7 +166,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let is_retry = record.topic().is_some();
         if !is_retry
             && let Some(topic) = record.envelope.as_ref().and_then(|envelope| slot.held_topic(envelope))
-            && let Some(envelope) = record.envelope.take_if(|envelope| !slot.has_expired(now, envelope))
+            && let Some(envelope) = record.envelope.take_if(|envelope| !slot.check_expired(now, envelope))
         {
             self.hold(now, index, topic, arrival, envelope);
             return;
@@ -180,7 +180,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 let via = Via::Backlog { time_ms: envelope.time_ms() };
                 self.pass_to_ingress(now, index, via, &envelope);
             }
-            Some(envelope) if self.connectors.slots[index].has_expired(now, &envelope) => {
+            Some(envelope) if self.connectors.slots[index].check_expired(now, &envelope) => {
                 self.dead_letter_for(now, index, envelope, expired_results::reason());
             }
             Some(envelope) => _ = self.send_value(now, index, arrival, envelope, true),

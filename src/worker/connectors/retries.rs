@@ -92,7 +92,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
 
             // Checking the result's age may make the egress wait for a clock.
-            if !slot.has_expired(now, envelope) && slot.current_condition().is_closed {
+            if !slot.check_expired(now, envelope) && slot.current_condition().is_closed {
                 end = Some(record.arrival);
                 break;
             }

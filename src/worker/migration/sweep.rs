@@ -288,7 +288,7 @@ impl Sweep {
 
             // The renamed class may have run already and set a timer with the new token. That timer replaces
             // this one.
-            let is_replaced = renamed.token != delayed.token && parts.has_timer(&sender, &renamed)?;
+            let is_replaced = renamed.token != delayed.token && parts.recall_token(&sender, &renamed)?;
             parts.timers.take_shown(&timer, &delayed, parts.epochs);
             parts.epochs.add_dirty(entry_bytes(&timer, &delayed));
             parts.epochs.mark_dirty(parts.now);
@@ -463,7 +463,7 @@ impl<B: BaseRead> Parts<'_, B> {
     }
 
     /// Whether the sender's id has a timer with the token of `timer`.
-    fn has_timer(&mut self, sender: &Address, timer: &DelayedMessage) -> Result<bool, BaseError> {
+    fn recall_token(&mut self, sender: &Address, timer: &DelayedMessage) -> Result<bool, BaseError> {
         let Some(token) = &timer.token else { return Ok(false) };
         let found = self.timers.recall(self.storage.base(), sender.id(), token);
         Ok(found?.is_some())
@@ -491,7 +491,7 @@ impl<B: BaseRead> Parts<'_, B> {
         index: InstanceIndex,
     ) -> Result<Option<(WaitingMessage, Option<TimerMark>)>, BaseError> {
         let group = self.instances.at(index).group;
-        if !self.storage.is_sound(group) {
+        if !self.storage.check_sound(group) {
             return Ok(None);
         }
         let Instance { address, mailbox, failures, .. } = self.instances.at(index);

@@ -199,7 +199,7 @@ impl Remote {
         context: &mut CallContext<'_, impl BaseRead>,
         failure: &Failure,
     ) -> NextAction {
-        if !context.storage.is_sound(context.instances.at(context.index).group) {
+        if !context.storage.check_sound(context.instances.at(context.index).group) {
             return NextAction::WaitForRepair;
         }
 
@@ -260,7 +260,7 @@ impl Remote {
         context: &mut CallContext<'_, impl BaseRead>,
         reason: &str,
     ) -> NextAction {
-        if !context.storage.is_sound(context.instances.at(context.index).group) {
+        if !context.storage.check_sound(context.instances.at(context.index).group) {
             return NextAction::WaitForRepair;
         }
         if let Some(function) = context.instance().function {

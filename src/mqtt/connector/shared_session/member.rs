@@ -322,8 +322,8 @@ impl Connector for Member {
         self.results().stamp(now, envelope);
     }
 
-    fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
-        self.results_mut().has_expired(now, waiting)
+    fn check_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
+        self.results_mut().check_expired(now, waiting)
     }
 
     fn deadline_of(&self, waiting: &Envelope) -> Option<Instant> {
