@@ -384,6 +384,7 @@ impl Sweep {
                 }
                 let renamed_mark = |mark| tokens::renamed_mark(mark, &waiting.envelope.value, renaming);
                 let mark = mark.map(|mark| renamed_mark(mark).unwrap_or(mark));
+
                 let is_tombstone =
                     mark == Some(TimerMark::Cancelled) && is_closed_window(&waiting.envelope.value);
                 if !is_tombstone {
@@ -394,6 +395,7 @@ impl Sweep {
                         parts.instances.mark_timer(to, arrival, mark);
                     }
                 }
+
                 parts.epochs.add_dirty(bytes);
                 self.written = parts.epochs.working();
                 moved += 1;
