@@ -7,7 +7,7 @@ use std::sync::Arc;
 use fogfun_core::remote::config::UrlTemplate;
 use fogfun_disk::base::is_of_first_version;
 use fogfun_host::node::embedded::Embedded;
-use fogfun_host::node::start::Start;
+use fogfun_host::node::start::StartOptions;
 use fogfun_host::operator::admin;
 use fogfun_module::{AUTO_BOARD, Module};
 
@@ -116,7 +116,7 @@ impl NodeBuilder {
         Ok(Node(Some(Embedded::start(start).map_err(|error| NodeError(error.to_string()))?)))
     }
 
-    fn load(self) -> Result<Start, String> {
+    fn load(self) -> Result<StartOptions, String> {
         let Self { module, data, module_file, board, workers, page, metrics } = self;
 
         let mut profile = loading::board::load(&board)?;
@@ -152,6 +152,6 @@ impl NodeBuilder {
         if is_of_first_version(&data) {
             loading::keep_first_client_ids(&mut application);
         }
-        Ok(Start { metrics, page, ..Start::new(Arc::new(application), board, data) })
+        Ok(StartOptions { metrics, page, ..StartOptions::new(Arc::new(application), board, data) })
     }
 }

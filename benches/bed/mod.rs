@@ -20,7 +20,7 @@ use embassy_time::{Duration, Instant};
 use fogfun::Module;
 use fogfun::connector::io::SocketRequest;
 use fogfun::engine::coordinator::CoordinatorInput;
-use fogfun::engine::start::{Blueprint, Replay};
+use fogfun::engine::start::{EngineConfig, LogReplay};
 use fogfun::engine::{Delivery, Engine};
 use fogfun::module::{self, Application, Specification};
 use fogfun::mqtt::client::session::{ConnectionNumber, ConnectorInput};
@@ -29,7 +29,7 @@ use fogfun::mqtt::config::{Protocol, Qos};
 use fogfun::remote::call::{Call, CallNumber, CallOutcome};
 use fogfun::store::{Store, StoreCommand, StoreEvent, StoreLimits};
 use fogfun::value::key_group::Placement;
-use fogfun::worker::NoNotes;
+use fogfun::worker::NoMonitor;
 use fogfun::worker::io::{Broadcast, ConnectorIndex, ShellRequest, WorkerIndex, WorkerInput};
 use fogfun_disk::base::{LmdbBase, LmdbReader};
 use fogfun_disk::files::FileDisk;
@@ -57,7 +57,7 @@ enum StoreSide {
 }
 
 pub struct Bed {
-    pub board: Engine<LmdbReader, NoNotes>,
+    pub board: Engine<LmdbReader, NoMonitor>,
     store: StoreSide,
     application: Arc<Application>,
     connections: Vec<Option<ConnectionNumber>>,
@@ -103,7 +103,7 @@ impl Bed {
         let disk = FileDisk::open(&directory.join("log")).unwrap();
         let mut limits = board.worker_limits(0);
         limits.memory_bytes /= plan.workers;
-        let blueprint = Blueprint {
+        let blueprint = EngineConfig {
             application: Arc::clone(&application) as _,
             placement: Placement::new(plan.workers),
             limits,
@@ -116,13 +116,13 @@ impl Bed {
             compute: fogfun::compute::Mode::Leader,
             is_served: true,
         };
-        let mut replay = Replay::new(blueprint.placement);
+        let mut replay = LogReplay::new(blueprint.placement);
         let mut take = |key: &[u8], value: Option<&[u8]>| replay.take(key, value);
         let (store, recovered) = Store::open(disk, base, store_limits(&board), 7, &mut take).unwrap();
         let now = Instant::from_millis(recovered.time.runtime_ms + 1_000);
         let coordinator = blueprint.coordinator(&recovered, now);
         let workers = blueprint.workers(&recovered, replay);
-        let workers = workers.map(|seed| seed.build(now, reader.clone(), NoNotes).unwrap()).collect();
+        let workers = workers.map(|seed| seed.build(now, reader.clone(), NoMonitor).unwrap()).collect();
         let sessions = application.at_brokers.len();
         Self {
             board: Engine { coordinator, workers },

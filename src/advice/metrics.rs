@@ -28,7 +28,7 @@ use super::copies::{BoardCopy, copies};
 use super::judgement::THIS_BOARD;
 
 pub fn page(status: &Status, board: &HostSensors) -> String {
-    let mut page = Page(String::new());
+    let mut page = PrometheusPage(String::new());
     export(status, board, &mut page);
     page.0
 }
@@ -37,12 +37,12 @@ pub fn page(status: &Status, board: &HostSensors) -> String {
 /// Values are summed over workers. Characters that a topic level cannot hold are percent-encoded. A histogram
 /// yields its sum and count.
 pub fn values(status: &Status, board: &HostSensors) -> BTreeMap<String, f64> {
-    let mut topics = Topics(BTreeMap::new());
+    let mut topics = MetricTopics(BTreeMap::new());
     export(status, board, &mut topics);
     topics.0
 }
 
-fn export(status: &Status, board: &HostSensors, sink: &mut dyn Sink) {
+fn export(status: &Status, board: &HostSensors, sink: &mut dyn MetricSink) {
     let mut exporter = Exporter { sink };
     exporter.node(&status.node);
     exporter.board(board);
@@ -85,10 +85,10 @@ pub const THROTTLED_FLAGS: [(u32, &str); 4] =
     [(0, "under-voltage"), (1, "frequency-capped"), (2, "throttled"), (3, "soft-temperature-limit")];
 
 /// A metric's name, value and help. A name that ends in `_total` is a counter, any other a gauge.
-type Row<T> = (&'static str, fn(&T) -> u64, &'static str);
+type MetricRow<T> = (&'static str, fn(&T) -> u64, &'static str);
 
 #[rustfmt::skip]
-const NODE: &[Row<HostStatus>] = &[
+const NODE: &[MetricRow<HostStatus>] = &[
     ("fogfun_serving", |of| of.serving.into(), "1 if the node runs functions; 0 on a standby, and while it starts or stops."),
     ("fogfun_degraded", |of| of.degraded.is_some().into(), "1 if storage lost data, or Kafka deleted unread records, and the loss has not been accepted."),
     ("fogfun_latched", |of| of.write_blocked().is_some().into(), "1 if a storage failure blocks all writes."),
@@ -96,13 +96,13 @@ const NODE: &[Row<HostStatus>] = &[
 ];
 
 #[rustfmt::skip]
-const BOARD: &[Row<BoardCopy>] = &[
+const BOARD: &[MetricRow<BoardCopy>] = &[
     ("fogfun_board_here", |of| of.away_ms.is_none().into(), "1 if this board can reach the board in the label."),
     ("fogfun_board_lacks", |of| of.lacks, "Committed log entries that the board in the label has not stored yet."),
 ];
 
 #[rustfmt::skip]
-const CONTROL: &[Row<NodeStatus>] = &[
+const CONTROL: &[MetricRow<NodeStatus>] = &[
     ("fogfun_epoch_working", |of| of.epoch_working, "The current epoch."),
     ("fogfun_epoch_committed", |of| of.epoch_committed, "The last committed epoch."),
     ("fogfun_frames_total", |of| of.frames, "Epochs that were written."),
@@ -111,7 +111,7 @@ const CONTROL: &[Row<NodeStatus>] = &[
 ];
 
 #[rustfmt::skip]
-const STORE: &[Row<StoreSummary>] = &[
+const STORE: &[MetricRow<StoreSummary>] = &[
     ("fogfun_syncs_total", |of| of.syncs, "Syncs of the log."),
     ("fogfun_store_bytes_written_total", |of| of.bytes_written, "Bytes of pages written to the log and the database."),
     ("fogfun_log_bytes", |of| of.log_bytes, "Uncompressed size of the log that the node replays at startup."),
@@ -119,7 +119,7 @@ const STORE: &[Row<StoreSummary>] = &[
 ];
 
 #[rustfmt::skip]
-const NETWORK: &[Row<HostStatus>] = &[
+const NETWORK: &[MetricRow<HostStatus>] = &[
     ("fogfun_outgoing_bytes", |of| of.outgoing_bytes, "Bytes queued for sending to brokers."),
     ("fogfun_connections_closed_for_not_reading_total", |of| of.connections_closed_for_not_reading, "Connections closed because the broker did not read."),
     ("fogfun_http_connections_open", |of| of.http.connections_open, "Open connections to endpoints."),
@@ -127,7 +127,7 @@ const NETWORK: &[Row<HostStatus>] = &[
 ];
 
 #[rustfmt::skip]
-const WORKER: &[Row<WorkerStatus>] = &[
+const WORKER: &[MetricRow<WorkerStatus>] = &[
     ("fogfun_memory_bytes", |of| of.memory_bytes, "Memory in use by the worker."),
     ("fogfun_memory_bytes_max", |of| of.memory_bytes_max, "The worker's memory limit."),
     ("fogfun_saturated", |of| of.saturated.into(), "1 if every address waits for memory."),
@@ -146,7 +146,7 @@ const WORKER: &[Row<WorkerStatus>] = &[
 ];
 
 #[rustfmt::skip]
-const SESSION: &[Row<ConnectorStatus>] = &[
+const SESSION: &[MetricRow<ConnectorStatus>] = &[
     ("fogfun_session_connected", |of| of.is_connected().into(), "1 if the session is connected to its broker."),
     ("fogfun_session_received_total", |of| of.received, "Records received."),
     ("fogfun_session_published_total", |of| of.published, "Records published."),
@@ -158,7 +158,7 @@ const SESSION: &[Row<ConnectorStatus>] = &[
 ];
 
 #[rustfmt::skip]
-const LISTENER: &[Row<ListenerStatus>] = &[
+const LISTENER: &[MetricRow<ListenerStatus>] = &[
     ("fogfun_listener_connected", |of| of.connected, "Clients that are connected."),
     ("fogfun_listener_absent", |of| of.absent, "Persistent sessions without a connection."),
     ("fogfun_listener_received_total", |of| of.received, "Records that clients have published."),
@@ -175,7 +175,7 @@ const LISTENER: &[Row<ListenerStatus>] = &[
 ];
 
 #[rustfmt::skip]
-const DECLARED: &[Row<DeclaredStatus>] = &[
+const DECLARED: &[MetricRow<DeclaredStatus>] = &[
     ("fogfun_declared_connected", |of| of.away_since_ms.is_none().into(), "1 if the client of a declared session is connected."),
     ("fogfun_declared_queued", |of| of.queued, "Records that wait for the client."),
     ("fogfun_declared_queued_bytes", |of| of.queued_bytes, "Storage used by the client's queue."),
@@ -184,7 +184,7 @@ const DECLARED: &[Row<DeclaredStatus>] = &[
 ];
 
 #[rustfmt::skip]
-const ENDPOINT: &[Row<EndpointStatus>] = &[
+const ENDPOINT: &[MetricRow<EndpointStatus>] = &[
     ("fogfun_endpoint_in_flight", |of| of.in_flight, "Requests in flight to a URL."),
     ("fogfun_endpoint_places", |of| of.places, "Limit of requests in flight to a URL."),
     ("fogfun_endpoint_waiting", |of| of.waiting, "Addresses that wait to call a URL."),
@@ -192,7 +192,7 @@ const ENDPOINT: &[Row<EndpointStatus>] = &[
 ];
 
 #[rustfmt::skip]
-const FUNCTION: &[Row<FunctionStatus>] = &[
+const FUNCTION: &[MetricRow<FunctionStatus>] = &[
     ("functions_in_total", |of| of.r#in, "Messages that a function has consumed."),
     ("functions_out_local_total", |of| of.out_local, "Messages sent to addresses of the same worker."),
     ("functions_out_remote_total", |of| of.out_remote, "Messages sent to addresses of other workers."),
@@ -208,7 +208,7 @@ type Labels = Vec<(&'static str, String)>;
 
 /// An output format for metrics. It receives each metric's name, type and help, and then the metric's
 /// samples.
-trait Sink {
+trait MetricSink {
     fn head(&mut self, name: &str, kind: &str, help: &str);
     fn sample(&mut self, name: &str, labels: &Labels, value: f64);
 
@@ -223,9 +223,9 @@ trait Sink {
     }
 }
 
-struct Page(String);
+struct PrometheusPage(String);
 
-impl Sink for Page {
+impl MetricSink for PrometheusPage {
     fn head(&mut self, name: &str, kind: &str, help: &str) {
         // Writing to a `String` cannot fail.
         let _never = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
@@ -241,9 +241,9 @@ impl Sink for Page {
     }
 }
 
-struct Topics(BTreeMap<String, f64>);
+struct MetricTopics(BTreeMap<String, f64>);
 
-impl Sink for Topics {
+impl MetricSink for MetricTopics {
     /// Over MQTT, the reporting board is always labelled "this board", because subscribers rely on these
     /// topics.
     fn own_board<'a>(&self, _: &'a str) -> &'a str {
@@ -284,7 +284,7 @@ fn topic(name: &str, labels: &Labels) -> String {
 }
 
 struct Exporter<'a> {
-    sink: &'a mut dyn Sink,
+    sink: &'a mut dyn MetricSink,
 }
 
 impl Exporter<'_> {
@@ -386,7 +386,7 @@ impl Exporter<'_> {
         self.family("fogfun_declared_away_seconds", "How long the client has been offline.", &mut away);
     }
 
-    fn rows<T>(&mut self, rows: &[Row<T>], items: &[(Labels, &T)]) {
+    fn rows<T>(&mut self, rows: &[MetricRow<T>], items: &[(Labels, &T)]) {
         for (name, value, help) in rows {
             let mut samples = items.iter().map(|(labels, item)| (labels.clone(), value(item) as f64));
             self.family(name, help, &mut samples);

@@ -21,7 +21,7 @@ use super::judgement::of_other_key;
 
 /// The outcome of asking a node for its status.
 #[derive(Debug)]
-pub enum Observation {
+pub enum StatusOutcome {
     /// The node is still reading its data, or copying the data of another board.
     Starting,
     Answered(Box<Status>),
@@ -37,29 +37,29 @@ const STARTING: &str = "the node is starting";
 const STOPPING: &str = "the node is stopping";
 
 /// Fails if a restart would help. `invocation_max` is how long a function may block its thread.
-pub fn health(observation: &Observation, invocation_max: Duration) -> Result<String, Unhealthy> {
+pub fn health(observation: &StatusOutcome, invocation_max: Duration) -> Result<String, Unhealthy> {
     // Allow for three blocking invocations: in a cluster, a status request waits for two iterations of thread
     // 0's loop, and then for the other workers.
     let silence_max = SILENCE_MAX + 3 * invocation_max;
     match observation {
-        Observation::Starting => Ok(STARTING.to_owned()),
-        Observation::Answered(_) => Ok("the node answers".to_owned()),
-        Observation::Silent(time) if *time < silence_max => Ok("the node is busy".to_owned()),
-        Observation::Silent(time) => Err(Unhealthy { silence: *time }),
-        Observation::Stopping => Ok(STOPPING.to_owned()),
+        StatusOutcome::Starting => Ok(STARTING.to_owned()),
+        StatusOutcome::Answered(_) => Ok("the node answers".to_owned()),
+        StatusOutcome::Silent(time) if *time < silence_max => Ok("the node is busy".to_owned()),
+        StatusOutcome::Silent(time) => Err(Unhealthy { silence: *time }),
+        StatusOutcome::Stopping => Ok(STOPPING.to_owned()),
     }
 }
 
 /// Fails unless the node runs alone, or is a member that has caught up and reaches the active board. A
 /// member's programs must have served once since its start, unless they fail on the active board too.
-pub fn readiness(observation: &Observation) -> Result<String, NotReady> {
+pub fn readiness(observation: &StatusOutcome) -> Result<String, NotReady> {
     let status = match observation {
-        Observation::Starting => return Err(NotReady::Starting),
-        Observation::Answered(status) => status,
-        Observation::Silent(time) => {
+        StatusOutcome::Starting => return Err(NotReady::Starting),
+        StatusOutcome::Answered(status) => status,
+        StatusOutcome::Silent(time) => {
             return Err(NotReady::Silent(*time));
         }
-        Observation::Stopping => return Err(NotReady::Stopping),
+        StatusOutcome::Stopping => return Err(NotReady::Stopping),
     };
     let role = match &status.node.cluster {
         Some(cluster) => of_board(status, cluster)?,
@@ -185,12 +185,12 @@ mod tests {
 
     const INVOCATION_MAX: Duration = Duration::from_secs(5);
 
-    fn answered(node: Value) -> Observation {
-        Observation::Answered(Box::new(json!({ "node": node }).into()))
+    fn answered(node: Value) -> StatusOutcome {
+        StatusOutcome::Answered(Box::new(json!({ "node": node }).into()))
     }
 
     /// A standby that has caught up, except for `changes`.
-    fn standby(changes: &Value) -> Observation {
+    fn standby(changes: &Value) -> StatusOutcome {
         let boards = json!([{ "name": THIS_BOARD, "lacks": 3 }, { "name": "attic" }, { "name": "cellar" }]);
         let mut cluster = json!({ "serves": "attic", "majority": 2, "boards": boards });
         for (name, value) in changes.as_object().unwrap() {
@@ -202,8 +202,8 @@ mod tests {
     #[test]
     fn a_single_board_is_ready_while_it_runs() {
         assert!(readiness(&answered(json!({ "serving": true, "store": { "latched": "full" } }))).is_ok());
-        let silent = Observation::Silent(Duration::from_secs(5));
-        for observation in [Observation::Starting, answered(json!({})), silent, Observation::Stopping] {
+        let silent = StatusOutcome::Silent(Duration::from_secs(5));
+        for observation in [StatusOutcome::Starting, answered(json!({})), silent, StatusOutcome::Stopping] {
             assert!(readiness(&observation).is_err(), "{observation:?}");
             assert!(health(&observation, INVOCATION_MAX).is_ok(), "{observation:?}");
         }
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn only_a_silence_that_no_invocation_explains_asks_for_a_restart() {
-        let silent = Observation::Silent(Duration::from_secs(75));
+        let silent = StatusOutcome::Silent(Duration::from_secs(75));
         assert!(health(&silent, INVOCATION_MAX).unwrap_err().to_string().starts_with("a thread hangs"));
         assert!(health(&silent, Duration::from_secs(60)).is_ok());
     }

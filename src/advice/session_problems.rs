@@ -5,7 +5,7 @@ use fogfun_core::admin::{AlarmKind, ClientStatus, DeclaredStatus, ReportedAlarm}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionProblem {
-    pub cause: Cause,
+    pub cause: ProblemKind,
     /// Follows the name of the site or client, as in "has never connected". It may quote a site's report.
     pub text: String,
 }
@@ -13,7 +13,7 @@ pub struct SessionProblem {
 /// The kinds of problems of a site or session, worst first: those that lose records, then those that delay
 /// them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Cause {
+pub enum ProblemKind {
     Restored,
     QueueFilling,
     Unreadable,
@@ -37,38 +37,38 @@ impl SessionProblem {
 
         if session.lost_in_restore > 0 {
             let records = count(session.lost_in_restore, "queued record");
-            add(Cause::Restored, format!("lost {records} in a restore"));
+            add(ProblemKind::Restored, format!("lost {records} in a restore"));
         }
         if session.percent() >= FILLING_PERCENT {
-            add(Cause::QueueFilling, format!("has a queue that is {} % full", session.percent()));
+            add(ProblemKind::QueueFilling, format!("has a queue that is {} % full", session.percent()));
         }
         if let Some(topic) = session.unreadable.first() {
-            add(Cause::Unreadable, format!("may not read its declared topic {}", in_backticks(topic)));
+            add(ProblemKind::Unreadable, format!("may not read its declared topic {}", in_backticks(topic)));
         }
 
         if let Some(rival) = &session.rival {
             let text = || format!("two boards, at {} and {}", rival.holder_address, rival.address);
             if rival.has_taken(now_ms) {
-                add(Cause::RunsTwice, format!("ran on {}, and both used its session", text()));
+                add(ProblemKind::RunsTwice, format!("ran on {}, and both used its session", text()));
             } else if rival.persists(now_ms) {
-                add(Cause::RunsTwice, format!("runs on {}", text()));
+                add(ProblemKind::RunsTwice, format!("runs on {}", text()));
             }
         }
 
         if let Some(topic) = &session.unrouted {
             add(
-                Cause::Unrouted,
+                ProblemKind::Unrouted,
                 format!("sends to {}, which no ingress or client subscribes to", in_backticks(topic)),
             );
         }
         if let Some(topic) = &session.unwritable {
             add(
-                Cause::Unwritable,
+                ProblemKind::Unwritable,
                 format!("sends to {}, which the access list refuses", in_backticks(topic)),
             );
         }
         if let Some(refusal) = &session.refusal {
-            add(Cause::LoginRefused, format!("cannot log in: {refusal}"));
+            add(ProblemKind::LoginRefused, format!("cannot log in: {refusal}"));
         }
         problems
     }
@@ -78,12 +78,12 @@ impl SessionProblem {
             true => format!("has been offline for {}", duration(away_ms)),
             false => format!("was declared {} ago, and has never connected", duration(away_ms)),
         };
-        Self { cause: Cause::Away, text }
+        Self { cause: ProblemKind::Away, text }
     }
 
     pub(crate) fn of_removal(queued: u64) -> Self {
         Self {
-            cause: Cause::Removed,
+            cause: ProblemKind::Removed,
             text: format!("was removed with {} in its queue", count(queued, "record")),
         }
     }
@@ -95,19 +95,19 @@ impl SessionProblem {
             Some(_) => format!("connects as {id}, but `sites` declares {}", in_backticks(declared)),
             None => format!("has {} queued for the undeclared id {id}", count(client.queued, "record")),
         };
-        Self { cause: Cause::OtherId, text }
+        Self { cause: ProblemKind::OtherId, text }
     }
 
     pub(crate) fn of_alarm(alarm: &ReportedAlarm) -> Self {
-        Self { cause: Cause::Alarm, text: format!("reports: {}", alarm.text) }
+        Self { cause: ProblemKind::Alarm, text: format!("reports: {}", alarm.text) }
     }
 
     pub(crate) fn of_left_out(why: &str) -> Self {
-        Self { cause: Cause::LeftOut, text: format!("is left out: {why}") }
+        Self { cause: ProblemKind::LeftOut, text: format!("is left out: {why}") }
     }
 }
 
-impl Cause {
+impl ProblemKind {
     pub fn kind(self) -> AlarmKind {
         match self {
             Self::Restored => AlarmKind::Restored,

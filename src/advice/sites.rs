@@ -10,7 +10,7 @@ use fogfun_core::admin::{ClientStatus, DeclaredStatus, MethodStatus, SiteReport,
 use serde_json::{Value, json};
 
 use crate::methods;
-use crate::session_problems::{Cause, SessionProblem, first_of, in_backticks};
+use crate::session_problems::{ProblemKind, SessionProblem, first_of, in_backticks};
 
 #[derive(Debug, Default)]
 pub struct Site<'s> {
@@ -190,7 +190,7 @@ impl<'s> Site<'s> {
 
         for problem in sessions.iter().flat_map(|session| SessionProblem::of_session(session, now_ms)) {
             // A site's sessions share one login, so its refusal matters only if none of them is connected.
-            if problem.cause != Cause::LoginRefused || !is_connected {
+            if problem.cause != ProblemKind::LoginRefused || !is_connected {
                 site.add(problem);
             }
         }

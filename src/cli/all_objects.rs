@@ -65,10 +65,10 @@ pub(super) fn remove(arguments: StateDelete) -> Result<Exit, Failure> {
 }
 
 /// Returns the ids that have a state, or a timer that they have set for themselves.
-fn ids_of(data: &Path, function_type: &str) -> Result<(BTreeSet<String>, ask::Lacks), Failure> {
+fn ids_of(data: &Path, function_type: &str) -> Result<(BTreeSet<String>, ask::ReplyCaveats), Failure> {
     let mut ids = BTreeSet::new();
     // Timers are read first, so the list also has an object whose timer fires meanwhile and stores a state.
-    let mut lacks = ask::Lacks::default();
+    let mut lacks = ask::ReplyCaveats::default();
     let mut after = None;
     loop {
         let page = timers::read(data, Some(function_type), None, after, TIMERS_IN_PAGE, &mut lacks)?;

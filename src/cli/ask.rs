@@ -16,31 +16,34 @@ use super::repair;
 use super::{Exit, Failure, print_error};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Source {
+pub(super) enum ReplySource {
     Running,
     AtRest { is_degraded: bool },
 }
 
 /// Why the replies to a command may be incomplete or out of date.
 #[derive(Default)]
-pub(super) struct Lacks {
-    groups: fogfun_core::admin::Lacks,
+pub(super) struct ReplyCaveats {
+    groups: fogfun_core::admin::IncompleteReasons,
     /// Whether a reply was read from the data directory of a stopped node whose storage has lost data.
     is_degraded: bool,
 }
 
 /// Returns the reply as a line of JSON, and whether a running node or the data directory answered.
-pub(super) fn line_and_source(data: &Path, question: &AdminRequest) -> Result<(String, Source), Failure> {
+pub(super) fn line_and_source(
+    data: &Path,
+    question: &AdminRequest,
+) -> Result<(String, ReplySource), Failure> {
     if let Some(line) = running(data, question)? {
-        return Ok((line, Source::Running));
+        return Ok((line, ReplySource::Running));
     }
     let was_locked = admin::is_locked(data);
     match at_rest(data, question) {
         // A node has just started and locked the directory.
         Err(failure) if !was_locked && admin::is_locked(data) => {
-            Ok((running(data, question)?.ok_or(failure)?, Source::Running))
+            Ok((running(data, question)?.ok_or(failure)?, ReplySource::Running))
         }
-        answer => answer.map(|(line, is_degraded)| (line, Source::AtRest { is_degraded })),
+        answer => answer.map(|(line, is_degraded)| (line, ReplySource::AtRest { is_degraded })),
     }
 }
 
@@ -96,9 +99,9 @@ fn at_rest(data: &Path, question: &AdminRequest) -> Result<(String, bool), Failu
 
 /// Returns the decoded reply. An error, or a reply that leaves out damaged data, becomes a failure.
 pub(super) fn reply(data: &Path, question: &AdminRequest) -> Result<AdminReply, Failure> {
-    let mut lacks = Lacks::default();
+    let mut lacks = ReplyCaveats::default();
     let reply = part(data, question, &mut lacks)?;
-    whole(&Lacks { is_degraded: false, ..lacks }, reply)
+    whole(&ReplyCaveats { is_degraded: false, ..lacks }, reply)
 }
 
 /// Like [`reply`], and passes the reply to `show`. Fails after showing it if it was read from a stopped node
@@ -108,7 +111,7 @@ pub(super) fn shown(
     question: &AdminRequest,
     show: impl FnOnce(AdminReply) -> Result<Exit, Failure>,
 ) -> Result<Exit, Failure> {
-    let mut lacks = Lacks::default();
+    let mut lacks = ReplyCaveats::default();
     let reply = part(data, question, &mut lacks)?;
     let shown = if lacks.groups.text().is_none() { show(reply) } else { Ok(Exit::Degraded) };
     whole(&lacks, shown)?
@@ -116,9 +119,13 @@ pub(super) fn shown(
 
 /// Like [`reply`], but if some data is damaged, returns the intact part of the reply and notes the damage in
 /// `lacks`. The caller shows that part, and then calls [`whole`] to report the damage.
-pub(super) fn part(data: &Path, question: &AdminRequest, lacks: &mut Lacks) -> Result<AdminReply, Failure> {
+pub(super) fn part(
+    data: &Path,
+    question: &AdminRequest,
+    lacks: &mut ReplyCaveats,
+) -> Result<AdminReply, Failure> {
     let (line, source) = line_and_source(data, question)?;
-    lacks.is_degraded |= source == Source::AtRest { is_degraded: true };
+    lacks.is_degraded |= source == ReplySource::AtRest { is_degraded: true };
     decode_reply(&line, question, lacks)
 }
 
@@ -126,7 +133,7 @@ pub(super) fn part(data: &Path, question: &AdminRequest, lacks: &mut Lacks) -> R
 pub(super) fn decode_reply(
     line: &str,
     question: &AdminRequest,
-    lacks: &mut Lacks,
+    lacks: &mut ReplyCaveats,
 ) -> Result<AdminReply, Failure> {
     if lacks.groups.commit_failure.is_none() {
         lacks.groups.commit_failure = admin::commit_failure(line);
@@ -168,7 +175,7 @@ pub(super) fn journal_job(data: &Path, question: &AdminRequest) -> Result<bool, 
 }
 
 /// Fails if the replies have left out damaged data, or came from a stopped node that has lost data.
-pub(super) fn whole<T>(lacks: &Lacks, result: T) -> Result<T, Failure> {
+pub(super) fn whole<T>(lacks: &ReplyCaveats, result: T) -> Result<T, Failure> {
     let lost = || {
         lacks.is_degraded.then(|| "storage has lost data, so this answer may be incomplete or old".to_owned())
     };
@@ -177,8 +184,8 @@ pub(super) fn whole<T>(lacks: &Lacks, result: T) -> Result<T, Failure> {
 
 /// Like [`whole`], but ignores damaged key groups, for a command that found everything it asked for. Fails
 /// only if the replies came from a stopped node that has lost data.
-pub(super) fn unless_degraded(lacks: &Lacks) -> Result<Exit, Failure> {
-    whole(&Lacks { is_degraded: lacks.is_degraded, ..Lacks::default() }, Exit::Done)
+pub(super) fn unless_degraded(lacks: &ReplyCaveats) -> Result<Exit, Failure> {
+    whole(&ReplyCaveats { is_degraded: lacks.is_degraded, ..ReplyCaveats::default() }, Exit::Done)
 }
 
 pub(super) fn unexpected() -> Failure {

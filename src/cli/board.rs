@@ -9,7 +9,7 @@ use fogfun_process::platform::platform;
 
 use super::arguments::{Command, Doctor, Program};
 use super::check_result::CheckResult;
-use super::launch::Launch;
+use super::launch::LaunchSettings;
 use crate::loading::board::describe_auto;
 
 /// Checks the running node's hardware profile (`--board`), or else the one that `doctor` was given.
@@ -19,7 +19,7 @@ pub(super) fn check(arguments: &Doctor) -> CheckResult {
 }
 
 fn board_of_node(data: &Path) -> Option<String> {
-    let launch = Launch::of_node(data)?;
+    let launch = LaunchSettings::of_node(data)?;
     match Program::from_args(&["fogfun"], &launch.arguments()).ok()?.command {
         Command::Run(run) => Some(run.board),
         _ => None,

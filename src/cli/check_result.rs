@@ -1,6 +1,6 @@
 //! One line of the report of `doctor`: what was checked, the verdict, and the advice.
 
-use fogfun_core::connector::probe::{Grade, Verdict};
+use fogfun_core::connector::probe::{Grade, ProbeVerdict};
 use serde::Serialize;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -49,8 +49,8 @@ impl CheckResult {
     }
 }
 
-impl From<Verdict> for CheckResult {
-    fn from(Verdict { check, text, grade }: Verdict) -> Self {
+impl From<ProbeVerdict> for CheckResult {
+    fn from(ProbeVerdict { check, text, grade }: ProbeVerdict) -> Self {
         match grade {
             Grade::Ok => Self::ok(&check, text),
             Grade::Warn { advice } => Self::warn(&check, text, advice),

@@ -24,7 +24,7 @@ const ADDRESSED_AS: &str = "FOGFUN_ON";
 const IN_DEPLOY: &str = "FOGFUN_IN_DEPLOY";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Use {
+enum DataUse {
     /// The command also works without any data.
     Optional,
     Keeps,
@@ -54,15 +54,15 @@ pub(super) fn choose(command: &mut Command, service: &Path) -> Result<Option<Str
     let remedy = platform().remedy_to_ask();
     let sudo = platform().unless_contained("sudo and ");
     match (using, is_denied) {
-        (Use::Optional, true) => Ok(Some(format!("To include the service's data in {shown}, {remedy}."))),
-        (Use::Keeps, true) => {
+        (DataUse::Optional, true) => Ok(Some(format!("To include the service's data in {shown}, {remedy}."))),
+        (DataUse::Keeps, true) => {
             refuse(Exit::Failed, &format!("the service's data in {shown} is private: {remedy}"))
         }
-        (Use::Destroys, _) => refuse(
+        (DataUse::Destroys, _) => refuse(
             Exit::Usage,
             &format!("this command cannot be undone: for the service, run it with {sudo}`--data {shown}`"),
         ),
-        (Use::Optional | Use::Keeps, false) => {
+        (DataUse::Optional | DataUse::Keeps, false) => {
             service.clone_into(data);
             Ok(Some(format!("Using the service's data in {shown}")))
         }
@@ -98,73 +98,73 @@ pub(super) fn uses_data(command: &mut Command) -> bool {
     data_of(command).is_some()
 }
 
-fn data_of(command: &mut Command) -> Option<(&mut PathBuf, Use)> {
+fn data_of(command: &mut Command) -> Option<(&mut PathBuf, DataUse)> {
     Some(match command {
-        Command::Status(status) => (&mut status.data, Use::Keeps),
-        Command::Sites(sites) => (&mut sites.data, Use::Keeps),
-        Command::Top(top) => (&mut top.data, Use::Keeps),
-        Command::Why(why) => (&mut why.data, if why.erase { Use::Destroys } else { Use::Keeps }),
+        Command::Status(status) => (&mut status.data, DataUse::Keeps),
+        Command::Sites(sites) => (&mut sites.data, DataUse::Keeps),
+        Command::Top(top) => (&mut top.data, DataUse::Keeps),
+        Command::Why(why) => (&mut why.data, if why.erase { DataUse::Destroys } else { DataUse::Keeps }),
         Command::Replay(replay) if replay.file.is_some() || replay.on.is_some() => return None,
-        Command::Replay(replay) => (&mut replay.data, Use::Keeps),
+        Command::Replay(replay) => (&mut replay.data, DataUse::Keeps),
         Command::Timers(timers) => {
             let cancels = timers.address.first().is_some_and(|word| word == super::addresses::CANCEL);
-            (&mut timers.data, if cancels { Use::Destroys } else { Use::Keeps })
+            (&mut timers.data, if cancels { DataUse::Destroys } else { DataUse::Keeps })
         }
         Command::Passwd(passwd) if passwd.file.is_some() => return None,
-        Command::Passwd(passwd) => (&mut passwd.data, Use::Keeps),
+        Command::Passwd(passwd) => (&mut passwd.data, DataUse::Keeps),
         Command::Doctor(doctor) => {
-            (&mut doctor.data, if doctor.accept { Use::Destroys } else { Use::Optional })
+            (&mut doctor.data, if doctor.accept { DataUse::Destroys } else { DataUse::Optional })
         }
         Command::State(state) => data_of_state(&mut state.command),
         Command::Call(call) => {
             let only_counts = call.all_ids && !call.yes;
-            (&mut call.data, if only_counts { Use::Keeps } else { Use::Destroys })
+            (&mut call.data, if only_counts { DataUse::Keeps } else { DataUse::Destroys })
         }
         Command::Dlq(dlq) => match &mut dlq.command {
-            DlqCommand::List(list) => (&mut list.data, Use::Keeps),
-            DlqCommand::Show(show) => (&mut show.data, Use::Keeps),
-            DlqCommand::Retry(retry) => (&mut retry.data, Use::Keeps),
-            DlqCommand::Add(add) => (&mut add.data, Use::Keeps),
-            DlqCommand::Drop(drop) => (&mut drop.data, Use::Destroys),
+            DlqCommand::List(list) => (&mut list.data, DataUse::Keeps),
+            DlqCommand::Show(show) => (&mut show.data, DataUse::Keeps),
+            DlqCommand::Retry(retry) => (&mut retry.data, DataUse::Keeps),
+            DlqCommand::Add(add) => (&mut add.data, DataUse::Keeps),
+            DlqCommand::Drop(drop) => (&mut drop.data, DataUse::Destroys),
         },
         Command::Messages(messages) => match &mut messages.command {
-            MessagesCommand::Drop(drop) => (&mut drop.data, Use::Destroys),
+            MessagesCommand::Drop(drop) => (&mut drop.data, DataUse::Destroys),
         },
         Command::Cluster(cluster) => match &mut cluster.command {
-            ClusterCommand::Status(status) => (&mut status.data, Use::Keeps),
-            ClusterCommand::Add(add) => (&mut add.data, Use::Keeps),
-            ClusterCommand::HandOver(hand_over) => (&mut hand_over.data, Use::Keeps),
-            ClusterCommand::Remove(remove) => (&mut remove.data, Use::Destroys),
-            ClusterCommand::Recover(recover) => (&mut recover.data, Use::Destroys),
+            ClusterCommand::Status(status) => (&mut status.data, DataUse::Keeps),
+            ClusterCommand::Add(add) => (&mut add.data, DataUse::Keeps),
+            ClusterCommand::HandOver(hand_over) => (&mut hand_over.data, DataUse::Keeps),
+            ClusterCommand::Remove(remove) => (&mut remove.data, DataUse::Destroys),
+            ClusterCommand::Recover(recover) => (&mut recover.data, DataUse::Destroys),
             ClusterCommand::Key(_) => return None,
         },
         Command::Flink(flink) => match &mut flink.command {
-            FlinkCommand::Files(files) => (&mut files.data, Use::Optional),
+            FlinkCommand::Files(files) => (&mut files.data, DataUse::Optional),
             FlinkCommand::Move(order) => {
-                (&mut order.data, if order.cancel { Use::Keeps } else { Use::Destroys })
+                (&mut order.data, if order.cancel { DataUse::Keeps } else { DataUse::Destroys })
             }
         },
         Command::Snapshot(snapshot) => match &mut snapshot.command {
-            SnapshotCommand::Create(create) => (&mut create.data, Use::Keeps),
+            SnapshotCommand::Create(create) => (&mut create.data, DataUse::Keeps),
             _ => return None,
         },
         _ => return None,
     })
 }
 
-fn data_of_state(command: &mut StateCommand) -> (&mut PathBuf, Use) {
+fn data_of_state(command: &mut StateCommand) -> (&mut PathBuf, DataUse) {
     match command {
-        StateCommand::List(list) => (&mut list.data, Use::Keeps),
-        StateCommand::Get(get) => (&mut get.data, Use::Keeps),
-        StateCommand::Set(set) => (&mut set.data, Use::Destroys),
+        StateCommand::List(list) => (&mut list.data, DataUse::Keeps),
+        StateCommand::Get(get) => (&mut get.data, DataUse::Keeps),
+        StateCommand::Set(set) => (&mut set.data, DataUse::Destroys),
         StateCommand::Delete(delete) => {
             let only_counts =
                 (delete.all_ids || delete.all_objects || delete.names.len() == 1) && !delete.yes;
-            (&mut delete.data, if only_counts { Use::Keeps } else { Use::Destroys })
+            (&mut delete.data, if only_counts { DataUse::Keeps } else { DataUse::Destroys })
         }
-        StateCommand::Export(export) => (&mut export.data, Use::Keeps),
-        StateCommand::Import(import) => (&mut import.data, Use::Destroys),
-        StateCommand::Rename(rename) => (&mut rename.data, Use::Destroys),
+        StateCommand::Export(export) => (&mut export.data, DataUse::Keeps),
+        StateCommand::Import(import) => (&mut import.data, DataUse::Destroys),
+        StateCommand::Rename(rename) => (&mut rename.data, DataUse::Destroys),
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {
 fn list_letters(list: DlqList) -> Result<Exit, Failure> {
     let letters = filter(None, list.function_type, list.id, list.reason);
     let question = AdminRequest::DeadLetterList { letters, after: list.after, entries_max: list.max };
-    let mut lacks = ask::Lacks::default();
+    let mut lacks = ask::ReplyCaveats::default();
     let (letters, next) = listed(ask::part(&list.data, &question, &mut lacks)?)?;
     if list.json {
         print(&ask::list(&AdminReply::DeadLetters { letters, next }));
@@ -43,7 +43,7 @@ fn list_letters(list: DlqList) -> Result<Exit, Failure> {
 fn show_letter(show: DlqShow) -> Result<Exit, Failure> {
     let letters = DeadLetterFilter::of_key(show.key);
     let question = AdminRequest::DeadLetterList { letters, after: None, entries_max: 1 };
-    let mut lacks = ask::Lacks::default();
+    let mut lacks = ask::ReplyCaveats::default();
     let (letters, next) = listed(ask::part(&show.data, &question, &mut lacks)?)?;
     let Some(letter) = letters.first() else {
         ask::whole(&lacks, ())?;

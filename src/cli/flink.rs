@@ -9,7 +9,7 @@ use fogfun_advice::judgement::judge;
 use fogfun_advice::referral;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::{AdminRequest, FlinkStatus, FlinkStep, Status};
-use fogfun_core::connector::moving::GATEWAY;
+use fogfun_core::connector::flink_move::GATEWAY;
 use fogfun_flink::order;
 use fogfun_process::clock::wall_ms;
 

@@ -11,7 +11,7 @@ use std::io::Write as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use fogfun_core::connector::format::DecodeError;
-use fogfun_core::connector::{MessageId, Outgoing, Source};
+use fogfun_core::connector::{MessageId, OutgoingValue, TopicSource};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use fogfun_module::Specification;
@@ -93,7 +93,7 @@ fn decode(module: &Specification, record: InputRecord) -> Answer {
 fn decode_from_kafka(module: &Specification, position: usize, topic: &str, payload: &Bytes) -> Answer {
     let connectors = module.connectors();
     let source = connectors.iter().flat_map(|config| config.sources()).nth(position);
-    let Source { format, value_type, .. } = source.ok_or("the module has no such topic")?;
+    let TopicSource { format, value_type, .. } = source.ok_or("the module has no such topic")?;
     let refuse = |error| refusal(topic, &error);
     let corrected = format.check(payload, value_type.map(|name| name.as_str())).map_err(refuse)?;
     let value = format.decode(corrected.as_ref().unwrap_or(payload), value_type.cloned()).map_err(refuse)?;
@@ -124,7 +124,7 @@ fn judge(module: &Specification, result: &EgressResult) -> Answer {
         outbox_of(egress, Some(&caller), &value, MessageId::NONE)?;
     } else if let Some(egress) = module.connectors().iter().find(|it| it.name().as_str() == result.egress) {
         let envelope = Envelope { caller: Some(caller), value, headers: None };
-        egress.show(&Outgoing { envelope: &envelope, message_id: MessageId::NONE, has_room: true })?;
+        egress.show(&OutgoingValue { envelope: &envelope, message_id: MessageId::NONE, has_room: true })?;
     }
     Ok(json!({}))
 }

@@ -69,7 +69,7 @@ warning: the Debian package is installed, but the service gets a copy of this Fo
 To use the package's FogFun instead: sudo /usr/bin/fogfun install FOLDER";
 
 pub(super) fn install(arguments: &Install, built_in: &BuiltIn) -> Result<Exit, Failure> {
-    let root = Root::of(arguments.root.as_deref(), arguments.dry_run)?;
+    let root = InstallRoot::of(arguments.root.as_deref(), arguments.dry_run)?;
     let folder = arguments.folder.as_deref();
     let variables = arguments.variables.as_deref();
     if variables.is_some() && folder.is_none() {
@@ -85,7 +85,7 @@ pub(super) fn install(arguments: &Install, built_in: &BuiltIn) -> Result<Exit, F
     let has_package = root.path.join(PACKAGE_UNIT_PATH).exists();
     // An update leaves the service's unit and binary alone until the new version has started.
     let is_update = folder.is_some() && root.path.join(UNIT_PATH).exists();
-    let is_foreign = root.binary() == Binary::Other;
+    let is_foreign = root.binary() == BinaryOrigin::Other;
     let needs_service = is_foreign && (folder.is_none() || !has_package || root.has_own_unit());
 
     if needs_service && !is_update {
@@ -170,7 +170,7 @@ fn is_new_board(status: &Status) -> bool {
 }
 
 pub(super) fn uninstall(arguments: &Uninstall) -> Result<Exit, Failure> {
-    let root = Root::of(arguments.root.as_deref(), arguments.dry_run)?;
+    let root = InstallRoot::of(arguments.root.as_deref(), arguments.dry_run)?;
     root.uninstall()?;
     print(
         "Kept: /var/lib/fogfun (the state of every function), /etc/fogfun, /etc/default/fogfun, the user fogfun",
@@ -180,7 +180,7 @@ pub(super) fn uninstall(arguments: &Uninstall) -> Result<Exit, Failure> {
 
 /// Where this binary comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Binary {
+enum BinaryOrigin {
     /// This binary belongs to the Debian package. The service uses it and its Python module in place, so that
     /// apt upgrades both.
     Package,
@@ -188,13 +188,13 @@ enum Binary {
 }
 
 /// The target of an installation: this system, or a directory tree without users and systemd.
-struct Root {
+struct InstallRoot {
     path: PathBuf,
     is_system: bool,
     is_dry: bool,
 }
 
-impl Root {
+impl InstallRoot {
     fn of(path: Option<&Path>, is_dry: bool) -> Result<Self, Failure> {
         let is_system = path.is_none();
         if is_system && !is_dry && !rustix::process::geteuid().is_root() {
@@ -234,9 +234,13 @@ impl Root {
         Ok(())
     }
 
-    fn binary(&self) -> Binary {
+    fn binary(&self) -> BinaryOrigin {
         let is_there = std::env::current_exe().is_ok_and(|own| own == Path::new(PACKAGE_BINARY));
-        if is_there && self.path.join(PACKAGE_UNIT_PATH).exists() { Binary::Package } else { Binary::Other }
+        if is_there && self.path.join(PACKAGE_UNIT_PATH).exists() {
+            BinaryOrigin::Package
+        } else {
+            BinaryOrigin::Other
+        }
     }
 
     fn install(&self) -> Result<(), String> {
@@ -402,8 +406,8 @@ fn ids_in(passwd: &str, user: &str) -> Option<(u32, u32)> {
 mod tests {
     use super::*;
 
-    fn root(path: &Path, is_dry: bool) -> Root {
-        Root { path: path.to_owned(), is_system: false, is_dry }
+    fn root(path: &Path, is_dry: bool) -> InstallRoot {
+        InstallRoot { path: path.to_owned(), is_system: false, is_dry }
     }
 
     #[test]

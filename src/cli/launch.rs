@@ -12,13 +12,13 @@ use fogfun_host::operator::admin;
 use rustix::net::sockopt::socket_peercred;
 
 /// The arguments, variables and working directory of a running node.
-pub(crate) struct Launch {
+pub(crate) struct LaunchSettings {
     arguments: String,
     variables: String,
     directory: PathBuf,
 }
 
-impl Launch {
+impl LaunchSettings {
     /// Reads how the node on `data` was started. Returns `None` if no node runs, or its process is hidden or
     /// has another root directory, as in a container.
     pub(crate) fn of_node(data: &Path) -> Option<Self> {

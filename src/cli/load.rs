@@ -11,12 +11,12 @@ use fogfun_core::admin::CertificateStatus;
 use fogfun_core::connector::ConnectorRole;
 use fogfun_disk::base::is_of_first_version;
 use fogfun_host::cluster::key::ClusterKey;
-use fogfun_host::cluster::replace::{end_process, replace_process};
+use fogfun_host::cluster::reexec::{end_process, replace_process};
 use fogfun_host::connections::tls;
 use fogfun_host::dev::is_under_dev;
 use fogfun_host::node::member::{self, ClusterOptions};
 use fogfun_host::node::snapshot_status::SnapshotStatus;
-use fogfun_host::node::start::{self, Start};
+use fogfun_host::node::start::{self, StartOptions};
 use fogfun_host::operator::{PAGE_ADDRESS, admin};
 use fogfun_host::snapshots::SnapshotTask;
 use fogfun_host::snapshots::place::Destination;
@@ -25,7 +25,7 @@ use fogfun_module::{Application, BoardProfile, BuiltIn, Specification, parse_dur
 use fogfun_mqtt::config::IDENTITY;
 use fogfun_process::NoThread;
 use fogfun_process::clock::wall_ms;
-use fogfun_process::signals::Reload;
+use fogfun_process::signals::ReloadCheck;
 use fogfun_schedule::SchedulesConfig;
 use fogfun_schedule::rule::Rule;
 use xxhash_rust::xxh3::xxh3_64;
@@ -33,7 +33,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::arguments::{Check, Command, Program, Run, SNAPSHOT_INTERVAL_VARIABLE};
 use super::describe::describe;
 use super::harness::serve_harness;
-use super::launch::Launch;
+use super::launch::LaunchSettings;
 use super::module_file::keep_declarations;
 use super::repair::needs_copy;
 use super::replica_options::use_replicas;
@@ -93,8 +93,14 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     }
 
     let compute = compute::Options { mode: arguments.compute, module_text: text };
-    let start =
-        Start { reload: Some(reload), metrics, page, kept, compute, ..Start::new(application, board, data) };
+    let start = StartOptions {
+        reload: Some(reload),
+        metrics,
+        page,
+        kept,
+        compute,
+        ..StartOptions::new(application, board, data)
+    };
     match others {
         None => start::serve(start)?,
         Some(others) => member::serve(start, others)?,
@@ -361,7 +367,7 @@ fn address(text: &str) -> Option<SocketAddr> {
 }
 
 /// Returns the SIGHUP handler, which reports files that changed since the start or would fail a restart.
-fn reload(module: &Module, arguments: &Run, started: &BoardProfile, before: String) -> Reload {
+fn reload(module: &Module, arguments: &Run, started: &BoardProfile, before: String) -> ReloadCheck {
     let built_in = module.built_in();
     let path = arguments.module.clone();
     let name = arguments.board.clone();
@@ -397,8 +403,8 @@ fn print_warnings(application: &Application, review: &Review) {
 }
 
 /// Returns how the node on a data directory was started, if this process can see that.
-pub(super) fn run_of_node(data: &Path) -> Option<(Launch, Run)> {
-    let launch = Launch::of_node(data)?;
+pub(super) fn run_of_node(data: &Path) -> Option<(LaunchSettings, Run)> {
+    let launch = LaunchSettings::of_node(data)?;
     match Program::from_args(&["fogfun"], &launch.arguments()).ok()?.command {
         Command::Run(run) => Some((launch, run)),
         _ => None,

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::status::BoardStatus;
 use fogfun_core::admin::wording::shell_quoted;
-use fogfun_core::admin::{Action, AdminReply, AdminRequest, Lacks, Migration, MigrationStatus, Status};
+use fogfun_core::admin::{
+    Action, AdminReply, AdminRequest, IncompleteReasons, Migration, MigrationStatus, Status,
+};
 use fogfun_host::node::start;
 use fogfun_module::BoardProfile;
 
@@ -133,7 +135,7 @@ pub(super) fn report_left(data: &Path, migration: &Migration) -> Result<(), Fail
 /// Describes the timers and messages of a function type, if it has any.
 fn waiting_for(data: &Path, function_type: &str) -> Result<Option<String>, Failure> {
     // Timers are counted first, so a timer that fires in between is counted as a message.
-    let mut lacks = ask::Lacks::default();
+    let mut lacks = ask::ReplyCaveats::default();
     let page = timers::read(data, Some(function_type), None, None, COUNTED_TIMERS_MAX, &mut lacks)?;
     let question = AdminRequest::MessageCount { function_type: function_type.to_owned(), id: None };
     let messages = ask::count(data, &question)?;
@@ -228,7 +230,7 @@ fn follow(
 }
 
 fn decode(line: &str, command: &str) -> Result<MigrationStatus, Failure> {
-    let mut lacks = Lacks::default();
+    let mut lacks = IncompleteReasons::default();
     match lacks.take(AdminReply::decode(line.as_bytes())?) {
         Some(AdminReply::Migration { status: Some(status) }) if status.command == command => Ok(*status),
         Some(AdminReply::Migration { .. }) => {

@@ -120,23 +120,23 @@ impl<E: Into<Box<dyn Error>>> From<E> for Failure {
 /// `docs/reference/commands.md` lists the commands.
 #[must_use]
 pub fn run(module: Module) -> ExitCode {
-    run_as(Binary::OfUser, module)
+    run_as(BinaryKind::OfUser, module)
 }
 
 /// The `main` of the stock binary.
 #[doc(hidden)]
 #[must_use]
 pub fn run_stock() -> ExitCode {
-    run_as(Binary::Stock, Module::new())
+    run_as(BinaryKind::Stock, Module::new())
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Binary {
+enum BinaryKind {
     Stock,
     OfUser,
 }
 
-fn run_as(binary: Binary, module: Module) -> ExitCode {
+fn run_as(binary: BinaryKind, module: Module) -> ExitCode {
     fogfun_process::logger::install();
     fogfun_process::open_files::raise_limit();
     let module = fogfun_host::panics::locate(module);
@@ -145,7 +145,7 @@ fn run_as(binary: Binary, module: Module) -> ExitCode {
     ExitCode::from(main(binary, module, &arguments) as u8)
 }
 
-fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
+fn main(binary: BinaryKind, module: Module, arguments: &[String]) -> Exit {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let (program, rest) = arguments.split_first().map_or(("fogfun", &[][..]), |(first, rest)| (*first, rest));
 
@@ -200,7 +200,7 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
         }
     };
 
-    if binary == Binary::Stock
+    if binary == BinaryKind::Stock
         && let Err(why) = cargo::pass_on(&top.command, rest)
     {
         return ended(Err(why.into()));

@@ -200,7 +200,7 @@ struct Preview {
 
 impl Preview {
     fn read(data: &Path, [function_type, id]: [&str; 2], class: Option<&Class>) -> Result<Self, Failure> {
-        let mut lacks = ask::Lacks::default();
+        let mut lacks = ask::ReplyCaveats::default();
         let entries = states_of(data, [function_type, id])?;
         let name = |entry: &StateEntry| {
             class.and_then(|it| it.field(&entry.name)).map_or(&entry.name, |it| &it.name).clone()

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use fogfun_host::users;
-use fogfun_module::users::Strength;
+use fogfun_module::users::PasswordStrength;
 
 use super::arguments::Passwd;
 use super::{Exit, Failure, print, print_error};
@@ -42,10 +42,10 @@ pub(super) fn change(file: &Path, arguments: &Passwd) -> Result<UserChange, Fail
         Ok(UserChange::Removed)
     } else if arguments.random {
         let password = users::random_password()?;
-        users::set(file, name, &password, Strength::Random)?;
+        users::set(file, name, &password, PasswordStrength::Random)?;
         Ok(UserChange::Random { password })
     } else {
-        users::set(file, name, &password()?, Strength::Chosen)?;
+        users::set(file, name, &password()?, PasswordStrength::Chosen)?;
         Ok(UserChange::Chosen)
     }
 }

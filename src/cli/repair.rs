@@ -20,7 +20,7 @@ use fogfun_disk::files::{
     self, DirectoryError, FileDisk, OwnerError, PathError, private, sync_directory, unless_missing,
 };
 use fogfun_disk::salvage::{Salvage, SalvageError};
-use fogfun_disk::survey::{Boards, Survey, survey};
+use fogfun_disk::survey::{BoardCount, DamageSurvey, survey};
 use fogfun_host::node::error::NoData;
 use fogfun_host::node::{start, threads};
 use fogfun_module::BoardProfile;
@@ -29,7 +29,7 @@ use fogfun_process::clock::{utc, wall_ms};
 use fogfun_store::{Base, Store, give_up_log};
 
 /// What `doctor` finds in the database of a stopped node.
-pub(crate) enum Condition {
+pub(crate) enum DatabaseCondition {
     Sound,
     /// The LMDB base is damaged, and [`accept`] can rebuild it. Holds the descriptions of what would be lost.
     Repairable(Vec<String>),
@@ -54,27 +54,27 @@ pub(crate) struct RebuiltBase {
 }
 
 /// Reads the whole database and changes nothing. Damaged data cannot crash the process.
-pub(crate) fn examine(data: &Path) -> Result<Condition, ExamineError> {
+pub(crate) fn examine(data: &Path) -> Result<DatabaseCondition, ExamineError> {
     if !data.join("log").exists() && data.join("base").is_dir() {
-        return Ok(Condition::LogLost);
+        return Ok(DatabaseCondition::LogLost);
     }
     let mut disk = FileDisk::open_read_only(&data.join("log"))?;
     Ok(match survey(data, &mut disk)? {
-        Survey { is_log_lost: true, .. } => Condition::LogLost,
-        Survey { salvage: None, .. } => Condition::Sound,
-        Survey { boards: Boards::Several, .. } => Condition::NeedsCopy,
-        Survey { salvage: Some(salvage), .. } => Condition::Repairable(salvage.losses()),
+        DamageSurvey { is_log_lost: true, .. } => DatabaseCondition::LogLost,
+        DamageSurvey { salvage: None, .. } => DatabaseCondition::Sound,
+        DamageSurvey { boards: BoardCount::Several, .. } => DatabaseCondition::NeedsCopy,
+        DamageSurvey { salvage: Some(salvage), .. } => DatabaseCondition::Repairable(salvage.losses()),
     })
 }
 
 /// Whether the database is damaged, or the log is lost.
 pub(crate) fn is_damaged(data: &Path) -> bool {
-    examine(data).is_ok_and(|condition| !matches!(condition, Condition::Sound))
+    examine(data).is_ok_and(|condition| !matches!(condition, DatabaseCondition::Sound))
 }
 
 /// Whether the database is damaged, and other boards have the state.
 pub(crate) fn needs_copy(data: &Path) -> bool {
-    matches!(examine(data), Ok(Condition::NeedsCopy))
+    matches!(examine(data), Ok(DatabaseCondition::NeedsCopy))
 }
 
 /// Rebuilds the database if it is damaged, and accepts all data loss. Waits up to `wait_max` for a node to
@@ -86,17 +86,17 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
     files::become_owner(data)?;
     let failed = |source: Box<dyn Error>| AcceptError::Storage { data: data.to_owned(), source };
     let mut disk = lock(data, wait_max)?;
-    let Survey { salvage, boards, is_log_lost, degraded } =
+    let DamageSurvey { salvage, boards, is_log_lost, degraded } =
         survey(data, &mut disk).map_err(|error| failed(error.into()))?;
 
     let without_log = || AcceptError::LogOfMemberLost(data.to_owned());
     let rebuilt = match (salvage, boards) {
-        (_, Boards::Several) if is_log_lost => return Err(without_log()),
+        (_, BoardCount::Several) if is_log_lost => return Err(without_log()),
         (None, _) => None,
-        (Some(_), Boards::Several) => {
+        (Some(_), BoardCount::Several) => {
             return Err(AcceptError::BaseOfMemberDamaged(data.to_owned()));
         }
-        (Some(salvage), Boards::One) => Some(rebuild(data, &salvage).map_err(|error| {
+        (Some(salvage), BoardCount::One) => Some(rebuild(data, &salvage).map_err(|error| {
             let _left_behind = fs::remove_dir_all(data.join(REBUILT));
             AcceptError::Rebuild { data: data.to_owned(), source: error }
         })?),
@@ -116,8 +116,8 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
     let limits = start::store_limits(&board, &reader);
     let entropy = start::entropy()?;
     let opened = match boards {
-        Boards::One => Store::open(disk, base, limits, entropy, &mut |_, _| ()),
-        Boards::Several => Store::open_shared(disk, base, limits, entropy),
+        BoardCount::One => Store::open(disk, base, limits, entropy, &mut |_, _| ()),
+        BoardCount::Several => Store::open_shared(disk, base, limits, entropy),
     };
     let (mut store, recovered) = opened.map_err(|error| failed(error.into()))?;
 

@@ -11,7 +11,7 @@ use fogfun_host::operator::admin::to_line;
 use fogfun_sim::hunt::{self, ShrunkCase};
 use fogfun_sim::simulation::sabotage::Sabotage;
 use fogfun_sim::swarm::Trouble;
-use fogfun_sim::workload::{Case, Passed, Workload};
+use fogfun_sim::workload::{Case, PassedRun, Workload};
 use serde::Serialize;
 
 use super::arguments::Sim;
@@ -182,7 +182,7 @@ fn search(cases: &Cases, end: Option<Instant>, is_json: bool, sum: &mut Sum) -> 
 }
 
 impl Sum {
-    fn add(&mut self, passed: &Passed) {
+    fn add(&mut self, passed: &PassedRun) {
         let counts = passed.counts;
         self.virtual_hours += passed.virtual_time.as_micros() as f64 / 3.6e9;
         self.crashes += counts.crashes;

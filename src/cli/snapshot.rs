@@ -6,13 +6,13 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use fogfun_core::admin::wording::shell_quoted;
-use fogfun_core::connector::moving::{Phase, is_phase_key};
+use fogfun_core::connector::flink_move::{MovePhase, is_phase_key};
 use fogfun_core::state::frame::take_record;
 use fogfun_core::state::key::Key;
-use fogfun_host::node::snapshot::{Incoming, ReadError};
+use fogfun_host::node::snapshot::{IncomingSnapshot, ReadError};
 use fogfun_host::snapshots::place::Destination;
-use fogfun_host::snapshots::{self, Restored};
-use fogfun_module::Setback;
+use fogfun_host::snapshots::{self, RestoreOutcome};
+use fogfun_module::RestoreImpact;
 use fogfun_process::clock::{LocalTime, wall_ms};
 
 use super::arguments::{STANDARD_STREAM, SnapshotCommand};
@@ -38,7 +38,7 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
         }
         SnapshotCommand::Inspect(arguments) => return read(&arguments.file, inspect),
         SnapshotCommand::Restore(arguments) => {
-            let Restored { lacks, has_moved, setback } =
+            let RestoreOutcome { lacks, has_moved, setback } =
                 read(&arguments.file, |input, file| Ok(snapshots::restore(input, file, &arguments.data)?))?;
 
             if !is_step_of_deploy() {
@@ -64,7 +64,7 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn print_setback(setback: &Setback, data: &Path) {
+fn print_setback(setback: &RestoreImpact, data: &Path) {
     print("all records that the node received or queued after this snapshot are lost, and cannot be counted");
     for queue in &setback.lost {
         let records = count(queue.records, "queued record");
@@ -82,7 +82,7 @@ fn print_setback(setback: &Setback, data: &Path) {
 
 /// Saves a snapshot in `place`, and prints its name. If it is incomplete, returns what is missing from it.
 fn create_in(place: &Destination, data: &Path) -> Result<Option<String>, Failure> {
-    let saved = place.save(Incoming::open(&mut snapshots::request(data)?)?)?;
+    let saved = place.save(IncomingSnapshot::open(&mut snapshots::request(data)?)?)?;
     print(&place.show(&saved.name));
     Ok(saved.lacks)
 }
@@ -99,7 +99,7 @@ fn create_on_standard_output(data: &Path) -> Result<Option<String>, Failure> {
     let failed = |error: std::io::Error| format!("standard output: {error}; the snapshot is incomplete");
     let mut output = File::from(stdout.as_fd().try_clone_to_owned().map_err(failed)?);
     let mut input = snapshots::request(data)?;
-    let lacks = match Incoming::open(&mut input)?.read(&mut |block, _| output.write_all(block)) {
+    let lacks = match IncomingSnapshot::open(&mut input)?.read(&mut |block, _| output.write_all(block)) {
         Err(ReadError::NotTaken(error)) => return Err(failed(error).into()),
         read => read?,
     };
@@ -139,8 +139,8 @@ fn list(place: &Destination) -> Result<(), Failure> {
     let mut rows = Vec::new();
     for (name, size) in place.list()? {
         let mut input = place.open(&name)?;
-        let mut row = match Incoming::open(&mut *input) {
-            Ok(Incoming { head, mark, .. }) => {
+        let mut row = match IncomingSnapshot::open(&mut *input) {
+            Ok(IncomingSnapshot { head, mark, .. }) => {
                 let note = head.lacks.map(|_| "incomplete".to_owned());
                 [made(head.made_ms), grouped(mark.entry), bytes(size)].into_iter().chain(note).collect()
             }
@@ -164,7 +164,7 @@ pub(super) fn describe(
     file: &str,
     print: &mut dyn FnMut(&str),
 ) -> Result<Exit, Failure> {
-    let incoming = Incoming::open(input).map_err(|error| format!("{file}: {error}"))?;
+    let incoming = IncomingSnapshot::open(input).map_err(|error| format!("{file}: {error}"))?;
     let when = made(incoming.head.made_ms);
     let identity = incoming.head.identity;
     let entry = grouped(incoming.mark.entry);
@@ -172,7 +172,7 @@ pub(super) fn describe(
     print(&format!("made   {when}\nnode   {identity:016x}\nindex  {entry}, epoch {epoch}"));
 
     let mut size = 0;
-    let mut phase = Phase::Here;
+    let mut phase = MovePhase::Here;
     let mut functions = std::collections::BTreeMap::<String, u64>::new();
     let mut sessions = std::collections::BTreeSet::new();
     let mut last = Vec::new();
@@ -182,7 +182,7 @@ pub(super) fn describe(
             let mut records = &part.records[..];
             while let Some((key, value)) = take_record(&mut records) {
                 if is_phase_key(key) {
-                    phase = Phase::decode(value.unwrap_or_default());
+                    phase = MovePhase::decode(value.unwrap_or_default());
                 }
                 if let Some(Key::Session { id }) = Key::decode(key) {
                     sessions.insert(id.to_owned());
@@ -200,9 +200,9 @@ pub(super) fn describe(
         .map_err(|error| format!("{file}: {error}"))?;
 
     match phase {
-        Phase::Here => {}
-        Phase::Resting => print("flink  a move was under way; a restore cancels it"),
-        Phase::Leaving | Phase::Away => {
+        MovePhase::Here => {}
+        MovePhase::Resting => print("flink  a move was under way; a restore cancels it"),
+        MovePhase::Leaving | MovePhase::Away => {
             print("flink  moved: Flink has the states and timers, so those in this snapshot are outdated")
         }
     }

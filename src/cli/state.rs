@@ -64,7 +64,7 @@ fn stored_name(data: &Path, function_type: &str, name: String) -> String {
 fn list(list: StateList) -> Result<Exit, Failure> {
     let StateList { function_type, id, prefix, find, mut after, max, data, json } = list;
     let states = StateFilter { function_type, id, id_prefix: prefix, text: find };
-    let mut lacks = ask::Lacks::default();
+    let mut lacks = ask::ReplyCaveats::default();
     let mut found = Vec::new();
     loop {
         let entries_max = max.saturating_sub(u32::try_from(found.len()).unwrap_or(u32::MAX));

@@ -10,7 +10,7 @@ use std::task::Poll;
 use fogfun_host::event::Event;
 use fogfun_host::operator::alarms::Alarms;
 use fogfun_process::inbox::Inbox;
-use fogfun_process::notify::Supervisor;
+use fogfun_process::notify::ServiceManager;
 use fogfun_process::{clock, signals};
 use smol::{Async, LocalExecutor, Task};
 
@@ -29,7 +29,7 @@ pub(super) fn run(
     inbox: &Arc<Inbox<Event>>,
     start: impl Future<Output = Result<Task<()>, Failure>>,
 ) -> Result<(), Failure> {
-    let supervisor = Supervisor::from_environment();
+    let supervisor = ServiceManager::from_environment();
     let stopped = Arc::clone(inbox);
     let watching = signals::watch(executor, move || stopped.push(Event::Stop), &supervisor, None);
     watching.map_err(|error| format!("cannot handle signals: {error}"))?;

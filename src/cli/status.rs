@@ -7,7 +7,7 @@ use fogfun_advice::copies::{BoardCopy, computes, copies};
 use fogfun_advice::health_check;
 use fogfun_advice::judgement::{Judgement, Problem, THIS_BOARD, judge};
 use fogfun_advice::methods::describe_skips;
-use fogfun_advice::probes::{Observation, readiness};
+use fogfun_advice::probes::{StatusOutcome, readiness};
 use fogfun_advice::processes::{of_processes, of_replicas};
 use fogfun_advice::sites;
 use fogfun_core::admin::DeadLetterKind;
@@ -28,7 +28,7 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
         return Err(Failure::usage("--ready is a separate check: leave out --healthy and --serves"));
     }
     if arguments.ready {
-        let observation = Observation::Answered(Box::new(of_running(&arguments.data)?));
+        let observation = StatusOutcome::Answered(Box::new(of_running(&arguments.data)?));
         print(&readiness(&observation)?);
         return Ok(Exit::Done);
     }
@@ -37,7 +37,7 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     }
 
     let (line, source) = ask::line_and_source(&arguments.data, &AdminRequest::Status)?;
-    let is_running = source == ask::Source::Running;
+    let is_running = source == ask::ReplySource::Running;
     let status = Status::decode(&line)?;
 
     let mut judgement = judge(&status, wall_ms());

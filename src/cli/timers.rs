@@ -49,7 +49,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
         return Ok(Exit::Done);
     }
 
-    let mut lacks = ask::Lacks::default();
+    let mut lacks = ask::ReplyCaveats::default();
     let Page { now_ms, timers, next } =
         read(&data, function_type.as_deref(), id.as_deref(), after, max, &mut lacks)?;
     if timers.is_empty()
@@ -87,7 +87,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
 
 /// Cancels the one timer for this address that `which` names.
 fn cancel(data: &Path, [function_type, id]: [&str; 2], which: Option<&str>) -> Result<Exit, Failure> {
-    let mut lacks = ask::Lacks::default();
+    let mut lacks = ask::ReplyCaveats::default();
     let Page { now_ms, timers, .. } = read(data, Some(function_type), Some(id), None, OF_ID_MAX, &mut lacks)?;
     let named: Vec<_> =
         timers.iter().filter(|timer| which.is_none_or(|which| is_named(timer, which))).collect();
@@ -154,7 +154,7 @@ pub(super) fn read(
     id: Option<&str>,
     mut after: Option<String>,
     max: u32,
-    lacks: &mut ask::Lacks,
+    lacks: &mut ask::ReplyCaveats,
 ) -> Result<Page, Failure> {
     let mut timers = Vec::new();
     // The node scans a limited number of timers per request, and may find no match among them.

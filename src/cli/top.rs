@@ -27,7 +27,7 @@ pub(super) fn top(arguments: &Top) -> Result<Exit, Failure> {
         put(&format!("{}\n", frame(&arguments.data, &mut history, colour)?.join("\n")));
         return Ok(Exit::Done);
     }
-    let keys = Keys::take();
+    let keys = KeyReader::take();
     let mut drawn = 0;
     let mut size_drawn = size();
     loop {
@@ -56,7 +56,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
     };
 
     let status = Status::decode(&line)?;
-    history.add(Moment::of(&status), status.node.uptime_ms);
+    history.add(CounterSample::of(&status), status.node.uptime_ms);
     let mut lines = answer(&judge(&status, wall_ms()), data, PROBLEMS_MAX, width, colour);
     if let Some(text) = referral::of_status(&status) {
         // The advice may end with a command, which must not be cut off.
@@ -99,7 +99,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
 
 /// The node's totals at one moment.
 #[derive(Clone, Default)]
-struct Moment {
+struct CounterSample {
     at: Option<Instant>,
     records_in: u64,
     records_out: u64,
@@ -113,7 +113,7 @@ enum Series {
     Into(String),
 }
 
-impl Moment {
+impl CounterSample {
     fn of(status: &Status) -> Self {
         let mut functions = BTreeMap::<String, FunctionStatus>::new();
         for function in status.functions() {
@@ -140,11 +140,11 @@ impl Moment {
 /// The node's counters, sampled once a second for the last minute.
 #[derive(Default)]
 struct History {
-    moments: VecDeque<Moment>,
+    moments: VecDeque<CounterSample>,
 }
 
 impl History {
-    fn add(&mut self, now: Moment, uptime_ms: u64) {
+    fn add(&mut self, now: CounterSample, uptime_ms: u64) {
         // A restarted node counts from zero.
         if self
             .moments
@@ -155,7 +155,7 @@ impl History {
         }
         if self.moments.is_empty() {
             let start = Instant::now().checked_sub(Duration::from_millis(uptime_ms));
-            self.moments.push_back(Moment { at: start, ..Moment::default() });
+            self.moments.push_back(CounterSample { at: start, ..CounterSample::default() });
         }
         self.moments.push_back(now);
         while self.moments.len() > MOMENTS_MAX {
@@ -174,7 +174,7 @@ impl History {
         // Until the history is full, its first sample is the node's start. That one is skipped, because it is
         // not one second before the next.
         let seconds = self.moments.iter().skip(usize::from(self.moments.len() < MOMENTS_MAX));
-        let seconds: Vec<&Moment> = seconds.collect();
+        let seconds: Vec<&CounterSample> = seconds.collect();
         let counts: Vec<u64> =
             seconds.windows(2).map(|pair| pair[1].total(series) - pair[0].total(series)).collect();
         let most = counts.iter().copied().max().unwrap_or(0).max(1);
@@ -186,16 +186,16 @@ impl History {
     }
 }
 
-fn a_minute(first: &Moment, last: &Moment, series: &Series) -> u64 {
+fn a_minute(first: &CounterSample, last: &CounterSample, series: &Series) -> u64 {
     let (Some(begin), Some(end)) = (first.at, last.at) else { return 0 };
     let passed_ms = u64::try_from((end - begin).as_millis()).unwrap_or(u64::MAX).max(1);
     (last.total(series) - first.total(series)).saturating_mul(60_000) / passed_ms
 }
 
 /// Reads keys unbuffered and without echo. Dropping it restores the terminal.
-struct Keys(Option<Termios>);
+struct KeyReader(Option<Termios>);
 
-impl Keys {
+impl KeyReader {
     fn take() -> Self {
         let stdin = io::stdin();
         let before = stdin.is_terminal().then(|| tcgetattr(&stdin).ok()).flatten();
@@ -234,7 +234,7 @@ impl Keys {
     }
 }
 
-impl Drop for Keys {
+impl Drop for KeyReader {
     fn drop(&mut self) {
         if let Some(before) = &self.0 {
             let _gone = tcsetattr(io::stdin(), OptionalActions::Now, before);
@@ -259,16 +259,17 @@ mod tests {
     fn a_rate_is_that_of_the_last_minute_or_since_the_start() {
         let start = Instant::now();
         let mut history = History::default();
-        history.add(Moment { at: Some(start), records_in: 600, ..Moment::default() }, 600_000);
+        history.add(CounterSample { at: Some(start), records_in: 600, ..CounterSample::default() }, 600_000);
         assert_eq!(history.rate(&Series::In), 60, "since the start");
         for second in 1..=100 {
             let at = Some(start + Duration::from_secs(second));
-            history.add(Moment { at, records_in: 600 + 2 * second, ..Moment::default() }, 0);
+            history.add(CounterSample { at, records_in: 600 + 2 * second, ..CounterSample::default() }, 0);
         }
         assert_eq!(history.rate(&Series::In), 120);
         assert_eq!(history.line(&Series::In), "█".repeat(60));
         assert_eq!(history.line(&Series::Out), " ".repeat(60));
-        history.add(Moment { at: Some(start + Duration::from_secs(101)), ..Moment::default() }, 0);
+        history
+            .add(CounterSample { at: Some(start + Duration::from_secs(101)), ..CounterSample::default() }, 0);
         assert_eq!(history.rate(&Series::In), 0, "it was started anew");
     }
 }

@@ -57,8 +57,8 @@ fn import(directory: &Path, file: &str, variables: &[(String, String)]) -> Resul
 
     let (mut socket, of_shim) = UnixStream::pair()?;
     socket.set_read_timeout(Some(PATIENCE))?;
-    let (output, stdout) = Output::new()?;
-    let (errors, stderr) = Output::new()?;
+    let (output, stdout) = ChildOutput::new()?;
+    let (errors, stderr) = ChildOutput::new()?;
     let mut shim = Command::new("/proc/self/exe")
         .args([SHIM_COMMAND, "python3", "-B", "-m", "fogfun", "--wiring", file])
         .current_dir(Path::new(".").join(directory))
@@ -111,9 +111,9 @@ pub(crate) fn keep(data: &Path, wiring: &str) -> Result<(), PathError> {
 
 /// The output of a child process, which a thread reads from a pipe. It is truncated at a length that no valid
 /// output reaches.
-struct Output(mpsc::Receiver<String>);
+struct ChildOutput(mpsc::Receiver<String>);
 
-impl Output {
+impl ChildOutput {
     fn new() -> io::Result<(Self, PipeWriter)> {
         let (reader, writer) = io::pipe()?;
         let (sender, receiver) = mpsc::sync_channel(1);

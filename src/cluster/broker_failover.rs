@@ -24,14 +24,14 @@ use std::collections::{BTreeSet, VecDeque};
 use embassy_time::{Duration, Instant};
 
 use super::members::BoardId;
-use super::peer_info::{ReachInfo, Table};
+use super::peer_info::{GossipTable, ReachInfo};
 
 /// This board's view of the cluster at a round of gossip.
-pub struct View<'a> {
+pub struct ClusterView<'a> {
     pub own: BoardId,
     pub leader: Option<BoardId>,
     pub runtime_ms: u64,
-    pub table: &'a Table,
+    pub table: &'a GossipTable,
     /// Possible successors: connected voters that have caught up and have no fault.
     pub successors: BTreeSet<BoardId>,
 }
@@ -50,13 +50,13 @@ pub enum BrokerFailoverOutput {
 pub struct BrokerFailover {
     /// The number of the module's MQTT sessions and Kafka connectors.
     sessions: usize,
-    lead: Option<Lead>,
+    lead: Option<LeaderState>,
     info: ReachInfo,
     outputs: VecDeque<BrokerFailoverOutput>,
 }
 
 /// The state that exists only while this board leads.
-struct Lead {
+struct LeaderState {
     /// For each session: since when it has been disconnected from its broker; `None` while it is connected.
     away: Vec<Option<Instant>>,
     /// When the leader asked all boards to probe the brokers; `None` unless it is waiting for their answers.
@@ -74,8 +74,12 @@ impl BrokerFailover {
 
     /// Starts to watch the broker sessions. Call it when this board, as the new leader, has built its node.
     pub fn handle_built(&mut self, now: Instant) {
-        self.lead =
-            Some(Lead { away: vec![Some(now); self.sessions], asked: None, probed: None, asks_at: now });
+        self.lead = Some(LeaderState {
+            away: vec![Some(now); self.sessions],
+            asked: None,
+            probed: None,
+            asks_at: now,
+        });
     }
 
     /// A session of this board's node has reached its broker, or lost it.
@@ -100,7 +104,7 @@ impl BrokerFailover {
 
     /// Asks for broker probes, answers the leader, or hands over, as is due. Call it at each round of gossip,
     /// before [`peer_info`](Self::peer_info).
-    pub fn handle_turn(&mut self, now: Instant, view: &View<'_>) {
+    pub fn handle_turn(&mut self, now: Instant, view: &ClusterView<'_>) {
         for (_, peer_info) in view.table.others() {
             if let Some(other) = peer_info.reach.filter(|other| self.info.moved_ms < other.moved_ms) {
                 self.info.moved_ms = other.moved_ms;
@@ -138,7 +142,7 @@ impl BrokerFailover {
         self.outputs.pop_front()
     }
 
-    fn follow(&mut self, view: &View<'_>) {
+    fn follow(&mut self, view: &ClusterView<'_>) {
         let of_leader =
             view.leader.and_then(|leader| view.table.of(leader)).and_then(|peer_info| peer_info.reach);
         let question = of_leader.filter(|info| info.sessions.is_none()).map_or(0, |info| info.asked_ms);
@@ -151,7 +155,7 @@ impl BrokerFailover {
         }
     }
 
-    fn lead(&mut self, now: Instant, view: &View<'_>) {
+    fn lead(&mut self, now: Instant, view: &ClusterView<'_>) {
         self.info.sessions = None;
         let Some(lead) = &mut self.lead else {
             self.info.asked_ms = 0;

@@ -28,13 +28,13 @@ use std::collections::{BTreeSet, VecDeque};
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::FaultKind;
 
-use super::broker_failover::{BrokerFailover, View};
+use super::broker_failover::{BrokerFailover, ClusterView};
 use super::members::BoardId;
-use super::peer_info::{Fault, Table};
+use super::peer_info::{Fault, GossipTable};
 
 /// Tracks what would keep this board from serving, and makes a leader hand over to a healthier board. Each
 /// process has one. After each call, drain [`poll_output`](Self::poll_output).
-pub struct Fitness {
+pub struct FitnessTracker {
     probes: Probes,
     /// The faults of this board's programs and function calls that would keep it from serving.
     seen: Vec<Fault>,
@@ -47,14 +47,14 @@ pub struct Fitness {
     is_alarmed: bool,
     /// Whether this board's node runs, with all its sessions connected.
     is_connected: bool,
-    departure: Departure,
+    departure: HandoverProgress,
     outputs: VecDeque<FitnessOutput>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FitnessOutput {
     /// Probe the functions' endpoints, and the brokers too if `with_brokers`. Then call
-    /// [`Fitness::handle_probed`].
+    /// [`FitnessTracker::handle_probed`].
     Probe { with_brokers: bool },
     /// Transfer leadership to the board `to`, after sending the current round of gossip.
     HandOver { to: BoardId },
@@ -80,7 +80,7 @@ struct FunctionsFailure {
 
 /// A leader's progress towards a handover.
 #[derive(Clone, Copy)]
-enum Departure {
+enum HandoverProgress {
     Stays,
     /// A board that could serve better has been available from `since` on. The leader waits before it hands
     /// over.
@@ -93,7 +93,7 @@ enum Departure {
     },
 }
 
-impl Fitness {
+impl FitnessTracker {
     /// `failed` says how the functions failed when this board last led: the previous process's
     /// [`failure`](Self::failure).
     pub fn new(now: Instant, failed: Option<String>) -> Self {
@@ -104,7 +104,7 @@ impl Fitness {
             failed: failed.map(|text| FunctionsFailure { text, shared_with: None }),
             is_alarmed: false,
             is_connected: false,
-            departure: Departure::Stays,
+            departure: HandoverProgress::Stays,
             outputs: VecDeque::new(),
         }
     }
@@ -134,7 +134,12 @@ impl Fitness {
 
     /// Starts a probe if one is due, and makes a leader hand over to a healthier board. Call it at each round
     /// of gossip. `broker_failover` enforces the pause between leadership transfers.
-    pub fn handle_turn(&mut self, now: Instant, view: &View<'_>, broker_failover: &mut BrokerFailover) {
+    pub fn handle_turn(
+        &mut self,
+        now: Instant,
+        view: &ClusterView<'_>,
+        broker_failover: &mut BrokerFailover,
+    ) {
         let is_leader = view.leader == Some(view.own);
         self.is_connected = broker_failover.is_connected();
         let is_unreachable =
@@ -154,7 +159,7 @@ impl Fitness {
         let fitter = fitter(view.own, view.table, &view.successors).into_iter().min_by_key(furthest);
         match fitter {
             Some(to) if is_leader => self.depart(now, to, view, broker_failover),
-            _ => self.departure = Departure::Stays,
+            _ => self.departure = HandoverProgress::Stays,
         }
     }
 
@@ -204,41 +209,47 @@ impl Fitness {
         }
     }
 
-    fn depart(&mut self, now: Instant, to: BoardId, view: &View<'_>, broker_failover: &mut BrokerFailover) {
-        let [own, other] = [view.own, to].map(|board| Handicap::of(view.table, board));
-        if (Handicap { brokers: 0, ..own }) <= (Handicap { brokers: 0, ..other }) {
-            self.departure = Departure::Stays;
+    fn depart(
+        &mut self,
+        now: Instant,
+        to: BoardId,
+        view: &ClusterView<'_>,
+        broker_failover: &mut BrokerFailover,
+    ) {
+        let [own, other] = [view.own, to].map(|board| ObstacleCounts::of(view.table, board));
+        if (ObstacleCounts { brokers: 0, ..own }) <= (ObstacleCounts { brokers: 0, ..other }) {
+            self.departure = HandoverProgress::Stays;
             return;
         }
         let is_due = match self.departure {
-            Departure::Leaves { again_at } => again_at <= now,
+            HandoverProgress::Leaves { again_at } => again_at <= now,
             // Hand over at once. A damaged database is specific to this board and survives a restart, so
             // leadership cannot bounce back.
             _ if other.damage < own.damage => true,
-            Departure::Waits { since } => {
+            HandoverProgress::Waits { since } => {
                 now >= since + PATIENCE && broker_failover.begin_move(view.runtime_ms)
             }
-            Departure::Stays => {
-                self.departure = Departure::Waits { since: now };
+            HandoverProgress::Stays => {
+                self.departure = HandoverProgress::Waits { since: now };
                 false
             }
         };
         if is_due {
-            self.departure = Departure::Leaves { again_at: now + HAND_OVER_EVERY };
+            self.departure = HandoverProgress::Leaves { again_at: now + HAND_OVER_EVERY };
             self.outputs.push_back(FitnessOutput::HandOver { to });
         }
     }
 }
 
 /// The `candidates` with the least serious faults. Empty unless they could serve better than `own`.
-pub fn fitter(own: BoardId, table: &Table, candidates: &BTreeSet<BoardId>) -> BTreeSet<BoardId> {
-    let handicap = |board: &BoardId| Handicap::of(table, *board);
+pub fn fitter(own: BoardId, table: &GossipTable, candidates: &BTreeSet<BoardId>) -> BTreeSet<BoardId> {
+    let handicap = |board: &BoardId| ObstacleCounts::of(table, *board);
     let least = candidates.iter().map(handicap).min().filter(|least| *least < handicap(&own));
     candidates.iter().filter(|board| Some(handicap(board)) == least).copied().collect()
 }
 
 /// The faults that keep `board` from serving, from its gossip. Empty if its version does not gossip them.
-pub fn obstacles_of(table: &Table, board: BoardId) -> &[Fault] {
+pub fn obstacles_of(table: &GossipTable, board: BoardId) -> &[Fault] {
     table.of(board).and_then(|peer_info| peer_info.obstacles.as_deref()).unwrap_or_default()
 }
 
@@ -249,7 +260,7 @@ pub(super) fn has(faults: &[Fault], kind: &FaultKind) -> bool {
 /// Counts a board's obstacles by kind, to rank the boards: the lower value serves better. Fields are ordered
 /// from most to least serious. Damage is last, because it stops only the affected key groups.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-struct Handicap {
+struct ObstacleCounts {
     brokers: usize,
     /// Obstacles that make functions unreachable, and those of unknown kinds, which later versions may
     /// report.
@@ -258,8 +269,8 @@ struct Handicap {
     damage: usize,
 }
 
-impl Handicap {
-    fn of(table: &Table, board: BoardId) -> Self {
+impl ObstacleCounts {
+    fn of(table: &GossipTable, board: BoardId) -> Self {
         let mut handicap = Self::default();
         for obstacle in obstacles_of(table, board) {
             *match obstacle.kind {

@@ -45,13 +45,15 @@ pub mod twins;
 pub use disk::LogWrite;
 pub use frame::Frame;
 pub use log::{Folded, Position};
-pub use member::{LifeWatch, Member, MemberInput, MemberOutput, MemberSettings, Notice, Refusal, Restart};
+pub use member::{
+    LifeWatch, Member, MemberInput, MemberOutput, MemberSettings, OperatorNotice, Refusal, RestartReason,
+};
 pub use members::{BoardId, Members};
 pub use membership::Membership;
 pub use message::{MalformedMessage, Message, Rpc};
 pub use raft::{RaftEvent, RaftInput, RaftStart};
 pub use replicated::{
-    Handoff, MemberStart, MemberStatus, ReplicatedInput, ReplicatedOutput, ReplicatedStore,
+    LeaderHandoff, MemberStart, MemberStatus, ReplicatedInput, ReplicatedOutput, ReplicatedStore,
 };
 
 #[cfg(test)]

@@ -30,26 +30,26 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::FaultKind;
 use fogfun_store::StoreStatus;
 
-pub use self::io::{MemberInput, MemberOutput, Notice, Refusal, Restart};
-use self::lag::Lag;
+pub use self::io::{MemberInput, MemberOutput, OperatorNotice, Refusal, RestartReason};
+use self::lag::LaggingVoters;
 pub use self::life_watch::LifeWatch;
 use self::stop_delay::StopDelay;
-use self::takeovers::Takeovers;
-use super::broker_failover::{BrokerFailover, BrokerFailoverOutput, View};
-use super::fitness::{Fitness, FitnessOutput, fitter, obstacles_of};
+use self::takeovers::TakeoverStreak;
+use super::broker_failover::{BrokerFailover, BrokerFailoverOutput, ClusterView};
+use super::fitness::{FitnessOutput, FitnessTracker, fitter, obstacles_of};
 use super::frame::Frame;
 use super::members::{BoardId, MEMBERS_MAX, Members};
-use super::membership::{self, Membership, MembershipInput, MembershipOutput, Stage};
-use super::peer_info::{Fault, PeerInfo, Table};
+use super::membership::{self, Membership, MembershipInput, MembershipOutput, MembershipStage};
+use super::peer_info::{Fault, GossipTable, PeerInfo};
 use super::raft::{RaftEvent, RaftInput};
-use super::repair::{Repair, RepairOutput, RepairView, Repairs};
+use super::repair::{Repair, RepairHistory, RepairOutput, RepairView};
 use super::replicated::{MemberStart, MemberStatus, ReplicatedInput, ReplicatedOutput};
 
 /// The operator's options, and what earlier processes have recorded.
 pub struct MemberSettings {
     pub membership: membership::Settings,
-    /// When and how often this board's database was repaired, from the last [`Restart::Copied`].
-    pub repairs: Repairs,
+    /// When and how often this board's database was repaired, from the last [`RestartReason::Copied`].
+    pub repairs: RepairHistory,
     /// How the functions failed when this board last led: the previous process's [`Member::failure`].
     pub failure: Option<String>,
     /// How many leaders have followed each other within seconds: the previous process's
@@ -70,13 +70,13 @@ pub struct Member {
     own: BoardId,
     membership: Membership,
     about: PeerInfo,
-    table: Table,
+    table: GossipTable,
     broker_failover: BrokerFailover,
-    fitness: Fitness,
+    fitness: FitnessTracker,
     repair: Repair,
     leaving: StopDelay,
-    lag: Lag,
-    takeovers: Takeovers,
+    lag: LaggingVoters,
+    takeovers: TakeoverStreak,
     /// When to forget the messages that are suspected of crashing boards, because the leader has survived
     /// them.
     clear_suspects_at: Option<Instant>,
@@ -100,15 +100,15 @@ impl Member {
         let MemberSettings { membership, repairs, failure, takeovers, about, sessions, wall_ms } = settings;
         let mut member = Self {
             own: start.raft.id,
-            table: Table::new(now, start.raft.id, wall_ms, about.clone()),
+            table: GossipTable::new(now, start.raft.id, wall_ms, about.clone()),
             membership: Membership::new(now, start, membership),
             about,
             broker_failover: BrokerFailover::new(sessions),
-            fitness: Fitness::new(now, failure),
+            fitness: FitnessTracker::new(now, failure),
             repair: Repair::new(repairs),
             leaving: StopDelay::default(),
-            lag: Lag::default(),
-            takeovers: Takeovers::new(now, takeovers),
+            lag: LaggingVoters::default(),
+            takeovers: TakeoverStreak::new(now, takeovers),
             clear_suspects_at: None,
             followed_at: None,
             starts_until: Some(now + START_TIME),
@@ -142,17 +142,17 @@ impl Member {
             MemberInput::Admission(admission) => self.about.admission = admission,
             MemberInput::ShutOut { why } => {
                 self.membership.stay_out(why.clone());
-                self.emit(MemberOutput::Restart(Restart::ShutOut(why)));
+                self.emit(MemberOutput::Restart(RestartReason::ShutOut(why)));
             }
             MemberInput::Copied { wall_ms } => {
-                self.emit(MemberOutput::Restart(Restart::Copied(self.repair.handle_copied(wall_ms))));
+                self.emit(MemberOutput::Restart(RestartReason::Copied(self.repair.handle_copied(wall_ms))));
             }
             MemberInput::Leave => {
                 self.emit(MemberOutput::Broadcast(Frame::Leave));
                 let wait = self.leaving.begin(now, self.own, &self.membership);
-                self.outputs.extend(
-                    wait.map(|wait| MemberOutput::Notice(Notice::WaitsToStop { seconds: wait.as_secs() })),
-                );
+                self.outputs.extend(wait.map(|wait| {
+                    MemberOutput::Notice(OperatorNotice::WaitsToStop { seconds: wait.as_secs() })
+                }));
             }
             MemberInput::End => {
                 self.ends_at = Some(now + HAND_OVER_TIME_MAX);
@@ -247,7 +247,7 @@ impl Member {
         &self.membership
     }
 
-    pub fn table(&self) -> &Table {
+    pub fn table(&self) -> &GossipTable {
         &self.table
     }
 
@@ -303,7 +303,7 @@ impl Member {
             return Err(Refusal::CannotLead { board });
         }
         let why = "the operator asked for it".to_owned();
-        self.emit(MemberOutput::Notice(Notice::HandsOver { to: board, why }));
+        self.emit(MemberOutput::Notice(OperatorNotice::HandsOver { to: board, why }));
         self.pass(now, RaftInput::HandOverTo { board }.into());
         Ok(())
     }
@@ -312,9 +312,11 @@ impl Member {
     /// `at_seconds` is the Unix time.
     pub fn recover(&mut self, now: Instant, at_seconds: u32) -> Result<usize, Refusal> {
         let boards = match self.membership.stage() {
-            Stage::Founding(_) | Stage::LeftBehind { .. } => return Err(Refusal::NotMember),
-            Stage::Waiting(_) => self.membership.boards(),
-            Stage::Member(member) => {
+            MembershipStage::Founding(_) | MembershipStage::LeftBehind { .. } => {
+                return Err(Refusal::NotMember);
+            }
+            MembershipStage::Waiting(_) => self.membership.boards(),
+            MembershipStage::Member(member) => {
                 let voters = member.members().voters.iter().copied();
                 let (here, mut away): (Vec<_>, Vec<_>) = voters.partition(|it| self.membership.is_here(*it));
                 away.retain(|board| self.heard_by(*board).next().is_some());
@@ -379,7 +381,8 @@ impl Member {
     fn on_gossip(&mut self, now: Instant, from: BoardId, rows: &[u8]) {
         let before = self.died_on();
         if let Err(error) = self.table.handle_gossip(rows) {
-            return self.emit(MemberOutput::Notice(Notice::Malformed { from, why: error.to_string() }));
+            return self
+                .emit(MemberOutput::Notice(OperatorNotice::Malformed { from, why: error.to_string() }));
         }
         let died_on = self.died_on();
         if !died_on.is_empty() && died_on != before {
@@ -412,7 +415,7 @@ impl Member {
 
         self.note_fitter(now);
         if let Some((to, why)) = successor {
-            self.emit(MemberOutput::Notice(Notice::HandsOver { to, why }));
+            self.emit(MemberOutput::Notice(OperatorNotice::HandsOver { to, why }));
             self.pass(now, RaftInput::HandOverTo { board: to }.into());
         }
         self.repair_if_needed(now, wall_ms, &members);
@@ -449,15 +452,15 @@ impl Member {
         self.fitness.obstacles(found.or(differs.then_some("this board's state differs from the majority's")))
     }
 
-    /// Advances [`BrokerFailover`] and [`Fitness`]. Returns the board to hand over to after this round, and
-    /// why.
+    /// Advances [`BrokerFailover`] and [`FitnessTracker`]. Returns the board to hand over to after this
+    /// round, and why.
     fn choose_successor(&mut self, now: Instant, status: Option<&MemberStatus>) -> Option<(BoardId, String)> {
         let mut successors = self.candidates();
         successors.retain(|board| status.is_some_and(|status| status.has_all(*board)));
         let runtime_ms = self.membership.member().map_or(0, |member| member.runtime_ms(now));
         let own = self.own;
         let leader = self.membership.leader();
-        let view = View { own, leader, runtime_ms, table: &self.table, successors };
+        let view = ClusterView { own, leader, runtime_ms, table: &self.table, successors };
         self.broker_failover.handle_turn(now, &view);
         self.fitness.handle_turn(now, &view, &mut self.broker_failover);
         let mut successor = None;
@@ -522,7 +525,7 @@ impl Member {
                     .iter()
                     .find(|obstacle| obstacle.kind == FaultKind::Damaged);
                 let damage = damage.map(|damage| damage.text.clone()).unwrap_or_default();
-                self.emit(MemberOutput::Notice(Notice::Repairs { from, damage, is_again }));
+                self.emit(MemberOutput::Notice(OperatorNotice::Repairs { from, damage, is_again }));
                 self.pass(now, ReplicatedInput::Repair { from });
             }
         }
@@ -555,9 +558,9 @@ impl Member {
                 MembershipOutput::MemberList(list) => MemberOutput::Broadcast(Frame::MemberList(list)),
                 MembershipOutput::Join { to } => MemberOutput::Send { to, frame: Frame::Join },
                 MembershipOutput::NotFounded { why } => MemberOutput::Failed { text: why },
-                MembershipOutput::LeftBehind { why } => MemberOutput::Restart(Restart::LeftBehind(why)),
-                MembershipOutput::GivesWay { why } => MemberOutput::Restart(Restart::GivesWay(why)),
-                MembershipOutput::Recheck => MemberOutput::Restart(Restart::Recheck),
+                MembershipOutput::LeftBehind { why } => MemberOutput::Restart(RestartReason::LeftBehind(why)),
+                MembershipOutput::GivesWay { why } => MemberOutput::Restart(RestartReason::GivesWay(why)),
+                MembershipOutput::Recheck => MemberOutput::Restart(RestartReason::Recheck),
             };
             self.emit(output);
         }
@@ -574,7 +577,7 @@ impl Member {
                 MemberOutput::Replicated(output)
             }
             ReplicatedOutput::Raft(RaftEvent::Contradicted { entries }) => {
-                MemberOutput::Restart(Restart::GivesUp { entries })
+                MemberOutput::Restart(RestartReason::GivesUp { entries })
             }
             ReplicatedOutput::Raft(RaftEvent::Copy { from }) => {
                 self.repair.handle_behind(Some(from));
@@ -585,7 +588,7 @@ impl Member {
                 let is_takeover = self.followed_at.is_some_and(|at| now < at + TAKEOVER_TIME_MAX);
                 MemberOutput::Leads { up_to, handoff, died_on: self.died_on(), is_takeover }
             }
-            ReplicatedOutput::Deposed => MemberOutput::Restart(Restart::Deposed),
+            ReplicatedOutput::Deposed => MemberOutput::Restart(RestartReason::Deposed),
             _ => MemberOutput::Replicated(output),
         }
     }

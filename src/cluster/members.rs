@@ -43,7 +43,7 @@ pub struct Members {
 
 /// How this board relates to the members that a peer reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Relation {
+pub enum MembershipRelation {
     /// This board and the peer are on the same branch of the log, and this board is a member.
     Same,
     /// The cluster has replaced or removed this board.
@@ -58,7 +58,7 @@ pub enum Relation {
 
 /// The leader's next step towards the wanted set of voters.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) enum Step {
+pub(super) enum MembershipChange {
     /// Append this configuration.
     To(Members),
     /// Wait until the boards that the next step needs have nearly caught up.
@@ -186,19 +186,19 @@ impl Members {
     }
 
     /// Compares these members, from `board`'s own log, with the members that a peer reports.
-    pub fn relation(&self, board: BoardId, others: &Self) -> Relation {
+    pub fn relation(&self, board: BoardId, others: &Self) -> MembershipRelation {
         // A board that is not in its own member list is still joining, and may have copied a database from
         // before the peers' branch. So its branch is not compared.
         if !self.contains(board) || (self.cluster, self.branch()) == (others.cluster, others.branch()) {
             match (others.contains(board), self.voters.contains(&board)) {
-                (true, _) => Relation::Same,
-                (false, true) => Relation::Replaced,
-                (false, false) => Relation::Forgotten,
+                (true, _) => MembershipRelation::Same,
+                (false, true) => MembershipRelation::Replaced,
+                (false, false) => MembershipRelation::Forgotten,
             }
         } else if self.cluster == others.cluster && self.generation < others.generation {
-            Relation::LeftBehind
+            MembershipRelation::LeftBehind
         } else {
-            Relation::Foreign
+            MembershipRelation::Foreign
         }
     }
 
@@ -224,12 +224,12 @@ impl Members {
         leader: BoardId,
         wanted: &BTreeSet<BoardId>,
         is_near: impl Fn(BoardId) -> bool,
-    ) -> Step {
+    ) -> MembershipChange {
         // A new board is a learner first, so that it catches up before a majority depends on it.
         let mut next = self.clone();
         next.learners.extend(wanted.difference(&self.voters));
         if next != *self {
-            return Step::To(next);
+            return MembershipChange::To(next);
         }
 
         let mut joining = wanted.difference(&self.voters).copied().peekable();
@@ -237,10 +237,10 @@ impl Members {
         // Remove absent boards first: the present ones may be needed for a majority.
         let leaving = leaving.min_by_key(|board| is_near(*board));
         if joining.clone().any(|board| !is_near(board)) {
-            return Step::Wait;
+            return MembershipChange::Wait;
         }
         if !wanted.contains(&leader) && !wanted.is_disjoint(&self.voters) {
-            return Step::HandOver;
+            return MembershipChange::HandOver;
         }
 
         // Remove before adding: four voters, one of them dead, would need all three others for a majority.
@@ -253,13 +253,13 @@ impl Members {
             let there = next.voters.iter().filter(|board| **board == leader || is_near(**board)).count();
             if there < next.majority() {
                 // The remaining voters could not commit anything, not even this step.
-                return Step::Wait;
+                return MembershipChange::Wait;
             }
         } else {
             next.learners.clear();
         }
 
-        if next == *self { Step::Done } else { Step::To(next) }
+        if next == *self { MembershipChange::Done } else { MembershipChange::To(next) }
     }
 }
 
@@ -282,10 +282,10 @@ mod tests {
         let mut way = vec![from.to_vec()];
         loop {
             match members.step(BoardId(leader), &wanted, |_| true) {
-                Step::To(next) => members = next,
-                Step::HandOver => leader = members.voters.intersection(&wanted).next().unwrap().0,
-                Step::Wait => panic!("all are near"),
-                Step::Done => return way,
+                MembershipChange::To(next) => members = next,
+                MembershipChange::HandOver => leader = members.voters.intersection(&wanted).next().unwrap().0,
+                MembershipChange::Wait => panic!("all are near"),
+                MembershipChange::Done => return way,
             }
             let voters: Vec<u64> = members.voters.iter().map(|board| board.0).collect();
             if way.last() != Some(&voters) {
@@ -319,10 +319,12 @@ mod tests {
     #[test]
     fn a_learner_does_not_count_towards_a_majority() {
         let members = Members::of(boards([1, 2, 3]));
-        let Step::To(members) = members.step(BoardId(1), &boards([1, 2, 4]), |_| false) else { panic!() };
+        let MembershipChange::To(members) = members.step(BoardId(1), &boards([1, 2, 4]), |_| false) else {
+            panic!()
+        };
         assert_eq!(members.learners, boards([4]));
         assert_eq!(members.majority(), 2);
-        assert_eq!(members.step(BoardId(1), &boards([1, 2, 4]), |_| false), Step::Wait);
+        assert_eq!(members.step(BoardId(1), &boards([1, 2, 4]), |_| false), MembershipChange::Wait);
         assert_eq!(members.reached(|board| if board == BoardId(4) { 100 } else { 10 - board.0 }), 8);
     }
 
@@ -330,7 +332,7 @@ mod tests {
     fn absent_voters_are_removed_first() {
         let members = Members::of(boards([1, 2, 3, 4, 5]));
         let step = members.step(BoardId(1), &boards([1, 2, 3]), |board| board != BoardId(5));
-        assert_eq!(step, Step::To(Members::of(boards([1, 2, 3, 4]))));
+        assert_eq!(step, MembershipChange::To(Members::of(boards([1, 2, 3, 4]))));
     }
 
     #[test]
@@ -371,9 +373,12 @@ mod tests {
         let own = Members { learners: boards([3, 4]), ..Members::of(boards([1, 2])) };
         let others = Members::of(boards([1, 3, 5]));
         let relation = [3, 4, 2].map(|board| own.relation(BoardId(board), &others));
-        assert_eq!(relation, [Relation::Same, Relation::Forgotten, Relation::Replaced]);
+        assert_eq!(
+            relation,
+            [MembershipRelation::Same, MembershipRelation::Forgotten, MembershipRelation::Replaced]
+        );
         let recovered = others.recovered(BoardId(1), 9, 0, 7);
-        assert_eq!(own.relation(BoardId(4), &recovered), Relation::LeftBehind);
+        assert_eq!(own.relation(BoardId(4), &recovered), MembershipRelation::LeftBehind);
     }
 
     #[test]
@@ -383,8 +388,10 @@ mod tests {
             let wanted = wanted.iter().copied().map(BoardId).collect();
             members.step(BoardId(1), &wanted, |board| !away.contains(&board.0))
         };
-        assert!(matches!(step(&[1, 2, 4], &[2]), Step::Wait));
-        assert!(matches!(step(&[1, 2, 4], &[3]), Step::To(next) if next.voters == boards([1, 2])));
+        assert!(matches!(step(&[1, 2, 4], &[2]), MembershipChange::Wait));
+        assert!(
+            matches!(step(&[1, 2, 4], &[3]), MembershipChange::To(next) if next.voters == boards([1, 2]))
+        );
     }
 
     #[test]
@@ -397,12 +404,12 @@ mod tests {
         assert!(recovered.generation < raised.generation && raised.began_at_seconds().is_none());
         assert_eq!(
             three.relation(BoardId(2), &raised),
-            Relation::Same,
+            MembershipRelation::Same,
             "a member that has not heard of it yet"
         );
-        assert_eq!(raised.relation(BoardId(2), &three), Relation::Same);
-        assert_eq!(recovered.relation(BoardId(1), &raised), Relation::LeftBehind);
-        assert_eq!(raised.relation(BoardId(2), &recovered), Relation::Foreign);
+        assert_eq!(raised.relation(BoardId(2), &three), MembershipRelation::Same);
+        assert_eq!(recovered.relation(BoardId(1), &raised), MembershipRelation::LeftBehind);
+        assert_eq!(raised.relation(BoardId(2), &recovered), MembershipRelation::Foreign);
         assert_eq!(raised.raised_above(raised.generation).branch(), three.generation);
         assert_eq!(raised.ids(7), three.ids(7), "its records keep their ids");
         assert_eq!(Members::decode(&raised.encode()), Some(raised));

@@ -20,11 +20,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::reasons::Exclusion;
 use fogfun_store::{Ballot, Entry, StoreCommand, StoreEvent};
-use waiting::Waiting;
+use waiting::StartupHold;
 
 use super::founding::{Founding, MemberList};
 use super::leader_periods::LeaderPeriods;
-use super::members::{BoardId, Members, Relation};
+use super::members::{BoardId, Members, MembershipRelation};
 use super::message::Rpc;
 use super::raft::RaftInput;
 use super::replicated::{MemberStart, MemberStatus, ReplicatedInput, ReplicatedOutput, ReplicatedStore};
@@ -63,8 +63,8 @@ pub enum MembershipOutput {
     LeftBehind {
         why: String,
     },
-    /// This board is [`Waiting`] because peers had the same state, and no connected peer has it now. Restart,
-    /// and check again.
+    /// This board is [`StartupHold`] because peers had the same state, and no connected peer has it now.
+    /// Restart, and check again.
     Recheck,
     /// The operator recovered this board although the others never stopped serving. Set its data aside, then
     /// restart and join them as a new board.
@@ -95,7 +95,7 @@ pub struct Settings {
 /// without this board. Each process has one.
 pub struct Membership {
     own: BoardId,
-    stage: Stage,
+    stage: MembershipStage,
     boards: usize,
     replace_after: Duration,
     /// The connected boards.
@@ -121,7 +121,7 @@ pub struct Membership {
     refused: Option<u64>,
     /// Set while it is unknown whether this branch had a leader when a rival branch with a higher generation
     /// started. That decides which of the two wins.
-    doubt: Option<Doubt>,
+    doubt: Option<BranchConflict>,
     /// When to check next whether a board can be admitted.
     admit_at: Option<Instant>,
     /// When to send the member list after a membership change.
@@ -130,11 +130,11 @@ pub struct Membership {
 }
 
 /// This board's standing in the cluster.
-pub enum Stage {
+pub enum MembershipStage {
     /// The disk has no cluster data yet.
     Founding(Newcomer),
     Member(Box<ReplicatedStore>),
-    Waiting(Waiting),
+    Waiting(StartupHold),
     /// The other boards continue without this one, which keeps its data for the operator to inspect but never
     /// serves it.
     LeftBehind {
@@ -144,7 +144,7 @@ pub enum Stage {
 
 /// An undecided conflict with a rival branch of the log that has a higher generation. Until it is decided,
 /// this board ignores Raft messages, so that it does not help its own branch to serve.
-struct Doubt {
+struct BranchConflict {
     /// The members of the other branch.
     members: Members,
     /// An instant, and the age in milliseconds that the rival branch of the log had then.
@@ -165,14 +165,14 @@ impl Membership {
         let is_member = !start.raft.entries.is_empty() || !start.raft.folded.members.voters.is_empty();
         let stage = if let Some(why) = settings.left_behind {
             match settings.brings {
-                Some(cluster) => Stage::Waiting(Waiting::new(why, cluster)),
-                None => Stage::LeftBehind { why },
+                Some(cluster) => MembershipStage::Waiting(StartupHold::new(why, cluster)),
+                None => MembershipStage::LeftBehind { why },
             }
         } else if is_member {
-            Stage::Member(Box::new(ReplicatedStore::new(now, start)))
+            MembershipStage::Member(Box::new(ReplicatedStore::new(now, start)))
         } else {
             let founding = Founding::new(own, settings.boards);
-            Stage::Founding(Newcomer { founding, start: Box::new(start), is_written: false })
+            MembershipStage::Founding(Newcomer { founding, start: Box::new(start), is_written: false })
         };
 
         let mut membership = Self {
@@ -217,13 +217,13 @@ impl Membership {
     }
 
     /// Continues alone from this board's log, because the other boards are lost for good. Returns false and
-    /// changes nothing if this board reaches a majority or knows a leader, or, in `Stage::Waiting`, if a
-    /// connected peer has the same state. `at_seconds` is the Unix time.
+    /// changes nothing if this board reaches a majority or knows a leader, or, in `MembershipStage::Waiting`,
+    /// if a connected peer has the same state. `at_seconds` is the Unix time.
     pub fn recover(&mut self, now: Instant, at_seconds: u32) -> bool {
         let member = match &mut self.stage {
-            Stage::Member(member) => member,
-            Stage::Waiting(waiting) => return waiting.give_up_absent(now),
-            Stage::Founding(_) | Stage::LeftBehind { .. } => return false,
+            MembershipStage::Member(member) => member,
+            MembershipStage::Waiting(waiting) => return waiting.give_up_absent(now),
+            MembershipStage::Founding(_) | MembershipStage::LeftBehind { .. } => return false,
         };
         let has_begun = member.recover(now, at_seconds);
         if has_begun {
@@ -238,7 +238,7 @@ impl Membership {
 
     /// Stops taking part for good, because another board continues with this board's identity.
     pub fn stay_out(&mut self, why: String) {
-        self.stage = Stage::LeftBehind { why: Exclusion::MayHaveOwnData(why) };
+        self.stage = MembershipStage::LeftBehind { why: Exclusion::MayHaveOwnData(why) };
     }
 
     pub fn poll_output(&mut self) -> Option<MembershipOutput> {
@@ -248,12 +248,13 @@ impl Membership {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let member = self.member().and_then(ReplicatedStore::poll_timeout);
         let doubt = self.doubt.as_ref().map(|doubt| doubt.until);
-        let waiting = if let Stage::Waiting(waiting) = &self.stage { waiting.recheck_at } else { None };
+        let waiting =
+            if let MembershipStage::Waiting(waiting) = &self.stage { waiting.recheck_at } else { None };
         [member, self.admit_at, self.member_list_at, doubt, waiting].into_iter().flatten().min()
     }
 
     pub fn handle_timeout(&mut self, now: Instant) {
-        if let Stage::Member(member) = &mut self.stage
+        if let MembershipStage::Member(member) = &mut self.stage
             && member.poll_timeout().is_some_and(|due| due <= now)
         {
             member.handle_timeout(now);
@@ -267,23 +268,23 @@ impl Membership {
                 None => self.member_list_at = Some(now + MEMBER_LIST_AFTER),
             }
         }
-        if let Stage::Waiting(waiting) = &mut self.stage
+        if let MembershipStage::Waiting(waiting) = &mut self.stage
             && waiting.recheck_at.take_if(|due| *due <= now).is_some()
         {
             self.outputs.push_back(MembershipOutput::Recheck);
         }
-        if let Some(Doubt { members, .. }) = self.doubt.take_if(|doubt| doubt.until <= now) {
+        if let Some(BranchConflict { members, .. }) = self.doubt.take_if(|doubt| doubt.until <= now) {
             self.leave(&members);
         }
         self.advance(now);
     }
 
-    pub fn stage(&self) -> &Stage {
+    pub fn stage(&self) -> &MembershipStage {
         &self.stage
     }
 
     pub fn member(&self) -> Option<&ReplicatedStore> {
-        if let Stage::Member(member) = &self.stage { Some(member) } else { None }
+        if let MembershipStage::Member(member) = &self.stage { Some(member) } else { None }
     }
 
     /// The state of Raft and the log, for `status` and gossip. `None` if this board is not a member.
@@ -374,19 +375,19 @@ impl Membership {
                 // A leader sends entries only to members, so this board has been admitted.
                 if matches!(message.rpc, Rpc::AppendEntries { .. }) {
                     self.omitted_by.clear();
-                    if matches!(self.stage, Stage::Founding(Newcomer { is_written: false, .. })) {
+                    if matches!(self.stage, MembershipStage::Founding(Newcomer { is_written: false, .. })) {
                         self.become_member(now);
                     }
                 }
             }
-            ReplicatedInput::Store(event) if matches!(self.stage, Stage::Founding(_)) => {
+            ReplicatedInput::Store(event) if matches!(self.stage, MembershipStage::Founding(_)) => {
                 return self.on_founded(now, event);
             }
             // An excluded board runs no Raft, so it cannot learn what was committed. For `snapshot create` it
             // folds the whole log into the database, including uncommitted entries.
             ReplicatedInput::FoldWanted
             | ReplicatedInput::Store(StoreEvent::Folded { complete: false, .. })
-                if matches!(self.stage, Stage::Waiting(_) | Stage::LeftBehind { .. }) =>
+                if matches!(self.stage, MembershipStage::Waiting(_) | MembershipStage::LeftBehind { .. }) =>
             {
                 let fold = ReplicatedOutput::Store(StoreCommand::FoldUpTo { last: u64::MAX });
                 return self.outputs.push_back(MembershipOutput::Member(fold));
@@ -394,7 +395,7 @@ impl Membership {
             _ => {}
         }
 
-        if let Stage::Member(member) = &mut self.stage {
+        if let MembershipStage::Member(member) = &mut self.stage {
             member.handle_input(now, input);
         }
     }
@@ -405,9 +406,9 @@ impl Membership {
         // leader.
         self.admit_at = Some(now);
         match &mut self.stage {
-            Stage::Founding(newcomer) => newcomer.founding.handle_opened(board),
-            Stage::Waiting(waiting) => waiting.handle_opened(now, board, self.boards),
-            Stage::Member(_) | Stage::LeftBehind { .. } => {}
+            MembershipStage::Founding(newcomer) => newcomer.founding.handle_opened(board),
+            MembershipStage::Waiting(waiting) => waiting.handle_opened(now, board, self.boards),
+            MembershipStage::Member(_) | MembershipStage::LeftBehind { .. } => {}
         }
         self.send_member_list(now);
     }
@@ -418,15 +419,15 @@ impl Membership {
         self.joining.remove(&board);
         self.foreign_peers.remove(&board);
         match &mut self.stage {
-            Stage::Founding(newcomer) => newcomer.founding.handle_closed(board),
-            Stage::Waiting(waiting) => waiting.handle_closed(now, board, self.boards),
-            Stage::Member(_) | Stage::LeftBehind { .. } => {}
+            MembershipStage::Founding(newcomer) => newcomer.founding.handle_closed(board),
+            MembershipStage::Waiting(waiting) => waiting.handle_closed(now, board, self.boards),
+            MembershipStage::Member(_) | MembershipStage::LeftBehind { .. } => {}
         }
     }
 
     fn on_member_list(&mut self, now: Instant, from: BoardId, member_list: MemberList) {
         match &mut self.stage {
-            Stage::Founding(Newcomer { founding, .. }) => {
+            MembershipStage::Founding(Newcomer { founding, .. }) => {
                 let is_outside = member_list.is_founded && !member_list.members.contains(self.own);
                 founding.handle_member_list(from, member_list);
                 if is_outside && founding.may_join() {
@@ -434,30 +435,36 @@ impl Membership {
                 }
                 self.found();
             }
-            Stage::Member(member) if member_list.is_founded => {
+            MembershipStage::Member(member) if member_list.is_founded => {
                 let relation = member.members().relation(self.own, &member_list.members);
-                if relation == Relation::Replaced {
+                if relation == MembershipRelation::Replaced {
                     self.omitted_by.insert(from);
                 } else {
                     self.omitted_by.remove(&from);
                 }
                 match relation {
-                    Relation::Same | Relation::Replaced => self.on_member_list_of_branch(now, &member_list),
-                    Relation::Forgotten => self.outputs.push_back(MembershipOutput::Join { to: from }),
-                    Relation::Foreign => drop(self.foreign_peers.insert(from)),
-                    Relation::LeftBehind => self.on_greater_branch(now, from, member_list),
+                    MembershipRelation::Same | MembershipRelation::Replaced => {
+                        self.on_member_list_of_branch(now, &member_list)
+                    }
+                    MembershipRelation::Forgotten => {
+                        self.outputs.push_back(MembershipOutput::Join { to: from })
+                    }
+                    MembershipRelation::Foreign => drop(self.foreign_peers.insert(from)),
+                    MembershipRelation::LeftBehind => self.on_greater_branch(now, from, member_list),
                 }
             }
-            Stage::Waiting(waiting) => waiting.handle_member_list(now, from, &member_list, self.boards),
-            Stage::Member(_) | Stage::LeftBehind { .. } => {}
+            MembershipStage::Waiting(waiting) => {
+                waiting.handle_member_list(now, from, &member_list, self.boards)
+            }
+            MembershipStage::Member(_) | MembershipStage::LeftBehind { .. } => {}
         }
     }
 
     /// Learns from another member of this branch when the branch had a leader and which rival branch it
-    /// rejected. That may resolve a [`Doubt`].
+    /// rejected. That may resolve a [`BranchConflict`].
     fn on_member_list_of_branch(&mut self, now: Instant, member_list: &MemberList) {
         self.served.learn(now, member_list.served.as_deref().unwrap_or_default());
-        let is_served = |doubt: &mut Doubt| {
+        let is_served = |doubt: &mut BranchConflict| {
             let (at, ago_ms) = doubt.began_ago;
             self.served.had_leader(now, ago_ms.saturating_add((now - at).as_millis()))
                 || doubt.members.generation < member_list.members.generation
@@ -484,7 +491,7 @@ impl Membership {
             Some(ago_ms) => {
                 let members = member_list.members;
                 let until = now + DOUBT_TIME;
-                self.doubt.get_or_insert(Doubt { members, began_ago: (now, ago_ms), until });
+                self.doubt.get_or_insert(BranchConflict { members, began_ago: (now, ago_ms), until });
             }
         }
     }
@@ -492,7 +499,7 @@ impl Membership {
     /// Rejects the rival branch that has `generation`. The leader records that by raising its own generation
     /// above it.
     fn refuse(&mut self, now: Instant, generation: u64) {
-        let Stage::Member(member) = &mut self.stage else { return };
+        let MembershipStage::Member(member) = &mut self.stage else { return };
         if member.members().generation < generation && self.refused.is_none_or(|refused| refused < generation)
         {
             self.refused = Some(generation);
@@ -517,15 +524,15 @@ impl Membership {
     /// Sends all peers the members, or the proposed members.
     fn send_member_list(&mut self, now: Instant) {
         let member_list = match &self.stage {
-            Stage::Founding(newcomer) => newcomer.founding.member_list(),
-            Stage::Member(member) => Some(MemberList {
+            MembershipStage::Founding(newcomer) => newcomer.founding.member_list(),
+            MembershipStage::Member(member) => Some(MemberList {
                 members: member.members().clone(),
                 is_founded: true,
                 began_ago_ms: self.began_ago_ms(now, member.members()),
                 served: Some(self.served.periods(now)),
                 refused: self.refused,
             }),
-            Stage::Waiting(_) | Stage::LeftBehind { .. } => None,
+            MembershipStage::Waiting(_) | MembershipStage::LeftBehind { .. } => None,
         };
         // Send no list that omits this board: a board that is still joining does not know the members yet.
         let member_list = member_list.filter(|member_list| member_list.members.contains(self.own));
@@ -534,7 +541,8 @@ impl Membership {
 
     /// Writes the cluster's first entry once all boards agree. Every founder writes the same entry.
     fn found(&mut self) {
-        let Stage::Founding(Newcomer { founding, start, is_written: is_written @ false }) = &mut self.stage
+        let MembershipStage::Founding(Newcomer { founding, start, is_written: is_written @ false }) =
+            &mut self.stage
         else {
             return;
         };
@@ -558,18 +566,18 @@ impl Membership {
     }
 
     fn become_member(&mut self, now: Instant) {
-        let Stage::Founding(newcomer) = &self.stage else { return };
+        let MembershipStage::Founding(newcomer) = &self.stage else { return };
         let mut member = ReplicatedStore::new(now, MemberStart::clone(&newcomer.start));
         for board in &self.here {
             member.handle_input(now, RaftInput::Opened { board: *board }.into());
         }
-        self.stage = Stage::Member(Box::new(member));
+        self.stage = MembershipStage::Member(Box::new(member));
     }
 
     /// Stops being a member, because the rival branch of `others` has superseded this board's branch of the
     /// log.
     fn leave(&mut self, others: &Members) {
-        let Stage::Member(member) = &self.stage else { return };
+        let MembershipStage::Member(member) = &self.stage else { return };
         let MemberStatus { committed, synced, members, .. } = member.status();
         let last = synced.get(&self.own).copied().unwrap_or(0).max(committed);
         let gives_way = others.branch_began.is_some() && members.began_at_seconds().is_some();
@@ -588,7 +596,7 @@ impl Membership {
         // The periods in which this branch of the log had a leader must not count for another branch.
         self.served = LeaderPeriods::default();
         let why = exclusion.to_string();
-        self.stage = Stage::LeftBehind { why: exclusion };
+        self.stage = MembershipStage::LeftBehind { why: exclusion };
         self.outputs.push_back(match gives_way {
             true => MembershipOutput::GivesWay { why },
             false => MembershipOutput::LeftBehind { why },
@@ -605,13 +613,13 @@ impl Membership {
         let is_gone = |board| is_away(board) || self.gone.contains(&board);
         let is_here = |board| self.is_here(board);
         let wanted = member.members().with_joining(self.boards, &joining, is_here, is_gone);
-        if let (Stage::Member(member), Some(wanted)) = (&mut self.stage, wanted) {
+        if let (MembershipStage::Member(member), Some(wanted)) = (&mut self.stage, wanted) {
             member.handle_input(now, RaftInput::Members { wanted }.into());
         }
     }
 
     fn advance(&mut self, now: Instant) {
-        let Stage::Member(member) = &mut self.stage else { return };
+        let MembershipStage::Member(member) = &mut self.stage else { return };
         if member.leader().is_some() {
             self.served.note(now);
         }

@@ -313,7 +313,7 @@ struct Row {
 }
 
 /// The gossip table. After each call, drain [`poll_output`](Self::poll_output).
-pub struct Table {
+pub struct GossipTable {
     own: BoardId,
     rows: BTreeMap<BoardId, Row>,
     checkpoints: Checkpoints,
@@ -328,7 +328,7 @@ pub struct Table {
 #[error("cannot decode a status report from that board: check that all boards run the same version")]
 pub struct MalformedPeerInfo;
 
-impl Table {
+impl GossipTable {
     /// Creates a table with only this board's row. `number` is that row's first version: the wall clock's
     /// milliseconds.
     pub fn new(now: Instant, own: BoardId, number: u64, peer_info: PeerInfo) -> Self {

@@ -29,7 +29,7 @@
 mod election;
 mod follower;
 mod leader;
-mod recall;
+mod term_recovery;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -38,7 +38,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::limits::Limit;
 use fogfun_store::{Ballot, Entry};
 use follower::Follower;
-use leader::Lead;
+use leader::Leader;
 
 use super::disk::{DiskState, LogWrite};
 use super::log::{Folded, Log, Position};
@@ -205,7 +205,7 @@ pub struct Raft {
 enum Role {
     Follower(Follower),
     Candidate(Candidate),
-    Leader(Lead),
+    Leader(Leader),
 }
 
 impl Raft {

@@ -21,11 +21,11 @@ use fogfun_core::backoff::Backoff;
 
 use super::fitness::{has, obstacles_of};
 use super::members::{BoardId, Members};
-use super::peer_info::Table;
+use super::peer_info::GossipTable;
 
 /// Decides when this board copies another board's database, and which board's. Each process has one.
 pub struct Repair {
-    history: Repairs,
+    history: RepairHistory,
     /// The board whose database this one is copying to repair its own.
     from: Option<BoardId>,
     /// The board whose database this one is copying because its own log is too far behind.
@@ -34,7 +34,7 @@ pub struct Repair {
 
 /// The repairs that this board has had.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Repairs {
+pub struct RepairHistory {
     /// The Unix time of the last repair; 0 if there was none.
     pub at_ms: u64,
     /// The number of consecutive repairs, each within `REMEMBERED_MS` of the previous one.
@@ -46,7 +46,7 @@ pub struct RepairView<'a> {
     pub own: BoardId,
     pub leader: Option<BoardId>,
     pub members: &'a Members,
-    pub table: &'a Table,
+    pub table: &'a GossipTable,
     pub wall_ms: u64,
 }
 
@@ -64,7 +64,7 @@ pub enum RepairOutput {
 }
 
 impl Repair {
-    pub fn new(history: Repairs) -> Self {
+    pub fn new(history: RepairHistory) -> Self {
         Self { history, from: None, catches_up_from: None }
     }
 
@@ -110,29 +110,31 @@ impl Repair {
 
     /// Call this when the copy of a database is complete. If the copy was a repair, returns the repair
     /// history for the next process.
-    pub fn handle_copied(&self, wall_ms: u64) -> Option<Repairs> {
-        self.from
-            .map(|_| Repairs { at_ms: wall_ms, in_a_row: self.history.recent(wall_ms).saturating_add(1) })
+    pub fn handle_copied(&self, wall_ms: u64) -> Option<RepairHistory> {
+        self.from.map(|_| RepairHistory {
+            at_ms: wall_ms,
+            in_a_row: self.history.recent(wall_ms).saturating_add(1),
+        })
     }
 }
 
 /// Chooses where a board that cannot open its database copies one from: the undamaged one of the `members`
 /// that has folded the most log entries.
-pub fn source_for_lost_base(table: &Table, members: &BTreeSet<BoardId>) -> Option<BoardId> {
+pub fn source_for_lost_base(table: &GossipTable, members: &BTreeSet<BoardId>) -> Option<BoardId> {
     let sound = members.iter().copied().filter(|board| !may_be_damaged(table, *board));
     sound.max_by_key(|board| table.of(*board).map(|row| row.folded))
 }
 
 /// Whether `board` gossips that its data is damaged, or has gossiped nothing. A version that gossips no
 /// obstacles reports damage as a `Degraded` fault.
-fn may_be_damaged(table: &Table, board: BoardId) -> bool {
+fn may_be_damaged(table: &GossipTable, board: BoardId) -> bool {
     table.of(board).is_none_or(|row| match &row.obstacles {
         Some(obstacles) => has(obstacles, &FaultKind::Damaged),
         None => has(row.faults.as_deref().unwrap_or_default(), &FaultKind::Degraded),
     })
 }
 
-impl Repairs {
+impl RepairHistory {
     fn recent(self, wall_ms: u64) -> u32 {
         if wall_ms.abs_diff(self.at_ms) < REMEMBERED_MS { self.in_a_row } else { 0 }
     }
@@ -199,9 +201,9 @@ mod tests {
     fn turn(repair: &mut Repair, leader: u64, rows: [PeerInfo; 3], wall_ms: u64) -> Option<RepairOutput> {
         let own = BoardId(1);
         let members = Members::of([1, 2, 3].map(BoardId));
-        let mut table = Table::new(Instant::MIN, own, 1, PeerInfo::default());
+        let mut table = GossipTable::new(Instant::MIN, own, 1, PeerInfo::default());
         for (board, row) in [2, 3].into_iter().zip(&rows[1..]) {
-            let mut other = Table::new(Instant::MIN, BoardId(board), 1, row.clone());
+            let mut other = GossipTable::new(Instant::MIN, BoardId(board), 1, row.clone());
             other.handle_opened(own);
             table.handle_gossip(&other.poll_output().unwrap().1).unwrap();
         }
@@ -212,7 +214,7 @@ mod tests {
     }
 
     fn first(leader: u64, rows: [PeerInfo; 3]) -> Option<RepairOutput> {
-        turn(&mut Repair::new(Repairs::default()), leader, rows, WALL_MS)
+        turn(&mut Repair::new(RepairHistory::default()), leader, rows, WALL_MS)
     }
 
     fn copy(from: u64) -> RepairOutput {
@@ -238,7 +240,7 @@ mod tests {
 
     #[test]
     fn a_board_behind_a_damaged_leader_copies_a_sound_base_that_is_not_older() {
-        let mut repair = Repair::new(Repairs::default());
+        let mut repair = Repair::new(RepairHistory::default());
         repair.handle_behind(Some(BoardId(2)));
         let mut with = |third| turn(&mut repair, 2, [sound(1), damaged(5), sound(third)], WALL_MS);
         let fold = RepairOutput::Fold;
@@ -248,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_copy_begins_anew_only_if_its_source_turns_out_damaged() {
-        let mut repair = Repair::new(Repairs::default());
+        let mut repair = Repair::new(RepairHistory::default());
         let mut with = |third| turn(&mut repair, 2, [damaged(5), sound(5), third], WALL_MS);
         assert_eq!([with(sound(5)), with(sound(6)), with(damaged(6))], [Some(copy(3)), None, Some(copy(2))]);
     }
@@ -264,7 +266,7 @@ mod tests {
 
     #[test]
     fn a_board_is_repaired_every_time_with_growing_pauses() {
-        let mut history = Repairs::default();
+        let mut history = RepairHistory::default();
         let mut seconds = Vec::new();
         for second in 0..40 {
             let mut repair = Repair::new(history);

@@ -35,7 +35,9 @@ use fogfun_core::backoff::Backoff;
 use fogfun_core::limits::ENTRIES_UNDER_WAY;
 use fogfun_core::limits::Limit;
 use fogfun_core::state::epoch::Epoch;
-use fogfun_store::{Degraded, Entry, LogEntry, LogFill, Recovered, SharedLog, StoreCommand, StoreEvent};
+use fogfun_store::{
+    Entry, LogEntry, LogFill, LostEpochs, Recovered, ReplicatedLog, StoreCommand, StoreEvent,
+};
 
 use super::checkpoint::Checkpoint;
 use super::commit_index::proven_committed;
@@ -86,7 +88,7 @@ pub enum ReplicatedOutput {
     /// This board leads. Build the node from exactly the entries through `up_to`, which are committed.
     Leads {
         up_to: u64,
-        handoff: Handoff,
+        handoff: LeaderHandoff,
     },
     /// The leadership that began with [`Leads`](Self::Leads) is over. Restart the process so that its
     /// functions and connectors send nothing more.
@@ -111,8 +113,8 @@ pub struct MemberStart {
 impl MemberStart {
     /// Builds the start state from a store that was opened with a replicated log. `None` if a newer version
     /// wrote the member list.
-    pub fn new(recovered: &Recovered, log: SharedLog, seed: u64) -> Option<Self> {
-        let SharedLog { ballot, mark, digest, entries, committed, lost_end, write_blocked } = log;
+    pub fn new(recovered: &Recovered, log: ReplicatedLog, seed: u64) -> Option<Self> {
+        let ReplicatedLog { ballot, mark, digest, entries, committed, lost_end, write_blocked } = log;
         let lost_end = lost_end.map(|(term, index)| Position { term, index });
         let members =
             if mark.members.is_empty() { Members::default() } else { Members::decode(&mark.members)? };
@@ -141,7 +143,7 @@ impl MemberStart {
 
 /// What a new leader's node needs besides the contents of the local store.
 #[derive(Clone, Debug)]
-pub struct Handoff {
+pub struct LeaderHandoff {
     pub term: u64,
     pub members: Members,
     /// The clock from which the node's runtime time continues.
@@ -152,7 +154,7 @@ pub struct Handoff {
     pub is_recovered: bool,
 }
 
-impl Handoff {
+impl LeaderHandoff {
     /// Sets the cluster's id, and whether entries may have been lost, in the state that was read from the
     /// local store.
     pub fn adopt(&self, recovered: &mut Recovered) {
@@ -162,7 +164,7 @@ impl Handoff {
         if self.is_degraded {
             let next = recovered.epoch.next();
             let text = "the last records that the boards confirmed may be missing";
-            recovered.degraded.get_or_insert_with(|| Degraded::new(next, next, text.to_owned()));
+            recovered.degraded.get_or_insert_with(|| LostEpochs::new(next, next, text.to_owned()));
         }
     }
 }
@@ -209,7 +211,7 @@ impl MemberStatus {
 /// Connects the node, Raft and the local store. Each member has one.
 pub struct ReplicatedStore {
     raft: Raft,
-    lead: Option<Lead>,
+    lead: Option<LeaderState>,
     store: StorePhase,
     /// A write that Raft has requested and the store has not been given yet.
     write: Option<LogWrite>,
@@ -237,7 +239,7 @@ struct RepairSource {
 }
 
 /// The state that exists only while this board leads.
-struct Lead {
+struct LeaderState {
     term: u64,
     /// The new leader's node and workers are built from the log entries up to this index.
     up_to: u64,
@@ -424,7 +426,7 @@ impl ReplicatedStore {
     /// Whether this newly elected board passes the leadership to a fitter board instead of serving. A leader
     /// that may lack committed entries serves anyway, because its successor would not know of the loss.
     fn passes_on(&self, now: Instant) -> bool {
-        let Some(Lead { phase: LeadPhase::New { is_degraded: false, since }, .. }) = self.lead else {
+        let Some(LeaderState { phase: LeadPhase::New { is_degraded: false, since }, .. }) = self.lead else {
             return false;
         };
         !self.fitter.is_empty() && now < since + PASS_ON_MAX
@@ -509,7 +511,7 @@ impl ReplicatedStore {
             // Nothing to do here: `answer_node` reads the commit index from Raft.
             RaftOutput::Committed { .. } => {}
             RaftOutput::Leads { term, up_to, is_degraded } => {
-                self.lead = Some(Lead {
+                self.lead = Some(LeaderState {
                     term,
                     up_to,
                     phase: LeadPhase::New { is_degraded, since: now },
@@ -543,7 +545,7 @@ impl ReplicatedStore {
             let members = self.raft.members().clone();
             let runtime = self.raft.runtime();
             let is_recovered = self.raft.is_new_branch();
-            let handoff = Handoff { term: lead.term, members, runtime, is_degraded, is_recovered };
+            let handoff = LeaderHandoff { term: lead.term, members, runtime, is_degraded, is_recovered };
             self.outputs.push_back(ReplicatedOutput::Leads { up_to: lead.up_to, handoff });
         }
     }
@@ -625,7 +627,7 @@ impl ReplicatedStore {
     }
 
     /// Passes the result of a step of log compaction to the node, if the node requested it.
-    fn answer_fold(&mut self, event: impl FnOnce(&Lead) -> StoreEvent) {
+    fn answer_fold(&mut self, event: impl FnOnce(&LeaderState) -> StoreEvent) {
         if let Some(lead) = &mut self.lead
             && std::mem::take(&mut lead.wants_fold)
         {

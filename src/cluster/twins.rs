@@ -29,20 +29,20 @@ use super::members::BoardId;
 
 /// Detects two processes that run with copies of one data directory, and decides which is shut out of the
 /// cluster. `now` must come from a monotonic clock.
-pub struct Twins {
+pub struct TwinDetector {
     board: BoardId,
     process: u64,
     began: Instant,
     is_checking: bool,
     /// The running processes that have introduced themselves, the most recently met one last.
-    met: VecDeque<Meeting>,
+    met: VecDeque<KnownProcess>,
     /// The random ids of the processes that are shut out of the cluster as duplicates, the most recent last.
     shut_out: VecDeque<u64>,
 }
 
 /// What a process says about itself at the start of each connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Introduction {
+pub struct ProcessIntroduction {
     pub board: BoardId,
     /// A random number that identifies the process, and tells apart two processes with the same board id.
     pub process: u64,
@@ -58,7 +58,7 @@ pub struct Introduction {
 
 /// What to do with a connection, once the process at its other end has introduced itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Admission {
+pub enum ConnectionDecision {
     Link,
     /// Do not use this connection as a link, for example because one side is still checking for a duplicate
     /// of itself. A later connection may become a link.
@@ -76,7 +76,7 @@ pub enum Admission {
 
 /// What this process has learned from another process's introductions, as of their latest connection.
 #[derive(Clone, Copy)]
-struct Meeting {
+struct KnownProcess {
     board: BoardId,
     process: u64,
     /// When the first introduction arrived. The process had started by then.
@@ -90,7 +90,7 @@ struct Meeting {
     ties: u32,
 }
 
-impl Twins {
+impl TwinDetector {
     pub fn new(now: Instant, board: BoardId, process: u64) -> Self {
         Self {
             board,
@@ -112,8 +112,8 @@ impl Twins {
         self.is_checking = false;
     }
 
-    pub fn introduce(&self, now: Instant) -> Introduction {
-        Introduction {
+    pub fn introduce(&self, now: Instant) -> ProcessIntroduction {
+        ProcessIntroduction {
             board: self.board,
             process: self.process,
             is_checking: self.is_checking,
@@ -124,9 +124,14 @@ impl Twins {
 
     /// Handles the introduction on a connection that began at `opened`. Afterwards the shell must close each
     /// link for which [`allows_link`](Self::allows_link) is false.
-    pub fn handle_introduction(&mut self, now: Instant, opened: Instant, other: &Introduction) -> Admission {
+    pub fn handle_introduction(
+        &mut self,
+        now: Instant,
+        opened: Instant,
+        other: &ProcessIntroduction,
+    ) -> ConnectionDecision {
         if other.process == self.process && other.board == self.board || self.is_shut_out(self.process) {
-            return Admission::NoLink;
+            return ConnectionDecision::NoLink;
         }
         for process in &other.shut_out {
             self.note_verdict(*process);
@@ -134,20 +139,20 @@ impl Twins {
         let is_twin = other.board == self.board;
         if self.is_checking && is_twin && !self.is_shut_out(other.process) {
             if other.is_checking && other.process < self.process {
-                return Admission::AwaitDecision;
+                return ConnectionDecision::AwaitDecision;
             }
             self.note_verdict(self.process);
         } else if !self.is_checking && !other.is_checking {
             self.meet(now, opened, other);
         }
         if self.is_shut_out(self.process) {
-            Admission::Yield
+            ConnectionDecision::Yield
         } else if self.is_shut_out(other.process) {
-            Admission::Refuse
+            ConnectionDecision::Refuse
         } else if is_twin || self.is_checking || other.is_checking {
-            Admission::NoLink
+            ConnectionDecision::NoLink
         } else {
-            Admission::Link
+            ConnectionDecision::Link
         }
     }
 
@@ -158,10 +163,10 @@ impl Twins {
 
     /// Remembers a running process. If another one runs with the same board id, shuts out the one that
     /// started later.
-    fn meet(&mut self, now: Instant, opened: Instant, other: &Introduction) {
-        let is_same = |met: &Meeting| met.board == other.board && met.process == other.process;
+    fn meet(&mut self, now: Instant, opened: Instant, other: &ProcessIntroduction) {
+        let is_same = |met: &KnownProcess| met.board == other.board && met.process == other.process;
         let earlier = self.met.iter().position(is_same).and_then(|at| self.met.remove(at));
-        let mut met = Meeting {
+        let mut met = KnownProcess {
             board: other.board,
             process: other.process,
             first_heard: earlier.map_or(now, |earlier| earlier.first_heard),
@@ -185,22 +190,22 @@ impl Twins {
 
     /// Returns a process that ran at the same time as `met` under the same board id, unless one of the two is
     /// already shut out.
-    fn twin_of(&self, now: Instant, met: &Meeting) -> Option<Meeting> {
+    fn twin_of(&self, now: Instant, met: &KnownProcess) -> Option<KnownProcess> {
         if self.is_shut_out(met.process) {
             return None;
         }
         if met.board == self.board {
             return Some(self.own(now));
         }
-        let is_twin = |other: &&Meeting| {
+        let is_twin = |other: &&KnownProcess| {
             let have_overlapped = other.first_heard < met.opened && met.first_heard < other.opened;
             other.board == met.board && have_overlapped && !self.is_shut_out(other.process)
         };
         self.met.iter().find(is_twin).copied()
     }
 
-    fn own(&self, now: Instant) -> Meeting {
-        Meeting {
+    fn own(&self, now: Instant) -> KnownProcess {
+        KnownProcess {
             board: self.board,
             process: self.process,
             first_heard: self.began,
@@ -228,7 +233,7 @@ impl Twins {
 
 /// Of two processes with the same board id, returns the one that started later; `None` if network delays
 /// leave that open. A process whose version cannot be told to leave counts as the older one.
-fn later_of(now: Instant, one: &Meeting, other: &Meeting) -> Option<u64> {
+fn later_of(now: Instant, one: &KnownProcess, other: &KnownProcess) -> Option<u64> {
     let (one_age_us, other_age_us) = match (one.age_us, other.age_us) {
         (None, None) => return Some(one.process.min(other.process)),
         (None, Some(_)) => return Some(other.process),

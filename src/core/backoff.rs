@@ -1,7 +1,7 @@
 //! The waits between the attempts at something that keeps failing.
 //!
 //! [`Backoff`] is the schedule. Its caller keeps the number of failures or the previous wait, and adds jitter
-//! if it needs any. [`Decorrelated`] draws each wait at random between the schedule's bounds.
+//! if it needs any. [`DecorrelatedBackoff`] draws each wait at random between the schedule's bounds.
 
 use embassy_time::Duration;
 
@@ -32,8 +32,8 @@ impl Backoff {
         (previous * 2).min(self.max)
     }
 
-    pub fn decorrelated(self, seed: u64) -> Decorrelated {
-        Decorrelated { bounds: self, random: fastrand::Rng::with_seed(seed), previous: self.first }
+    pub fn decorrelated(self, seed: u64) -> DecorrelatedBackoff {
+        DecorrelatedBackoff { bounds: self, random: fastrand::Rng::with_seed(seed), previous: self.first }
     }
 }
 
@@ -46,13 +46,13 @@ pub fn ticks(wait: std::time::Duration) -> Duration {
 /// Backoff with decorrelated jitter: each pause is drawn between `first` and three times the previous pause,
 /// and capped at `max`. Clients that failed together therefore return at different times.
 #[derive(Debug)]
-pub struct Decorrelated {
+pub struct DecorrelatedBackoff {
     bounds: Backoff,
     random: fastrand::Rng,
     previous: Duration,
 }
 
-impl Decorrelated {
+impl DecorrelatedBackoff {
     pub fn pause(&mut self) -> Duration {
         let low = self.bounds.first.as_micros();
         let high = (self.previous.as_micros() * 3).max(low + 1);

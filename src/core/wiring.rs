@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::admin::Rename;
 use crate::compute::helper::Provider;
-use crate::connector::{ConnectorConfig, Retired, StoredEntries};
+use crate::connector::{ConnectorConfig, RetiredSession, StoredEntries};
 use crate::function::router::Router;
 use crate::remote::call::EndpointIndex;
 use crate::remote::config::EndpointConfig;
@@ -53,7 +53,7 @@ pub trait Wiring: Provider + Send + Sync {
 
     /// Decides what happens to the stored keys under `name` that no connector uses any more. Each kind of
     /// connector decides for the keys that it wrote.
-    fn retire(&self, name: &str, stored: StoredEntries, identity: u64) -> Retired;
+    fn retire(&self, name: &str, stored: StoredEntries, identity: u64) -> RetiredSession;
 
     /// If the module has no MQTT listener, returns the listener's name and the key prefix of its clients'
     /// queues, which may still be stored.

@@ -26,17 +26,17 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_process::failpoint::{self, Point};
 use fogfun_process::inbox::Inbox;
 use fogfun_process::thread_bytes_written;
-use fogfun_store::audit::{Audit, CheckError, seal, unseal};
+use fogfun_store::audit::{CheckError, GroupChecksums, seal, unseal};
 use fogfun_store::{Base, Mark};
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
 use rustix::fs::{StatVfs, statvfs};
 
-use self::checks::Checks;
-use self::guard::Guard;
+use self::checks::GroupChecks;
+use self::guard::LmdbGuard;
 use self::mark::MarkOnDisk;
-use self::pages::{Keys, Pages, Source};
-pub use self::patrol::Patrol;
+use self::pages::{DataFile, KeyRange, PageSource};
+pub use self::scrubber::Scrubber;
 use self::upgrade::{Progress, remember_first_version};
 pub use self::upgrade::{is_of_first_version, under_way};
 use super::files::{allocate, create_directory, private, sync_directory};
@@ -47,8 +47,8 @@ mod diverted_changes;
 mod guard;
 mod mark;
 mod pages;
-mod patrol;
 mod read;
+mod scrubber;
 mod upgrade;
 
 /// Map sizes are multiples of this many bytes: the largest page size of any board.
@@ -58,7 +58,7 @@ pub const MAP_ALIGNMENT: usize = 64 * 1024;
 #[derive(Debug)]
 pub struct LmdbBase {
     shared: Arc<Shared>,
-    audit: Audit,
+    audit: GroupChecksums,
     /// Whether `audit` holds the key groups' sums. A database of format 1 stores none, so a read-only one
     /// computes them on demand.
     has_sums: bool,
@@ -79,7 +79,7 @@ type OnProgress<'t> = dyn FnMut(u64, u64) + 't;
 pub struct LmdbReader {
     shared: Arc<Shared>,
     /// The fixed transaction of a reader from [`hold`](LmdbReader::hold).
-    moment: Option<Arc<Moment>>,
+    moment: Option<Arc<ReadSnapshot>>,
 }
 
 #[derive(Debug)]
@@ -87,9 +87,9 @@ struct Shared {
     env: Env<WithoutTls>,
     values: Values,
     meta: Values,
-    held: Mutex<Weak<Moment>>,
-    pages: Pages,
-    checks: Checks,
+    held: Mutex<Weak<ReadSnapshot>>,
+    pages: DataFile,
+    checks: GroupChecks,
     /// Whether the database `meta` may hold changes that were [diverted] there because `values` is damaged.
     is_frozen: AtomicBool,
     /// Asks the background thread that searches for damage to check all key groups soon.
@@ -98,15 +98,15 @@ struct Shared {
 
 /// A long read transaction that gives a snapshot a fixed view. The writer aborts it if the database becomes
 /// full.
-struct Moment(Mutex<Option<RoTxn<'static, WithoutTls>>>);
+struct ReadSnapshot(Mutex<Option<RoTxn<'static, WithoutTls>>>);
 
-impl Moment {
+impl ReadSnapshot {
     fn transaction(&self) -> MutexGuard<'_, Option<RoTxn<'static, WithoutTls>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl std::fmt::Debug for Moment {
+impl std::fmt::Debug for ReadSnapshot {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str("a moment")
     }
@@ -129,7 +129,7 @@ impl LmdbBase {
         map_bytes: usize,
         report: &mut OnProgress<'_>,
     ) -> Result<(Self, LmdbReader), BaseError> {
-        let _guard = Guard::enter();
+        let _guard = LmdbGuard::enter();
         let failed = |error: io::Error| BaseError::Failed(error.to_string());
         create_directory(directory).map_err(failed)?;
         if !directory.join(DATA).try_exists().map_err(failed)? {
@@ -162,7 +162,7 @@ impl LmdbBase {
 
     /// Opens the environment in `directory` read-only. The caller must exclude writers.
     pub fn open_read_only(directory: &Path, map_bytes: usize) -> Result<(Self, LmdbReader), BaseError> {
-        let _guard = Guard::enter();
+        let _guard = LmdbGuard::enter();
         let file = std::fs::metadata(directory.join(DATA));
         let is_missing = file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         // Refuse a missing or empty file, because LMDB would try to write a new database into it.
@@ -190,7 +190,7 @@ impl LmdbBase {
             meta,
             held: Mutex::default(),
             pages,
-            checks: Checks::new(),
+            checks: GroupChecks::new(),
             is_frozen: AtomicBool::new(false),
             passes: Inbox::default(),
         });
@@ -252,7 +252,7 @@ impl LmdbBase {
         mark: Option<&Mark>,
     ) -> Result<(), BaseError> {
         failpoint::pass(Point::DuringFold);
-        let _guard = Guard::enter();
+        let _guard = LmdbGuard::enter();
         let shared = Arc::clone(&self.shared);
         let mut transaction = shared.env.write_txn().map_err(base_error)?;
         let mut audit = self.audit.clone();
@@ -278,7 +278,7 @@ impl LmdbBase {
         self.commit(transaction, audit)
     }
 
-    fn commit(&mut self, transaction: RwTxn<'_>, audit: Audit) -> Result<(), BaseError> {
+    fn commit(&mut self, transaction: RwTxn<'_>, audit: GroupChecksums) -> Result<(), BaseError> {
         // LMDB keeps no count of its writes. It writes whole pages, at the commit, on this thread.
         let before = thread_bytes_written();
         let committed = transaction.commit();
@@ -293,7 +293,7 @@ impl LmdbBase {
     fn write(
         &mut self,
         transaction: &mut RwTxn<'_>,
-        audit: &mut Audit,
+        audit: &mut GroupChecksums,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
         mark: Option<&Mark>,
     ) -> heed::Result<()> {
@@ -322,7 +322,7 @@ impl LmdbBase {
     fn write_meta(
         &mut self,
         transaction: &mut RwTxn<'_>,
-        audit: &Audit,
+        audit: &GroupChecksums,
         mark: Option<&Mark>,
     ) -> heed::Result<()> {
         let meta = self.shared.meta;
@@ -344,29 +344,35 @@ fn sealed(buffer: &mut Vec<u8>, key: &[u8], value: impl FnOnce(&mut Vec<u8>)) {
 
 /// Opens LMDB's file for direct page checks, and verifies the pages that LMDB must read to open its
 /// databases.
-fn checked_pages(env: &Env<WithoutTls>) -> Result<Pages, BaseError> {
+fn checked_pages(env: &Env<WithoutTls>) -> Result<DataFile, BaseError> {
     let page_bytes = usize::try_from(env.unnamed_database_stat().page_size).unwrap_or(MAP_ALIGNMENT);
-    let pages = Pages::open(env.path().join(DATA), page_bytes)
+    let pages = DataFile::open(env.path().join(DATA), page_bytes)
         .map_err(|error| BaseError::Failed(error.to_string()))?;
     let checked = pages.roots(env.read_txn().map_err(base_error)?.id()).and_then(|roots| {
         pages
-            .walk(Source::Cache, &roots)
-            .entries(roots.meta, Keys::default(), &mut |_, _| ControlFlow::Continue(()))
+            .walk(PageSource::Cache, &roots)
+            .entries(roots.meta, KeyRange::default(), &mut |_, _| ControlFlow::Continue(()))
     });
     checked.map(|()| pages).map_err(|why| BaseError::Failed(format!("{why}; {}", guard::ADVICE)))
 }
 
 /// Reads each key group's sum of entry hashes; `None` in a database of format 1, which stores none.
-fn stored_sums(shared: &Shared, transaction: &RoTxn<'_>) -> Result<Option<Audit>, BaseError> {
+fn stored_sums(shared: &Shared, transaction: &RoTxn<'_>) -> Result<Option<GroupChecksums>, BaseError> {
     match shared.meta.get(transaction, SUMS).map_err(base_error)? {
-        Some(stored) => Audit::decode(unseal(SUMS, stored)?).ok_or_else(|| damaged(SUMS)).map(Some),
-        None if shared.values.is_empty(transaction).map_err(base_error)? => Ok(Some(Audit::default())),
+        Some(stored) => GroupChecksums::decode(unseal(SUMS, stored)?).ok_or_else(|| damaged(SUMS)).map(Some),
+        None if shared.values.is_empty(transaction).map_err(base_error)? => {
+            Ok(Some(GroupChecksums::default()))
+        }
         None => Ok(None),
     }
 }
 
-fn add_up(shared: &Shared, transaction: &RoTxn<'_>, report: &mut OnProgress<'_>) -> Result<Audit, BaseError> {
-    let mut audit = Audit::default();
+fn add_up(
+    shared: &Shared,
+    transaction: &RoTxn<'_>,
+    report: &mut OnProgress<'_>,
+) -> Result<GroupChecksums, BaseError> {
+    let mut audit = GroupChecksums::default();
     let count = shared.values.len(transaction).map_err(base_error)?;
     for (done, entry) in (1..).zip(shared.values.iter(transaction).map_err(base_error)?) {
         let (key, stored) = entry.map_err(base_error)?;
@@ -524,7 +530,7 @@ impl Base for LmdbBase {
     }
 
     fn first_key(&self, from: &[u8]) -> Result<Option<Vec<u8>>, BaseError> {
-        let _guard = Guard::enter();
+        let _guard = LmdbGuard::enter();
         let shared = &self.shared;
         let mut found = None;
         let mut take =
@@ -536,7 +542,7 @@ impl Base for LmdbBase {
             // after a repair.
             shared.checks.refuse_damaged(group_in(from))?;
             let (_, until) = bounds_of(group_in(from));
-            let walked = shared.walk_entries(Keys { from, until: until.as_deref() }, &mut take);
+            let walked = shared.walk_entries(KeyRange { from, until: until.as_deref() }, &mut take);
             found = found.or(until);
             walked
         };
@@ -549,7 +555,7 @@ impl Base for LmdbBase {
     }
 
     fn audit(&mut self, bytes_max: usize) -> Result<Vec<String>, BaseError> {
-        let _guard = Guard::enter();
+        let _guard = LmdbGuard::enter();
         self.add_up(&mut |_, _| ())?;
         for _ in KeyGroup::all() {
             if self.audit_ahead >= bytes_max {
@@ -558,7 +564,7 @@ impl Base for LmdbBase {
             let Some(group) = KeyGroup::from_number(self.audit_next) else {
                 break;
             };
-            self.audit_ahead = self.audit_ahead.saturating_add(self.shared.check(group, Source::Cache));
+            self.audit_ahead = self.audit_ahead.saturating_add(self.shared.check(group, PageSource::Cache));
             self.audit_next = (self.audit_next + 1) % KEY_GROUPS;
         }
         self.audit_ahead = self.audit_ahead.saturating_sub(bytes_max);
@@ -580,7 +586,7 @@ impl Base for LmdbBase {
 }
 
 impl Shared {
-    fn held(&self) -> MutexGuard<'_, Weak<Moment>> {
+    fn held(&self) -> MutexGuard<'_, Weak<ReadSnapshot>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -596,13 +602,13 @@ impl LmdbReader {
             return Err(BaseError::Failed("another snapshot is being made".to_owned()));
         }
         let transaction = self.shared.env.clone().static_read_txn().map_err(base_error)?;
-        let moment = Arc::new(Moment(Mutex::new(Some(transaction))));
+        let moment = Arc::new(ReadSnapshot(Mutex::new(Some(transaction))));
         *held = Arc::downgrade(&moment);
         Ok(Self { shared: Arc::clone(&self.shared), moment: Some(moment) })
     }
 
     fn read<T>(&self, read: impl FnOnce(&RoTxn<'_>) -> Result<T, BaseError>) -> Result<T, BaseError> {
-        let _guard = Guard::enter();
+        let _guard = LmdbGuard::enter();
         let Some(moment) = &self.moment else {
             return read(&*self.shared.env.read_txn().map_err(base_error)?);
         };
@@ -625,7 +631,7 @@ impl LmdbReader {
         self.meta(MARK)
     }
 
-    /// Each key group's sum of entry hashes, as [`Audit`] encodes them.
+    /// Each key group's sum of entry hashes, as [`GroupChecksums`] encodes them.
     pub fn sums(&self) -> Result<Vec<u8>, BaseError> {
         self.read(|transaction| {
             let audit = match stored_sums(&self.shared, transaction)? {

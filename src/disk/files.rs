@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use fogfun_core::admin::wording::without_error_number;
 use fogfun_core::limits::MODULE_BYTES_MAX;
 use fogfun_process::failpoint::{self, Point};
-use fogfun_process::notify::Supervisor;
+use fogfun_process::notify::ServiceManager;
 use fogfun_process::platform::platform;
 use fogfun_store::Disk;
 use rustix::fs::{CWD, Gid, RenameFlags, Uid, renameat_with};
@@ -208,7 +208,7 @@ fn lock_waiting(path: &Path, lock: &mut File, wait_max: Duration) -> Result<(), 
             begin = Instant::now();
             if extended.elapsed() >= EXTENSION_INTERVAL {
                 extended = begin;
-                Supervisor::from_environment().extend();
+                ServiceManager::from_environment().extend();
             }
         }
     }

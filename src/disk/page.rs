@@ -50,7 +50,7 @@ pub(super) enum Value<'p> {
 
 /// One of LMDB's two meta pages, which its commits overwrite in turn. It describes the trees of one commit.
 #[derive(Clone, Copy)]
-pub(super) struct Header {
+pub(super) struct MetaPage {
     pub(super) commit: usize,
     pub(super) last_page: usize,
     /// Lists the pages that this commit does not use.
@@ -121,10 +121,10 @@ impl<'p> Page<'p> {
         if self.is(Kind::Overflow) { u32_at(self.0, WORD + 4) } else { None }
     }
 
-    pub(super) fn header(self) -> Option<Header> {
+    pub(super) fn header(self) -> Option<MetaPage> {
         let bytes = self.0.get(HEAD_BYTES..)?;
         let databases = bytes.get(8 + 2 * WORD..)?;
-        Some(Header {
+        Some(MetaPage {
             free_list: Database::decode(databases, FREE_LIST_FLAGS)?,
             directory: Database::named(databases.get(DATABASE_BYTES..2 * DATABASE_BYTES)?)?,
             last_page: word_at(databases, 2 * DATABASE_BYTES)?,

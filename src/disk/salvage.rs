@@ -26,7 +26,7 @@ use fogfun_store::{Base, Disk, Mark, OpenError};
 
 use self::pages::{Entries, Pages};
 use self::plan::Plan;
-use self::tree::{Keys, Leaf};
+use self::tree::{KeyRange, Leaf};
 
 mod pages;
 mod plan;
@@ -168,7 +168,7 @@ impl Salvage {
     }
 }
 
-fn describe_hole(keys: &Keys, group: u16) -> String {
+fn describe_hole(keys: &KeyRange, group: u16) -> String {
     let bound = |key: &[u8]| (key.len() > 2 && group_number(key) == group).then(|| describe(key));
     match (bound(&keys.from), bound(&keys.to)) {
         (None, None) => ANY_LOST.to_owned(),

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fogfun_store::Degraded;
+use fogfun_store::LostEpochs;
 use fogfun_store::coverage::LogCoverage;
 
 use super::base::DATA;
@@ -10,25 +10,25 @@ use super::files::FileDisk;
 use super::salvage::{Salvage, SalvageError};
 
 #[derive(Clone, Copy)]
-pub enum Boards {
+pub enum BoardCount {
     One,
     Several,
 }
 
-pub struct Survey {
+pub struct DamageSurvey {
     /// The plan for repairing the LMDB base; `None` if it is undamaged.
     pub salvage: Option<Salvage>,
-    pub boards: Boards,
+    pub boards: BoardCount,
     pub is_log_lost: bool,
     /// The loss of committed epochs that an earlier start recorded, if any.
-    pub degraded: Option<Degraded>,
+    pub degraded: Option<LostEpochs>,
 }
 
 /// Reads the whole base and log, and changes nothing.
-pub fn survey(data: &Path, disk: &mut FileDisk) -> Result<Survey, SalvageError> {
+pub fn survey(data: &Path, disk: &mut FileDisk) -> Result<DamageSurvey, SalvageError> {
     let mut log = LogCoverage::read(disk)?;
     let salvage = Salvage::survey(&data.join("base").join(DATA), &mut log)?;
     let has_members = salvage.as_ref().is_some_and(|salvage| !salvage.mark().members.is_empty());
-    let boards = if has_members || log.is_shared()? { Boards::Several } else { Boards::One };
-    Ok(Survey { salvage, boards, is_log_lost: log.is_lost(), degraded: log.degraded().cloned() })
+    let boards = if has_members || log.is_shared()? { BoardCount::Several } else { BoardCount::One };
+    Ok(DamageSurvey { salvage, boards, is_log_lost: log.is_lost(), degraded: log.degraded().cloned() })
 }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use fogfun_core::limits::LOAD_ERRORS_MAX;
 
-use super::origin::{self, Language};
+use super::origin::{self, SourceLanguage};
 
 /// All errors in a `module.yaml` or board file, in file order. `Display` prints each with its line and a
 /// remedy.
@@ -29,7 +29,7 @@ pub struct LoadErrors {
 impl LoadErrors {
     /// Creates a single error without a position, for example for an unreadable file.
     pub fn of_file(file: &str, message: impl Into<String>, help: Option<String>) -> Self {
-        let mut report = Report::new(Arc::new(Source::new(file, "")));
+        let mut report = ErrorCollector::new(Arc::new(Source::new(file, "")));
         report.add(Span::NOWHERE, message, help);
         report.into_errors()
     }
@@ -151,7 +151,7 @@ impl Source {
 
 /// Gathers errors while a file is read.
 #[derive(Debug)]
-pub struct Report {
+pub struct ErrorCollector {
     source: Arc<Source>,
     errors: Vec<LoadError>,
     omitted: usize,
@@ -163,7 +163,7 @@ pub struct Report {
     pub variables: Vec<String>,
 }
 
-impl Report {
+impl ErrorCollector {
     pub fn new(source: Arc<Source>) -> Self {
         Self {
             source,
@@ -194,11 +194,13 @@ impl Report {
     }
 
     /// Returns the language of the file from which the line of `place` comes.
-    pub fn language(&self, place: Span) -> Language {
+    pub fn language(&self, place: Span) -> SourceLanguage {
         match origin::find(&self.source.text, place.line) {
-            None => Language::Yaml,
-            Some((file, _)) if Path::new(file).extension().is_some_and(|it| it == "rs") => Language::Rust,
-            Some(_) => Language::Python,
+            None => SourceLanguage::Yaml,
+            Some((file, _)) if Path::new(file).extension().is_some_and(|it| it == "rs") => {
+                SourceLanguage::Rust
+            }
+            Some(_) => SourceLanguage::Python,
         }
     }
 

@@ -1,8 +1,8 @@
 //! Reads typed values from a YAML mapping, and reports every mistake.
 //!
-//! The caller requests every key that it knows and then calls [`Fields::finish`], which reports the others as
-//! unknown. An invalid value is reported and returned as `None`. The caller continues with a default, so that
-//! one load finds as many errors as possible.
+//! The caller requests every key that it knows and then calls [`MappingReader::finish`], which reports the
+//! others as unknown. An invalid value is reported and returned as `None`. The caller continues with a
+//! default, so that one load finds as many errors as possible.
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use fogfun_core::value::TypeName;
 
-use super::error::{Report, Span};
+use super::error::{ErrorCollector, Span};
 use super::suggest;
 use super::yaml::{Entry, Value, Yaml, quotes};
 
 /// A mapping that is being read.
-pub struct Fields<'n> {
+pub struct MappingReader<'n> {
     entries: &'n [Entry],
     place: Span,
     what: &'static str,
@@ -24,11 +24,11 @@ pub struct Fields<'n> {
 }
 
 /// Returns the help for a key that is often written in the wrong place, or `None` for any other key.
-pub type Hint = fn(key: &str) -> Option<&'static str>;
+pub type MisplacedKeyHint = fn(key: &str) -> Option<&'static str>;
 
-impl<'n> Fields<'n> {
+impl<'n> MappingReader<'n> {
     /// The fields of `node`; `what` names the mapping in errors.
-    pub fn of(node: &'n Yaml, what: &'static str, report: &mut Report) -> Option<Self> {
+    pub fn of(node: &'n Yaml, what: &'static str, report: &mut ErrorCollector) -> Option<Self> {
         let Value::Mapping(entries) = &node.value else {
             return expected(node.place, "a mapping", &node.value, report);
         };
@@ -54,7 +54,7 @@ impl<'n> Fields<'n> {
         key: &'static str,
         least: T,
         most: T,
-        report: &mut Report,
+        report: &mut ErrorCollector,
     ) -> Option<T> {
         number(self.optional(key)?, least, most, report)
     }
@@ -65,7 +65,7 @@ impl<'n> Fields<'n> {
         key: &'static str,
         least: Duration,
         most: Duration,
-        report: &mut Report,
+        report: &mut ErrorCollector,
     ) -> Option<Duration> {
         duration(self.optional(key)?, least, most, report)
     }
@@ -75,7 +75,7 @@ impl<'n> Fields<'n> {
         &mut self,
         key: &'static str,
         words: &[(&str, T)],
-        report: &mut Report,
+        report: &mut ErrorCollector,
     ) -> Option<T> {
         word(self.optional(key)?, Some(key), words, report)
     }
@@ -105,12 +105,12 @@ impl<'n> Fields<'n> {
     }
 
     /// Reports missing and unknown keys. A misspelt required key is reported only as unknown.
-    pub fn finish(self, report: &mut Report) {
+    pub fn finish(self, report: &mut ErrorCollector) {
         self.reject_others(|_| None, report);
     }
 
     /// Like [`finish`](Self::finish), but only warns of unknown keys, because StateFun ignores them.
-    pub fn finish_leniently(self, hint: Hint, report: &mut Report) {
+    pub fn finish_leniently(self, hint: MisplacedKeyHint, report: &mut ErrorCollector) {
         if !self.missing.is_empty() {
             // An unknown key may be the missing key, misspelt. Report it as an error, because warnings are
             // not shown if there are errors.
@@ -124,7 +124,7 @@ impl<'n> Fields<'n> {
         }
     }
 
-    fn reject_others(&self, hint: Hint, report: &mut Report) {
+    fn reject_others(&self, hint: MisplacedKeyHint, report: &mut ErrorCollector) {
         let mut misspelt = Vec::new();
         for Entry { key, key_place, .. } in self.others() {
             let unused = self.known.iter().copied().filter(|known| self.key_place(known).is_none());
@@ -139,14 +139,14 @@ impl<'n> Fields<'n> {
         self.entries.iter().filter(|entry| !self.known.contains(&entry.key.as_str()))
     }
 
-    fn help(&self, key: &str, hint: Hint) -> String {
+    fn help(&self, key: &str, hint: MisplacedKeyHint) -> String {
         match hint(key) {
             Some(help) => help.to_owned(),
             None => suggest::help(key, self.known.iter().copied()),
         }
     }
 
-    fn report_missing(&self, misspelt: &[&str], report: &mut Report) {
+    fn report_missing(&self, misspelt: &[&str], report: &mut ErrorCollector) {
         for (key, example) in &self.missing {
             if let Some(place) = self.key_place(key) {
                 report.add(place, format!("`{key}` has no value"), format!("for example `{key}: {example}`"));
@@ -158,7 +158,7 @@ impl<'n> Fields<'n> {
     }
 }
 
-pub fn items<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n [Yaml]> {
+pub fn items<'n>(node: &'n Yaml, report: &mut ErrorCollector) -> Option<&'n [Yaml]> {
     match &node.value {
         Value::Sequence(items) => Some(items),
         other => expected(node.place, "a list", other, report),
@@ -166,7 +166,7 @@ pub fn items<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n [Yaml]> {
 }
 
 /// Reads a non-empty string.
-pub fn text<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n str> {
+pub fn text<'n>(node: &'n Yaml, report: &mut ErrorCollector) -> Option<&'n str> {
     match &node.value {
         Value::Text(text) if text.is_empty() => {
             report.reject(node.place, "this value must not be empty", None)
@@ -187,27 +187,32 @@ pub fn text<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n str> {
 }
 
 /// A path, relative to the directory of the file that names it.
-pub fn path(node: &Yaml, report: &mut Report) -> Option<PathBuf> {
+pub fn path(node: &Yaml, report: &mut ErrorCollector) -> Option<PathBuf> {
     text(node, report).map(|text| report.beside(text))
 }
 
 /// A name with its namespace: `example/fridge`.
-pub fn type_name(node: &Yaml, report: &mut Report) -> Option<TypeName> {
+pub fn type_name(node: &Yaml, report: &mut ErrorCollector) -> Option<TypeName> {
     let text = text(node, report)?;
     let help = || "for example `example/fridge`".to_owned();
     TypeName::parse(text).map_err(|error| report.add(node.place, error.to_string(), help())).ok()
 }
 
-pub fn boolean(node: &Yaml, report: &mut Report) -> Option<bool> {
+pub fn boolean(node: &Yaml, report: &mut ErrorCollector) -> Option<bool> {
     one_of(node, &[("true", true), ("false", false)], report)
 }
 
-pub fn one_of<T: Copy>(node: &Yaml, words: &[(&str, T)], report: &mut Report) -> Option<T> {
+pub fn one_of<T: Copy>(node: &Yaml, words: &[(&str, T)], report: &mut ErrorCollector) -> Option<T> {
     word(node, None, words, report)
 }
 
 /// Reads one of `words`. An error in an application's wiring shows no line of YAML, so it names the `key`.
-fn word<T: Copy>(node: &Yaml, key: Option<&str>, words: &[(&str, T)], report: &mut Report) -> Option<T> {
+fn word<T: Copy>(
+    node: &Yaml,
+    key: Option<&str>,
+    words: &[(&str, T)],
+    report: &mut ErrorCollector,
+) -> Option<T> {
     if let Some((_, meaning)) = words.iter().find(|(word, _)| node.text() == Some(*word)) {
         return Some(*meaning);
     }
@@ -225,7 +230,7 @@ fn word<T: Copy>(node: &Yaml, key: Option<&str>, words: &[(&str, T)], report: &m
 }
 
 /// A whole number from `least` to `most`.
-pub fn number<T>(node: &Yaml, least: T, most: T, report: &mut Report) -> Option<T>
+pub fn number<T>(node: &Yaml, least: T, most: T, report: &mut ErrorCollector) -> Option<T>
 where
     T: FromStr + PartialOrd + std::fmt::Display,
 {
@@ -241,7 +246,12 @@ where
 }
 
 /// A duration as StateFun writes it, from `least` to `most`.
-pub fn duration(node: &Yaml, least: Duration, most: Duration, report: &mut Report) -> Option<Duration> {
+pub fn duration(
+    node: &Yaml,
+    least: Duration,
+    most: Duration,
+    report: &mut ErrorCollector,
+) -> Option<Duration> {
     let text = text(node, report)?;
     let Some(duration) = parse_duration(text) else {
         let message = format!("expected a duration, found {}", node.value.describe());
@@ -260,7 +270,7 @@ pub fn duration(node: &Yaml, least: Duration, most: Duration, report: &mut Repor
 }
 
 /// Reports a value of the wrong kind, unless it has been reported as broken. Returns `None` for that value.
-pub fn expected<T>(place: Span, wanted: &str, found: &Value, report: &mut Report) -> Option<T> {
+pub fn expected<T>(place: Span, wanted: &str, found: &Value, report: &mut ErrorCollector) -> Option<T> {
     if *found != Value::Broken {
         report.add(place, format!("expected {wanted}, found {}", found.describe()), None);
     }

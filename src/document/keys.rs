@@ -12,18 +12,22 @@ use fogfun_core::value::{TypeName, Value, suggest};
 use fogfun_core::wiring::RESERVED_NAMESPACE;
 use smol_str::SmolStr;
 
-use crate::error::Report;
-use crate::fields::{self, Fields, parse_duration};
+use crate::error::ErrorCollector;
+use crate::fields::{self, MappingReader, parse_duration};
 use crate::settings::{FileUse, NamedFile};
 use crate::yaml::Yaml;
 
-pub fn format(node: &Yaml, report: &mut Report) -> Option<Format> {
+pub fn format(node: &Yaml, report: &mut ErrorCollector) -> Option<Format> {
     let words =
         [("raw", Format::Raw), ("text", Format::Text), ("json", Format::Json), ("number", Format::Number)];
     fields::one_of(node, &words, report)
 }
 
-pub fn value_type(fields: &mut Fields<'_>, format: Option<Format>, report: &mut Report) -> Option<SmolStr> {
+pub fn value_type(
+    fields: &mut MappingReader<'_>,
+    format: Option<Format>,
+    report: &mut ErrorCollector,
+) -> Option<SmolStr> {
     let says_nothing = fields.key_place("format").is_none() && fields.key_place("valueType").is_none();
     let node = match format {
         Some(Format::Raw) if says_nothing => {
@@ -68,7 +72,7 @@ pub fn value_type(fields: &mut Fields<'_>, format: Option<Format>, report: &mut 
     report.reject(node.place, message, help)
 }
 
-pub fn targets(node: Option<&Yaml>, report: &mut Report) -> Vec<TypeName> {
+pub fn targets(node: Option<&Yaml>, report: &mut ErrorCollector) -> Vec<TypeName> {
     let nodes = node.and_then(|node| fields::items(node, report)).unwrap_or_default();
     let mut targets = Vec::new();
     for node in nodes {
@@ -86,7 +90,7 @@ pub fn targets(node: Option<&Yaml>, report: &mut Report) -> Vec<TypeName> {
 }
 
 /// Reads a function name (`namespace/name`), or a wildcard for a whole namespace (`namespace/*`).
-pub fn served(node: &Yaml, report: &mut Report) -> Option<ServedTypes> {
+pub fn served(node: &Yaml, report: &mut ErrorCollector) -> Option<ServedTypes> {
     let text = fields::text(node, report)?;
     let served = match text.strip_suffix("/*") {
         Some(namespace) if !namespace.is_empty() && !namespace.contains(['*', '/']) => {
@@ -116,7 +120,7 @@ pub fn served(node: &Yaml, report: &mut Report) -> Option<ServedTypes> {
     Some(served)
 }
 
-pub fn ip_address(node: &Yaml, report: &mut Report) -> Option<IpAddr> {
+pub fn ip_address(node: &Yaml, report: &mut ErrorCollector) -> Option<IpAddr> {
     let text = fields::text(node, report)?;
     let help = match text.parse::<SocketAddr>() {
         Ok(both) => format!("the port has its own key: `address: {}` and `port: {}`", both.ip(), both.port()),
@@ -126,7 +130,11 @@ pub fn ip_address(node: &Yaml, report: &mut Report) -> Option<IpAddr> {
 }
 
 /// Reads `user` and `passwordFile`.
-pub fn login(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report: &mut Report) -> Option<String> {
+pub fn login(
+    fields: &mut MappingReader<'_>,
+    files: &mut Vec<NamedFile>,
+    report: &mut ErrorCollector,
+) -> Option<String> {
     let user = fields.optional("user").and_then(|node| fields::text(node, report)).map(str::to_owned);
     file(fields.optional("passwordFile"), FileUse::Password, files, report);
     if let Some(node) = fields.optional("password") {
@@ -142,7 +150,7 @@ pub fn login(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report: &mut R
 
 /// Reads a `rate` such as `20/min`, and returns the minimum interval that it implies; zero without the key.
 /// `counted` names what is limited, for the error message.
-pub fn spacing(fields: &mut Fields<'_>, counted: &str, report: &mut Report) -> Duration {
+pub fn spacing(fields: &mut MappingReader<'_>, counted: &str, report: &mut ErrorCollector) -> Duration {
     let Some(node) = fields.optional("rate") else { return Duration::ZERO };
     let wanted = format!("{counted} per time, such as `20/min` or `1/5s`");
     let spacing = node.text().and_then(parse_spacing);
@@ -160,10 +168,10 @@ fn parse_spacing(text: &str) -> Option<Duration> {
 
 /// Reads the keys that name the files for TLS. `plain_scheme` is the address's scheme, if that has no TLS.
 pub fn tls_files(
-    fields: &mut Fields<'_>,
+    fields: &mut MappingReader<'_>,
     plain_scheme: Option<&str>,
     files: &mut Vec<NamedFile>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> TlsFiles {
     let ca_node = fields.optional("caFile");
     let certificate_node = fields.optional("clientCertificateFile");
@@ -187,7 +195,7 @@ pub fn file(
     node: Option<&Yaml>,
     used_as: FileUse,
     files: &mut Vec<NamedFile>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Option<PathBuf> {
     let node = node?;
     let path = fields::path(node, report)?;

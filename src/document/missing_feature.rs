@@ -4,27 +4,32 @@
 //! nor leads. It changes none of the protocol's stored keys, which a program with the feature can use again.
 
 use fogfun_core::admin::wording::lacks_feature;
-use fogfun_core::connector::{ConnectorConfig, Leftover, Retired};
+use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, RetiredSession};
 use fogfun_core::state::key::Key;
 
-use crate::error::Report;
+use crate::error::ErrorCollector;
 use crate::protocol::Protocol;
-use crate::settings::Declared;
+use crate::settings::DeclaredSettings;
 use crate::yaml::Yaml;
 
-pub struct Missing {
+pub struct MissingFeature {
     /// The Cargo feature of the crate `fogfun`.
     pub feature: &'static str,
     pub kinds: &'static [&'static str],
     pub owns: fn(&Key<'_>) -> bool,
 }
 
-impl Protocol for Missing {
+impl Protocol for MissingFeature {
     fn kinds(&self) -> &[&'static str] {
         self.kinds
     }
 
-    fn read(&self, kind: &str, spec: &Yaml, report: &mut Report) -> Option<Declared<dyn ConnectorConfig>> {
+    fn read(
+        &self,
+        kind: &str,
+        spec: &Yaml,
+        report: &mut ErrorCollector,
+    ) -> Option<DeclaredSettings<dyn ConnectorConfig>> {
         let message = format!("the kind `{kind}` is not available");
         report.reject(spec.begin(), message, lacks_feature(self.feature))
     }
@@ -35,10 +40,10 @@ impl Protocol for Missing {
 
     /// Handles the protocol's leftover stored keys, and reports the missing Cargo feature if some still
     /// matter, as Kafka's offsets do. Records left in an outbox raise a separate alarm.
-    fn retire(&self, leftover: Leftover<'_>) -> Retired {
+    fn retire(&self, leftover: LeftoverKeys<'_>) -> RetiredSession {
         let mut keys = leftover.stored.iter().filter_map(|(key, _)| Key::decode(key));
         let missing_feature = keys.any(|key| key.outlasts_connector()).then_some(self.feature);
-        Retired { missing_feature, ..Retired::of_outbox(leftover) }
+        RetiredSession { missing_feature, ..RetiredSession::of_outbox(leftover) }
     }
 
     /// Fails, because this stub cannot mark a transfer of the state to Flink as outdated. A later build with
@@ -57,19 +62,19 @@ mod tests {
     use super::*;
     use crate::error::Source;
 
-    const KAFKA: Missing = Missing { feature: "kafka", kinds: &["a/ingress"], owns: |_| true };
+    const KAFKA: MissingFeature = MissingFeature { feature: "kafka", kinds: &["a/ingress"], owns: |_| true };
     const OFFSET: Key<'static> = Key::Accepted { id: "a/b", incarnation: HASHED_INCARNATIONS, number: 0 };
     const RECORD: Key<'static> = Key::Outbox { id: "a/b", incarnation: u64::MAX, number: 0 };
 
-    fn retire(keys: &[Key<'_>]) -> Retired {
+    fn retire(keys: &[Key<'_>]) -> RetiredSession {
         let stored = keys.iter().map(|key| (key.to_vec(), vec![1])).collect();
-        KAFKA.retire(Leftover { name: "a/b", stored, identity: 1, module: &Default::default() })
+        KAFKA.retire(LeftoverKeys { name: "a/b", stored, identity: 1, module: &Default::default() })
     }
 
     #[test]
     fn a_document_is_refused_with_the_name_of_the_feature() {
         let text = "id: a/b";
-        let mut report = Report::new(Arc::new(Source::new("m", text)));
+        let mut report = ErrorCollector::new(Arc::new(Source::new("m", text)));
         let documents = crate::yaml::read(text, None, &mut report);
         assert!(KAFKA.read("a/ingress", &documents[0], &mut report).is_none());
         let error = report.finish(()).unwrap_err().to_string();

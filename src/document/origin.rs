@@ -7,7 +7,7 @@ pub const SEPARATOR: &str = "--- # The application has printed the rest.";
 
 /// The language in which the user wrote a setting. Advice uses its spelling.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Language {
+pub enum SourceLanguage {
     Yaml,
     Python,
     Rust,

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use fogfun_core::connector::{ConnectorConfig, Leftover, Retired};
+use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, RetiredSession};
 use fogfun_core::state::key::Key;
 
-use crate::error::Report;
-use crate::settings::Declared;
+use crate::error::ErrorCollector;
+use crate::settings::DeclaredSettings;
 use crate::yaml::Yaml;
 
 /// The kinds of ingress and egress of one protocol. Most protocols need only the first two methods.
@@ -17,13 +17,18 @@ pub trait Protocol {
 
     /// Reads the `spec:` of a document of one of this protocol's kinds. Returns `None` after reporting an
     /// error.
-    fn read(&self, kind: &str, spec: &Yaml, report: &mut Report) -> Option<Declared<dyn ConnectorConfig>>;
+    fn read(
+        &self,
+        kind: &str,
+        spec: &Yaml,
+        report: &mut ErrorCollector,
+    ) -> Option<DeclaredSettings<dyn ConnectorConfig>>;
 
     /// Changes the documents before any of them is read.
-    fn adjust(&self, documents: &mut [Yaml], report: &mut Report) {}
+    fn adjust(&self, documents: &mut [Yaml], report: &mut ErrorCollector) {}
 
     /// Checks the protocol's documents against all ingresses and egresses.
-    fn check(&self, module: &[Declared<dyn ConnectorConfig>], report: &mut Report) {}
+    fn check(&self, module: &[DeclaredSettings<dyn ConnectorConfig>], report: &mut ErrorCollector) {}
 
     /// Returns the reasons why `module` must not start with the stored Kafka `offsets`, each given as the id
     /// under which it is stored and the hash of its topic's name.
@@ -39,8 +44,8 @@ pub trait Protocol {
 
     /// Decides what happens to the protocol's stored keys of an ingress or egress that is no longer in the
     /// module.
-    fn retire(&self, leftover: Leftover<'_>) -> Retired {
-        Retired::of_outbox(leftover)
+    fn retire(&self, leftover: LeftoverKeys<'_>) -> RetiredSession {
+        RetiredSession::of_outbox(leftover)
     }
 
     /// Returns the value that marks the stored `phase` of a transfer of the state to Flink as outdated after

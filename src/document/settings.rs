@@ -13,11 +13,11 @@ use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::text::decode_unicode;
 
-use super::error::{Report, Span};
+use super::error::{ErrorCollector, Span};
 use super::yaml::{Value, Yaml};
 
 /// The settings of one document, with their source. Dereferences to the settings.
-pub struct Declared<T: ?Sized> {
+pub struct DeclaredSettings<T: ?Sized> {
     /// The settings without their source.
     pub config: Arc<T>,
     /// The document's `spec:` node.
@@ -25,28 +25,32 @@ pub struct Declared<T: ?Sized> {
     pub files: Vec<NamedFile>,
 }
 
-impl<T> Declared<T> {
+impl<T> DeclaredSettings<T> {
     pub fn new(config: T, spec: &Yaml, files: Vec<NamedFile>) -> Self {
         Self { config: Arc::new(config), spec: spec.clone(), files }
     }
 }
 
-impl<T: ConnectorConfig> Declared<T> {
+impl<T: ConnectorConfig> DeclaredSettings<T> {
     /// Converts the settings to a trait object, and keeps their source.
-    pub fn erase(self) -> Declared<dyn ConnectorConfig> {
-        Declared { config: self.config, spec: self.spec, files: self.files }
+    pub fn erase(self) -> DeclaredSettings<dyn ConnectorConfig> {
+        DeclaredSettings { config: self.config, spec: self.spec, files: self.files }
     }
 }
 
-impl Declared<dyn ConnectorConfig> {
-    pub fn downcast<T: ConnectorConfig>(&self) -> Option<Declared<T>> {
+impl DeclaredSettings<dyn ConnectorConfig> {
+    pub fn downcast<T: ConnectorConfig>(&self) -> Option<DeclaredSettings<T>> {
         let config = Arc::clone(&self.config) as Arc<dyn Any + Send + Sync>;
-        Some(Declared { config: config.downcast().ok()?, spec: self.spec.clone(), files: self.files.clone() })
+        Some(DeclaredSettings {
+            config: config.downcast().ok()?,
+            spec: self.spec.clone(),
+            files: self.files.clone(),
+        })
     }
 
     /// Checks the secrets and the files for TLS. Their content is not kept, because each connection reads
     /// them again.
-    pub fn check_files(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>, report: &mut Report) {
+    pub fn check_files(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>, report: &mut ErrorCollector) {
         for file in &self.files {
             let Some(bytes) = file.read(read, report) else { continue };
             if file.used_as != FileUse::Password {
@@ -60,7 +64,7 @@ impl Declared<dyn ConnectorConfig> {
     }
 }
 
-impl<T: ?Sized> Declared<T> {
+impl<T: ?Sized> DeclaredSettings<T> {
     /// Returns the value that the document sets explicitly at `path`, which is `key` or `key/key`.
     pub fn explicit(&self, path: &str) -> Option<&Yaml> {
         let explicit = path.split('/').try_fold(&self.spec, |node, key| node.find(key))?;
@@ -88,13 +92,13 @@ impl<T: ?Sized> Declared<T> {
     }
 }
 
-impl<T: ?Sized> Clone for Declared<T> {
+impl<T: ?Sized> Clone for DeclaredSettings<T> {
     fn clone(&self) -> Self {
         Self { config: Arc::clone(&self.config), spec: self.spec.clone(), files: self.files.clone() }
     }
 }
 
-impl<T: ?Sized> Deref for Declared<T> {
+impl<T: ?Sized> Deref for DeclaredSettings<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -103,7 +107,7 @@ impl<T: ?Sized> Deref for Declared<T> {
 }
 
 /// Omits the document, which may contain secrets.
-impl<T: fmt::Debug + ?Sized> fmt::Debug for Declared<T> {
+impl<T: fmt::Debug + ?Sized> fmt::Debug for DeclaredSettings<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.config.fmt(f)
     }
@@ -134,7 +138,11 @@ pub enum FileUse {
 
 impl NamedFile {
     /// Reads the file, and reports a failure.
-    pub fn read(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>, report: &mut Report) -> Option<Vec<u8>> {
+    pub fn read(
+        &self,
+        read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
+        report: &mut ErrorCollector,
+    ) -> Option<Vec<u8>> {
         let add_error = |error: io::Error| {
             let path = self.path.display();
             let can_be_created =
@@ -145,7 +153,7 @@ impl NamedFile {
         read(&self.path).map_err(add_error).ok()
     }
 
-    pub fn secret(&self, bytes: Vec<u8>, report: &mut Report) -> Option<String> {
+    pub fn secret(&self, bytes: Vec<u8>, report: &mut ErrorCollector) -> Option<String> {
         let path = self.path.display();
         let is_text = decode_unicode(&bytes).is_some();
         let Some(Secret(secret)) = Secret::of_file(bytes) else {
@@ -159,7 +167,7 @@ impl NamedFile {
         Some(secret)
     }
 
-    pub fn check_pem(&self, bytes: &[u8], report: &mut Report) {
+    pub fn check_pem(&self, bytes: &[u8], report: &mut ErrorCollector) {
         if !bytes.windows(PEM_BEGIN.len()).any(|window| window == PEM_BEGIN) {
             report.add(self.place, format!("`{}` is not a PEM file", self.path.display()), None);
         }

@@ -15,7 +15,7 @@ use fogfun_core::limits::{MODULE_BYTES_MAX, MODULE_DEPTH_MAX, MODULE_NODES_MAX, 
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 
 use super::environment::substitute;
-use super::error::{Report, Span, without_url_password};
+use super::error::{ErrorCollector, Span, without_url_password};
 use super::lookalikes;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -118,7 +118,7 @@ impl Value {
 pub fn read(
     text: &str,
     environment: Option<&dyn Fn(&str) -> Option<String>>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Vec<Yaml> {
     if text.len() > MODULE_BYTES_MAX {
         let message = format!("the file has {} bytes; the limit is {MODULE_BYTES_MAX}", text.len());
@@ -156,7 +156,7 @@ struct GiveUp;
 
 struct Builder<'a> {
     environment: Option<&'a dyn Fn(&str) -> Option<String>>,
-    report: &'a mut Report,
+    report: &'a mut ErrorCollector,
     documents: Vec<Yaml>,
     open: Vec<OpenCollection>,
     /// Anchored values and how large they are.
@@ -381,7 +381,7 @@ impl Builder<'_> {
     }
 }
 
-fn key_of(node: Yaml, report: &mut Report) -> (Option<String>, Span) {
+fn key_of(node: Yaml, report: &mut ErrorCollector) -> (Option<String>, Span) {
     let place = node.place;
     match node.value {
         Value::Text(text) => (Some(text), place),
@@ -392,11 +392,11 @@ fn key_of(node: Yaml, report: &mut Report) -> (Option<String>, Span) {
     }
 }
 
-fn too_deep(place: Span, report: &mut Report) {
+fn too_deep(place: Span, report: &mut ErrorCollector) {
     report.add(place, format!("nested more than {MODULE_DEPTH_MAX} levels deep"), None);
 }
 
-fn syntax_error(text: &str, error: &ScanError, report: &mut Report) {
+fn syntax_error(text: &str, error: &ScanError, report: &mut ErrorCollector) {
     let marker = error.marker();
     let place = Span { line: marker.line(), column: marker.col() + 1, length: 1 };
     // Report the YAML scanner's own nesting limit as our depth error. The scanner reads brackets ahead of the

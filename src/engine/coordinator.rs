@@ -38,7 +38,7 @@ use fogfun_store::{LogEntry, LogFill, StoreCommand, StoreEvent};
 use fogfun_worker::io::{Activity, Broadcast, ConnectorIndex, QUICK_CALL, WorkerIndex};
 pub use io::{CoordinatorInput, CoordinatorOutput};
 pub use pace::Pacing;
-use pace::{LateCuts, Pace};
+use pace::{CutPacer, LateCuts};
 
 use super::time::downtime_ms;
 
@@ -72,15 +72,15 @@ pub struct EpochCoordinator {
     config: CoordinatorConfig,
     outputs: VecDeque<CoordinatorOutput>,
     activities: Vec<Activity>,
-    phase: Phase,
+    phase: CommitPhase,
     store: StorePhase,
     /// The index of the last entry passed to the store.
     entry: u64,
     /// The log appends that were passed to the store and are not committed yet, oldest first.
-    proposed: VecDeque<Proposal>,
+    proposed: VecDeque<PendingAppend>,
     /// The changes of connectors' sessions that are not in the log yet: the newest one for each key.
     records: BTreeMap<Vec<u8>, PendingRecord>,
-    pace: Pace,
+    pace: CutPacer,
     late_cuts: LateCuts,
     last_cut: Option<Instant>,
     last_sync: Option<Instant>,
@@ -102,7 +102,7 @@ pub struct EpochCoordinator {
 
 /// How far the epoch that ended last is on its way to being committed.
 #[derive(Debug)]
-enum Phase {
+enum CommitPhase {
     /// No epoch is in flight: the last one is committed.
     None,
     /// The epoch has ended, and the coordinator is collecting each worker's section of its log entry.
@@ -125,7 +125,7 @@ enum StorePhase {
 
 /// A log append that awaits its commit, with what the coordinator must then report as durable.
 #[derive(Debug)]
-struct Proposal {
+struct PendingAppend {
     /// The index of the append's last entry.
     entry: u64,
     has_frame: bool,
@@ -148,12 +148,12 @@ impl EpochCoordinator {
         let mut coordinator = Self {
             outputs: VecDeque::new(),
             activities: vec![Activity::default(); config.workers],
-            phase: Phase::None,
+            phase: CommitPhase::None,
             store: StorePhase::Idle,
             entry: config.entry,
             proposed: VecDeque::new(),
             records: BTreeMap::new(),
-            pace: Pace::new(config.pacing, config.pause),
+            pace: CutPacer::new(config.pacing, config.pause),
             late_cuts: LateCuts::new(config.late),
             last_cut: None,
             last_sync: None,
@@ -212,8 +212,8 @@ impl EpochCoordinator {
             StorePhase::Appending { .. } | StorePhase::Folding | StorePhase::Rewriting { .. } => None,
         };
         let cut = match self.phase {
-            Phase::None => self.cut_due(),
-            Phase::Gathering { .. } | Phase::Gathered(_) | Phase::Storing => None,
+            CommitPhase::None => self.cut_due(),
+            CommitPhase::Gathering { .. } | CommitPhase::Gathered(_) | CommitPhase::Storing => None,
         };
         [store, cut].into_iter().flatten().min()
     }
@@ -254,7 +254,7 @@ impl EpochCoordinator {
     }
 
     pub fn status(&self) -> NodeStatus {
-        let committing_since = if matches!(self.phase, Phase::None) { None } else { self.last_cut };
+        let committing_since = if matches!(self.phase, CommitPhase::None) { None } else { self.last_cut };
         NodeStatus {
             epoch_working: self.working.0,
             epoch_committed: self.committed.0,
@@ -265,7 +265,7 @@ impl EpochCoordinator {
     }
 
     fn advance(&mut self, now: Instant) {
-        if matches!(self.phase, Phase::None) && self.cut_due().is_some_and(|due| due <= now) {
+        if matches!(self.phase, CommitPhase::None) && self.cut_due().is_some_and(|due| due <= now) {
             self.begin_cut(now);
         }
         self.feed_store(now);
@@ -315,7 +315,7 @@ impl EpochCoordinator {
 
     fn begin_cut(&mut self, now: Instant) {
         let must_stamp = std::mem::take(&mut self.is_stamp_wanted) || now >= self.last_stamp + STAMP_EVERY;
-        self.phase = Phase::Gathering { must_stamp, sections: vec![None; self.config.workers] };
+        self.phase = CommitPhase::Gathering { must_stamp, sections: vec![None; self.config.workers] };
         self.last_cut = Some(now);
         // The workers have not reported on the new epoch yet.
         for activity in &mut self.activities {
@@ -327,7 +327,7 @@ impl EpochCoordinator {
 
     fn take_section(&mut self, now: Instant, worker: WorkerIndex, epoch: Epoch, section: Vec<u8>) {
         assert_eq!(epoch, self.working, "a section of an epoch that was not cut");
-        let Phase::Gathering { must_stamp, sections } = &mut self.phase else {
+        let CommitPhase::Gathering { must_stamp, sections } = &mut self.phase else {
             unreachable!("a section while no epoch gathers")
         };
         assert!(sections[worker.0].is_none(), "two sections of one worker");
@@ -342,7 +342,7 @@ impl EpochCoordinator {
         self.working = epoch.next();
         if sections.is_empty() && !must_stamp {
             // An empty epoch commits without a write.
-            self.phase = Phase::None;
+            self.phase = CommitPhase::None;
             self.commit(epoch);
             return;
         }
@@ -351,7 +351,7 @@ impl EpochCoordinator {
         // Stamp the log entry with the current time, not the time at which the epoch ended. A function may
         // have seen a later time meanwhile, and the stored time must not be earlier than that.
         let time = TimeStamp { runtime_ms: now.as_millis(), proven: self.proven };
-        self.phase = Phase::Gathered(LogEntry::Frame { view: self.config.view, epoch, time, sections });
+        self.phase = CommitPhase::Gathered(LogEntry::Frame { view: self.config.view, epoch, time, sections });
     }
 
     fn take_record(&mut self, key: Vec<u8>, record: PendingRecord) {
@@ -395,8 +395,8 @@ impl EpochCoordinator {
             }
             _ => return,
         }
-        let frame = match std::mem::replace(&mut self.phase, Phase::Storing) {
-            Phase::Gathered(frame) => Some(frame),
+        let frame = match std::mem::replace(&mut self.phase, CommitPhase::Storing) {
+            CommitPhase::Gathered(frame) => Some(frame),
             phase => {
                 self.phase = phase;
                 None
@@ -427,7 +427,7 @@ impl EpochCoordinator {
         }
         entries.extend(frame);
         self.entry += entries.len() as u64;
-        self.proposed.push_back(Proposal { entry: self.entry, has_frame, records: pending });
+        self.proposed.push_back(PendingAppend { entry: self.entry, has_frame, records: pending });
         self.store = StorePhase::Appending { since: now };
         self.outputs.push_back(CoordinatorOutput::Store(StoreCommand::Append(entries)));
     }
@@ -509,7 +509,7 @@ impl EpochCoordinator {
                 self.outputs.push_back(CoordinatorOutput::Synced { worker, connector, record });
             }
             if proposed.has_frame {
-                self.phase = Phase::None;
+                self.phase = CommitPhase::None;
                 if let Some(cut) = self.last_cut {
                     self.status.commit_latency.observe((now - cut).as_micros());
                 }

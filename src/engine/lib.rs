@@ -28,7 +28,7 @@ use embassy_time::Instant;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::key_group::WorkerIndex;
 use fogfun_worker::io::WorkerInput;
-use fogfun_worker::{Notes, Worker};
+use fogfun_worker::{InvocationMonitor, Worker};
 
 use crate::coordinator::EpochCoordinator;
 
@@ -43,7 +43,7 @@ pub struct Engine<B, N> {
     pub workers: Vec<Worker<B, N>>,
 }
 
-impl<B: BaseRead, N: Notes> Engine<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Engine<B, N> {
     /// Passes a delivery to its receiver, or returns it if the receiver is on another thread.
     pub fn deliver(&mut self, now: Instant, delivery: Delivery) -> Option<Delivery> {
         match delivery {

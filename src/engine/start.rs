@@ -1,9 +1,9 @@
 //! Builds the state machines from a recovered store.
 //!
 //! ```text
-//!  Store::open ── log entries beyond the base ──▶ Replay, by owner ──┐
-//!       └── Recovered ──▶ Blueprint::coordinator                     ├──▶ WorkerSeed::build,
-//!                    └──▶ Blueprint::workers ────────────────────────┘    on the worker's thread
+//!  Store::open ── log entries beyond the base ──▶ LogReplay, by owner ──┐
+//!       └── Recovered ──▶ EngineConfig::coordinator                     ├──▶ WorkerSeed::build,
+//!                    └──▶ EngineConfig::workers ────────────────────────┘    on the worker's thread
 //! ```
 //! The number of workers may change between starts: each entry goes to the current owner of its key group.
 //! Only three keys go to all workers: the phase of a transfer to Flink, the stage of a migration, and the old
@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::compute::Mode;
+use fogfun_core::connector::flink_move::is_phase_key;
 use fogfun_core::connector::io::SessionStart;
-use fogfun_core::connector::moving::is_phase_key;
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame;
@@ -24,12 +24,12 @@ use fogfun_core::support::Features;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_core::wiring::Wiring;
 use fogfun_store::{LogFill, Recovered, StoreEvent, StoreFailure};
-use fogfun_worker::{Notes, Suspect, Worker, WorkerConfig, WorkerStart};
+use fogfun_worker::{InvocationMonitor, Suspect, Worker, WorkerConfig, WorkerStart};
 
 use super::coordinator::{CoordinatorConfig, CoordinatorInput, EpochCoordinator, Pacing};
 
 /// The configuration of an engine, independent of the stored data.
-pub struct Blueprint {
+pub struct EngineConfig {
     pub application: Arc<dyn Wiring>,
     pub placement: Placement,
     pub limits: WorkerLimits,
@@ -46,20 +46,20 @@ pub struct Blueprint {
 }
 
 /// The log entries that are not in the base yet, grouped by owning worker.
-pub struct Replay {
+pub struct LogReplay {
     placement: Placement,
     /// The log entries of each worker, by worker index.
-    records: Vec<Chunks>,
+    records: Vec<EncodedRecords>,
 }
 
 /// Records as [`frame::encode_record`] writes them. A worker frees each chunk that it has replayed, so that a
 /// start does not hold the whole log beside all that is built from it.
 #[derive(Clone, Default)]
-struct Chunks(Vec<Vec<u8>>);
+struct EncodedRecords(Vec<Vec<u8>>);
 
-impl Replay {
+impl LogReplay {
     pub fn new(placement: Placement) -> Self {
-        Self { placement, records: vec![Chunks::default(); placement.worker_count()] }
+        Self { placement, records: vec![EncodedRecords::default(); placement.worker_count()] }
     }
 
     /// Adds a log entry from [`Store::open`](fogfun_store::Store::open) to the list of the worker that owns
@@ -73,7 +73,7 @@ impl Replay {
     }
 }
 
-impl Chunks {
+impl EncodedRecords {
     fn push(&mut self, key: &[u8], value: Option<&[u8]>) {
         let mut chunk = self.0.pop_if(|last| last.len() < CHUNK_BYTES).unwrap_or_default();
         frame::encode_record(&mut chunk, key, value);
@@ -81,7 +81,7 @@ impl Chunks {
     }
 }
 
-impl Blueprint {
+impl EngineConfig {
     pub fn coordinator(&self, recovered: &Recovered, now: Instant) -> EpochCoordinator {
         let config = CoordinatorConfig {
             workers: self.placement.worker_count(),
@@ -105,7 +105,7 @@ impl Blueprint {
         coordinator
     }
 
-    pub fn workers(self, recovered: &Recovered, replay: Replay) -> impl Iterator<Item = WorkerSeed> {
+    pub fn workers(self, recovered: &Recovered, replay: LogReplay) -> impl Iterator<Item = WorkerSeed> {
         let sessions = match recovered.degraded {
             _ if recovered.is_alone => SessionStart::Alone { is_clean: recovered.degraded.is_some() },
             // After data loss, start clean MQTT sessions, because the brokers' sessions may be ahead of the
@@ -150,7 +150,7 @@ pub struct WorkerSeed {
     is_shared: bool,
     config: WorkerConfig,
     start: WorkerStart,
-    records: Chunks,
+    records: EncodedRecords,
 }
 
 impl WorkerSeed {
@@ -158,7 +158,7 @@ impl WorkerSeed {
         self.config.index
     }
 
-    pub fn build<B: BaseRead, N: Notes>(
+    pub fn build<B: BaseRead, N: InvocationMonitor>(
         self,
         now: Instant,
         base: B,
@@ -196,7 +196,7 @@ mod tests {
     fn chunks_hold_whole_records_in_their_order() {
         let value = vec![7; CHUNK_BYTES / 4];
         let records: Vec<_> = (0..12_u8).map(|key| (key, (key % 4 != 3).then_some(value.len()))).collect();
-        let mut chunks = Chunks::default();
+        let mut chunks = EncodedRecords::default();
         for (key, bytes) in &records {
             chunks.push(&[*key], bytes.map(|_| &value[..]));
         }

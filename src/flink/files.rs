@@ -11,7 +11,7 @@ use fogfun_kafka::config::{Cluster, EARLIEST, Ingress, KafkaConfig, LATEST, Mech
 
 use super::parcel::Parcel;
 use super::topics::{WANTED, own_cluster};
-use super::{DOOR, Deployment, Edge, RECORD_OF};
+use super::{DOOR, Deployment, RECORD_OF, RecordPath};
 
 /// The file name of the module for Flink. `fogfun flink files` overwrites this file at each run, while the
 /// user may edit the others.
@@ -26,7 +26,7 @@ pub(super) const JOB: &str = "fogfun-job.";
 pub const PAYLOAD_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// How Flink reaches `fogfun serve`, and how the start script runs it.
-pub struct Serving<'a> {
+pub struct ServeSettings<'a> {
     pub url: &'a str,
     pub program: &'a Path,
     /// The path of module.yaml; `None` if the module is built into the program.
@@ -37,7 +37,7 @@ pub struct Serving<'a> {
 /// `offset_ms` is Unix time minus runtime time.
 pub fn files(
     deployment: &Deployment,
-    serving: &Serving<'_>,
+    serving: &ServeSettings<'_>,
     offset_ms: i64,
     read: &dyn Fn(&Path) -> io::Result<String>,
 ) -> Result<Vec<(&'static str, String)>, FilesError> {
@@ -67,7 +67,7 @@ pub fn files(
 
 /// Generates start.sh. `fogfun serve` has no authentication, so the script makes it listen on all interfaces
 /// only if its URL is not a loopback address.
-fn start_script(serving: &Serving<'_>, host: &str, port: u16) -> String {
+fn start_script(serving: &ServeSettings<'_>, host: &str, port: u16) -> String {
     let listen = match host.parse::<IpAddr>() {
         Ok(address) if address.is_loopback() => SocketAddr::new(address, port).to_string(),
         _ if host == "localhost" => port.to_string(),
@@ -89,8 +89,8 @@ pub fn tag_of(namespace: &str) -> String {
 /// The topics that must exist before the job starts.
 pub fn topics(deployment: &Deployment) -> Vec<String> {
     let mut topics = match &deployment.edge {
-        Edge::Node(config) => vec![config.topic_in()],
-        Edge::Kafka(all) => all.iter().flat_map(|config| config.topics()).map(str::to_owned).collect(),
+        RecordPath::Node(config) => vec![config.topic_in()],
+        RecordPath::Kafka(all) => all.iter().flat_map(|config| config.topics()).map(str::to_owned).collect(),
     };
     topics.push(deployment.own_topic());
     topics
@@ -128,7 +128,7 @@ fn module(
     };
 
     match &deployment.edge {
-        Edge::Node(config) => {
+        RecordPath::Node(config) => {
             let topic = config.topic_in();
             documents.push(format!(
                 "{}  consumerGroupId: \"{topic}\"\n  startupPosition: {{type: earliest}}\n  \
@@ -143,7 +143,7 @@ fn module(
                 Parcel::TYPENAME
             ));
         }
-        Edge::Kafka(all) => {
+        RecordPath::Kafka(all) => {
             for KafkaConfig { name, cluster, role } in all.iter().map(|config| &**config) {
                 documents.push(match role {
                     Role::Egress(_) => egress(name.as_str(), cluster)?,

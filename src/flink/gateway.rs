@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ConnectorStatus, DeadLetterKind};
-use fogfun_core::connector::io::{self, ConnectorInput, Intake, Notice, SessionStart};
-use fogfun_core::connector::moving::{
+use fogfun_core::connector::flink_move::{
     FAILED, FunctionsLeft, GATEWAY, LaggingBoards, OPERATION, PHASE_KEY, RELAYED, TIMER,
 };
+use fogfun_core::connector::io::{self, ConnectorInput, ConnectorNotice, IntakeState, SessionStart};
 use fogfun_core::connector::{
-    Condition, Connector, MessageId, Opening, Outgoing, REPLY_TYPE, Reason, SendError, StoredEntries,
-    UNDECODED_TYPENAME, WorkerApi,
+    Connector, ConnectorCondition, ConnectorStart, DeadLetterReason, MessageId, OutgoingValue, REPLY_TYPE,
+    SendError, StoredEntries, UNDECODED_TYPENAME, WorkerApi,
 };
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_core::state::epoch::Epoch;
@@ -25,7 +25,7 @@ use fogfun_core::state::value::{Envelope, decode_unsent};
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::Message;
 use fogfun_core::value::topic_records::{KAFKA_PRODUCER_RECORD, KafkaRecord};
-use fogfun_kafka::pair::{Pair, PairConfig};
+use fogfun_kafka::pair::{PairConfig, ProducerConsumer};
 
 use super::parcel::{Parcel, key_of};
 use super::{FlinkConfig, order};
@@ -40,13 +40,13 @@ mod steps;
 mod survey;
 
 pub use progress::outdated;
-use steps::Move;
+use steps::MoveDriver;
 
 pub(super) struct Gateway {
     config: Arc<FlinkConfig>,
-    steps: Move,
-    kafka: Option<Pair>,
-    look: Look,
+    steps: MoveDriver,
+    kafka: Option<ProducerConsumer>,
+    look: StartupScan,
     /// Whether the other connectors were last told that Flink does not answer.
     is_flink_away: bool,
     /// Whether the host was told that the functions have moved to Flink, so that it stops their programs.
@@ -57,7 +57,7 @@ pub(super) struct Gateway {
     /// expires.
     skip_until: Option<Instant>,
     pairs: u64,
-    intake: Intake,
+    intake: IntakeState,
     is_stopping: bool,
     memory_bytes: usize,
     seed: u64,
@@ -66,7 +66,7 @@ pub(super) struct Gateway {
 /// The state of the one-time scan of Flink's topic for results, which runs at startup and after an aborted
 /// move.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Look {
+enum StartupScan {
     Due,
     /// The scan is running. Nothing is written to Kafka, and the offsets are not stored.
     UnderWay,
@@ -74,21 +74,21 @@ enum Look {
 }
 
 impl Gateway {
-    pub(super) fn new(now: Instant, config: Arc<FlinkConfig>, opening: Opening<'_>) -> Self {
-        let Opening { mut stored, start, identity, memory_bytes, seed, .. } = opening;
+    pub(super) fn new(now: Instant, config: Arc<FlinkConfig>, opening: ConnectorStart<'_>) -> Self {
+        let ConnectorStart { mut stored, start, identity, memory_bytes, seed, .. } = opening;
         let progress = stored.iter().position(|(key, _)| Key::decode(key) == Some(PHASE_KEY));
         let progress = progress.map(|position| stored.remove(position).1).unwrap_or_default();
         let mut gateway = Self {
-            steps: Move::recover(now, Arc::clone(&config), identity, &progress),
+            steps: MoveDriver::recover(now, Arc::clone(&config), identity, &progress),
             config,
             kafka: None,
-            look: Look::Due,
+            look: StartupScan::Due,
             is_flink_away: false,
             has_told_shell: false,
             discarded: Vec::new(),
             skip_until: None,
             pairs: 0,
-            intake: Intake::Open,
+            intake: IntakeState::Open,
             is_stopping: false,
             memory_bytes,
             seed,
@@ -111,29 +111,29 @@ impl Gateway {
             seed: self.seed,
             earlier: self.pairs,
         };
-        self.kafka = Some(Pair::open(now, config, stored));
+        self.kafka = Some(ProducerConsumer::open(now, config, stored));
         self.pairs += 1;
     }
 
     /// Opens and closes the Kafka producer and consumer, as the move and the scan of Flink's topic require.
     fn keep_pair(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
-        let Move { has_missed_move, .. } = self.steps;
+        let MoveDriver { has_missed_move, .. } = self.steps;
         let has_begun = self.steps.has_begun();
-        if self.look == Look::UnderWay {
+        if self.look == StartupScan::UnderWay {
             if let Some(kafka) = self.kafka.take_if(|it| has_begun || has_missed_move || it.has_read_all()) {
                 kafka.close(worker);
-                self.look = Look::Done;
+                self.look = StartupScan::Done;
                 if has_missed_move {
                     worker.event(AlarmKind::FlinkMovedOn, MOVED_ON);
                 }
             }
         } else if let Some(kafka) = self.kafka.take_if(|_| !has_begun) {
             self.discarded = kafka.close(worker);
-            self.look = Look::Due;
+            self.look = StartupScan::Due;
         }
-        let is_wanted = has_begun || self.look == Look::Due;
+        let is_wanted = has_begun || self.look == StartupScan::Due;
         if is_wanted && self.kafka.is_none() && self.discarded.is_empty() && !self.is_stopping {
-            self.look = if has_begun { Look::Done } else { Look::UnderWay };
+            self.look = if has_begun { StartupScan::Done } else { StartupScan::UnderWay };
             self.connect(now, StoredEntries::new());
         }
     }
@@ -154,20 +154,26 @@ impl Gateway {
     /// known. One commit stores both the new offsets and the end of the hold.
     fn skip_held_results(&mut self, now: Instant) {
         self.skip_until.take_if(|until| *until <= now || !self.steps.may_discard());
-        if self.skip_until.is_some() && self.kafka.as_mut().is_some_and(Pair::skip_to_ends) {
+        if self.skip_until.is_some() && self.kafka.as_mut().is_some_and(ProducerConsumer::skip_to_ends) {
             self.skip_until = None;
             self.steps.on_discarded();
         }
     }
 
     /// The Kafka producer and consumer, unless they are open only to scan Flink's topic.
-    fn pair(&self) -> Option<&Pair> {
-        if self.look == Look::UnderWay { None } else { self.kafka.as_ref() }
+    fn pair(&self) -> Option<&ProducerConsumer> {
+        if self.look == StartupScan::UnderWay { None } else { self.kafka.as_ref() }
     }
 }
 
 /// Handles a record from Flink.
-fn take(now: Instant, steps: &mut Move, bytes: &[u8], is_transactional: bool, worker: &mut dyn WorkerApi) {
+fn take(
+    now: Instant,
+    steps: &mut MoveDriver,
+    bytes: &[u8],
+    is_transactional: bool,
+    worker: &mut dyn WorkerApi,
+) {
     steps.note_heard(now);
     let refusal = match Parcel::decode(bytes) {
         Ok(Parcel::Welcome(welcome)) => return steps.on_welcome(now, welcome, is_transactional),
@@ -186,7 +192,7 @@ fn take(now: Instant, steps: &mut Move, bytes: &[u8], is_transactional: bool, wo
     let argument = TypedValue::new(UNDECODED_TYPENAME, &bytes[..bytes.len().min(VALUE_BYTES_DEFAULT)]);
     worker.dead_letter(
         Envelope { caller: None, value: argument, headers: None },
-        Reason::new(DeadLetterKind::NotParcel, refusal),
+        DeadLetterReason::new(DeadLetterKind::NotParcel, refusal),
     );
 }
 
@@ -204,7 +210,7 @@ impl Connector for Gateway {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         match &input {
             ConnectorInput::Trigger(name) => return self.on_order(now, name),
-            ConnectorInput::Notice(Notice::LossAccepted) => self.steps.accept_gap(),
+            ConnectorInput::Notice(ConnectorNotice::LossAccepted) => self.steps.accept_gap(),
             ConnectorInput::Intake(intake) => {
                 self.intake = *intake;
                 return;
@@ -217,7 +223,7 @@ impl Connector for Gateway {
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &io::Parcel, _: &mut dyn WorkerApi) {
+    fn handle_parcel(&mut self, parcel: &io::DriverParcel, _: &mut dyn WorkerApi) {
         match parcel.get() {
             Some(LaggingBoards(boards)) => self.steps.lagging = Some(boards.clone()),
             None => self.steps.report = parcel.get().cloned(),
@@ -226,7 +232,7 @@ impl Connector for Gateway {
 
     fn poll_timeout(&self) -> Option<Instant> {
         let own = if self.is_stopping { None } else { self.steps.poll_timeout() };
-        own.into_iter().chain(self.kafka.as_ref().and_then(Pair::poll_timeout)).min()
+        own.into_iter().chain(self.kafka.as_ref().and_then(ProducerConsumer::poll_timeout)).min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {
@@ -240,7 +246,7 @@ impl Connector for Gateway {
 
         let steps = &mut self.steps;
         if let Some(kafka) = &mut self.kafka {
-            let intake = if steps.is_held() { Intake::Closed } else { self.intake };
+            let intake = if steps.is_held() { IntakeState::Closed } else { self.intake };
             kafka.handle_input(now, ConnectorInput::Intake(intake));
             kafka.read(now, worker, &mut |record, is_transactional, worker| {
                 take(now, steps, record.value.as_deref().unwrap_or_default(), is_transactional, worker);
@@ -250,8 +256,8 @@ impl Connector for Gateway {
         self.skip_held_results(now);
 
         let steps = &mut self.steps;
-        steps.partitions = self.kafka.as_ref().map_or(0, Pair::partitions);
-        let outbox = self.kafka.as_ref().map(Pair::condition);
+        steps.partitions = self.kafka.as_ref().map_or(0, ProducerConsumer::partitions);
+        let outbox = self.kafka.as_ref().map(ProducerConsumer::condition);
         let bytes_max = OUTBOX_BYTES_MAX.min(self.memory_bytes / 16);
         let has_room = outbox.is_some_and(|outbox| outbox.bytes.outbox < bytes_max);
         if !self.is_stopping {
@@ -268,11 +274,11 @@ impl Connector for Gateway {
         }
 
         if steps.has_left() && !std::mem::replace(&mut self.has_told_shell, true) {
-            worker.send_now(io::Parcel::new(FunctionsLeft));
+            worker.send_now(io::DriverParcel::new(FunctionsLeft));
         }
         let is_away = steps.is_flink_away(now);
         if std::mem::replace(&mut self.is_flink_away, is_away) != is_away {
-            worker.posts().notify(Notice::Functions { are_away: is_away });
+            worker.posts().notify(ConnectorNotice::Functions { are_away: is_away });
         }
 
         self.keep_pair(now, worker);
@@ -281,7 +287,7 @@ impl Connector for Gateway {
     fn handle_outgoing(
         &mut self,
         _: Instant,
-        value: Outgoing<'_>,
+        value: OutgoingValue<'_>,
         _: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         let unfit = || SendError::Unfit("this is not a message for the application on Flink".to_owned());
@@ -318,20 +324,20 @@ impl Connector for Gateway {
         }
         self.steps.cut(frame);
         if let Some(kafka) = &mut self.kafka
-            && self.look != Look::UnderWay
+            && self.look != StartupScan::UnderWay
         {
             kafka.cut(epoch, frame);
         }
     }
 
-    fn condition(&self) -> Condition {
-        let kafka = self.pair().map(Pair::condition).unwrap_or_default();
+    fn condition(&self) -> ConnectorCondition {
+        let kafka = self.pair().map(ProducerConsumer::condition).unwrap_or_default();
         let is_dirty = kafka.is_dirty || self.steps.is_dirty() || !self.discarded.is_empty();
-        Condition { is_dirty, is_away: kafka.is_away && !self.steps.is_outdated(), ..kafka }
+        ConnectorCondition { is_dirty, is_away: kafka.is_away && !self.steps.is_outdated(), ..kafka }
     }
 
     fn unsent(&self) -> u64 {
-        self.kafka.as_ref().map_or(0, Pair::unsent)
+        self.kafka.as_ref().map_or(0, ProducerConsumer::unsent)
     }
 
     /// The gateway's status. It reports no published records, because each record is already counted at its

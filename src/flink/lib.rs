@@ -32,10 +32,10 @@ pub mod topics;
 use std::sync::Arc;
 
 use embassy_time::Instant;
+use fogfun_core::connector::flink_move::GATEWAY;
 use fogfun_core::connector::format::Format;
-use fogfun_core::connector::moving::GATEWAY;
-use fogfun_core::connector::probe::{PeerProbe, Purpose};
-use fogfun_core::connector::{BrokerAddress, Connector, ConnectorConfig, ConnectorRole, Opening};
+use fogfun_core::connector::probe::{PeerProbe, ProbePurpose};
+use fogfun_core::connector::{BrokerAddress, Connector, ConnectorConfig, ConnectorRole, ConnectorStart};
 use fogfun_core::limits::Limit;
 use fogfun_core::remote::config::{EndpointConfig, RetryPolicy};
 use fogfun_core::remote::extension::NamedZone;
@@ -52,13 +52,13 @@ pub struct FlinkConfig {
     pub cluster: Cluster,
     /// The URL at which Flink reaches `serve`.
     pub functions: String,
-    pub outline: Outline,
+    pub outline: ApplicationSummary,
 }
 
 /// What Flink and the gateway must know of the application. It is empty until the module's functions are
 /// bound.
 #[derive(Clone, Debug, Default)]
-pub struct Outline {
+pub struct ApplicationSummary {
     /// A hash of the names of all functions, egresses and operations.
     pub fingerprint: u64,
     /// The function types that the module or the program names.
@@ -73,8 +73,8 @@ pub struct Outline {
 pub struct Deployment {
     /// The name of the job, with which the names of its own topics begin.
     pub name: String,
-    pub outline: Outline,
-    pub edge: Edge,
+    pub outline: ApplicationSummary,
+    pub edge: RecordPath,
     pub endpoints: Vec<Arc<EndpointConfig>>,
     /// How Rust functions are retried.
     pub retry: RetryPolicy,
@@ -90,7 +90,7 @@ pub struct UnfitForFlink {
 }
 
 /// Whether records enter and leave through a FogFun node, or directly through Flink's Kafka connectors.
-pub enum Edge {
+pub enum RecordPath {
     Node(Arc<FlinkConfig>),
     /// Flink runs these ingresses and egresses itself.
     Kafka(Vec<Arc<KafkaConfig>>),
@@ -107,8 +107,8 @@ impl Deployment {
     #[must_use]
     pub fn named(self, name: &str) -> Self {
         let edge = match self.edge {
-            Edge::Node(config) => Edge::Node(Arc::new(config.named(name))),
-            edge @ Edge::Kafka(_) => edge,
+            RecordPath::Node(config) => RecordPath::Node(Arc::new(config.named(name))),
+            edge @ RecordPath::Kafka(_) => edge,
         };
         Self { name: name.to_owned(), edge, ..self }
     }
@@ -118,8 +118,8 @@ impl Deployment {
     /// share that name.
     pub fn own_topic(&self) -> String {
         match &self.edge {
-            Edge::Node(config) => config.topic_out(),
-            Edge::Kafka(_) => format!("{}.dead-letters", self.name),
+            RecordPath::Node(config) => config.topic_out(),
+            RecordPath::Kafka(_) => format!("{}.dead-letters", self.name),
         }
     }
 }
@@ -187,7 +187,7 @@ impl ConnectorConfig for FlinkConfig {
         true
     }
 
-    fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
+    fn open(self: Arc<Self>, now: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
         Box::new(gateway::Gateway::new(now, self, opening))
     }
 
@@ -201,8 +201,8 @@ impl ConnectorConfig for FlinkConfig {
 
     /// The probes with which `fogfun doctor` checks the two Kafka topics, each as if it were an egress's.
     /// Once a move to Flink has begun, the topics keep the job name that the module had then.
-    fn probes(self: Arc<Self>, purpose: Purpose<'_>, seed: u64) -> Vec<Box<dyn PeerProbe>> {
-        let Purpose::Doctor(status) = purpose else { return Vec::new() };
+    fn probes(self: Arc<Self>, purpose: ProbePurpose<'_>, seed: u64) -> Vec<Box<dyn PeerProbe>> {
+        let ProbePurpose::Doctor(status) = purpose else { return Vec::new() };
         let kept = status.flink().filter(|flink| !flink.is_here()).map(|flink| flink.name.as_str());
         let named = self.named(kept.unwrap_or(&self.name));
         let topics = [named.topic_in(), named.topic_out()];

@@ -1,30 +1,35 @@
 //! Parses `fogfun.flink.v1/cluster`: the Kafka settings and the `serve` URL that a move to Flink uses.
 
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_core::connector::moving::PHASE_KEY;
+use fogfun_core::connector::flink_move::PHASE_KEY;
 use fogfun_core::remote::url::Url;
 use fogfun_core::state::key::Key;
-use fogfun_document::error::Report;
-use fogfun_document::fields::{self, Fields};
+use fogfun_document::error::ErrorCollector;
+use fogfun_document::fields::{self, MappingReader};
 use fogfun_document::protocol::Protocol;
-use fogfun_document::settings::Declared;
+use fogfun_document::settings::DeclaredSettings;
 use fogfun_document::yaml::Yaml;
 use fogfun_kafka::reader::cluster;
 use fogfun_kafka::reader::properties::Properties;
 
-use crate::{FlinkConfig, Outline, is_name};
+use crate::{ApplicationSummary, FlinkConfig, is_name};
 
 const KIND: &str = "fogfun.flink.v1/cluster";
 
-pub struct Flink;
+pub struct FlinkProtocol;
 
-impl Protocol for Flink {
+impl Protocol for FlinkProtocol {
     fn kinds(&self) -> &[&'static str] {
         &[KIND]
     }
 
-    fn read(&self, _: &str, spec: &Yaml, report: &mut Report) -> Option<Declared<dyn ConnectorConfig>> {
-        read(spec, report).map(Declared::erase)
+    fn read(
+        &self,
+        _: &str,
+        spec: &Yaml,
+        report: &mut ErrorCollector,
+    ) -> Option<DeclaredSettings<dyn ConnectorConfig>> {
+        read(spec, report).map(DeclaredSettings::erase)
     }
 
     fn owns(&self, key: &Key<'_>) -> bool {
@@ -36,8 +41,8 @@ impl Protocol for Flink {
     }
 }
 
-fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<FlinkConfig>> {
-    let mut fields = Fields::of(spec, "`spec` of `fogfun.flink.v1/cluster`", report)?;
+fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<FlinkConfig>> {
+    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.flink.v1/cluster`", report)?;
     let mut properties = Properties::read(fields.optional("properties"), report);
     let name = fields.required("name", "home").and_then(|node| name(node, report));
     let functions = fields.required("functions", "http://functions:8000").and_then(|node| {
@@ -49,11 +54,12 @@ fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<FlinkConfig>> {
     let cluster = cluster::read(&mut fields, &mut properties, &mut files, report);
     fields.finish(report);
     properties.finish(report);
-    let config = FlinkConfig { name: name?, cluster, functions: functions?, outline: Outline::default() };
-    Some(Declared::new(config, spec, files))
+    let config =
+        FlinkConfig { name: name?, cluster, functions: functions?, outline: ApplicationSummary::default() };
+    Some(DeclaredSettings::new(config, spec, files))
 }
 
-fn name(node: &Yaml, report: &mut Report) -> Option<String> {
+fn name(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
     let name = fields::text(node, report)?;
     if !is_name(name) {
         return report.reject(node.place, "use at most 64 lower-case letters, digits and `-`", None);

@@ -34,7 +34,7 @@ mod remote;
 mod state;
 
 use batch::Batch;
-pub use batch::Next;
+pub use batch::ServerAction;
 use state::State;
 
 /// What `fogfun serve` needs to know about the application's functions.
@@ -49,7 +49,7 @@ pub struct Endpoint {
     functions: Arc<dyn Functions>,
     deployment: Arc<Deployment>,
     helper: Helper,
-    remotes: remote::Remotes,
+    remotes: remote::RemoteFunctions,
     /// The time, address and reason of a request that was refused with 503. Cleared when a request for that
     /// address succeeds.
     refused: Option<(Instant, Address, String)>,
@@ -66,7 +66,7 @@ impl Endpoint {
             functions,
             deployment: Arc::new(deployment),
             helper: Helper::default(),
-            remotes: remote::Remotes::default(),
+            remotes: remote::RemoteFunctions::default(),
             refused: None,
             waiting: Vec::new(),
             events: Vec::new(),
@@ -89,17 +89,17 @@ impl Endpoint {
 
     /// Records the outcome of a request from Flink. Keeps the first address that was refused with 503,
     /// because later refusals may only be a consequence of the first.
-    fn note(&mut self, now: Instant, address: &Address, next: &Next) {
+    fn note(&mut self, now: Instant, address: &Address, next: &ServerAction) {
         match next {
-            Next::Reply(_) => _ = self.refused.take_if(|refused| refused.1 == *address),
-            Next::Unavailable(why) => {
+            ServerAction::Reply(_) => _ = self.refused.take_if(|refused| refused.1 == *address),
+            ServerAction::Unavailable(why) => {
                 self.events.push((AlarmKind::EndpointFailing, EventText::of_address(address, why)));
                 if self.refused.as_ref().is_none_or(|refused| refused.1 == *address) {
                     let why = &why[..why.floor_char_boundary(TROUBLE_BYTES_MAX)];
                     self.refused = Some((now, address.clone(), why.to_owned()));
                 }
             }
-            Next::Call(_) | Next::Wait(_) => {}
+            ServerAction::Call(_) | ServerAction::Wait(_) => {}
         }
     }
 }
@@ -110,7 +110,7 @@ pub struct Exchange<'a> {
     /// When `advance` was first called for this request, and the request's target address.
     begun: Option<Arc<(Instant, Address)>>,
     embedded: Option<State>,
-    remote: Option<remote::Remote>,
+    remote: Option<remote::RemoteExchange>,
 }
 
 impl<'a> Exchange<'a> {
@@ -138,11 +138,16 @@ impl<'a> Exchange<'a> {
 
     /// Processes the request until the caller must make a call, wait, or answer Flink. `outcome` is the
     /// result of the call that the previous `advance` asked for.
-    pub fn advance(&mut self, endpoint: &mut Endpoint, now: Instant, outcome: Option<CallOutcome>) -> Next {
+    pub fn advance(
+        &mut self,
+        endpoint: &mut Endpoint,
+        now: Instant,
+        outcome: Option<CallOutcome>,
+    ) -> ServerAction {
         let begun = Arc::clone(self.begun.get_or_insert_with(|| Arc::new((now, self.batch.address.clone()))));
         self.batch.is_late = now >= begun.0 + Duration::from_secs(endpoint.deployment.call_seconds() / 2);
         let next = self.dispatch(endpoint, now, outcome);
-        if matches!(next, Next::Call(_)) && Arc::weak_count(&begun) == 0 {
+        if matches!(next, ServerAction::Call(_)) && Arc::weak_count(&begun) == 0 {
             endpoint.waiting.retain(|other| other.strong_count() > 0);
             endpoint.waiting.push(Arc::downgrade(&begun));
         }
@@ -153,7 +158,12 @@ impl<'a> Exchange<'a> {
         next
     }
 
-    fn dispatch(&mut self, endpoint: &mut Endpoint, now: Instant, outcome: Option<CallOutcome>) -> Next {
+    fn dispatch(
+        &mut self,
+        endpoint: &mut Endpoint,
+        now: Instant,
+        outcome: Option<CallOutcome>,
+    ) -> ServerAction {
         let batch = &mut self.batch;
         let function_type = match batch.request.target.to_address() {
             Ok(address) => address.function_type().clone(),
@@ -182,7 +192,7 @@ impl<'a> Exchange<'a> {
         };
         match functions.endpoint_of(&function_type) {
             Some(index) => {
-                let remote = self.remote.insert(remote::Remote::new(now, batch, index, state));
+                let remote = self.remote.insert(remote::RemoteExchange::new(now, batch, index, state));
                 remote.advance(now, batch, remotes, functions, outcome)
             }
             None => embedded::advance(self.embedded.insert(state), batch, helper, functions),

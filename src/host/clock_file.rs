@@ -14,7 +14,7 @@ use std::sync::{Mutex, PoisonError};
 
 use embassy_time::Instant;
 use fogfun_disk::files::{private, read_small};
-use fogfun_engine::time::Readings;
+use fogfun_engine::time::ClockReadings;
 use fogfun_process::clock::{Clock, boot_name, proven_wall_ms};
 use fogfun_process::spawn_thread;
 use fogfun_store::sealed_block::{seal, unseal};
@@ -29,7 +29,7 @@ struct SavedClock {
     boot: Option<String>,
     #[n(2)]
     clock: Clock,
-    /// See [`Readings::awaited`].
+    /// See [`ClockReadings::awaited`].
     #[n(3)]
     awaited: Option<(u64, u64)>,
     #[cbor(n(4), default)]
@@ -50,11 +50,11 @@ impl SavedClock {
 
 /// Reads the saved runtime time from the clock file. Returns no readings if the file is missing, damaged, or
 /// belongs to another node than `identity`.
-pub fn read(data: &Path, identity: u64) -> Readings {
+pub fn read(data: &Path, identity: u64) -> ClockReadings {
     let Some(saved) = SavedClock::load(data).filter(|saved| saved.identity == identity) else {
-        return Readings::default();
+        return ClockReadings::default();
     };
-    Readings {
+    ClockReadings {
         continued: saved.now(),
         reached_ms: saved.clock.started().as_millis(),
         wall_ms: None,
@@ -93,13 +93,13 @@ pub fn note_stop(data: &Path) {
 
 /// Keeps a standby's clock file in step with the leader's runtime time, because any board may become the
 /// leader after all boards restart.
-pub struct Follower {
+pub struct ClockFileUpdater {
     data: PathBuf,
     saved: Mutex<Option<Clock>>,
     has_seen_synchronised: AtomicBool,
 }
 
-impl Follower {
+impl ClockFileUpdater {
     pub fn new(data: &Path) -> Self {
         Self { data: data.to_owned(), saved: Mutex::default(), has_seen_synchronised: AtomicBool::new(false) }
     }

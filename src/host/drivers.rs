@@ -1,7 +1,7 @@
 //! The list of drivers, each of which owns the sockets of one kind of ingress or egress. A connector that
 //! opens its sockets through the worker, as Kafka's do, needs none.
 
-use fogfun_core::connector::probe::Verdict;
+use fogfun_core::connector::probe::ProbeVerdict;
 use fogfun_module::Specification;
 
 use crate::connections::driver::{ConnectorDriver, DriverStart};
@@ -9,7 +9,7 @@ use crate::connections::driver::{ConnectorDriver, DriverStart};
 pub struct Driver {
     pub start: fn(&DriverStart<'_>) -> Box<dyn ConnectorDriver>,
     /// For `doctor`: tests the connections to the servers that this driver's connectors use.
-    pub examine: Option<fn(&Specification) -> Vec<Verdict>>,
+    pub examine: Option<fn(&Specification) -> Vec<ProbeVerdict>>,
 }
 
 pub const DRIVERS: &[Driver] = &[

@@ -7,7 +7,7 @@ use fogfun_cluster::MemberOutput;
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminAnswer, AdminRequest, AlarmKind, EventText};
 use fogfun_core::compute::message::Outcome;
-use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, Parcel};
+use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, DriverParcel};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_engine::Delivery;
 use fogfun_process::inbox::Inbox;
@@ -44,13 +44,13 @@ pub enum Event {
     Parcel {
         connector: ConnectorIndex,
         group: KeyGroup,
-        parcel: Parcel,
+        parcel: DriverParcel,
     },
     /// A value that a driver sends to a connector on worker 0. It is delivered only after a majority of the
     /// boards has confirmed that this board still leads.
     Confirm {
         connector: ConnectorIndex,
-        parcel: Parcel,
+        parcel: DriverParcel,
     },
     /// A driver has finished with a client. Sent only while the node is stopping.
     Served,
@@ -79,14 +79,14 @@ pub enum Event {
 
 /// The inboxes of a node's threads.
 #[derive(Debug, Clone)]
-pub struct Paths {
+pub struct Inboxes {
     /// The inbox of thread 0.
     pub main: Arc<Inbox<Event>>,
     /// The inboxes of workers 1 and above.
     pub workers: Vec<Arc<Inbox<WorkerInput>>>,
 }
 
-impl Paths {
+impl Inboxes {
     pub fn new(workers: usize) -> Self {
         Self { main: Arc::default(), workers: (1..workers).map(|_| Arc::default()).collect() }
     }

@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use fogfun_disk::files::{self, OwnerError, PathError, become_owner, create_directory};
-use fogfun_module::users::{InvalidLogin, InvalidUsers, SALT_BYTES, Strength, Users};
+use fogfun_module::users::{InvalidLogin, InvalidUsers, PasswordStrength, SALT_BYTES, Users};
 
 /// The name of the live page's password file in the data directory.
 pub(crate) const USERS_FILE: &str = "users";
@@ -19,7 +19,7 @@ pub fn users_file(data: &Path) -> Result<PathBuf, OwnerError> {
 }
 
 /// Adds a user or changes a password. A running node sees the change at once.
-pub fn set(path: &Path, name: &str, password: &str, strength: Strength) -> Result<(), UsersError> {
+pub fn set(path: &Path, name: &str, password: &str, strength: PasswordStrength) -> Result<(), UsersError> {
     let salt = random()?;
     change(path, &mut |users| {
         users.set(name, password, strength, salt)?;
@@ -98,9 +98,9 @@ mod tests {
     fn a_symbolic_link_stays_and_its_target_changes() {
         let directory = tempfile::tempdir().unwrap();
         let [target, link] = ["target", "link"].map(|name| directory.path().join(name));
-        set(&target, "ada", "one", Strength::Random).unwrap();
+        set(&target, "ada", "one", PasswordStrength::Random).unwrap();
         std::os::unix::fs::symlink("target", &link).unwrap();
-        set(&link, "bob", "two", Strength::Random).unwrap();
+        set(&link, "bob", "two", PasswordStrength::Random).unwrap();
         assert!(link.is_symlink() && read(&target).unwrap().verified("bob", "two"));
     }
 }

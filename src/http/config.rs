@@ -32,7 +32,7 @@ pub enum HttpRole {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpIngress {
-    pub dialect: Dialect,
+    pub dialect: RequestFormat,
     /// The prefix before `/<namespace>/<name>/<id>`: empty, or with a leading and no trailing slash.
     pub path: String,
     pub targets: Targets,
@@ -67,7 +67,7 @@ impl HttpIngress {
 
 /// The request format of an ingress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dialect {
+pub enum RequestFormat {
     /// `POST`, and `GET` if allowed; the content type is the value's type.
     Fogfun,
     /// StateFun's playground: any method. `application/vnd.<typename>` is the value's type; the default is a

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use embassy_time::Instant;
 use fogfun_core::admin::{ConnectorStatus, flow_keys};
 use fogfun_core::connector::id::RepeatKey;
-use fogfun_core::connector::io::Parcel;
+use fogfun_core::connector::io::DriverParcel;
 use fogfun_core::connector::{
-    Connector, ConnectorConfig, ConnectorRole, Decoded, Opening, Outgoing, Residence, SendError, StandIn,
-    Taken, WorkerApi,
+    Connector, ConnectorConfig, ConnectorPlacement, ConnectorRole, ConnectorStart, DecodedRecord,
+    OfferOutcome, OutgoingValue, SendError, StandIn, WorkerApi,
 };
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::message::Headers;
@@ -21,7 +21,8 @@ use fogfun_core::value::{Address, TypeName, TypedValue};
 
 use super::config::{HttpConfig, HttpIngress, HttpRole, Targets};
 
-/// The HTTP server's request to a worker to accept a client's record. [`Committed::Taken`] answers it once.
+/// The HTTP server's request to a worker to accept a client's record. [`CommitNotice::Taken`] answers it
+/// once.
 #[derive(Debug)]
 pub struct Take {
     pub request: u64,
@@ -41,10 +42,10 @@ pub struct TakenRecord {
 
 /// A message from the worker to the HTTP server, which is sent only after the commit.
 #[derive(Debug)]
-pub enum Committed {
+pub enum CommitNotice {
     Taken {
         request: u64,
-        taken: Taken,
+        taken: OfferOutcome,
     },
     /// A record for the playground's egress, which the server queues until a client fetches it.
     Fetchable(TypedValue),
@@ -63,12 +64,12 @@ impl ConnectorConfig for HttpConfig {
         format!("port {}", self.listen.port())
     }
 
-    fn open(self: Arc<Self>, _: Instant, _: Opening<'_>) -> Box<dyn Connector> {
+    fn open(self: Arc<Self>, _: Instant, _: ConnectorStart<'_>) -> Box<dyn Connector> {
         Box::new(HttpConnector)
     }
 
-    fn residence(&self) -> Residence {
-        Residence::EveryWorker
+    fn residence(&self) -> ConnectorPlacement {
+        ConnectorPlacement::EveryWorker
     }
 
     fn targets(&self) -> Vec<ServedTypes> {
@@ -98,24 +99,24 @@ impl ConnectorConfig for HttpConfig {
 struct HttpConnector;
 
 impl Connector for HttpConnector {
-    fn handle_parcel(&mut self, parcel: &Parcel, worker: &mut dyn WorkerApi) {
+    fn handle_parcel(&mut self, parcel: &DriverParcel, worker: &mut dyn WorkerApi) {
         let Some(Take { request, record }) = parcel.get() else { unreachable!("the server sends only this") };
         let TakenRecord { target, value, headers, idempotency, reply_to } = record.clone();
         let scope = || [SCOPE_PREFIX, target.function_type().as_str().as_bytes()].concat();
         let repeat_key = idempotency.map(|(id, remembered)| RepeatKey { scope: scope(), id, remembered });
         let targets = std::slice::from_ref(target.function_type());
         let id = Some(target.id().into());
-        let taken = worker.offer(Decoded { targets, id, value, headers, repeat_key, reply_to });
-        worker.send_after_commit(Parcel::new(Committed::Taken { request: *request, taken }));
+        let taken = worker.offer(DecodedRecord { targets, id, value, headers, repeat_key, reply_to });
+        worker.send_after_commit(DriverParcel::new(CommitNotice::Taken { request: *request, taken }));
     }
 
     fn handle_outgoing(
         &mut self,
         _: Instant,
-        value: Outgoing<'_>,
+        value: OutgoingValue<'_>,
         worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
-        worker.send_after_commit(Parcel::new(Committed::Fetchable(value.envelope.value.clone())));
+        worker.send_after_commit(DriverParcel::new(CommitNotice::Fetchable(value.envelope.value.clone())));
         Ok(())
     }
 

@@ -4,9 +4,9 @@ mod egress;
 mod ports;
 
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_document::error::Report;
+use fogfun_document::error::ErrorCollector;
 use fogfun_document::protocol::Protocol;
-use fogfun_document::settings::Declared;
+use fogfun_document::settings::DeclaredSettings;
 use fogfun_document::yaml::Yaml;
 
 const INGRESS: &str = "fogfun.http.v1/ingress";
@@ -14,19 +14,24 @@ const EGRESS: &str = "fogfun.http.v1/egress";
 const PLAYGROUND_INGRESS: &str = "io.statefun.playground.v1/ingress";
 const PLAYGROUND_EGRESS: &str = "io.statefun.playground.v1/egress";
 
-pub struct Http;
+pub struct HttpProtocol;
 
-impl Protocol for Http {
+impl Protocol for HttpProtocol {
     fn kinds(&self) -> &[&'static str] {
         &[INGRESS, EGRESS, PLAYGROUND_INGRESS, PLAYGROUND_EGRESS]
     }
 
-    fn read(&self, kind: &str, spec: &Yaml, report: &mut Report) -> Option<Declared<dyn ConnectorConfig>> {
+    fn read(
+        &self,
+        kind: &str,
+        spec: &Yaml,
+        report: &mut ErrorCollector,
+    ) -> Option<DeclaredSettings<dyn ConnectorConfig>> {
         match kind {
-            INGRESS => ports::read_ingress(spec, report).map(Declared::erase),
-            EGRESS => egress::read(spec, report).map(Declared::erase),
-            PLAYGROUND_INGRESS => ports::read_playground_ingress(spec, report).map(Declared::erase),
-            _ => ports::read_playground_egress(spec, report).map(Declared::erase),
+            INGRESS => ports::read_ingress(spec, report).map(DeclaredSettings::erase),
+            EGRESS => egress::read(spec, report).map(DeclaredSettings::erase),
+            PLAYGROUND_INGRESS => ports::read_playground_ingress(spec, report).map(DeclaredSettings::erase),
+            _ => ports::read_playground_egress(spec, report).map(DeclaredSettings::erase),
         }
     }
 }

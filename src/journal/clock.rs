@@ -10,29 +10,29 @@ const SETTLED_MS: u64 = 6 * 3600 * 1000;
 
 /// One reading of the wall clock and the boot clock, taken together.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Now {
+pub(super) struct ClockReading {
     pub(super) unix_ms: u64,
     pub(super) boot_ms: u64,
 }
 
 pub(super) struct StepWatch {
-    last: Now,
+    last: ClockReading,
     steady_since_boot_ms: u64,
 }
 
-impl Now {
+impl ClockReading {
     pub(super) fn read() -> Self {
         Self { unix_ms: wall_ms(), boot_ms: boot_micros() / 1000 }
     }
 }
 
 impl StepWatch {
-    pub(super) fn new(now: Now) -> Self {
+    pub(super) fn new(now: ClockReading) -> Self {
         Self { last: now, steady_since_boot_ms: now.boot_ms }
     }
 
     /// If the clock was set since the last reading, returns the time that it would show otherwise.
-    pub(super) fn note(&mut self, now: Now) -> Option<u64> {
+    pub(super) fn note(&mut self, now: ClockReading) -> Option<u64> {
         let expected_ms = self.last.unix_ms + now.boot_ms.saturating_sub(self.last.boot_ms);
         self.last = now;
         if expected_ms.abs_diff(now.unix_ms) < STEP_MS_MIN {

@@ -14,8 +14,8 @@ use fogfun_process::clock::wall_ms;
 
 use super::block::{Block, Header};
 use super::files::{File, Files};
-use super::recording::{Recording, Saver};
-use super::timeline::{Section, Timeline};
+use super::recording::{Recording, RecordingWriter};
+use super::timeline::{ContinuousSection, Timeline};
 
 pub struct Excerpt {
     /// The period that the excerpt covers, in Unix milliseconds. The end is earlier than the start if the
@@ -26,7 +26,7 @@ pub struct Excerpt {
     /// Whether the journal ends within the requested time span, and not with a clean stop of the node.
     pub is_open_ended: bool,
     files: Vec<File>,
-    sections: Vec<Section>,
+    sections: Vec<ContinuousSection>,
     /// The first section's blocks before this time are left out.
     from_unix_ms: u64,
     /// The header of the first block after the excerpt. Its number shows whether blocks are missing at the
@@ -91,7 +91,7 @@ impl Excerpt {
     /// Writes the excerpt as a recording file (`replay --save`). Holds only one journal file in memory at a
     /// time.
     pub fn save(&self, to: &mut dyn Write) -> io::Result<()> {
-        let mut saver = Saver::begin(&self.span, to)?;
+        let mut saver = RecordingWriter::begin(&self.span, to)?;
         self.visit(&mut |block| saver.add(block))?;
         saver.end()
     }
@@ -128,7 +128,7 @@ impl Excerpt {
 /// Finds the point that lies `SEGMENT_MS` of the node's uptime before `start`, a time in the last section. A
 /// replay needs the state snapshots (baselines) from there on. Returns the section's position, and the time
 /// in that section.
-fn segment_before(sections: &[Section], start: u64) -> (usize, u64) {
+fn segment_before(sections: &[ContinuousSection], start: u64) -> (usize, u64) {
     let mut missing_ms = SEGMENT_MS;
     for (position, section) in sections.iter().enumerate().rev() {
         let end = if position + 1 == sections.len() { start } else { section.last.until_unix_ms };

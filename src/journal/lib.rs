@@ -46,7 +46,7 @@ use fogfun_worker::io::JournalEntries;
 use smol::channel::Sender;
 
 use self::block::Block;
-use self::clock::Now;
+use self::clock::ClockReading;
 use self::files::Files;
 use self::search::Search;
 use self::timeline::Timeline;
@@ -86,7 +86,7 @@ impl Journal {
         Self(Arc::new(Shared {
             data: data.to_owned(),
             renames,
-            writer: Writer::new(Files::of(data), bytes_max, Box::new(Now::read)),
+            writer: Writer::new(Files::of(data), bytes_max, Box::new(ClockReading::read)),
             has_thread: OnceLock::new(),
             timeline: Mutex::default(),
             searches: Arc::default(),

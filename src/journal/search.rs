@@ -14,7 +14,7 @@ use super::files::File;
 use super::gaps::Gaps;
 use super::series::Chart;
 use super::shown_call::{CallFormatter, has_text, searched};
-use super::timeline::{IN_MEMORY, Section, Timeline, WantedTimes};
+use super::timeline::{ContinuousSection, IN_MEMORY, Timeline, WantedTimes};
 
 /// The most calls in one reply to `why`. With [`VALUE_BYTES_MAX`], this bounds the time that the node's main
 /// loop needs to encode the reply.
@@ -38,7 +38,7 @@ pub(super) struct Search {
     /// The time, on the node's monotonic clock, of the newest call that did not fit into the reply.
     left_out_ms: Option<u64>,
     /// The messages whose sending call the search is still looking for, the newest first.
-    clues: Vec<Clue>,
+    clues: Vec<UntracedMessage>,
     /// The header and the wanted times of the block that was read last. The search reads backwards, so that
     /// block is later than the current one.
     later: Option<(Header, WantedTimes)>,
@@ -47,7 +47,7 @@ pub(super) struct Search {
 }
 
 /// A message for which the search has not yet found the call that sent it.
-struct Clue {
+struct UntracedMessage {
     sender: Address,
     target: Address,
     value: TypedValue,
@@ -194,7 +194,7 @@ impl Search {
 
     /// Searches the blocks of one file, newest first. `sections` says which times are wanted; `None` means
     /// all.
-    fn read_file(&mut self, blocks: &[Block], sections: Option<&[Section]>) {
+    fn read_file(&mut self, blocks: &[Block], sections: Option<&[ContinuousSection]>) {
         for (position, block) in blocks.iter().enumerate().rev() {
             if !(self.wants_calls() || self.looks_back()) {
                 return;
@@ -346,7 +346,7 @@ impl Search {
             return;
         }
         // All attempts at a message have the same cause.
-        let is_same = |clue: &&mut Clue| {
+        let is_same = |clue: &&mut UntracedMessage| {
             clue.target == call.address && clue.sender == sender && clue.value == message.value
         };
         if matches!(call.outcome, Outcome::Failed(_))
@@ -354,7 +354,7 @@ impl Search {
         {
             return clue.calls.extend(calls);
         }
-        self.clues.push(Clue {
+        self.clues.push(UntracedMessage {
             sender,
             target: call.address.clone(),
             value: message.value.clone(),
@@ -365,7 +365,7 @@ impl Search {
     }
 }
 
-impl Clue {
+impl UntracedMessage {
     fn is(&self, entry: &Entry, call: &Call, sent: &SentMessage) -> bool {
         self.sender == call.address
             && self.target == sent.target

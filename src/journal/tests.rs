@@ -82,29 +82,29 @@ fn append(files: &Files, block: &Block, now_ms: u64) {
 /// A data directory, and the clocks of its board.
 struct Data {
     directory: TempDir,
-    now: Arc<Mutex<Now>>,
+    now: Arc<Mutex<ClockReading>>,
 }
 
 impl Data {
     fn new() -> Self {
-        Self { directory: tempfile::tempdir().unwrap(), now: Arc::new(Mutex::new(Now::read())) }
+        Self { directory: tempfile::tempdir().unwrap(), now: Arc::new(Mutex::new(ClockReading::read())) }
     }
 
     fn path(&self) -> &Path {
         self.directory.path()
     }
 
-    fn now(&self) -> Now {
+    fn now(&self) -> ClockReading {
         *self.now.lock().unwrap()
     }
 
-    fn set_now(&self, now: Now) {
+    fn set_now(&self, now: ClockReading) {
         *self.now.lock().unwrap() = now;
     }
 
     fn pass(&self, ms: u64) {
-        let Now { unix_ms, boot_ms } = self.now();
-        self.set_now(Now { unix_ms: unix_ms + ms, boot_ms: boot_ms + ms });
+        let ClockReading { unix_ms, boot_ms } = self.now();
+        self.set_now(ClockReading { unix_ms: unix_ms + ms, boot_ms: boot_ms + ms });
     }
 }
 
@@ -121,7 +121,7 @@ fn entries(bytes: Vec<u8>) -> JournalEntries {
 
 /// Gives entries the present times. The boot clock stands for the runtime time.
 fn at_present(data: &Data, bytes: &[u8]) -> JournalEntries {
-    let Now { unix_ms, boot_ms } = data.now();
+    let ClockReading { unix_ms, boot_ms } = data.now();
     let mut present = Vec::new();
     for entry in Entry::decode_all(bytes).unwrap() {
         Entry { runtime_us: boot_ms * 1000, unix_ms, ..entry }.append_to(&mut present);
@@ -160,7 +160,7 @@ fn search_for(id: &str, data: &Data, writer: Option<&Writer>, query: CallQuery) 
     let unwritten = writer.map(Writer::unwritten).unwrap_or_default();
     let in_memory = unwritten.into_iter().map(Arc::unwrap_or_clone).collect();
     let files = Files::of(data.path()).list().unwrap_or_default();
-    let Now { unix_ms, boot_ms } = data.now();
+    let ClockReading { unix_ms, boot_ms } = data.now();
     let found = IdCalls { now_ms: boot_ms, ..IdCalls::default() };
     let search = Search::new(Some("a/f".into()), Some(id.into()), query, found, unix_ms);
     search.run(in_memory, &files, &mut Timeline::default(), &|| false)
@@ -408,7 +408,7 @@ fn a_state_has_expired_unless_a_call_has_renewed_it() {
         reading(4),
         set(5, "once", None),
     ]);
-    data.set_now(Now { unix_ms: 6_000, boot_ms: 6_000 });
+    data.set_now(ClockReading { unix_ms: 6_000, boot_ms: 6_000 });
     let expired = |since_unix_ms| {
         let found = search(&data, None, CallQuery { since_unix_ms, ..CallQuery::default() });
         found.expired.iter().map(|it| format!("{} {}", it.name, it.unix_ms)).collect::<Vec<_>>()

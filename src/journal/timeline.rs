@@ -27,11 +27,11 @@ const PERIODS_MAX: usize = 20;
 /// unchanged files are cached for the next search.
 #[derive(Default)]
 pub(super) struct Timeline {
-    pub(super) sections: Vec<Section>,
+    pub(super) sections: Vec<ContinuousSection>,
 }
 
 #[derive(Clone)]
-pub(super) struct Section {
+pub(super) struct ContinuousSection {
     pub(super) file: u64,
     /// The size and the date of the file, which tell whether it has changed.
     version: [u64; 2],
@@ -74,7 +74,7 @@ impl Timeline {
                     section.times =
                         *times.start().min(section.times.start())..=*times.end().max(section.times.end());
                 }
-                _ => self.sections.push(Section {
+                _ => self.sections.push(ContinuousSection {
                     file,
                     version,
                     blocks: position..=position,
@@ -87,8 +87,8 @@ impl Timeline {
         }
     }
 
-    /// Computes which recorded times of each section are [wanted](Section::wanted) for the queried period,
-    /// allowing for jumps of the wall clock.
+    /// Computes which recorded times of each section are [wanted](ContinuousSection::wanted) for the queried
+    /// period, allowing for jumps of the wall clock.
     pub(super) fn select(&mut self, since_unix_ms: Option<u64>, until_unix_ms: Option<u64>, now_ms: u64) {
         let since = since_unix_ms.unwrap_or(0);
         let until = until_unix_ms.unwrap_or(u64::MAX);
@@ -128,7 +128,7 @@ impl Timeline {
         }
     }
 
-    pub(super) fn of_file(&self, file: u64) -> &[Section] {
+    pub(super) fn of_file(&self, file: u64) -> &[ContinuousSection] {
         within(&self.sections, file)
     }
 
@@ -136,7 +136,7 @@ impl Timeline {
     pub(super) fn periods(&self) -> Vec<Period> {
         let mut periods = Vec::<Period>::new();
         let mut later_run = None;
-        for Section { first, last, .. } in self.sections.iter().rev() {
+        for ContinuousSection { first, last, .. } in self.sections.iter().rev() {
             let is_same_run = later_run.replace(first.run) == Some(last.run);
             let has_room = periods.len() < PERIODS_MAX;
             match periods.last_mut() {
@@ -156,12 +156,12 @@ impl Timeline {
     }
 }
 
-fn within(sections: &[Section], file: u64) -> &[Section] {
+fn within(sections: &[ContinuousSection], file: u64) -> &[ContinuousSection] {
     let rest = &sections[sections.partition_point(|section| section.file < file)..];
     &rest[..rest.partition_point(|section| section.file == file)]
 }
 
-impl Section {
+impl ContinuousSection {
     /// The range of this section's recorded times that fall into the queried period; `None` if none do.
     pub(super) fn overlap(&self) -> Option<RangeInclusive<u64>> {
         let mut overlapping = self.wanted.0.iter().filter(|range| overlap(range, &self.times));

@@ -21,7 +21,7 @@ use fogfun_worker::io::JournalEntries;
 
 use super::block::{BLOCK_BYTES, Block, Header};
 use super::budget::Budget;
-use super::clock::{Now, StepWatch};
+use super::clock::{ClockReading, StepWatch};
 use super::files::{File, Files, NotStored};
 
 /// The longest time that a block stays in memory; a crash loses its calls. Each write costs an SD card about
@@ -51,7 +51,7 @@ pub(super) struct Writer {
     pub(super) jobs: Inbox<(Job, Reply)>,
 }
 
-pub(super) type Clock = Box<dyn Fn() -> Now + Send + Sync>;
+pub(super) type Clock = Box<dyn Fn() -> ClockReading + Send + Sync>;
 pub(super) type Reply = Box<dyn FnOnce(AdminReply) + Send>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -238,7 +238,7 @@ impl Writer {
     }
 
     /// Locks the buffer and reads the clock. If the clock was set, the open block ends first.
-    fn buffer(&self) -> (MutexGuard<'_, Buffer>, Now) {
+    fn buffer(&self) -> (MutexGuard<'_, Buffer>, ClockReading) {
         let mut buffer = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
         let now = (self.clock)();
         if let Some(former_unix_ms) = buffer.steps.note(now) {

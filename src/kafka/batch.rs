@@ -19,7 +19,7 @@ mod compression;
 use compression::inflate;
 
 /// The records of one partition in a broker's answer.
-pub struct Fetched {
+pub struct FetchedRecords {
     batches: Bytes,
     /// The producer id and first offset of each aborted transaction whose end marker has not been read yet.
     /// Their records are skipped.
@@ -58,7 +58,7 @@ pub enum BatchError {
     TooLarge(usize),
 }
 
-impl Fetched {
+impl FetchedRecords {
     pub fn new(batches: Bytes, aborted: Vec<(i64, i64)>) -> Self {
         Self {
             bytes: (batches.len() + size_of_val(&aborted[..]), 0),
@@ -133,7 +133,7 @@ pub struct Batch {
     pub first: i64,
     /// The offset after its last record.
     pub end: i64,
-    pub stamp: Stamp,
+    pub stamp: ProducerStamp,
     leader_epoch: i32,
     attributes: u16,
     first_time_ms: i64,
@@ -143,7 +143,7 @@ pub struct Batch {
 
 /// The fields by which a broker recognises a repeated batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stamp {
+pub struct ProducerStamp {
     pub producer: i64,
     pub epoch: i16,
     pub sequence: i32,
@@ -175,7 +175,8 @@ impl Batch {
         let last = body.get_u32();
         let first_time_ms = body.get_i64();
         let latest_time_ms = body.get_i64();
-        let stamp = Stamp { producer: body.get_i64(), epoch: body.get_i16(), sequence: body.get_i32() };
+        let stamp =
+            ProducerStamp { producer: body.get_i64(), epoch: body.get_i16(), sequence: body.get_i32() };
         if !is_sound {
             return Err(BatchError::Malformed);
         }
@@ -271,7 +272,7 @@ impl Writer {
 
     /// Encodes the collected records as one batch. All get the Unix time `time_ms`, or no timestamp if that
     /// is -1.
-    pub fn finish(&self, stamp: Stamp, time_ms: i64, attributes: u16) -> Vec<u8> {
+    pub fn finish(&self, stamp: ProducerStamp, time_ms: i64, attributes: u16) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD_BYTES + self.records.len());
         let length = u32::try_from(HEAD_BYTES - 12 + self.records.len()).unwrap_or(u32::MAX);
         out.put_i64(0);

@@ -15,10 +15,13 @@ use fogfun_core::connector::WorkerApi;
 use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
 use smol_str::SmolStr;
 
-use super::channel::{BrokerChannel, Outcome, Sockets};
+use super::channel::{BrokerChannel, RequestOutcome, Sockets};
 use super::config::{BrokerAddress, KafkaConfig, Role};
-use super::quota::Quota;
-use super::wire::{Action, Part, Request, Response, Rights, TopicMetadata, TopicPartition, code, describe};
+use super::quota::ThrottledPeriod;
+use super::wire::{
+    Action, AuthorizedOperations, PartitionEntry, Request, Response, TopicMetadata, TopicPartition, code,
+    describe,
+};
 
 pub(super) struct Brokers {
     pub(super) sockets: Sockets,
@@ -40,7 +43,7 @@ pub(super) struct Brokers {
     /// The end of the pause after a request for a producer id or the coordinator was refused.
     paused_until: Option<Instant>,
     /// Set while a broker throttles this connector because it exceeds a Kafka quota.
-    pub(super) quota: Option<Quota>,
+    pub(super) quota: Option<ThrottledPeriod>,
     /// Why the last connection to a broker failed. Cleared when metadata arrives.
     failure: Option<String>,
     /// Whether Kafka was last reported to the node's runtime as reachable, which means without a
@@ -58,14 +61,14 @@ pub(super) enum Answer {
     Metadata,
     ProducerId(i64, i16),
     /// The user's rights on the consumer group.
-    GroupRights(Rights),
+    GroupRights(AuthorizedOperations),
     /// The error code and the response for a request to create or describe a topic.
     Topic(i16, Option<Response>),
     /// A broker's answer for one partition. `asked` is the offset or time that the request specified.
     Part {
         action: Action,
         asked: i64,
-        part: Part,
+        part: PartitionEntry,
     },
 }
 
@@ -249,7 +252,13 @@ impl Brokers {
     }
 
     /// Sends a request about partitions to an idle broker, unless `parts` is empty.
-    pub(super) fn ask_about(&mut self, now: Instant, id: i32, action: Action, mut parts: Vec<Part>) {
+    pub(super) fn ask_about(
+        &mut self,
+        now: Instant,
+        id: i32,
+        action: Action,
+        mut parts: Vec<PartitionEntry>,
+    ) {
         for part in &mut parts {
             part.leader_epoch = self.leader(&part.of).map_or(-1, |(_, epoch)| epoch);
             part.topic_id = self.topics.get(&part.of.topic).map_or(0, |topic| topic.id);
@@ -261,8 +270,8 @@ impl Brokers {
 
     /// Handles a partition's error, so that its request is retried. Unless the error is a throttle or a lost
     /// connection, reports it and forgets the partition's leader until new metadata arrives.
-    pub(super) fn retry(&mut self, now: Instant, part: &Part) {
-        let Part { of, error, .. } = part;
+    pub(super) fn retry(&mut self, now: Instant, part: &PartitionEntry) {
+        let PartitionEntry { of, error, .. } = part;
         // A throttled request needs no new metadata: the connection waits until the quota allows the next
         // request.
         if *error == code::THROTTLED {
@@ -345,7 +354,7 @@ impl Brokers {
     pub(super) fn status(&self, general: ConnectorStatus) -> ConnectorStatus {
         let failure = self.failure();
         let silent_since = self.channels.range(0..).filter_map(|(_, channel)| channel.silent_since()).min();
-        let quota = self.quota.as_ref().filter(|quota| quota.is_tight()).map(Quota::problem);
+        let quota = self.quota.as_ref().filter(|quota| quota.is_tight()).map(ThrottledPeriod::problem);
         ConnectorStatus {
             silent_since_ms: if failure.is_none() {
                 silent_since.map(|since| since.as_millis())
@@ -384,7 +393,7 @@ impl Brokers {
     fn note_throttle(&mut self, now: Instant, id: i32) {
         let Some(end) = self.channels.get(&id).and_then(|channel| channel.throttled_until) else { return };
         let is_first = self.quota.is_none();
-        let quota = self.quota.get_or_insert_with(|| Quota::new(now));
+        let quota = self.quota.get_or_insert_with(|| ThrottledPeriod::new(now));
         quota.extend(now, end);
         if is_first {
             self.events.push((AlarmKind::KafkaQuota, quota.problem().text));
@@ -467,16 +476,20 @@ impl Brokers {
         }
     }
 
-    fn on_outcome(&mut self, now: Instant, (request, error, response): Outcome) {
+    fn on_outcome(&mut self, now: Instant, (request, error, response): RequestOutcome) {
         match (request, response) {
             (Request::Partitions(action, asked), response) => {
                 let mut parts = if let Some(Response::Parts(parts)) = response { parts } else { Vec::new() };
                 for asked in asked {
                     let found =
                         if error == 0 { parts.iter().position(|part| part.answers(&asked)) } else { None };
-                    let Part { of, offset, .. } = asked;
-                    let missing = Part { error: if error == 0 { -1 } else { error }, ..Part::default() };
-                    let part = Part { of, ..found.map_or(missing, |index| parts.swap_remove(index)) };
+                    let PartitionEntry { of, offset, .. } = asked;
+                    let missing = PartitionEntry {
+                        error: if error == 0 { -1 } else { error },
+                        ..PartitionEntry::default()
+                    };
+                    let part =
+                        PartitionEntry { of, ..found.map_or(missing, |index| parts.swap_remove(index)) };
                     self.answers.push_back(Answer::Part { action: action.clone(), asked: offset, part });
                 }
             }

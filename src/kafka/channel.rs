@@ -64,7 +64,7 @@ pub(super) struct Sockets {
 }
 
 /// A request, the error code of its answer, and the answer if one has arrived.
-pub(super) type Outcome = (Request, i16, Option<Response>);
+pub(super) type RequestOutcome = (Request, i16, Option<Response>);
 
 impl BrokerChannel {
     pub(super) fn new(address: BrokerAddress) -> Self {
@@ -236,7 +236,7 @@ impl BrokerChannel {
         now: Instant,
         bytes: &[u8],
         sockets: &mut Sockets,
-    ) -> Result<Option<Outcome>, String> {
+    ) -> Result<Option<RequestOutcome>, String> {
         let State::Open(connection) = &mut self.state else { return Ok(None) };
         let asked = connection.asked.as_mut().ok_or(NOT_KAFKA)?;
         asked.silent_since = now;
@@ -398,7 +398,7 @@ mod tests {
         at_secs: u64,
         words: &[u16],
         sockets: &mut Sockets,
-    ) -> Option<Outcome> {
+    ) -> Option<RequestOutcome> {
         let head =
             [0, 4 + 2 * words.len() as u64, 0, channel.connection().unwrap().correlation.try_into().unwrap()];
         let all = head.iter().map(|word| u16::try_from(*word).unwrap()).chain(words.iter().copied());

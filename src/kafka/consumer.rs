@@ -14,20 +14,20 @@ use std::collections::{BTreeMap, VecDeque};
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ConnectorProblem, ConnectorStatus, WorkerStatus};
-use fogfun_core::connector::io::{ConnectorInput, Intake, Notice};
-use fogfun_core::connector::{Condition, Connector, MemoryUse, StoredEntries, WorkerApi};
+use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, IntakeState};
+use fogfun_core::connector::{Connector, ConnectorCondition, MemoryUse, StoredEntries, WorkerApi};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::value::{Envelope, encode};
 use fogfun_core::value::TypeName;
 use smol_str::SmolStr;
 
-use super::batch::{BatchError, Fetched, Record};
+use super::batch::{BatchError, FetchedRecords, Record};
 use super::brokers::{Answer, Brokers};
 use super::config::{EARLIEST, Ingress, LATEST, Start, Topic};
 use super::offsets::describe_gap;
 use super::values::{Witness, partition_key, position_of, topic_number};
-use super::wire::{Action, Part, TopicPartition, code};
+use super::wire::{Action, PartitionEntry, TopicPartition, code};
 
 mod identity;
 mod lag;
@@ -39,14 +39,14 @@ mod skip;
 #[cfg(test)]
 mod tests;
 
-use identity::Identity;
+use identity::TopicIdentity;
 use lag::{Backlog, MEASURE_EVERY};
-use pace::{Pace, Turns};
-use partition::{End, Partition, Seek};
+use pace::{IngressThrottle, TopicTurns};
+use partition::{EndOffsetKind, Partition, Seek};
 
 /// Where and how a record was read.
 #[derive(Clone, Copy)]
-pub(super) struct Origin {
+pub(super) struct RecordOrigin {
     partition: i32,
     pub(super) is_transactional: bool,
     /// Whether the record was already in its partition at the first fetch after the node's start.
@@ -55,7 +55,7 @@ pub(super) struct Origin {
 
 /// A callback that consumes one fetched record, given its topic and origin. Returns about how many bytes of
 /// memory the record now uses.
-type Take<'a> = dyn FnMut(&Topic, Origin, &Record, &mut dyn WorkerApi) -> usize + 'a;
+type RecordHandler<'a> = dyn FnMut(&Topic, RecordOrigin, &Record, &mut dyn WorkerApi) -> usize + 'a;
 
 pub(super) struct Consumer {
     /// The id under which the offsets are stored.
@@ -67,13 +67,13 @@ pub(super) struct Consumer {
     removed: Vec<TopicPartition>,
     /// Fetched records that have not been passed to the worker yet: the partition, its records, and the index
     /// of its topic in `config.topics`.
-    queue: VecDeque<(TopicPartition, Fetched, usize)>,
+    queue: VecDeque<(TopicPartition, FetchedRecords, usize)>,
     /// The offsets that were stored with each epoch that is not committed yet. They are reported to Kafka
     /// only after the commit.
     cuts: VecDeque<(Epoch, TopicPartition, i64)>,
-    intake: Intake,
-    pace: Pace,
-    turns: Turns,
+    intake: IntakeState,
+    pace: IngressThrottle,
+    turns: TopicTurns,
     /// The time of the last `flush` call, for methods that are not passed the time.
     now: Instant,
     /// The earliest time for the next offset commit to the consumer group; `None` once it has passed.
@@ -127,10 +127,10 @@ impl Consumer {
             since_ms: now.as_millis(),
         });
 
-        let intake = Intake::Open;
+        let intake = IntakeState::Open;
         let random = fastrand::Rng::with_seed(0);
         Self {
-            turns: Turns::new(config.topics.len()),
+            turns: TopicTurns::new(config.topics.len()),
             name,
             config,
             brokers,
@@ -139,7 +139,7 @@ impl Consumer {
             queue: VecDeque::new(),
             cuts: VecDeque::new(),
             intake,
-            pace: Pace::default(),
+            pace: IngressThrottle::default(),
             now,
             report_at: None,
             repeat_at: None,
@@ -153,7 +153,12 @@ impl Consumer {
         }
     }
 
-    pub(super) fn flush_into(&mut self, now: Instant, worker: &mut dyn WorkerApi, take: &mut Take<'_>) {
+    pub(super) fn flush_into(
+        &mut self,
+        now: Instant,
+        worker: &mut dyn WorkerApi,
+        take: &mut RecordHandler<'_>,
+    ) {
         self.now = now;
         while let Some(answer) = self.brokers.poll_answer() {
             match answer {
@@ -278,7 +283,7 @@ impl Consumer {
         }
     }
 
-    fn on_part(&mut self, action: &Action, asked: i64, part: Part, worker: &mut dyn WorkerApi) {
+    fn on_part(&mut self, action: &Action, asked: i64, part: PartitionEntry, worker: &mut dyn WorkerApi) {
         let now = self.now;
         let reset = Some(Seek::Time(self.config.reset));
         let Some(partition) = self.partitions.get_mut(&part.of) else { return };
@@ -369,7 +374,7 @@ impl Consumer {
     }
 
     /// Handles a successful fetch: notes where the partition ends, and queues its records for the worker.
-    fn on_fetched(&mut self, part: Part) {
+    fn on_fetched(&mut self, part: PartitionEntry) {
         let now = self.now;
         let Some(partition) = self.partitions.get_mut(&part.of) else { return };
 
@@ -389,17 +394,17 @@ impl Consumer {
             self.brokers.report(now, &part.of, AlarmKind::KafkaTransaction, text);
         } else if part.records.is_empty() {
             self.brokers.clear_problem(&part.of);
-        } else if self.intake != Intake::Closed
+        } else if self.intake != IntakeState::Closed
             && self.stop_deadline.is_none()
             && let Some(index) = self.config.topics.iter().rposition(|it| it.name == part.of.topic)
         {
             partition.is_busy = true;
-            self.queue.push_back((part.of, Fetched::new(part.records, part.aborted), index));
+            self.queue.push_back((part.of, FetchedRecords::new(part.records, part.aborted), index));
         }
     }
 
     /// Handles the answer to a query that measures the lag.
-    fn on_end(&mut self, end: End, part: &Part) {
+    fn on_end(&mut self, end: EndOffsetKind, part: &PartitionEntry) {
         // The interval counts from the answer, so that a slow broker has time for fetches too.
         self.measure_at = Some(self.now + MEASURE_EVERY);
         let Some(partition) = self.partitions.get_mut(&part.of) else { return };
@@ -411,11 +416,11 @@ impl Consumer {
                 _ => self.brokers.forget_leader(&part.of),
             };
         }
-        if end == End::HighWatermark {
+        if end == EndOffsetKind::HighWatermark {
             partition.end = Some(part.offset);
         }
-        if end == End::HighWatermark && self.config.is_read_committed {
-            partition.wanted_end.get_or_insert(End::LastStable);
+        if end == EndOffsetKind::HighWatermark && self.config.is_read_committed {
+            partition.wanted_end.get_or_insert(EndOffsetKind::LastStable);
         } else {
             partition.set_readable_end(part.offset);
         }
@@ -432,12 +437,12 @@ impl Consumer {
 
     /// Reports a partition whose last read record (its *witness*) has been replaced by a different record at
     /// the same offset.
-    fn check_witness(&mut self, part: Part, worker: &mut dyn WorkerApi) {
+    fn check_witness(&mut self, part: PartitionEntry, worker: &mut dyn WorkerApi) {
         if ![0, code::OFFSET_OUT_OF_RANGE, code::MESSAGE_TOO_LARGE].contains(&part.error) {
             return self.brokers.retry(self.now, &part);
         }
         let Some(partition) = self.partitions.get_mut(&part.of) else { return };
-        let fetched = Fetched::new(part.records, Vec::new());
+        let fetched = FetchedRecords::new(part.records, Vec::new());
         if let Some(offset) = partition.identity.check(fetched, self.brokers.sockets.answer_bytes_max) {
             partition.has_shrunk = true;
             partition.is_dirty = true;
@@ -467,7 +472,7 @@ impl Consumer {
         let from = std::mem::replace(&mut partition.next, offset);
         let is_new = partition.is_new;
         partition.seek = None;
-        partition.identity = Identity::default();
+        partition.identity = TopicIdentity::default();
         partition.is_dirty = !is_new;
 
         let has_skipped = self.config.skips_after_gap && from >= 0;
@@ -508,12 +513,12 @@ impl Consumer {
 
     /// Passes a limited number of bytes of the fetched records to the worker, which then decides whether it
     /// can accept more.
-    fn accept_slice(&mut self, worker: &mut dyn WorkerApi, take: &mut Take<'_>) {
+    fn accept_slice(&mut self, worker: &mut dyn WorkerApi, take: &mut RecordHandler<'_>) {
         let bytes_max = self.brokers.sockets.answer_bytes_max;
         let mut room = (bytes_max / 4).min(SLICE_BYTES_MAX);
         self.pace.update(self.now, worker.functions().messages_waiting());
 
-        while self.intake == Intake::Open
+        while self.intake == IntakeState::Open
             && self.pace.held_until().is_none()
             && room > 0
             && let Some(position) = self.turns.take(self.now, self.queue.iter().map(|it| it.2))
@@ -530,7 +535,7 @@ impl Consumer {
                         last = Some(record);
                     }
                     Ok(Some(record)) => {
-                        let origin = Origin {
+                        let origin = RecordOrigin {
                             partition: of.partition,
                             is_transactional: fetched.is_transactional(),
                             is_queued: partition.end_at_start.is_some_and(|end| record.offset < end),
@@ -551,7 +556,7 @@ impl Consumer {
             }
             if let Some(last) = last {
                 let witness = (partition.topic_id == 0).then(|| Witness::of(&last));
-                partition.identity = Identity::just_read(witness);
+                partition.identity = TopicIdentity::just_read(witness);
             }
             partition.is_busy = end.is_none();
             partition.is_dirty |= before != partition.next;
@@ -628,7 +633,7 @@ impl Connector for Consumer {
                     self.partitions.entry(of).and_modify(|partition| partition.committed = Some(next));
                 }
             }
-            ConnectorInput::Notice(Notice::LossAccepted) => {
+            ConnectorInput::Notice(ConnectorNotice::LossAccepted) => {
                 self.partitions.values_mut().for_each(Partition::accept_loss);
                 self.gap = None;
                 self.shrinkage = None;
@@ -640,13 +645,13 @@ impl Connector for Consumer {
             }
             input => self.brokers.handle_input(now, input),
         }
-        if self.intake == Intake::Closed || self.stop_deadline.is_some() {
+        if self.intake == IntakeState::Closed || self.stop_deadline.is_some() {
             self.clear_queue();
         }
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        let slice = (self.intake == Intake::Open && !self.queue.is_empty())
+        let slice = (self.intake == IntakeState::Open && !self.queue.is_empty())
             .then(|| self.pace.held_until().unwrap_or(self.now));
         let stop = self.stop_deadline.filter(|deadline| self.now < *deadline);
         let own = [slice, stop, self.report_at, self.repeat_at, self.measure_at, self.brokers.poll_timeout()];
@@ -684,7 +689,7 @@ impl Connector for Consumer {
         }
     }
 
-    fn condition(&self) -> Condition {
+    fn condition(&self) -> ConnectorCondition {
         let held =
             self.brokers.memory_bytes() + self.queue.iter().map(|it| it.1.memory_bytes()).sum::<usize>();
         let is_away = self.brokers.failure().is_some();
@@ -692,7 +697,7 @@ impl Connector for Consumer {
         // that another reader can continue there.
         let may_report = self.config.group.is_some() && !is_away && !self.brokers.is_refused();
         let is_unreported = |it: &Partition| it.next >= 0 && !it.is_new && it.reported != Some(it.next);
-        Condition {
+        ConnectorCondition {
             bytes: MemoryUse { all: held, held, outbox: 0 },
             is_dirty: self.partitions.values().any(|partition| partition.is_dirty),
             is_away,

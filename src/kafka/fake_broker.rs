@@ -14,11 +14,11 @@ mod log;
 pub use log::Log;
 
 #[derive(Default)]
-pub struct Kafka {
+pub struct FakeKafka {
     pub topics: BTreeMap<String, Vec<Log>>,
     /// The offsets of the one consumer group, by topic and partition.
     pub group: BTreeMap<(String, i32), i64>,
-    pub mistake: Option<Mistake>,
+    pub mistake: Option<PlantedMistake>,
     /// The largest batch that a broker takes from a connector, if there is a bound.
     pub batch_bytes_max: Option<usize>,
     /// The topic that connectors may write to, but not read.
@@ -40,7 +40,7 @@ pub struct Kafka {
 /// The planted mistakes, one for each rule of docs/internals/protocols/kafka.md. Those on the wire are
 /// applied here.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Mistake {
+pub enum PlantedMistake {
     /// E1: frames do not store batches.
     ForgetsBatch,
     /// E2: the next batch leaves while the one before is still on its way.
@@ -92,7 +92,7 @@ const FETCH: i16 = 1;
 const VERSIONS: [(i16, i16); 9] =
     [(PRODUCE, 6), (FETCH, 4), (2, 2), (3, 4), (8, 2), (9, 2), (10, 0), (18, 0), (22, 0)];
 
-impl Kafka {
+impl FakeKafka {
     /// Creates the topic with two partitions, if it is missing.
     pub fn topic(&mut self, name: &str) -> &mut Vec<Log> {
         self.topics.entry(name.to_owned()).or_insert_with(|| vec![Log::led_by(0), Log::led_by(1)])
@@ -134,7 +134,7 @@ impl Kafka {
             }
             _ => {
                 request.advance(6);
-                self.producers += i64::from(self.mistake != Some(Mistake::KeepsProducerId));
+                self.producers += i64::from(self.mistake != Some(PlantedMistake::KeepsProducerId));
                 out.put_bytes(0, 6);
                 out.put_i64(self.producers);
                 out.put_i16(0);
@@ -234,7 +234,7 @@ impl Kafka {
         let is_committed = request.get_u8() == 1;
         let end_of = |log: &Log| if is_committed { log.open_from.unwrap_or(log.end) } else { log.end };
         out.put_i32(0);
-        let starts_late = self.mistake == Some(Mistake::StartsLate);
+        let starts_late = self.mistake == Some(PlantedMistake::StartsLate);
         each_partition(request, out, &mut |topic, index, request, out| {
             let is_earliest = request.get_i64() == -2 && !starts_late;
             let found =
@@ -276,10 +276,10 @@ impl Kafka {
 }
 
 /// Reads the rest of one partition's request, and writes the rest of its answer.
-type Visit<'a> = dyn FnMut(&str, i32, &mut Bytes, &mut Vec<u8>) + 'a;
+type PartitionHandler<'a> = dyn FnMut(&str, i32, &mut Bytes, &mut Vec<u8>) + 'a;
 
 /// Copies the names of topics and the numbers of partitions from the request into the answer.
-fn each_partition(request: &mut Bytes, out: &mut Vec<u8>, visit: &mut Visit<'_>) {
+fn each_partition(request: &mut Bytes, out: &mut Vec<u8>, visit: &mut PartitionHandler<'_>) {
     for _ in 0..echo_count(request, out) {
         let topic = text(request);
         put_text(&topic, out);

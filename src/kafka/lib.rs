@@ -41,16 +41,16 @@ use brokers::Brokers;
 use config::{Ingress, KafkaConfig, LATEST, Role, Start};
 use embassy_time::Instant;
 use fogfun_core::admin::WorkerStatus;
-use fogfun_core::connector::probe::{PeerProbe, Purpose};
+use fogfun_core::connector::probe::{PeerProbe, ProbePurpose};
 use fogfun_core::connector::{
-    BrokerAddress, Connector, ConnectorConfig, ConnectorRole, NOT_AN_EGRESS, Opening, Outgoing, Source,
-    StandIn,
+    BrokerAddress, Connector, ConnectorConfig, ConnectorRole, ConnectorStart, NOT_AN_EGRESS, OutgoingValue,
+    StandIn, TopicSource,
 };
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_core::value::{Address, TypeName};
-pub use probe::{PrepareError, Probe, Unusable, Usable};
+pub use probe::{PrepareError, Probe, ProbeError, ProbeFindings};
 pub use producer::{RecordError, producer_record};
 use serde_json::json;
 pub use topics::{NewTopic, PreparedTopic, TopicRefusal};
@@ -79,8 +79,8 @@ impl ConnectorConfig for KafkaConfig {
         })
     }
 
-    fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
-        let Opening { stored, seed, memory_bytes, .. } = opening;
+    fn open(self: Arc<Self>, now: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
+        let ConnectorStart { stored, seed, memory_bytes, .. } = opening;
         let batch_bytes_max = (memory_bytes / 8).clamp(BATCH_BYTES_LEAST, BATCH_BYTES_MOST);
         let brokers = Brokers::new(now, Arc::clone(&self), batch_bytes_max, seed);
         match &self.role {
@@ -145,8 +145,8 @@ impl ConnectorConfig for KafkaConfig {
         self.cluster.bootstrap.clone()
     }
 
-    fn sources(&self) -> Vec<Source<'_>> {
-        let sources = self.topics_read().iter().map(|topic| Source {
+    fn sources(&self) -> Vec<TopicSource<'_>> {
+        let sources = self.topics_read().iter().map(|topic| TopicSource {
             topic: &topic.name,
             format: topic.format,
             value_type: topic.value_type.as_ref(),
@@ -157,7 +157,7 @@ impl ConnectorConfig for KafkaConfig {
 
     fn describe(&self) -> Vec<(&'static str, serde_json::Value)> {
         let mut entries = Vec::new();
-        for Source { topic, format, value_type, targets } in self.sources() {
+        for TopicSource { topic, format, value_type, targets } in self.sources() {
             let targets: Vec<_> = targets.iter().map(TypeName::as_str).collect();
             let entry =
                 json!({"topic": topic, "targets": targets, "format": format.name(), "valueType": value_type});
@@ -176,11 +176,11 @@ impl ConnectorConfig for KafkaConfig {
         Some(format!("{user}@{}", self.place()))
     }
 
-    fn probes(self: Arc<Self>, purpose: Purpose<'_>, seed: u64) -> Vec<Box<dyn PeerProbe>> {
+    fn probes(self: Arc<Self>, purpose: ProbePurpose<'_>, seed: u64) -> Vec<Box<dyn PeerProbe>> {
         let probe = Probe::new(self, seed);
         vec![Box::new(match purpose {
-            Purpose::Login => probe,
-            Purpose::Doctor(_) => probe.with_rights(),
+            ProbePurpose::Login => probe,
+            ProbePurpose::Doctor(_) => probe.with_rights(),
         })]
     }
 
@@ -192,7 +192,7 @@ impl ConnectorConfig for KafkaConfig {
         StandIn::Other(Arc::new(Self { role: Role::Ingress(ingress), ..self.clone() }))
     }
 
-    fn show(&self, value: &Outgoing<'_>) -> Result<(String, Vec<u8>), String> {
+    fn show(&self, value: &OutgoingValue<'_>) -> Result<(String, Vec<u8>), String> {
         let Role::Egress(egress) = &self.role else { return Err(NOT_AN_EGRESS.to_owned()) };
         let (topic, record) = producer::shown_record(egress, value).map_err(|error| error.to_string())?;
         Ok((topic.into(), record))

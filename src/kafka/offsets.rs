@@ -9,7 +9,7 @@ use std::any::Any;
 use std::sync::Arc;
 
 use fogfun_core::admin::WorkerStatus;
-use fogfun_core::connector::{ConnectorConfig, KeptKeys, Leftover, Retired, StoredEntries};
+use fogfun_core::connector::{ConnectorConfig, KeptKeys, LeftoverKeys, RetiredSession, StoredEntries};
 use fogfun_core::state::value::encode;
 
 use super::config::{KafkaConfig, Topic};
@@ -17,13 +17,13 @@ use super::values::{Position, position_of, topic_number};
 
 /// Handles the stored keys of a Kafka ingress or egress that the module no longer uses. Offsets are kept, and
 /// may make the node refuse to start.
-pub fn retire(leftover: Leftover<'_>) -> Retired {
+pub fn retire(leftover: LeftoverKeys<'_>) -> RetiredSession {
     let mut unused = UnusedOffsets::survey(leftover.name, &leftover.stored);
     if unused.topics.is_empty() {
-        return Retired::of_outbox(leftover);
+        return RetiredSession::of_outbox(leftover);
     }
     unused.refusals = refusals(leftover.module, &unused.topics);
-    Retired { kept: Some(Box::new(unused)), ..Retired::of_outbox(leftover) }
+    RetiredSession { kept: Some(Box::new(unused)), ..RetiredSession::of_outbox(leftover) }
 }
 
 /// The Kafka offsets that are stored under an ingress id which the module no longer uses.

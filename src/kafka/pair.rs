@@ -10,7 +10,7 @@ use embassy_time::Instant;
 use fogfun_core::admin::ConnectorStatus;
 use fogfun_core::connector::format::Format;
 use fogfun_core::connector::io::ConnectorInput;
-use fogfun_core::connector::{Condition, Connector, MemoryUse, MessageId, StoredEntries, WorkerApi};
+use fogfun_core::connector::{Connector, ConnectorCondition, MemoryUse, MessageId, StoredEntries, WorkerApi};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
@@ -26,7 +26,7 @@ pub use super::producer::partition_of;
 use super::values::topic_number;
 use super::{BATCH_BYTES_LEAST, BATCH_BYTES_MOST};
 
-pub struct Pair {
+pub struct ProducerConsumer {
     producer: Producer,
     consumer: Consumer,
     written: SmolStr,
@@ -46,7 +46,7 @@ pub struct PairConfig<'a> {
     pub earlier: u64,
 }
 
-impl Pair {
+impl ProducerConsumer {
     pub fn open(now: Instant, config: PairConfig<'_>, stored: StoredEntries) -> Self {
         let PairConfig { name, cluster, written, read, memory_bytes, seed, earlier } = config;
         let is_offset = |(key, _): &(Vec<u8>, _)| matches!(Key::decode(key), Some(Key::Accepted { incarnation, .. }) if incarnation == topic_number(&read));
@@ -175,13 +175,13 @@ impl Pair {
         self.consumer.cut(epoch, frame);
     }
 
-    pub fn condition(&self) -> Condition {
+    pub fn condition(&self) -> ConnectorCondition {
         let writing = self.producer.condition();
         let reading = self.consumer.condition();
         let all = writing.bytes.all + reading.bytes.all;
         let held = writing.bytes.held + reading.bytes.held;
         let bytes = MemoryUse { all, held, ..writing.bytes };
-        Condition { bytes, is_dirty: writing.is_dirty || reading.is_dirty, ..writing }
+        ConnectorCondition { bytes, is_dirty: writing.is_dirty || reading.is_dirty, ..writing }
     }
 
     pub fn unsent(&self) -> u64 {

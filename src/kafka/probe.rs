@@ -4,28 +4,28 @@
 use std::sync::Arc;
 
 use embassy_time::Instant;
+use fogfun_core::connector::flink_move::GATEWAY;
 use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
-use fogfun_core::connector::moving::GATEWAY;
-use fogfun_core::connector::probe::{Grade, PeerProbe, Verdict};
+use fogfun_core::connector::probe::{Grade, PeerProbe, ProbeVerdict};
 
 use super::BATCH_BYTES_MOST;
 use super::brokers::{Answer, Brokers};
 use super::config::{KafkaConfig, Role};
-use super::topics::{NewTopic, Preparation, PreparedTopic, TopicRefusal};
-use super::wire::{Operation, Rights, TopicPartition, is_retriable};
+use super::topics::{NewTopic, PreparedTopic, TopicRefusal, TopicSetup};
+use super::wire::{AuthorizedOperations, Operation, TopicPartition, is_retriable};
 
 /// Asks for the metadata, and logs in at each broker. The probe's clock never advances, so nothing is
 /// retried.
 pub struct Probe {
     brokers: Brokers,
     has_producer_id: bool,
-    group_rights: Option<Rights>,
-    preparation: Option<Preparation>,
+    group_rights: Option<AuthorizedOperations>,
+    preparation: Option<TopicSetup>,
 }
 
 /// What a probe has found at a Kafka that the connector can work with.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Usable {
+pub struct ProbeFindings {
     pub brokers: usize,
     /// The missing permissions that do not stop the connector from transferring records.
     pub warnings: Vec<String>,
@@ -51,7 +51,7 @@ impl Probe {
     /// settings.
     #[must_use]
     pub fn with_topic(self, wanted: NewTopic) -> Self {
-        Self { preparation: Some(Preparation::new(wanted)), ..self }
+        Self { preparation: Some(TopicSetup::new(wanted)), ..self }
     }
 
     fn take_answers(&mut self) {
@@ -73,7 +73,7 @@ impl Probe {
     /// Ends a probe that was made [with a topic](Self::with_topic), and returns the topic that it created or
     /// found.
     pub fn finish_topic(mut self) -> Result<PreparedTopic, PrepareError> {
-        if let Some(outcome) = self.preparation.take().and_then(Preparation::finish) {
+        if let Some(outcome) = self.preparation.take().and_then(TopicSetup::finish) {
             return Ok(outcome?);
         }
         self.finish()?;
@@ -81,7 +81,7 @@ impl Probe {
     }
 
     /// Finishes the probe. An error lists every problem that was found.
-    pub fn finish(mut self) -> Result<Usable, Unusable> {
+    pub fn finish(mut self) -> Result<ProbeFindings, ProbeError> {
         // Ignore a temporary refusal: a new Kafka cluster refuses the first request for a producer id or a
         // coordinator.
         if is_retriable(self.brokers.refusal) {
@@ -111,9 +111,9 @@ impl Probe {
         }
 
         if errors.is_empty() {
-            Ok(Usable { brokers: brokers.count(), warnings })
+            Ok(ProbeFindings { brokers: brokers.count(), warnings })
         } else {
-            Err(Unusable { reasons: errors })
+            Err(ProbeError { reasons: errors })
         }
     }
 
@@ -167,20 +167,22 @@ impl PeerProbe for Probe {
         Some(format!("There is no connection to Kafka at {place}: {}", self.failure()?))
     }
 
-    fn verdict(self: Box<Self>) -> Verdict {
+    fn verdict(self: Box<Self>) -> ProbeVerdict {
         let config = Arc::clone(&self.brokers.sockets.config);
         let (text, grade) = match self.finish() {
-            Ok(Usable { brokers, warnings }) if warnings.is_empty() => {
+            Ok(ProbeFindings { brokers, warnings }) if warnings.is_empty() => {
                 (format!("reached all brokers ({brokers}) and topics"), Grade::Ok)
             }
-            Ok(Usable { warnings, .. }) => (warnings.join("; "), Grade::Warn { advice: ADVICE_FOR_RIGHTS }),
+            Ok(ProbeFindings { warnings, .. }) => {
+                (warnings.join("; "), Grade::Warn { advice: ADVICE_FOR_RIGHTS })
+            }
             Err(error) if config.name == GATEWAY => {
                 (error.to_string(), Grade::Fail { advice: ADVICE_FOR_GATEWAY })
             }
             Err(error) => (error.to_string(), Grade::Fail { advice: ADVICE }),
         };
         let text = format!("{}: {text}", config.cluster.place());
-        Verdict { check: format!("kafka {}", config.name), text, grade }
+        ProbeVerdict { check: format!("kafka {}", config.name), text, grade }
     }
 }
 
@@ -192,7 +194,7 @@ const ADVICE_FOR_GATEWAY: &str =
 /// The error of a probe: every problem that keeps the connector from working with this Kafka cluster.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", reasons.join("; "))]
-pub struct Unusable {
+pub struct ProbeError {
     reasons: Vec<String>,
 }
 
@@ -202,7 +204,7 @@ pub enum PrepareError {
     #[error(transparent)]
     Refused(#[from] TopicRefusal),
     #[error(transparent)]
-    Unusable(#[from] Unusable),
+    Unusable(#[from] ProbeError),
     #[error("no broker answers")]
     NoBroker,
 }
@@ -210,14 +212,14 @@ pub enum PrepareError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fake_broker::{Caller, Kafka};
-    use crate::wire::{Rights, TopicMetadata};
+    use crate::fake_broker::{Caller, FakeKafka};
+    use crate::wire::{AuthorizedOperations, TopicMetadata};
 
     const DESCRIBE: i32 = 1 << 8;
     const READ: i32 = DESCRIBE | 1 << 3;
     const WRITE: i32 = DESCRIBE | 1 << 4;
 
-    fn probed(config: &KafkaConfig, mut kafka: Kafka) -> Probe {
+    fn probed(config: &KafkaConfig, mut kafka: FakeKafka) -> Probe {
         let mut probe = Probe::new(Arc::new(config.clone()), 0).with_rights();
         let mut requests = probe.take_requests();
         while let Some(request) = requests.pop() {
@@ -237,19 +239,19 @@ mod tests {
     }
 
     /// The simulated Kafka is too old to name rights, so they are put in afterwards.
-    fn with(config: &KafkaConfig, on_topic: i32, on_group: i32) -> Result<Vec<String>, Unusable> {
-        let mut probe = probed(config, Kafka::default());
-        let topic = TopicMetadata { rights: Rights(on_topic), ..TopicMetadata::default() };
+    fn with(config: &KafkaConfig, on_topic: i32, on_group: i32) -> Result<Vec<String>, ProbeError> {
+        let mut probe = probed(config, FakeKafka::default());
+        let topic = TopicMetadata { rights: AuthorizedOperations(on_topic), ..TopicMetadata::default() };
         probe.brokers.topics.insert("t".into(), topic);
-        probe.group_rights = Some(Rights(on_group));
+        probe.group_rights = Some(AuthorizedOperations(on_group));
         probe.finish().map(|usable| usable.warnings)
     }
 
     #[test]
     fn a_broker_that_names_no_rights_is_usable() {
         for config in [&KafkaConfig::sample_ingress(), &KafkaConfig::sample_egress()] {
-            let usable = Usable { brokers: 3, warnings: Vec::new() };
-            assert_eq!(probed(config, Kafka::default()).finish(), Ok(usable));
+            let usable = ProbeFindings { brokers: 3, warnings: Vec::new() };
+            assert_eq!(probed(config, FakeKafka::default()).finish(), Ok(usable));
             assert_eq!(with(config, i32::MIN, 0), Ok(Vec::new()));
         }
     }
@@ -281,8 +283,10 @@ mod tests {
 
     #[test]
     fn a_broker_without_producer_ids_is_reached_but_useless_for_an_egress() {
-        let probe =
-            probed(&KafkaConfig::sample_egress(), Kafka { lacks_producer_ids: true, ..Kafka::default() });
+        let probe = probed(
+            &KafkaConfig::sample_egress(),
+            FakeKafka { lacks_producer_ids: true, ..FakeKafka::default() },
+        );
         assert_eq!(probe.failure(), None);
         assert!(probe.finish().unwrap_err().to_string().contains("InitProducerId"));
     }

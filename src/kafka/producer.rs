@@ -6,16 +6,17 @@
 //! A batch is formed when an epoch ends, so the log entry that stores a result usually stores its batch too,
 //! and one fsync serves both. [`lane`] has the rules that make a batch arrive once.
 //!
-//! The outbox is not a [`Ledger`](fogfun_core::connector::ledger::Ledger), because records leave in any
-//! order: a partition without a leader, or a missing topic, does not hold up the others.
+//! The outbox is not a [`DurableQueue`](fogfun_core::connector::durable_queue::DurableQueue), because records
+//! leave in any order: a partition without a leader, or a missing topic, does not hold up the others.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use embassy_time::Instant;
 use fogfun_core::admin::{AlarmKind, ConnectorProblem, ConnectorStatus, DeadLetterKind};
-use fogfun_core::connector::io::{ClockSource, ConnectorInput, Notice, WallClock};
+use fogfun_core::connector::io::{ClockSource, ConnectorInput, ConnectorNotice, WallClock};
 use fogfun_core::connector::{
-    Condition, Connector, MemoryUse, MessageId, Outgoing, Reason, SendError, StoredEntries, WorkerApi,
+    Connector, ConnectorCondition, DeadLetterReason, MemoryUse, MessageId, OutgoingValue, SendError,
+    StoredEntries, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -24,17 +25,17 @@ use fogfun_core::state::value::encode;
 use fogfun_core::value::TypeName;
 use smol_str::SmolStr;
 
-use super::batch::Stamp;
+use super::batch::ProducerStamp;
 use super::brokers::{Answer, Brokers};
 use super::config::{Egress, LATEST};
-use super::quota::Quota;
+use super::quota::ThrottledPeriod;
 use super::values::{OUTBOX, StoredBatch, partition_key};
-use super::wire::{Action, Part, TopicPartition, code, describe};
+use super::wire::{Action, PartitionEntry, TopicPartition, code, describe};
 
 mod lane;
 mod record;
 
-use lane::{Lane, LaneRequest};
+use lane::{LaneRequest, PartitionLane};
 use record::Record;
 pub(crate) use record::shown_record;
 pub use record::{RecordError, partition_of, producer_record};
@@ -45,7 +46,7 @@ pub(super) struct Producer {
     brokers: Brokers,
     /// The records of topics whose partitions are not known, oldest first.
     unsorted: BTreeMap<SmolStr, VecDeque<Record>>,
-    lanes: BTreeMap<TopicPartition, Lane>,
+    lanes: BTreeMap<TopicPartition, PartitionLane>,
     /// Kafka's producer id and epoch for new batches. E5: they are never stored, so new ones are requested
     /// after each restart.
     producer: Option<(i64, i16)>,
@@ -133,7 +134,8 @@ impl Producer {
                     let StoredBatch { topic, producer, epoch, sequence, floor, numbers } = batch;
                     let own =
                         numbers.iter().filter_map(|number| records.remove(number)).map(|it| it.1).collect();
-                    let lane = Lane::recovered(Stamp { producer, epoch, sequence }, floor, own);
+                    let lane =
+                        PartitionLane::recovered(ProducerStamp { producer, epoch, sequence }, floor, own);
                     self.lanes.insert(TopicPartition { topic: topic.into(), partition }, lane);
                 }
                 _ => {}
@@ -167,7 +169,7 @@ impl Producer {
     /// caller can delete them.
     pub(super) fn close(mut self, worker: &mut dyn WorkerApi) -> Vec<Vec<u8>> {
         self.brokers.close(worker);
-        self.lanes.values_mut().for_each(Lane::dissolve);
+        self.lanes.values_mut().for_each(PartitionLane::dissolve);
         let records = self.lanes.values().map(|lane| &lane.queue).chain(self.unsorted.values()).flatten();
         let id = self.name.as_str();
         let numbers = records.map(|record| record.number).chain(self.finished);
@@ -262,7 +264,7 @@ impl Producer {
     fn forget_unused_topics(&mut self) {
         let is_crowded = self.brokers.topics.len() > TOPICS_KEPT;
         let is_used = |topic: &SmolStr| {
-            let is_busy = |lane: &Lane| !lane.is_empty() || lane.is_changed || lane.is_asked;
+            let is_busy = |lane: &PartitionLane| !lane.is_empty() || lane.is_changed || lane.is_asked;
             self.config.topic.as_ref() == Some(topic)
                 || self.unsorted.contains_key(topic)
                 || self.lanes.iter().any(|(of, lane)| of.topic == *topic && is_busy(lane))
@@ -279,7 +281,7 @@ impl Producer {
         }
     }
 
-    fn on_part(&mut self, action: &Action, part: Part, worker: &mut dyn WorkerApi) {
+    fn on_part(&mut self, action: &Action, part: PartitionEntry, worker: &mut dyn WorkerApi) {
         let now = self.now;
         let of = &part.of;
         let Some(lane) = self.lanes.get_mut(of) else { return };
@@ -325,7 +327,7 @@ impl Producer {
             _ => self.brokers.retry(now, &part),
         }
 
-        if let Some(count) = self.lanes.get_mut(of).and_then(Lane::take_doubt) {
+        if let Some(count) = self.lanes.get_mut(of).and_then(PartitionLane::take_doubt) {
             let text = format!(
                 "partition {} of `{}` may get a batch of {count} results twice: the node could not rule out \
                  that an earlier attempt arrived, and Kafka may no longer detect the duplicate",
@@ -348,7 +350,7 @@ impl Producer {
             text += &format!(". Its size is about {bytes} bytes; raise the topic's `max.message.bytes`");
         }
 
-        worker.dead_letter(record.letter(&of.topic), Reason::new(DeadLetterKind::Refused, text));
+        worker.dead_letter(record.letter(&of.topic), DeadLetterReason::new(DeadLetterKind::Refused, text));
         self.refused += 1;
         self.finish(record);
     }
@@ -386,9 +388,11 @@ impl Producer {
             let mut bytes = 0;
             for (_, of, lane) in lanes.into_iter().filter(|(wanted, ..)| *wanted == urgent) {
                 let part = match urgent {
-                    LaneRequest::Floor => Part::at(of, LATEST),
-                    LaneRequest::Send => Part { records: lane.send(time_ms), ..Part::at(of, 0) },
-                    LaneRequest::ReadBack => Part::at(of, lane.reading_from()),
+                    LaneRequest::Floor => PartitionEntry::at(of, LATEST),
+                    LaneRequest::Send => {
+                        PartitionEntry { records: lane.send(time_ms), ..PartitionEntry::at(of, 0) }
+                    }
+                    LaneRequest::ReadBack => PartitionEntry::at(of, lane.reading_from()),
                 };
                 lane.is_asked = true;
                 bytes += part.records.len();
@@ -422,7 +426,7 @@ impl Connector for Producer {
             ConnectorInput::Committed { epoch } => {
                 self.lanes.values_mut().for_each(|lane| lane.commit(epoch))
             }
-            ConnectorInput::Notice(Notice::Clock(WallClock { at, unix_ms, source })) => {
+            ConnectorInput::Notice(ConnectorNotice::Clock(WallClock { at, unix_ms, source })) => {
                 let clock_ms = unix_ms.cast_signed() - at.as_millis().cast_signed();
                 self.clock_ms = (source != ClockSource::Guess).then_some(clock_ms);
             }
@@ -456,14 +460,14 @@ impl Connector for Producer {
         }
         self.ask_leaders();
         self.brokers.flush(worker);
-        let changes = |lane: &Lane| lane.is_changed || self.producer.is_some() && lane.can_form(now);
+        let changes = |lane: &PartitionLane| lane.is_changed || self.producer.is_some() && lane.can_form(now);
         self.has_lane_changes = self.lanes.values().any(changes);
     }
 
     fn handle_outgoing(
         &mut self,
         _: Instant,
-        value: Outgoing<'_>,
+        value: OutgoingValue<'_>,
         _: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         let (topic, record) = Record::of(&self.config, self.next, &value)
@@ -505,14 +509,14 @@ impl Connector for Producer {
         self.has_lane_changes = false;
     }
 
-    fn condition(&self) -> Condition {
+    fn condition(&self) -> ConnectorCondition {
         let held = self.brokers.memory_bytes();
         // Treat a missing topic or a tight quota like an unreachable broker, so that the waiting results are
         // spilled from memory to disk.
         let is_away = self.brokers.failure().is_some()
             || self.brokers.problems().next().is_some()
-            || self.brokers.quota.as_ref().is_some_and(Quota::is_tight);
-        Condition {
+            || self.brokers.quota.as_ref().is_some_and(ThrottledPeriod::is_tight);
+        ConnectorCondition {
             bytes: MemoryUse { all: self.bytes + held, held, outbox: self.bytes },
             is_dirty: self.cut < self.next || self.has_lane_changes,
             is_away,

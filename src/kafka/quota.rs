@@ -4,7 +4,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ConnectorProblem};
 
 /// A period in which a broker throttles the connector repeatedly.
-pub(super) struct Quota {
+pub(super) struct ThrottledPeriod {
     since: Instant,
     /// When the connector stops counting as throttled: `LINGER` after the end of the last throttle.
     pub(super) until: Instant,
@@ -13,7 +13,7 @@ pub(super) struct Quota {
     refused: Option<(Instant, Instant)>,
 }
 
-impl Quota {
+impl ThrottledPeriod {
     pub(super) fn new(now: Instant) -> Self {
         Self { since: now, until: now, longest: Duration::MIN, refused: None }
     }
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn fetches_that_stay_refused_beyond_the_brokers_window_are_not_called_a_pace() {
-        let mut quota = Quota::new(Instant::MIN);
+        let mut quota = ThrottledPeriod::new(Instant::MIN);
         for second in 0..30 {
             quota.on_fetch_refused(Instant::from_secs(second));
             assert!(!quota.is_tight());

@@ -5,14 +5,14 @@
 use std::sync::Arc;
 
 use fogfun_core::connector::format::{Format, RECORD_TYPENAME};
-use fogfun_core::connector::{ConnectorConfig, Leftover, Retired};
+use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, RetiredSession};
 use fogfun_core::limits::INGRESS_TOPICS_MAX;
-use fogfun_core::state::key::{Key, Writer};
-use fogfun_document::error::Report;
-use fogfun_document::fields::{self, Fields};
+use fogfun_core::state::key::{ConnectorKind, Key};
+use fogfun_document::error::ErrorCollector;
+use fogfun_document::fields::{self, MappingReader};
 use fogfun_document::keys;
 use fogfun_document::protocol::Protocol;
-use fogfun_document::settings::Declared;
+use fogfun_document::settings::DeclaredSettings;
 use fogfun_document::yaml::{Value, Yaml};
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -30,23 +30,28 @@ use properties::Properties;
 pub const INGRESS: &str = "io.statefun.kafka.v1/ingress";
 pub const EGRESS: &str = "io.statefun.kafka.v1/egress";
 
-pub struct Kafka;
+pub struct KafkaProtocol;
 
-impl Protocol for Kafka {
+impl Protocol for KafkaProtocol {
     fn kinds(&self) -> &[&'static str] {
         &[INGRESS, EGRESS]
     }
 
-    fn read(&self, kind: &str, spec: &Yaml, report: &mut Report) -> Option<Declared<dyn ConnectorConfig>> {
+    fn read(
+        &self,
+        kind: &str,
+        spec: &Yaml,
+        report: &mut ErrorCollector,
+    ) -> Option<DeclaredSettings<dyn ConnectorConfig>> {
         let read = if kind == INGRESS { read_ingress } else { read_egress };
-        read(spec, report).map(Declared::erase)
+        read(spec, report).map(DeclaredSettings::erase)
     }
 
-    fn adjust(&self, documents: &mut [Yaml], report: &mut Report) {
+    fn adjust(&self, documents: &mut [Yaml], report: &mut ErrorCollector) {
         separate_ids(documents, report);
     }
 
-    fn check(&self, module: &[Declared<dyn ConnectorConfig>], report: &mut Report) {
+    fn check(&self, module: &[DeclaredSettings<dyn ConnectorConfig>], report: &mut ErrorCollector) {
         stored_ids::check(module, report);
     }
 
@@ -55,16 +60,16 @@ impl Protocol for Kafka {
     }
 
     fn owns(&self, key: &Key<'_>) -> bool {
-        key.writer() == Some(Writer::Kafka)
+        key.writer() == Some(ConnectorKind::Kafka)
     }
 
-    fn retire(&self, leftover: Leftover<'_>) -> Retired {
+    fn retire(&self, leftover: LeftoverKeys<'_>) -> RetiredSession {
         offsets::retire(leftover)
     }
 }
 
-fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<KafkaConfig>> {
-    let mut fields = Fields::of(spec, "`spec` of `io.statefun.kafka.v1/ingress`", report)?;
+fn read_ingress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<KafkaConfig>> {
+    let mut fields = MappingReader::of(spec, "`spec` of `io.statefun.kafka.v1/ingress`", report)?;
     let mut properties = Properties::read(fields.optional("properties"), report);
     let group = fields.optional("consumerGroupId").or(properties.take("group.id"));
     let group = group.and_then(|node| cluster::name(node, report));
@@ -88,12 +93,12 @@ fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<KafkaConfig
     finish(spec, fields, properties, Role::Ingress(ingress), report)
 }
 
-fn read_egress(spec: &Yaml, report: &mut Report) -> Option<Declared<KafkaConfig>> {
-    let mut fields = Fields::of(spec, "`spec` of `io.statefun.kafka.v1/egress`", report)?;
+fn read_egress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<KafkaConfig>> {
+    let mut fields = MappingReader::of(spec, "`spec` of `io.statefun.kafka.v1/egress`", report)?;
     let mut properties = Properties::read(fields.optional("properties"), report);
     // Delivery is exactly once whichever semantic is set, and uses no transaction that could time out.
     if let Some(node) = fields.optional("deliverySemantic")
-        && let Some(mut semantic) = Fields::of(node, "`deliverySemantic`", report)
+        && let Some(mut semantic) = MappingReader::of(node, "`deliverySemantic`", report)
     {
         let types = [("exactly-once", ()), ("at-least-once", ()), ("none", ())];
         semantic.optional("type").and_then(|node| word(node, &types, report));
@@ -113,21 +118,21 @@ fn read_egress(spec: &Yaml, report: &mut Report) -> Option<Declared<KafkaConfig>
 /// used.
 fn finish<'n>(
     spec: &Yaml,
-    mut fields: Fields<'n>,
+    mut fields: MappingReader<'n>,
     mut properties: Properties<'n>,
     role: Role,
-    report: &mut Report,
-) -> Option<Declared<KafkaConfig>> {
+    report: &mut ErrorCollector,
+) -> Option<DeclaredSettings<KafkaConfig>> {
     let name = fields.required("id", "example/orders").and_then(|node| fields::type_name(node, report));
     let mut files = Vec::new();
     let cluster = cluster::read(&mut fields, &mut properties, &mut files, report);
     fields.finish_leniently(hint, report);
     properties.finish(report);
-    Some(Declared::new(KafkaConfig { name: name?, cluster, role }, spec, files))
+    Some(DeclaredSettings::new(KafkaConfig { name: name?, cluster, role }, spec, files))
 }
 
 /// Renames each Kafka ingress that has the id of an egress. StateFun allows that; stored keys do not.
-fn separate_ids(documents: &mut [Yaml], report: &mut Report) {
+fn separate_ids(documents: &mut [Yaml], report: &mut ErrorCollector) {
     let id_of = |document: &Yaml, kind: &str| {
         let id = document.find("spec")?.find("id")?.text()?;
         (document.find("kind")?.text()? == kind).then(|| id.to_owned())
@@ -148,7 +153,7 @@ fn separate_ids(documents: &mut [Yaml], report: &mut Report) {
     }
 }
 
-fn topics(node: &Yaml, report: &mut Report) -> Vec<Topic> {
+fn topics(node: &Yaml, report: &mut ErrorCollector) -> Vec<Topic> {
     let Some(nodes) = fields::items(node, report) else {
         return Vec::new();
     };
@@ -170,8 +175,8 @@ fn topics(node: &Yaml, report: &mut Report) -> Vec<Topic> {
     topics
 }
 
-fn topic(node: &Yaml, report: &mut Report) -> Option<Topic> {
-    let mut fields = Fields::of(node, "a topic", report)?;
+fn topic(node: &Yaml, report: &mut ErrorCollector) -> Option<Topic> {
+    let mut fields = MappingReader::of(node, "a topic", report)?;
     let name = fields.required("topic", "names").and_then(|node| topic_name(node, report));
     let format = fields.optional("format").map_or(Some(Format::Raw), |node| keys::format(node, report));
     let value_type = keys::value_type(&mut fields, format, report);
@@ -194,7 +199,7 @@ fn topic(node: &Yaml, report: &mut Report) -> Option<Topic> {
     Some(Topic { name: name?, format: format?, value_type, targets, ignored, skip_to, ignores_tombstones })
 }
 
-fn skip_to(node: &Yaml, report: &mut Report) -> Vec<(i32, i64)> {
+fn skip_to(node: &Yaml, report: &mut ErrorCollector) -> Vec<(i32, i64)> {
     let mut offsets = Vec::new();
     for entry in properties::pairs(node, report) {
         let partition = entry.key.strip_prefix("partition-").and_then(|number| number.parse::<u16>().ok());
@@ -209,7 +214,7 @@ fn skip_to(node: &Yaml, report: &mut Report) -> Vec<(i32, i64)> {
     offsets
 }
 
-fn topic_name(node: &Yaml, report: &mut Report) -> Option<SmolStr> {
+fn topic_name(node: &Yaml, report: &mut ErrorCollector) -> Option<SmolStr> {
     let name = fields::text(node, report)?;
     check_topic(name)
         .map_err(|error| report.add(node.place, error.to_string(), None))
@@ -217,12 +222,12 @@ fn topic_name(node: &Yaml, report: &mut Report) -> Option<SmolStr> {
         .map(|()| name.into())
 }
 
-fn start(node: &Yaml, has_group: bool, report: &mut Report) -> Option<Start> {
+fn start(node: &Yaml, has_group: bool, report: &mut ErrorCollector) -> Option<Start> {
     if let Some(word @ ("earliest" | "latest" | "group-offsets")) = node.text() {
         let help = format!("write `startupPosition: {{type: {word}}}`");
         return report.reject(node.place, "`startupPosition` must be a mapping", Some(help));
     }
-    let mut fields = Fields::of(node, "`startupPosition`", report)?;
+    let mut fields = MappingReader::of(node, "`startupPosition`", report)?;
     let types = ["earliest", "latest", "group-offsets", "specific-offsets", "date"].map(|name| (name, name));
     let start = match fields.required("type", "earliest").and_then(|node| word(node, &types, report)) {
         Some("earliest") => Some(Start::Time(EARLIEST)),
@@ -246,7 +251,7 @@ fn start(node: &Yaml, has_group: bool, report: &mut Report) -> Option<Start> {
     start
 }
 
-fn offsets(node: &Yaml, report: &mut Report) -> Vec<(SmolStr, i32, i64)> {
+fn offsets(node: &Yaml, report: &mut ErrorCollector) -> Vec<(SmolStr, i32, i64)> {
     let mut offsets = Vec::new();
     for entry in properties::pairs(node, report) {
         let place =
@@ -287,7 +292,7 @@ fn unix_ms(text: &str) -> Option<i64> {
 }
 
 /// Reads one of `words` in either case, as Kafka and StateFun do.
-fn word<T: Copy>(node: &Yaml, words: &[(&str, T)], report: &mut Report) -> Option<T> {
+fn word<T: Copy>(node: &Yaml, words: &[(&str, T)], report: &mut ErrorCollector) -> Option<T> {
     let found =
         words.iter().find(|(word, _)| node.text().is_some_and(|text| text.eq_ignore_ascii_case(word)));
     if found.is_none() {

@@ -25,7 +25,7 @@ pub struct PreparedTopic {
 
 /// Creates a topic, or queries its settings if it exists. It asks one broker after the other, because without
 /// KRaft only the controller creates topics.
-pub(super) struct Preparation {
+pub(super) struct TopicSetup {
     wanted: NewTopic,
     asked: Vec<i32>,
     /// What the topic is, or will be, if the request in flight succeeds.
@@ -35,7 +35,7 @@ pub(super) struct Preparation {
     is_final: bool,
 }
 
-impl Preparation {
+impl TopicSetup {
     pub(super) fn new(wanted: NewTopic) -> Self {
         Self { wanted, asked: Vec::new(), expected: None, outcome: None, is_final: false }
     }
@@ -113,8 +113,8 @@ pub enum TopicRefusal {
 mod tests {
     use super::*;
 
-    fn after_reply(is_new: bool, error: i16, response: Option<Response>) -> Preparation {
-        let mut preparation = Preparation::new(NewTopic { partitions: 8, retention_ms: 1 });
+    fn after_reply(is_new: bool, error: i16, response: Option<Response>) -> TopicSetup {
+        let mut preparation = TopicSetup::new(NewTopic { partitions: 8, retention_ms: 1 });
         preparation.expected = Some(PreparedTopic { is_new, ..PreparedTopic::default() });
         preparation.on_reply(error, response);
         preparation

@@ -1,7 +1,7 @@
 //! What the Kafka connectors store in the node's log (docs/internals/formats/keys.md).
 //!
 //! The Kafka connectors use only kinds of storage key that every FogFun release knows, and share no key with
-//! an MQTT session of the same name: see [`Writer`](fogfun_core::state::key::Writer).
+//! an MQTT session of the same name: see [`ConnectorKind`](fogfun_core::state::key::ConnectorKind).
 
 use fogfun_core::state::key::{HASHED_INCARNATIONS, Key};
 use minicbor::bytes::ByteSlice;

@@ -1,6 +1,6 @@
 //! The fourteen requests that FogFun sends to Kafka, and their answers, on top of the crate `kafka-protocol`.
 //!
-//! The five requests about partitions have one form of answer here, a list of `Part`s.
+//! The five requests about partitions have one form of answer here, a list of `PartitionEntry`s.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
@@ -47,7 +47,7 @@ pub(super) enum Request {
     },
     /// Asks for a topic's settings.
     DescribeTopic(SmolStr),
-    Partitions(Action, Vec<Part>),
+    Partitions(Action, Vec<PartitionEntry>),
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub(super) enum Action {
 
 /// One partition in a request or an answer.
 #[derive(Default)]
-pub(super) struct Part {
+pub(super) struct PartitionEntry {
     pub(super) of: TopicPartition,
     /// In a request: the partition's leader epoch, so that a deposed leader refuses the request.
     pub(super) leader_epoch: i32,
@@ -83,7 +83,7 @@ pub(super) struct Part {
     pub(super) aborted: Vec<(i64, i64)>,
 }
 
-impl Part {
+impl PartitionEntry {
     pub(super) fn at(of: &TopicPartition, offset: i64) -> Self {
         Self { of: of.clone(), offset, ..Self::default() }
     }
@@ -113,12 +113,12 @@ pub(super) enum Response {
     },
     ProducerId(i64, i16),
     Coordinator(i32),
-    GroupRights(Rights),
+    GroupRights(AuthorizedOperations),
     /// The broker's error message, if it did not create a topic.
     Refusal(Option<String>),
     /// The name and value of each setting of a topic.
     Settings(Vec<(String, String)>),
-    Parts(Vec<Part>),
+    Parts(Vec<PartitionEntry>),
 }
 
 /// A decoded answer.
@@ -138,12 +138,12 @@ pub(super) struct TopicMetadata {
     pub(super) leaders: Vec<(i32, i32)>,
     /// The lowest number of replicas that any partition of the topic has.
     pub(super) replicas: usize,
-    pub(super) rights: Rights,
+    pub(super) rights: AuthorizedOperations,
 }
 
 /// What the user may do with a topic or a group: one bit for each of Kafka's operations.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Rights(pub(super) i32);
+pub(super) struct AuthorizedOperations(pub(super) i32);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Operation {
@@ -152,7 +152,7 @@ pub(super) enum Operation {
     Describe = 8,
 }
 
-impl Rights {
+impl AuthorizedOperations {
     /// Whether the broker reported the user's permissions, and `operation` is not among them. A real report
     /// always includes Describe, so a set without Describe means that the broker reported nothing.
     pub(super) fn lack(self, operation: Operation) -> bool {
@@ -328,7 +328,7 @@ impl Request {
                 let answer = kafka::DescribeGroupsResponse::decode(bytes, version).ok()?;
                 throttle_ms = answer.throttle_time_ms;
                 let group = answer.groups.first()?;
-                (group.error_code, Response::GroupRights(Rights(group.authorized_operations)))
+                (group.error_code, Response::GroupRights(AuthorizedOperations(group.authorized_operations)))
             }
             Self::CreateTopic { .. } => {
                 let answer = kafka::CreateTopicsResponse::decode(bytes, version).ok()?;
@@ -359,14 +359,14 @@ impl Request {
 }
 
 impl Action {
-    fn encode(&self, parts: &[Part], version: i16, out: &mut BytesMut) -> Option<()> {
+    fn encode(&self, parts: &[PartitionEntry], version: i16, out: &mut BytesMut) -> Option<()> {
         let topics = parts.chunk_by(|one, other| one.of.topic == other.of.topic);
         let topics = topics.map(|parts| (TopicName(text(&parts[0].of.topic)), parts.iter()));
         let size = |bytes: &usize| i32::try_from(*bytes).unwrap_or(i32::MAX);
 
         match self {
             Self::Produce => {
-                let part = |part: &Part| {
+                let part = |part: &PartitionEntry| {
                     let data = PartitionProduceData::default().with_index(part.of.partition);
                     data.with_records(Some(part.records.clone()))
                 };
@@ -380,7 +380,7 @@ impl Action {
                     .encode(out, version)
             }
             Self::Fetch { wait_ms, bytes_max, partition_bytes_max, is_read_committed } => {
-                let part = |part: &Part| {
+                let part = |part: &PartitionEntry| {
                     let last_epoch = if version >= 12 { part.last_epoch } else { None };
                     FetchPartition::default()
                         .with_partition(part.of.partition)
@@ -406,7 +406,7 @@ impl Action {
                     .encode(out, version)
             }
             Self::ListOffsets { is_read_committed } => {
-                let part = |part: &Part| {
+                let part = |part: &PartitionEntry| {
                     let data = ListOffsetsPartition::default().with_partition_index(part.of.partition);
                     data.with_current_leader_epoch(part.leader_epoch).with_timestamp(part.offset)
                 };
@@ -420,7 +420,7 @@ impl Action {
                     .encode(out, version)
             }
             Self::OffsetCommit(group) => {
-                let part = |part: &Part| {
+                let part = |part: &PartitionEntry| {
                     let data =
                         OffsetCommitRequestPartition::default().with_partition_index(part.of.partition);
                     data.with_committed_offset(part.offset)
@@ -450,12 +450,12 @@ impl Action {
         &self,
         version: i16,
         bytes: &mut Bytes,
-        parts: &mut Vec<Part>,
+        parts: &mut Vec<PartitionEntry>,
         throttle_ms: &mut i32,
     ) -> Option<i16> {
         let part = |topic: &TopicName, partition, error, offset| {
             let of = TopicPartition { topic: topic.as_str().into(), partition };
-            Part { of, error, offset, ..Part::default() }
+            PartitionEntry { of, error, offset, ..PartitionEntry::default() }
         };
 
         match self {
@@ -477,7 +477,7 @@ impl Action {
                         let aborted = it.aborted_transactions.iter().flatten();
                         let diverging = Some(&it.diverging_epoch).filter(|it| it.end_offset >= 0);
                         let offset = diverging.map_or(end, |it| it.end_offset);
-                        parts.push(Part {
+                        parts.push(PartitionEntry {
                             topic_id: topic.topic_id.as_u128(),
                             last_epoch: diverging.map(|it| it.epoch),
                             high_watermark: it.high_watermark,
@@ -544,7 +544,7 @@ fn metadata(answer: kafka::MetadataResponse, version: i16) -> Option<Response> {
             id: topic.topic_id.as_u128(),
             leaders,
             replicas: topic.partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(0),
-            rights: Rights(topic.topic_authorized_operations),
+            rights: AuthorizedOperations(topic.topic_authorized_operations),
         };
         topics.push((topic.name.as_ref()?.as_str().into(), metadata));
     }
@@ -623,7 +623,7 @@ mod tests {
         let of = TopicPartition { topic: "names".into(), partition: 1 };
         let action =
             Action::Fetch { wait_ms: 0, bytes_max: 1, partition_bytes_max: 1, is_read_committed: true };
-        let part = Part { topic_id, last_epoch: Some(0x4550_4f43), ..Part::at(&of, 9) };
+        let part = PartitionEntry { topic_id, last_epoch: Some(0x4550_4f43), ..PartitionEntry::at(&of, 9) };
         Request::Partitions(action, vec![part])
     }
 

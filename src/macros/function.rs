@@ -5,12 +5,12 @@ use quote::{format_ident, quote, quote_spanned};
 use syn::ext::IdentExt;
 use syn::{Error, ImplItem, ImplItemConst, ItemImpl, Result};
 
-use crate::attributes::{Keys, TextAndKeys, entities, last_name, local, place, take};
+use crate::attributes::{ModuleKeys, TextAndKeys, entities, last_name, local, place, take};
 use crate::method::Method;
 
 /// What the items of an `impl` add to the generated code.
 #[derive(Default)]
-struct Members {
+struct GeneratedMembers {
     declarations: Vec<TokenStream>,
     arms: Vec<TokenStream>,
     stand_ins: Vec<TokenStream>,
@@ -20,7 +20,7 @@ struct Members {
 /// Generates the code for a `#[function]` block. An invalid item is left out, so that the compiler reports
 /// only its error and no follow-up errors.
 pub(crate) fn expand(TextAndKeys { text: name, keys }: TextAndKeys, mut item: ItemImpl) -> TokenStream {
-    let Members { declarations, arms, stand_ins, errors } = Members::of(&mut item);
+    let GeneratedMembers { declarations, arms, stand_ins, errors } = GeneratedMembers::of(&mut item);
     let errors = errors.into_iter().map(Error::into_compile_error);
     let own = &item.self_ty;
     let title = last_name(own);
@@ -81,7 +81,7 @@ pub(crate) fn expand(TextAndKeys { text: name, keys }: TextAndKeys, mut item: It
     }
 }
 
-impl Members {
+impl GeneratedMembers {
     fn of(item: &mut ItemImpl) -> Self {
         let mut members = Self::default();
         if item.trait_.is_some() || !item.generics.params.is_empty() {
@@ -107,7 +107,8 @@ impl Members {
         let name = ident.unraw().to_string();
         let place = place(ident);
         let entities = entities(&mut constant.attrs)?;
-        let keys = take(&mut constant.attrs, "egress").first().map(Keys::of).transpose()?.unwrap_or_default();
+        let keys =
+            take(&mut constant.attrs, "egress").first().map(ModuleKeys::of).transpose()?.unwrap_or_default();
         let declaration = match last_name(&constant.ty).as_str() {
             "Output" | "Service" => quote!(#class.add_egress(Self::#ident, #name, #place, #keys, #entities);),
             "Task" => quote_spanned!(ident.span()=> #class.add_task(Self::#ident);),

@@ -18,7 +18,7 @@ use fogfun_http::server::request::Functions;
 use fogfun_mqtt::config::Role;
 use smol_str::SmolStr;
 
-use super::error::{LoadErrors, Report, Span, help_or};
+use super::error::{ErrorCollector, LoadErrors, Span, help_or};
 use super::kinds::Specification;
 use super::suggest;
 
@@ -142,8 +142,8 @@ impl fmt::Debug for Module {
 #[derive(Default)]
 pub struct Application {
     pub specification: Specification,
-    functions: BTreeMap<TypeName, Bound>,
-    namespaces: BTreeMap<String, Bound>,
+    functions: BTreeMap<TypeName, BoundTo>,
+    namespaces: BTreeMap<String, BoundTo>,
     /// The function types that are objects in Rust.
     object_types: Vec<TypeName>,
     routers: BTreeMap<TypeName, Vec<RouterProvider>>,
@@ -164,7 +164,7 @@ impl Deref for Application {
     }
 }
 
-enum Bound {
+enum BoundTo {
     Embedded(FunctionProvider),
     Remote(EndpointIndex),
 }
@@ -177,7 +177,7 @@ impl Application {
 
     /// Checks the module against the specification. The error lists every mismatch.
     pub fn link(module: Module, specification: Specification) -> Result<Self, LoadErrors> {
-        let mut report = Report::new(Arc::clone(&specification.source));
+        let mut report = ErrorCollector::new(Arc::clone(&specification.source));
         let mut application = Self { specification, ..Self::default() };
         if let Some(objects) = module.objects {
             objects.mistakes.into_iter().for_each(|mistake| report.add(Span::NOWHERE, mistake, None));
@@ -217,11 +217,11 @@ impl Application {
         })
     }
 
-    fn bound(&self, function_type: &TypeName) -> Option<&Bound> {
+    fn bound(&self, function_type: &TypeName) -> Option<&BoundTo> {
         self.functions.get(function_type).or_else(|| self.namespaces.get(function_type.namespace()))
     }
 
-    fn bind_functions(&mut self, functions: Vec<(SmolStr, FunctionProvider)>, report: &mut Report) {
+    fn bind_functions(&mut self, functions: Vec<(SmolStr, FunctionProvider)>, report: &mut ErrorCollector) {
         for (text, provider) in functions {
             let text = text.as_str();
             let Some(name) = bound_name("a function", text, report) else {
@@ -229,14 +229,14 @@ impl Application {
             };
             if name.namespace() == RESERVED_NAMESPACE {
                 reserved(text, report);
-            } else if self.functions.insert(name, Bound::Embedded(provider)).is_some() {
+            } else if self.functions.insert(name, BoundTo::Embedded(provider)).is_some() {
                 let message = format!("the application binds the function `{text}` twice");
                 report.add(Span::NOWHERE, message, None);
             }
         }
     }
 
-    fn bind_namespaces(&mut self, namespaces: Vec<(SmolStr, FunctionProvider)>, report: &mut Report) {
+    fn bind_namespaces(&mut self, namespaces: Vec<(SmolStr, FunctionProvider)>, report: &mut ErrorCollector) {
         for (namespace, provider) in namespaces {
             let namespace = namespace.as_str();
             if namespace == RESERVED_NAMESPACE {
@@ -244,14 +244,18 @@ impl Application {
             } else if namespace.is_empty() || namespace.contains('/') {
                 let message = format!("the application binds the invalid namespace `{namespace}`");
                 report.add(Span::NOWHERE, message, "a namespace is the part before the slash".to_owned());
-            } else if self.namespaces.insert(namespace.to_owned(), Bound::Embedded(provider)).is_some() {
+            } else if self.namespaces.insert(namespace.to_owned(), BoundTo::Embedded(provider)).is_some() {
                 let message = format!("the application binds the namespace `{namespace}` twice");
                 report.add(Span::NOWHERE, message, None);
             }
         }
     }
 
-    fn bind_operations(&mut self, operations: Vec<(SmolStr, Arc<dyn AsyncOperation>)>, report: &mut Report) {
+    fn bind_operations(
+        &mut self,
+        operations: Vec<(SmolStr, Arc<dyn AsyncOperation>)>,
+        report: &mut ErrorCollector,
+    ) {
         for (text, operation) in operations {
             let text = text.as_str();
             let Some(name) = bound_name("an operation", text, report) else {
@@ -265,9 +269,9 @@ impl Application {
     }
 
     /// Binds the endpoints. Parsing has already reported two endpoints for the same function.
-    fn bind_endpoints(&mut self, report: &mut Report) {
+    fn bind_endpoints(&mut self, report: &mut ErrorCollector) {
         for (index, endpoint) in self.specification.endpoints.iter().enumerate() {
-            let bound = Bound::Remote(EndpointIndex(index));
+            let bound = BoundTo::Remote(EndpointIndex(index));
             let (what, name, earlier) = match &endpoint.functions {
                 ServedTypes::Function(name) => {
                     ("function", name.as_str(), self.functions.insert(name.clone(), bound))
@@ -276,7 +280,7 @@ impl Application {
                     ("namespace", name.as_str(), self.namespaces.insert(name.clone(), bound))
                 }
             };
-            if let Some(Bound::Embedded(_)) = earlier {
+            if let Some(BoundTo::Embedded(_)) = earlier {
                 let message =
                     format!("the {what} `{name}` has an endpoint, and the application binds it as well");
                 report.add(endpoint.place(&["functions"]), message, "leave one of them out".to_owned());
@@ -284,7 +288,7 @@ impl Application {
         }
     }
 
-    fn bind_routers(&mut self, routers: Vec<(SmolStr, RouterProvider)>, report: &mut Report) {
+    fn bind_routers(&mut self, routers: Vec<(SmolStr, RouterProvider)>, report: &mut ErrorCollector) {
         for (text, provider) in routers {
             let text = text.as_str();
             let Some(name) = bound_name("a router of", text, report) else {
@@ -302,7 +306,7 @@ impl Application {
         }
     }
 
-    fn check_ingresses(&self, report: &mut Report) {
+    fn check_ingresses(&self, report: &mut ErrorCollector) {
         if self.connectors_of(Direction::In).is_empty() && self.listener.is_none() {
             let help = "add a document of kind `fogfun.mqtt.v1/ingress`, `fogfun.http.v1/ingress` or \
                         `io.statefun.kafka.v1/ingress`"
@@ -348,7 +352,7 @@ impl Application {
         }
     }
 
-    fn check_targets(&self, report: &mut Report) {
+    fn check_targets(&self, report: &mut ErrorCollector) {
         for (target, place) in self.targets() {
             match target {
                 ServedTypes::Function(target) => self.check_target(&target, place, report),
@@ -365,7 +369,7 @@ impl Application {
         }
     }
 
-    fn check_renames(&self, report: &mut Report) {
+    fn check_renames(&self, report: &mut ErrorCollector) {
         for rename in &self.renames {
             let (function_type, _) = rename.present();
             if let Ok(function_type) = TypeName::parse(function_type) {
@@ -375,7 +379,7 @@ impl Application {
     }
 
     /// Checks that the target is bound, and that a remote target's name yields a valid URL.
-    fn check_target(&self, target: &TypeName, place: Span, report: &mut Report) {
+    fn check_target(&self, target: &TypeName, place: Span, report: &mut ErrorCollector) {
         match self.binding(target) {
             None => {
                 let message = format!("unknown function `{target}`");
@@ -471,13 +475,13 @@ fn nearest<'a>(name: &TypeName, known: impl Iterator<Item = &'a TypeName>) -> Op
     TypeName::parse(suggest::nearest(name.as_str(), known.map(TypeName::as_str))?).ok()
 }
 
-fn bound_name(what: &str, text: &str, report: &mut Report) -> Option<TypeName> {
+fn bound_name(what: &str, text: &str, report: &mut ErrorCollector) -> Option<TypeName> {
     TypeName::parse(text)
         .map_err(|error| report.add(Span::NOWHERE, format!("the application binds {what} {error}"), None))
         .ok()
 }
 
-fn reserved(text: &str, report: &mut Report) {
+fn reserved(text: &str, report: &mut ErrorCollector) {
     let message = format!(
         "the application binds `{text}`: the namespace `{RESERVED_NAMESPACE}` is reserved for FogFun"
     );

@@ -13,7 +13,7 @@ use fogfun_core::limits::{
 use fogfun_store::Compression;
 use toml::de::{DeTable, DeValue};
 
-use super::error::{LoadErrors, Report, Source, Span};
+use super::error::{ErrorCollector, LoadErrors, Source, Span};
 use super::suggest;
 
 /// Generates the struct, its defaults and the parser's field table from one list, so that they cannot
@@ -143,7 +143,7 @@ impl BoardProfile {
     /// Parses a board file. Omitted keys have their defaults.
     pub fn parse(file: &str, text: &str) -> Result<Self, LoadErrors> {
         let source = Arc::new(Source::new(file, text));
-        let mut report = Report::new(Arc::clone(&source));
+        let mut report = ErrorCollector::new(Arc::clone(&source));
         if text.len() > BOARD_BYTES_MAX {
             let message = format!("the file has {} bytes; the limit is {BOARD_BYTES_MAX}", text.len());
             report.add(Span::NOWHERE, message, None);
@@ -196,7 +196,7 @@ impl BoardProfile {
             return Err(LoadErrors::of_file("--workers", message, None));
         }
         let board = Self { workers, ..self };
-        let mut report = Report::new(Arc::new(Source::new("--workers", "")));
+        let mut report = ErrorCollector::new(Arc::new(Source::new("--workers", "")));
         board.check(&[], &mut report);
         report.finish(board)
     }
@@ -291,7 +291,7 @@ impl BoardProfile {
     }
 
     /// Checks the relations between limits. An error points to the last involved key in the file.
-    fn check(&self, places: &[(&str, Span)], report: &mut Report) {
+    fn check(&self, places: &[(&str, Span)], report: &mut ErrorCollector) {
         let relations: [(bool, &[&str], &str, &str); 4] = [
             (
                 self.segment_bytes.saturating_mul(2) <= self.log_bytes_max,

@@ -14,8 +14,8 @@ use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::value::credentials::Secret;
 
 use super::board::BoardProfile;
-use super::error::{Report, Span};
-use super::settings::{Declared, FileUse};
+use super::error::{ErrorCollector, Span};
+use super::settings::{DeclaredSettings, FileUse};
 
 /// An explicitly configured number and its position.
 #[derive(Clone, Copy)]
@@ -25,7 +25,11 @@ struct ConfiguredNumber {
 }
 
 /// Fits an endpoint into the memory for calls, and fills in the board's retry defaults.
-pub(super) fn fit(endpoint: &mut Declared<EndpointConfig>, board: &BoardProfile, report: &mut Report) {
+pub(super) fn fit(
+    endpoint: &mut DeclaredSettings<EndpointConfig>,
+    board: &BoardProfile,
+    report: &mut ErrorCollector,
+) {
     let asked = |path| {
         let node = endpoint.explicit(path)?;
         Some(ConfiguredNumber { number: node.text()?.parse().ok()?, place: node.place })
@@ -91,9 +95,9 @@ fn affordable(
 
 /// Reads an endpoint's secrets, and checks that its TLS files are readable.
 pub(super) fn read_files(
-    endpoint: &mut Declared<EndpointConfig>,
+    endpoint: &mut DeclaredSettings<EndpointConfig>,
     read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) {
     let transport = &mut Arc::make_mut(&mut endpoint.config).transport;
     for file in &endpoint.files {
@@ -121,14 +125,14 @@ pub trait EndpointSecrets {
     fn read_again(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) -> Option<Arc<EndpointConfig>>;
 }
 
-impl EndpointSecrets for Declared<EndpointConfig> {
+impl EndpointSecrets for DeclaredSettings<EndpointConfig> {
     fn has_secrets(&self) -> bool {
         self.files.iter().any(|file| matches!(file.used_as, FileUse::KeyPassword | FileUse::Header(_)))
     }
 
     fn read_again(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) -> Option<Arc<EndpointConfig>> {
         let mut again = self.clone();
-        let mut report = Report::new(Arc::default());
+        let mut report = ErrorCollector::new(Arc::default());
         read_files(&mut again, read, &mut report);
         report.finish(again.config).ok()
     }
@@ -146,7 +150,13 @@ pub(super) fn check_header_value(value: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-fn warn_if_less(name: &str, asked: Option<ConfiguredNumber>, used: u64, help: &str, report: &mut Report) {
+fn warn_if_less(
+    name: &str,
+    asked: Option<ConfiguredNumber>,
+    used: u64,
+    help: &str,
+    report: &mut ErrorCollector,
+) {
     if let Some(asked) = asked.filter(|asked| used < asked.number) {
         let message = format!("`{name}` {} is too large for this board's memory; using {used}", asked.number);
         report.warn(asked.place, message, help.to_owned());

@@ -27,7 +27,7 @@ mod plug_in;
 mod programs;
 mod protocols;
 mod renew;
-mod setback;
+mod restore_impact;
 mod specification;
 mod translate;
 pub mod users;
@@ -43,8 +43,8 @@ pub use hardware::{Disk, Hardware};
 pub use kinds::*;
 pub use origin::without_origins;
 pub use renew::renew;
-pub use setback::Setback;
-pub use settings::Declared;
+pub use restore_impact::RestoreImpact;
+pub use settings::DeclaredSettings;
 pub use translate::translate;
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! A JAR on StateFun's class path can add kinds and transports. FogFun runs no Java, so it refuses such a
 //! module, and says what can replace the plug-in.
 
-use super::error::{Report, Span};
+use super::error::{ErrorCollector, Span};
 use super::suggest;
 
 /// Whether `kind` is in FogFun's namespace, whether or not it exists.
@@ -18,7 +18,7 @@ pub(super) fn defines(name: &str, known: &[&str]) -> bool {
 }
 
 /// Reports a kind that only a plug-in defines.
-pub(super) fn report_kind(kind: &str, place: Span, report: &mut Report) {
+pub(super) fn report_kind(kind: &str, place: Span, report: &mut ErrorCollector) {
     let message =
         format!("unknown kind `{kind}`: only a Java plug-in can define it, and FogFun runs no Java");
     let help = "replace an ingress or egress by one for Kafka, MQTT or HTTP, and serve embedded functions \

@@ -6,9 +6,9 @@ use fogfun_core::remote::config::{EndpointConfig, UrlTemplate};
 use fogfun_core::remote::program::PROCESSES_MAX;
 use fogfun_http::replicas::ReplicaSettings;
 
-use super::error::Report;
+use super::error::ErrorCollector;
 use super::kinds::{EACH_CORE, Specification};
-use super::settings::Declared;
+use super::settings::DeclaredSettings;
 
 impl Specification {
     /// Gives each program with `processes: cores` that many processes.
@@ -27,10 +27,10 @@ impl Specification {
     }
 
     /// Checks that endpoints with the same command ask for the same processes.
-    pub(super) fn check_processes(&self, report: &mut Report) {
+    pub(super) fn check_processes(&self, report: &mut ErrorCollector) {
         for (index, endpoint) in self.endpoints.iter().enumerate() {
             let Some(program) = endpoint.program() else { continue };
-            let differs = |earlier: &&Declared<EndpointConfig>| {
+            let differs = |earlier: &&DeclaredSettings<EndpointConfig>| {
                 earlier.program().is_some_and(|other| {
                     other.words == program.words
                         && (other.processes != program.processes
@@ -48,11 +48,11 @@ impl Specification {
     }
 }
 
-fn has_each_core(endpoint: &Declared<EndpointConfig>) -> bool {
+fn has_each_core(endpoint: &DeclaredSettings<EndpointConfig>) -> bool {
     endpoint.explicit("processes").is_some_and(|node| node.text() == Some(EACH_CORE))
 }
 
-fn set_processes(endpoint: &mut Declared<EndpointConfig>, count: usize) {
+fn set_processes(endpoint: &mut DeclaredSettings<EndpointConfig>, count: usize) {
     if let UrlTemplate::Program(program) = &mut Arc::make_mut(&mut endpoint.config).url {
         Arc::make_mut(program).processes = count;
     }

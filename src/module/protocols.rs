@@ -3,15 +3,15 @@
 //! MQTT and schedules are in `kinds` instead, because reading their documents depends on other documents and
 //! on the board's limits.
 
-use fogfun_core::connector::{Leftover, Retired};
-use fogfun_core::state::key::{Key, Writer};
+use fogfun_core::connector::{LeftoverKeys, RetiredSession};
+use fogfun_core::state::key::{ConnectorKind, Key};
 use fogfun_document::protocol::Protocol;
 
 /// A stored key belongs to the first protocol that owns it.
 pub(crate) const PROTOCOLS: &[&dyn Protocol] = &[
     cfg_select! {
-        feature = "http" => &fogfun_http::reader::Http,
-        _ => &fogfun_document::missing_feature::Missing {
+        feature = "http" => &fogfun_http::reader::HttpProtocol,
+        _ => &fogfun_document::missing_feature::MissingFeature {
             feature: "http",
             kinds: &[
                 "fogfun.http.v1/ingress",
@@ -23,34 +23,34 @@ pub(crate) const PROTOCOLS: &[&dyn Protocol] = &[
         },
     },
     cfg_select! {
-        feature = "flink" => &fogfun_flink::reader::Flink,
-        _ => &fogfun_document::missing_feature::Missing {
+        feature = "flink" => &fogfun_flink::reader::FlinkProtocol,
+        _ => &fogfun_document::missing_feature::MissingFeature {
             feature: "flink",
             kinds: &["fogfun.flink.v1/cluster"],
-            owns: |key| *key == fogfun_core::connector::moving::PHASE_KEY,
+            owns: |key| *key == fogfun_core::connector::flink_move::PHASE_KEY,
         },
     },
     cfg_select! {
-        feature = "kafka" => &fogfun_kafka::reader::Kafka,
-        _ => &fogfun_document::missing_feature::Missing {
+        feature = "kafka" => &fogfun_kafka::reader::KafkaProtocol,
+        _ => &fogfun_document::missing_feature::MissingFeature {
             feature: "kafka",
             kinds: &["io.statefun.kafka.v1/ingress", "io.statefun.kafka.v1/egress"],
-            owns: |key| key.writer() == Some(Writer::Kafka),
+            owns: |key| key.writer() == Some(ConnectorKind::Kafka),
         },
     },
 ];
 
 /// Decides what becomes of stored keys that no connector uses. Each protocol judges its own keys.
-pub(crate) fn retire(mut rest: Leftover<'_>) -> Retired {
+pub(crate) fn retire(mut rest: LeftoverKeys<'_>) -> RetiredSession {
     let mut retired =
-        fogfun_mqtt::connector::retire(take(&mut rest, |key| key.writer() == Some(Writer::Mqtt)));
+        fogfun_mqtt::connector::retire(take(&mut rest, |key| key.writer() == Some(ConnectorKind::Mqtt)));
     for protocol in PROTOCOLS {
         retired = retired.and(protocol.retire(take(&mut rest, |key| protocol.owns(key))));
     }
-    retired.and(Retired::of_outbox(rest))
+    retired.and(RetiredSession::of_outbox(rest))
 }
 
-fn take<'a>(from: &mut Leftover<'a>, is_own: impl Fn(&Key<'_>) -> bool) -> Leftover<'a> {
+fn take<'a>(from: &mut LeftoverKeys<'a>, is_own: impl Fn(&Key<'_>) -> bool) -> LeftoverKeys<'a> {
     let own = from.stored.extract_if(.., |(key, _)| Key::decode(key).is_some_and(|key| is_own(&key)));
-    Leftover { stored: own.collect(), ..*from }
+    LeftoverKeys { stored: own.collect(), ..*from }
 }

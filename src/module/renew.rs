@@ -1,6 +1,6 @@
 //! Adapts the stored keys of every kind of connector to a restore.
 
-use fogfun_core::connector::moving::PHASE_KEY;
+use fogfun_core::connector::flink_move::PHASE_KEY;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame::encode_record;
 use fogfun_core::state::key::{Key, Kind, kind_prefix};

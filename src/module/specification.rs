@@ -16,8 +16,8 @@ use fogfun_mqtt::client::metrics::status_topic;
 use fogfun_mqtt::config::{Broker, EgressConfig, Level, Role};
 
 use super::board::BoardProfile;
-use super::error::{LoadErrors, Report, Source, Span};
-use super::fields::{self, Fields};
+use super::error::{ErrorCollector, LoadErrors, Source, Span};
+use super::fields::{self, MappingReader};
 use super::kinds::{
     KINDS, Specification, TIME_KIND, TimeSettings, kind_names, merge_wiring, read_zone_file, share_broker,
     twice,
@@ -38,7 +38,7 @@ impl Specification {
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, LoadErrors> {
         let source = Arc::new(Source::new(file_name, text));
-        let mut report = Report::new(Arc::clone(&source));
+        let mut report = ErrorCollector::new(Arc::clone(&source));
         report.time_zone = environment("TZ");
         let time = TimeSettings::of_system(report.time_zone.as_deref());
         let mut module = Self { source, time, ..Self::default() };
@@ -98,7 +98,7 @@ impl Specification {
 
         module.warnings = report.take_warnings();
         // Use the default board until `with_board`. Its warnings are discarded, since it may not apply.
-        let unheard = &mut Report::new(Arc::clone(&module.source));
+        let unheard = &mut ErrorCollector::new(Arc::clone(&module.source));
         module.fit_endpoints(&BoardProfile::default(), unheard);
         report.finish(module)
     }
@@ -132,7 +132,7 @@ impl Specification {
 
     /// Fills in the board's defaults, and checks the settings against the board's limits.
     pub fn with_board(mut self, board: &BoardProfile) -> Result<Self, LoadErrors> {
-        let mut report = Report::new(Arc::clone(&self.source));
+        let mut report = ErrorCollector::new(Arc::clone(&self.source));
         for session in &mut self.at_brokers {
             if session.explicit("receiveMaximum").is_none() {
                 Arc::make_mut(&mut session.config).receive_maximum = board.session_receive_maximum();
@@ -173,7 +173,7 @@ impl Specification {
 
     /// Reads the passwords and time zones, and checks that the TLS files are readable.
     pub fn with_files(mut self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) -> Result<Self, LoadErrors> {
-        let mut report = Report::new(Arc::clone(&self.source));
+        let mut report = ErrorCollector::new(Arc::clone(&self.source));
         for session in &mut self.at_brokers {
             if let Some(password) = read_password(&session.files, read, &mut report) {
                 Arc::make_mut(&mut session.config).password = Some(password);
@@ -199,13 +199,13 @@ impl Specification {
         mut self,
         read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
     ) -> Result<Self, LoadErrors> {
-        let mut report = Report::new(Arc::clone(&self.source));
+        let mut report = ErrorCollector::new(Arc::clone(&self.source));
         self.endpoints.iter_mut().for_each(|endpoint| endpoint::read_files(endpoint, read, &mut report));
         report.finish(self)
     }
 
-    fn read(&mut self, document: &Yaml, report: &mut Report) {
-        let Some(mut fields) = Fields::of(document, "a document", report) else {
+    fn read(&mut self, document: &Yaml, report: &mut ErrorCollector) {
+        let Some(mut fields) = MappingReader::of(document, "a document", report) else {
             return;
         };
         if let Some(place) = fields.key_place("version")
@@ -253,7 +253,7 @@ impl Specification {
         }
     }
 
-    fn check_ids(&self, report: &mut Report) {
+    fn check_ids(&self, report: &mut ErrorCollector) {
         let ids = self.ids();
         for (index, (id, place)) in ids.iter().enumerate() {
             for (_, first) in ids.iter().take(index).filter(|(earlier, _)| earlier == id) {
@@ -263,7 +263,7 @@ impl Specification {
     }
 
     /// Rejects duplicate client ids: a broker disconnects a client when another connects with its id.
-    fn check_client_ids(&self, report: &mut Report) {
+    fn check_client_ids(&self, report: &mut ErrorCollector) {
         let address = |broker: &Broker| (broker.host.clone(), broker.port);
         let mut add_error = |place, who: String, client_id: &str| {
             let message = format!("{who} have the same client id `{client_id}` at the same broker");
@@ -291,7 +291,7 @@ impl Specification {
     }
 
     /// Warns if `{name...}` matches the module's own results: the id `a/set` would publish to `a/set/set`.
-    fn check_echoes(&self, report: &mut Report) {
+    fn check_echoes(&self, report: &mut ErrorCollector) {
         for ingress in &self.at_brokers {
             let Role::Ingress { subscriptions } = &ingress.role else { continue };
             for (subscription, node) in subscriptions.iter().zip(ingress.spec.items_of("topics")) {
@@ -314,7 +314,7 @@ impl Specification {
         }
     }
 
-    fn check_ports(&self, report: &mut Report) {
+    fn check_ports(&self, report: &mut ErrorCollector) {
         for (index, (http, ours)) in self.declared_ports().enumerate() {
             for (earlier, theirs) in self.declared_ports().take(index) {
                 let same_address =
@@ -332,7 +332,7 @@ impl Specification {
     }
 
     /// Checks that no function or namespace has two endpoints.
-    fn check_endpoints(&self, report: &mut Report) {
+    fn check_endpoints(&self, report: &mut ErrorCollector) {
         for (index, endpoint) in self.endpoints.iter().enumerate() {
             let mut earlier = self.endpoints.iter().take(index);
             let Some(earlier) = earlier.find(|earlier| earlier.functions == endpoint.functions) else {
@@ -348,7 +348,7 @@ impl Specification {
         }
     }
 
-    fn fit_endpoints(&mut self, board: &BoardProfile, report: &mut Report) {
+    fn fit_endpoints(&mut self, board: &BoardProfile, report: &mut ErrorCollector) {
         for endpoint in &mut self.endpoints {
             endpoint::fit(endpoint, board, report);
         }
@@ -375,7 +375,7 @@ fn document_hint(key: &str) -> Option<&'static str> {
 fn read_password(
     files: &[NamedFile],
     read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Option<Secret> {
     let mut secret = None;
     for file in files {
@@ -394,7 +394,7 @@ fn read_password(
 }
 
 /// Checks that the keep-alive outlasts an invocation, which blocks the thread that sends PINGREQ.
-fn check_keep_alive(keep_alive: Duration, place: Span, board: &BoardProfile, report: &mut Report) {
+fn check_keep_alive(keep_alive: Duration, place: Span, board: &BoardProfile, report: &mut ErrorCollector) {
     let least = board.invocation_max() * 2;
     if keep_alive < least {
         let message = format!(

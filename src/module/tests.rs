@@ -167,7 +167,7 @@ fn every_key_means_what_it_says() {
                     id: IdSource::Capture("id".into()),
                     message_id: Some(MessageIdSource {
                         source: IdSource::Property("n".into()),
-                        scope: Scope::Capture("id".into()),
+                        scope: IdScope::Capture("id".into()),
                         remembered: 9,
                     }),
                 },

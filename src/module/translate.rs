@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use fogfun_core::state::key::Direction;
 
-use super::error::{LoadErrors, Report, Source, Span};
+use super::error::{ErrorCollector, LoadErrors, Source, Span};
 use super::yaml::{self, Value, Yaml};
 
 mod legacy;
@@ -21,7 +21,7 @@ use yaml_text::{lines, scalar};
 
 /// Translates a `module.yaml`. Variables in it stay as they are written.
 pub fn translate(file_name: &str, text: &str) -> Result<String, LoadErrors> {
-    let mut report = Report::new(Arc::new(Source::new(file_name, text)));
+    let mut report = ErrorCollector::new(Arc::new(Source::new(file_name, text)));
     let read = yaml::read(text, None, &mut report);
     if let [only] = read.as_slice()
         && is_old_form(only)
@@ -64,13 +64,13 @@ pub(super) fn is_old_form(document: &Yaml) -> bool {
 }
 
 /// Converts a legacy 3.0 module into documents. Reports any other version, and returns no documents for it.
-pub(super) fn modern(document: &Yaml, report: &mut Report) -> Vec<Yaml> {
+pub(super) fn modern(document: &Yaml, report: &mut ErrorCollector) -> Vec<Yaml> {
     match legacy::version(document, report) {
         None => Vec::new(),
         Some(Version::V3) => legacy::documents(document, Version::V3, report),
         Some(Version::V2) => {
             let place = document.find("version").map_or(document.place, |node| node.place);
-            let mut unheard = Report::new(Arc::default());
+            let mut unheard = ErrorCollector::new(Arc::default());
             let modern = legacy::documents(document, Version::V2, &mut unheard);
             let help = format!(
                 "move the functions to an SDK of Stateful Functions 3.x, which declares their states, and write:\n{}",
@@ -86,7 +86,7 @@ pub(super) fn modern(document: &Yaml, report: &mut Report) -> Vec<Yaml> {
 
 /// For Kinesis's kinds, returns the error message and a replacement as help.
 pub(super) fn refusal(kind: &str, spec: Option<&Yaml>) -> Option<(String, String)> {
-    let (system, direction) = System::of(kind).filter(|(system, _)| !system.is_kafka)?;
+    let (system, direction) = MessagingSystem::of(kind).filter(|(system, _)| !system.is_kafka)?;
     let help = format!(
         "use this instead; `fogfun check --translate` prints the whole file:\n{}",
         ours((system, direction), spec, &[]).trim_end()
@@ -108,7 +108,7 @@ fn documents(modern: &[Yaml], keeps_kafka: bool) -> String {
 }
 
 /// The part of a file between two `---`.
-struct Chunk {
+struct YamlDocument {
     /// The line of the opening `---`, counted from 1. `last` is the line before the next `---`.
     first: usize,
     last: usize,
@@ -116,15 +116,15 @@ struct Chunk {
 }
 
 /// Splits a file at its document markers. YAML allows none at the start of a line within a scalar.
-fn chunks(text: &str) -> Vec<Chunk> {
-    let mut chunks = vec![Chunk { first: 1, last: 0, text: String::new() }];
+fn chunks(text: &str) -> Vec<YamlDocument> {
+    let mut chunks = vec![YamlDocument { first: 1, last: 0, text: String::new() }];
     for (index, line) in text.lines().enumerate() {
         let marked = |marker: &str| {
             line.strip_prefix(marker).filter(|rest| rest.is_empty() || rest.starts_with([' ', '\t']))
         };
         let mut line = line;
         if let Some(rest) = marked("---") {
-            chunks.push(Chunk { first: index + 1, last: index, text: String::new() });
+            chunks.push(YamlDocument { first: index + 1, last: index, text: String::new() });
             line = rest.trim_start();
         } else if marked("...").is_some() || line.starts_with('%') {
             line = "";
@@ -140,8 +140,8 @@ fn chunks(text: &str) -> Vec<Chunk> {
     chunks
 }
 
-fn unsupported(document: &Yaml) -> Option<(&'static System, Direction)> {
-    document.find("kind").and_then(Yaml::text).and_then(System::of)
+fn unsupported(document: &Yaml) -> Option<(&'static MessagingSystem, Direction)> {
+    document.find("kind").and_then(Yaml::text).and_then(MessagingSystem::of)
 }
 
 /// Returns the egress ids. StateFun lets an ingress reuse one, but FogFun's sessions need unique names.
@@ -163,7 +163,7 @@ fn kafka_topics(documents: &[Yaml]) -> Vec<&str> {
     distinct(topics.filter_map(|topic| topic.find("topic")))
 }
 
-fn ours((system, direction): (&System, Direction), spec: Option<&Yaml>, module: &[Yaml]) -> String {
+fn ours((system, direction): (&MessagingSystem, Direction), spec: Option<&Yaml>, module: &[Yaml]) -> String {
     let nothing = Yaml { place: Span::NOWHERE, value: Value::Null };
     let spec = spec.unwrap_or(&nothing);
     let mut yaml = Lines::default();
@@ -174,7 +174,12 @@ fn ours((system, direction): (&System, Direction), spec: Option<&Yaml>, module: 
     yaml.text
 }
 
-fn ingress(&System { list, stream, .. }: &System, spec: &Yaml, egresses: &[&str], yaml: &mut Lines) {
+fn ingress(
+    &MessagingSystem { list, stream, .. }: &MessagingSystem,
+    spec: &Yaml,
+    egresses: &[&str],
+    yaml: &mut Lines,
+) {
     yaml.line(0, "kind: fogfun.mqtt.v1/ingress");
     yaml.line(0, "spec:");
     let id = spec.find("id").and_then(Yaml::text).unwrap_or("example/in");
@@ -215,7 +220,7 @@ fn ingress(&System { list, stream, .. }: &System, spec: &Yaml, egresses: &[&str]
     }
 }
 
-fn egress(system: &System, spec: &Yaml, own_topics: &[&str], yaml: &mut Lines) {
+fn egress(system: &MessagingSystem, spec: &Yaml, own_topics: &[&str], yaml: &mut Lines) {
     yaml.line(0, "kind: fogfun.mqtt.v1/egress");
     yaml.line(0, "spec:");
     yaml.field(2, "id", spec.find("id").and_then(Yaml::text).unwrap_or("example/out"));
@@ -310,7 +315,7 @@ impl Lines {
 
 /// A messaging system, such as Kafka or Kinesis, whose StateFun ingresses and egresses FogFun translates to
 /// MQTT.
-struct System {
+struct MessagingSystem {
     name: &'static str,
     is_kafka: bool,
     /// The part of this system's document kinds before `/ingress` or `/egress`.
@@ -321,7 +326,7 @@ struct System {
     stream: &'static str,
 }
 
-impl System {
+impl MessagingSystem {
     fn of(kind: &str) -> Option<(&'static Self, Direction)> {
         let (namespace, name) = kind.split_once('/')?;
         let system = SYSTEMS.iter().find(|system| system.namespace == namespace)?;
@@ -333,15 +338,15 @@ impl System {
     }
 }
 
-const SYSTEMS: [System; 2] = [
-    System {
+const SYSTEMS: [MessagingSystem; 2] = [
+    MessagingSystem {
         name: "Kafka",
         is_kafka: true,
         namespace: "io.statefun.kafka.v1",
         list: "topics",
         stream: "topic",
     },
-    System {
+    MessagingSystem {
         name: "Kinesis",
         is_kafka: false,
         namespace: "io.statefun.kinesis.v1",

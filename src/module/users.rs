@@ -44,13 +44,13 @@ struct Line {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct User {
     name: String,
-    method: Method,
+    method: HashMethod,
     salt: Vec<u8>,
     hash: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Method {
+enum HashMethod {
     Pbkdf2Sha256(NonZeroU32),
     Pbkdf2Sha512(NonZeroU32),
     Sha512,
@@ -58,7 +58,7 @@ enum Method {
 
 /// How hard a password is to guess, which decides how slow its hash must be.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Strength {
+pub enum PasswordStrength {
     Chosen,
     /// A generated password of 128 random bits. It cannot be guessed, so its hash needs only one iteration.
     Random,
@@ -104,7 +104,7 @@ impl Users {
         &mut self,
         name: &str,
         password: &str,
-        strength: Strength,
+        strength: PasswordStrength,
         salt: [u8; SALT_BYTES],
     ) -> Result<(), InvalidLogin> {
         if name.is_empty()
@@ -120,13 +120,13 @@ impl Users {
             return Err(InvalidLogin::Password);
         }
         let mut hash = vec![0; HASH_BYTES];
-        let iterations = if strength == Strength::Random { NonZeroU32::MIN } else { ITERATIONS };
+        let iterations = if strength == PasswordStrength::Random { NonZeroU32::MIN } else { ITERATIONS };
         pbkdf2::derive(PBKDF2_HMAC_SHA256, iterations, &salt, password.as_bytes(), &mut hash);
         self.remove(name);
         let text = format!("{name}:{iterations}:{}:{}", hex::encode(salt), hex::encode(&hash));
         let user = User {
             name: name.to_owned(),
-            method: Method::Pbkdf2Sha256(iterations),
+            method: HashMethod::Pbkdf2Sha256(iterations),
             salt: salt.to_vec(),
             hash,
         };
@@ -197,25 +197,25 @@ fn is_comment(line: &str) -> bool {
 impl User {
     fn read(line: &str) -> Option<Self> {
         let [name, iterations, salt, hash] = line.split(':').collect::<Vec<_>>()[..] else { return None };
-        let method = Method::Pbkdf2Sha256(iterations.parse().ok()?);
+        let method = HashMethod::Pbkdf2Sha256(iterations.parse().ok()?);
         Self::new(name, method, hex::decode(salt).ok()?, hex::decode(hash).ok()?)
     }
 
     fn read_of_mosquitto(line: &str) -> Option<Self> {
         let (name, rest) = line.split_once(":$")?;
         let (method, salt, hash) = match rest.split('$').collect::<Vec<_>>()[..] {
-            ["6", salt, hash] => (Method::Sha512, salt, hash),
-            ["7", iterations, salt, hash] => (Method::Pbkdf2Sha512(iterations.parse().ok()?), salt, hash),
+            ["6", salt, hash] => (HashMethod::Sha512, salt, hash),
+            ["7", iterations, salt, hash] => (HashMethod::Pbkdf2Sha512(iterations.parse().ok()?), salt, hash),
             _ => return None,
         };
         Self::new(name.trim(), method, BASE64_STANDARD.decode(salt).ok()?, BASE64_STANDARD.decode(hash).ok()?)
     }
 
     /// Refuses a hash that is cut short, because many passwords would match it.
-    fn new(name: &str, method: Method, salt: Vec<u8>, hash: Vec<u8>) -> Option<Self> {
+    fn new(name: &str, method: HashMethod, salt: Vec<u8>, hash: Vec<u8>) -> Option<Self> {
         let hash_bytes = match method {
-            Method::Pbkdf2Sha256(_) => HASH_BYTES,
-            Method::Pbkdf2Sha512(_) | Method::Sha512 => SHA512_OUTPUT_LEN,
+            HashMethod::Pbkdf2Sha256(_) => HASH_BYTES,
+            HashMethod::Pbkdf2Sha512(_) | HashMethod::Sha512 => SHA512_OUTPUT_LEN,
         };
         let is_whole = !name.is_empty() && !salt.is_empty() && hash.len() == hash_bytes;
         is_whole.then(|| Self { name: name.to_owned(), method, salt, hash })
@@ -223,10 +223,10 @@ impl User {
 
     fn is_quick(&self) -> bool {
         match self.method {
-            Method::Pbkdf2Sha256(iterations) | Method::Pbkdf2Sha512(iterations) => {
+            HashMethod::Pbkdf2Sha256(iterations) | HashMethod::Pbkdf2Sha512(iterations) => {
                 iterations.get() <= QUICK_ITERATIONS_MAX
             }
-            Method::Sha512 => true,
+            HashMethod::Sha512 => true,
         }
     }
 
@@ -235,9 +235,9 @@ impl User {
             pbkdf2::verify(algorithm, iterations, &self.salt, password, &self.hash).is_ok()
         };
         match self.method {
-            Method::Pbkdf2Sha256(iterations) => verify(PBKDF2_HMAC_SHA256, iterations),
-            Method::Pbkdf2Sha512(iterations) => verify(PBKDF2_HMAC_SHA512, iterations),
-            Method::Sha512 => {
+            HashMethod::Pbkdf2Sha256(iterations) => verify(PBKDF2_HMAC_SHA256, iterations),
+            HashMethod::Pbkdf2Sha512(iterations) => verify(PBKDF2_HMAC_SHA512, iterations),
+            HashMethod::Sha512 => {
                 let hash = digest(&SHA512, &[password, &self.salt].concat());
                 // Hash both values again, so that the comparison's timing reveals nothing about the stored
                 // hash.
@@ -290,15 +290,15 @@ mod tests {
     fn a_user_is_known_by_the_password_alone_that_was_set_last() {
         let mut users = Users::default();
         assert!(!users.verified("ada", ""));
-        users.set("ada", "first", Strength::Random, [1; SALT_BYTES]).unwrap();
-        users.set("ada", "se:cond", Strength::Chosen, [2; SALT_BYTES]).unwrap();
+        users.set("ada", "first", PasswordStrength::Random, [1; SALT_BYTES]).unwrap();
+        users.set("ada", "se:cond", PasswordStrength::Chosen, [2; SALT_BYTES]).unwrap();
         let mut read = Users::read(users.to_text().as_bytes()).unwrap();
         assert_eq!(read, users);
         assert!(!read.to_text().contains("se:cond"));
         assert!(read.verified("ada", "se:cond"));
         assert!(!read.verified("ada", "first") && !read.verified("bob", "se:cond"));
         assert!(read.remove("ada") && read.is_empty());
-        assert!(users.set("a:b", "x", Strength::Chosen, [0; SALT_BYTES]).is_err());
+        assert!(users.set("a:b", "x", PasswordStrength::Chosen, [0; SALT_BYTES]).is_err());
         assert!(Users::read(b"ada:secret\n").unwrap_err().to_string().contains("line 1"));
         assert!(Users::read(b"\xff\xfea\0").unwrap_err().to_string().contains("not UTF-8: save it"));
     }
@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn blanks_at_the_end_of_a_line_are_ignored() {
         let mut users = Users::default();
-        users.set("ada", "first", Strength::Random, [1; SALT_BYTES]).unwrap();
+        users.set("ada", "first", PasswordStrength::Random, [1; SALT_BYTES]).unwrap();
         let edited = users.to_text().replace('\n', " \t\r\n  \n");
         assert_eq!(Users::read(edited.as_bytes()), Ok(users));
     }
@@ -324,7 +324,7 @@ old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhB
         assert!(users.verified("lamp", "sésame") && users.verified("old plug", "a:b"));
         assert!(!users.verified("lamp", "a:b") && !users.verified("old plug", "sésame"));
         assert!(users.is_quick("lamp") && users.is_quick("old plug"));
-        users.set("ada", "new", Strength::Random, [1; SALT_BYTES]).unwrap();
+        users.set("ada", "new", PasswordStrength::Random, [1; SALT_BYTES]).unwrap();
         assert!(users.to_text().starts_with(&text));
     }
 
@@ -337,13 +337,13 @@ old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhB
     #[test]
     fn a_user_of_passwd_that_is_commented_out_has_no_login() {
         let mut users = Users::default();
-        users.set("ada", "first", Strength::Random, [1; SALT_BYTES]).unwrap();
+        users.set("ada", "first", PasswordStrength::Random, [1; SALT_BYTES]).unwrap();
         for mark in ["#", "# ", " \t#"] {
             let name = format!("{mark}ada");
             let text = format!("{mark}{}", users.to_text());
             let mut read = Users::read(text.as_bytes()).unwrap();
             assert!(!read.verified(&name, "first") && !read.verified("ada", "first"));
-            assert!(read.set(&name, "first", Strength::Random, [1; SALT_BYTES]).is_err());
+            assert!(read.set(&name, "first", PasswordStrength::Random, [1; SALT_BYTES]).is_err());
             assert_eq!(read.to_text(), text);
         }
     }
@@ -364,7 +364,7 @@ old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhB
     fn a_password_that_was_valid_only_for_a_moment_is_revoked() {
         let before = Users::read(OF_MOSQUITTO.as_bytes()).unwrap();
         let mut meanwhile = before.clone();
-        meanwhile.set("lamp", "other", Strength::Random, [1; SALT_BYTES]).unwrap();
+        meanwhile.set("lamp", "other", PasswordStrength::Random, [1; SALT_BYTES]).unwrap();
         let mut admitted = AdmittedUsers::default();
         admitted.insert(&meanwhile, "lamp");
         admitted.insert(&meanwhile, "old plug");
@@ -387,7 +387,7 @@ old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhB
     #[test]
     fn a_line_that_is_cut_short_anywhere_is_refused() {
         let mut own = Users::default();
-        own.set("ada", "first", Strength::Random, [1; SALT_BYTES]).unwrap();
+        own.set("ada", "first", PasswordStrength::Random, [1; SALT_BYTES]).unwrap();
         for line in own.to_text().lines().chain(OF_MOSQUITTO.lines()) {
             for length in 1..line.len() {
                 let error = Users::read(&line.as_bytes()[..length]).unwrap_err().to_string();

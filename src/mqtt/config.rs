@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 pub use fogfun_core::connector::format::Format;
-pub use fogfun_core::connector::id::{IdPart, IdSource, MessageIdSource, Scope};
+pub use fogfun_core::connector::id::{IdPart, IdScope, IdSource, MessageIdSource};
 use fogfun_core::connector::shared_session::ResultSource;
 use fogfun_core::support::{Feature, Features};
 use fogfun_core::value::credentials::{Secret, TlsFiles};
@@ -42,7 +42,7 @@ pub struct SessionConfig {
 pub struct SharedSession {
     /// The connector that owns the session. The session settings of the others are ignored.
     pub owner: TypeName,
-    pub sharing: Sharing,
+    pub sharing: SessionSharing,
     /// With which of the session's other egresses this one keeps its order.
     pub source: ResultSource,
     /// The least time between two PUBLISHes. It comes from the egress with the lowest `rate`, because a
@@ -57,7 +57,7 @@ pub struct SharedSession {
 
 /// Which connectors share a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sharing {
+pub enum SessionSharing {
     /// All ingresses and egresses of a broker with `oneSession: true`. The first ingress is the owner.
     OneSession,
     /// The outputs of objects, or their fields. The owner is a *shared outbox*, which has no other job.
@@ -113,15 +113,15 @@ impl SessionConfig {
 
     /// Whether the broker has `oneSession: true`, and so may allow the node only one connection.
     pub fn has_one_session(&self) -> bool {
-        self.sharing() == Some(Sharing::OneSession)
+        self.sharing() == Some(SessionSharing::OneSession)
     }
 
     /// Whether this is the owner of the session that the outputs or the fields of objects share.
     pub fn is_shared_outbox(&self) -> bool {
-        self.sharing() == Some(Sharing::Outbox) && self.owner().is_none()
+        self.sharing() == Some(SessionSharing::Outbox) && self.owner().is_none()
     }
 
-    pub fn sharing(&self) -> Option<Sharing> {
+    pub fn sharing(&self) -> Option<SessionSharing> {
         self.shared.as_ref().map(|shared| shared.sharing)
     }
 
@@ -324,7 +324,7 @@ pub struct EgressConfig {
     pub retain: bool,
     pub format: Format,
     /// How Home Assistant displays the values published to [`topic`](Self::topic).
-    pub home_assistant: Vec<Entity>,
+    pub home_assistant: Vec<DiscoveryEntity>,
     /// If a function sends a `KafkaProducerRecord` for one of these topics, it is published to
     /// `<topic>/<key>`.
     pub keyed_topics: Vec<String>,
@@ -336,7 +336,7 @@ pub struct EgressConfig {
 
 /// A Home Assistant entity that is announced for each topic of an egress.
 #[derive(Clone, Default, Debug, PartialEq)]
-pub struct Entity {
+pub struct DiscoveryEntity {
     /// The kind of entity, such as `sensor`.
     pub component: String,
     /// The discovery prefix of the announcement's topic, if it is not the default `homeassistant`.

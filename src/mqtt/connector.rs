@@ -8,11 +8,13 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectorStatus, SiteReport};
-use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, Notice, Parcel, SocketRequest};
-use fogfun_core::connector::shared_session::{News, OrderKey, OutboxLoad, RESULT_TYPENAME};
+use fogfun_core::connector::io::{
+    ConnectorIndex, ConnectorInput, ConnectorNotice, DriverParcel, SocketRequest,
+};
+use fogfun_core::connector::shared_session::{OrderKey, OutboxLoad, RESULT_TYPENAME, SessionUpdate};
 use fogfun_core::connector::{
-    AllConfigs, BrokerAddress, Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, Opening,
-    Outgoing, SendError, WorkerApi,
+    AllConfigs, BrokerAddress, Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart,
+    MemoryUse, OutgoingValue, SendError, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -41,8 +43,8 @@ mod shared_session;
 
 use former_sessions::CurrentSessions;
 pub use former_sessions::retire;
-use post::{Post, RECEIVED, REFUSED};
-use results::Results;
+use post::{RECEIVED, REFUSED, SessionMessage};
+use results::ResultPreparer;
 use shared_session::member::Member;
 use shared_session::owner::Members;
 
@@ -85,7 +87,7 @@ impl ConnectorConfig for SessionConfig {
         }
     }
 
-    fn open(self: Arc<Self>, now: Instant, mut opening: Opening<'_>) -> Box<dyn Connector> {
+    fn open(self: Arc<Self>, now: Instant, mut opening: ConnectorStart<'_>) -> Box<dyn Connector> {
         if self.broker.is_listener() {
             return local::open(self, opening);
         }
@@ -97,7 +99,7 @@ impl ConnectorConfig for SessionConfig {
         Box::new(MqttConnector::new(config, now, recovered, &opening))
     }
 
-    fn open_without_storage(self: Arc<Self>, opening: Opening<'_>) -> Option<Box<dyn Connector>> {
+    fn open_without_storage(self: Arc<Self>, opening: ConnectorStart<'_>) -> Option<Box<dyn Connector>> {
         if self.outbox_owner().is_some() { Some(Box::new(Member::damaged(self, &opening))) } else { None }
     }
 
@@ -158,7 +160,7 @@ struct MqttConnector {
     config: Arc<SessionConfig>,
     session: Session,
     current: CurrentSessions,
-    results: Results,
+    results: ResultPreparer,
     /// The other ingresses and egresses that use this session, if it is shared.
     members: Option<Box<Members>>,
     /// The site's latest status report for its hub, until the next flush passes it to the session.
@@ -175,8 +177,13 @@ struct MqttConnector {
 impl MqttConnector {
     /// Creates the connector from its stored state. The client id of `config` must have its placeholder
     /// filled in.
-    fn new(config: SessionConfig, now: Instant, recovered: RecoveredSession, opening: &Opening<'_>) -> Self {
-        let Opening { start, identity, seed, module, .. } = *opening;
+    fn new(
+        config: SessionConfig,
+        now: Instant,
+        recovered: RecoveredSession,
+        opening: &ConnectorStart<'_>,
+    ) -> Self {
+        let ConnectorStart { start, identity, seed, module, .. } = *opening;
         let mut members = Members::of(&config, module);
         let config = Arc::new(config);
         let mut of_session = Arc::clone(&config);
@@ -194,7 +201,7 @@ impl MqttConnector {
             session.start(now);
         }
         Self {
-            results: Results::new(now, &config, session.incarnation(), module),
+            results: ResultPreparer::new(now, &config, session.incarnation(), module),
             members,
             report: None,
             now,
@@ -269,7 +276,7 @@ impl MqttConnector {
                 SessionOutput::GiveWay { until } => worker.peer().give_way(until),
                 SessionOutput::Leave { locations } => {
                     let formers = self.current.formers(self.config.name.as_str(), &locations);
-                    worker.peer().leave(Parcel::new(formers));
+                    worker.peer().leave(DriverParcel::new(formers));
                 }
                 SessionOutput::Event(event) => worker.event(event.kind, &event.text),
                 SessionOutput::Stopped => self.is_stopped = true,
@@ -281,19 +288,19 @@ impl MqttConnector {
 impl Connector for MqttConnector {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         match input {
-            ConnectorInput::Notice(notice @ (Notice::PlainMetrics | Notice::Clock(_))) => {
+            ConnectorInput::Notice(notice @ (ConnectorNotice::PlainMetrics | ConnectorNotice::Clock(_))) => {
                 self.results.on_notice(notice);
             }
             input => self.session.handle_input(now, input),
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &Parcel, _: &mut dyn WorkerApi) {
+    fn handle_parcel(&mut self, parcel: &DriverParcel, _: &mut dyn WorkerApi) {
         self.report = parcel.get::<SiteReport>().cloned().map(Box::new);
     }
 
-    fn handle_news(&mut self, _: Instant, news: News, worker: &mut dyn WorkerApi) {
-        let News::FormerSession { of, is_finished } = news else { return };
+    fn handle_news(&mut self, _: Instant, news: SessionUpdate, worker: &mut dyn WorkerApi) {
+        let SessionUpdate::FormerSession { of, is_finished } = news else { return };
         let Some(members) = self.members.as_mut().filter(|members| !members.are_ready()) else { return };
         if !is_finished {
             // An egress is still sending its last results through its former session, so this one cannot
@@ -389,7 +396,7 @@ impl Connector for MqttConnector {
     fn handle_outgoing(
         &mut self,
         now: Instant,
-        value: Outgoing<'_>,
+        value: OutgoingValue<'_>,
         worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         let records =
@@ -401,14 +408,16 @@ impl Connector for MqttConnector {
     /// Handles a message from another connector: a result of an egress that shares this session, or a
     /// leftover from when this connector was at the listener or used another connector's session.
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {
-        match Post::of(posted) {
-            Some(Post::Result(record)) => {
+        match SessionMessage::of(posted) {
+            Some(SessionMessage::Result(record)) => {
                 if let Some(members) = &mut self.members {
                     members.on_result(&record);
                 }
                 self.session.send(record);
             }
-            Some(Post::Received { .. }) if self.config.is_egress() => self.results.on_birth(now, worker),
+            Some(SessionMessage::Received { .. }) if self.config.is_egress() => {
+                self.results.on_birth(now, worker)
+            }
             post => records::take_posted(&self.config, posted, post, worker),
         }
     }
@@ -421,14 +430,14 @@ impl Connector for MqttConnector {
         self.session.cut(epoch, frame);
     }
 
-    fn condition(&self) -> Condition {
+    fn condition(&self) -> ConnectorCondition {
         let session = &self.session;
         let all = session.memory_bytes();
         let held = session.held_bytes();
         // Only an egress reports its outbox. In a shared session, each egress limits its own part of the
         // outbox.
         let outbox = if self.is_plain_egress() { session.outbox_bytes() } else { 0 };
-        Condition {
+        ConnectorCondition {
             bytes: MemoryUse { all, held, outbox },
             is_dirty: session.is_dirty(),
             // An egress with a `rate` counts as disconnected, so that its delayed results wait on storage and

@@ -65,7 +65,7 @@ struct BrokerSession {
     filters: Vec<Filter>,
     /// QoS 2 PUBLISHes that wait for PUBREL.
     received: BTreeMap<u16, Publish>,
-    flights: VecDeque<Flight>,
+    flights: VecDeque<InFlightPublish>,
     queue: VecDeque<Publish>,
     next_id: u16,
     expiry: Duration,
@@ -75,7 +75,7 @@ struct BrokerSession {
 }
 
 #[derive(Debug, Clone)]
-struct Flight {
+struct InFlightPublish {
     publish: Publish,
     /// Whether the broker has received PUBREC and sent PUBREL.
     is_released: bool,
@@ -426,7 +426,7 @@ impl Broker {
                 return;
             };
             let packet = Packet::Publish(publish.clone());
-            session.flights.push_back(Flight { publish, is_released: false });
+            session.flights.push_back(InFlightPublish { publish, is_released: false });
             self.send(connection, &packet);
         }
     }

@@ -18,7 +18,7 @@ use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::template::{announces_bools, state_template};
-use super::config::{EgressConfig, Entity, Role, SessionConfig};
+use super::config::{DiscoveryEntity, EgressConfig, Role, SessionConfig};
 use super::format::outbox;
 use super::publish::{OutboxRecord, ReceivedPublish};
 
@@ -26,7 +26,7 @@ use super::publish::{OutboxRecord, ReceivedPublish};
 /// not come from the egress's template.
 pub fn announcement(
     config: &SessionConfig,
-    entity: &Entity,
+    entity: &DiscoveryEntity,
     caller: Option<&Address>,
     topic: &str,
 ) -> Option<OutboxRecord> {
@@ -85,7 +85,7 @@ pub fn announces(egress: &EgressConfig, caller: Option<&Address>, announced_at: 
 }
 
 /// Whether Home Assistant sends commands for this entity.
-pub fn is_control(entity: &Entity) -> bool {
+pub fn is_control(entity: &DiscoveryEntity) -> bool {
     entity.discovery.contains_key("command_topic")
 }
 
@@ -106,14 +106,14 @@ pub fn settings_hash(config: &SessionConfig) -> u64 {
 }
 
 /// Returns the topic on which the entity of the state topic `topic` is announced.
-pub fn discovery_topic(entity: &Entity, topic: &str) -> String {
+pub fn discovery_topic(entity: &DiscoveryEntity, topic: &str) -> String {
     let object = object_id(&entity_id(entity, topic));
     format!("{}/{}/fogfun/{object}/config", prefix_of(entity), entity.component)
 }
 
 /// Returns an id that is unique among the entities of one kind: the topic, plus `#` and the entity's suffix
 /// if it has one. No topic contains `#`, so two ids cannot collide.
-pub fn entity_id(entity: &Entity, topic: &str) -> String {
+pub fn entity_id(entity: &DiscoveryEntity, topic: &str) -> String {
     entity.suffix.as_ref().map_or_else(|| topic.to_owned(), |suffix| format!("{topic}#{suffix}"))
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn is_birth(status: &ReceivedPublish) -> bool {
     status.payload == BIRTH && !status.retain
 }
 
-fn prefix_of(entity: &Entity) -> &str {
+fn prefix_of(entity: &DiscoveryEntity) -> &str {
     entity.prefix.as_deref().unwrap_or(PREFIX)
 }
 

@@ -72,7 +72,7 @@ impl TopicPattern {
 
     /// Returns the captures of a topic name from left to right, or `None` if the pattern does not match.
     pub fn captures<'p, 't>(&'p self, topic: &'t str) -> Option<impl Iterator<Item = (&'p str, &'t str)>> {
-        let mut parts = Parts(Some(topic));
+        let mut parts = TopicLevels(Some(topic));
         let captured = move |level: &'p Level| {
             let part = if matches!(level, Level::Rest(_)) { parts.0 } else { parts.next() };
             Some((level.capture_name()?, level.captured(part.unwrap_or_default())?))
@@ -98,8 +98,8 @@ impl TopicPattern {
         if other.filter.starts_with('$') && !self.filter.starts_with('$') {
             return false;
         }
-        let mut theirs = Parts(Some(&other.filter));
-        for ours in Parts(Some(&self.filter)) {
+        let mut theirs = TopicLevels(Some(&other.filter));
+        for ours in TopicLevels(Some(&self.filter)) {
             match (ours, theirs.next()) {
                 ("#", _) => return true,
                 (_, None | Some("#")) => return false,
@@ -138,7 +138,7 @@ impl TopicPattern {
 
     fn compare(&self, topic: &str) -> Match {
         let mut found = Match::Pattern;
-        let mut parts = Parts(Some(topic));
+        let mut parts = TopicLevels(Some(topic));
         for (index, level) in self.levels.iter().enumerate() {
             let part = parts.next();
             let hidden = index == 0 && part.is_some_and(|part| part.starts_with('$'));
@@ -250,9 +250,9 @@ impl OfCaller {
 }
 
 /// Iterates over the levels of a topic name. Faster than `split('/')`, which handles arbitrary characters.
-struct Parts<'t>(Option<&'t str>);
+struct TopicLevels<'t>(Option<&'t str>);
 
-impl<'t> Iterator for Parts<'t> {
+impl<'t> Iterator for TopicLevels<'t> {
     type Item = &'t str;
 
     fn next(&mut self) -> Option<&'t str> {

@@ -9,7 +9,7 @@ use fogfun_module::{Module, Objects};
 
 use crate::class::Work;
 use crate::describe::declarations;
-use crate::dispatch::{Dispatcher, Run, run};
+use crate::dispatch::{Dispatcher, RunFn, run};
 use crate::egress::Egresses;
 use crate::encoding::json_value;
 use crate::object::Object;
@@ -27,7 +27,7 @@ use crate::wiring::{Settings, Wiring};
 pub struct App {
     settings: Settings,
     tracer: Tracer,
-    objects: Vec<(ServedClass, Run)>,
+    objects: Vec<(ServedClass, RunFn)>,
 }
 
 impl App {

@@ -37,7 +37,7 @@ use crate::call::{Message, StoredCall};
 use crate::class::{InputKind, Method};
 use crate::cx::{Cx, Effects};
 use crate::egress::Egresses;
-use crate::fields::{Access, Snapshot, State};
+use crate::fields::{FieldAccess, FieldsSnapshot, State};
 use crate::lenient::{Respeller, json_of_payload};
 use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
@@ -48,20 +48,20 @@ use crate::served_class::ServedClass;
 pub(crate) struct Dispatcher {
     served: Arc<ServedClass>,
     egresses: Arc<Egresses>,
-    run: Run,
-    snapshot: Snapshot,
+    run: RunFn,
+    snapshot: FieldsSnapshot,
     buffer: Vec<u8>,
 }
 
 /// [`run`] for one type of object. It is the only code that is compiled separately for each type.
-pub(crate) type Run = fn(MethodCall<'_, '_>) -> HandlerResult;
+pub(crate) type RunFn = fn(MethodCall<'_, '_>) -> HandlerResult;
 
 type HandlerResult = Result<(), Stop>;
 
 pub(crate) struct MethodCall<'a, 'c> {
     served: &'a ServedClass,
     index: usize,
-    snapshot: &'a mut Snapshot,
+    snapshot: &'a mut FieldsSnapshot,
     arguments: Arguments<'a>,
     effects: Effects<'a, 'c>,
 }
@@ -71,9 +71,9 @@ pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> HandlerResult {
     let method = &served.class.methods[index];
     let assigned = arguments.assigned_field();
     let access = match method.is_mutating || assigned.is_some() {
-        true => Access::Change,
-        false if arguments.is_call() || method.is_request() => Access::Inspect,
-        false => Access::Read,
+        true => FieldAccess::Change,
+        false if arguments.is_call() || method.is_request() => FieldAccess::Inspect,
+        false => FieldAccess::Read,
     };
     let mut object = F::default();
     snapshot.load(effects.context, &served.fields, &mut object, access).map_err(Stop::Fault)?;
@@ -91,7 +91,7 @@ pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> HandlerResult {
 
 fn finish(
     served: &ServedClass,
-    snapshot: &mut Snapshot,
+    snapshot: &mut FieldsSnapshot,
     object: &mut dyn State,
     effects: Effects<'_, '_>,
     called: Called,
@@ -156,8 +156,8 @@ impl StatefulFunction for Dispatcher {
 }
 
 impl Dispatcher {
-    pub(crate) fn new(served: Arc<ServedClass>, egresses: Arc<Egresses>, run: Run) -> Self {
-        Self { served, egresses, run, snapshot: Snapshot::default(), buffer: Vec::new() }
+    pub(crate) fn new(served: Arc<ServedClass>, egresses: Arc<Egresses>, run: RunFn) -> Self {
+        Self { served, egresses, run, snapshot: FieldsSnapshot::default(), buffer: Vec::new() }
     }
 
     fn route(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
@@ -220,7 +220,7 @@ impl Dispatcher {
             );
         }
         let mut object = (self.served.make)();
-        self.snapshot.load(context, fields, &mut *object, Access::Change)?;
+        self.snapshot.load(context, fields, &mut *object, FieldAccess::Change)?;
         assign(context, &mut *object, &self.served, index, message)?;
         Ok(self.snapshot.store(context, fields, &mut *object)?)
     }

@@ -59,7 +59,7 @@ pub(crate) struct StoredField {
 
 /// What a call does with the fields.
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Access {
+pub(crate) enum FieldAccess {
     /// The method takes `&mut self`.
     #[default]
     Change,
@@ -71,8 +71,8 @@ pub(crate) enum Access {
 
 /// The object's fields as JSON before a method runs, to find out afterwards which ones it changed.
 #[derive(Default)]
-pub(crate) struct Snapshot {
-    access: Access,
+pub(crate) struct FieldsSnapshot {
+    access: FieldAccess,
     json: Vec<u8>,
     fields: Vec<FieldBefore>,
 }
@@ -83,13 +83,13 @@ struct FieldBefore {
     json: Range<usize>,
 }
 
-impl Snapshot {
+impl FieldsSnapshot {
     pub(crate) fn load(
         &mut self,
         context: &mut Context<'_>,
         fields: &[StoredField],
         object: &mut dyn State,
-        access: Access,
+        access: FieldAccess,
     ) -> Result {
         self.access = access;
         self.json.clear();
@@ -98,7 +98,7 @@ impl Snapshot {
             let slot = object.slot(index);
             let is_stored = field.load(context, slot)?;
             let start = self.json.len();
-            if access == Access::Change {
+            if access == FieldAccess::Change {
                 field.write(slot, &mut self.json)?;
             }
             self.fields.push(FieldBefore { is_stored, json: start..self.json.len() });
@@ -112,10 +112,10 @@ impl Snapshot {
         fields: &[StoredField],
         object: &mut dyn State,
     ) -> Result {
-        if self.access == Access::Inspect {
+        if self.access == FieldAccess::Inspect {
             return Ok(());
         }
-        let is_mutating = self.access == Access::Change;
+        let is_mutating = self.access == FieldAccess::Change;
         let is_new = self.is_new();
         let is_created = is_mutating && is_new;
         let start = self.json.len();
@@ -144,9 +144,9 @@ impl Snapshot {
             object.slot(index).write(&mut json).is_ok() && json == self.json[before.json.clone()]
         };
         if self.is_new()
-            && (self.access != Access::Change || self.fields.iter().enumerate().all(is_unchanged))
+            && (self.access != FieldAccess::Change || self.fields.iter().enumerate().all(is_unchanged))
         {
-            self.access = Access::Inspect;
+            self.access = FieldAccess::Inspect;
         }
     }
 

@@ -14,7 +14,7 @@ use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::compute::helper::Provider;
 use fogfun_core::connector::format::Format;
-use fogfun_core::connector::{FAILURE_TYPENAME, MessageId, Outgoing, REFUSAL_TYPENAME, REPLY_TYPE};
+use fogfun_core::connector::{FAILURE_TYPENAME, MessageId, OutgoingValue, REFUSAL_TYPENAME, REPLY_TYPE};
 use fogfun_core::function::effects::{self as of_call, DelayedEffect, OperationEffect};
 use fogfun_core::function::testing::{AnyDirectory, FIRST_UNIX_MS, MemoryState};
 use fogfun_core::function::{CallClock, OperationOutcome, OperationResult};
@@ -389,7 +389,7 @@ impl Harness {
             self.messages.extend(inputs::record(&self.application, broker, &record.topic, &record.payload)?);
         } else if let Some(config) = self.application.connectors().iter().find(|it| *it.name() == egress) {
             let envelope = Envelope { caller: Some(sender.clone()), value, headers: None };
-            let (_, body) = config.show(&Outgoing {
+            let (_, body) = config.show(&OutgoingValue {
                 envelope: &envelope,
                 message_id: MessageId::NONE,
                 has_room: true,

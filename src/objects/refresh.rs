@@ -34,7 +34,7 @@ use fogfun_module::Application;
 pub use retained::RetainedValues;
 
 /// Decides which fields are published or announced again.
-pub struct Refresh {
+pub struct FieldRefresh {
     application: Arc<Application>,
     state: State,
     /// When the next comparison may begin, if one is needed.
@@ -59,7 +59,7 @@ enum State {
     Waiting { attempt: Box<Attempt>, since: Instant },
 }
 
-/// What the shell reports to [`Refresh`].
+/// What the shell reports to [`FieldRefresh`].
 pub enum Input {
     /// An ingress or egress has reached its broker.
     Connected(ConnectorIndex),
@@ -69,7 +69,7 @@ pub enum Input {
     Response(Response),
 }
 
-/// What [`Refresh`] needs from the shell.
+/// What [`FieldRefresh`] needs from the shell.
 pub enum Output {
     /// The shell must answer each request with an [`Input::Response`].
     Request(Request),
@@ -77,7 +77,7 @@ pub enum Output {
     Warning(String),
 }
 
-impl Refresh {
+impl FieldRefresh {
     /// Returns `None` in a dry run, and for an application without classes.
     pub fn new(now: Instant, application: &Arc<Application>) -> Option<Self> {
         if application.is_dry || !application.has_classes() {

@@ -9,9 +9,9 @@ use std::task::Wake;
 use rustix::event::{EventfdFlags, eventfd};
 
 #[derive(Debug)]
-pub struct Bell(OwnedFd);
+pub struct PollWaker(OwnedFd);
 
-impl Bell {
+impl PollWaker {
     pub fn new() -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self(eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?)))
     }
@@ -22,7 +22,7 @@ impl Bell {
     }
 }
 
-impl Wake for Bell {
+impl Wake for PollWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -32,7 +32,7 @@ impl Wake for Bell {
     }
 }
 
-impl AsFd for Bell {
+impl AsFd for PollWaker {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }

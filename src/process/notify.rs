@@ -25,12 +25,12 @@ pub const STATUS_BYTES_MAX: usize = 200;
 
 /// The service manager, if there is one.
 #[derive(Debug, Clone, Default)]
-pub struct Supervisor {
+pub struct ServiceManager {
     socket: Option<Arc<(UnixDatagram, SocketAddr)>>,
     watchdog: Option<Duration>,
 }
 
-impl Supervisor {
+impl ServiceManager {
     pub fn from_environment() -> Self {
         let word = |name: &str| std::env::var(name).ok();
         let socket = std::env::var_os("NOTIFY_SOCKET").and_then(|name| open(&name));
@@ -88,13 +88,13 @@ impl Supervisor {
 /// Periodically asks the service manager for more time while a start makes progress.
 #[derive(Debug)]
 pub struct StartProgress {
-    supervisor: Supervisor,
+    supervisor: ServiceManager,
     steps: u32,
     notified_at: u64,
 }
 
 impl StartProgress {
-    pub fn new(supervisor: &Supervisor) -> Self {
+    pub fn new(supervisor: &ServiceManager) -> Self {
         supervisor.status("recovering: reading the log");
         Self { supervisor: supervisor.clone(), steps: 0, notified_at: monotonic_micros() }
     }
@@ -140,11 +140,11 @@ fn watchdog_interval(micros: Option<&str>, pid: Option<&str>) -> Option<Duration
 mod tests {
     use super::*;
 
-    fn listen_in(directory: &std::path::Path) -> (UnixDatagram, Supervisor) {
+    fn listen_in(directory: &std::path::Path) -> (UnixDatagram, ServiceManager) {
         let path = directory.join("notify");
         let socket = UnixDatagram::bind(&path).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-        (socket, Supervisor::at(path.as_os_str(), None))
+        (socket, ServiceManager::at(path.as_os_str(), None))
     }
 
     fn heard(socket: &UnixDatagram) -> String {
@@ -167,7 +167,7 @@ mod tests {
         let name = format!("fogfun-test-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(&name).unwrap();
         let socket = UnixDatagram::bind_addr(&address).unwrap();
-        let supervisor = Supervisor { socket: open(format!("@{name}").as_ref()), watchdog: None };
+        let supervisor = ServiceManager { socket: open(format!("@{name}").as_ref()), watchdog: None };
         supervisor.status(&format!("one\nREADY=1 {}", "ä".repeat(STATUS_BYTES_MAX)));
         assert_eq!(heard(&socket), "STATUS=one", "a status is one line and says nothing else");
         supervisor.status(&"ä".repeat(STATUS_BYTES_MAX));
@@ -182,7 +182,7 @@ mod tests {
         drop(socket);
         supervisor.alive();
         assert!(open("relative".as_ref()).is_none());
-        Supervisor::default().alive();
+        ServiceManager::default().alive();
     }
 
     #[test]

@@ -12,18 +12,18 @@ use smol::LocalExecutor;
 use smol::stream::StreamExt;
 
 use super::children::reap_orphans;
-use super::notify::Supervisor;
+use super::notify::ServiceManager;
 
 /// Checks the files that a node was started from. Returns warnings for the operator; none if nothing changed.
-pub type Reload = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
+pub type ReloadCheck = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
 
 /// Handles signals. The first SIGTERM or SIGINT stops the node gracefully; the second exits at once.
 /// Process 1 also reaps orphans.
 pub fn watch(
     executor: &Rc<LocalExecutor<'static>>,
     stop: impl Fn() + 'static,
-    supervisor: &Supervisor,
-    reload: Option<&Reload>,
+    supervisor: &ServiceManager,
+    reload: Option<&ReloadCheck>,
 ) -> std::io::Result<()> {
     let mut signals = Signals::new([Signal::Term, Signal::Int, Signal::Hup])?;
     let supervisor = supervisor.clone();
@@ -50,7 +50,7 @@ pub fn watch(
     Ok(())
 }
 
-async fn check_files(supervisor: &Supervisor, reload: Option<Reload>) {
+async fn check_files(supervisor: &ServiceManager, reload: Option<ReloadCheck>) {
     supervisor.reloading();
     // Check the files on another thread, because their disk may stall.
     let words = smol::unblock(move || reload.map(|reload| reload()).unwrap_or_default()).await;

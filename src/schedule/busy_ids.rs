@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use minicbor::{Decode, Encode};
 
-use super::Missed;
+use super::MissedTickPolicy;
 use super::tick::Tick;
 
 #[derive(Encode, Decode, Clone, Default, PartialEq, Eq, Debug)]
@@ -109,11 +109,11 @@ impl WaitingTicks {
     }
 
     /// Counts the ticks before `missed_before_ms` that get no message.
-    pub(super) fn skip_missed(&mut self, missed: Missed, missed_before_ms: u64) {
+    pub(super) fn skip_missed(&mut self, missed: MissedTickPolicy, missed_before_ms: u64) {
         let kept = match missed {
-            Missed::All => return,
-            Missed::One => 1,
-            Missed::None => 0,
+            MissedTickPolicy::All => return,
+            MissedTickPolicy::One => 1,
+            MissedTickPolicy::None => 0,
         };
 
         while self.time_ms(kept).is_some_and(|time_ms| time_ms < missed_before_ms)

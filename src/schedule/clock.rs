@@ -5,7 +5,7 @@ use fogfun_core::connector::io::{ClockSource, WallClock};
 
 /// Which clocks the module trusts: the key `clock`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Trust {
+pub enum ClockTrust {
     /// Trusts the wall clock if there is any evidence that it is right, such as NTP or a hardware clock.
     Auto,
     Synchronised,
@@ -27,14 +27,14 @@ impl Clock {
     pub(super) fn follow(
         before: Option<Self>,
         mut reading: WallClock,
-        trust: Trust,
+        trust: ClockTrust,
         reached_ms: u64,
     ) -> Self {
         let is_trusted = reading.unix_ms >= EARLIEST_MS
             && match reading.source {
                 ClockSource::Synchronised | ClockSource::OnceSynchronised => true,
-                ClockSource::Battery | ClockSource::Host => trust != Trust::Synchronised,
-                ClockSource::Guess => trust == Trust::Always,
+                ClockSource::Battery | ClockSource::Host => trust != ClockTrust::Synchronised,
+                ClockSource::Guess => trust == ClockTrust::Always,
             };
         if !is_trusted {
             let reached_ms = before.map_or(reached_ms, |before| before.unix_ms(reading.at));

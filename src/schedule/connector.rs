@@ -9,10 +9,10 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ConnectorStatus, DeadLetterKind, ScheduleStatus};
 use fogfun_core::connector::format::JSON_TYPENAME;
-use fogfun_core::connector::io::{ConnectorInput, IdPage, IdQuery, Ids, Intake, Notice};
+use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, IdPage, IdQuery, Ids, IntakeState};
 use fogfun_core::connector::{
-    Condition, Connector, ConnectorConfig, ConnectorRole, Decoded, Opening, Reason, UNDECODED_TYPENAME,
-    WorkerApi,
+    Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, DeadLetterReason,
+    DecodedRecord, UNDECODED_TYPENAME, WorkerApi,
 };
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::epoch::Epoch;
@@ -30,8 +30,8 @@ use super::clock::Clock;
 use super::lateness::Lateness;
 use super::rule::Rule;
 use super::tick::Tick;
-use super::ticks::{Moment, Progress, TickInProgress, Ticks};
-use super::{Missed, Schedule, SchedulesConfig};
+use super::ticks::{Progress, TickCutoffs, TickInProgress, Ticks};
+use super::{MissedTickPolicy, Schedule, SchedulesConfig};
 
 impl ConnectorConfig for SchedulesConfig {
     fn name(&self) -> &TypeName {
@@ -46,7 +46,7 @@ impl ConnectorConfig for SchedulesConfig {
         "the clock".to_owned()
     }
 
-    fn open(self: Arc<Self>, _: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
+    fn open(self: Arc<Self>, _: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
         Box::new(Schedules::new(self, &opening.stored))
     }
 
@@ -70,7 +70,7 @@ impl ConnectorConfig for SchedulesConfig {
 
 struct Schedules {
     config: Arc<SchedulesConfig>,
-    lanes: Vec<Lane>,
+    lanes: Vec<TargetProgress>,
     /// The stored progress of schedules that the module no longer has, by number.
     removed: Vec<(u64, Progress)>,
     /// Warnings that have yet to be passed to the worker.
@@ -89,19 +89,19 @@ struct Schedules {
 }
 
 /// The progress of one schedule for one of its target functions.
-struct Lane {
+struct TargetProgress {
     /// The index of the schedule.
     schedule: usize,
     target: TypeName,
     /// The hash of the schedule and the target, which identifies their progress in storage.
     number: u64,
     ticks: Ticks,
-    query: Query,
+    query: QueryState,
 }
 
 /// The state of a schedule's query to the worker: for the next page of ids, or for whether its single target
 /// id has consumed the previous tick.
-enum Query {
+enum QueryState {
     None,
     Asked,
     Answered(IdPage),
@@ -130,7 +130,13 @@ impl Schedules {
                 let number = xxh3_64_with_seed(target.as_str().as_bytes(), schedule.number);
                 let own = removed.iter().position(|(stored, _)| *stored == number);
                 let ticks = Ticks::new(schedule, &config.zone, own.map(|at| removed.swap_remove(at).1));
-                lanes.push(Lane { schedule: index, target, number, ticks, query: Query::None });
+                lanes.push(TargetProgress {
+                    schedule: index,
+                    target,
+                    number,
+                    ticks,
+                    query: QueryState::None,
+                });
             }
         }
 
@@ -159,7 +165,7 @@ impl Schedules {
 
     /// Sends the due tick of one schedule to one target, or to its next page of ids. Returns the time at
     /// which to call this again.
-    fn advance(&mut self, number: usize, moment: Moment, worker: &mut dyn WorkerApi) -> Option<Instant> {
+    fn advance(&mut self, number: usize, moment: TickCutoffs, worker: &mut dyn WorkerApi) -> Option<Instant> {
         let config = &*self.config;
         let lane = &mut self.lanes[number];
         let schedule = &config.schedules[lane.schedule];
@@ -170,19 +176,19 @@ impl Schedules {
             return None;
         }
 
-        match std::mem::replace(&mut lane.query, Query::Asked) {
-            Query::Asked => return None,
-            Query::Answered(page) => lane.send_to_page(config, page, worker),
-            Query::None => {}
+        match std::mem::replace(&mut lane.query, QueryState::Asked) {
+            QueryState::Asked => return None,
+            QueryState::Answered(page) => lane.send_to_page(config, page, worker),
+            QueryState::None => {}
         }
 
-        let Lane { target, ticks, query, .. } = lane;
+        let TargetProgress { target, ticks, query, .. } = lane;
         let ids = if let Some(TickInProgress { after, .. }) = &ticks.progress.sending {
             Ids::After(after.clone())
         } else {
             match (ticks.poll(schedule, &config.zone, moment), &schedule.id) {
                 (None, _) => {
-                    *query = Query::None;
+                    *query = QueryState::None;
                     return ticks.next_ms(schedule, clock).map(|next_ms| clock.instant(next_ms));
                 }
                 (Some(tick), Some(id)) => {
@@ -201,8 +207,8 @@ impl Schedules {
     }
 
     /// Sends the next waiting tick to each busy id that has handled its previous one.
-    fn advance_busy_ids(&mut self, number: usize, moment: Moment, worker: &mut dyn WorkerApi) {
-        let Lane { schedule, target, ticks, .. } = &mut self.lanes[number];
+    fn advance_busy_ids(&mut self, number: usize, moment: TickCutoffs, worker: &mut dyn WorkerApi) {
+        let TargetProgress { schedule, target, ticks, .. } = &mut self.lanes[number];
         let schedule = &self.config.schedules[*schedule];
 
         for (id, waiting) in ticks.progress.busy_ids.iter_mut() {
@@ -226,9 +232,9 @@ impl Schedules {
 
     /// Counts and skips the missed ticks of each schedule that is neither sending a tick nor waiting for the
     /// worker.
-    fn skip_missed(&mut self, moment: Moment) {
-        for Lane { schedule, ticks, query, .. } in &mut self.lanes {
-            if !matches!(query, Query::Asked) && ticks.progress.sending.is_none() {
+    fn skip_missed(&mut self, moment: TickCutoffs) {
+        for TargetProgress { schedule, ticks, query, .. } in &mut self.lanes {
+            if !matches!(query, QueryState::Asked) && ticks.progress.sending.is_none() {
                 let schedule = &self.config.schedules[*schedule];
                 self.is_counting |= !ticks.skip_missed(schedule, &self.config.zone, moment);
             }
@@ -237,15 +243,15 @@ impl Schedules {
 
     /// The indices of all pairs of schedule and target, beginning with the one whose tick has been due for
     /// longest.
-    fn lanes_by_due_time(&self, moment: Moment) -> Vec<usize> {
-        let due_ms = |lane: &Lane| lane.overdue_ms(&self.config, moment).unwrap_or(u64::MAX);
+    fn lanes_by_due_time(&self, moment: TickCutoffs) -> Vec<usize> {
+        let due_ms = |lane: &TargetProgress| lane.overdue_ms(&self.config, moment).unwrap_or(u64::MAX);
         let mut numbers: Vec<usize> = (0..self.lanes.len()).collect();
         numbers.sort_by_key(|number| (due_ms(&self.lanes[*number]), *number));
         numbers
     }
 }
 
-impl Lane {
+impl TargetProgress {
     /// Sends the tick that is on its way to all ids, if there is one, to the ids of a page.
     fn send_to_page(&mut self, config: &SchedulesConfig, page: IdPage, worker: &mut dyn WorkerApi) {
         let schedule = &config.schedules[self.schedule];
@@ -254,7 +260,7 @@ impl Lane {
 
         // A tick that can never count as missed goes straight to the mailboxes.
         let is_requested = tick.time_ms != *last_ms;
-        let may_wait = schedule.missed != Missed::All
+        let may_wait = schedule.missed != MissedTickPolicy::All
             && !page.busy.is_empty()
             && worker.shared().features().has(Feature::WaitingTicks);
         let message = config.message(schedule, tick);
@@ -290,7 +296,7 @@ impl Lane {
     }
 
     /// The time of the first tick that waits for a busy id whose messages are not failing.
-    fn waiting_ms(&self, moment: Moment, failing: &[Address]) -> Option<u64> {
+    fn waiting_ms(&self, moment: TickCutoffs, failing: &[Address]) -> Option<u64> {
         let is_failing =
             |id: &str| failing.iter().any(|it| *it.function_type() == self.target && it.id() == id);
         let moving = self.ticks.progress.busy_ids.iter().filter(|(id, _)| !is_failing(id));
@@ -306,7 +312,7 @@ impl Lane {
         }
     }
 
-    fn overdue_ms(&self, config: &SchedulesConfig, moment: Moment) -> Option<u64> {
+    fn overdue_ms(&self, config: &SchedulesConfig, moment: TickCutoffs) -> Option<u64> {
         self.ticks.overdue_ms(&config.schedules[self.schedule], moment.clock, moment.now_ms)
     }
 }
@@ -315,14 +321,16 @@ impl Connector for Schedules {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         let schedules = &self.config.schedules;
         match input {
-            ConnectorInput::Notice(Notice::Clock(reading)) => {
+            ConnectorInput::Notice(ConnectorNotice::Clock(reading)) => {
                 let intervals =
                     self.lanes.iter().filter(|it| matches!(schedules[it.schedule].rule, Rule::Every(_)));
                 let reached_ms = intervals.map(|lane| lane.ticks.progress.last_ms).max().unwrap_or(0);
                 self.clock = Some(Clock::follow(self.clock, reading, self.config.trust, reached_ms));
             }
-            ConnectorInput::Notice(Notice::Functions { are_away }) => self.are_functions_away = are_away,
-            ConnectorInput::Notice(Notice::Hold(hold)) => self.lateness.set_hold(now, hold),
+            ConnectorInput::Notice(ConnectorNotice::Functions { are_away }) => {
+                self.are_functions_away = are_away
+            }
+            ConnectorInput::Notice(ConnectorNotice::Hold(hold)) => self.lateness.set_hold(now, hold),
             ConnectorInput::Trigger(name) => {
                 for lane in self.lanes.iter_mut().filter(|lane| schedules[lane.schedule].name == name) {
                     lane.ticks.request();
@@ -332,10 +340,10 @@ impl Connector for Schedules {
                 let lane = &mut self.lanes[page.number];
                 match (&page.only, &schedules[lane.schedule].id) {
                     (Some(id), None) => lane.ticks.progress.busy_ids.note_ready(id),
-                    _ => lane.query = Query::Answered(page),
+                    _ => lane.query = QueryState::Answered(page),
                 }
             }
-            ConnectorInput::Intake(intake) => self.is_intake_open = intake == Intake::Open,
+            ConnectorInput::Intake(intake) => self.is_intake_open = intake == IntakeState::Open,
             ConnectorInput::Stop { .. } => self.is_stopping = true,
             _ => {}
         }
@@ -353,7 +361,7 @@ impl Connector for Schedules {
             return;
         }
         let Some(clock) = self.clock else { return };
-        for Lane { schedule, ticks, .. } in &mut self.lanes {
+        for TargetProgress { schedule, ticks, .. } in &mut self.lanes {
             ticks.follow(&self.config.schedules[*schedule], &self.config.zone, clock, clock.unix_ms(now));
         }
         if !self.is_intake_open || self.are_functions_away {
@@ -367,7 +375,7 @@ impl Connector for Schedules {
         let mut has_sent_page = false;
         for number in self.lanes_by_due_time(moment) {
             let has_page =
-                matches!(&self.lanes[number].query, Query::Answered(page) if !page.addresses.is_empty());
+                matches!(&self.lanes[number].query, QueryState::Answered(page) if !page.addresses.is_empty());
             let due =
                 if has_page && has_sent_page { Some(now) } else { self.advance(number, moment, worker) };
             has_sent_page |= has_page;
@@ -382,25 +390,25 @@ impl Connector for Schedules {
         let (Some(target), Some(id), Some(schedule)) = (target, header(ID), header(SCHEDULE)) else {
             return worker.dead_letter(
                 undecoded.clone(),
-                Reason::new(DeadLetterKind::Id, "the record is not a schedule's tick"),
+                DeadLetterReason::new(DeadLetterKind::Id, "the record is not a schedule's tick"),
             );
         };
-        accept(&target, id, &Message::new(schedule, undecoded.value.bytes().to_vec()), worker);
+        accept(&target, id, &TickMessage::new(schedule, undecoded.value.bytes().to_vec()), worker);
     }
 
     fn cut(&mut self, _: Epoch, frame: &mut FrameBuilder) {
         let key = |number| Key::Accepted { id: self.config.name.as_str(), incarnation: INCARNATION, number };
         self.removed.drain(..).for_each(|(number, _)| frame.delete(&key(number)));
-        for Lane { number, ticks, .. } in &mut self.lanes {
+        for TargetProgress { number, ticks, .. } in &mut self.lanes {
             if std::mem::take(&mut ticks.is_dirty) {
                 frame.put(&key(*number), |out| encode(&ticks.progress, out));
             }
         }
     }
 
-    fn condition(&self) -> Condition {
+    fn condition(&self) -> ConnectorCondition {
         let is_dirty = !self.removed.is_empty() || self.lanes.iter().any(|lane| lane.ticks.is_dirty);
-        Condition { is_dirty, ..Condition::default() }
+        ConnectorCondition { is_dirty, ..ConnectorCondition::default() }
     }
 
     fn awaited(&self) -> Option<&'static str> {
@@ -423,7 +431,7 @@ impl Connector for Schedules {
         let Some(clock) = self.clock else { return Some(general) };
         let zone = &self.config.zone;
         let now_ms = clock.last_reading_ms();
-        let status = |Lane { schedule, target, ticks, .. }: &Lane| {
+        let status = |TargetProgress { schedule, target, ticks, .. }: &TargetProgress| {
             let schedule = &self.config.schedules[*schedule];
             let next_ms = ticks.next_ms(schedule, clock);
             let progress = &ticks.progress;
@@ -446,18 +454,18 @@ impl Connector for Schedules {
 }
 
 impl SchedulesConfig {
-    fn message(&self, schedule: &Schedule, Tick { time_ms, missed }: Tick) -> Message {
+    fn message(&self, schedule: &Schedule, Tick { time_ms, missed }: Tick) -> TickMessage {
         let name = serde_json::Value::from(&*schedule.name);
         let time = self.zone.format(time_ms);
         let json = format!(r#"{{"schedule":{name},"time":"{time}","missed":{missed}}}"#);
-        Message::new(&schedule.name, json.into_bytes())
+        TickMessage::new(&schedule.name, json.into_bytes())
     }
 }
 
 /// A tick's JSON, and the header by which a function tells it from another record.
-struct Message(TypedValue, Arc<Headers>);
+struct TickMessage(TypedValue, Arc<Headers>);
 
-impl Message {
+impl TickMessage {
     fn new(schedule: &str, json: Vec<u8>) -> Self {
         let mut headers = Headers::new();
         headers.push(SCHEDULE, schedule.as_bytes());
@@ -471,7 +479,12 @@ fn id_query(number: usize, schedule: &Schedule, target: &TypeName, ids: Ids) -> 
 
 /// Passes a schedule's tick for one id to the worker. If one of the ingress's routers fails on it, the dead
 /// letter's headers keep the target address for a retry.
-fn accept(target: &TypeName, id: &str, Message(value, headers): &Message, worker: &mut dyn WorkerApi) {
+fn accept(
+    target: &TypeName,
+    id: &str,
+    TickMessage(value, headers): &TickMessage,
+    worker: &mut dyn WorkerApi,
+) {
     let undecoded = || {
         let mut headers = Headers::clone(headers);
         headers.push(TARGET, target.as_str().as_bytes());
@@ -483,7 +496,10 @@ fn accept(target: &TypeName, id: &str, Message(value, headers): &Message, worker
     let id = Some(id.into());
     let value = value.clone();
     let headers = Some(Arc::clone(headers));
-    worker.accept(Ok(Decoded { targets, id, value, headers, repeat_key: None, reply_to: None }), &undecoded);
+    worker.accept(
+        Ok(DecodedRecord { targets, id, value, headers, repeat_key: None, reply_to: None }),
+        &undecoded,
+    );
 }
 
 /// The `incarnation` field in the storage keys of schedules. MQTT sessions count theirs from 1.

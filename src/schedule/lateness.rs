@@ -2,20 +2,20 @@
 //! the node caught up after a downtime does not count.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::io::Hold;
+use fogfun_core::connector::io::TimerHold;
 
 use super::clock::Clock;
-use super::ticks::Moment;
+use super::ticks::TickCutoffs;
 
 #[derive(Default)]
 pub(super) struct Lateness {
-    hold: Hold,
-    excuse: Option<Excuse>,
+    hold: TimerHold,
+    excuse: Option<GracePeriod>,
 }
 
 /// A period that does not count towards a tick's lateness.
 #[derive(Clone, Copy)]
-struct Excuse {
+struct GracePeriod {
     from: Instant,
     /// When this period ends: `Instant::MAX` while the worker holds ticks back, and `LATE` after it releases
     /// them, so that they get as long to be sent as any other tick.
@@ -23,17 +23,17 @@ struct Excuse {
 }
 
 impl Lateness {
-    pub(super) fn set_hold(&mut self, now: Instant, hold: Hold) {
-        let until = if hold == Hold::Nothing { now + LATE } else { Instant::MAX };
-        self.excuse = Some(Excuse { from: self.judged_at(now), until });
+    pub(super) fn set_hold(&mut self, now: Instant, hold: TimerHold) {
+        let until = if hold == TimerHold::Nothing { now + LATE } else { Instant::MAX };
+        self.excuse = Some(GracePeriod { from: self.judged_at(now), until });
         self.hold = hold;
     }
 
-    pub(super) fn moment(&self, now: Instant, clock: Clock) -> Moment {
+    pub(super) fn moment(&self, now: Instant, clock: Clock) -> TickCutoffs {
         let now_ms = clock.unix_ms(now);
         let allowed = now.saturating_duration_since(self.judged_at(now)) + LATE;
         let missed_before_ms = clock.since_ms.max(now_ms.saturating_sub(allowed.as_millis()));
-        Moment { clock, now_ms, missed_before_ms, hold: self.hold }
+        TickCutoffs { clock, now_ms, missed_before_ms, hold: self.hold }
     }
 
     fn judged_at(&self, now: Instant) -> Instant {

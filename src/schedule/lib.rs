@@ -31,7 +31,7 @@ mod tick;
 mod ticks;
 pub mod zone;
 
-pub use clock::{EARLIEST_MS, Trust};
+pub use clock::{ClockTrust, EARLIEST_MS};
 use fogfun_core::value::TypeName;
 use rule::Rule;
 use smol_str::SmolStr;
@@ -42,7 +42,7 @@ use zone::Zone;
 pub struct SchedulesConfig {
     pub name: TypeName,
     pub zone: Zone,
-    pub trust: Trust,
+    pub trust: ClockTrust,
     pub schedules: Vec<Schedule>,
 }
 
@@ -56,12 +56,12 @@ pub struct Schedule {
     pub targets: Vec<TypeName>,
     /// The id that gets the ticks; `None` sends them to every id that has state.
     pub id: Option<SmolStr>,
-    pub missed: Missed,
+    pub missed: MissedTickPolicy,
 }
 
 /// What becomes of the ticks that fell into a downtime.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Missed {
+pub enum MissedTickPolicy {
     /// Only the last missed tick is sent, with a count of the earlier ones.
     One,
     All,

@@ -3,7 +3,7 @@
 //! Invariant: each tick up to `last_ms` was either returned by [`poll`](Ticks::poll), or counted in the
 //! `missed` of a later one, or is counted in `skipped`.
 
-use fogfun_core::connector::io::Hold;
+use fogfun_core::connector::io::TimerHold;
 use minicbor::{Decode, Encode};
 
 use super::busy_ids::BusyIds;
@@ -11,7 +11,7 @@ use super::clock::Clock;
 use super::rule::Rule;
 use super::tick::Tick;
 use super::zone::Zone;
-use super::{Missed, Schedule};
+use super::{MissedTickPolicy, Schedule};
 
 /// The progress of a schedule, as it is stored with each commit that changes it.
 #[derive(Encode, Decode, Clone, Default, PartialEq, Eq, Debug)]
@@ -47,14 +47,14 @@ pub(super) struct Ticks {
     pub(super) progress: Progress,
     /// Whether `progress` has changed, and must be stored with the next commit.
     pub(super) is_dirty: bool,
-    request: Request,
+    request: ExtraTick,
     has_begun: bool,
     next_ms: Option<u64>,
 }
 
 /// An extra tick outside the rule: at the node's start, or on the operator's command.
 #[derive(Clone, Copy)]
-enum Request {
+enum ExtraTick {
     None,
     /// An extra tick was requested. It gets its time when the schedule next reads the clock.
     New,
@@ -64,15 +64,15 @@ enum Request {
 /// The current time, and which ticks count as missed or are held back at that time. All schedules share it
 /// within one call of the connector.
 #[derive(Clone, Copy)]
-pub(super) struct Moment {
+pub(super) struct TickCutoffs {
     pub(super) clock: Clock,
     pub(super) now_ms: u64,
     /// The ticks before this time count as missed.
     pub(super) missed_before_ms: u64,
-    pub(super) hold: Hold,
+    pub(super) hold: TimerHold,
 }
 
-impl Moment {
+impl TickCutoffs {
     /// Whether a tick scheduled for `time_ms` may be sent: it is due, and is not held back while the node
     /// catches up after a downtime.
     pub(super) fn releases(self, time_ms: u64) -> bool {
@@ -87,12 +87,12 @@ impl Ticks {
             has_begun: stored.is_some(),
             progress: stored.unwrap_or_default(),
             is_dirty: false,
-            request: if matches!(schedule.rule, Rule::Start) { Request::New } else { Request::None },
+            request: if matches!(schedule.rule, Rule::Start) { ExtraTick::New } else { ExtraTick::None },
         }
     }
 
     pub(super) fn request(&mut self) {
-        self.request = Request::New;
+        self.request = ExtraTick::New;
     }
 
     /// The time of the first tick that is due and has not reached all its ids. It may yet turn out to be
@@ -107,9 +107,9 @@ impl Ticks {
 
     fn requested_ms(&self, now_ms: u64) -> Option<u64> {
         match self.request {
-            Request::None => None,
-            Request::New => Some(now_ms),
-            Request::At(time_ms) => Some(time_ms.min(now_ms)),
+            ExtraTick::None => None,
+            ExtraTick::New => Some(now_ms),
+            ExtraTick::At(time_ms) => Some(time_ms.min(now_ms)),
         }
     }
 
@@ -129,8 +129,8 @@ impl Ticks {
     /// Begins the schedule. A time-of-day schedule waits for a trusted clock. An interval also restarts
     /// if the clock was set back so far that it would stall.
     pub(super) fn follow(&mut self, schedule: &Schedule, zone: &Zone, clock: Clock, now_ms: u64) {
-        if matches!(self.request, Request::New) {
-            self.request = Request::At(now_ms);
+        if matches!(self.request, ExtraTick::New) {
+            self.request = ExtraTick::At(now_ms);
         }
         self.progress.last_ms = match schedule.rule {
             Rule::Start => return,
@@ -150,7 +150,7 @@ impl Ticks {
     }
 
     /// Takes the first tick that is due, unless it is held back while the node catches up after a downtime.
-    pub(super) fn poll(&mut self, schedule: &Schedule, zone: &Zone, moment: Moment) -> Option<Tick> {
+    pub(super) fn poll(&mut self, schedule: &Schedule, zone: &Zone, moment: TickCutoffs) -> Option<Tick> {
         if !self.skip_missed(schedule, zone, moment) {
             return None;
         }
@@ -159,7 +159,7 @@ impl Ticks {
             return None;
         }
         if self.requested_ms(moment.now_ms) == Some(time_ms) {
-            self.request = Request::None;
+            self.request = ExtraTick::None;
             return Some(Tick { time_ms, missed: 0 });
         }
         self.progress.last_ms = time_ms;
@@ -170,16 +170,16 @@ impl Ticks {
 
     /// Counts the missed ticks that get no message. Returns whether it has found the last of them, which may
     /// take several calls after a long downtime.
-    pub(super) fn skip_missed(&mut self, schedule: &Schedule, zone: &Zone, moment: Moment) -> bool {
-        let Moment { clock, missed_before_ms, .. } = moment;
+    pub(super) fn skip_missed(&mut self, schedule: &Schedule, zone: &Zone, moment: TickCutoffs) -> bool {
+        let TickCutoffs { clock, missed_before_ms, .. } = moment;
         for _ in 0..EXAMINED_MAX {
             let missed_ms = self.next_ms(schedule, clock).filter(|due_ms| *due_ms < missed_before_ms);
             let Some(due_ms) = missed_ms else { return true };
             let next_ms = schedule.rule.next(due_ms, zone);
             let is_skipped = match schedule.missed {
-                Missed::All => false,
-                Missed::One => next_ms.is_some_and(|next_ms| next_ms < missed_before_ms),
-                Missed::None => true,
+                MissedTickPolicy::All => false,
+                MissedTickPolicy::One => next_ms.is_some_and(|next_ms| next_ms < missed_before_ms),
+                MissedTickPolicy::None => true,
             };
             if !is_skipped {
                 return true;

@@ -49,13 +49,13 @@ pub enum Command {
 
 /// What each id counts and publishes in the end.
 #[derive(Default, Debug, Clone, PartialEq)]
-pub struct Expected {
+pub struct ExpectedResults {
     pub counts: BTreeMap<u8, i64>,
     /// The last number published, by topic.
     pub emitted: BTreeMap<String, i64>,
 }
 
-impl Expected {
+impl ExpectedResults {
     pub fn add(&mut self, id: u8, commands: &[Command]) {
         for command in commands {
             match command {

@@ -12,7 +12,7 @@ use fogfun_mqtt::config::{Protocol, Qos};
 use super::recipient::Recipient;
 
 #[derive(Clone, Copy, Debug)]
-pub struct Habits {
+pub struct DeviceBehaviour {
     pub protocol: Protocol,
     pub is_persistent: bool,
     /// The publications that may be unfinished. It takes the lowest free packet id.
@@ -23,7 +23,7 @@ pub struct Habits {
     pub reads_late: bool,
 }
 
-impl Habits {
+impl DeviceBehaviour {
     pub const GOOD: Self =
         Self { protocol: Protocol::V5, is_persistent: true, window: 20, dup: None, reads_late: false };
 }
@@ -31,7 +31,7 @@ impl Habits {
 #[derive(Debug)]
 pub struct Device {
     pub id: &'static str,
-    pub habits: Habits,
+    pub habits: DeviceBehaviour,
     /// It opens no connection before this time.
     pub away_until: Instant,
     filter: Option<Filter>,
@@ -50,7 +50,7 @@ pub struct Device {
 }
 
 impl Device {
-    pub fn new(id: &'static str, habits: Habits) -> Self {
+    pub fn new(id: &'static str, habits: DeviceBehaviour) -> Self {
         Self {
             id,
             habits,

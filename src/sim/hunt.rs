@@ -10,7 +10,7 @@ use fogfun_core::function::panic_text;
 
 use super::simulation::Recorder;
 use super::swarm::Trouble;
-use super::workload::{Case, CaseError, Manner, Passed};
+use super::workload::{Case, CaseError, FaultSelection, PassedRun};
 
 /// A failing case after shrinking.
 #[derive(Clone, Debug)]
@@ -23,7 +23,7 @@ pub struct ShrunkCase {
 }
 
 /// Runs a case, and reports a failed assertion in a state machine like any other failure.
-pub fn attempt(case: &Case, recorder: Option<Recorder>) -> Result<Passed, CaseError> {
+pub fn attempt(case: &Case, recorder: Option<Recorder>) -> Result<PassedRun, CaseError> {
     catch_unwind(AssertUnwindSafe(|| case.run_recorded(recorder)))
         .unwrap_or_else(|payload| Err(CaseError::Assertion(panic_text(&*payload))))
 }
@@ -44,7 +44,7 @@ fn smaller(case: &Case, tries: &mut u32, fails: &mut dyn FnMut(&Case) -> bool) -
     };
     let mut least = case.clone();
     shrink_records(&mut least, &mut fails);
-    let troubles: &[Trouble] = if case.manner == Manner::Swarm { &Trouble::ALL } else { &[] };
+    let troubles: &[Trouble] = if case.manner == FaultSelection::Swarm { &Trouble::ALL } else { &[] };
     for &trouble in troubles {
         let mut candidate = least.clone();
         if candidate.without.insert(trouble) && fails(&candidate) {

@@ -35,7 +35,7 @@ pub use outcome::Outcome;
 use transcript::Transcript;
 
 use super::client::Client;
-use super::device::{Device, Habits};
+use super::device::{Device, DeviceBehaviour};
 use super::simulation::sabotage::Sabotage;
 use super::simulation::{Plan, Recorder, Simulation};
 use super::swarm::{self, Trouble};
@@ -288,8 +288,8 @@ impl Run {
         simulation.set_recorder(recorder);
         simulation.web_server().services = self.services.clone();
         if self.application.listener.is_some() {
-            simulation.add_device(Device::new("fogfun-sim-publisher", Habits::GOOD));
-            let subscriber = Device::new("fogfun-sim-subscriber", Habits::GOOD);
+            simulation.add_device(Device::new("fogfun-sim-publisher", DeviceBehaviour::GOOD));
+            let subscriber = Device::new("fogfun-sim-subscriber", DeviceBehaviour::GOOD);
             simulation.add_device(subscriber.subscribing("#", Qos::ExactlyOnce));
         }
         if !simulation.run_until_subscribed() {

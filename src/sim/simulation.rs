@@ -49,8 +49,8 @@ use std::sync::Arc;
 
 use boards::SimBoard;
 use bytes::Bytes;
-use cables::Cables;
-use copies::Copy;
+use cables::ClusterNetwork;
+use copies::DurableLog;
 use embassy_time::{Duration, Instant};
 use event::{BoardEvent, BoardIndex};
 pub use faults::Faults;
@@ -66,12 +66,12 @@ use fogfun_mqtt::config::Role;
 use fogfun_mqtt::fake_broker::{Broker, BrokerInput};
 use fogfun_store::StoreLimits;
 use fogfun_worker::io::{ConnectorIndex, WorkerIndex};
-use helpers::Tampering;
+use helpers::HelperFaults;
 use kafka::{KafkaRequest, KafkaRoutes};
 use listener::ListenerRoutes;
 use losses::Recoveries;
 use outages::Outages;
-use posts::Posts;
+use posts::HttpPosts;
 use requests::{WebRequest, WebRoutes};
 use sabotage::Sabotage;
 pub use trace::Recorder;
@@ -119,18 +119,18 @@ pub struct Simulation {
     events: BTreeMap<(Instant, u64), Event>,
     sequence: u64,
     /// The arrival time of each pipe's last item, which keeps pipes FIFO.
-    pipes: BTreeMap<Pipe, Instant>,
+    pipes: BTreeMap<PipeId, Instant>,
     boards: Vec<SimBoard>,
-    cables: Cables,
+    cables: ClusterNetwork,
     outages: Outages,
-    tampering: Tampering,
+    tampering: HelperFaults,
     /// The cluster's identity, from which its MQTT client ids derive.
     cluster: u64,
     digests: copies::Digests,
     recovery: Recoveries,
     twin_boards: Option<clones::TwinBoards>,
     /// The logs of lost disks. They count towards a majority while their boards are members.
-    lost: Vec<(BoardId, Copy)>,
+    lost: Vec<(BoardId, DurableLog)>,
     /// The latest runtime time at which a board was confirmed as leader.
     shown_ms: u64,
     broker: Broker,
@@ -151,7 +151,7 @@ pub struct Simulation {
     deployment_broken_until: Instant,
     is_healing: bool,
     answers: BTreeMap<WorkerIndex, AdminReply>,
-    posts: Posts,
+    posts: HttpPosts,
     next_request: u64,
     trace: Trace,
     /// The highest memory use of any worker, in percent of its bound.
@@ -205,7 +205,7 @@ struct BrokerConnection {
 
 /// Identifies a FIFO queue of items in transit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Pipe {
+enum PipeId {
     Worker(BoardIndex, WorkerIndex, WorkerIndex),
     Coordinator(BoardIndex, WorkerIndex),
     FromNode(BoardIndex, WorkerIndex),
@@ -272,9 +272,9 @@ impl Simulation {
             sequence: 0,
             pipes: BTreeMap::new(),
             boards: std::iter::repeat_with(SimBoard::new).take(plan.boards).collect(),
-            cables: Cables::default(),
+            cables: ClusterNetwork::default(),
             outages: Outages::default(),
-            tampering: Tampering::default(),
+            tampering: HelperFaults::default(),
             cluster: 0,
             digests: copies::Digests::default(),
             recovery: Recoveries::default(),
@@ -296,7 +296,7 @@ impl Simulation {
             deployment_broken_until: Instant::from_ticks(0),
             is_healing: false,
             answers: BTreeMap::new(),
-            posts: Posts::default(),
+            posts: HttpPosts::default(),
             next_request: 0,
             trace: Trace::default(),
             memory_percent_max: 0,
@@ -477,7 +477,7 @@ impl Simulation {
     }
 
     /// Returns the arrival time of an item that enters the pipe now: after a delay and all earlier items.
-    fn arrival(&mut self, pipe: Pipe) -> Instant {
+    fn arrival(&mut self, pipe: PipeId) -> Instant {
         let delay = Duration::from_ticks(self.random.u64(0..=self.plan.delay_max.as_ticks()));
         let last = self.pipes.get(&pipe).copied().unwrap_or(self.now);
         let at = last.max(self.now + delay);
@@ -486,7 +486,7 @@ impl Simulation {
     }
 
     /// Stalls the pipe for a random time of at most `time_max`.
-    fn hang(&mut self, pipe: Pipe, time_max: Duration) {
+    fn hang(&mut self, pipe: PipeId, time_max: Duration) {
         let until = self.now + Duration::from_ticks(self.random.u64(0..=time_max.as_ticks()));
         let last = self.pipes.entry(pipe).or_insert(until);
         *last = until.max(*last);

@@ -5,8 +5,8 @@ mod replays;
 
 use fogfun_core::compute::Mode;
 use fogfun_core::state::key::Kind;
-use fogfun_kafka::fake_broker::Mistake;
-use fogfun_store::fake::disk::Lie;
+use fogfun_kafka::fake_broker::PlantedMistake;
+use fogfun_store::fake::disk::IgnoredSyncs;
 
 use super::hunt::attempt;
 use super::simulation::Counts;
@@ -185,7 +185,7 @@ const LIKELY_SEEDS: &[(Sabotage, u64)] = &[
     (Sabotage::HearsOldSession, 49),
     (Sabotage::HidesLosses, 44),
     (Sabotage::IdsAgain, 21),
-    (Sabotage::Kafka(Mistake::SendsAsFollower), 57),
+    (Sabotage::Kafka(PlantedMistake::SendsAsFollower), 57),
     (Sabotage::LateYes, 28),
     (Sabotage::Listener(ListenerMistake::AnswersFromOldSession), 14),
     (Sabotage::Listener(ListenerMistake::PublishesUncommitted), 32),
@@ -688,7 +688,12 @@ fn an_operation_that_a_frame_forgets_or_does_not_delete_is_found() {
 
 #[test]
 fn removing_any_sync_is_found() {
-    let syncs = [Lie::Always, Lie::Of("log-"), Lie::Of("spare-"), Lie::OfDirectory];
+    let syncs = [
+        IgnoredSyncs::Always,
+        IgnoredSyncs::Of("log-"),
+        IgnoredSyncs::Of("spare-"),
+        IgnoredSyncs::OfDirectory,
+    ];
     for lie in syncs {
         found(Sabotage::Skips(lie));
     }

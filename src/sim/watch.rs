@@ -18,7 +18,7 @@ use fogfun_worker::io::ConnectorIndex;
 
 /// Tracks the durable entries that acknowledgements and records depend on, and collects violations.
 #[derive(Debug, Default)]
-pub struct Watch {
+pub struct DurabilityChecker {
     /// Durable accepted (`true`) and outbox entries by key: session and packet ids.
     packets: BTreeMap<Vec<u8>, (String, Vec<u16>, bool)>,
     /// Entries that the store has received and that are not committed yet.
@@ -31,7 +31,7 @@ pub struct Watch {
     violations: BTreeSet<String>,
 }
 
-impl Watch {
+impl DurabilityChecker {
     #[must_use]
     pub fn violations(&self) -> Vec<String> {
         self.violations.iter().cloned().collect()

@@ -158,7 +158,7 @@ impl Workload {
 
 /// How the faults of a run are chosen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Manner {
+pub enum FaultSelection {
     /// The seed draws the faults.
     Swarm,
     /// QoS 2 in both directions, crashes, and only those further faults that expose this mistake.
@@ -176,12 +176,12 @@ pub struct Case {
     pub without: BTreeSet<Trouble>,
     /// The planted mistake. [`planted`](Self::planted) also selects the faults that expose it.
     pub sabotage: Sabotage,
-    pub manner: Manner,
+    pub manner: FaultSelection,
 }
 
 /// The result of a run that passed all checks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Passed {
+pub struct PassedRun {
     pub counts: Counts,
     pub virtual_time: Duration,
     /// Invocations, those undone by a crash included.
@@ -203,7 +203,7 @@ impl Case {
             records: workload.records(),
             without: BTreeSet::new(),
             sabotage: Sabotage::None,
-            manner: Manner::Swarm,
+            manner: FaultSelection::Swarm,
         }
     }
 
@@ -232,16 +232,22 @@ impl Case {
             _ => Workload::Counting,
         };
         let compute = if sabotage.is_of_helpers() { Mode::All } else { Mode::Leader };
-        Self { boards, compute, sabotage, manner: Manner::Plain(sabotage), ..Self::new(workload, seed) }
+        Self {
+            boards,
+            compute,
+            sabotage,
+            manner: FaultSelection::Plain(sabotage),
+            ..Self::new(workload, seed)
+        }
     }
 
     /// Runs the case. The error is the first broken guarantee. A failed assertion in a state machine panics.
-    pub fn run(&self) -> Result<Passed, CaseError> {
+    pub fn run(&self) -> Result<PassedRun, CaseError> {
         self.run_recorded(None)
     }
 
     /// Like [`run`](Self::run), and records the last events as text.
-    pub fn run_recorded(&self, recorder: Option<Recorder>) -> Result<Passed, CaseError> {
+    pub fn run_recorded(&self, recorder: Option<Recorder>) -> Result<PassedRun, CaseError> {
         let simulation = match self.workload {
             Workload::Counting => books::run(self, recorder),
             Workload::Trees => trees::run(self, recorder),
@@ -263,7 +269,7 @@ impl Case {
             Workload::Order => order::run(self, recorder),
         }
         .map_err(CaseError::Violation)?;
-        Ok(Passed {
+        Ok(PassedRun {
             counts: simulation.counts,
             virtual_time: simulation.now() - embassy_time::Instant::from_ticks(0),
             invocations: simulation.invocations(),

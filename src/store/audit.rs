@@ -7,14 +7,14 @@
 //! entry and adds the new one. The sums depend neither on the order of writes nor on the page layout, so
 //! boards with equal entries have equal sums. The sums detect accidents, not tampering.
 //!
-//! A *check* of a key group reads all of its entries into a [`Tally`] and compares the sum. A wrong sum stays
-//! as it is stored, so every later start finds the damage again until the base is replaced.
+//! A *check* of a key group reads all of its entries into a [`ChecksumTally`] and compares the sum. A wrong
+//! sum stays as it is stored, so every later start finds the damage again until the base is replaced.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use fogfun_core::limits::KEY_GROUPS;
-use fogfun_core::state::base::{BaseError, BaseRead, Visit, group_in};
+use fogfun_core::state::base::{BaseError, BaseRead, EntryVisitor, group_in};
 use fogfun_core::state::key::describe;
 use fogfun_core::value::key_group::{KeyGroup, named};
 
@@ -38,8 +38,8 @@ pub fn seek_checked(
     reader: &impl BaseRead,
     note: &dyn Fn(KeyGroup, String) -> BaseError,
     from: &[u8],
-    entries: &mut dyn FnMut(&mut Visit<'_>) -> Result<(), CheckError>,
-    visit: &mut Visit<'_>,
+    entries: &mut dyn FnMut(&mut EntryVisitor<'_>) -> Result<(), CheckError>,
+    visit: &mut EntryVisitor<'_>,
 ) -> Result<(), BaseError> {
     let first = group_in(from);
     reader.check(first)?;
@@ -82,17 +82,17 @@ fn checksum(key: &[u8], value: &[u8]) -> u32 {
 /// For each key group of the LMDB base, the sum of its entries' hashes. It reveals missing or outdated
 /// entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Audit {
+pub struct GroupChecksums {
     sums: [u64; GROUPS],
 }
 
-impl Default for Audit {
+impl Default for GroupChecksums {
     fn default() -> Self {
         Self { sums: [0; GROUPS] }
     }
 }
 
-impl Audit {
+impl GroupChecksums {
     pub fn decode(sums: &[u8]) -> Option<Self> {
         let mut audit = Self::default();
         if sums.len() != GROUPS * size_of::<u64>() {
@@ -133,14 +133,14 @@ impl Audit {
 
 /// Adds up the entries that a damage check reads from one key group, to compare them with the stored sum.
 #[derive(Default, Debug)]
-pub struct Tally {
+pub struct ChecksumTally {
     sum: u64,
     bytes: usize,
     /// The number of entries that failed their checksum, and the description of the first.
     failed: Option<(u64, String)>,
 }
 
-impl Tally {
+impl ChecksumTally {
     pub fn take(&mut self, key: &[u8], sealed: &[u8]) {
         self.sum = self.sum.wrapping_add(weight(key, sealed));
         self.bytes += key.len() + sealed.len();
@@ -282,10 +282,10 @@ mod tests {
 
     type Entries = std::collections::BTreeMap<Vec<u8>, Vec<u8>>;
 
-    fn damage(audit: &Audit, entries: &Entries) -> Damage {
+    fn damage(audit: &GroupChecksums, entries: &Entries) -> Damage {
         let mut damage = Damage::default();
         for group in KeyGroup::all() {
-            let mut tally = Tally::default();
+            let mut tally = ChecksumTally::default();
             let of_group = entries.iter().filter(|(key, _)| group_in(key) == group);
             of_group.for_each(|(key, sealed)| tally.take(key, sealed));
             if let Err(why) = tally.compare(Some(audit.of(group))) {
@@ -295,7 +295,7 @@ mod tests {
         damage
     }
 
-    fn change(audit: &mut Audit, entries: &mut Entries, random: &mut fastrand::Rng) {
+    fn change(audit: &mut GroupChecksums, entries: &mut Entries, random: &mut fastrand::Rng) {
         let id = format!("id-{}", random.u8(..));
         let key = Key::State { id: &id, function_type: "a/b", name: "n", subkey: &[] }.to_vec();
         let sealed = random.bool().then(|| {
@@ -312,7 +312,7 @@ mod tests {
 
     #[test]
     fn older_entries_are_damage_in_their_groups_alone_whatever_is_written_later() {
-        let mut audit = Audit::default();
+        let mut audit = GroupChecksums::default();
         let mut entries = Entries::new();
         let mut random = fastrand::Rng::with_seed(3);
         (0..2_000).for_each(|_| change(&mut audit, &mut entries, &mut random));
@@ -332,11 +332,11 @@ mod tests {
 
     #[test]
     fn sums_do_not_depend_on_how_the_entries_came() {
-        let mut audit = Audit::default();
+        let mut audit = GroupChecksums::default();
         let mut entries = Entries::new();
         let mut random = fastrand::Rng::with_seed(4);
         (0..2_000).for_each(|_| change(&mut audit, &mut entries, &mut random));
-        let mut anew = Audit::default();
+        let mut anew = GroupChecksums::default();
         entries.iter().rev().for_each(|(key, sealed)| anew.change(key, None, Some(sealed)));
         assert_eq!((&audit, audit.digest()), (&anew, anew.digest()));
         let (key, sealed) = entries.first_key_value().unwrap();
@@ -344,13 +344,13 @@ mod tests {
         assert_ne!(audit.digest(), anew.digest());
         let mut bytes = Vec::new();
         audit.encode(&mut bytes);
-        assert_eq!(Audit::decode(&bytes), Some(audit));
-        assert_eq!(Audit::decode(&bytes[1..]), None);
+        assert_eq!(GroupChecksums::decode(&bytes), Some(audit));
+        assert_eq!(GroupChecksums::decode(&bytes[1..]), None);
     }
 
     #[test]
     fn what_an_entry_adds_is_fixed() {
-        let mut audit = Audit::default();
+        let mut audit = GroupChecksums::default();
         let mut sealed = b"value".to_vec();
         seal(&[0, 1, 2], &mut sealed);
         audit.change(&[0, 1, 2], None, Some(&sealed));

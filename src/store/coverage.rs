@@ -7,9 +7,9 @@ use fogfun_core::state::epoch::Epoch;
 
 use super::entry::Content;
 use super::manifest::{CleanStop, Manifest};
-use super::recovery::{Scan, Visit, scan};
-use super::segment::{Listing, SegmentHeader};
-use super::{Ballot, Degraded, Disk, Mark, OpenError};
+use super::recovery::{LogEntryVisitor, Scan, scan};
+use super::segment::{DirectoryListing, SegmentHeader};
+use super::{Ballot, Disk, LostEpochs, Mark, OpenError};
 
 /// Reads the log without the LMDB base, to tell a repair which versions of the base the log can bring up to
 /// date. It writes nothing.
@@ -21,12 +21,12 @@ pub struct LogCoverage<'d, D> {
     has_voted: bool,
     is_lost: bool,
     stopped: Option<CleanStop>,
-    degraded: Option<Degraded>,
+    degraded: Option<LostEpochs>,
 }
 
 impl<'d, D: Disk> LogCoverage<'d, D> {
     pub fn read(disk: &'d mut D) -> Result<Self, OpenError> {
-        let listing = Listing::read(disk)?;
+        let listing = DirectoryListing::read(disk)?;
         let manifest = Manifest::load_if_any(disk, &listing)?;
         let is_lost = manifest.as_ref().is_none_or(|manifest| manifest.ready && listing.logs.is_empty());
         let Manifest { stopped, degraded, shared_end, .. } = manifest.unwrap_or_default();
@@ -47,7 +47,7 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
     }
 
     /// The loss of committed epochs that an earlier start recorded in the manifest, if any.
-    pub fn degraded(&self) -> Option<&Degraded> {
+    pub fn degraded(&self) -> Option<&LostEpochs> {
         self.degraded.as_ref()
     }
 
@@ -113,7 +113,7 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
             .map(drop)
     }
 
-    fn scan(&mut self, mark: Mark, visit: &mut Visit<'_>) -> Result<Scan, OpenError> {
+    fn scan(&mut self, mark: Mark, visit: &mut LogEntryVisitor<'_>) -> Result<Scan, OpenError> {
         scan(self.disk, &self.numbers, Some(mark).filter(|mark| *mark != Mark::default()), visit)
     }
 }

@@ -31,7 +31,7 @@ use super::entry::Content;
 use super::{Base, Entry, Mark};
 
 /// The puts and deletes that are in the log but not yet in the LMDB base, for each key group, oldest first.
-pub(super) struct Changes {
+pub(super) struct PendingChanges {
     groups: Vec<Group>,
 }
 
@@ -45,14 +45,14 @@ struct Group {
     deletes: usize,
 }
 
-impl Default for Changes {
+impl Default for PendingChanges {
     fn default() -> Self {
         let group = Group { records: Vec::new(), bytes_max: GROUP_BYTES_KEPT.get(), deletes: 0 };
         Self { groups: vec![group; KEY_GROUPS.into()] }
     }
 }
 
-impl Changes {
+impl PendingChanges {
     /// Adds the puts and deletes of a log entry. Deletes of keys that the database `base` does not hold may
     /// be dropped. `base` is `None` during a fold, because the fold may still write those keys.
     pub(super) fn take<B: Base>(&mut self, entry: &Entry, base: Option<&B>) {
@@ -206,13 +206,13 @@ pub(super) struct Fold {
 #[derive(Default)]
 struct SortedRecords {
     /// The key groups that have records left to write. Each is dropped once written, which frees its memory.
-    groups: VecDeque<Rest>,
+    groups: VecDeque<RemainingChanges>,
     /// The number of records that are not in the base yet.
     count: usize,
 }
 
 /// The deletes or the puts of one key group that are not in the base yet.
-struct Rest {
+struct RemainingChanges {
     /// The group's merged records, deletes and puts alike.
     buffer: Arc<Vec<u8>>,
     /// The offsets in `buffer` of the records that are still to be written, in descending key order.
@@ -220,7 +220,7 @@ struct Rest {
 }
 
 impl Fold {
-    pub(super) fn new(target: Mark, bytes: u64, changes: Changes) -> Self {
+    pub(super) fn new(target: Mark, bytes: u64, changes: PendingChanges) -> Self {
         let mut fold =
             Self { target, bytes, deletes: SortedRecords::default(), puts: SortedRecords::default() };
         for Group { mut records, .. } in changes.groups {
@@ -232,7 +232,7 @@ impl Fold {
             let buffer = Arc::new(records);
             for (part, sorted) in [(&mut fold.deletes, deletes), (&mut fold.puts, puts)] {
                 let starts = sorted.iter().rev().map(|&at| places[at].start).collect();
-                part.push(Rest { buffer: Arc::clone(&buffer), starts });
+                part.push(RemainingChanges { buffer: Arc::clone(&buffer), starts });
             }
         }
         fold
@@ -271,8 +271,8 @@ impl Fold {
     }
 
     /// Abandons the fold. Returns its unapplied changes, followed by the `later` ones.
-    pub(super) fn undone<B: Base>(self, later: &Changes, base: &B) -> Changes {
-        let mut changes = Changes::default();
+    pub(super) fn undone<B: Base>(self, later: &PendingChanges, base: &B) -> PendingChanges {
+        let mut changes = PendingChanges::default();
         for rest in self.deletes.groups.into_iter().chain(self.puts.groups) {
             rest.records().for_each(|(key, value)| changes.note(key, value, Some(base)));
         }
@@ -285,7 +285,7 @@ impl Fold {
 }
 
 impl SortedRecords {
-    fn push(&mut self, group: Rest) {
+    fn push(&mut self, group: RemainingChanges) {
         if !group.starts.is_empty() {
             self.count += group.starts.len();
             self.groups.push_back(group);
@@ -293,7 +293,7 @@ impl SortedRecords {
     }
 
     fn rest(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        self.groups.iter().flat_map(Rest::records)
+        self.groups.iter().flat_map(RemainingChanges::records)
     }
 
     /// How many of the next records fit into one transaction: at most `keys_max`, and about
@@ -317,7 +317,7 @@ impl SortedRecords {
     }
 }
 
-impl Rest {
+impl RemainingChanges {
     fn records(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
         self.starts.iter().rev().filter_map(|&start| take_record(&mut &self.buffer[start..]))
     }
@@ -371,7 +371,7 @@ mod tests {
         let mut random = fastrand::Rng::with_seed(5);
         for _ in 0..200 {
             let mut base = SimBase::new(&SimDisk::default());
-            let mut changes = Changes::default();
+            let mut changes = PendingChanges::default();
             let mut fold = None::<Fold>;
             let mut model = BTreeMap::new();
             let mut is_ending = false;
@@ -412,7 +412,7 @@ mod tests {
     #[test]
     fn what_came_and_went_takes_no_memory() {
         let base = SimBase::new(&SimDisk::default());
-        let mut changes = Changes::default();
+        let mut changes = PendingChanges::default();
         for id in 0..20_000 {
             changes.note(&key(id), Some(&[7; 30]), Some(&base));
             changes.note(&key(id), None, Some(&base));
@@ -424,7 +424,7 @@ mod tests {
     #[test]
     fn a_large_group_takes_little_more_than_its_newest_values() {
         let base = SimBase::new(&SimDisk::default());
-        let mut changes = Changes::default();
+        let mut changes = PendingChanges::default();
         let value = vec![7; 32 * 1024];
         let count = 400;
         let group = group_in(&key(0)).index();
@@ -441,7 +441,7 @@ mod tests {
     #[test]
     fn a_step_with_large_values_is_several_transactions_and_only_the_last_sets_the_mark() {
         let mut base = SimBase::new(&SimDisk::default());
-        let mut changes = Changes::default();
+        let mut changes = PendingChanges::default();
         let value = vec![7; FOLD_TRANSACTION_BYTES / 4];
         (0..20).for_each(|id| changes.note(&key(id), Some(&value), Some(&base)));
         let target = Mark { entry: 1, ..Mark::default() };
@@ -453,7 +453,7 @@ mod tests {
         }
         assert_eq!((base.values().len(), base.mark().unwrap()), (11, None));
         base.set_space(None);
-        let mut fold = Fold::new(target.clone(), 0, fold.undone(&Changes::default(), &base));
+        let mut fold = Fold::new(target.clone(), 0, fold.undone(&PendingChanges::default(), &base));
         assert!(fold.step(&mut base, 100, None).unwrap());
         assert_eq!((base.values().len(), base.mark().unwrap()), (20, Some(target)));
         assert!(fold.puts.groups.is_empty());

@@ -35,8 +35,8 @@ use std::io::Result as IoResult;
 use bytes::Bytes;
 use fogfun_core::state::base::BaseError;
 use fogfun_core::state::epoch::{Epoch, TimeStamp};
-pub use manifest::{Degraded, found, give_up_log, identity, note_given_up, set_aside};
-pub use writer::{ANY_END, Recovered, SharedLog, Store, StoreStatus};
+pub use manifest::{LostEpochs, found, give_up_log, identity, note_given_up, set_aside};
+pub use writer::{ANY_END, Recovered, ReplicatedLog, Store, StoreStatus};
 
 pub use self::compression::Compression;
 pub use self::entry::{Ballot, Entry};

@@ -25,13 +25,15 @@ use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::state::epoch::{Epoch, TimeStamp, utc};
 
 use super::sealed_block::{seal, unseal};
-use super::segment::{FORMAT, Listing, MANIFEST_NEW, Name, PAGE_BYTES, SegmentBytes, SegmentHeader};
+use super::segment::{
+    DirectoryListing, FORMAT, LogFileName, MANIFEST_NEW, PAGE_BYTES, SegmentBytes, SegmentHeader,
+};
 use super::{Ballot, Disk, Mark, OpenError};
 
 /// Epochs that were committed and that the storage lost.
 #[derive(minicbor::Encode, minicbor::Decode, Clone, PartialEq, Eq, Debug)]
 #[cbor(map)]
-pub struct Degraded {
+pub struct LostEpochs {
     #[n(0)]
     first: u64,
     #[n(1)]
@@ -44,7 +46,7 @@ pub struct Degraded {
     since_ms: Option<u64>,
 }
 
-impl Degraded {
+impl LostEpochs {
     /// Records that the epochs from `first` on are lost. `last` is the highest epoch that is known to have
     /// existed.
     pub fn new(first: Epoch, last: Epoch, text: String) -> Self {
@@ -78,7 +80,7 @@ impl Degraded {
 }
 
 /// Describes the loss to the operator. It lists no ids, because a lost epoch may have changed any id.
-impl fmt::Display for Degraded {
+impl fmt::Display for LostEpochs {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let since =
             self.since_ms.map_or_else(|| "an unknown time (the clock was not synchronised)".to_owned(), utc);
@@ -127,12 +129,12 @@ impl CleanStop {
     }
 
     /// Describes the lost epochs if the log, which now ends at `last`, was longer at the clean stop.
-    pub(super) fn lost_behind(&self, last: &Mark) -> Option<Degraded> {
+    pub(super) fn lost_behind(&self, last: &Mark) -> Option<LostEpochs> {
         let found = last.entry;
         let synced = self.entry;
         let text =
             format!("the log ends at entry {found}, and ended at entry {synced} when the node stopped");
-        (found < synced).then(|| Degraded::behind(last, Epoch(self.epoch), text))
+        (found < synced).then(|| LostEpochs::behind(last, Epoch(self.epoch), text))
     }
 }
 
@@ -157,7 +159,7 @@ impl SharedEnd {
     ///
     /// A leader may truncate the log after the next start, so this record is valid only while no later
     /// segment exists. Every start creates a segment, so no start has to erase the record.
-    pub(super) fn is_lost(&self, listing: &Listing, last: &Mark) -> bool {
+    pub(super) fn is_lost(&self, listing: &DirectoryListing, last: &Mark) -> bool {
         let newest = listing.logs.last().copied().unwrap_or(0);
         match newest.cmp(&self.segment) {
             Ordering::Less => true,
@@ -181,7 +183,7 @@ pub(super) struct Manifest {
     #[n(4)]
     pub(super) ready: bool,
     #[n(5)]
-    pub(super) degraded: Option<Degraded>,
+    pub(super) degraded: Option<LostEpochs>,
     #[n(6)]
     pub(super) damaged: Option<String>,
     #[n(8)]
@@ -216,7 +218,7 @@ impl Manifest {
     }
 
     /// Reads the directory's manifest, or rebuilds it. Also returns whether the file has two intact copies.
-    pub(super) fn load<D: Disk>(disk: &mut D, listing: &Listing) -> Result<(Self, bool), OpenError> {
+    pub(super) fn load<D: Disk>(disk: &mut D, listing: &DirectoryListing) -> Result<(Self, bool), OpenError> {
         let Some(&number) = listing.manifests.last() else {
             return Ok((Self::rebuild(disk, listing)?.ok_or(OpenError::ManifestLost)?, false));
         };
@@ -235,7 +237,10 @@ impl Manifest {
     }
 
     /// Like [`load`](Self::load); `None` if neither a manifest nor a segment's header can be read.
-    pub(super) fn load_if_any<D: Disk>(disk: &mut D, listing: &Listing) -> Result<Option<Self>, OpenError> {
+    pub(super) fn load_if_any<D: Disk>(
+        disk: &mut D,
+        listing: &DirectoryListing,
+    ) -> Result<Option<Self>, OpenError> {
         match Self::load(disk, listing) {
             Err(OpenError::ManifestLost | OpenError::ManifestDamaged) => Ok(None),
             loaded => Ok(Some(loaded?.0)),
@@ -243,7 +248,7 @@ impl Manifest {
     }
 
     /// Makes a manifest from the newest segment whose header can be read.
-    fn rebuild<D: Disk>(disk: &mut D, listing: &Listing) -> Result<Option<Self>, OpenError> {
+    fn rebuild<D: Disk>(disk: &mut D, listing: &DirectoryListing) -> Result<Option<Self>, OpenError> {
         for &number in listing.logs.iter().rev() {
             if let Some(SegmentHeader { format, identity, .. }) = SegmentHeader::read(disk, number)? {
                 let lacks = Some(REBUILT.to_owned());
@@ -278,7 +283,7 @@ impl Manifest {
 /// Reads the data directory's identity (its random id) from the manifest, for use when the store cannot be
 /// opened.
 pub fn identity<D: Disk>(disk: &mut D) -> Result<u64, OpenError> {
-    let listing = Listing::read(disk)?;
+    let listing = DirectoryListing::read(disk)?;
     Ok(Manifest::load(disk, &listing)?.0.identity)
 }
 
@@ -297,10 +302,10 @@ pub fn found<D: Disk>(disk: &mut D, identity: u64, lacks: Option<String>) -> io:
 /// Lets a directory that has lost its log continue from its database, which ends at `mark`, and records the
 /// later epochs as lost. If the directory's identity is lost too, `entropy` becomes the new one.
 pub fn give_up_log<D: Disk>(disk: &mut D, mark: &Mark, entropy: u64) -> Result<(), OpenError> {
-    let listing = Listing::read(disk)?;
+    let listing = DirectoryListing::read(disk)?;
     let mut manifest = Manifest::load_if_any(disk, &listing)?.unwrap_or_else(|| Manifest::new(entropy));
     let last = manifest.stopped.take().map_or(mark.epoch, |stopped| stopped.synced().epoch);
-    let lost = Degraded::behind(mark, last, "the log is lost".to_owned());
+    let lost = LostEpochs::behind(mark, last, "the log is lost".to_owned());
     manifest.degraded = Some(lost.merged(manifest.degraded.take()));
     manifest.ready = false;
     Ok(manifest.save(disk, listing.manifests.last().map_or(SET_ASIDE, |last| *last) + 1)?)
@@ -309,7 +314,7 @@ pub fn give_up_log<D: Disk>(disk: &mut D, mark: &Mark, entropy: u64) -> Result<(
 /// Records in the manifest that this cluster member discards `entries` committed entries. `text` describes
 /// the loss to the operator. The store must not be open.
 pub fn note_given_up<D: Disk>(disk: &mut D, entries: u64, text: String) -> Result<(), OpenError> {
-    let listing = Listing::read(disk)?;
+    let listing = DirectoryListing::read(disk)?;
     let (mut manifest, _) = Manifest::load(disk, &listing)?;
     manifest.given_up = Some(entries);
     manifest.lacks = Some(text);
@@ -317,7 +322,7 @@ pub fn note_given_up<D: Disk>(disk: &mut D, entries: u64, text: String) -> Resul
 }
 
 pub(super) fn manifest_name(number: u64) -> String {
-    debug_assert_eq!(Name::parse(&format!("manifest-{number:016x}")), Name::Manifest(number));
+    debug_assert_eq!(LogFileName::parse(&format!("manifest-{number:016x}")), LogFileName::Manifest(number));
     format!("manifest-{number:016x}")
 }
 

@@ -53,7 +53,7 @@ impl Part {
 
 /// An unfinished copy of another board's database, received part by part. That board keeps writing to its
 /// database during the copy.
-pub struct Copy<B> {
+pub struct IncomingCopy<B> {
     base: B,
     /// The source's log position when it read the first part. Later parts may have newer values, which the
     /// log after this position contains too.
@@ -62,7 +62,7 @@ pub struct Copy<B> {
     wanted: Option<Vec<u8>>,
 }
 
-impl<B: Base> Copy<B> {
+impl<B: Base> IncomingCopy<B> {
     pub fn into_empty(base: B) -> Self {
         Self { base, mark: None, wanted: Some(Vec::new()) }
     }

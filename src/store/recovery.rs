@@ -22,14 +22,14 @@ use super::entry::{
     Content, ENTRY_ALIGNMENT, ENTRY_HEADER_BYTES, StoredEntry, payload_length, size_of_payload,
 };
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, SegmentBytes, SegmentHeader, log_name};
-use super::{Ballot, Degraded, Disk, Entry, Mark, OpenError};
+use super::{Ballot, Disk, Entry, LostEpochs, Mark, OpenError};
 
 /// A callback for a key and its value; `None` is a delete.
-pub(super) type Replay<'r> = dyn FnMut(&[u8], Option<&[u8]>) + 'r;
+pub(super) type ChangeVisitor<'r> = dyn FnMut(&[u8], Option<&[u8]>) + 'r;
 
 /// A callback for each log entry that is not in the database yet. It also gets the `Mark` (log position)
 /// after that entry.
-pub(super) type Visit<'v> =
+pub(super) type LogEntryVisitor<'v> =
     dyn FnMut(&StoredEntry<'_>, &Content<'_>, &Mark) -> Result<(), MalformedFrame> + 'v;
 
 #[derive(Default)]
@@ -48,7 +48,7 @@ pub(super) struct Scan {
     /// The keys and values of the MQTT session entries found after a corruption. They are kept, because they
     /// record what the broker knows.
     pub(super) salvage: BTreeMap<Vec<u8>, Vec<u8>>,
-    pub(super) lost: Option<Degraded>,
+    pub(super) lost: Option<LostEpochs>,
     /// After a corruption: the term and number of the last entry that the log may have had.
     pub(super) lost_end: Option<(u64, u64)>,
     pub(super) segments: Vec<Segment>,
@@ -64,7 +64,7 @@ pub(super) fn scan<D: Disk>(
     disk: &mut D,
     numbers: &[u64],
     mark: Option<Mark>,
-    visit: &mut Visit<'_>,
+    visit: &mut LogEntryVisitor<'_>,
 ) -> Result<Scan, OpenError> {
     let mut buffer = SegmentBytes::default();
     let mut headers = Vec::with_capacity(numbers.len());
@@ -175,7 +175,7 @@ impl Walk {
         header: &SegmentHeader,
         limit: u64,
         buffer: &SegmentBytes,
-        visit: &mut Visit<'_>,
+        visit: &mut LogEntryVisitor<'_>,
     ) -> Result<(), OpenError> {
         let name = log_name(header.number);
         self.superseded(header);
@@ -275,7 +275,7 @@ impl Walk {
         &mut self,
         entry: &StoredEntry<'_>,
         offset: usize,
-        visit: &mut Visit<'_>,
+        visit: &mut LogEntryVisitor<'_>,
     ) -> Result<(), OpenError> {
         self.prove(entry.synced);
         self.next = entry.number + 1;
@@ -347,7 +347,7 @@ impl Walk {
         let Self { hole, is_hole_damage, epoch_behind_hole, mut scan, .. } = self;
         let corruption = hole.filter(|(entry, _)| is_hole_damage || *entry <= scan.proven);
         let last = epoch_behind_hole.unwrap_or_default();
-        scan.lost = corruption.map(|(_, reason)| Degraded::behind(&scan.last, last, reason));
+        scan.lost = corruption.map(|(_, reason)| LostEpochs::behind(&scan.last, last, reason));
         if scan.lost.is_none() {
             scan.salvage.clear();
         }

@@ -114,7 +114,7 @@ impl Segment {
 
 /// A parsed file name of the log's directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Name {
+pub(super) enum LogFileName {
     Log(u64),
     Spare(u64),
     Manifest(u64),
@@ -122,7 +122,7 @@ pub(super) enum Name {
     Other,
 }
 
-impl Name {
+impl LogFileName {
     pub(super) fn parse(name: &str) -> Self {
         let number = |prefix: &str| {
             let digits = name.strip_prefix(prefix)?;
@@ -145,21 +145,21 @@ impl Name {
 
 /// The numbers of the directory's files, by kind, ascending.
 #[derive(Default)]
-pub(super) struct Listing {
+pub(super) struct DirectoryListing {
     pub(super) logs: Vec<u64>,
     pub(super) spares: Vec<u64>,
     pub(super) manifests: Vec<u64>,
 }
 
-impl Listing {
+impl DirectoryListing {
     pub(super) fn read<D: Disk>(disk: &mut D) -> io::Result<Self> {
         let mut listing = Self::default();
         for name in disk.list()? {
-            match Name::parse(&name) {
-                Name::Log(number) => listing.logs.push(number),
-                Name::Spare(number) => listing.spares.push(number),
-                Name::Manifest(number) => listing.manifests.push(number),
-                Name::ManifestNew | Name::Other => {}
+            match LogFileName::parse(&name) {
+                LogFileName::Log(number) => listing.logs.push(number),
+                LogFileName::Spare(number) => listing.spares.push(number),
+                LogFileName::Manifest(number) => listing.manifests.push(number),
+                LogFileName::ManifestNew | LogFileName::Other => {}
             }
         }
         listing.logs.sort_unstable();

@@ -18,7 +18,7 @@ use super::io::{StoreCommand, StoreEvent, StoreFailure};
 use super::segment::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use super::*;
 use crate::fake::base::SimBase;
-use crate::fake::disk::{Crash, Fault, SimDisk};
+use crate::fake::disk::{CrashMode, Fault, SimDisk};
 
 type Values = BTreeMap<Vec<u8>, Vec<u8>>;
 type SimStore = Store<SimDisk, SimBase>;
@@ -239,7 +239,7 @@ fn entries(disk: &SimDisk) -> Vec<(String, usize, usize, u64)> {
 
 #[test]
 fn what_was_appended_is_there_after_a_restart() {
-    for crash in [Crash::KillsProcess, Crash::LosesUnsynced, Crash::Tears(7)] {
+    for crash in [CrashMode::KillsProcess, CrashMode::LosesUnsynced, CrashMode::Tears(7)] {
         let (disk, base, store) = written(40);
         drop(store);
         disk.crash(crash);
@@ -326,7 +326,7 @@ fn recycled_segments_are_used_and_their_old_entries_are_not_taken() {
         }
         let copy = disk.copied();
         let base = base.copied(&copy);
-        copy.crash(Crash::LosesUnsynced);
+        copy.crash(CrashMode::LosesUnsynced);
         let (_, seen) = open(&copy, &base, epoch).unwrap();
         assert_eq!(seen.recovered.epoch, Epoch(epoch));
         assert!(seen.recovered.degraded.is_none());
@@ -345,9 +345,12 @@ fn a_crash_at_any_operation_loses_nothing_that_was_answered() {
     let first_segment = "log-0000000000000002";
     assert!(!disk.names().iter().any(|name| name == first_segment), "and a segment's release");
     for operation in 0..operations {
-        for crash in
-            [Crash::KillsProcess, Crash::LosesUnsynced, Crash::Tears(operation), Crash::Tears(!operation)]
-        {
+        for crash in [
+            CrashMode::KillsProcess,
+            CrashMode::LosesUnsynced,
+            CrashMode::Tears(operation),
+            CrashMode::Tears(!operation),
+        ] {
             let (disk, base) = new_disk();
             let mut known = Known::default();
             disk.plan(operation, Fault::Crash);
@@ -356,7 +359,7 @@ fn a_crash_at_any_operation_loses_nothing_that_was_answered() {
             verify(&disk, &base, known).unwrap_or_else(|text| panic!("{operation} {crash:?}: {text}"));
             // Continue after the recovery, and crash again.
             work(&disk, &base, 38, &mut known);
-            disk.crash(Crash::Tears(operation * 3));
+            disk.crash(CrashMode::Tears(operation * 3));
             verify(&disk, &base, known).unwrap_or_else(|text| panic!("{operation} {crash:?} again: {text}"));
         }
     }
@@ -370,10 +373,10 @@ fn a_crash_during_a_start_after_a_crash_loses_nothing() {
             let mut known = Known::default();
             disk.plan(first, Fault::Crash);
             work(&disk, &base, 24, &mut known);
-            disk.crash(Crash::KillsProcess);
+            disk.crash(CrashMode::KillsProcess);
             disk.plan(disk.operations() + second, Fault::Crash);
             work(&disk, &base, 24, &mut known);
-            disk.crash(Crash::Tears(first + second));
+            disk.crash(CrashMode::Tears(first + second));
             verify(&disk, &base, known).unwrap_or_else(|text| panic!("{first} {second}: {text}"));
         }
     }
@@ -385,7 +388,7 @@ fn a_failed_operation_blocks_writes_and_loses_nothing() {
     work(&disk, &base, 24, &mut Known::default());
     for operation in 8..disk.operations() {
         for kind in [ErrorKind::StorageFull, ErrorKind::Other] {
-            for crash in [Crash::KillsProcess, Crash::LosesUnsynced, Crash::Tears(operation)] {
+            for crash in [CrashMode::KillsProcess, CrashMode::LosesUnsynced, CrashMode::Tears(operation)] {
                 let (disk, base) = new_disk();
                 let mut known = Known::default();
                 disk.plan(operation, Fault::Fails(kind));
@@ -394,7 +397,7 @@ fn a_failed_operation_blocks_writes_and_loses_nothing() {
                 verify(&disk, &base, known)
                     .unwrap_or_else(|text| panic!("{operation} {kind:?} {crash:?}: {text}"));
                 // A second crash reveals entries that were only in the page cache.
-                disk.crash(Crash::LosesUnsynced);
+                disk.crash(CrashMode::LosesUnsynced);
                 verify(&disk, &base, known)
                     .unwrap_or_else(|text| panic!("{operation} {kind:?} later: {text}"));
             }
@@ -405,8 +408,8 @@ fn a_failed_operation_blocks_writes_and_loses_nothing() {
 /// Skips one sync and cuts the power after each later operation. Returns whether the checker notices a loss.
 fn is_missed(sync: u64, last: u64) -> bool {
     (sync + 1..last + 2).any(|operation| {
-        let tears = (0..12).map(|seed| Crash::Tears(operation + seed * 1000));
-        std::iter::once(Crash::LosesUnsynced).chain(tears).any(|crash| {
+        let tears = (0..12).map(|seed| CrashMode::Tears(operation + seed * 1000));
+        std::iter::once(CrashMode::LosesUnsynced).chain(tears).any(|crash| {
             let (disk, base) = new_disk();
             let mut known = Known::default();
             disk.plan(sync, Fault::SkipsSync);
@@ -434,7 +437,7 @@ fn removing_a_sync_of_recovery_is_noticed() {
         let (disk, base, mut store) = written(3);
         disk.plan(disk.operations() + 1, Fault::Crash);
         assert!(!append(&mut store, vec![frame(4)]));
-        disk.crash(Crash::KillsProcess);
+        disk.crash(CrashMode::KillsProcess);
         (disk, base)
     };
     let (disk, base) = prepare();
@@ -443,14 +446,14 @@ fn removing_a_sync_of_recovery_is_noticed() {
     assert_eq!(seen.recovered.epoch, Epoch(4));
     let of_recovery = disk.syncs().split_off(syncs);
     assert_eq!(of_recovery.len(), 2, "the new segment and the directory");
-    disk.crash(Crash::LosesUnsynced);
+    disk.crash(CrashMode::LosesUnsynced);
     let (_, seen) = open(&disk, &base, 3).unwrap();
     assert_eq!(seen.recovered.epoch, Epoch(4));
     for sync in of_recovery {
         let (disk, base) = prepare();
         disk.plan(sync, Fault::SkipsSync);
         open(&disk, &base, 2).unwrap();
-        disk.crash(Crash::LosesUnsynced);
+        disk.crash(CrashMode::LosesUnsynced);
         let is_kept = open(&disk, &base, 3).is_ok_and(|(_, seen)| seen.recovered.epoch == Epoch(4));
         assert!(!is_kept, "sync {sync}");
     }
@@ -489,7 +492,7 @@ fn removing_the_sync_before_a_spare_is_filled_is_noticed() {
         // Directory sync, write, sync, and then the rename.
         disk.plan(disk.operations() + 3, Fault::Crash);
         assert!(!append(&mut store, vec![frame(epoch)]));
-        disk.crash(Crash::Tears(seed));
+        disk.crash(CrashMode::Tears(seed));
         open(&disk, &base, 4).is_ok_and(|(_, seen)| seen.recovered.degraded.is_none())
     };
     assert!((0..40).all(|seed| is_healthy(false, seed)));
@@ -551,7 +554,7 @@ proptest! {
         let batch: Vec<LogEntry> = (epochs + 1..=epochs + batch).map(frame).collect();
         let asked = epochs + batch.len() as u64;
         prop_assert!(!append(&mut store, batch));
-        disk.crash(Crash::Tears(seed));
+        disk.crash(CrashMode::Tears(seed));
         let (_, seen) = open(&disk, &base, 2).unwrap();
         prop_assert!((epochs..=asked).contains(&seen.recovered.epoch.0));
         prop_assert!(seen.recovered.degraded.is_none());

@@ -17,10 +17,10 @@ use fogfun_core::state::epoch::Epoch;
 
 pub use self::start::Recovered;
 use super::commit_note::CommitNote;
-use super::fold::{Changes, Fold, PendingFold};
+use super::fold::{Fold, PendingChanges, PendingFold};
 use super::log::Log;
-use super::manifest::{CleanStop, Degraded, Manifest, SharedEnd, manifest_name};
-use super::recovery::{Replay, Scan, scan};
+use super::manifest::{CleanStop, LostEpochs, Manifest, SharedEnd, manifest_name};
+use super::recovery::{ChangeVisitor, Scan, scan};
 use super::segment::MANIFEST_NEW;
 use super::{Ballot, Base, Disk, Entry, LogEntry, Mark, StoreCommand, StoreEvent, StoreFailure, StoreLimits};
 
@@ -56,7 +56,7 @@ pub struct Store<D: Disk, B: Base> {
 enum UnfoldedChanges {
     /// On a single board: the puts and deletes that wait for a fold, except those that a running fold is
     /// writing.
-    Alone(Changes),
+    Alone(PendingChanges),
     /// In a replicated log: each entry, with the `Mark` (log position) that the database gets if a fold ends
     /// at that entry.
     Shared(VecDeque<(Mark, Entry)>),
@@ -71,7 +71,7 @@ struct PendingWrite {
 
 /// The contents of a cluster member's replicated log, from which Raft starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SharedLog {
+pub struct ReplicatedLog {
     pub ballot: Ballot,
     /// The log position up to which entries have been folded into the LMDB base.
     pub mark: Mark,
@@ -108,7 +108,7 @@ pub struct StoreStatus {
     /// The last epoch that is wholly in the base.
     pub folded: Epoch,
     pub write_blocked: Option<(StoreFailure, String)>,
-    pub degraded: Option<Degraded>,
+    pub degraded: Option<LostEpochs>,
     /// Describes the damage that has been found in the LMDB base. It stays set until the base is replaced.
     pub damaged: Option<String>,
     /// Describes a data loss that neither log nor database shows, such as data missing from a restored
@@ -125,7 +125,7 @@ pub struct StoreStatus {
 impl StoreStatus {
     /// Describes the data loss that the operator has not accepted yet.
     pub fn lost(&self) -> Option<String> {
-        let epochs = self.degraded.as_ref().map(Degraded::to_string);
+        let epochs = self.degraded.as_ref().map(LostEpochs::to_string);
         // The audit also finds the data that a restored snapshot is missing, so do not report it twice.
         let is_new = |text: &&String| self.lacks.as_ref().is_none_or(|lacks| !lacks.contains(*text));
         let base = self.damaged.as_ref().filter(is_new).map(|text| format!("the base is damaged: {text}"));
@@ -137,7 +137,7 @@ impl StoreStatus {
 impl<D: Disk, B: Base> Store<D, B> {
     /// Returns the term and vote, the database's log position, and the later entries of a replicated log. The
     /// entries are not copied, but share their bytes with the store. On a single board they are empty.
-    pub fn shared_log(&self) -> SharedLog {
+    pub fn shared_log(&self) -> ReplicatedLog {
         let entries = match &self.unfolded {
             UnfoldedChanges::Alone(_) => Vec::new(),
             UnfoldedChanges::Shared(entries) => entries.iter().map(|(_, entry)| entry.clone()).collect(),
@@ -147,7 +147,7 @@ impl<D: Disk, B: Base> Store<D, B> {
             found.entry == note.entry && found.term == note.term
         };
         let is_log_lost = self.manifest.is_log_lost == Some(true);
-        SharedLog {
+        ReplicatedLog {
             ballot: self.log.ballot(),
             mark: self.mark.clone(),
             digest: self.digest(),
@@ -168,7 +168,7 @@ impl<D: Disk, B: Base> Store<D, B> {
     /// Passes to `replay` the puts and deletes of a replicated log that the database lacks, in order, up to
     /// the entry `last`. Returns the position from which a node built from the database and these records
     /// continues. May be called during a fold.
-    pub fn read(&self, last: u64, replay: &mut Replay<'_>) -> Recovered {
+    pub fn read(&self, last: u64, replay: &mut ChangeVisitor<'_>) -> Recovered {
         let UnfoldedChanges::Shared(entries) = &self.unfolded else {
             unreachable!("a board alone has heard everything when its store was opened")
         };
@@ -519,7 +519,7 @@ impl<D: Disk, B: Base> Store<D, B> {
                 Fold::new(target, self.unfolded_bytes, std::mem::take(changes))
             }
             UnfoldedChanges::Shared(entries) => {
-                let mut changes = Changes::default();
+                let mut changes = PendingChanges::default();
                 let mut bytes = 0;
                 for (_, entry) in entries.iter().take_while(|(mark, _)| mark.entry <= target.entry) {
                     changes.take(entry, None::<&B>);

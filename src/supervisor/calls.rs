@@ -23,7 +23,7 @@ use fogfun_core::backoff::ticks;
 use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallNumber, CallOutcome};
 use fogfun_core::remote::config::EndpointConfig;
 
-use crate::io::{AttemptNumber, Caller, Output, Outputs, Peer, Place};
+use crate::io::{AttemptNumber, CallTarget, Caller, Output, Outputs, ReplicaUrls};
 
 #[derive(Default)]
 pub(crate) struct Calls {
@@ -34,11 +34,11 @@ pub(crate) struct Calls {
     suspects: VecDeque<PendingCall>,
     /// The calls in flight, in the order of their attempt numbers.
     attempts: VecDeque<Attempt>,
-    turn: Turn,
+    turn: DispatchMode,
 }
 
 #[derive(Clone, Copy, Default)]
-enum Turn {
+enum DispatchMode {
     #[default]
     Open,
     /// After the program's restart, only ordinary calls are sent until this time. Calls that may have caused
@@ -66,7 +66,7 @@ pub(crate) struct PendingCall {
     /// How often this call's connection broke while another call may have been the cause.
     pub(crate) breaks: u32,
     /// The `fogfun replica` servers that have failed or refused this call.
-    pub(crate) tried: Vec<Arc<Peer>>,
+    pub(crate) tried: Vec<Arc<ReplicaUrls>>,
     pub(crate) failure: Option<Box<FirstFailure>>,
     /// The response of a proxy that has refused this call.
     pub(crate) refusal: Option<String>,
@@ -74,7 +74,7 @@ pub(crate) struct PendingCall {
 
 /// A call's failure at one replica, which a second replica has yet to confirm.
 pub(crate) struct FirstFailure {
-    pub(crate) peer: Arc<Peer>,
+    pub(crate) peer: Arc<ReplicaUrls>,
     pub(crate) began: Instant,
     pub(crate) ended: Instant,
     pub(crate) outcome: CallOutcome,
@@ -85,7 +85,7 @@ pub(crate) struct FirstFailure {
 pub(crate) struct Attempt {
     pub(crate) number: AttemptNumber,
     pub(crate) pending: PendingCall,
-    pub(crate) place: Place,
+    pub(crate) place: CallTarget,
     pub(crate) began: Instant,
     pub(crate) deadline: Instant,
     /// Whether no earlier call could interfere when this attempt began: its process had no abandoned call, or
@@ -103,36 +103,40 @@ impl Calls {
     /// Removes and returns the next call to send, or `None` if no call may be sent now.
     pub(crate) fn next(&mut self, now: Instant) -> Option<PendingCall> {
         match self.turn {
-            Turn::Reserved { until } if until <= now => {
-                self.turn = Turn::Open;
+            DispatchMode::Reserved { until } if until <= now => {
+                self.turn = DispatchMode::Open;
                 self.next(now)
             }
-            Turn::Open if self.waiting.is_empty() => {
-                self.turn = Turn::Draining { until: now + self.head_start(self.suspects.front()?) };
+            DispatchMode::Open if self.waiting.is_empty() => {
+                self.turn = DispatchMode::Draining { until: now + self.head_start(self.suspects.front()?) };
                 self.next(now)
             }
-            Turn::Draining { .. } if self.suspects.is_empty() => {
-                self.turn = Turn::Open;
+            DispatchMode::Draining { .. } if self.suspects.is_empty() => {
+                self.turn = DispatchMode::Open;
                 self.next(now)
             }
-            Turn::Draining { until } if until <= now || self.attempts.is_empty() => self.suspects.pop_front(),
-            Turn::Draining { .. } => None,
-            Turn::Taken { until } if now < until => None,
-            Turn::Open | Turn::Reserved { .. } | Turn::Taken { .. } => self.waiting.pop_front(),
+            DispatchMode::Draining { until } if until <= now || self.attempts.is_empty() => {
+                self.suspects.pop_front()
+            }
+            DispatchMode::Draining { .. } => None,
+            DispatchMode::Taken { until } if now < until => None,
+            DispatchMode::Open | DispatchMode::Reserved { .. } | DispatchMode::Taken { .. } => {
+                self.waiting.pop_front()
+            }
         }
     }
 
     /// Holds back the suspects (calls that may have caused a crash) after a restart, so that the other calls
     /// can catch up. The hold lasts as long as the restart took, up to `HEAD_START_MAX`.
     pub(crate) fn reserve(&mut self, now: Instant, start_time: Duration) {
-        self.turn = Turn::Reserved { until: now + start_time.min(HEAD_START_MAX) };
+        self.turn = DispatchMode::Reserved { until: now + start_time.min(HEAD_START_MAX) };
     }
 
     /// Ends the period after a restart in which suspects (calls that may have caused a crash) are held back,
     /// and lets them go next. Otherwise new calls that crash every process would keep them waiting for ever.
     pub(crate) fn end_reservation(&mut self, now: Instant) {
-        if matches!(self.turn, Turn::Reserved { .. }) && !self.suspects.is_empty() {
-            self.turn = Turn::Draining { until: now };
+        if matches!(self.turn, DispatchMode::Reserved { .. }) && !self.suspects.is_empty() {
+            self.turn = DispatchMode::Draining { until: now };
         }
     }
 
@@ -141,12 +145,12 @@ impl Calls {
         &mut self,
         now: Instant,
         pending: PendingCall,
-        place: Place,
+        place: CallTarget,
         time_max: Duration,
         outputs: &mut Outputs,
     ) -> &mut Attempt {
         if pending.is_suspect {
-            self.turn = Turn::Taken { until: now + self.head_start(&pending) };
+            self.turn = DispatchMode::Taken { until: now + self.head_start(&pending) };
         }
         let number = outputs.send(place.clone(), pending.call.clone());
         let deadline = now + time_max;
@@ -167,7 +171,7 @@ impl Calls {
     pub(crate) fn take(&mut self, number: AttemptNumber) -> Option<Attempt> {
         let attempt = self.attempts.remove(self.position(number)?)?;
         if attempt.pending.is_suspect {
-            self.turn = Turn::Open;
+            self.turn = DispatchMode::Open;
         }
         Some(attempt)
     }
@@ -197,7 +201,7 @@ impl Calls {
             let held_since = self.waiting.front().map_or(now, |first| first.since);
             let until = held_since + self.head_start(&pending);
             if now < until {
-                self.turn = Turn::Draining { until };
+                self.turn = DispatchMode::Draining { until };
             }
         }
         pending.end(outcome, outputs);
@@ -207,7 +211,7 @@ impl Calls {
     /// sent next.
     pub(crate) fn repeat(&mut self, now: Instant, pending: PendingCall) {
         if pending.is_suspect {
-            self.turn = Turn::Draining { until: now + self.head_start(&pending) };
+            self.turn = DispatchMode::Draining { until: now + self.head_start(&pending) };
             self.suspects.push_front(pending);
         } else {
             self.waiting.push_back(pending);
@@ -256,10 +260,10 @@ impl Calls {
     /// call even if no attempt has finished.
     pub(crate) fn next_turn(&self) -> Option<Instant> {
         match self.turn {
-            Turn::Draining { until } => Some(until),
-            Turn::Reserved { until } if !self.suspects.is_empty() => Some(until),
-            Turn::Taken { until } if !self.waiting.is_empty() => Some(until),
-            Turn::Open | Turn::Reserved { .. } | Turn::Taken { .. } => None,
+            DispatchMode::Draining { until } => Some(until),
+            DispatchMode::Reserved { until } if !self.suspects.is_empty() => Some(until),
+            DispatchMode::Taken { until } if !self.waiting.is_empty() => Some(until),
+            DispatchMode::Open | DispatchMode::Reserved { .. } | DispatchMode::Taken { .. } => None,
         }
     }
 

@@ -42,7 +42,7 @@ pub enum Input {
         named: Url,
         urls: Vec<Url>,
     },
-    Probed(Arc<Peer>, ProbeResult),
+    Probed(Arc<ReplicaUrls>, ProbeResult),
     /// Replace all processes, because their code has changed.
     Reload,
     /// End all processes for good.
@@ -57,12 +57,12 @@ pub enum Output {
     End(ProcessNumber),
     /// Send the call to this process or replica, as the attempt with this number. The supervisor enforces the
     /// timeout.
-    Send(AttemptNumber, Place, Call),
+    Send(AttemptNumber, CallTarget, Call),
     /// The supervisor no longer waits for this attempt, and ignores its outcome.
     Abandon(AttemptNumber),
     /// Send a health probe to this `fogfun replica` server. The host reports [`Input::Probed`] within a
     /// second.
-    Probe(Arc<Peer>),
+    Probe(Arc<ReplicaUrls>),
     Called(Caller, CallNumber, CallOutcome),
     /// The endpoint's process, or one of its replicas, serves again.
     Serving(EndpointIndex, ProcessIndex),
@@ -85,14 +85,14 @@ pub struct ProcessNumber(pub usize);
 pub struct AttemptNumber(pub u64);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Place {
+pub enum CallTarget {
     Process(ProcessNumber),
-    Replica(Arc<Peer>),
+    Replica(Arc<ReplicaUrls>),
 }
 
 /// The URLs of one `fogfun replica` server, which runs functions for the node.
 #[derive(PartialEq, Eq, Debug)]
-pub struct Peer {
+pub struct ReplicaUrls {
     /// The URL to connect to, with the host name replaced by one of its IP addresses.
     pub url: Url,
     /// The URL as given in `--replicas`, whose host name a proxy may need.
@@ -123,7 +123,7 @@ impl Outputs {
         self.queue.pop_front()
     }
 
-    pub(crate) fn send(&mut self, place: Place, call: Call) -> AttemptNumber {
+    pub(crate) fn send(&mut self, place: CallTarget, call: Call) -> AttemptNumber {
         self.attempts += 1;
         let number = AttemptNumber(self.attempts);
         self.push(Output::Send(number, place, call));

@@ -62,8 +62,10 @@ use fogfun_core::remote::url::Server;
 
 use self::calls::PendingCall;
 use self::io::Outputs;
-pub use self::io::{AttemptNumber, Caller, Input, Output, Peer, Place, ProbeResult, ProcessNumber, Role};
-use self::life::Life;
+pub use self::io::{
+    AttemptNumber, CallTarget, Caller, Input, Output, ProbeResult, ProcessNumber, ReplicaUrls, Role,
+};
+use self::life::ProcessLifecycle;
 use self::process::SupervisedProcess;
 use self::replicas::Replicas;
 
@@ -92,7 +94,8 @@ impl Supervisor {
             for index in (0..program.processes).map(ProcessIndex) {
                 let process = Process { program: Arc::clone(program), index };
                 let number = ProcessNumber(processes.len());
-                let life = Life::start(now, role, number, process, &config.transport, &mut outputs);
+                let life =
+                    ProcessLifecycle::start(now, role, number, process, &config.transport, &mut outputs);
                 let served = indices(&endpoints, |other| other.program() == Some(program));
                 processes.push(SupervisedProcess::new(life, served));
             }

@@ -18,7 +18,7 @@ use fogfun_core::remote::program::{Process, SOCKET_VARIABLE};
 use crate::io::{Output, Outputs, ProcessNumber, Role};
 use crate::restarts::{PAUSE_MAX, Restarts};
 
-pub(crate) struct Life {
+pub(crate) struct ProcessLifecycle {
     pub(crate) role: Role,
     pub(crate) number: ProcessNumber,
     pub(crate) process: Process,
@@ -48,7 +48,7 @@ enum State {
     Stopped,
 }
 
-impl Life {
+impl ProcessLifecycle {
     pub(crate) fn start(
         now: Instant,
         role: Role,

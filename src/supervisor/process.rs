@@ -9,12 +9,12 @@ use fogfun_core::admin::status::ProgramStatus;
 use fogfun_core::remote::call::{CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
 
 use crate::calls::{Attempt, Calls, PendingCall};
-use crate::io::{AttemptNumber, Output, Outputs, Place, Role};
-use crate::life::Life;
+use crate::io::{AttemptNumber, CallTarget, Output, Outputs, Role};
+use crate::life::ProcessLifecycle;
 
 /// One process of a program, with the calls for it. Calls are in flight only while the process serves.
 pub(crate) struct SupervisedProcess {
-    pub(crate) life: Life,
+    pub(crate) life: ProcessLifecycle,
     pub(crate) endpoints: Vec<EndpointIndex>,
     pub(crate) calls: Calls,
     answered: Option<Instant>,
@@ -34,7 +34,7 @@ pub(crate) struct SupervisedProcess {
 }
 
 impl SupervisedProcess {
-    pub(crate) fn new(life: Life, endpoints: Vec<EndpointIndex>) -> Self {
+    pub(crate) fn new(life: ProcessLifecycle, endpoints: Vec<EndpointIndex>) -> Self {
         Self {
             life,
             endpoints,
@@ -69,7 +69,7 @@ impl SupervisedProcess {
                 }
                 let timeout = pending.timeout();
                 let attempt =
-                    self.calls.send(now, pending, Place::Process(self.life.number), timeout, outputs);
+                    self.calls.send(now, pending, CallTarget::Process(self.life.number), timeout, outputs);
                 attempt.is_fair = !self.has_abandoned;
             }
         }

@@ -16,7 +16,7 @@ use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::remote::url::Url;
 
 use crate::calls::{Attempt, Calls, FirstFailure, PendingCall};
-use crate::io::{AttemptNumber, Output, Outputs, Peer, Place, ProbeResult};
+use crate::io::{AttemptNumber, CallTarget, Output, Outputs, ProbeResult, ReplicaUrls};
 
 pub(crate) struct Replicas {
     pub(crate) calls: Calls,
@@ -30,7 +30,7 @@ pub(crate) struct Replicas {
 }
 
 struct Replica {
-    peer: Arc<Peer>,
+    peer: Arc<ReplicaUrls>,
     availability: Availability,
     probe: Probe,
     /// Whether the host name no longer resolves to this replica's address. The replica then finishes its
@@ -41,7 +41,7 @@ struct Replica {
     /// they take turns.
     latest_attempt: Option<AttemptNumber>,
     answered: Option<Instant>,
-    strikes: Option<Strikes>,
+    strikes: Option<ReplicaFailures>,
 }
 
 enum Availability {
@@ -58,7 +58,7 @@ enum Probe {
 
 /// Counts the calls that failed on one replica but then succeeded on another. It is reset when the first
 /// replica handles messages successfully.
-struct Strikes {
+struct ReplicaFailures {
     count: u32,
     first: Instant,
     latest: Instant,
@@ -92,7 +92,7 @@ impl Replicas {
         for replica in self.all.iter_mut().filter(|replica| replica.peer.named == *named) {
             replica.is_retired = !urls.contains(&replica.peer.url);
         }
-        for peer in urls.into_iter().map(|url| Peer { url, named: named.clone() }) {
+        for peer in urls.into_iter().map(|url| ReplicaUrls { url, named: named.clone() }) {
             if self.position(&peer).is_none() {
                 self.all.push(Replica::new(now, peer));
             }
@@ -102,7 +102,7 @@ impl Replicas {
     pub(crate) fn on_probed(
         &mut self,
         now: Instant,
-        peer: &Peer,
+        peer: &ReplicaUrls,
         result: ProbeResult,
         outputs: &mut Outputs,
     ) {
@@ -241,7 +241,7 @@ impl Replicas {
         let transport = &pending.config.transport;
         let time_max = ticks(transport.connect) + ticks(transport.call) * TIMEOUTS_MAX;
         let attempt =
-            self.calls.send(now, pending, Place::Replica(Arc::clone(&replica.peer)), time_max, outputs);
+            self.calls.send(now, pending, CallTarget::Replica(Arc::clone(&replica.peer)), time_max, outputs);
         attempt.is_fair = is_idle;
         replica.latest_attempt = Some(attempt.number);
         replica.calls += 1;
@@ -314,7 +314,7 @@ impl Replicas {
         }
     }
 
-    fn position(&self, peer: &Peer) -> Option<usize> {
+    fn position(&self, peer: &ReplicaUrls) -> Option<usize> {
         self.all.iter().position(|replica| *replica.peer == *peer)
     }
 
@@ -327,7 +327,7 @@ impl Replicas {
 }
 
 impl Replica {
-    fn new(now: Instant, peer: Peer) -> Self {
+    fn new(now: Instant, peer: ReplicaUrls) -> Self {
         Self {
             peer: Arc::new(peer),
             availability: Availability::Unprobed,
@@ -341,7 +341,7 @@ impl Replica {
     }
 
     fn has(&self, attempt: &Attempt) -> bool {
-        matches!(&attempt.place, Place::Replica(peer) if Arc::ptr_eq(peer, &self.peer))
+        matches!(&attempt.place, CallTarget::Replica(peer) if Arc::ptr_eq(peer, &self.peer))
     }
 
     fn attempts<'c>(&self, calls: &'c Calls) -> impl Iterator<Item = &'c Attempt> {
@@ -357,7 +357,7 @@ impl Replica {
         matches!(self.availability, Availability::Up) && !self.is_retired && !rests
     }
 
-    fn sickness(&self) -> Option<&Strikes> {
+    fn sickness(&self) -> Option<&ReplicaFailures> {
         self.strikes.as_ref().filter(|strikes| strikes.count >= STRIKES_MAX)
     }
 
@@ -384,10 +384,14 @@ impl Replica {
             // one fault can fail many calls.
             Some(strikes) if began < strikes.latest => {}
             Some(strikes) => {
-                *strikes =
-                    Strikes { count: strikes.count.saturating_add(1), latest: ended, error, ..*strikes }
+                *strikes = ReplicaFailures {
+                    count: strikes.count.saturating_add(1),
+                    latest: ended,
+                    error,
+                    ..*strikes
+                }
             }
-            None => self.strikes = Some(Strikes { count: 1, first: ended, latest: ended, error }),
+            None => self.strikes = Some(ReplicaFailures { count: 1, first: ended, latest: ended, error }),
         }
     }
 

@@ -18,7 +18,7 @@ use fogfun_core::remote::program::{Process, ProcessIndex, Program};
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::TlsFiles;
 
-use super::{AttemptNumber, Caller, Input, Output, Peer, Place, Role, Supervisor};
+use super::{AttemptNumber, CallTarget, Caller, Input, Output, ReplicaUrls, Role, Supervisor};
 
 const TIMEOUT_MS: u64 = 8_000;
 const CONNECT_MS: u64 = 3_000;
@@ -29,9 +29,9 @@ struct Bench {
     supervisor: Supervisor,
     program: Arc<Program>,
     now: Instant,
-    sent: BTreeMap<u64, (AttemptNumber, Place)>,
+    sent: BTreeMap<u64, (AttemptNumber, CallTarget)>,
     outcomes: BTreeMap<u64, CallOutcome>,
-    probes: Vec<Arc<Peer>>,
+    probes: Vec<Arc<ReplicaUrls>>,
     starts: usize,
     ends: usize,
     notices: usize,

@@ -7,7 +7,7 @@ use fogfun_advice::value::shown;
 use fogfun_core::admin::IdEntry;
 use fogfun_core::admin::objects::{Class, Field};
 use fogfun_module::Application;
-use fogfun_mqtt::config::{Entity, Role};
+use fogfun_mqtt::config::{DiscoveryEntity, Role};
 use serde_json::{Value, json};
 
 use super::cells;
@@ -30,7 +30,7 @@ impl Units {
         units
     }
 
-    fn add(&mut self, topic: &str, entities: &[Entity]) {
+    fn add(&mut self, topic: &str, entities: &[DiscoveryEntity]) {
         for unit in entities.iter().filter_map(unit_of) {
             let known = self.0.entry(topic.to_owned()).or_insert_with(|| Some(unit.to_owned()));
             known.take_if(|known| known != unit);
@@ -43,7 +43,7 @@ impl Units {
 }
 
 /// An entity with a template shows another value than the published one, so its unit does not count.
-fn unit_of(entity: &Entity) -> Option<&str> {
+fn unit_of(entity: &DiscoveryEntity) -> Option<&str> {
     let key = |long: &str, short: &str| entity.discovery.get(long).or_else(|| entity.discovery.get(short));
     if entity.value_template.is_some() || key("value_template", "val_tpl").is_some() {
         return None;
@@ -97,8 +97,10 @@ mod tests {
     use super::*;
 
     fn unit(discoveries: &[Value]) -> Option<String> {
-        let entity =
-            |keys: &Value| Entity { discovery: keys.as_object().unwrap().clone(), ..Entity::default() };
+        let entity = |keys: &Value| DiscoveryEntity {
+            discovery: keys.as_object().unwrap().clone(),
+            ..DiscoveryEntity::default()
+        };
         let mut units = Units::default();
         units.add("out/{caller.id}", &discoveries.iter().map(entity).collect::<Vec<_>>());
         units.of_field(&Field { topic: Some("out/{id}".to_owned()), ..Field::default() }).map(str::to_owned)

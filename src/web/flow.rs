@@ -102,11 +102,11 @@ pub fn topics(application: &Application) -> Value {
 }
 
 /// Message counts by source and destination.
-pub type Flows = BTreeMap<(String, String), u64>;
+pub type MessageCounts = BTreeMap<(String, String), u64>;
 
 /// The routes from ingresses to their `targets`, so that the diagram has them before their first message.
-pub fn declared_flows(application: &Application) -> Flows {
-    let mut flows = Flows::new();
+pub fn declared_flows(application: &Application) -> MessageCounts {
+    let mut flows = MessageCounts::new();
     let mut add = |ingress: &str, target: &str| {
         flows.insert((format!("{INGRESS_PREFIX}{ingress}"), format!("{FUNCTION_PREFIX}{target}")), 0);
     };
@@ -126,8 +126,8 @@ pub fn declared_flows(application: &Application) -> Flows {
     flows
 }
 
-pub(crate) fn flows(status: &Status) -> Flows {
-    let mut flows = Flows::new();
+pub(crate) fn flows(status: &Status) -> MessageCounts {
+    let mut flows = MessageCounts::new();
     for flow in status.workers.iter().flat_map(|worker| &worker.flows) {
         *flows.entry((flow.from.clone(), flow.to.clone())).or_default() += flow.count;
     }
@@ -158,8 +158,8 @@ pub(crate) fn flow(
     places: &[FlowBox],
     ids: &IdCounts,
     status: &Status,
-    now: &Flows,
-    before: Option<&Flows>,
+    now: &MessageCounts,
+    before: Option<&MessageCounts>,
 ) -> Value {
     let mut places = places.to_vec();
     // Functions that are known only from their calls are inserted after the module's, before the egresses.
@@ -250,7 +250,10 @@ spec: {id: a/clock, schedules: [{every: 30 s, targets: [a/f], ids: all}]}
         let module = Module::new().bind(TypeName::from_static("a/f"), ignore);
         let application = Application::link(module, specification).unwrap();
         let route = |from: &str| ((from.to_owned(), "fn:a/f".to_owned()), 0);
-        assert_eq!(declared_flows(&application), Flows::from([route("in:a/clock"), route("in:a/in")]));
+        assert_eq!(
+            declared_flows(&application),
+            MessageCounts::from([route("in:a/clock"), route("in:a/in")])
+        );
     }
 
     #[test]

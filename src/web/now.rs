@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::Clock;
 use super::answers::timer;
-use super::flow::{FlowBox, Flows, IdCounts, flow, flows};
+use super::flow::{FlowBox, IdCounts, MessageCounts, flow, flows};
 
 /// The sampling interval, in milliseconds.
 pub const SAMPLE_MS: u64 = 5_000;
@@ -29,7 +29,7 @@ const FLOWS_MAX: usize = 12;
 pub struct History {
     /// Messages received and sent, oldest sample first.
     totals: VecDeque<[u64; 2]>,
-    flows: VecDeque<Flows>,
+    flows: VecDeque<MessageCounts>,
     /// When the last sample was due, in milliseconds since the start.
     at_ms: u64,
 }
@@ -50,7 +50,7 @@ impl History {
         }
     }
 
-    fn push(&mut self, at_ms: u64, totals: [u64; 2], flows: Flows) {
+    fn push(&mut self, at_ms: u64, totals: [u64; 2], flows: MessageCounts) {
         self.at_ms = at_ms;
         self.totals.push_back(totals);
         self.flows.push_back(flows);
@@ -79,7 +79,7 @@ pub struct HostFacts<'a> {
     /// Size and free space of the data directory's file system, if known.
     pub storage_bytes: Option<[u64; 2]>,
     pub places: &'a [FlowBox],
-    pub declared_flows: &'a Flows,
+    pub declared_flows: &'a MessageCounts,
     pub id_counts: &'a IdCounts,
     /// An example `mosquitto_pub` command, with which the user can send a first message.
     pub first_message: Option<&'a str>,
@@ -98,7 +98,7 @@ pub fn now(status: &Status, history: &History, around: &HostFacts<'_>) -> Value 
         first_message,
     } = around;
 
-    let mut all_flows = Flows::clone(declared_flows);
+    let mut all_flows = MessageCounts::clone(declared_flows);
     all_flows.extend(flows(status));
     let written = status.node.store.as_ref().map_or(0, |store| store.bytes_written);
     let latency = status.node.control.as_ref().map(|control| control.commit_latency).unwrap_or_default();
@@ -217,7 +217,7 @@ mod tests {
             uptime_ms: 10_000,
             storage_bytes: Some([100, 40]),
             places: &[],
-            declared_flows: &Flows::new(),
+            declared_flows: &MessageCounts::new(),
             id_counts: &IdCounts { by_function: [("a/f".to_owned(), 2_000)].into(), is_complete: true },
             first_message: Some("mosquitto_pub"),
         };

@@ -22,23 +22,23 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::{Headers, Message};
 use fogfun_core::value::payload::Payload;
 use fogfun_core::value::{Address, TypeName, TypedValue};
-use letters::Letters;
+use letters::DeadLetterView;
 
 use super::channels::{credit_of, join};
 use super::delayed::TimerKey;
-use super::instances::{Instance, InstanceIndex, Instances, Status};
+use super::instances::{Instance, InstanceIndex, Instances, SchedulingState};
 use super::io::ShellRequest;
-use super::memory::Stage;
+use super::memory::Watermark;
 use super::states::Deletes;
 use super::task_error::TaskError;
-use super::{Notes, SESSION_TYPE, Worker, refresh};
+use super::{InvocationMonitor, SESSION_TYPE, Worker, refresh};
 
 mod find;
 mod letters;
 mod set;
 mod show;
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     pub(crate) fn handle_admin(&mut self, now: Instant, request: u64, question: AdminRequest) {
         let is_refused = self.connectors.phase().refusal(&question).is_some();
         if let AdminRequest::Objects { function_type, asks } = &question
@@ -233,21 +233,25 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         for (_, instance) in self.instances.iter() {
             spilled += instance.mailbox.spilled_count();
             if let Some(function) = functions.get_mut(instance.address.function_type().as_str()) {
-                let is_calling = instance.status() == Status::Calling;
+                let is_calling = instance.status() == SchedulingState::Calling;
                 function.num_backlog += instance.mailbox.count();
                 function.inflight_async_ops += u64::from(is_calling);
                 function.ids += 1;
                 function.ids_failing += u64::from(instance.failures > 0);
-                function.num_blocked_address += u64::from(is_calling || instance.status() == Status::Held);
+                function.num_blocked_address +=
+                    u64::from(is_calling || instance.status() == SchedulingState::Held);
             }
             match instance.status() {
-                Status::Unbound => {
+                SchedulingState::Unbound => {
                     let function_type = instance.address.function_type().to_string();
                     *unbound.entry(function_type).or_default() += instance.mailbox.count();
                 }
-                Status::Retrying { .. } | Status::WaitingForLimit { .. } => retrying += 1,
-                Status::Idle | Status::Queued | Status::Held | Status::Calling => {}
-                Status::WaitingForMemory | Status::Damaged | Status::Paused => {}
+                SchedulingState::Retrying { .. } | SchedulingState::WaitingForLimit { .. } => retrying += 1,
+                SchedulingState::Idle
+                | SchedulingState::Queued
+                | SchedulingState::Held
+                | SchedulingState::Calling => {}
+                SchedulingState::WaitingForMemory | SchedulingState::Damaged | SchedulingState::Paused => {}
             }
         }
 
@@ -372,7 +376,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let mut error = None;
         for key in self.letters().find(letters)? {
             let has_room =
-                !self.is_above(Stage::Suspend) && !self.epochs.is_full() && self.admit_stored_message();
+                !self.is_above(Watermark::Suspend) && !self.epochs.is_full() && self.admit_stored_message();
             if count > 0 && !has_room {
                 break;
             }
@@ -561,8 +565,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.consume_first(now, index);
         let instance = self.instances.at(index);
         instance.mailbox.forget_first();
-        if instance.status() == Status::Unbound && instance.mailbox.is_empty() {
-            self.instances.set_status(index, Status::Idle);
+        if instance.status() == SchedulingState::Unbound && instance.mailbox.is_empty() {
+            self.instances.set_status(index, SchedulingState::Idle);
         }
         Ok(true)
     }
@@ -615,8 +619,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Search::new(now, &self.storage, &self.instances)
     }
 
-    fn letters(&self) -> Letters<'_, B> {
-        Letters { storage: &self.storage, application: &*self.config.application }
+    fn letters(&self) -> DeadLetterView<'_, B> {
+        DeadLetterView { storage: &self.storage, application: &*self.config.application }
     }
 }
 

@@ -24,12 +24,12 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::Address;
 
 use super::channels::Channels;
-use super::instances::{INSTANCE_BYTES, InstanceIndex, Instances, Status};
-use super::memory::{Account, Share, Stage};
-use super::{Notes, SESSION_TYPE, Worker};
+use super::instances::{INSTANCE_BYTES, InstanceIndex, Instances, SchedulingState};
+use super::memory::{MemoryAccount, Share, Watermark};
+use super::{InvocationMonitor, SESSION_TYPE, Worker};
 
 #[derive(Default)]
-pub(super) struct Admission {
+pub(super) struct AdmissionControl {
     /// The addresses that are suspended because their messages would wake too many ids. The newest resumes
     /// first, so that a tree of messages is processed depth first.
     senders: Vec<InstanceIndex>,
@@ -46,7 +46,7 @@ pub(super) struct Admission {
     overdraft_bytes: usize,
 }
 
-impl Admission {
+impl AdmissionControl {
     pub(super) fn on_applied(&mut self, index: InstanceIndex, messages: u32) {
         self.turn.take_if(|turn| *turn == index);
         self.vain_evictions = 0;
@@ -63,7 +63,7 @@ impl Admission {
         effects: &Effects,
         instances: &Instances,
         channels: &Channels,
-        account: &Account,
+        account: &MemoryAccount,
     ) -> bool {
         if effects.messages.is_empty() || self.turn == Some(index) {
             return false;
@@ -88,11 +88,13 @@ impl Admission {
 
     fn is_turn_under_way(&self, instances: &Instances) -> bool {
         let sender = self.turn.and_then(|index| instances.peek(index));
-        sender.is_some_and(|it| matches!(it.status(), Status::Queued | Status::Held | Status::Calling))
+        sender.is_some_and(|it| {
+            matches!(it.status(), SchedulingState::Queued | SchedulingState::Held | SchedulingState::Calling)
+        })
     }
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Returns whether one more due timer or retried dead letter may be delivered.
     pub(super) fn admit_stored_message(&mut self) -> bool {
         // If the ids with waiting messages make no progress, as with a broken function, apply the higher
@@ -116,7 +118,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         has_most_waiting_ids(&self.instances, &self.account) && self.is_finishing_work()
     }
 
-    /// Suspends an address whose effects [wake too many ids](Admission::wakes_too_many).
+    /// Suspends an address whose effects [wake too many ids](AdmissionControl::wakes_too_many).
     pub(super) fn wait_for_fewer_ids(&mut self, index: InstanceIndex) {
         self.outputs.count(Counter::WaitedForMemory);
         self.instances.suspend(index, self.epochs.folded());
@@ -151,8 +153,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let is_final = !self.epochs.can_fold() && self.epochs.uncommitted().is_none();
         if is_final || self.admission.vain_evictions >= VAIN_EVICTIONS_MAX {
             let awaited_bytes = self.instances.awaited_bytes().unwrap_or(0);
-            let wanted =
-                (self.memory_used() + awaited_bytes).saturating_sub(self.account.stage(Stage::CloseIntake));
+            let wanted = (self.memory_used() + awaited_bytes)
+                .saturating_sub(self.account.stage(Watermark::CloseIntake));
             self.admission.overdraft_bytes =
                 wanted.min(excess_of_waiting_ids(&self.instances, &self.account));
         }
@@ -172,7 +174,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         // forever. Any other id waits for its function, or for memory.
         let of_senders = self.admission.senders.len() * INSTANCE_BYTES;
         let of_others = self.instances.held().waiting_bytes.saturating_sub(of_senders);
-        of_others < self.account.stage(Stage::CloseIntake)
+        of_others < self.account.stage(Watermark::CloseIntake)
     }
 
     fn is_finishing_work(&self) -> bool {
@@ -182,17 +184,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 }
 
 /// Whether the next fold would free much memory, by evicting the instances that have no message.
-pub(super) fn has_many_finished_ids(instances: &Instances, account: &Account) -> bool {
+pub(super) fn has_many_finished_ids(instances: &Instances, account: &MemoryAccount) -> bool {
     let held = instances.held();
     let needed_bytes = held.waiting_bytes + held.envelope_bytes + held.state_bytes;
     instances.memory_bytes().saturating_sub(needed_bytes) > account.share(Share::WaitingIds)
 }
 
-fn excess_of_waiting_ids(instances: &Instances, account: &Account) -> usize {
+fn excess_of_waiting_ids(instances: &Instances, account: &MemoryAccount) -> usize {
     instances.held().waiting_bytes.saturating_sub(account.share(Share::WaitingIds))
 }
 
-fn has_most_waiting_ids(instances: &Instances, account: &Account) -> bool {
+fn has_most_waiting_ids(instances: &Instances, account: &MemoryAccount) -> bool {
     instances.held().waiting_bytes >= account.share(Share::WaitingIdsMax)
 }
 

@@ -4,8 +4,8 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, EventText};
-use fogfun_core::connector::io::{ConnectorInput, Notice, WallClock};
-use fogfun_core::connector::moving::Phase;
+use fogfun_core::connector::flink_move::MovePhase;
+use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, WallClock};
 use fogfun_core::remote::method::pass_token;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
@@ -14,14 +14,14 @@ use super::catch_up;
 use super::channels::{credit_of, join};
 use super::connectors::relayed_timer;
 use super::delayed::{DelayedMessage, TimerKey};
-use super::downtime::{Downtime, Pass};
+use super::downtime::{DowntimeAdjustment, DowntimeContext};
 use super::expiry::is_newest_in_base;
-use super::migration::{Migrator, Parts};
-use super::{Notes, Worker};
+use super::migration::{MigrationContext, Migrator};
+use super::{InvocationMonitor, Worker};
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     pub(super) fn holds_timers(&self) -> bool {
-        self.lifecycle.is_at_rest() || self.connectors.phase() == Phase::Resting
+        self.lifecycle.is_at_rest() || self.connectors.phase() == MovePhase::Resting
     }
 
     /// Fires due timers while memory and the epoch have room. [`settle`](Self::settle) fires the rest later.
@@ -137,7 +137,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             } = self;
             let are_timers_moving = downtime.as_ref().is_some_and(|downtime| downtime.is_moving_timers());
             let arrivals = storage.arrivals();
-            let parts = catch_up::Parts {
+            let parts = catch_up::CatchUpContext {
                 connectors,
                 timers,
                 instances,
@@ -175,7 +175,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let Some(hold) = catch_up.take_new_hold(now, self.storage.arrivals()) else { return };
         self.timers.set_hold(hold);
         self.fire_timers(now);
-        self.notify_connectors(now, || ConnectorInput::Notice(Notice::Hold(hold)));
+        self.notify_connectors(now, || ConnectorInput::Notice(ConnectorNotice::Hold(hold)));
     }
 
     /// Continues the sweep for expired entries: after each commit, and when its timeout is due.
@@ -202,10 +202,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn with_migrator<T>(
         &mut self,
         now: Instant,
-        act: impl FnOnce(&mut Migrator, &mut Parts<'_, B>) -> T,
+        act: impl FnOnce(&mut Migrator, &mut MigrationContext<'_, B>) -> T,
     ) -> T {
         let has_spare_memory = self.has_room_to_list();
-        let mut parts = Parts {
+        let mut parts = MigrationContext {
             now,
             config: &self.config,
             account: &self.account,
@@ -228,7 +228,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Prepares for [`Broadcast::Downtime`](super::io::Broadcast::Downtime). Call it right after the start.
     pub fn await_downtime(&mut self) {
-        self.downtime = Some(Box::new(Downtime::new(self.storage.arrivals())));
+        self.downtime = Some(Box::new(DowntimeAdjustment::new(self.storage.arrivals())));
     }
 
     /// Raises an alarm if timers wait, because they will not count an earlier downtime. Call it right after
@@ -271,7 +271,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if !has_room {
             return downtime.postpone(now);
         }
-        match downtime.step(Pass { now, storage, timers, instances, epochs, account }) {
+        match downtime.step(DowntimeContext { now, storage, timers, instances, epochs, account }) {
             Ok(true) => return,
             Ok(false) => {}
             Err(error) => self.outputs.event(AlarmKind::DowntimeNotCounted, downtime.explain(&error)),

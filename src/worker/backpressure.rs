@@ -1,4 +1,4 @@
-//! Adds up the memory of a worker's parts, and applies the [stages](Stage) of its memory budget to them.
+//! Adds up the memory of a worker's parts, and applies the [stages](Watermark) of its memory budget to them.
 //!
 //! Each part counts its own bytes. Debug builds recount at each commit.
 
@@ -12,10 +12,10 @@ use fogfun_core::state::epoch::Epoch;
 use super::admission::has_many_finished_ids;
 use super::instances::{InstanceIndex, Instances};
 use super::io::WorkerOutput;
-use super::memory::{IntakeChange, Share, Stage};
-use super::{Notes, Worker};
+use super::memory::{IntakeChange, Share, Watermark};
+use super::{InvocationMonitor, Worker};
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Approximate bytes of everything that is queued or cached.
     pub(super) fn memory_used(&self) -> usize {
         self.instances.memory_bytes()
@@ -48,16 +48,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.dead_letters.assert_sum();
     }
 
-    /// Whether an invocation's effects of this size fit below `Stage::Suspend`. The memory above that level
-    /// is reserved for messages from other workers and for one remote call.
+    /// Whether an invocation's effects of this size fit below `Watermark::Suspend`. The memory above that
+    /// level is reserved for messages from other workers and for one remote call.
     pub(super) fn fits(&self, bytes: usize) -> bool {
-        self.memory_used() - self.admission.overdraft_bytes() + bytes <= self.account.stage(Stage::Suspend)
+        self.memory_used() - self.admission.overdraft_bytes() + bytes
+            <= self.account.stage(Watermark::Suspend)
     }
 
     /// The largest effects that [fit](Self::fits).
     pub(super) fn room_for_effects(&self) -> usize {
         self.account
-            .stage(Stage::Suspend)
+            .stage(Watermark::Suspend)
             .saturating_sub(self.memory_used() - self.admission.overdraft_bytes())
     }
 
@@ -74,13 +75,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.connectors.bytes().outbox + backlogs > self.account.share(Share::Messages)
         };
         let can_shrink = || is_full_of_outbox() || has_many_finished_ids(&self.instances, &self.account);
-        let fits = !self.is_above(Stage::WithholdCredit) || has_unsent && !can_shrink();
+        let fits = !self.is_above(Watermark::WithholdCredit) || has_unsent && !can_shrink();
         fits && !self.is_full_of_messages() && !self.is_full_of_ids() && self.account.may_grant_credit()
     }
 
     /// Whether there is room for writes that can wait, without delaying records.
     pub(super) fn has_spare_room(&self) -> bool {
-        self.account.is_intake_open() && !self.is_above(Stage::Fold) && !self.epochs.is_full()
+        self.account.is_intake_open() && !self.is_above(Watermark::Fold) && !self.epochs.is_full()
     }
 
     /// Whether the intake is open, and would stay open given the records that arrived since its last update.
@@ -98,7 +99,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Whether there is enough free memory to send a message to each id of another page, as a schedule for
     /// all ids does, without coming near to closing the intake.
     pub(super) fn has_room_to_list(&self) -> bool {
-        !self.is_above(Stage::OpenIntake)
+        !self.is_above(Watermark::OpenIntake)
     }
 
     /// Whether a page of a backlog may move to an outbox of this size.
@@ -111,9 +112,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn is_full_of_messages(&self) -> bool {
         // After a start with a different number of workers, the recovered messages may exceed the account.
         // They must be spilled first.
-        let share = if self.is_above(Stage::Full) {
+        let share = if self.is_above(Watermark::Full) {
             Share::Page
-        } else if self.is_above(Stage::WithholdCredit) {
+        } else if self.is_above(Watermark::WithholdCredit) {
             Share::MessagesWithoutRoom
         } else {
             Share::Messages
@@ -121,7 +122,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.instances.held().envelope_bytes >= self.account.share(share)
     }
 
-    pub(super) fn is_above(&self, stage: Stage) -> bool {
+    pub(super) fn is_above(&self, stage: Watermark) -> bool {
         self.memory_used() > self.account.stage(stage)
     }
 
@@ -161,7 +162,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Whether memory use or the number of waiting messages requires a closed intake.
     fn is_full_for_intake(&self) -> bool {
-        let stage = if self.account.is_intake_open() { Stage::CloseIntake } else { Stage::OpenIntake };
+        let stage =
+            if self.account.is_intake_open() { Watermark::CloseIntake } else { Watermark::OpenIntake };
         let MemoryUse { all, held, .. } = self.connectors.bytes();
         let copies = SESSION_COPIES * (all - held).saturating_sub(self.account.share(Share::Sessions));
         self.memory_bytes() + copies + self.copied_bytes() > self.account.stage(stage)
@@ -186,7 +188,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Whether an address, a due timer, a list of ids or another worker waits for data to leave memory.
     fn is_blocked_on_memory(&self) -> bool {
-        let is_closed_to_peers = || self.is_full_of_messages() || self.is_above(Stage::WithholdCredit);
+        let is_closed_to_peers = || self.is_full_of_messages() || self.is_above(Watermark::WithholdCredit);
         let holds_delayed = self.timers.waits_for_room() && !self.has_room_to_fire();
         self.instances.awaited_bytes().is_some()
             || holds_delayed
@@ -197,30 +199,30 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Whether there is room to deliver delayed messages and then to apply their effects.
     pub(super) fn has_room_to_fire(&self) -> bool {
-        !self.is_above(Stage::Suspend) && !self.is_full_of_messages()
+        !self.is_above(Watermark::Suspend) && !self.is_full_of_messages()
     }
 
     /// Evicts the stored messages and states of an address that waits for its function, if memory is short.
     /// Otherwise thousands of such addresses would fill the memory and close the intake for all functions.
     pub(super) fn park(&mut self, index: InstanceIndex) {
-        if self.instances.at(index).status().waits_for_function() && self.is_above(Stage::Evict) {
+        if self.instances.at(index).status().waits_for_function() && self.is_above(Watermark::Evict) {
             let instance = self.instances.at(index);
             instance.spill(self.epochs.folded(), 0);
             instance.states.evict(self.epochs.folded());
         }
     }
 
-    /// Frees the buffers of empty mailboxes if memory use is above `Stage::Calm`. Keeping a buffer saves an
-    /// allocation for the next message, but the memory account does not count it, although it is a quarter of
-    /// a small instance.
+    /// Frees the buffers of empty mailboxes if memory use is above `Watermark::Calm`. Keeping a buffer saves
+    /// an allocation for the next message, but the memory account does not count it, although it is a quarter
+    /// of a small instance.
     pub(super) fn free_spare_memory(&mut self) {
-        if self.is_above(Stage::Calm) {
+        if self.is_above(Watermark::Calm) {
             self.instances.free_empty_mailboxes();
         }
     }
 
-    /// The memory use that is compared with [`Stage::Fold`] to request a fold. A fold cannot free calls in
-    /// flight, so part of their memory is left out, except while the intake is closed.
+    /// The memory use that is compared with [`Watermark::Fold`] to request a fold. A fold cannot free calls
+    /// in flight, so part of their memory is left out, except while the intake is closed.
     fn bytes_towards_fold(&self) -> usize {
         let used = self.memory_used() + self.copied_bytes();
         if !self.account.is_intake_open() {
@@ -276,7 +278,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.storage.folded(folded);
         self.timers.folded(folded);
         self.expiry.folded();
-        if self.is_above(Stage::Evict) || self.is_blocked_on_memory() {
+        if self.is_above(Watermark::Evict) || self.is_blocked_on_memory() {
             self.timers.spill(folded);
             self.evict();
         }
@@ -299,8 +301,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let of_others = self.memory_used() - self.instances.memory_bytes();
         let is_enough = |instances: &Instances| {
             let used = of_others + instances.memory_bytes();
-            used <= self.account.stage(Stage::Calm)
-                && used + instances.awaited_bytes().unwrap_or(0) <= self.account.stage(Stage::Suspend)
+            used <= self.account.stage(Watermark::Calm)
+                && used + instances.awaited_bytes().unwrap_or(0) <= self.account.stage(Watermark::Suspend)
         };
         self.instances.evict(self.epochs.folded(), kept, is_enough);
         self.overdraw_if_stuck();

@@ -12,10 +12,10 @@ use super::delayed::Timers;
 use super::functions::Functions;
 use super::instances::{Instance, InstanceIndex, Instances};
 use super::journal_buffer::JournalBuffer;
-use super::memory::Account;
+use super::memory::MemoryAccount;
 use super::outputs::Outputs;
 use super::storage::Storage;
-use super::{Notes, WorkerConfig};
+use super::{InvocationMonitor, WorkerConfig};
 
 /// The parts of the worker that the code for remote calls or helper processes may use while it handles the
 /// address at `index`.
@@ -23,13 +23,13 @@ pub(super) struct CallContext<'a, B> {
     pub(super) now: Instant,
     pub(super) index: InstanceIndex,
     pub(super) config: &'a WorkerConfig,
-    pub(super) account: &'a Account,
+    pub(super) account: &'a MemoryAccount,
     pub(super) instances: &'a mut Instances,
     pub(super) storage: &'a mut Storage<B>,
     pub(super) timers: &'a mut Timers,
     pub(super) functions: &'a mut Functions,
     pub(super) journal: &'a mut JournalBuffer,
-    pub(super) notes: &'a dyn Notes,
+    pub(super) notes: &'a dyn InvocationMonitor,
     pub(super) outputs: &'a mut Outputs,
 }
 

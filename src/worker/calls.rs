@@ -6,7 +6,7 @@ use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::admin::sentences::skip_cause;
 use fogfun_core::compute::message::Outcome;
 use fogfun_core::compute::response::steps;
-use fogfun_core::connector::Reason;
+use fogfun_core::connector::DeadLetterReason;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::remote::call::{CallNumber, CallOutcome};
@@ -14,12 +14,12 @@ use fogfun_core::state::base::BaseRead;
 
 use super::call_context::{ApplyError, CallContext, NextAction};
 use super::functions::RemoteIndex;
-use super::instances::{InstanceIndex, Status};
-use super::offload::Offload;
-use super::remote::{HandledMessages, Remote};
-use super::{FunctionIndex, Notes, Worker};
+use super::instances::{InstanceIndex, SchedulingState};
+use super::offload::OffloadedCalls;
+use super::remote::{HandledMessages, RemoteCalls};
+use super::{FunctionIndex, InvocationMonitor, Worker};
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Applies the reply of a remote function if there is one, or else makes a call.
     #[inline(never)]
     pub(super) fn run_remote(
@@ -70,7 +70,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         for (record, reason) in handled.take_kept_records() {
             let address = self.instances.at(index).address.clone();
             // Strip the topic from the reason, because a dead letter shows its topic separately.
-            let reason = Reason::new(DeadLetterKind::Skipped, skip_cause(&reason, record.topic()));
+            let reason = DeadLetterReason::new(DeadLetterKind::Skipped, skip_cause(&reason, record.topic()));
             self.dead_letter(now, &address, record, reason, 1);
         }
     }
@@ -80,7 +80,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let (context, remote, _) = &mut self.context(now, index);
         let next = remote.handle_outcome(context, outcome);
         self.proceed(now, index, next);
-        if self.instances.at(index).status() != Status::Queued {
+        if self.instances.at(index).status() != SchedulingState::Queued {
             self.quick_calls.remove(&index);
         }
     }
@@ -193,7 +193,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         &mut self,
         now: Instant,
         index: InstanceIndex,
-    ) -> (CallContext<'_, B>, &mut Remote, &mut Offload) {
+    ) -> (CallContext<'_, B>, &mut RemoteCalls, &mut OffloadedCalls) {
         let Self { config, account, instances, storage, timers, functions, journal, notes, outputs, .. } =
             self;
         let context = CallContext {

@@ -3,7 +3,7 @@
 //!
 //! A catch-up begins at a start or a failover, after the process was frozen, and when the clock is set. It
 //! consists of *rounds*, which the [`Coordinator`] on worker 0 opens. In a round each worker applies a
-//! [`Hold`], and reports when:
+//! [`TimerHold`], and reports when:
 //!
 //! 1. its ingresses have delivered what waited for them;
 //! 2. the messages have arrived that other workers had sent before their last report;
@@ -29,8 +29,8 @@ use coordinator::Coordinator;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::backoff::ticks;
-use fogfun_core::connector::io::{ClockSource, Hold, WallClock};
-use fogfun_core::connector::moving::Phase;
+use fogfun_core::connector::flink_move::MovePhase;
+use fogfun_core::connector::io::{ClockSource, TimerHold, WallClock};
 use fogfun_core::value::{Address, TypeName};
 pub(super) use live_timers::LiveTimers;
 
@@ -38,10 +38,10 @@ use super::WorkerConfig;
 use super::channels::Channels;
 use super::connectors::Connectors;
 use super::delayed::Timers;
-use super::instances::{Instance, Instances, Status};
+use super::instances::{Instance, Instances, SchedulingState};
 use super::io::{CatchUpItem, ChannelItem, Round, RoundReport, WorkerIndex};
 use super::outputs::Outputs;
-use super::remote::Remote;
+use super::remote::RemoteCalls;
 
 /// One worker's part in the catch-ups of its node.
 #[derive(Debug)]
@@ -50,9 +50,9 @@ pub(super) struct CatchUp {
     workers: usize,
     /// Only worker 0 has one.
     coordinator: Option<Coordinator>,
-    hold: Hold,
+    hold: TimerHold,
     /// Which due timers and ticks must wait, as last passed to the timers and the connectors.
-    applied: Hold,
+    applied: TimerHold,
     /// The catch-up round that the coordinator has opened, until this worker reports it as done.
     round: Option<OpenRound>,
     /// What this worker was waiting for when it last checked the open catch-up round.
@@ -105,11 +105,11 @@ enum WaitReason {
 }
 
 /// The parts of the worker that `CatchUp::step` uses to check whether a catch-up round is done.
-pub(super) struct Parts<'a> {
+pub(super) struct CatchUpContext<'a> {
     pub(super) connectors: &'a Connectors,
     pub(super) timers: &'a Timers,
     pub(super) instances: &'a Instances,
-    pub(super) remote: &'a Remote,
+    pub(super) remote: &'a RemoteCalls,
     /// The last arrival number of each key group.
     pub(super) arrivals: &'a [u64],
     /// Whether a downtime that was learned late is being subtracted from the timers.
@@ -127,8 +127,8 @@ impl CatchUp {
             own: config.index,
             workers,
             coordinator: (config.index == COORDINATOR).then(|| Coordinator::new(workers, ticks(time_max))),
-            hold: Hold::Nothing,
-            applied: Hold::Nothing,
+            hold: TimerHold::Nothing,
+            applied: TimerHold::Nothing,
             round: None,
             awaited: None,
             clock: None,
@@ -144,7 +144,7 @@ impl CatchUp {
     /// Holds back all timers and ticks on this worker, and asks the coordinator on worker 0 to start a
     /// catch-up.
     pub(super) fn begin(&mut self) {
-        self.hold = Hold::Everything;
+        self.hold = TimerHold::Everything;
         self.outbox.push_back((COORDINATOR, CatchUpItem::Wanted));
     }
 
@@ -214,12 +214,12 @@ impl CatchUp {
                 }
             }
             (CatchUpItem::Failing(address), _) => {
-                if self.hold != Hold::Nothing {
+                if self.hold != TimerHold::Nothing {
                     self.failing.push(address);
                 }
             }
             (CatchUpItem::Over, _) => {
-                self.hold = Hold::Nothing;
+                self.hold = TimerHold::Nothing;
                 self.round = None;
                 self.awaited = None;
                 self.failing = Vec::new();
@@ -230,19 +230,19 @@ impl CatchUp {
     /// Whether there is nothing to do until the next catch-up is asked for.
     #[inline]
     pub(super) fn is_idle(&self) -> bool {
-        self.hold == Hold::Nothing
-            && self.applied == Hold::Nothing
+        self.hold == TimerHold::Nothing
+            && self.applied == TimerHold::Nothing
             && self.outbox.is_empty()
             && self.coordinator.as_ref().is_none_or(Coordinator::is_idle)
     }
 
     /// Returns which timers and ticks must wait, if that has changed since the last call. The worker must
     /// pass it to its timers and connectors.
-    pub(super) fn take_new_hold(&mut self, now: Instant, arrivals: &[u64]) -> Option<Hold> {
-        if self.hold == Hold::Nothing {
+    pub(super) fn take_new_hold(&mut self, now: Instant, arrivals: &[u64]) -> Option<TimerHold> {
+        if self.hold == TimerHold::Nothing {
             self.live = None;
             self.search_at = None;
-        } else if self.applied == Hold::Nothing {
+        } else if self.applied == TimerHold::Nothing {
             self.live = Some(LiveTimers::new(arrivals));
             self.search_at = Some(now + SEARCH_INTERVAL);
         }
@@ -251,7 +251,7 @@ impl CatchUp {
 
     /// Advances the catch-up: sends one queued item to a worker, or reports to the coordinator if the open
     /// round is done. Returns whether to call it again at once.
-    pub(super) fn step(&mut self, now: Instant, mut parts: Parts<'_>) -> bool {
+    pub(super) fn step(&mut self, now: Instant, mut parts: CatchUpContext<'_>) -> bool {
         if let Some(coordinator) = &mut self.coordinator {
             coordinator.handle_timeout(now);
             self.outbox.extend(std::iter::from_fn(|| coordinator.poll_item()));
@@ -277,7 +277,7 @@ impl CatchUp {
         let Some(mut open) = self.round.take() else { return false };
         // During and after a move to Flink, a round waits for nothing, because the move controls timers and
         // ticks.
-        let is_here = parts.connectors.phase() == Phase::Here;
+        let is_here = parts.connectors.phase() == MovePhase::Here;
         self.awaited = if is_here { self.find_awaited(now, &mut open, &mut parts) } else { None };
         if self.awaited.is_some() {
             open.check_at = now + CHECK_INTERVAL;
@@ -312,11 +312,11 @@ impl CatchUp {
 
     /// Whether a timer or tick that is due waits on this worker.
     pub(super) fn holds_any(&self, now: Instant, timers: &Timers, connectors: &Connectors) -> bool {
-        self.applied != Hold::Nothing
+        self.applied != TimerHold::Nothing
             && (timers.overdue_ms(now).is_some() || connectors.overdue_ms(now, &self.failing).is_some())
     }
 
-    fn find_failing(&mut self, parts: &mut Parts<'_>) {
+    fn find_failing(&mut self, parts: &mut CatchUpContext<'_>) {
         for (_, instance) in parts.instances.iter() {
             if self.failing.len() < FAILING_MAX
                 && fails(instance, parts.instances, parts.remote)
@@ -336,7 +336,12 @@ impl CatchUp {
 
     /// Returns what this worker still waits for in the open catch-up round; `None` if the round is done. It
     /// checks the four conditions of the module comment in order.
-    fn find_awaited(&self, now: Instant, open: &mut OpenRound, parts: &mut Parts<'_>) -> Option<WaitReason> {
+    fn find_awaited(
+        &self,
+        now: Instant,
+        open: &mut OpenRound,
+        parts: &mut CatchUpContext<'_>,
+    ) -> Option<WaitReason> {
         let round = &open.round;
         if now < self.reading_until {
             return Some(WaitReason::Sockets);
@@ -371,7 +376,7 @@ impl CatchUp {
 
 impl MailboxScan {
     /// Returns the next instance that has a message from before the scan, and whose function can run.
-    fn advance<'a>(&mut self, instances: &'a Instances, remote: &Remote) -> Option<&'a Instance> {
+    fn advance<'a>(&mut self, instances: &'a Instances, remote: &RemoteCalls) -> Option<&'a Instance> {
         if instances.held().envelopes == 0 {
             return None;
         }
@@ -400,16 +405,16 @@ impl fmt::Display for WaitReason {
 
 /// Whether an instance cannot handle its first message. An endpoint that is down does not count as a failure
 /// here, because it may only be starting.
-fn fails(instance: &Instance, instances: &Instances, remote: &Remote) -> bool {
+fn fails(instance: &Instance, instances: &Instances, remote: &RemoteCalls) -> bool {
     match instance.status() {
-        Status::Idle => false,
-        Status::Unbound | Status::Damaged | Status::WaitingForLimit { .. } => true,
+        SchedulingState::Idle => false,
+        SchedulingState::Unbound | SchedulingState::Damaged | SchedulingState::WaitingForLimit { .. } => true,
         // A function that is paused although no migration runs waits for an absent board or for the operator.
         // That may take long, so it counts as failing.
-        Status::Paused if !instances.has_pause() => true,
+        SchedulingState::Paused if !instances.has_pause() => true,
         _ => {
             let remotely = instances.find(&instance.address).and_then(|index| remote.has_failed(index));
-            let is_retrying = matches!(instance.status(), Status::Retrying { .. });
+            let is_retrying = matches!(instance.status(), SchedulingState::Retrying { .. });
             remotely.unwrap_or(instance.failures > 0 || is_retrying)
         }
     }

@@ -26,9 +26,9 @@ use super::io::{ChannelItem, WorkerIndex};
 use super::mailbox::key_of;
 use super::memory::Share;
 use super::operations::BLOCKED;
-use super::{Notes, SESSION_TYPE, Worker};
+use super::{InvocationMonitor, SESSION_TYPE, Worker};
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Ends the working epoch, and writes its changes into the frame. `barrier_from` is the worker whose
     /// barrier caused the cut; `None` if the coordinator asked for it.
     pub(super) fn cut(&mut self, now: Instant, epoch: Epoch, barrier_from: Option<WorkerIndex>) {

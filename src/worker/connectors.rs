@@ -15,11 +15,11 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, QueueKind, Stopped, WorkerStatus};
-use fogfun_core::connector::moving::Phase;
-use fogfun_core::connector::shared_session::{News, OutboxLoad, RESULT_TYPENAME};
+use fogfun_core::connector::flink_move::MovePhase;
+use fogfun_core::connector::shared_session::{OutboxLoad, RESULT_TYPENAME, SessionUpdate};
 use fogfun_core::connector::{
-    Condition, Connector, ConnectorConfig, ConnectorRole, KeptKeys, MemoryUse, MessageId, Residence,
-    SenderQueue, StoredEntries,
+    Connector, ConnectorCondition, ConnectorConfig, ConnectorPlacement, ConnectorRole, KeptKeys, MemoryUse,
+    MessageId, SenderQueue, StoredEntries,
 };
 use fogfun_core::function::router::Router;
 use fogfun_core::state::base::BaseError;
@@ -43,11 +43,11 @@ mod deadlines;
 mod discard;
 mod drive;
 mod expired_results;
+mod flink_move;
 mod former_outboxes;
 mod growth;
 mod held_senders;
 mod listings;
-mod moving;
 mod order;
 mod orphans;
 mod outflow;
@@ -60,32 +60,32 @@ mod retries;
 mod shared_session;
 mod stored_keys;
 
-use awake::Awake;
+use awake::AwakeConnectors;
 use backlog::Backlog;
 use deadlines::LoadReport;
 pub(super) use drive::ValueOutcome;
+use flink_move::MoveState;
+pub(super) use flink_move::{relayed_timer, stand_in};
 use former_outboxes::FormerOutbox;
-use growth::Growth;
-use held_senders::{Allowance, Room};
-use listings::Listings;
-use moving::MoveState;
-pub(super) use moving::{relayed_timer, stand_in};
+use growth::BacklogGrowth;
+use held_senders::{AllowanceLeft, SenderAllowance};
+use listings::IdListings;
 use order::OrderGroup;
-use orphans::Orphan;
-use outflow::{Counts, Outflow};
+use orphans::OrphanedConnector;
+use outflow::{Counts, OutflowMonitor};
 use per_connector::PerConnector;
-use questions::Failures;
+use questions::QuestionFailures;
 pub(super) use questions::follow_rename;
 pub(super) use refused_results::TopicHash;
 pub(super) use stored_keys::StoredConnectors;
 
 pub(super) struct Connectors {
-    slots: PerConnector<Slot>,
+    slots: PerConnector<ConnectorSlot>,
     /// The slots whose connector runs here, in ascending order.
     open: Vec<ConnectorIndex>,
     /// The first open slot for each name under which connectors store their data.
     by_name: BTreeMap<SmolStr, ConnectorIndex>,
-    awake: Awake,
+    awake: AwakeConnectors,
     order_groups: Vec<OrderGroup>,
     former_outboxes: Vec<FormerOutbox>,
     load_reports: Vec<LoadReport>,
@@ -96,31 +96,31 @@ pub(super) struct Connectors {
     outboxes: usize,
     /// False only if all backlogs were empty at the end of a turn, and still are.
     may_have_backlog: bool,
-    growth: Growth,
+    growth: BacklogGrowth,
     /// The slots whose connector has received a value since its last flush.
     unflushed: Vec<ConnectorIndex>,
     bytes: MemoryUse,
     /// The stored sessions that the module does not name, with their unsent records; or why they cannot be
     /// read. A running node lists only those that have some.
-    orphans: Result<Vec<Orphan>, BaseError>,
+    orphans: Result<Vec<OrphanedConnector>, BaseError>,
     /// Stored keys that no connector of the module uses. They are kept because a later module may need them
     /// again.
     kept: Vec<Box<dyn KeptKeys>>,
     /// The messages of one record. Kept to save an allocation.
     routed: Vec<Message>,
-    listings: Listings,
+    listings: IdListings,
     moving: MoveState,
     /// Whether the module has an MQTT listener, on any worker.
     has_listener: bool,
     /// The features that all members of the cluster support.
     features: Features,
-    failures: Failures,
+    failures: QuestionFailures,
     /// When to read a backlog again, if no commit will trigger that read.
     next_read: Option<Instant>,
 }
 
 /// One connector of the module, and what the worker keeps for it.
-struct Slot {
+struct ConnectorSlot {
     config: Arc<dyn ConnectorConfig>,
     /// Properties of the config, cached here because each record needs them.
     role: ConnectorRole,
@@ -131,7 +131,7 @@ struct Slot {
     /// An index into the order groups.
     order_group: Option<usize>,
     /// `None` if the connector runs on every worker.
-    home: Option<Home>,
+    home: Option<StorageAddress>,
     /// The index of the first slot with the same `flow_name`. Such connectors share their counts in `status`.
     flow: usize,
     /// `None` if it does not run on this worker, and while the worker calls it.
@@ -139,11 +139,11 @@ struct Slot {
     routers: Vec<Box<dyn Router>>,
     /// The common prefix of the message ids of its records.
     ids: MessageId,
-    condition: Condition,
+    condition: ConnectorCondition,
     is_unflushed: bool,
     /// Updates about a shared MQTT session from its other connectors, delivered at this connector's next
     /// flush.
-    news: Vec<News>,
+    news: Vec<SessionUpdate>,
     /// The owners of the other sessions that may still have results of this egress. It is closed meanwhile.
     awaited_outboxes: Vec<ConnectorIndex>,
     /// The load of a shared outbox on another worker, with the results that were posted since its report.
@@ -153,18 +153,18 @@ struct Slot {
     /// egress's outbox.
     records: u64,
     away_since: Option<Instant>,
-    outflow: Outflow,
+    outflow: OutflowMonitor,
     outcomes: Outcomes,
 }
 
-struct Home {
+struct StorageAddress {
     address: Address,
     key_group: KeyGroup,
 }
 
 impl Connectors {
     pub(super) fn new(module: &[Arc<dyn ConnectorConfig>]) -> Self {
-        let slot = |(config, order_group)| Slot::new(config, order_group, module);
+        let slot = |(config, order_group)| ConnectorSlot::new(config, order_group, module);
         let find = |role| module.iter().position(|config| config.role() == role).map(ConnectorIndex);
         let (order_groups, group_of_each) = OrderGroup::all_of(module);
         let slots: Vec<_> = module.iter().zip(group_of_each).map(slot).collect();
@@ -177,22 +177,22 @@ impl Connectors {
             slots: slots.into(),
             open: Vec::new(),
             by_name: BTreeMap::new(),
-            awake: Awake::new(module.len()),
+            awake: AwakeConnectors::new(module.len()),
             order_groups,
             former_outboxes: Vec::new(),
             load_reports: Vec::new(),
             may_have_backlog: true,
-            growth: Growth::default(),
+            growth: BacklogGrowth::default(),
             unflushed: Vec::new(),
             bytes: MemoryUse::default(),
             orphans: Ok(Vec::new()),
             kept: Vec::new(),
             routed: Vec::new(),
-            listings: Listings::default(),
+            listings: IdListings::default(),
             moving: MoveState::new(find(ConnectorRole::Gateway)),
             has_listener: find(ConnectorRole::Listener).is_some(),
             features: Features::NONE,
-            failures: Failures::default(),
+            failures: QuestionFailures::default(),
             next_read: None,
         }
     }
@@ -206,7 +206,7 @@ impl Connectors {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let own = self.awake_slots().filter_map(Slot::poll_timeout).chain(self.awake.poll_timeout());
+        let own = self.awake_slots().filter_map(ConnectorSlot::poll_timeout).chain(self.awake.poll_timeout());
         own.chain(self.listings.poll_timeout()).chain(self.moving.poll_timeout()).chain(self.next_read).min()
     }
 
@@ -214,7 +214,7 @@ impl Connectors {
         self.listings.owes_page()
     }
 
-    pub(super) fn listings(&mut self) -> &mut Listings {
+    pub(super) fn listings(&mut self) -> &mut IdListings {
         &mut self.listings
     }
 
@@ -223,7 +223,7 @@ impl Connectors {
     }
 
     #[inline]
-    pub(super) fn phase(&self) -> Phase {
+    pub(super) fn phase(&self) -> MovePhase {
         self.moving.phase()
     }
 
@@ -259,7 +259,7 @@ impl Connectors {
     pub(super) fn add_stopped(&self, stopped: &mut Stopped) {
         let names = self.orphans.iter().flatten().map(|orphan| orphan.name.clone());
         stopped.connectors.extend(names.filter(|name| stopped.groups.contains(&KeyGroup::of(name).number())));
-        let is_stopped = |home: &Home| stopped.groups.contains(&home.key_group.number());
+        let is_stopped = |home: &StorageAddress| stopped.groups.contains(&home.key_group.number());
         for slot in self.slots.iter().filter(|slot| slot.home.as_ref().is_some_and(is_stopped)) {
             let is_closed = slot.connector.is_none() || slot.condition.is_closed;
             stopped.connectors.extend(is_closed.then(|| slot.config.name().to_string()));
@@ -356,7 +356,7 @@ impl Connectors {
 
     /// Asserts that the cached memory size of each flushed connector is current, in debug builds only.
     pub(super) fn assert_sum(&self) {
-        let is_counted = |slot: &Slot| {
+        let is_counted = |slot: &ConnectorSlot| {
             slot.connector
                 .as_ref()
                 .is_none_or(|connector| connector.condition().bytes == slot.condition.bytes)
@@ -386,7 +386,7 @@ impl Connectors {
         self.open.binary_search(&index).is_ok()
     }
 
-    fn awake_slots(&self) -> impl Iterator<Item = &Slot> {
+    fn awake_slots(&self) -> impl Iterator<Item = &ConnectorSlot> {
         self.awake.slots().iter().map(|&index| &self.slots[index])
     }
 
@@ -405,7 +405,7 @@ impl Connectors {
 
     fn on_backlogs_empty(&mut self) {
         self.may_have_backlog = false;
-        self.growth = Growth::default();
+        self.growth = BacklogGrowth::default();
         for group in &mut self.order_groups {
             group.on_backlogs_empty();
         }
@@ -421,7 +421,7 @@ impl Connectors {
     /// this name, the dead letter's topic decides.
     fn find_ingress(&self, name: &str, letter: &Envelope) -> Option<ConnectorIndex> {
         let topic = letter.headers.as_ref().and_then(|headers| headers.text("topic")).unwrap_or_default();
-        let reads = |slot: &Slot| slot.is_named(name) && slot.config.pattern_of(topic).is_some();
+        let reads = |slot: &ConnectorSlot| slot.is_named(name) && slot.config.pattern_of(topic).is_some();
         let index = self.open.iter().copied().find(|&index| reads(&self.slots[index])).or(self.find(name));
         index.filter(|&index| self.slots[index].takes_in(letter))
     }
@@ -450,7 +450,7 @@ impl Connectors {
         }
     }
 
-    fn read_condition(&mut self, index: ConnectorIndex) -> Condition {
+    fn read_condition(&mut self, index: ConnectorIndex) -> ConnectorCondition {
         let slot = &mut self.slots[index];
         let old = slot.condition.bytes;
         let sum = self.bytes;
@@ -486,23 +486,29 @@ impl Connectors {
         let slot = &self.slots[index];
         let queue = slot.queue_of(sender);
         let is_trusted = queue.is_moving || !slot.condition.is_away;
-        let allowance = if is_trusted { Allowance::Moving } else { Allowance::Still };
+        let allowance = if is_trusted { SenderAllowance::Moving } else { SenderAllowance::Still };
         slot.backlog.held.contains(sender)
-            || allowance.room(queue, self.outbox_bytes_max(outboxes_bytes)) == Room::Used
+            || allowance.room(queue, self.outbox_bytes_max(outboxes_bytes)) == AllowanceLeft::Used
     }
 
     /// How much of its share of an outbox a sender has left for records from the stored backlog.
-    fn room_of(&self, index: ConnectorIndex, sender: Option<&Address>, outboxes_bytes: usize) -> Room {
+    fn room_of(
+        &self,
+        index: ConnectorIndex,
+        sender: Option<&Address>,
+        outboxes_bytes: usize,
+    ) -> AllowanceLeft {
         let queue = self.slots[index].queue_of(sender);
         let is_trusted = queue.is_moving && self.has_outbox_room(index, outboxes_bytes);
-        let allowance = if is_trusted { Allowance::Moving } else { Allowance::Still };
+        let allowance = if is_trusted { SenderAllowance::Moving } else { SenderAllowance::Still };
         allowance.room(queue, self.outbox_bytes_max(outboxes_bytes))
     }
 
     /// If a sender whose records were left in the backlog has room in the outbox again, returns the arrival
     /// number from which to read them.
     fn held_due(&self, index: ConnectorIndex, outboxes_bytes: usize) -> Option<u64> {
-        let is_due = |sender: Option<&Address>| self.room_of(index, sender, outboxes_bytes) == Room::Half;
+        let is_due =
+            |sender: Option<&Address>| self.room_of(index, sender, outboxes_bytes) == AllowanceLeft::Half;
         self.slots[index].backlog.held.first_of(is_due)
     }
 
@@ -517,7 +523,7 @@ impl Connectors {
     }
 }
 
-impl Slot {
+impl ConnectorSlot {
     fn new(
         config: &Arc<dyn ConnectorConfig>,
         order_group: Option<usize>,
@@ -527,7 +533,7 @@ impl Slot {
             |name: &TypeName| module.iter().position(|config| config.name() == name).map(ConnectorIndex);
         // The name's length was checked when the module was read.
         let address = Address::new(SESSION_TYPE, config.home_id()).ok();
-        let address = if config.residence() == Residence::Owner { address } else { None };
+        let address = if config.residence() == ConnectorPlacement::Owner { address } else { None };
 
         Self {
             config: Arc::clone(config),
@@ -537,12 +543,12 @@ impl Slot {
             outbox_owner: config.outbox_owner().and_then(index_of),
             posted_types: config.posted_types(),
             order_group,
-            home: address.map(|address| Home { key_group: address.key_group(), address }),
+            home: address.map(|address| StorageAddress { key_group: address.key_group(), address }),
             flow: module.iter().take_while(|other| other.flow_name() != config.flow_name()).count(),
             connector: None,
             routers: Vec::new(),
             ids: MessageId::NONE,
-            condition: Condition::default(),
+            condition: ConnectorCondition::default(),
             is_unflushed: false,
             news: Vec::new(),
             awaited_outboxes: Vec::new(),
@@ -550,12 +556,12 @@ impl Slot {
             backlog: Backlog::default(),
             records: 0,
             away_since: None,
-            outflow: Outflow::with_rate(config.rate_interval()),
+            outflow: OutflowMonitor::with_rate(config.rate_interval()),
             outcomes: Outcomes::default(),
         }
     }
 
-    fn home(&self) -> &Home {
+    fn home(&self) -> &StorageAddress {
         let Some(home) = &self.home else { unreachable!("{} has no home to store in", self.config.name()) };
         home
     }
@@ -717,7 +723,7 @@ impl Slot {
         self.connector.as_ref()?.awaited()
     }
 
-    fn current_condition(&self) -> Condition {
+    fn current_condition(&self) -> ConnectorCondition {
         let mut condition = self.connector.as_ref().map_or(self.condition, |connector| connector.condition());
         condition.is_closed |= !self.awaited_outboxes.is_empty();
         condition

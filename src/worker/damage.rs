@@ -19,15 +19,15 @@
 
 use std::ops::ControlFlow;
 
-use fogfun_core::state::base::Visit;
+use fogfun_core::state::base::EntryVisitor;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
 
 /// A view of the LMDB base that reads without verifying the key group first, so that a start need not read
 /// the whole base.
-pub(super) struct Peek<'b, B>(pub(super) &'b B);
+pub(super) struct UncheckedReader<'b, B>(pub(super) &'b B);
 
-impl<B: BaseRead> BaseRead for Peek<'_, B> {
+impl<B: BaseRead> BaseRead for UncheckedReader<'_, B> {
     fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError> {
         let mut is_found = false;
         value.clear();
@@ -39,7 +39,7 @@ impl<B: BaseRead> BaseRead for Peek<'_, B> {
         Ok(is_found)
     }
 
-    fn seek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+    fn seek(&self, from: &[u8], visit: &mut EntryVisitor<'_>) -> Result<(), BaseError> {
         self.0.peek(from, visit)
     }
 }
@@ -53,7 +53,7 @@ impl<B: BaseRead> BaseRead for SurvivingEntries<'_, B> {
         self.0.get(key, value)
     }
 
-    fn seek(&self, prefix: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+    fn seek(&self, prefix: &[u8], visit: &mut EntryVisitor<'_>) -> Result<(), BaseError> {
         self.0.read_surviving(prefix, visit);
         Ok(())
     }

@@ -33,7 +33,7 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_core::wiring::WhenFull;
 
-use super::damage::{Peek, damaged};
+use super::damage::{UncheckedReader, damaged};
 use super::epochs::Epochs;
 use super::outputs::Outputs;
 use super::storage::Storage;
@@ -279,7 +279,7 @@ impl DeadLetters {
         group: KeyGroup,
     ) -> Result<(), BaseError> {
         let overlay = storage.overlay();
-        let base = &Peek(storage.base());
+        let base = &UncheckedReader(storage.base());
         overlay.scan(base, &kind_prefix(group, Kind::DeadLetter), &[], &mut |key, value| {
             if let (Some(Key::DeadLetter { id, function_type, .. }), Some(dead)) =
                 (Key::decode(key), decode_dead_letter(value))

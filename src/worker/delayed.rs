@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 
 use embassy_time::Instant;
-use fogfun_core::connector::io::Hold;
+use fogfun_core::connector::io::TimerHold;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::{DelayedEffect, Effects};
 use fogfun_core::state::base::{BaseError, BaseRead};
@@ -32,7 +32,7 @@ use smol_str::SmolStr;
 
 use super::damage::{self, unless_damaged};
 use super::epochs::Epochs;
-use super::tokens::{self, Tokens};
+use super::tokens::{self, CancellationIndex};
 use super::{GroupSet, REPLAYED};
 
 #[derive(Default, Debug)]
@@ -45,13 +45,13 @@ pub(crate) struct Timers {
     cancelled: BTreeMap<TimerKey, Epoch>,
     /// The delayed messages scheduled in the working epoch, which the next cut must store.
     fresh: Vec<TimerKey>,
-    tokens: Tokens,
+    tokens: CancellationIndex,
     count: usize,
     memory_bytes: usize,
     /// No message fires before this time, even if it is due. `Instant::MAX` means until there is room.
     held_until: Option<Instant>,
     /// Which due messages wait for a catch-up.
-    catch_up_hold: Hold,
+    catch_up_hold: TimerHold,
 }
 
 /// The key of a delayed message. It starts with the due time, so that the messages of all key groups sort in
@@ -474,16 +474,16 @@ impl Timers {
         self.held_until.is_none()
     }
 
-    pub(crate) fn set_hold(&mut self, hold: Hold) {
+    pub(crate) fn set_hold(&mut self, hold: TimerHold) {
         self.catch_up_hold = hold;
     }
 
     /// The latest due time of the messages that may fire, if any may.
     pub(crate) fn released_until_ms(&self, now: Instant) -> Option<u64> {
         match self.catch_up_hold {
-            Hold::Nothing => Some(now.as_millis()),
-            Hold::Everything => None,
-            Hold::After(last_ms) => Some(u64::try_from(last_ms).ok()?.min(now.as_millis())),
+            TimerHold::Nothing => Some(now.as_millis()),
+            TimerHold::Everything => None,
+            TimerHold::After(last_ms) => Some(u64::try_from(last_ms).ok()?.min(now.as_millis())),
         }
     }
 

@@ -29,14 +29,14 @@ use super::admin::Search;
 use super::delayed::{DelayedMessage, TimerKey, Timers, entry_bytes};
 use super::epochs::Epochs;
 use super::instances::Instances;
-use super::memory::Account;
+use super::memory::MemoryAccount;
 use super::storage::Storage;
 use super::task_error::TaskError;
 
 /// The progress of subtracting a downtime from older timers and expiry times. It exists from a start with an
 /// unknown downtime until the subtraction is done.
 #[derive(Debug)]
-pub(super) struct Downtime {
+pub(super) struct DowntimeAdjustment {
     /// The last arrival number of each key group at the start.
     arrivals: Vec<u64>,
     /// Hashes of the expiring states written since the start; `None` once there are too many.
@@ -55,16 +55,16 @@ enum Cursor {
 }
 
 /// The parts of the worker that are needed to subtract a downtime from a page of timers or states.
-pub(super) struct Pass<'a, B> {
+pub(super) struct DowntimeContext<'a, B> {
     pub(super) now: Instant,
     pub(super) storage: &'a mut Storage<B>,
     pub(super) timers: &'a mut Timers,
     pub(super) instances: &'a mut Instances,
     pub(super) epochs: &'a mut Epochs,
-    pub(super) account: &'a Account,
+    pub(super) account: &'a MemoryAccount,
 }
 
-impl Downtime {
+impl DowntimeAdjustment {
     pub(super) fn new(arrivals: &[u64]) -> Self {
         let written = Some(BTreeSet::new());
         let cursor = Cursor::Timers(TimerKey::default());
@@ -101,7 +101,7 @@ impl Downtime {
     }
 
     /// Subtracts the downtime from the next page of timers or states. Returns whether another page follows.
-    pub(super) fn step(&mut self, pass: Pass<'_, impl BaseRead>) -> Result<bool, TaskError> {
+    pub(super) fn step(&mut self, pass: DowntimeContext<'_, impl BaseRead>) -> Result<bool, TaskError> {
         self.due = Some(pass.now + STEP_PAUSE);
         self.cursor = match &self.cursor {
             Cursor::Timers(after) => {
@@ -126,10 +126,10 @@ impl Downtime {
     /// examined, or `None` if no timers remain.
     fn shorten_timers(
         &self,
-        pass: Pass<'_, impl BaseRead>,
+        pass: DowntimeContext<'_, impl BaseRead>,
         after: &TimerKey,
     ) -> Result<Option<TimerKey>, BaseError> {
-        let Pass { now, storage, timers, epochs, account, .. } = pass;
+        let DowntimeContext { now, storage, timers, epochs, account, .. } = pass;
         let mut page = Vec::new();
         let mut room = account.page_bytes();
         let mut last = None;
@@ -158,10 +158,10 @@ impl Downtime {
     /// the last state examined, or `None` if no states remain.
     fn shorten_states(
         &self,
-        pass: Pass<'_, impl BaseRead>,
+        pass: DowntimeContext<'_, impl BaseRead>,
         after: &[u8],
     ) -> Result<Option<Vec<u8>>, TaskError> {
-        let Pass { now, storage, instances, epochs, account, .. } = pass;
+        let DowntimeContext { now, storage, instances, epochs, account, .. } = pass;
         let Some(written) = &self.written else {
             return Err(TaskError::Refused(format!(
                 "functions wrote more than {WRITTEN_MAX} expiring states before the node could subtract \

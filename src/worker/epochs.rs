@@ -20,7 +20,7 @@ pub(super) struct Epochs {
     working: Epoch,
     /// This worker's part of the working epoch's frame. Deletes are added as they happen, and puts at the
     /// cut.
-    section: Section,
+    section: FrameSection,
     /// When the working epoch became awaited or, if it is not awaited, when it got its first effect. `None`
     /// if there is nothing to commit.
     first_effect: Option<Instant>,
@@ -39,7 +39,7 @@ pub(super) struct Epochs {
 
 /// This worker's part of an epoch's frame.
 #[derive(Default, Debug)]
-struct Section {
+struct FrameSection {
     frame: FrameBuilder,
     /// The key groups whose last arrival number must be stored with this section.
     counters: GroupSet,
@@ -51,7 +51,7 @@ struct InFlight {
     epoch: Epoch,
     /// This worker's part of the frame. Messages that other workers sent before their cut are still added,
     /// until every barrier has arrived.
-    section: Section,
+    section: FrameSection,
     is_complete: bool,
 }
 
@@ -147,7 +147,7 @@ impl Epochs {
 
     /// Puts the working epoch in flight. Returns its frame and its set of counters, for the parts to fill.
     pub(super) fn cut(&mut self) -> (&mut FrameBuilder, &mut GroupSet) {
-        let next = Section { frame: std::mem::take(&mut self.spare), counters: GroupSet::default() };
+        let next = FrameSection { frame: std::mem::take(&mut self.spare), counters: GroupSet::default() };
         let epoch = self.working;
         let section = std::mem::replace(&mut self.section, next);
         self.working = epoch.next();
@@ -169,7 +169,7 @@ impl Epochs {
 
     /// Completes this worker's part of the frame in flight, by adding its key groups' last arrival numbers.
     pub(super) fn complete(&mut self, arrivals: &[u64]) -> Option<WorkerOutput> {
-        let InFlight { epoch, section: Section { frame, counters }, is_complete } =
+        let InFlight { epoch, section: FrameSection { frame, counters }, is_complete } =
             self.in_flight.as_mut()?;
         for group in counters.iter() {
             frame.put(&Key::Counter { group }, |out| encode_counter(arrivals[group.index()], out));

@@ -27,7 +27,7 @@ use super::instances::Instances;
 use super::storage::Storage;
 
 #[derive(Default, Debug)]
-pub(crate) struct Expiry {
+pub(crate) struct ExpirySweeper {
     /// The key at which the sweep continues.
     from: Vec<u8>,
     /// The keys that the working epoch will delete.
@@ -44,7 +44,7 @@ pub(crate) struct Expiry {
     urgent: Option<Instant>,
 }
 
-impl Expiry {
+impl ExpirySweeper {
     pub(super) fn note_written(&mut self, count: usize) {
         self.written += count;
         self.is_any |= count > 0;

@@ -9,18 +9,18 @@ use super::FunctionIndex;
 
 /// One row of counts per sender.
 #[derive(Default, Debug)]
-pub(crate) struct Flows {
-    from_ingresses: Vec<Row>,
-    from_functions: Vec<Row>,
+pub(crate) struct FlowCounters {
+    from_ingresses: Vec<SenderCounts>,
+    from_functions: Vec<SenderCounts>,
 }
 
 #[derive(Default, Debug)]
-struct Row {
+struct SenderCounts {
     to_functions: Vec<u64>,
     to_egresses: Vec<u64>,
 }
 
-impl Flows {
+impl FlowCounters {
     pub(crate) fn came_in(&mut self, ingress: usize, to: FunctionIndex) {
         add(&mut entry(&mut self.from_ingresses, ingress).to_functions, to.0);
     }
@@ -43,7 +43,7 @@ impl Flows {
         let rows = from_ingresses.map(|(index, row)| (format!("{INGRESS_PREFIX}{}", connector(index)), row));
         let rows = rows
             .chain(from_functions.map(|(index, row)| (format!("{FUNCTION_PREFIX}{}", function(index)), row)));
-        for (from, Row { to_functions, to_egresses }) in rows {
+        for (from, SenderCounts { to_functions, to_egresses }) in rows {
             let to_functions = to_functions.iter().enumerate();
             let to_egresses = to_egresses.iter().enumerate();
             let ways =

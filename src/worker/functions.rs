@@ -15,7 +15,7 @@ use fogfun_core::value::TypeName;
 use fogfun_core::wiring::Binding;
 use foldhash::fast::FixedState;
 
-use super::flows::Flows;
+use super::flows::FlowCounters;
 use super::{FunctionIndex, WorkerConfig};
 
 #[derive(Default)]
@@ -26,7 +26,7 @@ pub(crate) struct Functions {
     indices: HashMap<TypeName, FunctionIndex, FixedState>,
     /// The buffer that invocations write to, kept to save allocations.
     effects: Effects,
-    flows: Flows,
+    flows: FlowCounters,
 }
 
 /// The stable index of a remote function type at one process of its endpoint.
@@ -34,7 +34,7 @@ pub(crate) struct Functions {
 pub(crate) struct RemoteIndex(pub(crate) usize);
 
 /// What a type is bound to.
-pub(crate) enum Bound<'a> {
+pub(crate) enum ResolvedFunction<'a> {
     Embedded(&'a mut dyn StatefulFunction),
     /// An embedded function that may run in helper processes. The worker creates the function object only
     /// when it must invoke the function itself.
@@ -73,7 +73,7 @@ impl Functions {
         function_type: &TypeName,
         WorkerConfig { application, compute, .. }: &WorkerConfig,
         remote: impl FnOnce(EndpointIndex) -> Option<RemoteIndex>,
-    ) -> Bound<'_> {
+    ) -> ResolvedFunction<'_> {
         let function = &mut self.functions[index.0];
         if matches!(function, Function::Unmade) {
             *function = match application.binding(function_type) {
@@ -88,10 +88,10 @@ impl Functions {
             };
         }
         match function {
-            Function::Made(function) => Bound::Embedded(&mut **function),
-            Function::Movable(function) => Bound::Movable(function),
-            Function::Remote(index) => Bound::Remote(*index),
-            Function::Unbound | Function::Unmade => Bound::Nowhere,
+            Function::Made(function) => ResolvedFunction::Embedded(&mut **function),
+            Function::Movable(function) => ResolvedFunction::Movable(function),
+            Function::Remote(index) => ResolvedFunction::Remote(*index),
+            Function::Unbound | Function::Unmade => ResolvedFunction::Nowhere,
         }
     }
 
@@ -103,7 +103,7 @@ impl Functions {
         &mut self.effects
     }
 
-    pub(crate) fn flows(&mut self) -> &mut Flows {
+    pub(crate) fn flows(&mut self) -> &mut FlowCounters {
         &mut self.flows
     }
 

@@ -1,8 +1,8 @@
 //! The instances in memory: those with waiting messages or recently used state, and whose turn it is.
 //!
 //! Invariants:
-//! - An instance is in the run queue, among the retries or among the memory waiters only if its [`Status`]
-//!   says so. Only this module changes a status.
+//! - An instance is in the run queue, among the retries or among the memory waiters only if its
+//!   [`SchedulingState`] says so. Only this module changes a status.
 //! - An instance with messages or states that the working epoch must store is listed as touched.
 //! - Only an idle instance that is not listed is evicted, so every index in a list stays valid.
 //!
@@ -23,16 +23,16 @@ use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, TypeName};
-use fogfun_core::watch::Trend;
+use fogfun_core::watch::QueueTrend;
 use foldhash::fast::FixedState;
-use loads::{LoadIndex, Loads};
-use pause::{Detours, Pause};
+use loads::{FunctionLoads, LoadIndex};
+use pause::{MigrationPause, Redirections};
 pub(crate) use timers::is_forget;
 
 use super::mailbox::{Mailbox, WaitingMessage};
 use super::states::States;
 use super::{FunctionIndex, GroupSet, WORKING};
-use crate::permits::Pace;
+use crate::permits::CallClass;
 
 #[derive(Debug)]
 pub(crate) struct Instance {
@@ -45,13 +45,13 @@ pub(crate) struct Instance {
     load: LoadIndex,
     pub(crate) mailbox: Mailbox,
     pub(crate) states: States,
-    status: Status,
+    status: SchedulingState,
     /// Failed attempts at the first message.
     pub(crate) failures: u32,
     /// How many leading messages are part of a request to a remote function. They stay in memory.
     pub(crate) called_envelopes: u32,
     /// How quickly the remote function answered the last call for this address.
-    pub(crate) pace: Pace,
+    pub(crate) pace: CallClass,
     pub(crate) timed_size: TimedSize,
     /// [`WORKING`] while the instance is in the list of those with changes for the next cut. Otherwise the
     /// last epoch in which it had changes.
@@ -59,7 +59,7 @@ pub(crate) struct Instance {
 }
 
 impl Instance {
-    pub(super) fn status(&self) -> Status {
+    pub(super) fn status(&self) -> SchedulingState {
         self.status
     }
 
@@ -68,8 +68,8 @@ impl Instance {
         self.mailbox.spill(folded, kept.max(self.called_envelopes as usize));
     }
 
-    fn held(&self) -> Holdings {
-        Holdings {
+    fn held(&self) -> InstanceUsage {
+        InstanceUsage {
             envelopes: self.mailbox.count(),
             envelope_bytes: self.mailbox.memory_bytes(),
             state_bytes: self.states.memory_bytes(),
@@ -83,7 +83,7 @@ impl Instance {
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(crate) struct Holdings {
+pub(crate) struct InstanceUsage {
     /// Waiting messages, in memory or in the LMDB base.
     pub(crate) envelopes: u64,
     /// Bytes of the waiting messages that are in memory.
@@ -94,7 +94,7 @@ pub(crate) struct Holdings {
     pub(crate) waiting_bytes: usize,
 }
 
-impl Holdings {
+impl InstanceUsage {
     fn plus(self, other: Self) -> Self {
         Self {
             envelopes: self.envelopes + other.envelopes,
@@ -116,7 +116,7 @@ impl Holdings {
 
 /// The scheduling state of an instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Status {
+pub(crate) enum SchedulingState {
     /// The mailbox is empty.
     Idle,
     /// The instance is in the run queue.
@@ -140,7 +140,7 @@ pub(crate) enum Status {
     Paused,
 }
 
-impl Status {
+impl SchedulingState {
     /// Whether the instance waits until its function can be invoked, which may take long.
     pub(crate) fn waits_for_function(self) -> bool {
         matches!(
@@ -170,8 +170,8 @@ pub(crate) struct Instances {
     /// The instance that [`at`](Self::at) returned last.
     lent: Option<InstanceIndex>,
     /// The total of all instances except `lent`.
-    held_by_others: Holdings,
-    loads: Loads,
+    held_by_others: InstanceUsage,
+    loads: FunctionLoads,
     /// The number of messages with which `loads` counts the instance `lent`.
     lent_messages: u64,
     run_queue: VecDeque<InstanceIndex>,
@@ -179,10 +179,10 @@ pub(crate) struct Instances {
     /// Instances whose effects did not fit in memory, with the bytes that each needs.
     memory_waiters: VecDeque<(InstanceIndex, usize)>,
     touched: Vec<InstanceIndex>,
-    pause: Option<Pause>,
+    pause: Option<MigrationPause>,
     /// The function types for which a timer that an address set for itself has entered a mailbox.
     types_with_timers: BTreeSet<TypeName>,
-    detours: Option<Detours>,
+    detours: Option<Redirections>,
     /// The source of jitter.
     random: fastrand::Rng,
 }
@@ -197,8 +197,8 @@ impl Instances {
             by_address: HashMap::default(),
             hand: 0,
             lent: None,
-            held_by_others: Holdings::default(),
-            loads: Loads::default(),
+            held_by_others: InstanceUsage::default(),
+            loads: FunctionLoads::default(),
             lent_messages: 0,
             run_queue: VecDeque::new(),
             retries: BTreeSet::default(),
@@ -227,10 +227,10 @@ impl Instances {
             load: self.loads.index_of(address.function_type()),
             mailbox: Mailbox::default(),
             states: States::default(),
-            status: Status::Idle,
+            status: SchedulingState::Idle,
             failures: 0,
             called_envelopes: 0,
-            pace: Pace::default(),
+            pace: CallClass::default(),
             timed_size: TimedSize::default(),
             touched: Epoch(0),
         };
@@ -297,7 +297,7 @@ impl Instances {
     }
 
     /// The trend of a function's waiting messages.
-    pub(crate) fn trend_of(&self, function_type: &TypeName) -> Option<&Trend> {
+    pub(crate) fn trend_of(&self, function_type: &TypeName) -> Option<&QueueTrend> {
         self.loads.of(function_type).map(|load| &load.trend)
     }
 
@@ -329,19 +329,19 @@ impl Instances {
         rest.find_map(|(position, slot)| Some((position, slot.as_ref().filter(|it| matches(it))?)))
     }
 
-    pub(crate) fn held(&self) -> Holdings {
+    pub(crate) fn held(&self) -> InstanceUsage {
         self.lent.map_or(self.held_by_others, |lent| self.held_by_others.plus(self.held_at(lent)))
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        let Holdings { envelope_bytes, state_bytes, .. } = self.held();
+        let InstanceUsage { envelope_bytes, state_bytes, .. } = self.held();
         self.count() * INSTANCE_BYTES + envelope_bytes + state_bytes
     }
 
     pub(crate) fn assert_sum(&self) {
         debug_assert_eq!(
             self.held(),
-            self.iter().fold(Holdings::default(), |sum, (_, instance)| {
+            self.iter().fold(InstanceUsage::default(), |sum, (_, instance)| {
                 instance.mailbox.assert_sum();
                 instance.states.assert_sum();
                 sum.plus(instance.held())
@@ -379,7 +379,7 @@ impl Instances {
         self.by_address.len()
     }
 
-    fn held_at(&self, index: InstanceIndex) -> Holdings {
+    fn held_at(&self, index: InstanceIndex) -> InstanceUsage {
         self.slots[index.0].as_ref().map(Instance::held).unwrap_or_default()
     }
 
@@ -404,7 +404,7 @@ impl Instances {
         self.touch(index);
         let instance = self.at(index);
         instance.mailbox.push(WaitingMessage { arrival, persisted: Epoch(0), since, envelope });
-        if instance.status == Status::Idle {
+        if instance.status == SchedulingState::Idle {
             self.requeue(index);
         }
     }
@@ -460,20 +460,20 @@ impl Instances {
 
     /// Sets the status of an instance that is in none of the queues here: it is idle, or waits for something
     /// else, such as a call.
-    pub(super) fn set_status(&mut self, index: InstanceIndex, status: Status) {
+    pub(super) fn set_status(&mut self, index: InstanceIndex, status: SchedulingState) {
         debug_assert!(!matches!(
             status,
-            Status::Queued
-                | Status::Retrying { .. }
-                | Status::WaitingForLimit { .. }
-                | Status::WaitingForMemory
+            SchedulingState::Queued
+                | SchedulingState::Retrying { .. }
+                | SchedulingState::WaitingForLimit { .. }
+                | SchedulingState::WaitingForMemory
         ));
         self.at(index).status = status;
     }
 
     #[inline]
     pub(super) fn requeue(&mut self, index: InstanceIndex) {
-        self.at(index).status = Status::Queued;
+        self.at(index).status = SchedulingState::Queued;
         self.run_queue.push_back(index);
     }
 
@@ -482,7 +482,7 @@ impl Instances {
     pub(super) fn queue_next(&mut self, index: InstanceIndex) {
         let instance = self.at(index);
         if instance.mailbox.is_empty() {
-            instance.status = Status::Idle;
+            instance.status = SchedulingState::Idle;
         } else {
             self.requeue(index);
         }
@@ -499,18 +499,18 @@ impl Instances {
     }
 
     pub(super) fn retry_at(&mut self, index: InstanceIndex, due: Instant) {
-        self.at(index).status = Status::Retrying { due };
+        self.at(index).status = SchedulingState::Retrying { due };
         self.retries.insert((due, index));
     }
 
     /// Returns whether the instance was waiting for a retry. If so, the caller must give it another status.
     pub(super) fn cancel_retry(&mut self, index: InstanceIndex) -> bool {
-        let Status::Retrying { due } = self.at(index).status else { return false };
+        let SchedulingState::Retrying { due } = self.at(index).status else { return false };
         self.retries.remove(&(due, index))
     }
 
     pub(super) fn wait_for_limit(&mut self, index: InstanceIndex, due: Instant) {
-        self.at(index).status = Status::WaitingForLimit { due };
+        self.at(index).status = SchedulingState::WaitingForLimit { due };
         self.retries.insert((due, index));
     }
 
@@ -544,7 +544,7 @@ impl Instances {
     /// that waiting instances do not hold the memory that they wait for. Returns the bytes of those states.
     pub(super) fn suspend(&mut self, index: InstanceIndex, folded: Epoch) -> usize {
         let instance = self.at(index);
-        instance.status = Status::WaitingForMemory;
+        instance.status = SchedulingState::WaitingForMemory;
         instance.states.shed(folded);
         let states = instance.states.memory_bytes();
         instance.spill(folded, 1);
@@ -584,10 +584,10 @@ impl Instances {
             let is_parked = instance.status.waits_for_function();
             instance.spill(folded, if is_parked { 0 } else { kept });
             instance.states.shed(folded);
-            let is_idle = instance.status == Status::Idle && instance.mailbox.is_empty();
+            let is_idle = instance.status == SchedulingState::Idle && instance.mailbox.is_empty();
             if is_idle && instance.touched != WORKING && instance.states.is_evictable(folded) {
                 self.remove(index);
-            } else if is_parked || instance.status == Status::WaitingForMemory {
+            } else if is_parked || instance.status == SchedulingState::WaitingForMemory {
                 instance.states.evict(folded);
             }
         }

@@ -8,7 +8,7 @@ use embassy_time::Instant;
 use fogfun_core::admin::Counter;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::function::{CallClock, Context, FunctionError, Remark, StatefulFunction};
-use fogfun_core::remote::extension::{Skip, Unread};
+use fogfun_core::remote::extension::{Skip, UndecodedAnswer};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use fogfun_core::value::message::QUEUED;
@@ -16,10 +16,10 @@ use fogfun_core::value::question::ANSWER_TYPENAME;
 
 use super::connectors::Connectors;
 use super::journal_buffer::JournalBuffer;
-use super::offload::Offload;
+use super::offload::OffloadedCalls;
 use super::outputs::Outputs;
 use super::states::StateView;
-use super::{FunctionIndex, Notes, Suspect, UNCLEAN_ENDS_MAX, WorkerConfig};
+use super::{FunctionIndex, InvocationMonitor, Suspect, UNCLEAN_ENDS_MAX, WorkerConfig};
 
 /// One message on its way into an embedded function.
 pub(super) struct Invocation<'a> {
@@ -76,7 +76,7 @@ impl<'a> Invocation<'a> {
         mut view: StateView<'_>,
         effects: &mut Effects,
         config: &WorkerConfig,
-        notes: &mut impl Notes,
+        notes: &mut impl InvocationMonitor,
         replayed_unix_us: Option<u64>,
     ) -> (Completion, Option<InvocationTiming>) {
         let Self { now, address, envelope, .. } = *self;
@@ -125,7 +125,7 @@ impl<'a> Invocation<'a> {
     ) {
         match remark {
             Remark::Unread { asked, reason } => {
-                journal.next_call().unread = vec![Unread { position: 0, asked, reason }];
+                journal.next_call().unread = vec![UndecodedAnswer { position: 0, asked, reason }];
             }
             Remark::Unanswered { asked, reason } => connectors.note_unanswered(self.now, &asked, &reason),
             Remark::Skipped(reason) => {
@@ -141,7 +141,12 @@ impl<'a> Invocation<'a> {
 
 impl InvocationTiming {
     #[inline]
-    pub(super) fn record(self, function: FunctionIndex, journal: &mut JournalBuffer, offload: &mut Offload) {
+    pub(super) fn record(
+        self,
+        function: FunctionIndex,
+        journal: &mut JournalBuffer,
+        offload: &mut OffloadedCalls,
+    ) {
         journal.next_call().took_us = self.took_us;
         journal.next_call().unix_us = self.unix_us;
         offload.observe(function, self.took_us.unwrap_or(0));

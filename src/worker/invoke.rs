@@ -8,7 +8,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
 use fogfun_core::backoff::Backoff;
-use fogfun_core::connector::{FAILURE_TYPENAME, REPLY_TYPE, Reason};
+use fogfun_core::connector::{DeadLetterReason, FAILURE_TYPENAME, REPLY_TYPE};
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, OperationEffect};
 use fogfun_core::function::{FunctionError, StatefulFunction, panicked, too_many_effects};
 use fogfun_core::state::base::BaseRead;
@@ -21,8 +21,8 @@ use super::call_context::ApplyError;
 use super::channels::{join, split};
 use super::connectors::stand_in;
 use super::delayed::{DelayedMessage, TimerKey};
-use super::functions::Bound;
-use super::instances::{Instance, InstanceIndex, Status};
+use super::functions::ResolvedFunction;
+use super::instances::{Instance, InstanceIndex, SchedulingState};
 use super::invocation::{Completion, Invocation, envelope_hash};
 use super::invocation_outcome::InvocationOutcome;
 use super::io::ConnectorIndex;
@@ -31,12 +31,12 @@ use super::operations::{Operation, OperationKey};
 use super::rejected_continuation::without_rejection;
 use super::states::Deletes;
 use super::tokens::DUE_MS_MAX;
-use super::{Notes, SendOutcome, Worker};
+use super::{InvocationMonitor, SendOutcome, Worker};
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Invokes an instance with its first message.
     pub(crate) fn invoke_first(&mut self, now: Instant, index: InstanceIndex, effects: &mut Effects) {
-        debug_assert_eq!(self.instances.at(index).status(), Status::Queued);
+        debug_assert_eq!(self.instances.at(index).status(), SchedulingState::Queued);
         self.too_large.remove(index);
 
         if self.waits_for_repair(now, index) {
@@ -89,14 +89,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             InvocationOutcome::Left => self.relay_first(now, index),
             InvocationOutcome::Unbound => {
-                self.instances.set_status(index, Status::Unbound);
+                self.instances.set_status(index, SchedulingState::Unbound);
                 self.park(index);
             }
             InvocationOutcome::TooLarge(size) => {
                 self.wait_for_limit(now, index, format!("its next message has {size}"))
             }
             InvocationOutcome::NothingWaits => {
-                self.instances.set_status(index, Status::Idle);
+                self.instances.set_status(index, SchedulingState::Idle);
                 self.abandon_call(now, index);
             }
         }
@@ -128,17 +128,19 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let add_remote =
             |endpoint| remote.add(function_type, endpoint, application, config.placement.worker_count());
         let (function, is_timed) = match functions.at(function_index, function_type, config, add_remote) {
-            Bound::Embedded(function) => (function, journal.is_recording(now)),
-            Bound::Movable(_) if offload.sends_out(config.compute, index, function_index) => {
+            ResolvedFunction::Embedded(function) => (function, journal.is_recording(now)),
+            ResolvedFunction::Movable(_) if offload.sends_out(config.compute, index, function_index) => {
                 return InvocationOutcome::Helper(function_index);
             }
-            Bound::Movable(made) => {
+            ResolvedFunction::Movable(made) => {
                 *made = made.take().or_else(|| application.make_function(function_type));
                 let Some(function) = made else { return InvocationOutcome::Unbound };
                 (&mut **function as &mut dyn StatefulFunction, true)
             }
-            Bound::Remote(first) => return InvocationOutcome::Remote(remote.at_process(first, *group)),
-            Bound::Nowhere => return InvocationOutcome::Unbound,
+            ResolvedFunction::Remote(first) => {
+                return InvocationOutcome::Remote(remote.at_process(first, *group));
+            }
+            ResolvedFunction::Nowhere => return InvocationOutcome::Unbound,
         };
 
         let invocation = Invocation::new(now, address, *hash, envelope, function_index, is_timed);
@@ -484,7 +486,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         {
             let letter = self.connectors.moving().letter_of(&address, waiting.envelope);
             self.reply_with_failure(now, &letter);
-            self.dead_letter(now, &address, letter, Reason::new(DeadLetterKind::Failed, reason), attempts);
+            self.dead_letter(
+                now,
+                &address,
+                letter,
+                DeadLetterReason::new(DeadLetterKind::Failed, reason),
+                attempts,
+            );
         }
         self.instances.queue_next(at);
     }
@@ -512,7 +520,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.abandon_call(now, at);
 
-        self.instances.set_status(at, Status::Damaged);
+        self.instances.set_status(at, SchedulingState::Damaged);
         true
     }
 
@@ -522,11 +530,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         target: &Address,
         mut letter: Envelope,
-        reason: Reason,
+        reason: DeadLetterReason,
         attempts: u32,
     ) {
         self.epochs.mark_dirty(now);
-        let Reason { kind, text: reason } = reason;
+        let DeadLetterReason { kind, text: reason } = reason;
         if self.reject_question(now, target.key_group(), target, &letter, &reason) {
             return;
         }

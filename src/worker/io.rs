@@ -5,10 +5,12 @@ use fogfun_core::admin::{
     AdminReply, AdminRequest, AlarmKind, EventText, Migration, MigrationCounts, NameCheck,
 };
 use fogfun_core::compute::message::Outcome;
+use fogfun_core::connector::flink_move::{MoveQuery, MoveReport};
 pub use fogfun_core::connector::io::ConnectorIndex;
-use fogfun_core::connector::io::{ConnectorInput, Hold, IdPage, IdQuery, Notice, Parcel, SocketRequest};
-use fogfun_core::connector::moving::{Query, Report};
-use fogfun_core::connector::shared_session::News;
+use fogfun_core::connector::io::{
+    ConnectorInput, ConnectorNotice, DriverParcel, IdPage, IdQuery, SocketRequest, TimerHold,
+};
+use fogfun_core::connector::shared_session::SessionUpdate;
 use fogfun_core::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::state::epoch::Epoch;
@@ -43,7 +45,7 @@ pub enum WorkerInput {
     Left(Box<Leaving>),
     /// A value for a connector from its driver, which is the host code that owns that kind of connector's
     /// sockets.
-    Parcel { connector: ConnectorIndex, parcel: Parcel },
+    Parcel { connector: ConnectorIndex, parcel: DriverParcel },
     /// Answers [`ShellRequest::Operate`]: what the operation returned, or why it failed.
     Operated { number: OperationNumber, result: Result<TypedValue, String> },
     /// An admin request. Answered once by [`ShellRequest::Admin`], when the answer's content is committed.
@@ -68,7 +70,7 @@ pub enum Broadcast {
     /// The board was off for this long before the start, and runtime time does not include that.
     Downtime(Duration),
     /// A notice that each worker passes on to all its connectors.
-    Notice(Notice),
+    Notice(ConnectorNotice),
     /// This process of an endpoint, or a `fogfun replica`, has begun to serve, so the addresses that wait for
     /// it may retry at once.
     Serving(EndpointIndex, ProcessIndex),
@@ -121,7 +123,7 @@ pub enum ShellRequest {
     /// [`send_after_commit`](fogfun_core::connector::WorkerApi::send_after_commit).
     Parcel {
         connector: ConnectorIndex,
-        parcel: Parcel,
+        parcel: DriverParcel,
     },
     /// End sessions that the module no longer names. Answered by [`WorkerInput::Left`] on success.
     Leave(Box<Leaving>),
@@ -169,7 +171,7 @@ pub struct JournalEntries {
 #[derive(Debug)]
 pub struct Leaving {
     /// The sessions to end, in a form that only the driver of their connector kind reads.
-    pub formers: Parcel,
+    pub formers: DriverParcel,
     pub(super) of: LeftBy,
 }
 
@@ -190,7 +192,7 @@ pub enum ChannelItem {
     /// A message between the connectors of a shared session; needs no credit.
     Post(Message),
     /// An update about a shared session, for the given connector; needs no credit.
-    News(Box<(ConnectorIndex, News)>),
+    News(Box<(ConnectorIndex, SessionUpdate)>),
     /// The sender has cut this epoch; needs no credit.
     Barrier(Epoch),
     /// Allows the receiver to send this many more bytes in the other direction; needs no credit.
@@ -210,8 +212,8 @@ pub enum ChannelItem {
 /// During a move to Flink, a query from the gateway to a worker, or the worker's answer.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MoveItem {
-    Query(Query),
-    Report(Report),
+    Query(MoveQuery),
+    Report(MoveReport),
 }
 
 /// What passes between the worker that coordinates a migration and all workers.
@@ -258,7 +260,7 @@ pub enum CatchUpItem {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Round {
     pub number: u64,
-    pub hold: Hold,
+    pub hold: TimerHold,
     /// Whether the worker waits for its ingresses and functions before it reports the catch-up round as done.
     pub waits_for_records: bool,
     /// For each worker, how many messages it had sent to this round's receiver by its last report. The

@@ -12,7 +12,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::function::effects::Effects;
 use fogfun_core::journal::{Busy, Call, Entry, Event, Gap, GapCause, Outcome, SEGMENT_MS};
 use fogfun_core::limits::Limit;
-use fogfun_core::remote::extension::{Skip, Unread};
+use fogfun_core::remote::extension::{Skip, UndecodedAnswer};
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 use foldhash::fast::FixedState;
@@ -78,7 +78,7 @@ pub(crate) struct NextCall {
     pub(crate) skips: Vec<Option<Skip>>,
     /// The answers to the function's own requests that it could not decode. It is set even if the journal
     /// records nothing.
-    pub(crate) unread: Vec<Unread>,
+    pub(crate) unread: Vec<UndecodedAnswer>,
 }
 
 impl JournalBuffer {

@@ -9,25 +9,25 @@ use embassy_time::Instant;
 use fogfun_core::admin::{QueueKind, QueueStatus};
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::TypeName;
-use fogfun_core::watch::Trend;
+use fogfun_core::watch::QueueTrend;
 
 use super::instances::Instances;
-use super::{Notes, Worker};
+use super::{InvocationMonitor, Worker};
 
 #[derive(Default)]
-pub(super) struct Lateness {
-    operations: Trend,
+pub(super) struct LatenessTracker {
+    operations: QueueTrend,
     /// Two trends show whether late timers are catching up: their number, which falls after a burst, and
     /// their delay, which falls for periodic timers.
-    timer_count: Trend,
-    timer_delay: Trend,
+    timer_count: QueueTrend,
+    timer_delay: QueueTrend,
 }
 
 /// The length of each function's queue, and since when its oldest item waits.
 #[derive(Default)]
 struct ByFunction<'a>(BTreeMap<&'a TypeName, (u64, Instant)>);
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     #[inline]
     pub(super) fn observe_lateness(&mut self, now: Instant) {
         self.instances.observe_trends(now);
@@ -44,7 +44,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         functions: impl Iterator<Item = &'a str>,
     ) -> Vec<QueueStatus> {
-        let Lateness { operations, timer_count, timer_delay } = &self.lateness;
+        let LatenessTracker { operations, timer_count, timer_delay } = &self.lateness;
         let due = self.overdue_since(now);
         let mut timers = timer_count.status(now, (QueueKind::Timers, ""), self.timers.count() as u64, due);
         timers.is_behind &= due.is_some_and(|due| timer_delay.is_behind(now, due));

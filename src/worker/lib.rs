@@ -94,15 +94,15 @@ mod too_large;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use admission::Admission;
+use admission::AdmissionControl;
 use channels::{Channels, split};
 use connectors::{Connectors, follow_rename};
 use dead_letters::DeadLetters;
 use delayed::Timers;
-use downtime::Downtime;
+use downtime::DowntimeAdjustment;
 use embassy_time::Instant;
 use epochs::Epochs;
-use expiry::Expiry;
+use expiry::ExpirySweeper;
 use fogfun_core::admin::objects::OBJECT_ANSWER_TYPENAME;
 use fogfun_core::admin::{Counter, Rename};
 use fogfun_core::compute::Mode;
@@ -124,17 +124,17 @@ use functions::Functions;
 use instances::{Instance, InstanceIndex, Instances};
 use io::{Activity, Broadcast, ShellRequest, WorkerInput, WorkerOutput};
 use journal_buffer::JournalBuffer;
-use lateness::Lateness;
+use lateness::LatenessTracker;
 use lifecycle::Lifecycle;
-use memory::Account;
+use memory::MemoryAccount;
 use migration::Migrator;
 use objects::OpenRequests;
-use offload::Offload;
+use offload::OffloadedCalls;
 use operations::{Operation, OperationKey, Operations};
 use outputs::Outputs;
-use overtaking::Overtaking;
+use overtaking::TimerOvertaking;
 use recovery::Recovery;
-use remote::Remote;
+use remote::RemoteCalls;
 use serde::{Deserialize, Serialize};
 use storage::Storage;
 use too_large::OversizedIds;
@@ -186,7 +186,7 @@ pub struct WorkerStart {
 }
 
 /// Records which message is being invoked, so that a restart can identify a message that killed the process.
-pub trait Notes {
+pub trait InvocationMonitor {
     fn begin(&mut self, address_hash: u64, message_hash: u64);
     /// Names the function of the next invocation. `number` is the same for all invocations of its type.
     fn name_function(&mut self, _number: usize, _function_type: &str) {}
@@ -222,9 +222,9 @@ pub trait Notes {
 
 /// Ignores all invocations: for tests of a worker by itself.
 #[derive(Debug)]
-pub struct NoNotes;
+pub struct NoMonitor;
 
-impl Notes for NoNotes {
+impl InvocationMonitor for NoMonitor {
     fn begin(&mut self, _address_hash: u64, _message_hash: u64) {}
     fn end(&mut self) {}
     fn consumed(&mut self, _address_hash: u64, _message_hash: u64) {}
@@ -252,10 +252,10 @@ pub struct Worker<B, N> {
     outputs: Outputs,
     epochs: Epochs,
     storage: Storage<B>,
-    account: Account,
-    admission: Admission,
-    lateness: Lateness,
-    overtaking: Overtaking,
+    account: MemoryAccount,
+    admission: AdmissionControl,
+    lateness: LatenessTracker,
+    overtaking: TimerOvertaking,
     instances: Instances,
     functions: Functions,
     channels: Channels,
@@ -264,21 +264,21 @@ pub struct Worker<B, N> {
     operations: Operations,
     open_requests: OpenRequests,
     dead_letters: DeadLetters,
-    remote: Remote,
+    remote: RemoteCalls,
     /// The addresses with a remote call in the working epoch whose reply is expected soon, so that the cut
     /// waits for it. Each is removed when its reply is applied.
     quick_calls: HashSet<InstanceIndex, FixedState>,
     too_large: OversizedIds,
-    offload: Offload,
+    offload: OffloadedCalls,
     journal: JournalBuffer,
-    expiry: Expiry,
-    downtime: Option<Box<Downtime>>,
-    passes: Passes,
+    expiry: ExpirySweeper,
+    downtime: Option<Box<DowntimeAdjustment>>,
+    passes: StoragePasses,
 }
 
 /// The rarely run passes over all of a worker's stored data.
 #[derive(Default)]
-struct Passes {
+struct StoragePasses {
     /// The replayed log records, until `start` merges them with the LMDB base. Empty afterwards.
     recovery: Recovery,
     migrator: Migrator,
@@ -310,7 +310,7 @@ impl GroupSet {
     }
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     pub fn new(config: WorkerConfig, base: B, notes: N) -> Self {
         Self {
             notes,
@@ -318,10 +318,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             outputs: Outputs::default(),
             epochs: Epochs::default(),
             storage: Storage::new(&config, base),
-            account: Account::new(config.limits.memory_bytes),
-            admission: Admission::default(),
-            lateness: Lateness::default(),
-            overtaking: Overtaking::default(),
+            account: MemoryAccount::new(config.limits.memory_bytes),
+            admission: AdmissionControl::default(),
+            lateness: LatenessTracker::default(),
+            overtaking: TimerOvertaking::default(),
             instances: Instances::new(config.seed),
             functions: Functions::default(),
             channels: Channels::new(&config),
@@ -330,14 +330,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             operations: Operations::default(),
             open_requests: OpenRequests::default(),
             dead_letters: DeadLetters::new(&config),
-            remote: Remote::new(config.limits.calls_bytes),
+            remote: RemoteCalls::new(config.limits.calls_bytes),
             quick_calls: HashSet::default(),
             too_large: OversizedIds::default(),
-            offload: Offload::default(),
+            offload: OffloadedCalls::default(),
             journal: JournalBuffer::new(config.placement.worker_count()),
-            expiry: Expiry::default(),
+            expiry: ExpirySweeper::default(),
             downtime: None,
-            passes: Passes::default(),
+            passes: StoragePasses::default(),
             config,
         }
     }

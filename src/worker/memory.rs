@@ -1,21 +1,21 @@
 //! A worker's memory account: one bound for everything that is queued or cached. As the account fills, the
 //! worker spills, then closes the intake, then suspends addresses. It never drops a message.
 //!
-//! [`Stage`] is the table of what happens when, and [`Share`] that of what one use of memory may take.
+//! [`Watermark`] is the table of what happens when, and [`Share`] that of what one use of memory may take.
 //! docs/internals/decisions/0005 gives the reasons.
 //!
-//! Invariant: [`Stage::Suspend`] and the reserves `Channels`, `Call` and `Page` together fit the memory
+//! Invariant: [`Watermark::Suspend`] and the reserves `Channels`, `Call` and `Page` together fit the memory
 //! limit.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::IntakeLimit;
 use fogfun_core::admin::intake::CLOSED_GRACE_MS;
-use fogfun_core::connector::io::Intake;
+use fogfun_core::connector::io::IntakeState;
 use fogfun_core::limits::CHANNELS_PERCENT;
 
 /// The levels of memory use at which a worker takes action, in percent of its memory limit (the *account*).
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Stage {
+pub(super) enum Watermark {
     /// Eviction stops once memory use has fallen to this percentage, unless the first address that waits for
     /// memory needs more.
     Calm = 20,
@@ -58,7 +58,7 @@ pub(super) enum Share {
     /// Reserved for messages that other workers already have credit for.
     Channels = CHANNELS_PERCENT as isize,
     /// The lower limit on mailbox memory that applies instead of `Messages` while total memory use is above
-    /// [`Stage::WithholdCredit`].
+    /// [`Watermark::WithholdCredit`].
     MessagesWithoutRoom = 13,
     /// If async operations use more memory than this, new ones are refused for an address whose earlier ones
     /// have made no progress for a minute.
@@ -83,7 +83,7 @@ pub(super) enum Share {
 }
 
 const _: () = {
-    use {Share::*, Stage::*};
+    use {Share::*, Watermark::*};
     assert!((Calm as u8) < Evict as u8 && (Evict as u8) < Fold as u8 && (Fold as u8) < OpenIntake as u8);
     assert!((OpenIntake as u8) < CloseIntake as u8 && (CloseIntake as u8) < Suspend as u8);
     assert!((Suspend as u8) < WithholdCredit as u8 && WithholdCredit as u8 + (Channels as u8) < Full as u8);
@@ -97,7 +97,7 @@ const _: () = {
 
 /// The bound of a worker's memory, and the backpressure that is in force.
 #[derive(Default, Debug)]
-pub(crate) struct Account {
+pub(crate) struct MemoryAccount {
     limit: usize,
 
     is_fold_wanted: bool,
@@ -134,7 +134,7 @@ struct NextFold {
     due: Instant,
 }
 
-impl Account {
+impl MemoryAccount {
     pub(crate) fn new(limit: usize) -> Self {
         Self { limit, ..Self::default() }
     }
@@ -144,11 +144,11 @@ impl Account {
     }
 
     /// The state of the intake, as connectors see it.
-    pub(super) fn intake(&self) -> Intake {
+    pub(super) fn intake(&self) -> IntakeState {
         match (self.is_intake_open(), self.is_epoch_full) {
-            (true, false) => Intake::Open,
-            (true, true) => Intake::Paused,
-            (false, _) => Intake::Closed,
+            (true, false) => IntakeState::Open,
+            (true, true) => IntakeState::Paused,
+            (false, _) => IntakeState::Closed,
         }
     }
 
@@ -172,7 +172,7 @@ impl Account {
     }
 
     /// The bytes at which a stage begins.
-    pub(super) fn stage(&self, stage: Stage) -> usize {
+    pub(super) fn stage(&self, stage: Watermark) -> usize {
         percent_of(self.limit, stage as usize)
     }
 
@@ -208,14 +208,14 @@ impl Account {
         // A worker that is paused by full storage frees no memory, so it may use the reserve `Share::Page`.
         let is_folded = self.is_backlog_full && overlay_bytes < self.page_bytes();
         let is_reserved = outbox_bytes == 0 && (is_folded || self.is_fold_failing);
-        (used <= self.stage(Stage::Suspend) || is_reserved) && (!self.is_log_full || self.is_fold_failing)
+        (used <= self.stage(Watermark::Suspend) || is_reserved) && (!self.is_log_full || self.is_fold_failing)
     }
 
     /// Whether a connector may write entries, which stay in memory until the next fold. If memory is full,
     /// possibly of data that waits for this write, the connector may use the reserve `Share::Page`.
     pub(super) fn may_write(&self, used: usize, overlay_bytes: usize) -> bool {
         !self.is_log_full
-            && (used <= self.stage(Stage::CloseIntake) || overlay_bytes < self.share(Share::Page))
+            && (used <= self.stage(Watermark::CloseIntake) || overlay_bytes < self.share(Share::Page))
     }
 
     /// Closes the intake if the worker is full, and otherwise opens it.
@@ -251,7 +251,7 @@ impl Account {
     /// Whether memory is short, and another fold of the log into the LMDB base is worth the disk wear.
     #[inline]
     pub(super) fn poll_fold_due(&mut self, now: Instant, used: usize) -> bool {
-        if used <= self.stage(Stage::Fold) {
+        if used <= self.stage(Watermark::Fold) {
             self.next_fold = None;
             return false;
         }

@@ -46,11 +46,11 @@ use fogfun_core::state::migration::{
 };
 use plan::Plan;
 use renames::Renames;
-pub(super) use sweep::Parts;
+pub(super) use sweep::MigrationContext;
 use sweep::{Step, Sweep};
 
 use super::WorkerConfig;
-use super::damage::{Peek, damaged, unless_damaged};
+use super::damage::{UncheckedReader, damaged, unless_damaged};
 use super::instances::Instances;
 use super::io::{ChannelItem, MigrationItem, WorkerIndex};
 
@@ -116,13 +116,13 @@ impl Migrator {
             return Ok(logged);
         }
         let mut value = Vec::new();
-        let is_found = unless_damaged(Peek(base).get(key, &mut value))? == Some(true);
+        let is_found = unless_damaged(UncheckedReader(base).get(key, &mut value))? == Some(true);
         Ok(is_found.then_some(value))
     }
 
     /// Compares the module's renames with the stored former names, blocks or redirects the affected function
     /// types, and begins a pending rename if it can. Must be called before the first message.
-    pub(super) fn declare(&mut self, parts: &mut Parts<'_, impl BaseRead>) {
+    pub(super) fn declare(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) {
         if parts.phase.has_left() {
             return;
         }
@@ -150,7 +150,7 @@ impl Migrator {
 
     pub(super) fn on_name_checked(
         &mut self,
-        parts: &mut Parts<'_, impl BaseRead>,
+        parts: &mut MigrationContext<'_, impl BaseRead>,
         index: usize,
         check: NameCheck,
     ) {
@@ -164,7 +164,7 @@ impl Migrator {
     }
 
     /// Starts the module's next rename, if this worker is the coordinator and nothing blocks the rename.
-    fn begin_declared(&mut self, parts: &mut Parts<'_, impl BaseRead>) {
+    fn begin_declared(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) {
         if self.can_begin(parts.config)
             && !self.awaits_boards
             && self.refusal.is_none()
@@ -183,7 +183,7 @@ impl Migrator {
 
     /// On the coordinating worker, tells all workers to run the migration's current stage, unless they were
     /// told already.
-    pub(super) fn resume(&mut self, parts: &mut Parts<'_, impl BaseRead>) {
+    pub(super) fn resume(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) {
         if let Some(item) = self.coordinator.as_mut().and_then(Coordinator::announce) {
             self.send_to_all(parts, &item);
         }
@@ -193,7 +193,7 @@ impl Migrator {
     /// for the operator.
     pub(super) fn begin(
         &mut self,
-        parts: &mut Parts<'_, impl BaseRead>,
+        parts: &mut MigrationContext<'_, impl BaseRead>,
         migration: Migration,
     ) -> Result<(), String> {
         let plan = Plan::of(&migration)?;
@@ -270,7 +270,7 @@ impl Migrator {
     }
 
     /// Handles the queued orders and reports from the workers, and migrates one page of entries.
-    pub(super) fn step(&mut self, parts: &mut Parts<'_, impl BaseRead>) {
+    pub(super) fn step(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) {
         // Wait for the epoch barriers of all workers. A message that precedes one is stored with the epoch
         // being committed, so the mailboxes must not change before it arrives.
         if parts.channels.awaits_barrier() {
@@ -311,7 +311,12 @@ impl Migrator {
         }
     }
 
-    fn handle_item(&mut self, parts: &mut Parts<'_, impl BaseRead>, from: WorkerIndex, item: MigrationItem) {
+    fn handle_item(
+        &mut self,
+        parts: &mut MigrationContext<'_, impl BaseRead>,
+        from: WorkerIndex,
+        item: MigrationItem,
+    ) {
         match item {
             MigrationItem::Run(migration, stage) => {
                 let Ok(plan) = Plan::of(&migration) else { unreachable!("the coordinator has checked it") };
@@ -358,7 +363,7 @@ impl Migrator {
         self.is_unattended && outcome.found.entries == 0
     }
 
-    fn end(&mut self, parts: &mut Parts<'_, impl BaseRead>, mut outcome: MigrationStatus) {
+    fn end(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>, mut outcome: MigrationStatus) {
         if let Some(coordinator) = self.coordinator.take()
             && outcome.problem.is_none()
         {
@@ -385,20 +390,25 @@ impl Migrator {
         self.send_to_all(parts, &MigrationItem::End(self.renames.stored().to_vec()));
     }
 
-    fn store_former_names(&mut self, parts: &mut Parts<'_, impl BaseRead>) {
+    fn store_former_names(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) {
         if self.renames.take_change() {
             let names = self.renames.stored();
             store(parts, &FORMER_NAMES_KEY, (!names.is_empty()).then(|| encode_former_names(names)));
         }
     }
 
-    fn send_to_all(&mut self, parts: &mut Parts<'_, impl BaseRead>, item: &MigrationItem) {
+    fn send_to_all(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>, item: &MigrationItem) {
         for worker in parts.config.placement.workers() {
             self.send(parts, worker, item.clone());
         }
     }
 
-    fn send(&mut self, parts: &mut Parts<'_, impl BaseRead>, to: WorkerIndex, item: MigrationItem) {
+    fn send(
+        &mut self,
+        parts: &mut MigrationContext<'_, impl BaseRead>,
+        to: WorkerIndex,
+        item: MigrationItem,
+    ) {
         if to == parts.config.index {
             self.receive(parts.now, to, item);
         } else {
@@ -422,7 +432,7 @@ fn describe_done(migration: &Migration) -> String {
 }
 
 /// Writes or deletes a key in the working epoch.
-fn store(parts: &mut Parts<'_, impl BaseRead>, key: &Key<'_>, value: Option<Vec<u8>>) {
+fn store(parts: &mut MigrationContext<'_, impl BaseRead>, key: &Key<'_>, value: Option<Vec<u8>>) {
     parts.storage.write(key.to_vec(), value);
     parts.epochs.mark_dirty(parts.now);
 }

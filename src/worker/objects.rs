@@ -24,7 +24,7 @@ use super::instances::{Instance, InstanceIndex};
 use super::io::ShellRequest;
 use super::outputs::Outputs;
 use super::task_error::TaskError;
-use super::{Notes, OLDER_BOARD, Worker};
+use super::{InvocationMonitor, OLDER_BOARD, Worker};
 
 /// The admin requests that wait for objects. The admin socket and the live web page limit their number.
 #[derive(Default)]
@@ -91,7 +91,7 @@ impl OpenRequests {
     }
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Sends the operator's message to each requested object that this worker owns.
     pub(super) fn ask_objects(
         &mut self,

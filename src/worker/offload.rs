@@ -20,7 +20,7 @@ use std::collections::VecDeque;
 
 use fogfun_core::admin::{AlarmKind, Counter, EventText};
 use fogfun_core::compute::Mode;
-use fogfun_core::compute::cost::Cost;
+use fogfun_core::compute::cost::InvocationCost;
 use fogfun_core::compute::message::Outcome;
 use fogfun_core::compute::request::Request;
 use fogfun_core::compute::response::Step;
@@ -33,13 +33,13 @@ use reads::{MessageReads, TypeReads};
 use super::call_context::{CallContext, NextAction};
 use super::call_table::CallTable;
 use super::flows::entry;
-use super::instances::{Instance, InstanceIndex, Instances, Status};
+use super::instances::{Instance, InstanceIndex, Instances, SchedulingState};
 use super::io::ShellRequest;
-use super::memory::{Account, Share};
+use super::memory::{MemoryAccount, Share};
 use super::{FunctionIndex, UNCLEAN_ENDS_MAX};
 
 #[derive(Default)]
-pub(crate) struct Offload {
+pub(crate) struct OffloadedCalls {
     /// What the worker has learned about each function type, by [`FunctionIndex`].
     types: Vec<TypeProfile>,
     calls: CallTable<Batch>,
@@ -49,7 +49,7 @@ pub(crate) struct Offload {
 
 #[derive(Default)]
 struct TypeProfile {
-    cost: Cost,
+    cost: InvocationCost,
     reads: TypeReads,
     /// The room to reserve for a helper process's response: twice the size of the largest recent one.
     response_bytes: usize,
@@ -79,7 +79,7 @@ struct Batch {
     outcome: Option<Outcome>,
 }
 
-impl Offload {
+impl OffloadedCalls {
     /// Decides whether a helper invokes an address's first message.
     pub(super) fn sends_out(&mut self, mode: Mode, index: InstanceIndex, function: FunctionIndex) -> bool {
         match self.calls.get(index) {
@@ -97,7 +97,7 @@ impl Offload {
         mode == Mode::All || mode == Mode::Auto && self.cost(function).is_high()
     }
 
-    pub(super) fn cost(&self, function: FunctionIndex) -> Cost {
+    pub(super) fn cost(&self, function: FunctionIndex) -> InvocationCost {
         self.types.get(function.0).map(|learned| learned.cost).unwrap_or_default()
     }
 
@@ -150,7 +150,8 @@ impl Offload {
     /// information that the next call with the first message needs.
     pub(super) fn end_turn(&mut self, index: InstanceIndex, instance: &Instance) {
         let knows = |it: &Batch| it.ends > 0 || it.response_bytes > 0 || !it.reads.is_empty() || it.stays;
-        let is_needed = instance.status() == Status::Calling || self.calls.get(index).is_some_and(knows);
+        let is_needed =
+            instance.status() == SchedulingState::Calling || self.calls.get(index).is_some_and(knows);
         if instance.mailbox.is_empty() || !is_needed {
             self.calls.close(index);
         }
@@ -166,7 +167,7 @@ impl Offload {
         let may_call = self.may_call(context.account);
         if !may_call {
             self.held.push_back(context.index);
-            context.instances.set_status(context.index, Status::Held);
+            context.instances.set_status(context.index, SchedulingState::Held);
         }
         may_call
     }
@@ -178,7 +179,7 @@ impl Offload {
         bytes: usize,
     ) {
         let number = self.calls.begin(context.index, bytes);
-        context.instances.set_status(context.index, Status::Calling);
+        context.instances.set_status(context.index, SchedulingState::Calling);
         context.outputs.request(ShellRequest::Compute { number, request });
         self.release(usize::from(self.may_call(context.account)), context.instances);
     }
@@ -328,7 +329,7 @@ impl Offload {
         NextAction::GiveUp(reason)
     }
 
-    fn may_call(&self, account: &Account) -> bool {
+    fn may_call(&self, account: &MemoryAccount) -> bool {
         let calls = self.calls.in_flight();
         let bytes = self.calls.memory_bytes();
         calls == 0 || calls < CALLS_MAX.get() && bytes < account.share(Share::Call)

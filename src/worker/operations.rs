@@ -39,7 +39,7 @@ pub(crate) struct Operations {
     /// Operations in the frame of an uncommitted epoch.
     put: VecDeque<(Epoch, OperationKey)>,
     /// The committed operations of each address that has any that are ready or running.
-    lines: BTreeMap<Address, Line>,
+    lines: BTreeMap<Address, OperationQueue>,
     /// The addresses with ready operations, which take turns.
     turns: VecDeque<Address>,
     running: BTreeMap<OperationNumber, OperationKey>,
@@ -49,7 +49,7 @@ pub(crate) struct Operations {
 
 /// The committed operations of one address.
 #[derive(Debug)]
-struct Line {
+struct OperationQueue {
     /// The operations that wait for a free slot, each with the time of its commit.
     ready: VecDeque<(Instant, OperationKey)>,
     running: usize,
@@ -127,7 +127,7 @@ impl Operations {
         let mut refused = Vec::new();
         while let Some((_, key)) = self.put.pop_front_if(|(put, _)| *put <= epoch) {
             let address = &self.pending[&key].address;
-            let new_line = || Line { ready: VecDeque::new(), running: 0, moved: now };
+            let new_line = || OperationQueue { ready: VecDeque::new(), running: 0, moved: now };
             let line = self.lines.entry(address.clone()).or_insert_with(new_line);
             if self.memory_bytes > bytes_max && line.is_blocked(now) {
                 refused.push(self.remove(key));
@@ -188,7 +188,7 @@ impl Operations {
     }
 }
 
-impl Line {
+impl OperationQueue {
     fn is_blocked(&self, now: Instant) -> bool {
         !self.ready.is_empty() && now >= self.moved + BLOCKED_AFTER
     }

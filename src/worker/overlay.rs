@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 
-use fogfun_core::state::base::Visit;
+use fogfun_core::state::base::EntryVisitor;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -67,7 +67,7 @@ impl Overlay {
         base: &B,
         prefix: &[u8],
         after: &[u8],
-        visit: &mut Visit<'_>,
+        visit: &mut EntryVisitor<'_>,
     ) -> Result<(), BaseError> {
         let from = if after < prefix { prefix } else { after };
         let newer = self
@@ -137,7 +137,7 @@ pub(super) fn seek_with_newer<'a, B: BaseRead>(
     base: &B,
     from: &[u8],
     newer: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
-    visit: &mut Visit<'_>,
+    visit: &mut EntryVisitor<'_>,
 ) -> Result<(), BaseError> {
     let mut newer = newer.peekable();
     let mut flow = ControlFlow::Continue(());

@@ -23,13 +23,13 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::value::{Address, TypeName};
 
 use super::delayed::{DelayedMessage, TimerKey, Timers, entry_bytes};
-use super::memory::{Account, Share};
+use super::memory::{MemoryAccount, Share};
 use super::storage::Storage;
-use super::{Notes, Worker};
+use super::{InvocationMonitor, Worker};
 
 #[derive(Default)]
-pub(super) struct Overtaking {
-    lanes: BTreeMap<LaneName, Lane>,
+pub(super) struct TimerOvertaking {
+    lanes: BTreeMap<LaneName, TimerLane>,
     paused_until: Option<Instant>,
     next_search: Option<Instant>,
 }
@@ -41,7 +41,7 @@ enum LaneName {
 }
 
 #[derive(Clone)]
-struct Lane {
+struct TimerLane {
     /// The first timer that the lane has not passed. `None` if it has passed all.
     next: Option<TimerKey>,
     /// The target that had no room for the next timer.
@@ -50,12 +50,12 @@ struct Lane {
 
 /// Some due timers of a lane, and the timer at which the search for them has stopped.
 #[derive(Default)]
-struct Page {
+struct TimerPage {
     timers: Vec<(TimerKey, DelayedMessage)>,
     next: Option<TimerKey>,
 }
 
-impl Overtaking {
+impl TimerOvertaking {
     /// Moves the lanes back to a new timer, if they have passed its place.
     pub(super) fn on_timer(&mut self, timer: &TimerKey) {
         for lane in self.lanes.values_mut() {
@@ -97,9 +97,9 @@ impl Overtaking {
         until_ms: u64,
         timers: &Timers,
         storage: &Storage<impl BaseRead>,
-        account: &Account,
-    ) -> Result<Page, BaseError> {
-        let mut page = Page::default();
+        account: &MemoryAccount,
+    ) -> Result<TimerPage, BaseError> {
+        let mut page = TimerPage::default();
         let mut visits = 0;
         let mut bytes = 0;
         timers.visit_from(storage.base(), from, &mut |timer, delayed| {
@@ -118,7 +118,7 @@ impl Overtaking {
     }
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Fires timers that are due by `until_ms` although earlier ones wait, and schedules the next search.
     pub(super) fn overtake_timers(&mut self, now: Instant, until_ms: u64) {
         // During a rename, two function types feed the same mailboxes.
@@ -126,7 +126,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return;
         }
 
-        let at_start = || Lane { next: Some(TimerKey::default()), waits_for: None };
+        let at_start = || TimerLane { next: Some(TimerKey::default()), waits_for: None };
         self.overtaking.lanes.entry(LaneName::Common).or_insert_with(at_start);
         if self.overtaking.paused_until.is_some_and(|until| now < until) {
             self.overtaking.next_search = self.overtaking.paused_until;
@@ -167,7 +167,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.fire(now, timer, DelayedMessage { persisted: Epoch(0), ..delayed });
     }
 
-    fn fire_page(&mut self, now: Instant, name: LaneName, page: Page) {
+    fn fire_page(&mut self, now: Instant, name: LaneName, page: TimerPage) {
         let mut stopped = BTreeMap::new();
         for (timer, delayed) in page.timers {
             let own = LaneName::Of(delayed.target.function_type().clone());
@@ -177,10 +177,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if self.may_overtake(&delayed.target) {
                 self.fire_out_of_turn(now, &timer, delayed);
             } else {
-                stopped.insert(own, Lane { next: Some(timer), waits_for: Some(delayed.target) });
+                stopped.insert(own, TimerLane { next: Some(timer), waits_for: Some(delayed.target) });
             }
         }
-        self.overtaking.lanes.insert(name, Lane { next: page.next, waits_for: None });
+        self.overtaking.lanes.insert(name, TimerLane { next: page.next, waits_for: None });
         self.overtaking.lanes.extend(stopped);
     }
 

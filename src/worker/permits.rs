@@ -17,18 +17,18 @@ use super::quarantine::Quarantine;
 
 /// The permits of one function. `T` identifies an address, which holds at most one permit.
 #[derive(Clone, Debug)]
-pub(crate) struct Permits<T> {
+pub(crate) struct CallPermits<T> {
     most: usize,
     taken: usize,
     /// The permits held by addresses that are not known to be quick.
     taken_unproven: usize,
     has_suspect: bool,
     pub(crate) quarantine: Quarantine,
-    waiting: VecDeque<(T, Pace)>,
+    waiting: VecDeque<(T, CallClass)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(crate) enum Pace {
+pub(crate) enum CallClass {
     /// The address's last call was slow, or it has made none.
     #[default]
     Unproven,
@@ -46,13 +46,13 @@ pub(crate) enum Pace {
     Offender,
 }
 
-impl Pace {
+impl CallClass {
     fn may_hang(self) -> bool {
         matches!(self, Self::Suspect | Self::PrimeSuspect | Self::Offender)
     }
 }
 
-impl<T: Copy> Permits<T> {
+impl<T: Copy> CallPermits<T> {
     /// Creates the permits of one function, which may use three quarters of the `of_url` concurrent calls
     /// that its URL allows.
     pub(crate) fn new(of_url: usize) -> Self {
@@ -66,10 +66,10 @@ impl<T: Copy> Permits<T> {
         }
     }
 
-    /// Takes a permit for a call, and returns the `Pace` to pass to `leave`. If none is free, queues `who`
-    /// until [`released`](Self::released) returns it.
+    /// Takes a permit for a call, and returns the `CallClass` to pass to `leave`. If none is free, queues
+    /// `who` until [`released`](Self::released) returns it.
     #[must_use]
-    pub(crate) fn ask(&mut self, now: Instant, who: T, pace: Pace) -> Option<Pace> {
+    pub(crate) fn ask(&mut self, now: Instant, who: T, pace: CallClass) -> Option<CallClass> {
         if !self.has_room(now, pace) {
             self.waiting.push_back((who, pace));
             return None;
@@ -77,18 +77,18 @@ impl<T: Copy> Permits<T> {
         Some(self.take(pace))
     }
 
-    /// Gives back a permit, with the `Pace` under which it was taken. Drain [`released`](Self::released)
+    /// Gives back a permit, with the `CallClass` under which it was taken. Drain [`released`](Self::released)
     /// afterwards.
-    pub(crate) fn leave(&mut self, pace: Pace) {
+    pub(crate) fn leave(&mut self, pace: CallClass) {
         assert!(self.taken > 0, "more permits returned than taken");
         self.taken -= 1;
-        self.taken_unproven -= usize::from(pace == Pace::Unproven);
+        self.taken_unproven -= usize::from(pace == CallClass::Unproven);
         self.has_suspect &= !pace.may_hang();
     }
 
     /// Gives a permit to the first waiting address that may have one.
     #[must_use]
-    pub(crate) fn released(&mut self, now: Instant) -> Option<(T, Pace)> {
+    pub(crate) fn released(&mut self, now: Instant) -> Option<(T, CallClass)> {
         if self.taken == self.most {
             return None;
         }
@@ -108,27 +108,29 @@ impl<T: Copy> Permits<T> {
         self.waiting.len()
     }
 
-    fn has_room(&self, now: Instant, pace: Pace) -> bool {
+    fn has_room(&self, now: Instant, pace: CallClass) -> bool {
         self.taken < self.most
             && match self.in_effect(pace) {
-                Pace::Quick | Pace::Probe => true,
-                Pace::Unproven => self.taken_unproven < most_of(self.most),
-                Pace::Suspect => !self.has_suspect,
-                Pace::PrimeSuspect => !self.has_suspect && self.quarantine.of_prime_suspects().is_over(now),
-                Pace::Offender => !self.has_suspect && self.quarantine.of_offenders().is_over(now),
+                CallClass::Quick | CallClass::Probe => true,
+                CallClass::Unproven => self.taken_unproven < most_of(self.most),
+                CallClass::Suspect => !self.has_suspect,
+                CallClass::PrimeSuspect => {
+                    !self.has_suspect && self.quarantine.of_prime_suspects().is_over(now)
+                }
+                CallClass::Offender => !self.has_suspect && self.quarantine.of_offenders().is_over(now),
             }
     }
 
-    fn take(&mut self, pace: Pace) -> Pace {
+    fn take(&mut self, pace: CallClass) -> CallClass {
         let pace = self.in_effect(pace);
         self.taken += 1;
-        self.taken_unproven += usize::from(pace == Pace::Unproven);
+        self.taken_unproven += usize::from(pace == CallClass::Unproven);
         self.has_suspect |= pace.may_hang();
         pace
     }
 
-    fn in_effect(&self, pace: Pace) -> Pace {
-        if self.quarantine.covers_all() && pace != Pace::Probe { Pace::Offender } else { pace }
+    fn in_effect(&self, pace: CallClass) -> CallClass {
+        if self.quarantine.covers_all() && pace != CallClass::Probe { CallClass::Offender } else { pace }
     }
 }
 
@@ -145,22 +147,25 @@ mod tests {
 
     #[test]
     fn one_function_leaves_a_quarter_and_its_slow_addresses_a_quarter_of_the_rest() {
-        let mut permits = Permits::new(32);
-        let slow = (0..40).filter(|&who| permits.ask(NOW, who, Pace::Unproven).is_some()).count();
-        let quick = (40..80).filter(|&who| permits.ask(NOW, who, Pace::Quick).is_some()).count();
+        let mut permits = CallPermits::new(32);
+        let slow = (0..40).filter(|&who| permits.ask(NOW, who, CallClass::Unproven).is_some()).count();
+        let quick = (40..80).filter(|&who| permits.ask(NOW, who, CallClass::Quick).is_some()).count();
         assert_eq!((slow, quick, permits.waiting()), (18, 6, 22 + 34));
         // A returned permit goes to the first waiting address of the same pace.
-        permits.leave(Pace::Quick);
-        assert_eq!((permits.released(NOW), permits.released(NOW)), (Some((46, Pace::Quick)), None));
-        permits.leave(Pace::Unproven);
-        assert_eq!((permits.released(NOW), permits.released(NOW)), (Some((18, Pace::Unproven)), None));
+        permits.leave(CallClass::Quick);
+        assert_eq!((permits.released(NOW), permits.released(NOW)), (Some((46, CallClass::Quick)), None));
+        permits.leave(CallClass::Unproven);
+        assert_eq!((permits.released(NOW), permits.released(NOW)), (Some((18, CallClass::Unproven)), None));
     }
 
     #[test]
     fn a_small_pool_reserves_no_permits() {
         for few in 1..4 {
-            let mut permits = Permits::new(few);
-            assert_eq!((0..10).filter(|&who| permits.ask(NOW, who, Pace::Unproven).is_some()).count(), few);
+            let mut permits = CallPermits::new(few);
+            assert_eq!(
+                (0..10).filter(|&who| permits.ask(NOW, who, CallClass::Unproven).is_some()).count(),
+                few
+            );
         }
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use embassy_time::Instant;
 use fogfun_core::admin::objects::ANNOUNCE_TYPENAME;
-use fogfun_core::connector::{Decoded, REPLY_TYPE};
+use fogfun_core::connector::{DecodedRecord, REPLY_TYPE};
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, StateAccess};
 use fogfun_core::journal::{
     Baseline, Call, EARLIER_VALUES_MAX, Effect, Event, Outcome, Output, Refusal, SentMessage,
@@ -16,7 +16,7 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use fogfun_core::value::message::{EgressRecord, Message};
 
-use super::Notes;
+use super::InvocationMonitor;
 use super::admin::Search;
 use super::call_context::CallContext;
 use super::instances::Instance;
@@ -240,7 +240,7 @@ impl JournalBuffer {
         record: &Envelope,
         refusal: Refusal,
         reason: &str,
-        notes: &impl Notes,
+        notes: &impl InvocationMonitor,
     ) {
         let unix_ms = notes.wall_ms_of_call(now);
         for address in addressees {
@@ -257,8 +257,8 @@ impl JournalBuffer {
     pub(super) fn note_repeat(
         &mut self,
         now: Instant,
-        Decoded { targets, id, value, headers, .. }: Decoded<'_>,
-        notes: &impl Notes,
+        DecodedRecord { targets, id, value, headers, .. }: DecodedRecord<'_>,
+        notes: &impl InvocationMonitor,
     ) {
         let Some(id) = id else { return };
         let addressees = targets.iter().filter_map(|target| Address::new(target.clone(), &id).ok()).collect();

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_core::connector::moving::FENCE_KEY;
+use fogfun_core::connector::flink_move::FENCE_KEY;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, Kind, address_of, group_of, kind_prefix};
 use fogfun_core::state::migration::{FORMER_NAMES_KEY, MIGRATION_KEY};
@@ -24,7 +24,7 @@ use fogfun_core::value::message::Message;
 use super::SESSION_TYPE;
 use super::channels::join;
 use super::connectors::{StoredConnectors, TopicHash};
-use super::damage::{Peek, damaged, scan, unless_damaged};
+use super::damage::{UncheckedReader, damaged, scan, unless_damaged};
 use super::dead_letters::DeadLetters;
 use super::delayed::Timers;
 use super::instances::Instances;
@@ -91,7 +91,7 @@ impl Recovery {
             let mut read = || {
                 self.read_counter(storage, group)?;
                 self.scan_envelopes(storage.base(), instances, group, &mut in_base)?;
-                timers.adopt(&Peek(storage.base()), group)?;
+                timers.adopt(&UncheckedReader(storage.base()), group)?;
                 for kind in [Kind::Unsent, Kind::AsyncOperation] {
                     scan(storage.base(), &kind_prefix(group, kind), |key, value| {
                         self.pending.entry(key.to_vec()).or_insert_with(|| Some(value.to_vec()));
@@ -294,7 +294,7 @@ impl Recovery {
         let mut value = Vec::new();
         if let Some(&last) = self.counters.get(&group) {
             storage.restore_arrival(group, last);
-        } else if Peek(storage.base()).get(&key, &mut value)? {
+        } else if UncheckedReader(storage.base()).get(&key, &mut value)? {
             storage.restore_arrival(group, decode_counter(&value).ok_or_else(|| damaged(&key))?);
         }
         Ok(())

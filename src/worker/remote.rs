@@ -39,19 +39,19 @@ use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::Extension;
 use fogfun_core::remote::health::Health;
 use fogfun_core::remote::program::ProcessIndex;
-use fogfun_core::remote::request::Recipient;
+use fogfun_core::remote::request::RecipientKind;
 use fogfun_core::remote::size::BatchSize;
-use fogfun_core::remote::specs::Specs;
+use fogfun_core::remote::specs::StateSpecs;
 use fogfun_core::remote::url::Url;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::wiring::Wiring;
 
-use self::batch::{Batch, Phase, Probe, ReceivedReply, Validity};
+use self::batch::{Batch, Phase, ProbePurpose, ReceivedReply, RequestValidity};
 use self::breaker::{CallEnd, CircuitBreaker};
 use self::budget::CallBudget;
-use self::history::Suspicion;
+use self::history::CrashSuspicion;
 use self::methods::Methods;
 pub(super) use self::replies::HandledMessages;
 use self::requests::NoRequest;
@@ -59,10 +59,10 @@ use self::sizes::{ReplyBounds, ReplyGrowth};
 use super::call_context::{CallContext, NextAction};
 use super::call_table::CallTable;
 use super::functions::RemoteIndex;
-use super::instances::{InstanceIndex, Instances, Status};
+use super::instances::{InstanceIndex, Instances, SchedulingState};
 use super::io::ShellRequest;
 use super::memory::Share;
-use crate::permits::{Pace, Permits};
+use crate::permits::{CallClass, CallPermits};
 
 mod batch;
 mod breaker;
@@ -78,7 +78,7 @@ mod sizes;
 mod status;
 mod waiting;
 
-pub(crate) struct Remote {
+pub(crate) struct RemoteCalls {
     types: Vec<RemoteType>,
     /// The types for whose states or permits addresses may be waiting. A turn looks only at these.
     awaited: BTreeSet<usize>,
@@ -97,12 +97,12 @@ struct RemoteType {
     process: ProcessIndex,
     extension: Extension,
     breaker: usize,
-    specs: Specs,
+    specs: StateSpecs,
     learning: StateDiscovery,
     /// Addresses that are held until the function has declared its states.
     held: VecDeque<InstanceIndex>,
     /// Limits the concurrent calls of this type.
-    permits: Permits<InstanceIndex>,
+    permits: CallPermits<InstanceIndex>,
     size: BatchSize,
     reply_growth: ReplyGrowth,
     /// The time per message in each of the last two calls. Two are kept, because a single slow call may only
@@ -137,7 +137,7 @@ struct UrlBreaker {
     last_error: Option<FailedCall>,
 }
 
-impl Remote {
+impl RemoteCalls {
     /// The calls to all URLs share `calls_bytes`.
     pub(crate) fn new(calls_bytes: usize) -> Self {
         Self {
@@ -165,14 +165,14 @@ impl Remote {
             let url = config.url.url_at(process, function_type)?;
             let breaker = self.breaker_of(url, &config, workers);
             self.types.push(RemoteType {
-                permits: Permits::new(self.breakers[breaker].permits),
+                permits: CallPermits::new(self.breakers[breaker].permits),
                 size: BatchSize::new(config.batch.invocations_max),
-                extension: Recipient::of(&config).extension(application.named_zone().as_ref()),
+                extension: RecipientKind::of(&config).extension(application.named_zone().as_ref()),
                 config: Arc::clone(&config),
                 endpoint,
                 process,
                 breaker,
-                specs: Specs::default(),
+                specs: StateSpecs::default(),
                 learning: StateDiscovery::Unknown,
                 held: VecDeque::new(),
                 reply_growth: ReplyGrowth::default(),
@@ -315,7 +315,7 @@ impl Remote {
         if batch.permit.is_none() && !function.learning.admit(context.now, context.index) {
             function.held.push_back(context.index);
             self.awaited.insert(batch.function.0);
-            context.instances.set_status(context.index, Status::Held);
+            context.instances.set_status(context.index, SchedulingState::Held);
             return NextAction::Nothing;
         }
 
@@ -330,7 +330,7 @@ impl Remote {
         }
 
         if !self.try_admit(context) {
-            context.instances.set_status(context.index, Status::Held);
+            context.instances.set_status(context.index, SchedulingState::Held);
             return NextAction::Nothing;
         }
 
@@ -346,7 +346,7 @@ impl Remote {
         // real requests, because an endpoint without an SDK may not answer probes.
         let failures = self.breakers[function.breaker].breaker.is_down().map_or(0, |(failures, _)| failures);
         if failures % 2 == 1 {
-            batch.probe.get_or_insert(Probe::Availability);
+            batch.probe.get_or_insert(ProbePurpose::Availability);
         }
 
         match self.request(context) {
@@ -373,11 +373,11 @@ impl Remote {
         if batch.permit.is_none() {
             let pace = match instance.pace {
                 _ if !function.is_program() => instance.pace,
-                _ if batch.probe.is_some() => Pace::Probe,
-                Pace::Quick | Pace::Unproven => match batch.history.suspicion {
-                    Suspicion::None => instance.pace,
-                    Suspicion::Suspect => Pace::Suspect,
-                    Suspicion::PrimeSuspect => Pace::PrimeSuspect,
+                _ if batch.probe.is_some() => CallClass::Probe,
+                CallClass::Quick | CallClass::Unproven => match batch.history.suspicion {
+                    CrashSuspicion::None => instance.pace,
+                    CrashSuspicion::Suspect => CallClass::Suspect,
+                    CrashSuspicion::PrimeSuspect => CallClass::PrimeSuspect,
                 },
                 pace => pace,
             };
@@ -387,7 +387,7 @@ impl Remote {
             }
         }
 
-        if batch.permit == Some(Pace::Offender) {
+        if batch.permit == Some(CallClass::Offender) {
             batch.history.suspect();
             batch.envelopes = batch.envelopes.min(1);
         }
@@ -405,8 +405,8 @@ impl Remote {
     fn transmit(&mut self, context: &mut CallContext<'_, impl BaseRead>, body: Bytes) -> NextAction {
         let batch = self.calls.batch(context.index);
         let function = &self.types[batch.function.0];
-        batch.phase = Phase::InFlight(Validity::Current);
-        context.instances.set_status(context.index, Status::Calling);
+        batch.phase = Phase::InFlight(RequestValidity::Current);
+        context.instances.set_status(context.index, SchedulingState::Calling);
         context.instance().called_envelopes = batch.envelopes;
         let endpoint = function.endpoint;
         let url = Arc::clone(&self.breakers[function.breaker].url);

@@ -16,11 +16,11 @@ use super::epochs::Epochs;
 use super::instances::{InstanceIndex, is_forget};
 use super::storage::Storage;
 use super::task_error::TaskError;
-use super::{Notes, Worker};
+use super::{InvocationMonitor, Worker};
 
 pub(super) type FoundTimers = Vec<(TimerKey, DelayedMessage)>;
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// If a call removes its own object, adds the necessary deletes to its effects, and returns the timers to
     /// cancel. Effects after the removal come from later messages, which create a new object.
     #[inline]

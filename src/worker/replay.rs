@@ -40,11 +40,11 @@ use fogfun_core::value::Address;
 use self::questions::Questions;
 use self::recorded_state::{RecordedState, States, Timer};
 use self::report::is_same_state;
-pub use self::report::{DifferentResult, DifferentState, Listed, Report, Side};
-use self::routes::{Routes, Turn};
+pub use self::report::{DifferentResult, DifferentState, Report, Side, TruncatedList};
+use self::routes::{ReplayedMessage, Routes};
 use self::sandbox::Sandbox;
 use super::delayed::{DelayedMessage, TimerKey};
-use super::{Notes, Worker};
+use super::{InvocationMonitor, Worker};
 
 /// Journal entries of different workers are out of order, so the replay sorts them within a window of this
 /// length (chosen: an epoch on a disk that stalls).
@@ -105,7 +105,7 @@ pub struct Replay<'a, B, N> {
     report: Report,
 }
 
-impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
+impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
     pub fn new(
         start_unix_ms: u64,
         new_worker: &'a dyn Fn() -> Box<Worker<B, N>>,
@@ -313,7 +313,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
             if !call.is_timer
                 && let Some(turn) = self.routes.take_turn(sender, &call.address, &message.value)
             {
-                if let Turn::Taken(new) = turn {
+                if let ReplayedMessage::Taken(new) = turn {
                     self.sandbox.deliver(&call.address, new);
                 }
                 return;

@@ -10,7 +10,7 @@
 //! - A group with [damage](super::damage) stays stopped.
 
 use fogfun_core::limits::{KEY_GROUPS, SizeLimits};
-use fogfun_core::state::base::Visit;
+use fogfun_core::state::base::EntryVisitor;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -104,7 +104,12 @@ impl<B: BaseRead> Storage<B> {
     }
 
     /// Visits, in order, the newest values of the keys that have `prefix` and are greater than `after`.
-    pub(super) fn scan(&self, prefix: &[u8], after: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+    pub(super) fn scan(
+        &self,
+        prefix: &[u8],
+        after: &[u8],
+        visit: &mut EntryVisitor<'_>,
+    ) -> Result<(), BaseError> {
         self.overlay.scan(self.base(), prefix, after, visit)
     }
 
@@ -205,7 +210,7 @@ impl<B: BaseRead> Storage<B> {
     }
 
     /// Visits the keys with `prefix` that can still be read in a damaged group. Some may be missing or old.
-    pub(super) fn read_surviving(&self, prefix: &[u8], visit: &mut Visit<'_>) {
+    pub(super) fn read_surviving(&self, prefix: &[u8], visit: &mut EntryVisitor<'_>) {
         let _never_fails = self.overlay.scan(&SurvivingEntries(self.base()), prefix, &[], visit);
     }
 }

@@ -11,18 +11,18 @@ use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::value::key_group::KeyGroup;
 
 #[derive(Debug)]
-pub(super) struct Tokens {
+pub(super) struct CancellationIndex {
     groups: Vec<Vec<u64>>,
     capacity: usize,
 }
 
-impl Default for Tokens {
+impl Default for CancellationIndex {
     fn default() -> Self {
         Self { groups: vec![Vec::new(); usize::from(KEY_GROUPS)], capacity: 0 }
     }
 }
 
-impl Tokens {
+impl CancellationIndex {
     pub(super) fn insert(&mut self, id: &str, token: &str, due_ms: u64) {
         let entry = entry(id, token, due_ms);
         self.change(KeyGroup::of(id), |entries| {
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn equal_entries_are_counted_and_memory_is_given_back() {
-        let mut tokens = Tokens::default();
+        let mut tokens = CancellationIndex::default();
         for due_ms in 0..1_000 {
             tokens.insert("a", "t", due_ms / 2);
         }

@@ -15,7 +15,7 @@ use fogfun_core::limits::SizeLimits;
 use fogfun_core::state::base::BaseRead;
 
 use super::instances::{InstanceIndex, Instances};
-use super::{Notes, Worker};
+use super::{InvocationMonitor, Worker};
 
 /// The addresses that wait for a higher size limit, each with the reason. Each is removed at its next turn.
 #[derive(Default)]
@@ -60,7 +60,7 @@ impl OversizedIds {
     }
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Makes an address wait if this turn has found a value that is too large, and returns whether it does.
     /// The address must have no call in flight.
     #[inline]

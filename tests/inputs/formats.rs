@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use fogfun::host::node::snapshot::Incoming;
+use fogfun::host::node::snapshot::IncomingSnapshot;
 use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::{FrameBuilder, take_record};
 use fogfun::state::key::{Direction, Key};
@@ -125,7 +125,7 @@ fn a_snapshot_of_version_1_is_read_as_ever() {
     let bytes =
         std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v1.snapshot")).unwrap();
     let mut input = &bytes[..];
-    let incoming = Incoming::open(&mut input).unwrap();
+    let incoming = IncomingSnapshot::open(&mut input).unwrap();
     assert_eq!((incoming.head.identity, incoming.mark.entry), (0x08d5_97ac_0905_cd10, 2));
     let mut ids = Vec::new();
     let mut take = |_: &[u8], part: &Part| {

@@ -4,7 +4,7 @@ use fogfun_core::admin::wording::duration;
 use fogfun_core::admin::{ClientStatus, ListenerStatus, LostResult};
 
 use super::{AlarmKind, Problem, Status};
-use crate::session_problems::{Cause, SessionProblem, first_of, in_backticks};
+use crate::session_problems::{ProblemKind, SessionProblem, first_of, in_backticks};
 use crate::sites;
 
 pub(super) fn of_sites(status: &Status) -> Vec<Problem> {
@@ -14,7 +14,7 @@ pub(super) fn of_sites(status: &Status) -> Vec<Problem> {
         if let Some(text) = site.skipping
             && !site.is_filtered
         {
-            site.problems.push(SessionProblem { cause: Cause::Skipping, text });
+            site.problems.push(SessionProblem { cause: ProblemKind::Skipping, text });
         }
         problems.push((site.name, site.problems));
     }
@@ -73,7 +73,7 @@ fn by_cause(beginning: &str, subjects: Vec<(&str, Vec<SessionProblem>)>) -> Vec<
             causes.insert(at, cause);
         }
     }
-    let problem = |cause: Cause| {
+    let problem = |cause: ProblemKind| {
         let describe = |(name, problems): &(&str, Vec<SessionProblem>)| {
             let problem = problems.iter().find(|problem| problem.cause == cause)?;
             Some(format!("{} {}", in_backticks(name), problem.text))

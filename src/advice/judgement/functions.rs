@@ -7,14 +7,18 @@ use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{EndpointStatus, IdsTooLarge};
 
 use super::programs::{explains_outage, slow_replicas};
-use super::stalls::Stall;
+use super::stalls::StalledProgram;
 use super::{
-    AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Problem, Status, because, earlier, followed_by,
+    AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixClock, because, earlier, followed_by,
     short_with_remedy,
 };
 
 /// Returns one problem per URL that does not answer, or where a function fails on every message.
-pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>]) -> Vec<Problem> {
+pub(super) fn of_endpoints(
+    status: &Status,
+    clock: &UnixClock,
+    stalls: &[StalledProgram<'_>],
+) -> Vec<Problem> {
     let mut problems = BTreeMap::<&str, Problem>::new();
     for endpoint in status.workers.iter().flat_map(|worker| &worker.endpoints) {
         let lasting = |since: Option<u64>, time_ms| since.filter(|since| clock.age_ms(*since) >= time_ms);
@@ -90,7 +94,7 @@ fn of_unanswered_call(status: &Status, endpoint: &EndpointStatus) -> Problem {
 }
 
 /// Returns one problem per remote function that fails for every id, while its endpoint answers.
-pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Problem> {
+pub(super) fn of_failing(status: &Status, clock: &UnixClock) -> Vec<Problem> {
     let mut problems = BTreeMap::<&str, Problem>::new();
     let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     // Skip only endpoints that have been down for a while: a function that crashes its server causes brief

@@ -6,11 +6,11 @@ use fogfun_core::admin::sentences::{cause_and_remedy, serves_classes};
 use fogfun_core::admin::status::{HostStatus, ProgramStatus};
 use fogfun_core::admin::{EndpointStatus, ProgramState};
 
-use super::stalls::Stall;
-use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Problem, Status, because};
+use super::stalls::StalledProgram;
+use super::{AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixClock, because};
 
 /// Returns one problem per program that keeps exiting or hanging, or that runs without serving.
-pub(super) fn of_programs(node: &HostStatus, stalls: &[Stall<'_>]) -> Vec<Problem> {
+pub(super) fn of_programs(node: &HostStatus, stalls: &[StalledProgram<'_>]) -> Vec<Problem> {
     let problem = |program: &ProgramStatus| {
         let halts = stalls.iter().any(|stall| stall.program == program.program);
         Some(Problem { halts, ..ProgramFault::of(program)?.problem(program) })
@@ -53,7 +53,7 @@ pub(super) fn slow_replicas(node: &HostStatus) -> String {
 }
 
 /// Returns one problem per program that answers no calls, unless a known fault of the program explains that.
-pub(super) fn of_stalls(node: &HostStatus, clock: &Clock, stalls: &[Stall<'_>]) -> Vec<Problem> {
+pub(super) fn of_stalls(node: &HostStatus, clock: &UnixClock, stalls: &[StalledProgram<'_>]) -> Vec<Problem> {
     let has_fault =
         |name| node.programs.iter().any(|it| it.program == name && ProgramFault::of(it).is_some());
     stalls

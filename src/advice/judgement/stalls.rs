@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use fogfun_core::admin::{EndpointStatus, MethodStatus};
 
-use super::{AlarmKind, Clock, Problem, Status};
+use super::{AlarmKind, Problem, Status, UnixClock};
 use crate::methods::joined;
 
 /// A program that serves functions but answers no calls, so that all their ids wait.
-pub(super) struct Stall<'a> {
+pub(super) struct StalledProgram<'a> {
     pub(super) program: &'a str,
     /// The runtime time since which ids have waited without the program answering any call.
     since_ms: u64,
@@ -21,7 +21,7 @@ pub(super) struct Stall<'a> {
     has_replicas: bool,
 }
 
-pub(super) fn find<'a>(status: &'a Status, clock: &Clock) -> Vec<Stall<'a>> {
+pub(super) fn find<'a>(status: &'a Status, clock: &UnixClock) -> Vec<StalledProgram<'a>> {
     let mut by_program = BTreeMap::<&str, Vec<&EndpointStatus>>::new();
     for endpoint in status.workers.iter().flat_map(|worker| &worker.endpoints) {
         if let Some(program) = &endpoint.program {
@@ -31,16 +31,16 @@ pub(super) fn find<'a>(status: &'a Status, clock: &Clock) -> Vec<Stall<'a>> {
     let has_replicas = !status.node.replicas.is_empty();
     by_program
         .iter()
-        .filter_map(|(program, endpoints)| Stall::of(program, endpoints, has_replicas, clock))
+        .filter_map(|(program, endpoints)| StalledProgram::of(program, endpoints, has_replicas, clock))
         .collect()
 }
 
-impl<'a> Stall<'a> {
+impl<'a> StalledProgram<'a> {
     fn of(
         program: &'a str,
         endpoints: &[&'a EndpointStatus],
         has_replicas: bool,
-        clock: &Clock,
+        clock: &UnixClock,
     ) -> Option<Self> {
         let answered_ms = endpoints.iter().filter_map(|endpoint| endpoint.answered_ms).max().unwrap_or(0);
         let methods = joined(endpoints.iter().copied());
@@ -63,7 +63,7 @@ impl<'a> Stall<'a> {
     }
 
     /// Describes the stall for `status`. The clause `slow_replicas` is appended to the text.
-    pub(super) fn problem(&self, clock: &Clock, slow_replicas: &str) -> Problem {
+    pub(super) fn problem(&self, clock: &UnixClock, slow_replicas: &str) -> Problem {
         let Self { program, waiting, .. } = self;
         let mut text = format!("`{program}` answers no call, although {waiting} ids wait");
         if let Some(address) = self.oldest {

@@ -15,15 +15,15 @@ use fogfun_core::admin::{LISTENER_NAME, QueueKind, QueueStatus, RefusalStatus};
 
 use super::progress::has_need_of_its_own;
 use super::questions::recent_failures;
-use super::{AlarmKind, Clock, Problem, Status, followed_by, short_with_remedy};
+use super::{AlarmKind, Problem, Status, UnixClock, followed_by, short_with_remedy};
 
 /// Reports the symptoms that none of the `reported` problems explains.
-pub(super) fn of_symptoms(status: &Status, clock: &Clock, reported: &[Problem]) -> Vec<Problem> {
+pub(super) fn of_symptoms(status: &Status, clock: &UnixClock, reported: &[Problem]) -> Vec<Problem> {
     // A hung program holds up only its functions. Any other stall may explain all lateness and refusals.
     if reported.iter().any(|problem| problem.halts && !problem.kind.is_of_remote_functions()) {
         return Vec::new();
     }
-    let causes = Causes { status, clock, reported };
+    let causes = KnownCauses { status, clock, reported };
     let mut late = status.queues();
     late.retain(|queue| queue.is_behind && !causes.explain_lateness(queue));
     // Backlogged mailboxes also delay timers and Kafka's records, so those are not reported.
@@ -136,13 +136,13 @@ fn of_refused(RefusalStatus { name, all, refused, reason }: &RefusalStatus) -> P
 }
 
 /// Checks whether an already reported problem explains why work is late or refused.
-struct Causes<'a> {
+struct KnownCauses<'a> {
     status: &'a Status,
-    clock: &'a Clock,
+    clock: &'a UnixClock,
     reported: &'a [Problem],
 }
 
-impl Causes<'_> {
+impl KnownCauses<'_> {
     fn explain_lateness(&self, queue: &QueueStatus) -> bool {
         let holds_messages = |kind: AlarmKind| {
             kind.is_of_remote_functions()

@@ -28,10 +28,10 @@ impl Exporter<'_> {
 }
 
 /// A metric's name, the function that reads its value from a site, and its help text.
-type Row<T> = (&'static str, fn(&Site<'_>) -> T, &'static str);
+type SiteMetric<T> = (&'static str, fn(&Site<'_>) -> T, &'static str);
 
 #[rustfmt::skip]
-const VALUES: [Row<Option<u64>>; 4] = [
+const VALUES: [SiteMetric<Option<u64>>; 4] = [
     ("fogfun_site_away_seconds", |of| if of.is_connected { Some(0) } else { Some(of.away_ms? / 1000) }, "How long the site has been offline."),
     ("fogfun_site_queued", |of| Some(of.queued), "Records that wait for the site."),
     ("fogfun_site_free_bytes", |of| of.report?.0.free_bytes, "Free space on the site's disk, as of its last report."),
@@ -39,7 +39,7 @@ const VALUES: [Row<Option<u64>>; 4] = [
 ];
 
 #[rustfmt::skip]
-const KINDS: [Row<Vec<String>>; 2] = [
+const KINDS: [SiteMetric<Vec<String>>; 2] = [
     ("fogfun_site_problems", |of| of.problems.iter().map(|it| it.cause.kind().to_string()).collect(), "The site's problems, by kind."),
     ("fogfun_site_alarms", |of| of.report.iter().flat_map(|it| &it.0.alarms).map(|it| it.kind.to_string()).collect(), "The alarms in the site's last report, by kind."),
 ];

@@ -15,8 +15,8 @@ const MESSAGE_IDS_MAX: usize = 10_000;
 const TOLERANCE: f64 = 1e-6;
 
 #[derive(Debug, Default)]
-pub(super) struct Books {
-    fridges: BTreeMap<String, Account>,
+pub(super) struct EventAccounting {
+    fridges: BTreeMap<String, FridgeAccount>,
     repeats: Repeats,
     pub(super) totals: Totals,
 }
@@ -39,7 +39,7 @@ pub(super) struct Totals {
 }
 
 #[derive(Debug, Default, Clone)]
-pub(super) struct Account {
+pub(super) struct FridgeAccount {
     /// Readings whose result has not arrived, oldest first.
     waiting: VecDeque<f64>,
     missing: BTreeSet<u64>,
@@ -57,7 +57,7 @@ struct Repeats {
     known: BTreeSet<String>,
 }
 
-impl Books {
+impl EventAccounting {
     pub(super) fn on_sent(&mut self, fridge: &str, celsius: f64) {
         self.totals.sent += 1;
         let account = self.fridges.entry(fridge.to_owned()).or_default();
@@ -85,7 +85,7 @@ impl Books {
         }
     }
 
-    pub(super) fn account(&self, fridge: &str) -> Option<&Account> {
+    pub(super) fn account(&self, fridge: &str) -> Option<&FridgeAccount> {
         self.fridges.get(fridge)
     }
 
@@ -101,7 +101,7 @@ impl Totals {
     }
 }
 
-impl Account {
+impl FridgeAccount {
     fn on_statistics(&mut self, statistics: Statistics, totals: &mut Totals) {
         let number = statistics.count;
         let known = self.statistics.count;
@@ -181,7 +181,7 @@ mod tests {
 
     /// Returns the totals after `sent` readings (1.0, 2.0, …) and results with the counts `numbers`.
     fn totals_of(sent: u64, numbers: &[u64]) -> Totals {
-        let mut books = Books::default();
+        let mut books = EventAccounting::default();
         for number in 1..=sent {
             books.on_sent("a", number as f64);
         }
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn books_detect_wrong_contents() {
-        let mut books = Books::default();
+        let mut books = EventAccounting::default();
         books.on_sent("a", 5.0);
         books.on_record("fridge/a/statistics", &record(1, 6.0), None);
         assert_eq!(books.totals.wrong, 1);
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn an_alarm_out_of_turn_is_wrong() {
-        let mut books = Books::default();
+        let mut books = EventAccounting::default();
         for text in ["alarm 1: 9 °C", "all clear 1: 5 °C", "alarm 2: 9 °C"] {
             books.on_record("fridge/a/alarm", text.as_bytes(), None);
         }
@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     fn a_duplicate_is_recognised_only_by_its_message_id() {
-        let mut books = Books::default();
+        let mut books = EventAccounting::default();
         books.on_sent("a", 1.0);
         for _ in 0..2 {
             books.on_record("fridge/a/statistics", &record(1, 1.0), Some("1-1"));

@@ -56,7 +56,7 @@ const DEBUG_BUILD: &str = "warning: this is a debug build, which is much slower 
 
 /// Returns [`Exit::Done`] if every event was counted exactly once and in order, and the node stopped cleanly.
 pub(super) fn demo(options: &Demo) -> Result<Exit, Failure> {
-    let plan = Plan::new(options).map_err(|error| Failure::usage(format!("fogfun demo: {error}")))?;
+    let plan = DemoPlan::new(options).map_err(|error| Failure::usage(format!("fogfun demo: {error}")))?;
     if plan.is_benchmark && cfg!(debug_assertions) {
         print_error(DEBUG_BUILD);
     }
@@ -70,7 +70,7 @@ pub(super) fn node(arguments: &[&str]) -> Result<Exit, Failure> {
 }
 
 #[derive(Debug, Clone)]
-struct Plan {
+struct DemoPlan {
     time: Duration,
     fridges: usize,
     kills: u64,
@@ -84,7 +84,7 @@ struct Plan {
     is_benchmark: bool,
 }
 
-impl Plan {
+impl DemoPlan {
     fn new(options: &Demo) -> Result<Self, String> {
         if options.benchmark && (options.kills.is_some() || options.boards != 1) {
             return Err(
@@ -192,7 +192,7 @@ mod tests {
         let refused = |change: fn(&mut Demo)| {
             let mut options = Demo::from_args(&["demo"], &[]).unwrap();
             change(&mut options);
-            Plan::new(&options).is_err()
+            DemoPlan::new(&options).is_err()
         };
         assert!(!refused(|_| {}));
         assert!(refused(|options| options.seconds = Some(2)));

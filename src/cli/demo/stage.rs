@@ -12,9 +12,9 @@ use smol::stream::StreamExt;
 
 use super::super::Exit;
 use super::super::words::{count, grouped};
-use super::Plan;
+use super::DemoPlan;
 use super::benchmark::{Benchmark, Figures};
-use super::books::Books;
+use super::books::EventAccounting;
 use super::client::Client;
 use super::fridges::{Fridges, READING_PERIOD};
 use super::node::{END_PATIENCE, NodeProcesses};
@@ -52,8 +52,8 @@ pub(super) enum DemoError {
     Interrupted,
 }
 
-pub(super) fn play(plan: &Plan) -> Result<Exit, DemoError> {
-    let mut stage = Stage::new(plan)?;
+pub(super) fn play(plan: &DemoPlan) -> Result<Exit, DemoError> {
+    let mut stage = DemoLoop::new(plan)?;
     match stage.play() {
         Ok(()) => {}
         Err(DemoError::Interrupted) => return Ok(Exit::Interrupted),
@@ -70,8 +70,8 @@ pub(super) fn play(plan: &Plan) -> Result<Exit, DemoError> {
     }
 }
 
-struct Stage<'a> {
-    plan: &'a Plan,
+struct DemoLoop<'a> {
+    plan: &'a DemoPlan,
     /// The one client that publishes for all fridges.
     publisher: Client,
     subscriber: Client,
@@ -80,14 +80,14 @@ struct Stage<'a> {
     /// The URL of the live page.
     page: Option<String>,
     fridges: Fridges,
-    books: Books,
+    books: EventAccounting,
     screen: Screen,
     news: Vec<String>,
     begin: Instant,
     kills: u64,
     /// Measures the recovery time. It is set from a restart (in a cluster: from a kill) until the node
     /// publishes its next record.
-    restarting: Option<Restart>,
+    restarting: Option<PendingRestart>,
     restarts: Vec<Duration>,
     /// The time of the next restart, while a killed node is down.
     start_at: Option<Instant>,
@@ -102,15 +102,15 @@ struct Stage<'a> {
 }
 
 /// A node that has been started and has not yet sent a record.
-struct Restart {
+struct PendingRestart {
     since: Instant,
     /// How often the subscriber had connected before the restart. A record on one of those connections came
     /// from the killed process, and so does not show that the node has recovered.
     connections: u64,
 }
 
-impl<'a> Stage<'a> {
-    fn new(plan: &'a Plan) -> Result<Self, DemoError> {
+impl<'a> DemoLoop<'a> {
+    fn new(plan: &'a DemoPlan) -> Result<Self, DemoError> {
         let signals = Signals::new([Signal::Int, Signal::Term]).map_err(DemoError::SetUp)?;
         let node = NodeProcesses::new(&plan.parent_directory(), &plan.module_yaml(), plan.boards)
             .map_err(DemoError::SetUp)?;
@@ -130,7 +130,7 @@ impl<'a> Stage<'a> {
             node,
             page: None,
             fridges: Fridges::new(plan.fridges, fastrand::u64(..)),
-            books: Books::default(),
+            books: EventAccounting::default(),
             screen: Screen::new(plan.style),
             news: Vec::new(),
             begin: Instant::now(),
@@ -337,7 +337,7 @@ impl<'a> Stage<'a> {
         let is_recovering = self.plan.boards == 1 && self.restarting.is_some();
         let remark = if is_recovering { " again, before it had recovered" } else { "" };
         let connections = self.subscriber.connections();
-        self.restarting = (self.plan.boards > 1).then_some(Restart { since, connections });
+        self.restarting = (self.plan.boards > 1).then_some(PendingRestart { since, connections });
         let what = if self.plan.boards == 1 { "the node" } else { "the active board" };
         self.add_news(format!("kill -9 {process}: {what} is dead{remark}"));
         // If the next kill is imminent, the node restarts without delay.
@@ -352,7 +352,7 @@ impl<'a> Stage<'a> {
         let since = Instant::now();
         self.node.start().map_err(DemoError::Start)?;
         if self.plan.boards == 1 {
-            self.restarting = Some(Restart { since, connections: self.subscriber.connections() });
+            self.restarting = Some(PendingRestart { since, connections: self.subscriber.connections() });
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::super::terminal::{BOLD, Colour, FAINT, RED, YELLOW, paint};
 use super::super::words::grouped;
-use super::books::Account;
+use super::books::FridgeAccount;
 use super::fridge::Statistics;
 use super::fridges::SimulatedFridge;
 
@@ -17,7 +17,7 @@ pub(super) struct View<'a> {
     pub(super) title: String,
     /// The URL of the live page, while a node serves it.
     pub(super) page: Option<&'a str>,
-    pub(super) rows: Vec<(&'a SimulatedFridge, &'a Account)>,
+    pub(super) rows: Vec<(&'a SimulatedFridge, &'a FridgeAccount)>,
     /// The number of fridges without a row.
     pub(super) more: usize,
     pub(super) elapsed: Duration,
@@ -52,7 +52,7 @@ pub(super) fn timed(elapsed: Duration, text: &str) -> String {
     format!("{:>5.1} s  {text}", elapsed.as_secs_f64())
 }
 
-fn line_of(fridge: &SimulatedFridge, account: &Account, colour: Colour) -> String {
+fn line_of(fridge: &SimulatedFridge, account: &FridgeAccount, colour: Colour) -> String {
     let Statistics { count, minimum, mean, maximum, .. } = account.statistics;
     let door = format!("{:<6}", if fridge.is_open() { "open" } else { "closed" });
     let door = paint(&door, if fridge.is_open() { YELLOW } else { FAINT }, colour);
@@ -69,9 +69,9 @@ fn line_of(fridge: &SimulatedFridge, account: &Account, colour: Colour) -> Strin
 mod tests {
     use super::*;
 
-    fn row(name: &str, count: u64, is_alarmed: bool) -> (SimulatedFridge, Account) {
+    fn row(name: &str, count: u64, is_alarmed: bool) -> (SimulatedFridge, FridgeAccount) {
         let open_seconds = f64::from(u8::from(is_alarmed));
-        let mut account = Account::default();
+        let mut account = FridgeAccount::default();
         account.statistics =
             Statistics { count, minimum: 3.9, mean: 4.567, maximum: 12.3, ..Statistics::default() };
         account.alarms = 1;

@@ -13,14 +13,14 @@ use fogfun_core::admin::wording::{count, shell_quoted};
 use fogfun_core::admin::{Rename, Status};
 use fogfun_module::Specification;
 
-use super::application::values::Values;
+use super::application::values::StoredSettings;
 use super::application::{Application, Origin};
-use super::board::calls::Call;
-use super::board::facts::{Facts, newest};
+use super::board::calls::ScriptCall;
+use super::board::facts::{BoardFacts, newest};
 use super::board::ssh::Ssh;
 use super::settings::Settings;
 use super::settings::membership::Membership;
-use super::versions::{Binary, Candidate, Slot};
+use super::versions::{BinaryComparison, RollbackCandidate, VersionSlot};
 use crate::cli::Failure;
 use crate::cli::temporary::TemporaryDirectory;
 
@@ -39,7 +39,7 @@ pub(crate) struct PackedVersion {
 }
 
 impl PackedVersion {
-    pub(super) fn previous(ssh: &Ssh, boards: &[Facts]) -> Result<Self, Failure> {
+    pub(super) fn previous(ssh: &Ssh, boards: &[BoardFacts]) -> Result<Self, Failure> {
         let (board, kept) = choose(boards)?;
         let mut previous = Self::fetch(ssh, board, kept.slot, Origin::Previous)?;
         previous.kept_version = previous.path("app/Cargo.toml").exists().then_some(kept.version);
@@ -51,20 +51,20 @@ impl PackedVersion {
     }
 
     /// Fetches the version that all boards of a Swarm run.
-    pub(super) fn running(ssh: &Ssh, boards: &[Facts]) -> Result<Self, Failure> {
+    pub(super) fn running(ssh: &Ssh, boards: &[BoardFacts]) -> Result<Self, Failure> {
         let found = newest(boards).and_then(|board| Some((board, board.version.clone()?)));
         match found {
             Some((board, version)) if boards.iter().all(|other| other.version == board.version) => {
-                Self::fetch(ssh, board, Slot::Current, Origin::Running { version })
+                Self::fetch(ssh, board, VersionSlot::Current, Origin::Running { version })
             }
             _ => Err("Not all boards run the same version. Run `fogfun deploy` first.".into()),
         }
     }
 
-    fn fetch(ssh: &Ssh, board: &Facts, slot: Slot, origin: Origin) -> Result<Self, Failure> {
+    fn fetch(ssh: &Ssh, board: &BoardFacts, slot: VersionSlot, origin: Origin) -> Result<Self, Failure> {
         let packed = Self { directory: TemporaryDirectory::guarded()?, origin, kept_version: None };
         let archive = packed.path("archive.tar.gz");
-        fs::write(&archive, ssh.fetch(&board.login, &Call::Pack(slot))?)?;
+        fs::write(&archive, ssh.fetch(&board.login, &ScriptCall::Pack(slot))?)?;
         let mut tar = Command::new("tar");
         tar.args(["-xz", "--no-same-owner", "-f"]).arg(&archive).arg("-C").arg(&packed.directory.path);
         if !tar.status().is_ok_and(|status| status.success()) {
@@ -82,11 +82,12 @@ impl PackedVersion {
     pub(super) fn application(
         &self,
         settings: &Settings,
-        remembered: &Values,
-        boards: &[Facts],
+        remembered: &StoredSettings,
+        boards: &[BoardFacts],
     ) -> Result<Application, Failure> {
         let has_mosquitto = self.path("logins").exists();
-        let old = Values::of_variables(&self.text("variables"), settings.mode, has_mosquitto, boards)?;
+        let old =
+            StoredSettings::of_variables(&self.text("variables"), settings.mode, has_mosquitto, boards)?;
         let of_boards = newest(boards).and_then(|board| board.names.first());
         let name =
             if settings.name.is_empty() { of_boards.unwrap_or(&settings.name) } else { &settings.name };
@@ -124,13 +125,13 @@ impl PackedVersion {
 
 /// Returns the version to go back to, and a board that has it. An interrupted `--back` continues to the same
 /// version. After an update that failed to start, the result is the running version, if that works.
-pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, Candidate), String> {
+pub(super) fn choose(boards: &[BoardFacts]) -> Result<(&BoardFacts, RollbackCandidate), String> {
     if let Some(new) = boards.iter().find(|board| !board.has_application()) {
         return Err(format!("{} has no application yet. Run `fogfun deploy`, or add --without.", new.login));
     }
 
     let is_running =
-        |kept: &Candidate| boards.iter().all(|board| board.version.as_ref() == Some(&kept.version));
+        |kept: &RollbackCandidate| boards.iter().all(|board| board.version.as_ref() == Some(&kept.version));
     let mut all = Vec::new();
     for board in boards {
         all.extend(board.deployed.versions.candidates().into_iter().map(|kept| (board, kept)));
@@ -138,24 +139,24 @@ pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, Candidate), String> {
 
     let works = boards.iter().all(|board| board.deployed.unproven.is_none());
     let candidates = all.iter().filter(|(_, kept)| match kept.slot {
-        Slot::New => true,
-        Slot::Previous => works || !is_running(kept),
-        Slot::Back | Slot::Current => !is_running(kept),
+        VersionSlot::New => true,
+        VersionSlot::Previous => works || !is_running(kept),
+        VersionSlot::Back | VersionSlot::Current => !is_running(kept),
     });
-    let chosen = candidates.max_by_key(|(_, kept)| (kept.slot == Slot::New, kept.serial, kept.slot));
+    let chosen = candidates.max_by_key(|(_, kept)| (kept.slot == VersionSlot::New, kept.serial, kept.slot));
     let (board, kept) = chosen.ok_or(NONE)?;
 
     let has_binary =
         |binary| all.iter().any(|(_, other)| other.version == kept.version && other.binary == binary);
-    if has_binary(Binary::Other) {
+    if has_binary(BinaryComparison::Other) {
         return Err(OTHER_BINARY.to_owned());
     }
-    let lacks_program = |board: &&Facts| {
+    let lacks_program = |board: &&BoardFacts| {
         let keeps_it =
             all.iter().any(|(owner, other)| owner.login == board.login && other.version == kept.version);
         !keeps_it && board.version.as_ref() != Some(&kept.version)
     };
-    if has_binary(Binary::Compatible)
+    if has_binary(BinaryComparison::Compatible)
         && let Some(board) = boards.iter().find(lacks_program)
     {
         return Err(format!(

@@ -3,11 +3,11 @@
 use fogfun_core::admin::wording::shell_quoted;
 
 use super::application::Application;
-use super::application::outline::Outline;
+use super::application::outline::ModuleSummary;
 use super::application::release::{ARCHITECTURES, Files};
 use super::application::sdk::PROTOBUF;
 use super::application::values::DEVICES_PASSWORD;
-use super::board::facts::{Facts, Role};
+use super::board::facts::{BoardFacts, Role};
 use super::board::ssh::pasteable;
 use super::settings::env_file::{VARIABLES_FILE, Variables};
 use super::settings::site::{SETTINGS_FILE, Site};
@@ -28,7 +28,7 @@ pub(super) fn run(
     settings: &Settings,
     application: &Application,
     files: &Files,
-    boards: &[Facts],
+    boards: &[BoardFacts],
 ) -> Findings {
     let mut checks =
         Checks { settings, application, files, boards, problems: Vec::new(), removals: Vec::new() };
@@ -85,7 +85,7 @@ pub(super) fn of_variables(
 
 /// Returns an error text if a board was deployed as part of another site. A board that was deployed without a
 /// site may move to one once the top-level `deploy.conf` lists no boards (`has_home` is false).
-pub(super) fn of_site(settings: &Settings, has_home: bool, boards: &[Facts]) -> Option<String> {
+pub(super) fn of_site(settings: &Settings, has_home: bool, boards: &[BoardFacts]) -> Option<String> {
     if settings.allows_new_user {
         return None;
     }
@@ -109,7 +109,7 @@ pub(super) fn of_site(settings: &Settings, has_home: bool, boards: &[Facts]) -> 
 
 /// Refuses a change of the MQTT user with which the node logs in at a named broker. At a hub, each user is a
 /// site, so the board would take over another site's sessions.
-pub(super) fn of_logins(settings: &Settings, running: &Outline, new: &Outline) -> Option<String> {
+pub(super) fn of_logins(settings: &Settings, running: &ModuleSummary, new: &ModuleSummary) -> Option<String> {
     if settings.allows_new_user || settings.site.name.is_some() {
         return None;
     }
@@ -128,7 +128,7 @@ pub(crate) struct Checks<'c> {
     pub(crate) settings: &'c Settings,
     pub(crate) application: &'c Application,
     pub(crate) files: &'c Files,
-    pub(crate) boards: &'c [Facts],
+    pub(crate) boards: &'c [BoardFacts],
     problems: Vec<String>,
     removals: Vec<String>,
 }
@@ -165,7 +165,7 @@ impl<'c> Checks<'c> {
         }
     }
 
-    fn machine(&mut self, board: &Facts) {
+    fn machine(&mut self, board: &BoardFacts) {
         if board.is_ancient {
             let text = "has a FogFun that is too old for deploy. Upgrade it by hand, one board at a \
                         time:\n    \
@@ -195,7 +195,7 @@ impl<'c> Checks<'c> {
     }
 
     /// Requires a known architecture, and a system that `suits` the back end.
-    pub(crate) fn system(&mut self, suits: fn(&Facts) -> bool) {
+    pub(crate) fn system(&mut self, suits: fn(&BoardFacts) -> bool) {
         for board in self.boards {
             if !suits(board) || !ARCHITECTURES.iter().any(|known| board.has_architecture(known.debian)) {
                 let text = "needs Raspberry Pi OS, Debian or Ubuntu with systemd, for arm64, armhf or amd64";
@@ -306,7 +306,7 @@ impl<'c> Checks<'c> {
     }
 
     /// Returns the architectures of the boards that `is_meant` selects.
-    pub(crate) fn architectures(&self, is_meant: impl Fn(&Facts) -> bool) -> Vec<&'static str> {
+    pub(crate) fn architectures(&self, is_meant: impl Fn(&BoardFacts) -> bool) -> Vec<&'static str> {
         let is_used =
             |name: &&str| self.boards.iter().any(|board| board.has_architecture(name) && is_meant(board));
         ARCHITECTURES.iter().map(|architecture| architecture.debian).filter(is_used).collect()
@@ -328,11 +328,11 @@ impl<'c> Checks<'c> {
             }
         }
 
-        let is_lone = |board: &&Facts| board.has_data && board.boards.is_none();
+        let is_lone = |board: &&BoardFacts| board.has_data && board.boards.is_none();
         let mut lone = boards.iter().filter(is_lone);
         // A member that is stopped cannot report whether its cluster was formed, so its data counts as a
         // member's.
-        let is_member = |board: &&Facts| {
+        let is_member = |board: &&BoardFacts| {
             board.node.cluster.is_some()
                 || board.has_data && board.boards.is_some() && board.node.role == Role::Stopped
         };
@@ -349,7 +349,7 @@ impl<'c> Checks<'c> {
 
         let members = boards.iter().filter(|board| board.boards.is_some() || board.node.cluster.is_some());
         let named = members.count() + self.settings.absent.len();
-        let size = |board: &Facts| match board.node.voters {
+        let size = |board: &BoardFacts| match board.node.voters {
             0 | 1 => board.boards.unwrap_or(1),
             voters => voters,
         };
@@ -370,7 +370,7 @@ impl<'c> Checks<'c> {
         }
     }
 
-    pub(crate) fn boards_that_prevent_restore(&self) -> Vec<&'c Facts> {
+    pub(crate) fn boards_that_prevent_restore(&self) -> Vec<&'c BoardFacts> {
         let name = &self.application.name;
         if pending_restore(self.settings, self.boards).is_none() || !self.have_all_answered() {
             return Vec::new();
@@ -383,24 +383,24 @@ impl<'c> Checks<'c> {
     }
 
     /// Adds a sentence about a board, and the command that fixes it there unless that is empty.
-    pub(crate) fn add(&mut self, board: &Facts, text: &str, command: &str) {
+    pub(crate) fn add(&mut self, board: &BoardFacts, text: &str, command: &str) {
         self.problems.push(problem_of(board, text, command));
     }
 
     /// Like [`Self::add`], for a remedy that stops a node or removes its state.
-    pub(crate) fn add_removal(&mut self, board: &Facts, text: &str, command: &str) {
+    pub(crate) fn add_removal(&mut self, board: &BoardFacts, text: &str, command: &str) {
         let list = if self.settings.restore.is_some() { &mut self.removals } else { &mut self.problems };
         list.push(problem_of(board, text, command));
     }
 }
 
 /// Returns the value of `--restore`, unless an interrupted run has restored that snapshot already.
-pub(super) fn pending_restore<'s>(settings: &'s Settings, boards: &[Facts]) -> Option<&'s str> {
-    let has_it = |board: &Facts| board.restored == settings.restore && board.has_state(&settings.name);
+pub(super) fn pending_restore<'s>(settings: &'s Settings, boards: &[BoardFacts]) -> Option<&'s str> {
+    let has_it = |board: &BoardFacts| board.restored == settings.restore && board.has_state(&settings.name);
     if boards.iter().any(has_it) { None } else { settings.restore.as_deref() }
 }
 
-fn problem_of(board: &Facts, text: &str, command: &str) -> String {
+fn problem_of(board: &BoardFacts, text: &str, command: &str) -> String {
     let mut problem = format!("{} {text}", board.login);
     if !command.is_empty() {
         problem += &format!("\n    {}", pasteable(&board.login, command));
@@ -408,7 +408,7 @@ fn problem_of(board: &Facts, text: &str, command: &str) -> String {
     problem
 }
 
-fn are_of_different_clusters(one: &Facts, other: &Facts) -> bool {
+fn are_of_different_clusters(one: &BoardFacts, other: &BoardFacts) -> bool {
     let keys = one.secret("cluster-key").zip(other.secret("cluster-key"));
     let numbers = one.node.cluster.zip(other.node.cluster);
     keys.is_some_and(|(one, other)| one != other) || numbers.is_some_and(|(one, other)| one != other)

@@ -39,7 +39,7 @@ pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
         sites = failed_first(&sites, arguments, &passwords)?;
     }
 
-    let progress = Mutex::new(Progress::new(sites.len(), arguments));
+    let progress = Mutex::new(SiteScheduler::new(sites.len(), arguments));
     let fleet = Fleet { sites: &sites, arguments, passwords, progress };
     if arguments.back {
         let is_well =
@@ -170,7 +170,7 @@ struct Fleet<'f> {
     sites: &'f [Site],
     arguments: &'f Deploy,
     passwords: Arc<Passwords>,
-    progress: Mutex<Progress>,
+    progress: Mutex<SiteScheduler>,
 }
 
 impl Fleet<'_> {
@@ -202,13 +202,13 @@ impl Fleet<'_> {
         progress.exit()
     }
 
-    fn progress(&self) -> MutexGuard<'_, Progress> {
+    fn progress(&self) -> MutexGuard<'_, SiteScheduler> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Decides which site starts next. It is pure.
-struct Progress {
+struct SiteScheduler {
     states: Vec<State>,
     /// Whether a failure at one site keeps further sites from starting. False for a dry run, which changes
     /// nothing and so can list the problems of all sites.
@@ -223,7 +223,7 @@ enum State {
     Ended(Result<Outcome, Exit>),
 }
 
-impl Progress {
+impl SiteScheduler {
     fn new(sites: usize, arguments: &Deploy) -> Self {
         Self { states: (0..sites).map(|_| State::Waiting).collect(), stops_at_failure: !arguments.dry_run }
     }
@@ -302,9 +302,9 @@ mod tests {
     use super::*;
 
     /// Ends the first sites of four like this.
-    fn after(outcomes: Vec<Result<Outcome, Exit>>) -> Progress {
+    fn after(outcomes: Vec<Result<Outcome, Exit>>) -> SiteScheduler {
         let mut progress =
-            Progress { states: (0..4).map(|_| State::Waiting).collect(), stops_at_failure: true };
+            SiteScheduler { states: (0..4).map(|_| State::Waiting).collect(), stops_at_failure: true };
         for outcome in outcomes {
             let at = progress.start_next().unwrap();
             progress.states[at] = State::Ended(outcome);

@@ -43,13 +43,13 @@ use std::path::Path;
 use self::application::Application;
 use self::application::bundle::Bundle;
 use self::application::release::{Architecture, Files};
-use self::application::values::Values;
+use self::application::values::StoredSettings;
 use self::back::PackedVersion;
-use self::board::facts::Facts;
+use self::board::facts::BoardFacts;
 use self::board::ssh::{Ssh, SshError};
 use self::checks::Checks;
-use self::rollout::plan::{Phase, Plan, Step};
-use self::rollout::{Halt, Rollout};
+use self::rollout::plan::{BackendHook, PlanInputs, Step};
+use self::rollout::{HaltReason, Rollout};
 use self::service::Service;
 use self::settings::Settings;
 use self::settings::env_file::Variables;
@@ -59,13 +59,13 @@ use crate::cli::arguments::Deploy;
 
 /// The user's choice of a back end.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub(crate) enum BackendChoice {
     #[default]
     Service,
     Swarm,
 }
 
-impl Mode {
+impl BackendChoice {
     pub(crate) fn backend(self) -> &'static dyn Backend {
         match self {
             Self::Service => &Service,
@@ -73,23 +73,23 @@ impl Mode {
         }
     }
 
-    pub(crate) fn properties(self) -> &'static Properties {
+    pub(crate) fn properties(self) -> &'static BackendProperties {
         self.backend().properties()
     }
 }
 
 /// What differs between systemd services and a Swarm. The methods are in the order of their use by `deploy`.
 pub(crate) trait Backend {
-    fn properties(&self) -> &'static Properties;
+    fn properties(&self) -> &'static BackendProperties;
 
     /// Returns why the arguments do not suit this back end.
     fn mistake(&self, settings: &Settings, arguments: &Deploy) -> Option<&'static str>;
 
     /// Asks a board for further facts that could not be requested before its first survey was read.
-    fn complete_survey(&self, ssh: &Ssh, board: &mut Facts) -> Result<(), SshError>;
+    fn complete_survey(&self, ssh: &Ssh, board: &mut BoardFacts) -> Result<(), SshError>;
 
     /// Returns a problem that is reported alone, because it would make the advice of all other checks wrong.
-    fn refusal(&self, boards: &[Facts]) -> Option<String>;
+    fn refusal(&self, boards: &[BoardFacts]) -> Option<String>;
 
     /// Fails for a value that [`Self::encode_variable`] cannot write.
     fn check_variables(&self, variables: &Variables) -> Result<(), String>;
@@ -101,7 +101,13 @@ pub(crate) trait Backend {
 
     /// Adds the settings that depend on the boards, such as the peers. `before` has the values with which the
     /// boards ran so far.
-    fn complete(&self, application: &mut Application, settings: &Settings, before: &Values, boards: &[Facts]);
+    fn complete(
+        &self,
+        application: &mut Application,
+        settings: &Settings,
+        before: &StoredSettings,
+        boards: &[BoardFacts],
+    );
 
     /// Undoes [`Self::pack`], for a version that comes from a board.
     fn unpack(
@@ -109,8 +115,8 @@ pub(crate) trait Backend {
         packed: &PackedVersion,
         application: &mut Application,
         settings: &Settings,
-        before: &Values,
-        boards: &[Facts],
+        before: &StoredSettings,
+        boards: &[BoardFacts],
     ) -> io::Result<()>;
 
     /// Returns the build (time and commit) of the FogFun package or image `file`, or `None` if this back end
@@ -127,14 +133,14 @@ pub(crate) trait Backend {
         settings: &Settings,
         application: &Application,
         files: &Files,
-        boards: &[Facts],
+        boards: &[BoardFacts],
     ) -> Result<(), Failure>;
 
     /// Returns the steps that this back end adds to the plan in that phase.
-    fn steps(&self, phase: Phase, plan: &Plan<'_>) -> Vec<Step>;
+    fn steps(&self, phase: BackendHook, plan: &PlanInputs<'_>) -> Vec<Step>;
 
     /// Returns a warning if the snapshot directory `place` may cause trouble on this board.
-    fn warning_of_place(&self, place: &str, board: &Facts) -> Option<String>;
+    fn warning_of_place(&self, place: &str, board: &BoardFacts) -> Option<String>;
 }
 
 /// An action that only one back end has.
@@ -148,11 +154,11 @@ pub(crate) trait BackendAction: Sync {
     /// Whether the boards must return to the old version if the action fails.
     fn needs_rollback(&self) -> bool;
 
-    fn run(&self, rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt>;
+    fn run(&self, rollout: &Rollout<'_>, board: &BoardFacts) -> Result<(), HaltReason>;
 }
 
 /// The constants in which the systemd and Swarm back ends differ.
-pub(crate) struct Properties {
+pub(crate) struct BackendProperties {
     /// The Bash functions that this back end adds to the shared scripts in `board/`.
     pub(crate) script: &'static str,
     /// Whether an application without a broker gets a Mosquitto.

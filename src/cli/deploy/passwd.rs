@@ -10,20 +10,20 @@ use std::{fs, io};
 
 use fogfun_disk::files::replace_file;
 
-use super::Mode;
+use super::BackendChoice;
 use super::application::outline::name_of;
 use super::application::users::UserList;
 use super::back::PackedVersion;
-use super::board::calls::{Call, Change};
-use super::board::facts::Facts;
-use super::board::ssh::{Input, Ssh};
+use super::board::calls::{Change, ScriptCall};
+use super::board::facts::BoardFacts;
+use super::board::ssh::{ScriptStdin, Ssh};
 use super::console::Console;
 use super::on::address::{self, Address};
 use super::settings::Settings;
 use super::settings::site::{SETTINGS_FILE, Site};
-use super::source::Source;
-use super::survey::Survey;
-use super::update::{Update, refusal};
+use super::source::ApplicationSource;
+use super::survey::BoardSurvey;
+use super::update::{CheckedUpdate, refusal};
 use crate::cli::arguments::Passwd;
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::{Exit, Failure, passwd, print_error};
@@ -31,7 +31,7 @@ use crate::cli::{Exit, Failure, passwd, print_error};
 pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exit, Failure> {
     let Address { settings, is_known, .. } = address::resolve(board)?;
     let ssh = Ssh::new(Some(settings.mode), Console::Errors, Arc::default())?;
-    let survey = Survey::take(&ssh, &settings)?;
+    let survey = BoardSurvey::take(&ssh, &settings)?;
     require_boards(&settings, &survey)?;
 
     let deploy = settings.site.command();
@@ -47,7 +47,11 @@ pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exi
     let site = settings.site.clone();
     if settings.mode.properties().reloads_users {
         for board in &survey.boards {
-            ssh.step(&board.login, &Call::Change(Change::Users(&name)), Input::Text(&list.text()))?;
+            ssh.step(
+                &board.login,
+                &ScriptCall::Change(Change::Users(&name)),
+                ScriptStdin::Text(&list.text()),
+            )?;
         }
     } else {
         deploy_again(&ssh, settings, &survey, name.clone(), list.clone())?;
@@ -92,14 +96,15 @@ fn update_folder(site: &Site, name: &str, of_boards: &UserList, changed_user: &s
 
 /// Fails if too few boards answer. For systemd services a majority is enough, because any later majority then
 /// includes a board with the newest list.
-fn require_boards(settings: &Settings, survey: &Survey) -> Result<(), Failure> {
+fn require_boards(settings: &Settings, survey: &BoardSurvey) -> Result<(), Failure> {
     let count = settings.boards.len();
     let may_go_on = settings.mode.properties().reloads_users && survey.dead.len() <= count / 2;
     let missing_max = if may_go_on { survey.dead.len() } else { 0 };
     if survey.boards.len() + missing_max < count {
         return Err(refusal(&survey.problems));
     }
-    let has_others = |board: &&Facts| board.has_other_mode || board.boards.is_some_and(|all| all > count);
+    let has_others =
+        |board: &&BoardFacts| board.has_other_mode || board.boards.is_some_and(|all| all > count);
     match survey.boards.iter().find(has_others) {
         Some(board) => Err(refusal(&[format!(
             "{} is one of several boards. Run this command in the folder whose {SETTINGS_FILE} names them all.",
@@ -109,7 +114,7 @@ fn require_boards(settings: &Settings, survey: &Survey) -> Result<(), Failure> {
     }
 }
 
-fn find_list(name: &str, mode: Mode, survey: &Survey) -> Result<UserList, Failure> {
+fn find_list(name: &str, mode: BackendChoice, survey: &BoardSurvey) -> Result<UserList, Failure> {
     let names = survey.names_of_user_lists(mode);
     if names.iter().any(|known| known == name) {
         return Ok(UserList::of_boards(name, &survey.boards).unwrap_or_default());
@@ -124,12 +129,13 @@ fn find_list(name: &str, mode: Mode, survey: &Survey) -> Result<UserList, Failur
 fn deploy_again(
     ssh: &Ssh,
     mut settings: Settings,
-    survey: &Survey,
+    survey: &BoardSurvey,
     name: String,
     list: UserList,
 ) -> Result<(), Failure> {
-    let mut source = Source::of_boards(PackedVersion::running(ssh, &survey.boards)?, &settings, survey)?;
+    let mut source =
+        ApplicationSource::of_boards(PackedVersion::running(ssh, &survey.boards)?, &settings, survey)?;
     source.application.user_lists.insert(name, list);
     settings.name.clone_from(&source.application.name);
-    Ok(Update::prepare(ssh, &settings, survey, &source, Vec::new())?.roll_out()?)
+    Ok(CheckedUpdate::prepare(ssh, &settings, survey, &source, Vec::new())?.roll_out()?)
 }

@@ -9,15 +9,15 @@ use std::path::{Path, PathBuf};
 use fogfun_host::snapshots::place::Destination;
 
 use super::application::Application;
-use super::board::calls::Call;
-use super::board::facts::Facts;
-use super::board::place::{Condition, Place};
-use super::board::ssh::{Errors, Input, Ssh};
+use super::board::calls::ScriptCall;
+use super::board::facts::BoardFacts;
+use super::board::place::{PathState, SnapshotPath};
+use super::board::ssh::{ScriptStdin, Ssh, StderrTarget};
 use super::checks::pending_restore;
 use super::settings::Settings;
 use super::settings::site::Site;
-use super::shares::Shares;
-use super::survey::Survey;
+use super::shares::SnapshotShares;
+use super::survey::BoardSurvey;
 use crate::cli::Failure;
 use crate::cli::snapshot::{describe, names_in};
 
@@ -32,7 +32,7 @@ pub(super) fn find(
     ssh: &Ssh,
     settings: &Settings,
     application: &Application,
-    survey: &Survey,
+    survey: &BoardSurvey,
 ) -> Result<Option<Snapshot>, Failure> {
     let boards = &survey.boards;
     let Some(path) = pending_restore(settings, boards) else { return Ok(None) };
@@ -42,7 +42,7 @@ pub(super) fn find(
     let snapshot = locate(ssh, path, &settings.site, application, &boards[0])?;
     // The board verifies a snapshot only after the user has removed its state. If it has any, this computer
     // reads the snapshot first.
-    let is_in_use = |board: &Facts| {
+    let is_in_use = |board: &BoardFacts| {
         board.has_state(&settings.name) || board.node.status.is_some() || board.has_other_mode
     };
     if let Snapshot::There(path) = &snapshot
@@ -59,17 +59,27 @@ pub(super) fn find(
     Ok(Some(snapshot))
 }
 
-fn describe_on_board(ssh: &Ssh, path: &str, board: &Facts) -> Result<String, Failure> {
+fn describe_on_board(ssh: &Ssh, path: &str, board: &BoardFacts) -> Result<String, Failure> {
     let mut description = Ok(String::new());
     let mut read = |input: &mut dyn Read| {
         description = description_of(input, path);
         Ok(())
     };
-    ssh.call(&board.login, &Call::ReadSnapshot { path }, Input::None, Errors::Shown, &mut read)?;
+    ssh.call(
+        &board.login,
+        &ScriptCall::ReadSnapshot { path },
+        ScriptStdin::None,
+        StderrTarget::Shown,
+        &mut read,
+    )?;
     description
 }
 
-fn describe_in_bucket(url: &str, application: &Application, boards: &[Facts]) -> Result<String, Failure> {
+fn describe_in_bucket(
+    url: &str,
+    application: &Application,
+    boards: &[BoardFacts],
+) -> Result<String, Failure> {
     let read = || {
         let (place, name) = url.rsplit_once('/').unwrap_or_default();
         let bucket = Destination::parse_with(place, &|name| application.variable(name, boards))?;
@@ -94,7 +104,7 @@ fn locate(
     path: &str,
     site: &Site,
     application: &Application,
-    first: &Facts,
+    first: &BoardFacts,
 ) -> Result<Snapshot, Failure> {
     let name = &application.name;
     if path.starts_with("s3://") {
@@ -113,7 +123,7 @@ fn locate(
         return Err(format!("--restore: there is no snapshot at {path}.").into());
     }
     let login = &first.login;
-    if let Some(failure) = Place::survey(ssh, first, path)?.failure(first) {
+    if let Some(failure) = SnapshotPath::survey(ssh, first, path)?.failure(first) {
         return Err(
             format!("--restore: {failure} Repair that share, or name a snapshot on this computer.").into()
         );
@@ -164,9 +174,9 @@ pub(super) fn require_own(description: &str, application: &Application) -> Resul
 
 /// Refuses to start without state if a board has a snapshot. The application would publish wrong results, and
 /// its first, empty snapshot would become the newest.
-pub(super) fn require_no_backup(ssh: &Ssh, shares: &Shares<'_>) -> Result<(), Failure> {
-    for (board, Place { path: place, condition, .. }) in &shares.0 {
-        if matches!(condition, Condition::Failed(_)) {
+pub(super) fn require_no_backup(ssh: &Ssh, shares: &SnapshotShares<'_>) -> Result<(), Failure> {
+    for (board, SnapshotPath { path: place, condition, .. }) in &shares.0 {
+        if matches!(condition, PathState::Failed(_)) {
             continue;
         }
         if let Some(file) = snapshots_there(ssh, board, std::slice::from_ref(place))?.last() {
@@ -190,6 +200,6 @@ fn snapshots_here(path: &str) -> Vec<String> {
     listed.iter().map(|(name, _)| Path::new(path).join(name).display().to_string()).collect()
 }
 
-fn snapshots_there(ssh: &Ssh, board: &Facts, paths: &[String]) -> Result<Vec<String>, Failure> {
-    Ok(ssh.ask(&board.login, &Call::Snapshots { paths })?.lines().map(str::to_owned).collect())
+fn snapshots_there(ssh: &Ssh, board: &BoardFacts, paths: &[String]) -> Result<Vec<String>, Failure> {
+    Ok(ssh.ask(&board.login, &ScriptCall::Snapshots { paths })?.lines().map(str::to_owned).collect())
 }

@@ -12,20 +12,21 @@
 //!
 //! For the same reason, no directory is ever created in place of a mount that `/etc/fstab` lists.
 
-use super::board::facts::Facts;
-use super::board::place::{Condition, Place, named_directory};
+use super::board::facts::BoardFacts;
+use super::board::place::{PathState, SnapshotPath, named_directory};
 use super::board::ssh::{Ssh, SshError, pasteable};
 use super::settings::Settings;
 use super::side_by_side::side_by_side;
 
 /// The boards that are to write snapshots into a directory, each with that directory.
-pub(crate) struct Shares<'s>(pub(crate) Vec<(&'s Facts, Place)>);
+pub(crate) struct SnapshotShares<'s>(pub(crate) Vec<(&'s BoardFacts, SnapshotPath)>);
 
-impl<'s> Shares<'s> {
+impl<'s> SnapshotShares<'s> {
     /// Asks all boards at once, because each may wait for a share that hangs.
-    pub(crate) fn survey(ssh: &Ssh, mut places: Vec<(&'s Facts, &str)>) -> Result<Self, SshError> {
+    pub(crate) fn survey(ssh: &Ssh, mut places: Vec<(&'s BoardFacts, &str)>) -> Result<Self, SshError> {
         places.retain(|(_, path)| path.starts_with('/'));
-        let answers = side_by_side(&places, |&(board, path)| Ok((board, Place::survey(ssh, board, path)?)));
+        let answers =
+            side_by_side(&places, |&(board, path)| Ok((board, SnapshotPath::survey(ssh, board, path)?)));
         answers.into_iter().collect::<Result<_, _>>().map(Self)
     }
 
@@ -76,7 +77,11 @@ impl<'s> Shares<'s> {
         ))
     }
 
-    fn refusal_of_failed(&self, settings: &Settings, is_needed: impl Fn(&Place) -> bool) -> Option<String> {
+    fn refusal_of_failed(
+        &self,
+        settings: &Settings,
+        is_needed: impl Fn(&SnapshotPath) -> bool,
+    ) -> Option<String> {
         let mut needed = self.0.iter().filter(|(_, place)| is_needed(place));
         let failure = needed.find_map(|(board, place)| place.failure(board))?;
         let remedy = if settings.names_snapshots { "leave out --snapshots" } else { "add --unset snapshots" };
@@ -84,10 +89,10 @@ impl<'s> Shares<'s> {
     }
 
     /// Whether the board creates its directory if that is missing, and must be able to write there.
-    pub(crate) fn is_set_up_by(&self, board: &Facts, settings: &Settings) -> bool {
+    pub(crate) fn is_set_up_by(&self, board: &BoardFacts, settings: &Settings) -> bool {
         let Some(place) = self.of(board) else { return false };
         if board.deployed.snapshots.as_ref() == Some(&place.path)
-            || matches!(place.condition, Condition::Failed(_))
+            || matches!(place.condition, PathState::Failed(_))
         {
             return false;
         }
@@ -101,16 +106,16 @@ impl<'s> Shares<'s> {
     }
 
     /// Whether `--snapshots` names the board's present directory again, which its mounted share lacks.
-    pub(crate) fn is_created_again_by(&self, board: &Facts, settings: &Settings) -> bool {
+    pub(crate) fn is_created_again_by(&self, board: &BoardFacts, settings: &Settings) -> bool {
         let Some(place) = self.of(board) else { return false };
         let is_present = board.deployed.snapshots.as_ref() == Some(&place.path);
         settings.names_snapshots
             && is_present
-            && place.condition == Condition::Missing
+            && place.condition == PathState::Missing
             && place.mount.is_some()
     }
 
-    pub(crate) fn has_dead_mount(&self, board: &Facts) -> bool {
+    pub(crate) fn has_dead_mount(&self, board: &BoardFacts) -> bool {
         self.of(board).is_some_and(|place| place.has_dead_mount)
     }
 
@@ -118,7 +123,7 @@ impl<'s> Shares<'s> {
         self.0.iter().filter_map(|(board, place)| self.warning(board, place, settings)).collect()
     }
 
-    fn warning(&self, board: &Facts, place: &Place, settings: &Settings) -> Option<String> {
+    fn warning(&self, board: &BoardFacts, place: &SnapshotPath, settings: &Settings) -> Option<String> {
         if let Some(failure) = place.failure(board) {
             let mut text = format!("warning: {failure} It writes no snapshots.");
             if place.blocks_start {
@@ -134,7 +139,7 @@ impl<'s> Shares<'s> {
             return settings.mode.backend().warning_of_place(&place.path, board);
         }
         // Snapshots on the board's own disk are not an error, since a backup job may copy them away.
-        let effect = if place.condition == Condition::Exists || self.is_set_up_by(board, settings) {
+        let effect = if place.condition == PathState::Exists || self.is_set_up_by(board, settings) {
             "its snapshots would be lost with its disk"
         } else if self.is_in_use(place) {
             "it writes no snapshots until you mount the share"
@@ -144,11 +149,11 @@ impl<'s> Shares<'s> {
         Some(format!("warning: {} has nothing mounted at or above {}, so {effect}.", board.login, place.path))
     }
 
-    fn of(&self, board: &Facts) -> Option<&Place> {
+    fn of(&self, board: &BoardFacts) -> Option<&SnapshotPath> {
         self.0.iter().find(|(it, _)| it.login == board.login).map(|(_, place)| place)
     }
 
-    fn is_in_use(&self, place: &Place) -> bool {
+    fn is_in_use(&self, place: &SnapshotPath) -> bool {
         self.0.iter().any(|(board, _)| board.deployed.snapshots.as_ref() == Some(&place.path))
     }
 }

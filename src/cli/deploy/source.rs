@@ -5,32 +5,32 @@ use std::collections::BTreeSet;
 
 use super::application::Application;
 use super::application::bundle::Bundle;
-use super::application::difference::{Difference, Effect, Subject};
+use super::application::difference::{ChangeEffect, ChangeSubject, Difference};
 use super::application::users::UserList;
-use super::application::values::{ACCESS_LIST, DEVICES_PASSWORD, Values};
+use super::application::values::{ACCESS_LIST, DEVICES_PASSWORD, StoredSettings};
 use super::back::PackedVersion;
 use super::board::facts::newest;
 use super::checks;
 use super::settings::Settings;
 use super::settings::membership::Membership;
-use super::survey::Survey;
+use super::survey::BoardSurvey;
 use crate::cli::Failure;
 
 /// `deploy` and npm add these files to a board's folder.
 const GENERATED: [&str; 3] = [".deployed", ".program", "package-lock.json"];
 
-pub(crate) struct Source {
+pub(crate) struct ApplicationSource {
     pub(crate) application: Application,
-    pub(crate) remembered: Values,
+    pub(crate) remembered: StoredSettings,
     /// The values in `remembered` that the boards keep although the application does not have them.
-    pub(crate) kept: Values,
+    pub(crate) kept: StoredSettings,
     /// Keeps the temporary directory alive if the application was fetched from a board.
     packed: Option<PackedVersion>,
 }
 
-impl Source {
-    pub(crate) fn of_folder(settings: &Settings, survey: &Survey) -> Result<Self, Failure> {
-        let remembered = Values::remembered(settings.mode, &survey.boards)?;
+impl ApplicationSource {
+    pub(crate) fn of_folder(settings: &Settings, survey: &BoardSurvey) -> Result<Self, Failure> {
+        let remembered = StoredSettings::remembered(settings.mode, &survey.boards)?;
         let mut of_site = settings.site.own_names()?;
         // The first `deploy` creates the devices' password file. Listing it among the site's own files would
         // change the version's digest, so that the second `deploy` would be an update.
@@ -64,20 +64,20 @@ impl Source {
     pub(crate) fn of_boards(
         packed: PackedVersion,
         settings: &Settings,
-        survey: &Survey,
+        survey: &BoardSurvey,
     ) -> Result<Self, Failure> {
-        let remembered = Values::remembered(settings.mode, &survey.boards)?;
+        let remembered = StoredSettings::remembered(settings.mode, &survey.boards)?;
         let mut application = packed.application(settings, &remembered, &survey.boards)?;
         for name in survey.names_of_user_lists(settings.mode) {
             let list = UserList::of_boards(&name, &survey.boards);
             application.user_lists.extend(list.map(|list| (name, list)));
         }
-        Ok(Self { application, remembered, kept: Values::default(), packed: Some(packed) })
+        Ok(Self { application, remembered, kept: StoredSettings::default(), packed: Some(packed) })
     }
 
     /// Lists what the deployment changes or keeps on the boards: settings and users, and also the files and
     /// subscriptions that the new version no longer has.
-    pub(crate) fn differences(&self, bundle: &Bundle, survey: &Survey) -> Vec<Difference> {
+    pub(crate) fn differences(&self, bundle: &Bundle, survey: &BoardSurvey) -> Vec<Difference> {
         let application = &self.application;
         let mut before = self.remembered.clone();
         let mut after = bundle.values.clone();
@@ -93,16 +93,17 @@ impl Source {
         differences.extend(application.changes_of_users.iter().cloned());
         if let Some(list) = survey.running.users_file.as_ref().filter(|name| !bundle.has_file(name)) {
             let names = UserList::of_boards(list, &survey.boards).unwrap_or_default().names();
-            differences.push(Effect::Remove.on(Subject::Users { list: list.clone(), names }));
+            differences.push(ChangeEffect::Remove.on(ChangeSubject::Users { list: list.clone(), names }));
         }
         for name in newest(&survey.boards).iter().flat_map(|board| &board.deployed.folder) {
             if !bundle.has_file(name) && !before.files.contains_key(name) && !GENERATED.contains(&&**name) {
-                differences.push(Effect::Remove.on(Subject::File(name.clone())));
+                differences.push(ChangeEffect::Remove.on(ChangeSubject::File(name.clone())));
             }
         }
         if self.packed.is_none() {
             let lacking = survey.running.topics.difference(&application.outline.topics);
-            differences.extend(lacking.map(|filter| Effect::Remove.on(Subject::Topic(filter.clone()))));
+            differences
+                .extend(lacking.map(|filter| ChangeEffect::Remove.on(ChangeSubject::Topic(filter.clone()))));
         }
         differences
     }

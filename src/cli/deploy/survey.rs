@@ -1,27 +1,27 @@
 //! Asks the boards over SSH about their system and deployment, and for the secret files of the version that
 //! they run.
 
-use super::Mode;
-use super::application::outline::Outline;
-use super::board::calls::Call;
-use super::board::facts::{Facts, active, newest};
+use super::BackendChoice;
+use super::application::outline::ModuleSummary;
+use super::board::calls::ScriptCall;
+use super::board::facts::{BoardFacts, active, newest};
 use super::board::ssh::{self, Ssh, SshError};
 use super::settings::Settings;
 use crate::cli::Failure;
 
 #[derive(Default)]
-pub(crate) struct Survey {
+pub(crate) struct BoardSurvey {
     /// The boards that have answered.
-    pub(crate) boards: Vec<Facts>,
+    pub(crate) boards: Vec<BoardFacts>,
     /// The SSH logins of the boards that could not be reached.
     pub(crate) dead: Vec<String>,
     /// The error of each board that could not be surveyed, including the unreachable ones.
     pub(crate) problems: Vec<String>,
     /// The module of the newest version on the boards.
-    pub(crate) running: Outline,
+    pub(crate) running: ModuleSummary,
 }
 
-impl Survey {
+impl BoardSurvey {
     pub(crate) fn take(ssh: &Ssh, settings: &Settings) -> Result<Self, Failure> {
         let hosts: Vec<String> = settings.present().map(|login| ssh::host_of(login)).collect();
         let mut survey = Self::default();
@@ -42,7 +42,7 @@ impl Survey {
             }
         }
         if let Some(board) = newest(&survey.boards) {
-            survey.running = Outline::running(settings.mode, board);
+            survey.running = ModuleSummary::running(settings.mode, board);
         }
         survey.review();
         Ok(survey)
@@ -71,7 +71,7 @@ impl Survey {
     }
 
     /// Returns the paths of the lists of users that the running version reads.
-    pub(crate) fn names_of_user_lists(&self, mode: Mode) -> Vec<String> {
+    pub(crate) fn names_of_user_lists(&self, mode: BackendChoice) -> Vec<String> {
         let mut names: Vec<String> = self.running.users_file.iter().cloned().collect();
         let is_on_boards =
             |name: &&str| newest(&self.boards).is_some_and(|board| board.deployed.files.contains_key(*name));
@@ -80,8 +80,8 @@ impl Survey {
     }
 }
 
-fn facts_of(ssh: &Ssh, login: &str, mode: Mode, hosts: &[String]) -> Result<Facts, SshError> {
-    let mut board = Facts::parse(login, &ssh.ask(login, &Call::Survey { hosts })?);
+fn facts_of(ssh: &Ssh, login: &str, mode: BackendChoice, hosts: &[String]) -> Result<BoardFacts, SshError> {
+    let mut board = BoardFacts::parse(login, &ssh.ask(login, &ScriptCall::Survey { hosts })?);
     mode.backend().complete_survey(ssh, &mut board)?;
     Ok(board)
 }

@@ -10,21 +10,21 @@ use super::application::build;
 use super::application::bundle::Bundle;
 use super::application::release::{self, BuiltBinary, Files};
 use super::back::{self, PackedVersion};
-use super::board::calls::Call;
+use super::board::calls::ScriptCall;
 use super::board::password::Passwords;
 use super::board::ssh::{self, Ssh};
 use super::checks;
 use super::console::Console;
 use super::restore::{self, Snapshot};
 use super::rollout::observation;
-use super::rollout::plan::{self, Action, Goal, Plan, Step};
+use super::rollout::plan::{self, Action, PlanInputs, RolloutGoal, Step};
 use super::rollout::report;
-use super::rollout::{Halt, Rollout};
+use super::rollout::{HaltReason, Rollout};
 use super::settings::Settings;
 use super::settings::site::Site;
-use super::shares::Shares;
-use super::source::Source;
-use super::survey::Survey;
+use super::shares::SnapshotShares;
+use super::source::ApplicationSource;
+use super::survey::BoardSurvey;
 use super::watch::Baseline;
 use crate::cli::arguments::Deploy;
 use crate::cli::{Exit, Failure};
@@ -53,10 +53,10 @@ pub(super) fn run(
     let settings = written.clone().with(arguments, ssh::is_named).map_err(Failure::usage)?;
     let ssh = Ssh::new(Some(settings.mode), console, passwords)?;
     if let (true, Some(login)) = (arguments.print_stack, settings.present().next()) {
-        ssh.console.say(&ssh.ask(login, &Call::PrintStack)?);
+        ssh.console.say(&ssh.ask(login, &ScriptCall::PrintStack)?);
         return Ok(Outcome::Unchanged(Exit::Done));
     }
-    let mut survey = Survey::take(&ssh, &settings)?;
+    let mut survey = BoardSurvey::take(&ssh, &settings)?;
     let surveyed = Instant::now();
     let programs = if arguments.back {
         Vec::new()
@@ -64,7 +64,7 @@ pub(super) fn run(
         build::programs(&ssh.console, &survey.boards).map_err(|problem| refusal(&[problem]))?
     };
     if surveyed.elapsed() > SURVEY_AGE_MAX {
-        survey = Survey::take(&ssh, &settings)?;
+        survey = BoardSurvey::take(&ssh, &settings)?;
     }
     survey.problems.extend(advice_for_dead_boards(&settings, &survey));
     survey.problems.extend(advice_for_misspelt_site(site, arguments, &survey));
@@ -105,14 +105,14 @@ fn survey_of(
     arguments: &Deploy,
     console: Console,
     passwords: Arc<Passwords>,
-) -> Result<Survey, Failure> {
+) -> Result<BoardSurvey, Failure> {
     let settings = Settings::read(site)?.with(arguments, ssh::is_named).map_err(Failure::usage)?;
-    Survey::take(&Ssh::new(Some(settings.mode), console, passwords)?, &settings)
+    BoardSurvey::take(&Ssh::new(Some(settings.mode), console, passwords)?, &settings)
 }
 
 /// Runs the update after the survey. `written` are the settings that the last run saved.
 fn run_after(
-    survey: &Survey,
+    survey: &BoardSurvey,
     programs: Vec<BuiltBinary>,
     arguments: &Deploy,
     ssh: &Ssh,
@@ -121,7 +121,7 @@ fn run_after(
 ) -> Result<Outcome, Failure> {
     let source = load(arguments, ssh, &settings, survey)?;
     settings.name.clone_from(&source.application.name);
-    let update = Update::prepare(ssh, &settings, survey, &source, programs)?;
+    let update = CheckedUpdate::prepare(ssh, &settings, survey, &source, programs)?;
     update.announce(&written);
     // After an update that failed to start, `--back` only cleans up, which does not count as a change.
     let has_steps =
@@ -139,8 +139,8 @@ fn run_after(
             let exit = report::conclude(&rollout, &update.steps)?;
             Ok(if has_steps { Outcome::Updated(exit) } else { Outcome::Unchanged(exit) })
         }
-        Err(Halt::Paused(why)) => Err(why.into()),
-        Err(Halt::Failed(why)) => {
+        Err(HaltReason::Paused(why)) => Err(why.into()),
+        Err(HaltReason::Failed(why)) => {
             // The boards were rolled back to their old snapshot directory. The new one may have caused the
             // failure, so it is not saved in `deploy.conf`.
             Settings { snapshots: written.snapshots, ..settings.clone() }.write()?;
@@ -149,7 +149,7 @@ fn run_after(
     }
 }
 
-fn advice_for_dead_boards(settings: &Settings, survey: &Survey) -> Option<String> {
+fn advice_for_dead_boards(settings: &Settings, survey: &BoardSurvey) -> Option<String> {
     let has_cluster = survey.boards.iter().any(|board| board.boards == Some(settings.boards.len()));
     let missing = settings.absent.iter().chain(&survey.dead);
     let options: Vec<String> = missing.map(|login| format!("--without {}", shell_quoted(login))).collect();
@@ -157,14 +157,19 @@ fn advice_for_dead_boards(settings: &Settings, survey: &Survey) -> Option<String
     helps.then(|| format!("To update only the boards that answer, add {}", options.join(" ")))
 }
 
-fn advice_for_misspelt_site(site: &Site, arguments: &Deploy, survey: &Survey) -> Option<String> {
+fn advice_for_misspelt_site(site: &Site, arguments: &Deploy, survey: &BoardSurvey) -> Option<String> {
     let names = Site::names();
     let may_be_site = site.name.is_none() && survey.dead.iter().any(|login| arguments.boards.contains(login));
     (may_be_site && !names.is_empty())
         .then(|| format!("If you meant a site, this folder's sites are: {}.", names.join(", ")))
 }
 
-fn load(arguments: &Deploy, ssh: &Ssh, settings: &Settings, survey: &Survey) -> Result<Source, Failure> {
+fn load(
+    arguments: &Deploy,
+    ssh: &Ssh,
+    settings: &Settings,
+    survey: &BoardSurvey,
+) -> Result<ApplicationSource, Failure> {
     if let Some(problem) = settings.mode.backend().refusal(&survey.boards) {
         return Err(refusal(&[problem]));
     }
@@ -173,10 +178,10 @@ fn load(arguments: &Deploy, ssh: &Ssh, settings: &Settings, survey: &Survey) -> 
         return Err(refusal(&[problem]));
     }
     let source = if !arguments.back {
-        Source::of_folder(settings, survey)
+        ApplicationSource::of_folder(settings, survey)
     } else if survey.problems.is_empty() {
         PackedVersion::previous(ssh, &survey.boards)
-            .and_then(|packed| Source::of_boards(packed, settings, survey))
+            .and_then(|packed| ApplicationSource::of_boards(packed, settings, survey))
     } else {
         return Err(refusal(&survey.problems));
     };
@@ -188,26 +193,26 @@ pub(super) fn refusal(problems: &[String]) -> Failure {
 }
 
 /// A version that passed all checks, and the steps that install it.
-pub(super) struct Update<'u> {
+pub(super) struct CheckedUpdate<'u> {
     ssh: &'u Ssh,
     settings: &'u Settings,
-    survey: &'u Survey,
-    source: &'u Source,
+    survey: &'u BoardSurvey,
+    source: &'u ApplicationSource,
     files: Files,
     snapshot: Option<Snapshot>,
     bundle: Bundle,
-    goal: Goal,
+    goal: RolloutGoal,
     steps: Vec<Step>,
-    shares: Shares<'u>,
+    shares: SnapshotShares<'u>,
 }
 
-impl<'u> Update<'u> {
+impl<'u> CheckedUpdate<'u> {
     /// Plans the update without changing a board. Fails with all problems that prevent it.
     pub(super) fn prepare(
         ssh: &'u Ssh,
         settings: &'u Settings,
-        survey: &'u Survey,
-        source: &'u Source,
+        survey: &'u BoardSurvey,
+        source: &'u ApplicationSource,
         programs: Vec<BuiltBinary>,
     ) -> Result<Self, Failure> {
         let application = &source.application;
@@ -225,11 +230,12 @@ impl<'u> Update<'u> {
             return Err(refusal(&[application.warnings.clone(), problems].concat()));
         }
         let bundle = Bundle::pack(settings, application, &source.kept, &files, boards)?;
-        let goal = Goal::new(bundle.version.clone(), bundle.stack.clone(), settings, application, boards);
+        let goal =
+            RolloutGoal::new(bundle.version.clone(), bundle.stack.clone(), settings, application, boards);
         let steps = plan::steps(settings, &goal, &files, boards);
         let places = boards.iter().filter_map(|board| Some((board, goal.snapshots_of(board)?)));
-        let shares = Shares::survey(ssh, places.collect())?;
-        let steps = plan::with_shares(steps, &Plan::new(settings, &goal, boards), &shares);
+        let shares = SnapshotShares::survey(ssh, places.collect())?;
+        let steps = plan::with_shares(steps, &PlanInputs::new(settings, &goal, boards), &shares);
         let update = Self { ssh, settings, survey, source, files, snapshot, bundle, goal, steps, shares };
         update.check_shares().map_err(|it| refusal(&[it.1]))?;
         if !findings.removals.is_empty() {
@@ -257,7 +263,7 @@ impl<'u> Update<'u> {
     /// Runs the steps without watching the result, for a version that is already running.
     pub(super) fn roll_out(&self) -> Result<(), String> {
         let outcome = self.rollout(&Baseline::default()).run(&self.steps);
-        outcome.map_err(|(Halt::Failed(why) | Halt::Paused(why))| why)
+        outcome.map_err(|(HaltReason::Failed(why) | HaltReason::Paused(why))| why)
     }
 
     fn rollout<'r>(&'r self, baseline: &'r Baseline) -> Rollout<'r> {

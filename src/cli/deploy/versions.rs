@@ -1,7 +1,7 @@
 //! Decides which versions a board keeps, and to which it may roll back. It is pure.
 //!
-//! `survey.sh` reports what each [`Slot`] holds, and the steps in `steps.sh` carry out what is decided here.
-//! Each decision is made from a new report, just before its step.
+//! `survey.sh` reports what each [`VersionSlot`] holds, and the steps in `steps.sh` carry out what is decided
+//! here. Each decision is made from a new report, just before its step.
 //!
 //! A version is *unproven* from its upload to a board until `watch` has seen it work, and `--back` never
 //! returns to such a version. A board never returns to a Rust binary that contains a different FogFun,
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The directories in which a board has versions, from the oldest to the newest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Slot {
+pub(crate) enum VersionSlot {
     /// The last version that has worked, for `--back`.
     Back,
     /// The version to return to, until all boards run the new one.
@@ -25,7 +25,7 @@ pub(crate) enum Slot {
 /// The versions of one board.
 #[derive(Default)]
 pub(crate) struct Versions {
-    slots: BTreeMap<Slot, Version>,
+    slots: BTreeMap<VersionSlot, Version>,
     /// The digests of the versions that were deployed, but not seen to work.
     unproven: BTreeSet<String>,
 }
@@ -48,16 +48,16 @@ struct Version {
 
 /// A version to which `deploy --back` may roll back.
 #[derive(Clone)]
-pub(crate) struct Candidate {
-    pub(crate) slot: Slot,
+pub(crate) struct RollbackCandidate {
+    pub(crate) slot: VersionSlot,
     pub(crate) version: String,
     pub(crate) serial: u64,
-    pub(crate) binary: Binary,
+    pub(crate) binary: BinaryComparison,
 }
 
 /// How the binaries of two versions compare, which decides whether a rollback between them is safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Binary {
+pub(crate) enum BinaryComparison {
     /// The two binaries are identical, or neither version is a Rust application.
     Same,
     /// The two binaries differ, but report the same FogFun version and the same data formats.
@@ -78,19 +78,19 @@ pub(crate) struct IncomingVersion<'i> {
 
 /// What a board does with its versions when it gets a new one.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Staging {
+pub(crate) struct StagingPlan {
     /// The stored version from which the board copies the Rust binary, if the bundle has none.
-    pub(crate) program: Option<Slot>,
-    /// Whether the running version is copied to [`Slot::Previous`].
+    pub(crate) program: Option<VersionSlot>,
+    /// Whether the running version is copied to [`VersionSlot::Previous`].
     pub(crate) saves_current: bool,
     /// The versions that the board marks as not known to work. The mark stays even if the run is interrupted.
     pub(crate) unproven: Vec<String>,
 }
 
-/// What happens to the version in [`Slot::Back`], which is kept for `--back`, when an update finishes. The
-/// directories of the previous and the new version are always emptied then.
+/// What happens to the version in [`VersionSlot::Back`], which is kept for `--back`, when an update finishes.
+/// The directories of the previous and the new version are always emptied then.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Retirement {
+pub(crate) enum BackSlotAction {
     Unchanged,
     /// The previous version worked, and becomes the version for `--back`.
     Replaced {
@@ -108,7 +108,7 @@ impl Versions {
     /// Parses one `kept` line of a board's survey, `SLOT KEY VALUE`, into the version in that slot.
     pub(crate) fn note_kept(&mut self, fact: &str) {
         let Some((slot, rest)) = fact.split_once(' ') else { return };
-        let Some((slot, (key, value))) = Slot::named(slot).zip(rest.split_once(' ')) else { return };
+        let Some((slot, (key, value))) = VersionSlot::named(slot).zip(rest.split_once(' ')) else { return };
         let version = self.slots.entry(slot).or_default();
         match key {
             "version" => version.digest = Some(value.to_owned()),
@@ -126,29 +126,32 @@ impl Versions {
         self.unproven.insert(digest.to_owned());
     }
 
-    pub(crate) fn candidates(&self) -> Vec<Candidate> {
+    pub(crate) fn candidates(&self) -> Vec<RollbackCandidate> {
         let mut candidates = Vec::new();
-        let Some(current) = self.slots.get(&Slot::Current) else { return candidates };
+        let Some(current) = self.slots.get(&VersionSlot::Current) else { return candidates };
         for (&slot, version) in &self.slots {
             let is_candidate = match slot {
                 // The version kept for `--back` counts only if its recorded successor is still installed.
                 // Otherwise another tool has changed the board since.
-                Slot::Back => self.leads_back(Slot::Current) || self.leads_back(Slot::Previous),
-                Slot::Previous => !self.is_unproven(version),
-                Slot::Current => false,
-                Slot::New => version.is_returning,
+                VersionSlot::Back => {
+                    self.leads_back(VersionSlot::Current) || self.leads_back(VersionSlot::Previous)
+                }
+                VersionSlot::Previous => !self.is_unproven(version),
+                VersionSlot::Current => false,
+                VersionSlot::New => version.is_returning,
             };
             if is_candidate && let Some(digest) = version.digest.clone() {
                 // For an interrupted `--back`, the run that staged it has compared the binaries already.
-                let binary = if slot == Slot::New { Binary::Same } else { version.compare(current) };
-                candidates.push(Candidate { slot, version: digest, serial: version.serial, binary });
+                let binary =
+                    if slot == VersionSlot::New { BinaryComparison::Same } else { version.compare(current) };
+                candidates.push(RollbackCandidate { slot, version: digest, serial: version.serial, binary });
             }
         }
         candidates
     }
 
-    pub(crate) fn staging(&self, incoming: &IncomingVersion<'_>) -> Staging {
-        let current = self.digest(Slot::Current);
+    pub(crate) fn staging(&self, incoming: &IncomingVersion<'_>) -> StagingPlan {
+        let current = self.digest(VersionSlot::Current);
         let mut unproven = Vec::new();
         if incoming.replaces_unproven {
             unproven.extend(current.map(str::to_owned));
@@ -156,51 +159,51 @@ impl Versions {
         if !incoming.is_returning && current != Some(incoming.digest) {
             unproven.push(incoming.digest.to_owned());
         }
-        Staging {
+        StagingPlan {
             program: if incoming.lacks_program { self.slot_with_program(incoming.digest) } else { None },
             // If `Previous` is filled, an interrupted run saved the original version there, which must not be
             // overwritten.
-            saves_current: !self.slots.contains_key(&Slot::Previous),
+            saves_current: !self.slots.contains_key(&VersionSlot::Previous),
             unproven,
         }
     }
 
     /// Whether a failed update may be rolled back: the previous version must be able to read the data of the
     /// versions in the slots `started`, which may have run.
-    pub(crate) fn may_return(&self, started: &[Slot]) -> bool {
-        let Some(previous) = self.slots.get(&Slot::Previous) else { return false };
+    pub(crate) fn may_return(&self, started: &[VersionSlot]) -> bool {
+        let Some(previous) = self.slots.get(&VersionSlot::Previous) else { return false };
         let mut versions = started.iter().filter_map(|slot| self.slots.get(slot));
-        versions.all(|version| !version.is_rust || version.compare(previous) != Binary::Other)
+        versions.all(|version| !version.is_rust || version.compare(previous) != BinaryComparison::Other)
     }
 
-    pub(crate) fn retirement(&self) -> Retirement {
-        let Some(previous) = self.slots.get(&Slot::Previous) else { return Retirement::Unchanged };
-        let current = self.digest(Slot::Current);
+    pub(crate) fn retirement(&self) -> BackSlotAction {
+        let Some(previous) = self.slots.get(&VersionSlot::Previous) else { return BackSlotAction::Unchanged };
+        let current = self.digest(VersionSlot::Current);
         let successor = current.unwrap_or_default().to_owned();
         if previous.digest.as_deref() == current {
-            Retirement::Unchanged
-        } else if self.slots.get(&Slot::New).is_some_and(|new| new.is_returning) {
-            Retirement::Emptied
+            BackSlotAction::Unchanged
+        } else if self.slots.get(&VersionSlot::New).is_some_and(|new| new.is_returning) {
+            BackSlotAction::Emptied
         } else if !self.is_unproven(previous) {
-            Retirement::Replaced { successor }
-        } else if self.leads_back(Slot::Previous) {
-            Retirement::Relinked { successor }
+            BackSlotAction::Replaced { successor }
+        } else if self.leads_back(VersionSlot::Previous) {
+            BackSlotAction::Relinked { successor }
         } else {
-            Retirement::Unchanged
+            BackSlotAction::Unchanged
         }
     }
 
     /// Returns the slot that has the Rust binary of the version `digest`, or else the running version's slot.
-    fn slot_with_program(&self, digest: &str) -> Option<Slot> {
-        let is_rust = |slot: &Slot| self.slots.get(slot).is_some_and(|version| version.is_rust);
+    fn slot_with_program(&self, digest: &str) -> Option<VersionSlot> {
+        let is_rust = |slot: &VersionSlot| self.slots.get(slot).is_some_and(|version| version.is_rust);
         let mut slots = self.slots.keys().copied().filter(is_rust);
-        slots.find(|slot| self.digest(*slot) == Some(digest)).or(Some(Slot::Current).filter(is_rust))
+        slots.find(|slot| self.digest(*slot) == Some(digest)).or(Some(VersionSlot::Current).filter(is_rust))
     }
 
-    /// Whether the version in `from` is the recorded successor of the one in [`Slot::Back`], so that `--back`
-    /// may return there.
-    fn leads_back(&self, from: Slot) -> bool {
-        let successor = self.slots.get(&Slot::Back).and_then(|back| back.successor.as_deref());
+    /// Whether the version in `from` is the recorded successor of the one in [`VersionSlot::Back`], so that
+    /// `--back` may return there.
+    fn leads_back(&self, from: VersionSlot) -> bool {
+        let successor = self.slots.get(&VersionSlot::Back).and_then(|back| back.successor.as_deref());
         successor.is_some() && successor == self.digest(from)
     }
 
@@ -208,24 +211,24 @@ impl Versions {
         version.digest.as_ref().is_some_and(|digest| self.unproven.contains(digest))
     }
 
-    fn digest(&self, slot: Slot) -> Option<&str> {
+    fn digest(&self, slot: VersionSlot) -> Option<&str> {
         self.slots.get(&slot)?.digest.as_deref()
     }
 }
 
 impl Version {
-    fn compare(&self, other: &Self) -> Binary {
+    fn compare(&self, other: &Self) -> BinaryComparison {
         if !self.is_rust && !other.is_rust || self.checksum.is_some() && self.checksum == other.checksum {
-            Binary::Same
+            BinaryComparison::Same
         } else if self.formats.is_some() && self.formats == other.formats {
-            Binary::Compatible
+            BinaryComparison::Compatible
         } else {
-            Binary::Other
+            BinaryComparison::Other
         }
     }
 }
 
-impl Slot {
+impl VersionSlot {
     /// Returns its name in the scripts.
     pub(crate) fn name(self) -> &'static str {
         match self {

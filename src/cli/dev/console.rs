@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use fogfun_host::connections::mqtt_client::{ClientError, Dialer, REFUSED};
-use fogfun_module::Declared;
+use fogfun_module::DeclaredSettings;
 use fogfun_mqtt::codec::{Connect, Filter, Packet, Publish, RetainHandling};
 use fogfun_mqtt::config::{Qos, SessionConfig};
 use smol::channel::Receiver;
@@ -19,7 +19,7 @@ const RESTART_PAUSE: Duration = Duration::from_millis(20);
 const PACKET_BYTES_MAX: u32 = 1024 * 1024;
 
 pub(crate) struct Console {
-    pub(crate) session: Declared<SessionConfig>,
+    pub(crate) session: DeclaredSettings<SessionConfig>,
     /// Whether the server is the node's own listener, which is down during every restart.
     pub(crate) is_at_node: bool,
     pub(crate) filters: Vec<String>,
@@ -110,7 +110,10 @@ impl Console {
 }
 
 /// Ends the session that the broker keeps for an ingress or egress of the node with this `identity`.
-pub(crate) fn end_session(session: &Declared<SessionConfig>, identity: u64) -> Result<(), ClientError> {
+pub(crate) fn end_session(
+    session: &DeclaredSettings<SessionConfig>,
+    identity: u64,
+) -> Result<(), ClientError> {
     let connect = Connect::of_session(session, session.client_id_of(identity));
     smol::block_on(Dialer::of(session).end_session(connect))
 }

@@ -1,7 +1,7 @@
 //! The lines with which `dev` shows how to send a first record.
 
 use fogfun_core::remote::config::ServedTypes;
-use fogfun_http::config::{Dialect, HttpConfig, HttpRole, Targets};
+use fogfun_http::config::{HttpConfig, HttpRole, RequestFormat, Targets};
 use fogfun_mqtt::config::{Format, IdPart, IdSource, Subscription};
 use serde_json::Value;
 
@@ -36,7 +36,7 @@ pub(super) fn webhook(http: &HttpConfig) -> Option<String> {
     } else {
         listen.to_string()
     };
-    (ingress.dialect == Dialect::Fogfun)
+    (ingress.dialect == RequestFormat::Fogfun)
         .then(|| format!("curl -d your_field=1 http://{place}{path}/{function}/kitchen{method}"))
 }
 

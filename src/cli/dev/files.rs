@@ -24,25 +24,25 @@ const IGNORED_DIRECTORIES: [&str; 3] = ["node_modules", "target", "__pycache__"]
 const ENTRIES_MAX: usize = 2_000;
 
 /// The modification time and length of each file.
-type Scan = BTreeMap<PathBuf, (Option<SystemTime>, u64)>;
+type FileTimes = BTreeMap<PathBuf, (Option<SystemTime>, u64)>;
 
-pub(super) struct Files {
+pub(super) struct ProjectFiles {
     root: PathBuf,
     /// Further files and folders of the application, which may lie outside of `root`.
     others: Vec<PathBuf>,
     report: PathBuf,
-    last: Scan,
+    last: FileTimes,
     /// A changed file that is not reported yet.
     changed: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Use {
+enum FileAccess {
     Read,
     Written,
 }
 
-impl Files {
+impl ProjectFiles {
     pub(super) fn new(root: &Path, report: &Path) -> Self {
         let _none_yet = fs::remove_file(report);
         let last = scan(root, &[]);
@@ -73,26 +73,28 @@ impl Files {
 
     fn counts(&self, path: &Path) -> bool {
         match self.use_in_python(path).max(self.use_in_javascript(path)) {
-            Some(used) => used == Use::Read,
+            Some(used) => used == FileAccess::Read,
             None => has_extension(path, &SOURCES) && !is_hidden(path),
         }
     }
 
-    fn use_in_python(&self, path: &Path) -> Option<Use> {
+    fn use_in_python(&self, path: &Path) -> Option<FileAccess> {
         let of_deleted = || Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
         let report = fs::read(&self.report).ok()?;
         let real = path.canonicalize().ok().or_else(of_deleted)?;
         let entries = report.split(|byte| *byte == 0).filter_map(<[u8]>::split_first);
         let of_path = entries.filter(|(_, path)| *path == real.as_os_str().as_bytes());
-        of_path.map(|(letter, _)| if *letter == b'r' { Use::Read } else { Use::Written }).max()
+        of_path.map(|(letter, _)| if *letter == b'r' { FileAccess::Read } else { FileAccess::Written }).max()
     }
 
-    fn use_in_javascript(&self, path: &Path) -> Option<Use> {
+    fn use_in_javascript(&self, path: &Path) -> Option<FileAccess> {
         let name = path.file_name()?.to_str()?;
         let is_named = |line: &&str| line.split(['"', '\'', '`', '/']).any(|part| part == name);
         let use_in = |line: &str| {
             let has = |words: &[&str]| words.iter().any(|word| line.contains(word));
-            has(&JAVASCRIPT_WRITES).then_some(Use::Written).or(has(&JAVASCRIPT_READS).then_some(Use::Read))
+            has(&JAVASCRIPT_WRITES)
+                .then_some(FileAccess::Written)
+                .or(has(&JAVASCRIPT_READS).then_some(FileAccess::Read))
         };
         let sources = self.last.keys().filter(|source| has_extension(source, &JAVASCRIPT));
         let texts = sources.filter_map(|source| fs::read_to_string(source).ok());
@@ -108,8 +110,8 @@ fn is_hidden(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.as_bytes().starts_with(b"."))
 }
 
-fn scan(root: &Path, others: &[PathBuf]) -> Scan {
-    let mut files = Scan::new();
+fn scan(root: &Path, others: &[PathBuf]) -> FileTimes {
+    let mut files = FileTimes::new();
     let mut seen = BTreeSet::new();
     scan_folder(root, &mut seen, &mut files);
     for path in others {
@@ -124,7 +126,7 @@ fn scan(root: &Path, others: &[PathBuf]) -> Scan {
 }
 
 /// Adds the files below `root`, except in the folders that are `seen`. A link may lead to one of those.
-fn scan_folder(root: &Path, seen: &mut BTreeSet<PathBuf>, files: &mut Scan) {
+fn scan_folder(root: &Path, seen: &mut BTreeSet<PathBuf>, files: &mut FileTimes) {
     let mut directories = VecDeque::from([root.to_owned()]);
     let mut budget = ENTRIES_MAX;
     while budget > 0
@@ -164,7 +166,7 @@ mod tests {
         let shared = tempfile::tempdir().unwrap();
         symlink(shared.path(), app.path().join("shared")).unwrap();
         symlink(app.path(), shared.path().join("back")).unwrap();
-        let mut files = Files::new(app.path(), &app.path().join("report"));
+        let mut files = ProjectFiles::new(app.path(), &app.path().join("report"));
         fs::write(shared.path().join("words.py"), "").unwrap();
         assert_eq!([files.poll_change(), files.poll_change()], [None, Some("shared/words.py".into())]);
         assert_eq!(files.last.len(), 1);
@@ -176,7 +178,7 @@ mod tests {
         let root = app.path().canonicalize().unwrap();
         let source = "require('./a.json')\nreadFileSync('b.json')\nwriteFileSync('b.json')\n";
         fs::write(root.join("functions.js"), source).unwrap();
-        let mut files = Files::new(&root, &root.join("report"));
+        let mut files = ProjectFiles::new(&root, &root.join("report"));
         let report = format!("r{0}/.env\0r{0}/c.csv\0w{0}/c.csv\0w{0}/d.yaml\0", root.display());
         fs::write(root.join("report"), report).unwrap();
         let names = ["a.json", "b.json", ".env", "c.csv", "d.yaml", "e.yaml", ".#f.py", "log.txt"];

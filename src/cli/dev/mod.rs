@@ -38,7 +38,7 @@ use fogfun_disk::dev_mark;
 use fogfun_module::{Module, Specification, without_origins};
 
 use self::edits::Edits;
-use self::files::Files;
+use self::files::ProjectFiles;
 use self::keyboard::{Keyboard, TICK};
 use self::mode::Mode;
 use self::node::NodeProcess;
@@ -103,7 +103,7 @@ impl Runner<'_> {
 
         let report =
             std::path::absolute(self.node.data().join("opened-files")).map_err(|error| error.to_string())?;
-        let mut files = Files::new(directory, &report);
+        let mut files = ProjectFiles::new(directory, &report);
         files.watch_also(self.node.other_sources());
         if !self.node.build()? {
             return Ok(Exit::Failed);

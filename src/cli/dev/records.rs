@@ -11,7 +11,7 @@ use fogfun_core::admin::{AdminReply, AdminRequest, StateFilter};
 use fogfun_core::value::TypeName;
 use fogfun_host::connections::mqtt_client::as_client_of;
 use fogfun_host::dry_run::{shown_topic, typed_record};
-use fogfun_module::{Declared, Specification};
+use fogfun_module::{DeclaredSettings, Specification};
 use fogfun_mqtt::codec::Publish;
 use fogfun_mqtt::config::{Broker, SessionConfig, Subscription};
 use fogfun_mqtt::listener::ListenerConfig;
@@ -36,7 +36,7 @@ const NO_LOGIN: &str = "the listener requires a login; give an ingress `user` an
 #[derive(Default)]
 pub(super) struct Records {
     /// In a dry run, the ingresses to which typed records are passed directly, without a broker.
-    dry_ingresses: Vec<Declared<SessionConfig>>,
+    dry_ingresses: Vec<DeclaredSettings<SessionConfig>>,
     connections: Vec<Connection>,
     brokers: Vec<TemporaryBroker>,
     /// The port of the module's listener. `dev` must not start a temporary broker on it.
@@ -57,7 +57,7 @@ struct Connection {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Place {
+enum BrokerKind {
     Listener,
     /// A broker that `dev` has started.
     Temporary,
@@ -126,7 +126,7 @@ impl Records {
             let sessions: Vec<_>;
             (sessions, rest) =
                 rest.into_iter().partition(|session| place_and_name(session) == place_and_name(first));
-            let place = if self.provide(&first.broker)? { Place::Temporary } else { Place::Broker };
+            let place = if self.provide(&first.broker)? { BrokerKind::Temporary } else { BrokerKind::Broker };
             self.connect_to(first.clone(), &sessions, place)?;
         }
 
@@ -302,7 +302,7 @@ impl Records {
     fn connect_to_listener(
         &mut self,
         listener: &ListenerConfig,
-        sessions: &[&Declared<SessionConfig>],
+        sessions: &[&DeclaredSettings<SessionConfig>],
     ) -> Result<(), String> {
         let with_login = sessions.iter().find(|session| session.user.is_some());
         let Some(login) = with_login.or(sessions.first()) else { return Ok(()) };
@@ -314,20 +314,20 @@ impl Records {
             self.connections.push(Connection { name: None, subscriptions: watched.subscriptions, records });
             return Ok(());
         }
-        self.connect_to(as_client_of(listener, login), sessions, Place::Listener)
+        self.connect_to(as_client_of(listener, login), sessions, BrokerKind::Listener)
     }
 
     /// Starts a client that prints the records on the topics of `sessions`. It connects with the broker
     /// address and the login of `session`.
     fn connect_to(
         &mut self,
-        session: Declared<SessionConfig>,
-        sessions: &[&Declared<SessionConfig>],
-        place: Place,
+        session: DeclaredSettings<SessionConfig>,
+        sessions: &[&DeclaredSettings<SessionConfig>],
+        place: BrokerKind,
     ) -> Result<(), String> {
         let mut watched = WatchedTopics::default();
         sessions.iter().for_each(|session| watched.add(&session.role));
-        let shows_all = place != Place::Broker;
+        let shows_all = place != BrokerKind::Broker;
         let filters = if shows_all { vec!["#".to_owned()] } else { watched.filters() };
         if filters.is_empty() {
             return Ok(());
@@ -348,7 +348,8 @@ impl Records {
             ));
         });
         let (sender, records) = smol::channel::bounded(WAITING_MAX);
-        let console = Console { session, is_at_node: place == Place::Listener, filters, records, on_record };
+        let console =
+            Console { session, is_at_node: place == BrokerKind::Listener, filters, records, on_record };
         self.connections.push(Connection { name, subscriptions, records: sender });
         spawn_thread("console", move || console.run()).map(drop).map_err(|error| NoThread(error).to_string())
     }
@@ -373,7 +374,7 @@ impl Records {
     }
 }
 
-fn place_and_name(session: &Declared<SessionConfig>) -> (String, Option<&str>) {
+fn place_and_name(session: &DeclaredSettings<SessionConfig>) -> (String, Option<&str>) {
     (session.broker.place(), session.broker_name())
 }
 

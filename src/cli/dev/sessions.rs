@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use fogfun_disk::dev_mark;
 use fogfun_disk::files::FileDisk;
-use fogfun_module::Declared;
+use fogfun_module::DeclaredSettings;
 use fogfun_mqtt::config::SessionConfig;
 
 use super::console::end_session;
@@ -22,7 +22,7 @@ use crate::cli::{print, print_error};
 
 /// Deletes the node's `sessions` at their brokers, unless another node may need them. `identity` is that of
 /// the stopped node, whose data directory is `data`.
-pub(super) fn end(sessions: &[&Declared<SessionConfig>], data: &Path, identity: u64) {
+pub(super) fn end(sessions: &[&DeclaredSettings<SessionConfig>], data: &Path, identity: u64) {
     if sessions.is_empty() {
         return;
     }

@@ -380,7 +380,7 @@ mod tests {
     use fogfun_core::connector::shared_session::ResultSource;
     use fogfun_host::connections::tls::TlsError;
     use fogfun_mqtt::codec::ConnAck;
-    use fogfun_mqtt::config::{SharedSession, Sharing};
+    use fogfun_mqtt::config::{SessionSharing, SharedSession};
 
     use super::*;
     use crate::cli::check_result::Severity::{Fail, Ok as Good, Warn};
@@ -533,7 +533,7 @@ mod tests {
         let own = session();
         let shared = SharedSession {
             owner: own.name.clone(),
-            sharing: Sharing::OneSession,
+            sharing: SessionSharing::OneSession,
             source: ResultSource::Output,
             spacing: Duration::ZERO,
             has_qos_2: false,

@@ -12,7 +12,7 @@ use std::path::Path;
 use fogfun_core::admin::wording::duration;
 use fogfun_core::admin::wording::with_data_in;
 use fogfun_core::admin::{AdminRequest, AlarmKind, CertificateStatus, FlinkStatus, Status, WorkerStatus};
-use fogfun_core::connector::probe::Purpose;
+use fogfun_core::connector::probe::ProbePurpose;
 use fogfun_host::connections::listener::{
     files_needed, lack_of_files, remedy, remedy_for_tls, remedy_for_web_socket,
 };
@@ -30,7 +30,7 @@ use super::check_result::{CheckResult, Severity};
 use super::data::with_data;
 use super::{Exit, Failure, ask, listener, load, print};
 use crate::cli::launch::as_node;
-use crate::cli::repair::{self, Condition};
+use crate::cli::repair::{self, DatabaseCondition};
 use crate::loading::module_file::{ModuleFile, has_application};
 use crate::{Module, loading};
 
@@ -206,7 +206,7 @@ fn examine_brokers(specification: &Specification, status: &Status) -> Vec<CheckR
         report.extend(judge::broker(session, &roles, &broker_probe::probe(session)));
     }
     for config in specification.connectors() {
-        for mut each in config.probes(Purpose::Doctor(status), fastrand::u64(..)) {
+        for mut each in config.probes(ProbePurpose::Doctor(status), fastrand::u64(..)) {
             probe::run(&mut *each);
             report.push(each.verdict().into());
         }
@@ -256,19 +256,21 @@ const NOT_READ: &str =
 fn base(data: &Path) -> CheckResult {
     let accept = with_data("fogfun doctor --accept", data);
     match repair::examine(data) {
-        Ok(Condition::Sound) => CheckResult::ok("base", "all checksums match"),
-        Ok(Condition::Repairable(losses)) if losses.is_empty() => {
+        Ok(DatabaseCondition::Sound) => CheckResult::ok("base", "all checksums match"),
+        Ok(DatabaseCondition::Repairable(losses)) if losses.is_empty() => {
             let advice = format!("replace the storage; `{accept}` rebuilds the base");
             CheckResult::damage("base", "damaged, but every entry can be recovered", advice)
         }
-        Ok(Condition::Repairable(losses)) => {
+        Ok(DatabaseCondition::Repairable(losses)) => {
             let advice = format!(
                 "replace the storage; restore a snapshot, or keep what can be read: `{accept}` (docs/reference/alarms.md)"
             );
             CheckResult::damage("base", format!("damaged: {}", losses.join("; ")), advice)
         }
-        Ok(Condition::NeedsCopy) => CheckResult::damage("base", "damaged", repair::advice_for_member(data)),
-        Ok(Condition::LogLost) => CheckResult::damage(
+        Ok(DatabaseCondition::NeedsCopy) => {
+            CheckResult::damage("base", "damaged", repair::advice_for_member(data))
+        }
+        Ok(DatabaseCondition::LogLost) => CheckResult::damage(
             "log",
             "no log file is left, so all changes since the last compaction are lost",
             with_data_in(&WITHOUT_LOG, data),

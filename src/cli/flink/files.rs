@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use fogfun_core::admin::{FlinkStatus, FlinkStep, Status};
 use fogfun_disk::files::read_small_text;
-use fogfun_flink::files::{self, MODULE, Serving};
-use fogfun_flink::{Deployment, Edge, next_name, topics};
+use fogfun_flink::files::{self, MODULE, ServeSettings};
+use fogfun_flink::{Deployment, RecordPath, next_name, topics};
 use fogfun_host::connections::probe;
 use fogfun_kafka::config::KafkaConfig;
 use fogfun_kafka::{NewTopic, PrepareError, PreparedTopic, Probe};
@@ -20,7 +20,7 @@ use super::{active, gateway};
 use crate::Module;
 use crate::cli::arguments::FlinkFiles;
 use crate::cli::data::with_data;
-use crate::cli::launch::{Launch, as_node};
+use crate::cli::launch::{LaunchSettings, as_node};
 use crate::cli::load::{is_this_machine, run_of_node};
 use crate::cli::{Exit, Failure, print};
 use crate::loading::link_functions;
@@ -35,14 +35,14 @@ pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Fail
         )));
     }
 
-    let source = Source::find(&module, arguments);
+    let source = ModuleSource::find(&module, arguments);
     let mut deployment = source.read(|| source.deployment(module))?;
 
     let mut url = "http://functions:8000".to_owned();
     let mut offset_ms = 0;
     let mut steps = vec![start_step(directory)];
     let mut has_left = false;
-    if let Edge::Node(config) = &deployment.edge {
+    if let RecordPath::Node(config) = &deployment.edge {
         url.clone_from(&config.functions);
         let status = active(data).map_err(|Failure(exit, text)| {
             Failure(exit, format!("{text}. The files need the running node's clock: check `--data`"))
@@ -74,15 +74,15 @@ pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Fail
 }
 
 /// Where the module comes from.
-struct Source<'a> {
+struct ModuleSource<'a> {
     /// `None` for the module that is built into this program.
     path: Option<PathBuf>,
     /// How the node was started, if the module is the running node's.
-    launch: Option<Launch>,
+    launch: Option<LaunchSettings>,
     data: &'a Path,
 }
 
-impl<'a> Source<'a> {
+impl<'a> ModuleSource<'a> {
     /// Uses the module from the command line, or else the running node's if that configures a move to Flink.
     fn find(module: &Module, arguments: &'a FlinkFiles) -> Self {
         let data = &arguments.data;
@@ -132,7 +132,7 @@ impl<'a> Source<'a> {
         let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("fogfun"));
         let module =
             self.path.as_ref().map(|path| std::path::absolute(path).unwrap_or_else(|_| path.clone()));
-        let serving = Serving { url, program: &program, module: module.as_deref() };
+        let serving = ServeSettings { url, program: &program, module: module.as_deref() };
         let read = |path: &Path| {
             read_small_text(path).map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
         };

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::remote::outcome::CONTENT_TYPE;
 use fogfun_core::remote::server;
-use fogfun_flink::serve::{Endpoint, Exchange, Next};
+use fogfun_flink::serve::{Endpoint, Exchange, ServerAction};
 use fogfun_host::event::Event;
 use fogfun_host::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
 use fogfun_host::programs::{Programs, role_of};
@@ -104,13 +104,15 @@ impl Shared {
             events.into_iter().for_each(|(kind, text)| self.inbox.push(Event::Alarm { kind, text }));
 
             match next {
-                Next::Call(call) => {
+                ServerAction::Call(call) => {
                     let _permit = self.pools[call.endpoint.0].acquire().await;
                     outcome = Some(self.programs.perform(&call).await);
                 }
-                Next::Wait(pause) => _ = Timer::after(pause).await,
-                Next::Reply(reply) => return Ok(reply),
-                Next::Unavailable(text) => return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text)),
+                ServerAction::Wait(pause) => _ = Timer::after(pause).await,
+                ServerAction::Reply(reply) => return Ok(reply),
+                ServerAction::Unavailable(text) => {
+                    return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text));
+                }
             }
         }
     }

@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
-use fogfun_host::node::snapshot::{Incoming, ReadError};
+use fogfun_host::node::snapshot::{IncomingSnapshot, ReadError};
 
 use crate::cli::print;
 use crate::loading::module_file::has_application;
@@ -22,7 +22,7 @@ const LEFT_OUT: [&str; 3] = [".git", "__pycache__", "node_modules"];
 pub(in crate::cli) fn application(from: &Path, version: &Path, group: Option<u32>) -> Result<(), String> {
     // The destination counts as already entered, or a folder that contains it would be copied endlessly.
     let open = vec![version.canonicalize().unwrap_or_default()];
-    Copy { group, open, bytes: 0 }.tree(from, &version.join("app"))
+    DirectoryCopy { group, open, bytes: 0 }.tree(from, &version.join("app"))
 }
 
 /// Returns whether `directory` is a node's `log` or `base`. The user may keep other files beside them.
@@ -35,17 +35,17 @@ fn is_of_node(directory: &Path) -> bool {
 
 fn is_snapshot(file: &Path) -> bool {
     let Ok(mut file) = fs::File::open(file) else { return false };
-    matches!(Incoming::open(&mut file), Ok(_) | Err(ReadError::Format(_)))
+    matches!(IncomingSnapshot::open(&mut file), Ok(_) | Err(ReadError::Format(_)))
 }
 
-struct Copy {
+struct DirectoryCopy {
     group: Option<u32>,
     /// The canonical paths of the destination and of the directories being copied, to detect cycles.
     open: Vec<PathBuf>,
     bytes: u64,
 }
 
-impl Copy {
+impl DirectoryCopy {
     fn tree(&mut self, from: &Path, to: &Path) -> Result<(), String> {
         let failed = |error: io::Error| format!("cannot copy {}: {error}", from.display());
         let Some(entries) = self.entry(from, to).map_err(failed)? else { return Ok(()) };

@@ -28,7 +28,7 @@ use std::process::Command;
 use flate2::read::GzDecoder;
 use fogfun_host::programs::interpreter::virtual_environment;
 
-use super::{Binary, PACKAGE_BINARY, Root, UNIT, USER, copy, copy_program, ids, replace, write};
+use super::{BinaryOrigin, InstallRoot, PACKAGE_BINARY, UNIT, USER, copy, copy_program, ids, replace, write};
 use crate::cli::data::is_step_of_deploy;
 use crate::cli::print;
 
@@ -52,7 +52,7 @@ const SWITCH: &str = include_str!("switch.sh");
 const PYTHON_MODULE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/python_module.gz"));
 
 /// Prepares a version from `folder`, and switches the systemd service to it.
-pub(super) fn install(root: &Root, folder: &Path, variables: Option<&Path>) -> Result<(), String> {
+pub(super) fn install(root: &InstallRoot, folder: &Path, variables: Option<&Path>) -> Result<(), String> {
     let versions = root.path.join(VERSIONS_PATH);
     if !is_step_of_deploy() {
         print(&format!("copy       {} to {}, with its packages", folder.display(), versions.display()));
@@ -105,13 +105,13 @@ fn numbers(versions: &Path) -> Vec<u64> {
 }
 
 /// Returns the number of the installed version that the service is set to run.
-fn current(root: &Root) -> Option<u64> {
+fn current(root: &InstallRoot) -> Option<u64> {
     let drop_in = fs::read_to_string(root.path.join(DROP_IN_PATH)).ok()?;
     drop_in.split_once(VERSIONS_PATH)?.1.split('/').nth(1)?.parse().ok()
 }
 
 struct Version<'r> {
-    root: &'r Root,
+    root: &'r InstallRoot,
     lock: File,
     /// The version's directory, relative to the root.
     name: String,
@@ -137,7 +137,7 @@ impl Version<'_> {
         fs::create_dir(&self.path)?;
         fs::set_permissions(&self.path, fs::Permissions::from_mode(0o750))?;
         chown(&self.path, None, group)?;
-        if self.root.binary() == Binary::Package {
+        if self.root.binary() == BinaryOrigin::Package {
             return Ok(());
         }
         let module = self.path.join("python/fogfun");
@@ -176,7 +176,7 @@ impl Version<'_> {
     fn write_drop_ins(&self) -> io::Result<()> {
         let name = &self.name;
         let own = format!("/{name}/fogfun");
-        let program = if self.root.binary() == Binary::Package { PACKAGE_BINARY } else { &own };
+        let program = if self.root.binary() == BinaryOrigin::Package { PACKAGE_BINARY } else { &own };
         let options = UNIT.split_once("/module.yaml --").and_then(|(_, rest)| rest.lines().next());
         let options = options.unwrap_or_default();
         // Node.js compiles code at run time, so systemd must allow it writable and executable memory.

@@ -4,7 +4,7 @@ use fogfun_core::admin::AdminValue;
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::journal::Output;
 use fogfun_core::value::TypedValue;
-use fogfun_worker::replay::{DifferentResult, DifferentState, Listed, Report, Side};
+use fogfun_worker::replay::{DifferentResult, DifferentState, Report, Side, TruncatedList};
 
 use crate::cli::terminal::fit;
 use crate::cli::words::{count, grouped, is_or_are};
@@ -66,7 +66,7 @@ pub(super) fn of_report(report: &Report) -> Vec<String> {
     lines
 }
 
-fn list<T>(lines: &mut Vec<String>, items: &Listed<T>, line: impl Fn(&T) -> String) {
+fn list<T>(lines: &mut Vec<String>, items: &TruncatedList<T>, line: impl Fn(&T) -> String) {
     for item in &items.first {
         lines.push(fit(&line(item), usize::MAX));
     }

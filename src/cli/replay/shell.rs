@@ -15,7 +15,7 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_disk::base::LmdbBase;
-use fogfun_host::notes::NotesFile;
+use fogfun_host::crash_markers::CrashMarkerFile;
 use fogfun_host::programs::{Programs, role_of};
 use fogfun_journal::recording::Recording;
 use fogfun_module::{Application, BoardProfile};
@@ -43,7 +43,7 @@ pub(crate) fn replay(
     // The replay uses the node's own storage types, although it stores nothing, so that the generic worker is
     // compiled only once.
     let (_base, reader) = LmdbBase::open(&scratch.join("base"), EMPTY_BASE_BYTES)?;
-    let notes = NotesFile::at_rest();
+    let notes = CrashMarkerFile::at_rest();
     let limits = BoardProfile { memory_bytes: MEMORY_BYTES, ..BoardProfile::default() }.worker_limits(0);
     let config = WorkerConfig {
         index: WorkerIndex(0),

@@ -8,7 +8,7 @@ use fogfun_core::admin::objects::Kind;
 
 /// The decimal mark of a CSV file, or of one of its cells.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Decimals {
+pub(super) enum DecimalMark {
     Point,
     Comma,
     Unknown,
@@ -63,14 +63,14 @@ fn is_rounded(id: &str) -> bool {
 }
 
 /// Returns the text for a field of this kind, or `None` if the cell is empty.
-pub(super) fn text_of(cell: &str, kind: &Kind, decimals: Decimals) -> Result<Option<String>, String> {
+pub(super) fn text_of(cell: &str, kind: &Kind, decimals: DecimalMark) -> Result<Option<String>, String> {
     let trimmed = cell.trim();
     if cell.is_empty() || trimmed.is_empty() && *kind != Kind::Text {
         return Ok(None);
     }
     Ok(Some(match kind {
         // An integer has no decimals, so `12.000` is more likely twelve thousand in any file.
-        Kind::Int => number_of(unguarded(trimmed), Decimals::Unknown)?,
+        Kind::Int => number_of(unguarded(trimmed), DecimalMark::Unknown)?,
         _ if is_number(kind) => number_of(unguarded(trimmed), decimals)?,
         Kind::Date | Kind::Timestamp => date_of(trimmed)?,
         Kind::Time if let Some(time) = of_twelve_hours(trimmed) => time,
@@ -85,23 +85,23 @@ pub(super) fn is_number(kind: &Kind) -> bool {
 }
 
 /// Returns the decimal mark that a number shows beyond doubt. Both `0,35` and `1.000.000` show a comma.
-pub(super) fn decimals_of(cell: &str) -> Decimals {
-    let number = number_of(unguarded(cell.trim()), Decimals::Unknown);
+pub(super) fn decimals_of(cell: &str) -> DecimalMark {
+    let number = number_of(unguarded(cell.trim()), DecimalMark::Unknown);
     if !number.is_ok_and(|number| number.parse::<f64>().is_ok()) {
-        return Decimals::Unknown;
+        return DecimalMark::Unknown;
     }
     let marks: Vec<&str> = cell.matches(['.', ',']).collect();
     match marks[..] {
-        [] => Decimals::Unknown,
-        [.., ",", ","] => Decimals::Point,
-        [.., ".", "."] | [.., ","] => Decimals::Comma,
-        [..] => Decimals::Point,
+        [] => DecimalMark::Unknown,
+        [.., ",", ","] => DecimalMark::Point,
+        [.., ".", "."] | [.., ","] => DecimalMark::Comma,
+        [..] => DecimalMark::Point,
     }
 }
 
 /// Normalises a number. Other text is returned unchanged, so that the field's own check reports the expected
 /// type.
-fn number_of(cell: &str, decimals: Decimals) -> Result<String, String> {
+fn number_of(cell: &str, decimals: DecimalMark) -> Result<String, String> {
     let Some(last) = cell.rfind(['.', ',']) else {
         return Ok(without_groups(cell).unwrap_or_else(|| cell.to_owned()));
     };
@@ -109,7 +109,7 @@ fn number_of(cell: &str, decimals: Decimals) -> Result<String, String> {
     if whole.contains(mark) {
         return Ok(without_groups(cell).unwrap_or_else(|| cell.to_owned()));
     }
-    let is_decimal_mark = decimals == if mark == "," { Decimals::Comma } else { Decimals::Point };
+    let is_decimal_mark = decimals == if mark == "," { DecimalMark::Comma } else { DecimalMark::Point };
     let may_be_grouped = !whole.contains(GROUP_MARKS) && without_groups(cell).is_some();
     if may_be_grouped && !is_decimal_mark {
         return Err(format!(
@@ -177,7 +177,7 @@ const GROUP_MARKS: [char; 7] = ['.', ',', ' ', '\'', '’', '\u{a0}', '\u{202f}'
 mod tests {
     use proptest::prelude::*;
 
-    use super::Decimals::{Comma, Point, Unknown};
+    use super::DecimalMark::{Comma, Point, Unknown};
     use super::*;
 
     #[test]

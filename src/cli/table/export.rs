@@ -64,8 +64,8 @@ pub(in crate::cli) fn visit_rows(
     function_type: &str,
     class: Option<&Class>,
     mut visit: impl FnMut(&Row) -> io::Result<()>,
-) -> Result<ask::Lacks, Failure> {
-    let mut lacks = ask::Lacks::default();
+) -> Result<ask::ReplyCaveats, Failure> {
+    let mut lacks = ask::ReplyCaveats::default();
     let mut reader = RowReader::new(function_type, class);
     while let Some(request) = reader.next_request() {
         let AdminReply::State { entries, next } = ask::part(data, &request, &mut lacks)? else {

@@ -16,7 +16,7 @@ use super::ID;
 use super::export::visit_rows;
 use super::reader::{Row, at, is_csv, rows};
 use super::rounding::unrounded;
-use super::stored::Stored;
+use super::stored::StateBeforeImport;
 use super::summary::{NAMED_MAX, Summary};
 use crate::cli::arguments::{STANDARD_STREAM, StateImport};
 use crate::cli::{Exit, Failure, addresses, objects, print_error};
@@ -86,14 +86,14 @@ fn read(file: &str) -> io::Result<String> {
 }
 
 /// Reads what is stored for the ids and fields of the table. A wrong row is left to the check.
-fn read_stored(arguments: &StateImport, class: &Class, text: &str) -> Result<Stored, Failure> {
+fn read_stored(arguments: &StateImport, class: &Class, text: &str) -> Result<StateBeforeImport, Failure> {
     let mut ids = HashSet::new();
     let mut states = BTreeSet::new();
     for row in rows(text, class).into_iter().flatten().map_while(Result::ok) {
         ids.insert(row.id.to_lowercase());
         states.extend(row.values.into_keys());
     }
-    let mut stored = Stored::new(states);
+    let mut stored = StateBeforeImport::new(states);
     visit_rows(&arguments.data, &arguments.function_type, Some(class), |row| {
         stored.add(row, &ids);
         Ok(())
@@ -105,7 +105,7 @@ struct Import<'a> {
     arguments: &'a StateImport,
     class: Class,
     text: String,
-    stored: Stored,
+    stored: StateBeforeImport,
 }
 
 impl Import<'_> {

@@ -8,7 +8,7 @@ use fogfun_core::value::json::JSON_TYPENAME;
 use serde_json::value::RawValue;
 
 use super::ID;
-use super::cells::{Decimals, decimals_of, id_of, is_number, text_of};
+use super::cells::{DecimalMark, decimals_of, id_of, is_number, text_of};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Row {
@@ -39,7 +39,7 @@ fn csv_rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
         let (title_rows, (line, header)) = records.find(|(_, (_, record))| is_header(record))?;
         Some((line, title_rows, header, separator, decimals))
     };
-    let separators = [(b',', Decimals::Point), (b';', Decimals::Comma), (b'\t', Decimals::Unknown)];
+    let separators = [(b',', DecimalMark::Point), (b';', DecimalMark::Comma), (b'\t', DecimalMark::Unknown)];
     // With a wrong separator, a later row whose text contains `,id,` looks like a header too.
     let first = separators.into_iter().filter_map(with_header).min_by_key(|(line, ..)| *line);
     let Some((line, title_rows, header, separator, decimals)) = first else {
@@ -50,7 +50,7 @@ fn csv_rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
     };
     let columns = columns_of(&header, class).map_err(|error| format!("line {line}: {error}"))?;
     let body = move || records(text, separator).skip(title_rows + 1);
-    let numbers = Numbers::of(body(), &columns, decimals);
+    let numbers = NumberFormat::of(body(), &columns, decimals);
     let filled = body().filter(|(_, record)| record.iter().any(|cell| !cell.trim().is_empty()));
     Ok(Box::new(filled.map(move |(line, record)| {
         if has_unclosed_quote(text, &record) {
@@ -65,22 +65,22 @@ fn csv_rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
 
 /// Says how to read a number such as `1.250`. The column separator implies a decimal mark, but a spreadsheet
 /// can save decimal commas with any separator.
-struct Numbers {
-    decimals: Decimals,
+struct NumberFormat {
+    decimals: DecimalMark,
     /// The line and the text of the first number that has the other mark. `decimals` is unknown then.
     contradiction: Option<(usize, String)>,
 }
 
-impl Numbers {
+impl NumberFormat {
     fn of(
         mut records: impl Iterator<Item = (usize, StringRecord)>,
         columns: &[Column<'_>],
-        implied: Decimals,
+        implied: DecimalMark,
     ) -> Self {
         let other = match implied {
-            Decimals::Point => Decimals::Comma,
-            Decimals::Comma => Decimals::Point,
-            Decimals::Unknown => return Self { decimals: implied, contradiction: None },
+            DecimalMark::Point => DecimalMark::Comma,
+            DecimalMark::Comma => DecimalMark::Point,
+            DecimalMark::Unknown => return Self { decimals: implied, contradiction: None },
         };
         let contradicts = |(column, cell): &(&Column<'_>, &str)| {
             matches!(column, Column::Field(field) if is_number(&field.kind)) && decimals_of(cell) == other
@@ -89,14 +89,15 @@ impl Numbers {
             let (_, cell) = columns.iter().zip(&record).find(contradicts)?;
             Some((line, cell.to_owned()))
         });
-        let decimals = if contradiction.is_some() { Decimals::Unknown } else { implied };
+        let decimals = if contradiction.is_some() { DecimalMark::Unknown } else { implied };
         Self { decimals, contradiction }
     }
 
     fn text_of(&self, cell: &str, kind: &Kind) -> Result<Option<String>, String> {
         text_of(cell, kind, self.decimals).map_err(|error| match &self.contradiction {
             Some((line, number)) if is_number(kind) => {
-                let separators = if decimals_of(number) == Decimals::Comma { "semicolons" } else { "commas" };
+                let separators =
+                    if decimals_of(number) == DecimalMark::Comma { "semicolons" } else { "commas" };
                 format!("{error}. Or save the table with {separators} between its cells, because line {line} has `{number}`")
             }
             _ => error,
@@ -167,7 +168,7 @@ fn csv_row(
     line: usize,
     record: &StringRecord,
     columns: &[Column<'_>],
-    numbers: &Numbers,
+    numbers: &NumberFormat,
 ) -> Result<Row, String> {
     let mut row = Row { line, id: String::new(), values: FieldTexts::new() };
     for (position, cell) in record.iter().enumerate() {

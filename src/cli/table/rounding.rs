@@ -19,7 +19,7 @@ pub(super) fn unrounded<'a>(text: &'a str, held: Option<&'a str>, kind: &Kind) -
     let held = held.unwrap_or_default();
     let is_held = match kind {
         _ if text == held => true,
-        Kind::Text | Kind::Int => match Scientific::parse(text.trim()) {
+        Kind::Text | Kind::Int => match ScientificNotation::parse(text.trim()) {
             Some(number) if number.equals(held) => true,
             None if !is_rounded_integer(text, held) => false,
             _ => {
@@ -43,14 +43,14 @@ pub(super) fn unrounded<'a>(text: &'a str, held: Option<&'a str>, kind: &Kind) -
 }
 
 /// A long number in the notation `8.94902E+018`.
-struct Scientific {
+struct ScientificNotation {
     /// The sign and the digits, without the decimal mark.
     digits: String,
     /// The length of the number when it is written out, with its sign.
     length: usize,
 }
 
-impl Scientific {
+impl ScientificNotation {
     /// Requires a decimal mark or a `+`, because a text such as `12e345` is more likely hexadecimal.
     fn parse(text: &str) -> Option<Self> {
         let (mantissa, exponent) = text.split_once(['E', 'e'])?;

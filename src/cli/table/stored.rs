@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use fogfun_advice::table::Row;
 use fogfun_core::admin::objects::FieldTexts;
 
-pub(super) struct Stored {
+pub(super) struct StateBeforeImport {
     /// The states that the table sets.
     states: BTreeSet<String>,
     /// The texts of `states` for each id, as a JSON array. A map for each id would take ten times the memory.
@@ -18,7 +18,7 @@ pub(super) struct Stored {
     padded: HashMap<String, String>,
 }
 
-impl Stored {
+impl StateBeforeImport {
     pub(super) fn new(states: BTreeSet<String>) -> Self {
         Self { states, texts: HashMap::new(), capitalised: HashMap::new(), padded: HashMap::new() }
     }
@@ -70,7 +70,7 @@ mod tests {
     #[test]
     fn only_a_new_id_is_compared_with_the_existing_ones() {
         let table_ids = ["7", "8", "hall", "ab", "cd"].map(String::from).into();
-        let mut stored = Stored::new(BTreeSet::new());
+        let mut stored = StateBeforeImport::new(BTreeSet::new());
         for id in ["007", "08", "8", "hall", "AB", "cd", "CD"] {
             stored.add(&Row { id: id.to_owned(), cells: [].into() }, &table_ids);
         }

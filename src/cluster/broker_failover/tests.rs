@@ -20,7 +20,7 @@ struct Cluster {
 }
 
 struct Board {
-    table: Table,
+    table: GossipTable,
     failover: BrokerFailover,
     /// For each session, whether the board reaches its broker.
     reaches: Vec<bool>,
@@ -42,7 +42,7 @@ impl Cluster {
         let ids = || (1..=reaches.len() as u64).map(BoardId);
         let sessions = reaches[0].len();
         let board = |(id, reaches): (BoardId, &&[bool])| {
-            let mut table = Table::new(now, id, 1_000, PeerInfo::default());
+            let mut table = GossipTable::new(now, id, 1_000, PeerInfo::default());
             ids().filter(|other| *other != id).for_each(|other| table.handle_opened(other));
             let failover = BrokerFailover::new(sessions);
             let reaches = reaches.to_vec();
@@ -111,7 +111,7 @@ impl Cluster {
         for (_, asked_ms) in board.probed.extract_if(.., |(at, _)| *at <= now) {
             board.failover.handle_probed(asked_ms, reached);
         }
-        let view = View {
+        let view = ClusterView {
             own,
             leader: Some(BoardId(leader)),
             runtime_ms: now.as_millis(),

@@ -15,9 +15,9 @@ struct Cluster {
 }
 
 struct Board {
-    table: Table,
+    table: GossipTable,
     failover: BrokerFailover,
-    fitness: Fitness,
+    fitness: FitnessTracker,
     /// The kind of obstacle that a probe finds.
     probed: Option<FaultKind>,
     /// The functions fail on every message while this board leads.
@@ -36,9 +36,9 @@ impl Cluster {
     fn new() -> Self {
         let now = Instant::from_secs(100);
         let board = |at| Board {
-            table: Table::new(now, id(at), 1, PeerInfo::default()),
+            table: GossipTable::new(now, id(at), 1, PeerInfo::default()),
             failover: BrokerFailover::new(0),
-            fitness: Fitness::new(now, None),
+            fitness: FitnessTracker::new(now, None),
             probed: None,
             fails: false,
             is_damaged: false,
@@ -74,7 +74,8 @@ impl Cluster {
             .handle_seen(fails.then(|| Fault::new(FaultKind::FunctionsFail, "raises")).into_iter().collect());
         let leader = Some(id(self.leader));
         let successors = others.clone();
-        let view = View { own: id(at), leader, runtime_ms: now.as_millis(), table: &board.table, successors };
+        let view =
+            ClusterView { own: id(at), leader, runtime_ms: now.as_millis(), table: &board.table, successors };
         board.failover.handle_turn(now, &view);
         board.fitness.handle_turn(now, &view, &mut board.failover);
         let mut successor = None;
@@ -104,7 +105,7 @@ impl Cluster {
             return;
         }
         let old = &mut self.boards[std::mem::replace(&mut self.leader, to)];
-        old.fitness = Fitness::new(self.now, old.fitness.failure().map(str::to_owned));
+        old.fitness = FitnessTracker::new(self.now, old.fitness.failure().map(str::to_owned));
         old.failover = BrokerFailover::new(0);
         self.boards[to].fitness.handle_built();
         self.boards[to].failover.handle_built(self.now);

@@ -5,8 +5,8 @@ use embassy_time::Instant;
 use crate::frame::Frame;
 use crate::members::BoardId;
 use crate::peer_info::{Admission, ComputeInfo, Fault, SnapshotsInfo};
-use crate::repair::Repairs;
-use crate::replicated::{Handoff, ReplicatedInput, ReplicatedOutput};
+use crate::repair::RepairHistory;
+use crate::replicated::{LeaderHandoff, ReplicatedInput, ReplicatedOutput};
 
 #[derive(Debug)]
 pub enum MemberInput {
@@ -69,7 +69,7 @@ pub enum MemberOutput {
     /// This board leads. Start the application's node and workers from the log entries through `up_to`.
     Leads {
         up_to: u64,
-        handoff: Handoff,
+        handoff: LeaderHandoff,
         /// The messages on which other boards have crashed: hash of the address, hash of the message, number
         /// of crashes.
         died_on: Vec<(u64, u64, u64)>,
@@ -77,7 +77,7 @@ pub enum MemberOutput {
         is_takeover: bool,
     },
     /// The node must not send anything more, and the process must start again.
-    Restart(Restart),
+    Restart(RestartReason),
     /// Founding the cluster failed on this board. The process must exit; a restart tries again.
     Failed {
         text: String,
@@ -106,18 +106,18 @@ pub enum MemberOutput {
         cluster: u64,
         runtime: Instant,
     },
-    Notice(Notice),
+    Notice(OperatorNotice),
 }
 
 /// Why a member's process must start again.
 #[derive(Debug, thiserror::Error)]
-pub enum Restart {
+pub enum RestartReason {
     #[error("this board is no longer active")]
     Deposed,
     /// This board has copied another board's database, and the next start installs the copy. If that was a
     /// repair, this holds the repair history for the next process.
     #[error("this board has copied another board's state")]
-    Copied(Option<Repairs>),
+    Copied(Option<RepairHistory>),
     /// The other boards were recovered or restored without this one. Keep this board's data, but never serve
     /// it again.
     #[error("{0}")]
@@ -141,7 +141,7 @@ pub enum Restart {
 
 /// An event to report to the operator. The caller adds the boards' names.
 #[derive(Debug)]
-pub enum Notice {
+pub enum OperatorNotice {
     Malformed {
         from: BoardId,
         why: String,

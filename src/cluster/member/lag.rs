@@ -13,15 +13,15 @@ use crate::replicated::MemberStatus;
 
 /// The voters that lack committed entries.
 #[derive(Default)]
-pub(super) struct Lag(BTreeMap<BoardId, Standstill>);
+pub(super) struct LaggingVoters(BTreeMap<BoardId, SyncStall>);
 
-struct Standstill {
+struct SyncStall {
     /// The last index on the board's disk.
     synced: u64,
     rounds: u32,
 }
 
-impl Lag {
+impl LaggingVoters {
     pub(super) fn handle_round(&mut self, status: &MemberStatus, is_here: impl Fn(BoardId) -> bool) {
         if status.leader.is_none() {
             return;
@@ -34,7 +34,7 @@ impl Lag {
         for &board in voters {
             if is_here(board) && status.lacks_of(board) > 0 {
                 let standstill =
-                    self.0.entry(board).or_insert(Standstill { synced: synced(board), rounds: 0 });
+                    self.0.entry(board).or_insert(SyncStall { synced: synced(board), rounds: 0 });
                 standstill.rounds = standstill.rounds.saturating_add(1);
             }
         }

@@ -12,7 +12,7 @@ use embassy_time::{Duration, Instant};
 
 use super::{Member, Refusal};
 use crate::members::{BoardId, Members};
-use crate::membership::Stage;
+use crate::membership::MembershipStage;
 
 /// Watches for missing members before a recovery. Holds when the watch began, and which boards were connected
 /// then.
@@ -36,12 +36,12 @@ impl LifeWatch {
     pub fn check(&self, member: &Member) -> Result<(), Refusal> {
         let membership = member.membership();
         match membership.stage() {
-            Stage::Founding(_) | Stage::LeftBehind { .. } => Err(Refusal::NotMember),
-            Stage::Waiting(waiting) if waiting.is_state_elsewhere() => Err(Refusal::MajorityMayRun),
-            Stage::Waiting(_) => Ok(()),
-            Stage::Member(_) if membership.leader().is_some() => Err(Refusal::HasLeader),
-            Stage::Member(_) if membership.reaches_its_successors() => Err(Refusal::NotMember),
-            Stage::Member(replicated) => self.check_voters(member, replicated.members()),
+            MembershipStage::Founding(_) | MembershipStage::LeftBehind { .. } => Err(Refusal::NotMember),
+            MembershipStage::Waiting(waiting) if waiting.is_state_elsewhere() => Err(Refusal::MajorityMayRun),
+            MembershipStage::Waiting(_) => Ok(()),
+            MembershipStage::Member(_) if membership.leader().is_some() => Err(Refusal::HasLeader),
+            MembershipStage::Member(_) if membership.reaches_its_successors() => Err(Refusal::NotMember),
+            MembershipStage::Member(replicated) => self.check_voters(member, replicated.members()),
         }
     }
 

@@ -7,14 +7,14 @@
 use embassy_time::{Duration, Instant};
 
 /// Counts consecutive leaders, each of which was elected less than `SETTLED_AFTER` after the previous one.
-pub(super) struct Takeovers {
+pub(super) struct TakeoverStreak {
     count: u64,
     last_at: Instant,
     /// The term of the last leader that this process has counted.
     term: Option<u64>,
 }
 
-impl Takeovers {
+impl TakeoverStreak {
     /// `count` is the previous process's number of leaders in quick succession. It carries over because a
     /// deposed leader restarts.
     pub(super) fn new(now: Instant, count: u64) -> Self {

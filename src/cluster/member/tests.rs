@@ -45,7 +45,7 @@ impl Rig {
         };
         let settings = MemberSettings {
             membership,
-            repairs: Repairs::default(),
+            repairs: RepairHistory::default(),
             failure: None,
             takeovers: 0,
             about: PeerInfo::default(),

@@ -290,7 +290,7 @@ fn hanging() -> Board {
 fn boards_with_nothing_become_members_once_all_are_there() {
     let mut cluster = Cluster::new([1, 2]);
     cluster.pass(Duration::from_secs(100));
-    assert!(matches!(cluster.membership(1).stage(), Stage::Founding(_)));
+    assert!(matches!(cluster.membership(1).stage(), MembershipStage::Founding(_)));
     cluster.start(3, Board::default());
     for id in 1..=3 {
         assert_eq!(cluster.members(id), (vec![1, 2, 3], vec![]));
@@ -308,7 +308,7 @@ fn a_board_that_was_cut_off_when_the_others_agreed_hears_of_it_from_any() {
     assert_eq!(cluster.members(2).0, [1, 2, 3]);
     cluster.input(3, RaftInput::Closed { board: BoardId(2) });
     cluster.deaf.clear();
-    assert!(matches!(cluster.membership(3).stage(), Stage::Founding(_)));
+    assert!(matches!(cluster.membership(3).stage(), MembershipStage::Founding(_)));
     cluster.boards.get_mut(&1).unwrap().hangs = false;
     cluster.settle();
     assert_eq!(cluster.members(3).0, [1, 2, 3]);
@@ -332,7 +332,7 @@ fn a_new_board_replaces_a_long_absent_one_which_learns_of_it() {
     cluster.start(4, Board::default());
     cluster.pass(REPLACE_AFTER - Duration::from_secs(1));
     assert_eq!(cluster.members(1), (vec![1, 2, 3], vec![]));
-    assert!(matches!(cluster.membership(4).stage(), Stage::Founding(_)));
+    assert!(matches!(cluster.membership(4).stage(), MembershipStage::Founding(_)));
     cluster.pass(Duration::from_secs(3));
     assert_eq!([cluster.members(1), cluster.members(4)], [(); 2].map(|()| (vec![1, 2, 4], vec![])));
     // The replaced board does not receive the log, so it learns of the change from a member list.
@@ -431,7 +431,7 @@ fn two_clusters_ignore_each_other_and_a_new_board_joins_neither() {
     let message = crate::Message { term: term + 9, rpc: Rpc::StaleTerm };
     cluster.input(2, RaftInput::Message { from: BoardId(1), message });
     assert_eq!(cluster.membership(2).status().unwrap().term, term);
-    assert!(matches!(cluster.membership(3).stage(), Stage::Founding(_)));
+    assert!(matches!(cluster.membership(3).stage(), MembershipStage::Founding(_)));
     // A peer that reconnects may have joined this cluster meanwhile.
     cluster.cut(1, 2);
     assert!(cluster.membership(1).hears(BoardId(2)));

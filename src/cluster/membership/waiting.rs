@@ -11,7 +11,7 @@ use fogfun_core::admin::reasons::Exclusion;
 
 use super::{BoardId, MemberList};
 
-pub struct Waiting {
+pub struct StartupHold {
     pub why: Exclusion,
     /// The cluster id of this board's state, which is also its identity at the brokers.
     pub cluster: u64,
@@ -21,7 +21,7 @@ pub struct Waiting {
     pub(super) recheck_at: Option<Instant>,
 }
 
-impl Waiting {
+impl StartupHold {
     pub(super) fn new(why: Exclusion, cluster: u64) -> Self {
         Self { why, cluster, here: BTreeMap::new(), recheck_at: None }
     }

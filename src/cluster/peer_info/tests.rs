@@ -5,7 +5,7 @@ use super::*;
 /// Boards 1, 2, … with links between some of them.
 struct Cluster {
     now: Instant,
-    tables: BTreeMap<BoardId, Table>,
+    tables: BTreeMap<BoardId, GossipTable>,
     links: BTreeSet<(BoardId, BoardId)>,
     members: Members,
     /// The value that each board reports besides its links.
@@ -17,7 +17,7 @@ impl Cluster {
     fn new(boards: u64) -> Self {
         let now = Instant::from_secs(9);
         let boards = (1..=boards).map(BoardId);
-        let table = |board| (board, Table::new(now, board, 1_000, PeerInfo::default()));
+        let table = |board| (board, GossipTable::new(now, board, 1_000, PeerInfo::default()));
         let tables = boards.clone().map(table).collect();
         let members = Members::of(boards);
         let links = BTreeSet::new();
@@ -131,7 +131,7 @@ fn a_board_whose_clock_was_set_back_is_believed() {
     cluster.synced.insert(BoardId(1), 5);
     cluster.pass(3, |_| true);
     let peer_info = PeerInfo { version: "2".to_owned(), ..PeerInfo::default() };
-    cluster.tables.insert(BoardId(1), Table::new(cluster.now, BoardId(1), 3, peer_info));
+    cluster.tables.insert(BoardId(1), GossipTable::new(cluster.now, BoardId(1), 3, peer_info));
     cluster.synced.insert(BoardId(1), 4);
     cluster.cut(1, 2);
     cluster.link(1, 2);
@@ -165,7 +165,7 @@ fn a_later_version_may_say_more() {
         bytes.null().unwrap();
     }
     bytes.map(1).unwrap().u8(1).unwrap().str("new").unwrap().str("newer").unwrap().str("newest").unwrap();
-    let mut table = Table::new(Instant::MIN, BoardId(1), 1, PeerInfo::default());
+    let mut table = GossipTable::new(Instant::MIN, BoardId(1), 1, PeerInfo::default());
     table.handle_gossip(bytes.writer()).unwrap();
     assert_eq!(
         table.of(BoardId(7)).map(|peer_info| (&peer_info.host[..], peer_info.synced)),
@@ -176,7 +176,7 @@ fn a_later_version_may_say_more() {
 #[test]
 fn a_repair_withdraws_a_boards_earlier_digests() {
     let members = Members::of([1, 2, 3].map(BoardId));
-    let mut table = Table::new(Instant::MIN, BoardId(9), 1, PeerInfo::default());
+    let mut table = GossipTable::new(Instant::MIN, BoardId(9), 1, PeerInfo::default());
     let mut differing = |board, number, index, digest, repaired_ms| {
         let position = crate::Position { term: 1, index };
         let checkpoint = Some(Checkpoint { position, digest, runtime_ms: 0 });
@@ -206,7 +206,7 @@ fn code_is_compared_by_name() {
 #[test]
 fn support_is_what_all_members_have_and_the_last_result_for_an_unheard_one() {
     const MIB: u64 = 1 << 20;
-    let table = |board, row| Table::new(Instant::MIN, BoardId(board), 1, row);
+    let table = |board, row| GossipTable::new(Instant::MIN, BoardId(board), 1, row);
     let mut own = table(1, PeerInfo::of_this_version(900 * MIB));
     let newer = PeerInfo { features: Some(u8::MAX), ..PeerInfo::of_this_version(500 * MIB) };
     let released =

@@ -112,7 +112,7 @@ impl Raft {
             let terms = std::iter::once(previous.term).chain(entries.iter().map(|entry| entry.term));
             let mut folded = (previous.index..=before.index).zip(terms);
             if let Some((index, _)) = folded.find(|(_, term)| *term > before.term) {
-                return self.on_contradiction(&Contradiction { index });
+                return self.on_contradiction(&SafetyViolation { index });
             }
             entries.drain(..known.min(entries.len()));
             previous = before;
@@ -166,10 +166,10 @@ impl Raft {
 
     /// The leader's log differs at the committed entry `index`. If both logs reach further back, asks the
     /// leader for its earlier entries, to find the first entry that differs.
-    fn search_contradiction(&mut self, index: u64, is_oldest: bool) -> Result<bool, Contradiction> {
+    fn search_contradiction(&mut self, index: u64, is_oldest: bool) -> Result<bool, SafetyViolation> {
         let before = self.log.before().index;
         if is_oldest || index <= before {
-            return Err(Contradiction { index });
+            return Err(SafetyViolation { index });
         }
         if let Role::Follower(follower) = &mut self.role {
             follower.matched = follower.matched.min(before);
@@ -177,7 +177,7 @@ impl Raft {
         Ok(false)
     }
 
-    fn on_contradiction(&mut self, contradiction: &Contradiction) {
+    fn on_contradiction(&mut self, contradiction: &SafetyViolation) {
         if let Role::Follower(follower) = &mut self.role {
             follower.is_contradicted = true;
             follower.matched = 0;
@@ -186,7 +186,7 @@ impl Raft {
     }
 
     /// Appends the leader's entries after `index`, where the logs match. Truncates conflicting entries.
-    fn merge_entries(&mut self, index: u64, mut entries: Vec<Entry>) -> Result<bool, Contradiction> {
+    fn merge_entries(&mut self, index: u64, mut entries: Vec<Entry>) -> Result<bool, SafetyViolation> {
         let is_here = |(index, entry): (u64, &Entry)| {
             self.log.position(index).is_some_and(|position| position.term == entry.term)
         };
@@ -194,7 +194,7 @@ impl Raft {
         if known < entries.len() {
             let first = index + 1 + known as u64;
             if first <= self.last_committed() {
-                return Err(Contradiction { index: first });
+                return Err(SafetyViolation { index: first });
             }
             if first <= self.log.last().index {
                 self.log.cut(first);
@@ -267,7 +267,7 @@ impl Raft {
 
 /// A violation of *State Machine Safety*: the leader's log conflicts with an entry that is committed here.
 /// Only disks that lose synced data can cause it.
-struct Contradiction {
+struct SafetyViolation {
     /// The first entry that is known to differ.
     index: u64,
 }

@@ -11,17 +11,17 @@ use fogfun_core::limits::Limit;
 use fogfun_store::Entry;
 
 use super::{ELECTION_TIMEOUT, HEARTBEAT_EVERY, Raft, RaftEvent, RaftOutput, Role};
-use crate::members::{BoardId, Members, Step};
+use crate::members::{BoardId, Members, MembershipChange};
 use crate::message::Rpc;
 
 #[derive(Clone, Debug)]
-pub(super) struct Lead {
+pub(super) struct Leader {
     /// The index of this term's first entry. Committing it commits all earlier entries.
     begins: u64,
     /// Whether this leader has announced itself with [`RaftOutput::Leads`].
     is_announced: bool,
     is_degraded: bool,
-    peers: BTreeMap<BoardId, Peer>,
+    peers: BTreeMap<BoardId, FollowerProgress>,
     /// The number of the latest heartbeat.
     round: u64,
     heartbeat_at: Instant,
@@ -30,12 +30,12 @@ pub(super) struct Lead {
     question: Option<(u64, u64)>,
     /// The number of the latest leadership check (ReadIndex) that waits for the next heartbeat round.
     question_next: Option<u64>,
-    successor: Option<Successor>,
+    successor: Option<TransferTarget>,
 }
 
 /// The leader's view of one follower.
 #[derive(Clone, Debug)]
-struct Peer {
+struct FollowerProgress {
     /// The index of the next entry to send.
     next: u64,
     /// Whether the follower's log is known to match. If not, the leader is probing.
@@ -48,13 +48,13 @@ struct Peer {
 
 /// The target of a leadership transfer. The leader appends nothing while the target catches up.
 #[derive(Clone, Debug)]
-struct Successor {
+struct TransferTarget {
     board: BoardId,
     until: Instant,
     is_asked: bool,
 }
 
-impl Lead {
+impl Leader {
     pub(super) fn may_propose(&self) -> bool {
         self.is_announced && self.successor.is_none()
     }
@@ -78,7 +78,7 @@ impl Raft {
     pub(super) fn become_leader(&mut self, now: Instant) {
         let last = self.log.last().index;
         self.elections = 0;
-        self.set_role(Role::Leader(Lead {
+        self.set_role(Role::Leader(Leader {
             begins: last + 1,
             is_announced: false,
             is_degraded: last < self.committed_known || self.lost_end.is_some() || self.log.is_new_branch(),
@@ -102,7 +102,7 @@ impl Raft {
         let next = self.log.last().index + 1;
         lead.peers.retain(|board, _| members.all().any(|member| member == *board));
         for board in members.all().filter(|board| *board != self.id) {
-            let new = Peer { next, is_matched: false, synced: 0, heard: now, round: 0 };
+            let new = FollowerProgress { next, is_matched: false, synced: 0, heard: now, round: 0 };
             lead.peers.entry(board).or_insert(new);
         }
         self.replicate_all(now, false);
@@ -259,7 +259,7 @@ impl Raft {
         let Role::Leader(lead) = &mut self.role else { return };
         if !lead.is_announced && self.committed.min(self.disk.synced) >= lead.begins {
             lead.is_announced = true;
-            let Lead { begins: up_to, is_degraded, .. } = *lead;
+            let Leader { begins: up_to, is_degraded, .. } = *lead;
             self.outputs.push_back(RaftOutput::Leads { term: self.ballot.term, up_to, is_degraded });
         }
     }
@@ -301,7 +301,7 @@ impl Raft {
         let successors = voters.filter_map(|board| lead.peers.get(board).map(|peer| (peer, *board)));
         let heard = successors.filter(|(peer, _)| now < peer.heard + ELECTION_TIMEOUT);
         let successor = heard.max_by_key(|(peer, _)| peer.synced).map(|(_, board)| board);
-        lead.successor = successor.map(|board| Successor { board, until, is_asked: false });
+        lead.successor = successor.map(|board| TransferTarget { board, until, is_asked: false });
     }
 
     fn ask_successor(&mut self) {
@@ -333,10 +333,10 @@ impl Raft {
             })
         };
         match self.log.members().step(self.id, wanted, is_near) {
-            Step::To(members) => self.change_members(now, &members),
-            Step::Wait => {}
-            Step::HandOver => self.hand_over(now),
-            Step::Done => self.wanted = None,
+            MembershipChange::To(members) => self.change_members(now, &members),
+            MembershipChange::Wait => {}
+            MembershipChange::HandOver => self.hand_over(now),
+            MembershipChange::Done => self.wanted = None,
         }
     }
 

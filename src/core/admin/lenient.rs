@@ -73,7 +73,7 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
         names: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        visitor.visit_seq(Struct(self.0, names))
+        visitor.visit_seq(StructReader(self.0, names))
     }
 
     /// Reads an enum from its keyword. An unknown keyword reads as the first variant.
@@ -102,15 +102,15 @@ impl<'de> IntoDeserializer<'de, Error> for Lenient<'de> {
 }
 
 /// A JSON object that is being read as a struct, and the names of the fields that are still to be read.
-struct Struct<'a>(&'a Value, &'static [&'static str]);
+struct StructReader<'a>(&'a Value, &'static [&'static str]);
 
-impl<'a> Struct<'a> {
+impl<'a> StructReader<'a> {
     fn next_field(&mut self) -> Lenient<'a> {
         Lenient(self.1.split_off_first().map_or(&Value::Null, |name| &self.0[name]))
     }
 }
 
-impl<'de> SeqAccess<'de> for Struct<'de> {
+impl<'de> SeqAccess<'de> for StructReader<'de> {
     type Error = Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {

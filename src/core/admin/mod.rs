@@ -38,7 +38,7 @@ pub use status_parts::{
 };
 pub use usage::{StoredStates, UnusedStates};
 pub use value::{AdminValue, InvalidValue};
-pub use workers::Lacks;
+pub use workers::IncompleteReasons;
 
 mod alarm_kind;
 pub mod backups;

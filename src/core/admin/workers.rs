@@ -76,7 +76,7 @@ fn group_of_cursor(cursor: &str) -> Option<KeyGroup> {
 fn merge(answers: Vec<AdminReply>, entries_max: usize) -> AdminReply {
     let mut merged = None;
     let mut error = None;
-    let mut lacks = Lacks::default();
+    let mut lacks = IncompleteReasons::default();
     for answer in answers.into_iter().filter_map(|answer| lacks.take(answer)) {
         merged = match (merged, answer) {
             (merged, AdminReply::Error { text }) => {
@@ -99,13 +99,13 @@ fn merge(answers: Vec<AdminReply>, entries_max: usize) -> AdminReply {
 
 /// Records why replies are incomplete: key groups are damaged, or the replies were not committed.
 #[derive(Default, Debug)]
-pub struct Lacks {
+pub struct IncompleteReasons {
     groups: BTreeSet<u16>,
     /// Why commits fail, if a reply was sent before its commit.
     pub commit_failure: Option<String>,
 }
 
-impl Lacks {
+impl IncompleteReasons {
     /// If the reply reports damaged key groups, records them and returns its part for the other groups, if
     /// any. Any other reply is returned unchanged.
     pub fn take(&mut self, reply: AdminReply) -> Option<AdminReply> {

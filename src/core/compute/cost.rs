@@ -2,14 +2,14 @@
 
 /// A moving average of the time that a function's invocations take.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Cost {
+pub struct InvocationCost {
     /// The average in microseconds, times [`WINDOW`].
     sum_us: u64,
     samples: u64,
     is_high: bool,
 }
 
-impl Cost {
+impl InvocationCost {
     pub fn observe(&mut self, took_us: u64) {
         // Caps the sample, so that one invocation during which the process was suspended cannot make the
         // function count as slow.
@@ -57,14 +57,14 @@ const WINDOW: u64 = 32;
 mod tests {
     use super::*;
 
-    fn after(mut cost: Cost, count: usize, took_us: u64) -> Cost {
+    fn after(mut cost: InvocationCost, count: usize, took_us: u64) -> InvocationCost {
         (0..count).for_each(|_| cost.observe(took_us));
         cost
     }
 
     #[test]
     fn the_line_is_crossed_both_ways_but_not_by_one_outlier() {
-        let cheap = after(Cost::default(), 200, 20);
+        let cheap = after(InvocationCost::default(), 200, 20);
         assert_eq!((cheap.is_high(), cheap.batch()), (false, BATCH_MESSAGES_MAX));
         assert!(!after(cheap, 1, 5_000_000).is_high());
         assert!(after(cheap, 2, 5_000_000).is_high());

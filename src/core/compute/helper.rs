@@ -11,7 +11,7 @@ use jiff::tz::TimeZone;
 use smol_str::SmolStr;
 
 use super::cost::BATCH_US;
-use super::request::{Fact, Read, Request};
+use super::request::{Read, ReadResult, Request};
 use super::response::{Effect, MALFORMED, Step};
 use crate::function::effects::{Change, Effects, Mutation, StateAccess, StateValue};
 use crate::function::{CallClock, Context, Directory, FunctionError, StatefulFunction, panicked};
@@ -143,18 +143,18 @@ fn unpack(request: Request) -> Option<(Address, Vec<Envelope>, StateCopy, usize)
     };
     for fact in request.facts {
         match fact {
-            Fact::Entry(name, subkey, value) => {
+            ReadResult::Entry(name, subkey, value) => {
                 let value = value.map_or(Some(None), |value| decode_state(&value).map(Some))?;
                 state.known(&name).entries.insert(Payload::copy_from(&subkey), value);
             }
-            Fact::Whole(name, entries) => {
+            ReadResult::Whole(name, entries) => {
                 let known = state.known(&name);
                 known.is_whole = true;
                 for (subkey, value) in entries {
                     known.entries.insert(Payload::copy_from(&subkey), Some(decode_state(&value)?));
                 }
             }
-            Fact::Last(name, subkey) => {
+            ReadResult::Last(name, subkey) => {
                 state.known(&name).last = Some(subkey.map(|subkey| Payload::copy_from(&subkey)));
             }
         }

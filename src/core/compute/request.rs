@@ -21,7 +21,7 @@ pub struct Request {
     #[n(3)]
     pub(crate) response_bytes_max: usize,
     #[n(4)]
-    pub(super) facts: Vec<Fact>,
+    pub(super) facts: Vec<ReadResult>,
     #[n(5)]
     pub(super) envelopes: Vec<ByteVec>,
     /// The leader's wall clock, which all invocations see. The clock of the board that runs the call may not
@@ -49,7 +49,7 @@ pub enum Read {
 
 /// The result of a [`Read`]. Values are encoded as on storage.
 #[derive(Debug, Encode, Decode)]
-pub(super) enum Fact {
+pub(super) enum ReadResult {
     #[n(0)]
     Entry(#[n(0)] String, #[n(1)] ByteVec, #[n(2)] Option<ByteVec>),
     #[n(1)]
@@ -79,7 +79,7 @@ impl Request {
     }
 
     pub fn add_entry(&mut self, name: &str, subkey: &[u8], value: Option<&StateValue>) {
-        self.facts.push(Fact::Entry(name.to_owned(), subkey.to_vec().into(), value.map(encoded)));
+        self.facts.push(ReadResult::Entry(name.to_owned(), subkey.to_vec().into(), value.map(encoded)));
     }
 
     pub fn add_whole<'a>(
@@ -88,11 +88,11 @@ impl Request {
         entries: impl Iterator<Item = (&'a Payload, &'a StateValue)>,
     ) {
         let entries = entries.map(|(subkey, value)| (subkey.to_vec().into(), encoded(value)));
-        self.facts.push(Fact::Whole(name.to_owned(), entries.collect()));
+        self.facts.push(ReadResult::Whole(name.to_owned(), entries.collect()));
     }
 
     pub fn add_last(&mut self, name: &str, subkey: Option<&[u8]>) {
-        self.facts.push(Fact::Last(name.to_owned(), subkey.map(|subkey| subkey.to_vec().into())));
+        self.facts.push(ReadResult::Last(name.to_owned(), subkey.map(|subkey| subkey.to_vec().into())));
     }
 
     pub fn encode(&self) -> Vec<u8> {

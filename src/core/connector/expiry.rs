@@ -59,7 +59,7 @@ impl SentAt {
 
 /// The send time and the timeout, which decide when a record expires.
 #[derive(Clone, Copy)]
-pub struct Age {
+pub struct RecordAge {
     pub sent: Option<SentAt>,
     /// The timeout, if the record is a question, a request that awaits an answer. `None` for any other
     /// result.
@@ -108,7 +108,7 @@ impl Expiry {
     }
 
     /// Registers a waiting result, so that an expiry check (sweep) is due when it expires.
-    pub fn watch(&mut self, age: Age) {
+    pub fn watch(&mut self, age: RecordAge) {
         let Some(deadline) = self.deadline(age) else { return };
         self.due = self.due.min(deadline);
         self.needs_clock |= self.may_be_older(age);
@@ -116,7 +116,7 @@ impl Expiry {
 
     /// Whether a record may be older than runtime time says: it has a Unix send time, but there is no trusted
     /// wall clock yet to compare it with.
-    pub fn may_be_older(&self, age: Age) -> bool {
+    pub fn may_be_older(&self, age: RecordAge) -> bool {
         self.clock.is_none() && age.sent.is_some_and(|sent| sent.unix_ms.is_some())
     }
 
@@ -142,7 +142,7 @@ impl Expiry {
     }
 
     /// Returns whether a result has expired. If it has not, schedules an expiry check for its deadline.
-    pub fn sweep(&mut self, now: Instant, age: Age) -> bool {
+    pub fn sweep(&mut self, now: Instant, age: RecordAge) -> bool {
         let has_expired = self.deadline(age).is_some_and(|deadline| now >= deadline);
         if !has_expired {
             self.watch(age);
@@ -164,7 +164,7 @@ impl Expiry {
 
     /// Returns when a result expires. One that was stored without `giveUpAfter` has no send time, so its age
     /// counts from the node's start.
-    pub fn deadline(&self, Age { sent, timeout_ms }: Age) -> Option<Instant> {
+    pub fn deadline(&self, RecordAge { sent, timeout_ms }: RecordAge) -> Option<Instant> {
         let age_max_ms = self.age_max_ms.into_iter().chain(timeout_ms).min()?;
         let mut deadline_ms = sent.map_or(self.start.as_millis(), |it| it.runtime_ms) + age_max_ms;
         if let Some((clock, unix_ms)) = self.clock.zip(sent.and_then(|sent| sent.unix_ms)) {

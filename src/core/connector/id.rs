@@ -33,14 +33,14 @@ pub enum IdPart {
 pub struct MessageIdSource {
     /// Where a record's message id is found: in a property, or at a JSON pointer.
     pub source: IdSource,
-    pub scope: Scope,
+    pub scope: IdScope,
     /// How many message ids are remembered per scope.
     pub remembered: u16,
 }
 
 /// The scope within which a message id is unique.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum IdScope {
     Topic,
     Capture(String),
     Ingress,
@@ -57,7 +57,7 @@ pub struct RepeatKey {
 }
 
 /// The parts of a record that may hold an id.
-pub trait Fields {
+pub trait RecordFields {
     fn topic(&self) -> &str;
     fn capture(&self, name: &str) -> Result<&str, DecodeError>;
     fn property(&self, name: &str) -> Option<&str>;
@@ -70,7 +70,7 @@ pub struct IdReader<'a, F> {
     json: Option<serde_json::Value>,
 }
 
-impl<'a, F: Fields> IdReader<'a, F> {
+impl<'a, F: RecordFields> IdReader<'a, F> {
     pub fn new(record: &'a F) -> Self {
         Self { record, json: None }
     }
@@ -84,9 +84,9 @@ impl<'a, F: Fields> IdReader<'a, F> {
 
     pub fn repeat_key(&mut self, source: &MessageIdSource) -> Result<RepeatKey, DecodeError> {
         let scope = match &source.scope {
-            Scope::Ingress => "",
-            Scope::Topic => self.record.topic(),
-            Scope::Capture(name) => self.record.capture(name)?,
+            IdScope::Ingress => "",
+            IdScope::Topic => self.record.topic(),
+            IdScope::Capture(name) => self.record.capture(name)?,
         };
         let scope = bounded("the scope of the message id", scope, SCOPE_BYTES_MAX)?.into();
         let id = bounded("the message id", self.find(&source.source)?, MESSAGE_ID_BYTES_MAX)?;

@@ -53,7 +53,7 @@ pub enum ConnectorInput {
         record: u64,
     },
     /// The worker tells the connector whether it may accept new records. It may until the first such input.
-    Intake(Intake),
+    Intake(IntakeState),
     /// Tells this session to stay disconnected too: another session of this node at the same broker has found
     /// that another node uses its client id. It applies only to a session that has not had a lasting
     /// connection.
@@ -74,7 +74,7 @@ pub enum ConnectorInput {
     Ids(IdPage),
     /// The operator asks to fire the schedule of this name now.
     Trigger(String),
-    Notice(Notice),
+    Notice(ConnectorNotice),
     /// Stop accepting records. Disconnect cleanly once all committed records are acknowledged, or at
     /// `deadline`.
     Stop {
@@ -138,13 +138,13 @@ pub struct ConnectionNumber(pub u64);
 
 /// A type-erased message between a connector and its driver, the code that owns its sockets. Only these two
 /// know its type.
-pub struct Parcel(Box<dyn Contents>);
+pub struct DriverParcel(Box<dyn ParcelContents>);
 
-trait Contents: Any + fmt::Debug + Send {}
+trait ParcelContents: Any + fmt::Debug + Send {}
 
-impl<T: Any + fmt::Debug + Send> Contents for T {}
+impl<T: Any + fmt::Debug + Send> ParcelContents for T {}
 
-impl Parcel {
+impl DriverParcel {
     pub fn new(contents: impl Any + fmt::Debug + Send) -> Self {
         Self(Box::new(contents))
     }
@@ -155,7 +155,7 @@ impl Parcel {
     }
 }
 
-impl fmt::Debug for Parcel {
+impl fmt::Debug for DriverParcel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
@@ -163,7 +163,7 @@ impl fmt::Debug for Parcel {
 
 /// News for all connectors of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Notice {
+pub enum ConnectorNotice {
     /// The metrics broker refuses topics that begin with `$`, so the node's status moves from `$fogfun/…` to
     /// `fogfun/…`.
     PlainMetrics,
@@ -182,7 +182,7 @@ pub enum Notice {
     Functions { are_away: bool },
     /// A worker's catch-up after a downtime has changed which timers and ticks are held back. Only that
     /// worker's connectors get this notice.
-    Hold(Hold),
+    Hold(TimerHold),
     /// The worker's thread was stalled for seconds, so the records in its sockets may be old. Only that
     /// worker's connectors get this notice.
     Frozen,
@@ -190,7 +190,7 @@ pub enum Notice {
 
 /// Which due timers and schedule ticks are held back while the node catches up after a downtime.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Hold {
+pub enum TimerHold {
     #[default]
     Nothing,
     /// All timers and schedule ticks wait until the records queued during the node's downtime are handled.
@@ -200,7 +200,7 @@ pub enum Hold {
     After(i64),
 }
 
-impl Hold {
+impl TimerHold {
     /// Whether a timer or tick that was due at this runtime time may be sent.
     pub fn releases(self, due_ms: i64) -> bool {
         match self {
@@ -273,7 +273,7 @@ pub struct IdPage {
 
 /// Whether an ingress may accept records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Intake {
+pub enum IntakeState {
     Open,
     /// New records wait until the current epoch ends.
     Paused,

@@ -1,17 +1,17 @@
 //! Lets each kind of connector decide what happens to stored keys that no running connector uses.
 //!
 //! At a start the worker groups such keys by connector name, and passes each kind of connector its keys as a
-//! [`Leftover`]. The worker then follows the [`Retired`] that the kind returns. It decodes none of the values
-//! itself.
+//! [`LeftoverKeys`]. The worker then follows the [`RetiredSession`] that the kind returns. It decodes none of
+//! the values itself.
 
-use super::io::Parcel;
+use super::io::DriverParcel;
 use super::{AllConfigs, StoredEntries};
 use crate::admin::WorkerStatus;
 use crate::state::key::Key;
 
-/// The keys that one [kind](crate::state::key::Writer) of connector has stored under a name, and that no
-/// connector uses any more.
-pub struct Leftover<'a> {
+/// The keys that one [kind](crate::state::key::ConnectorKind) of connector has stored under a name, and that
+/// no connector uses any more.
+pub struct LeftoverKeys<'a> {
     pub name: &'a str,
     pub stored: StoredEntries,
     /// A number that is unique to the data directory.
@@ -21,7 +21,7 @@ pub struct Leftover<'a> {
 
 /// What to do with a stored session that was removed from `module.yaml`.
 #[derive(Default)]
-pub struct Retired {
+pub struct RetiredSession {
     /// The number of records in the removed session's outbox. While there are any, the session is not
     /// deleted.
     pub unsent: u64,
@@ -30,16 +30,16 @@ pub struct Retired {
     pub marked: Option<Vec<u8>>,
     /// The sessions to delete at their brokers, and the value to store under the `Session` key once they are
     /// deleted.
-    pub farewell: Option<(Parcel, Vec<u8>)>,
+    pub farewell: Option<(DriverParcel, Vec<u8>)>,
     pub kept: Option<Box<dyn KeptKeys>>,
     /// A Cargo feature that this binary was built without, but needs to read some of the keys.
     pub missing_feature: Option<&'static str>,
 }
 
-impl Retired {
+impl RetiredSession {
     /// Describes a removed connector that has no session to delete at its peer. Only the records in its
     /// outbox are counted.
-    pub fn of_outbox(leftover: Leftover<'_>) -> Self {
+    pub fn of_outbox(leftover: LeftoverKeys<'_>) -> Self {
         let keys = leftover.stored.iter().filter_map(|(key, _)| Key::decode(key));
         Self {
             unsent: keys.filter(|key| matches!(key, Key::Outbox { .. })).count() as u64,

@@ -13,22 +13,22 @@
 //! | [`ConnectorConfig`] | the settings of one document of `module.yaml` | each kind |
 //! | [`Connector`] | the state machine that they open | each kind |
 //! | [`WorkerApi`] | targets, routers, repeats, dead letters, the backlog, and other roles | the worker |
-//! | [`format`](mod@format), [`id`], [`ledger`] | payload formats, ids in records, the outbox | this module |
+//! | [`format`](mod@format), [`id`], [`durable_queue`] | formats, record ids, the outbox | this module |
 //!
 //! Invariant: a connector sends and acknowledges nothing of an epoch before the epoch is committed.
 //!
 //! CONTRIBUTING.md has the steps for a new kind,
 //! docs/internals/decisions/0018-one-seam-for-connectors.md the reasons.
 
-mod answers;
+mod descriptions;
+pub mod durable_queue;
 pub mod expiry;
+pub mod flink_move;
 pub mod format;
 pub mod id;
 pub mod io;
-pub mod ledger;
 mod leftover;
 mod message_id;
-pub mod moving;
 pub mod probe;
 pub mod queue;
 pub mod shared_session;
@@ -40,13 +40,13 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-pub use answers::{BrokerAddress, Source, StandIn};
+pub use descriptions::{BrokerAddress, StandIn, TopicSource};
 use embassy_time::Instant;
-use io::{ConnectorIndex, ConnectorInput, Parcel, SessionStart};
-pub use leftover::{KeptKeys, Leftover, Retired};
+use io::{ConnectorIndex, ConnectorInput, DriverParcel, SessionStart};
+pub use leftover::{KeptKeys, LeftoverKeys, RetiredSession};
 pub use message_id::MessageId;
-use probe::{PeerProbe, Purpose};
-use shared_session::{News, OrderKey, OutboxLoad};
+use probe::{PeerProbe, ProbePurpose};
+use shared_session::{OrderKey, OutboxLoad, SessionUpdate};
 use smol_str::SmolStr;
 pub use worker_api::*;
 
@@ -71,17 +71,17 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
     fn place(&self) -> String;
 
     /// Creates the connector, on the thread of its worker.
-    fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector>;
+    fn open(self: Arc<Self>, now: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector>;
 
     /// Creates the connector although its key group is damaged, if it can do some of its work without
     /// storage. The connector must then neither read nor write keys, and must accept no values
-    /// ([closed](Condition::is_closed)).
-    fn open_without_storage(self: Arc<Self>, _opening: Opening<'_>) -> Option<Box<dyn Connector>> {
+    /// ([closed](ConnectorCondition::is_closed)).
+    fn open_without_storage(self: Arc<Self>, _opening: ConnectorStart<'_>) -> Option<Box<dyn Connector>> {
         None
     }
 
-    fn residence(&self) -> Residence {
-        Residence::Owner
+    fn residence(&self) -> ConnectorPlacement {
+        ConnectorPlacement::Owner
     }
 
     /// The id under which the connector stores its keys and receives messages. It decides the key group.
@@ -99,7 +99,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         Some(self.place())
     }
 
-    /// Whether the connector needs [readings of the wall clock](io::Notice::Clock).
+    /// Whether the connector needs [readings of the wall clock](io::ConnectorNotice::Clock).
     fn follows_clock(&self) -> bool {
         false
     }
@@ -225,7 +225,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
 
     /// The ingress's topics and their decoding settings, if it gives its records the header `offset`, as
     /// Kafka's ingress does. `replay` uses them to decode recorded payloads again.
-    fn sources(&self) -> Vec<Source<'_>> {
+    fn sources(&self) -> Vec<TopicSource<'_>> {
         Vec::new()
     }
 
@@ -241,7 +241,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         None
     }
 
-    fn probes(self: Arc<Self>, _purpose: Purpose<'_>, _seed: u64) -> Vec<Box<dyn PeerProbe>> {
+    fn probes(self: Arc<Self>, _purpose: ProbePurpose<'_>, _seed: u64) -> Vec<Box<dyn PeerProbe>> {
         Vec::new()
     }
 
@@ -252,7 +252,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
     }
 
     /// The topic and the payload that a dry run prints for a value, or why the egress cannot send it.
-    fn show(&self, value: &Outgoing<'_>) -> Result<(String, Vec<u8>), String> {
+    fn show(&self, value: &OutgoingValue<'_>) -> Result<(String, Vec<u8>), String> {
         let value = &value.envelope.value;
         let text = format::Format::Text.encode(value);
         Ok((self.name().to_string(), text.map_or_else(|_| value.bytes().to_vec(), |text| text.to_vec())))
@@ -271,7 +271,7 @@ pub enum ConnectorRole {
     /// [posting](PostApi::post) them. Functions cannot send to it directly. It stores its clients' queues
     /// under separate keys.
     Listener,
-    /// Carries all messages to and from Flink once the application has [moved](moving) there. Functions
+    /// Carries all messages to and from Flink once the application has [moved](flink_move) there. Functions
     /// cannot send to it directly.
     Gateway,
     /// Owns a [shared session](shared_session) that only egresses use. No document declares it, and functions
@@ -281,7 +281,7 @@ pub enum ConnectorRole {
 
 /// The workers on which a connector runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Residence {
+pub enum ConnectorPlacement {
     /// The connector runs only on the worker that owns the key group of its name. That group stores the
     /// connector's keys, message ids, backlog and dead letters.
     Owner,
@@ -292,7 +292,7 @@ pub enum Residence {
 }
 
 /// What a connector starts with.
-pub struct Opening<'a> {
+pub struct ConnectorStart<'a> {
     pub stored: StoredEntries,
     /// The oldest value in the connector's backlog.
     pub first_waiting: Option<Envelope>,
@@ -328,9 +328,9 @@ pub trait Connector {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {}
 
     /// Handles a message from the connector's driver, the code that owns its sockets.
-    fn handle_parcel(&mut self, parcel: &Parcel, worker: &mut dyn WorkerApi) {}
+    fn handle_parcel(&mut self, parcel: &DriverParcel, worker: &mut dyn WorkerApi) {}
 
-    fn handle_news(&mut self, now: Instant, news: News, worker: &mut dyn WorkerApi) {}
+    fn handle_news(&mut self, now: Instant, news: SessionUpdate, worker: &mut dyn WorkerApi) {}
 
     fn poll_timeout(&self) -> Option<Instant> {
         None
@@ -383,7 +383,7 @@ pub trait Connector {
     fn handle_outgoing(
         &mut self,
         now: Instant,
-        value: Outgoing<'_>,
+        value: OutgoingValue<'_>,
         worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()))
@@ -401,8 +401,8 @@ pub trait Connector {
     /// stores it.
     fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {}
 
-    fn condition(&self) -> Condition {
-        Condition::default()
+    fn condition(&self) -> ConnectorCondition {
+        ConnectorCondition::default()
     }
 
     /// Whether an egress that is configured to [share an outbox](ConnectorConfig::outbox_owner) still uses
@@ -417,7 +417,8 @@ pub trait Connector {
     }
 
     /// Describes for `status` which records, queued during the downtime, the connector still expects. Until
-    /// they arrive, timers and schedule ticks are [held](io::Hold) back, unless the peer stays unreachable.
+    /// they arrive, timers and schedule ticks are [held](io::TimerHold) back, unless the peer stays
+    /// unreachable.
     fn awaited(&self) -> Option<&'static str> {
         None
     }
@@ -486,7 +487,7 @@ pub trait Connector {
 }
 
 /// A value for an egress.
-pub struct Outgoing<'a> {
+pub struct OutgoingValue<'a> {
     /// The value, and the function that sent it.
     pub envelope: &'a Envelope,
     /// The id by which a consumer detects repeats. It stays the same when the value is resent.
@@ -522,7 +523,7 @@ pub const NOT_AN_EGRESS: &str = "a function cannot send records to an ingress";
 
 /// What the worker needs to know about a connector. The default describes a stateless connector.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Condition {
+pub struct ConnectorCondition {
     pub bytes: MemoryUse,
     /// Whether the working epoch has changes of the connector, and so needs a commit.
     pub is_dirty: bool,

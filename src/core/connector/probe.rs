@@ -18,11 +18,11 @@ pub trait PeerProbe {
     /// Why this board cannot use the peer, as a sentence for `status`.
     fn obstacle(&self) -> Option<String>;
 
-    fn verdict(self: Box<Self>) -> Verdict;
+    fn verdict(self: Box<Self>) -> ProbeVerdict;
 }
 
 #[derive(Clone, Copy)]
-pub enum Purpose<'a> {
+pub enum ProbePurpose<'a> {
     /// A board of a cluster periodically tests whether it can log in. It reads the
     /// [obstacle](PeerProbe::obstacle).
     Login,
@@ -32,7 +32,7 @@ pub enum Purpose<'a> {
 }
 
 /// One line of the report of `doctor`.
-pub struct Verdict {
+pub struct ProbeVerdict {
     /// What was checked, such as `kafka home/in`.
     pub check: String,
     pub text: String,

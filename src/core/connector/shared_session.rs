@@ -7,8 +7,8 @@
 //! function ─▶ member: backlog ── results, posted at once ─▶ owner: outbox ─▶ peer
 //!                             ◀─ refusals, and news ───────
 //! ```
-//! What connectors post to each other survives a crash, like any message. [`News`] is never stored, and is
-//! sent again after each restart.
+//! What connectors post to each other survives a crash, like any message. [`SessionUpdate`] is never stored,
+//! and is sent again after each restart.
 
 use embassy_time::{Duration, Instant};
 
@@ -31,7 +31,7 @@ pub enum ResultSource {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum News {
+pub enum SessionUpdate {
     /// An egress tells the ingress that owns the shared session whether it has finished the separate session
     /// that it had before. The owner connects only after every egress has.
     FormerSession { of: ConnectorIndex, is_finished: bool },

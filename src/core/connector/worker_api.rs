@@ -7,11 +7,11 @@ use embassy_time::Instant;
 use smol_str::SmolStr;
 
 use super::MessageId;
+use super::flink_move::MoveQuery;
 use super::format::DecodeError;
 use super::id::RepeatKey;
-use super::io::{ConnectorIndex, IdQuery, Notice, Parcel, SocketRequest};
-use super::moving::Query;
-use super::shared_session::News;
+use super::io::{ConnectorIndex, ConnectorNotice, DriverParcel, IdQuery, SocketRequest};
+use super::shared_session::SessionUpdate;
 use crate::admin::questions::QuestionEnd;
 use crate::admin::{AlarmKind, Counter, DeadLetterKind};
 use crate::state::base::BaseError;
@@ -30,25 +30,29 @@ use crate::value::{Address, TypeName, TypedValue};
 pub trait WorkerApi {
     /// Routes a record that its sender will not send again. If that fails, `undecoded` becomes a dead letter.
     /// The worker never refuses the record, so the connector itself must hold records back while the
-    /// [intake](super::io::Intake) is not open.
-    fn accept(&mut self, record: Result<Decoded<'_>, Undecodable>, undecoded: &dyn Fn() -> Envelope);
+    /// [intake](super::io::IntakeState) is not open.
+    fn accept(
+        &mut self,
+        record: Result<DecodedRecord<'_>, UndecodableReason>,
+        undecoded: &dyn Fn() -> Envelope,
+    );
 
     /// Accepts a record that is never acknowledged. Its commit may be postponed, so a crash may lose it.
     fn accept_at_most_once(
         &mut self,
-        record: Result<Decoded<'_>, Undecodable>,
+        record: Result<DecodedRecord<'_>, UndecodableReason>,
         undecoded: &dyn Fn() -> Envelope,
     ) {
         self.accept(record, undecoded);
     }
 
     /// Routes a record whose sender waits for the outcome, and can try again.
-    fn offer(&mut self, record: Decoded<'_>) -> Taken;
+    fn offer(&mut self, record: DecodedRecord<'_>) -> OfferOutcome;
 
     /// Stores a dead letter for this ingress or egress. A [refused](DeadLetterKind::Refused) result never
     /// displaces another dead letter. If its dead-letter group is full, the worker holds the result, and
     /// later passes it to the egress again as a new value.
-    fn dead_letter(&mut self, letter: Envelope, reason: Reason);
+    fn dead_letter(&mut self, letter: Envelope, reason: DeadLetterReason);
 
     /// Counts an event under `kind`, a short kebab-case name, and logs it at a limited rate.
     fn event(&mut self, kind: AlarmKind, text: &str);
@@ -63,10 +67,10 @@ pub trait WorkerApi {
 
     /// Passes a message to the connector's socket driver once all changes so far are committed, or at once if
     /// there are none. A crash before then loses the message.
-    fn send_after_commit(&mut self, parcel: Parcel);
+    fn send_after_commit(&mut self, parcel: DriverParcel);
 
     /// Passes a message to the connector's socket driver at once, without waiting for a commit.
-    fn send_now(&mut self, parcel: Parcel);
+    fn send_now(&mut self, parcel: DriverParcel);
 
     fn peer(&mut self) -> &mut dyn PeerApi;
 
@@ -93,7 +97,7 @@ pub trait PeerApi {
     /// Like [`WorkerApi::dead_letter`], for a result whose whole topic the peer refuses. If there is no room
     /// for the dead letter, the result waits with its message id, and later results
     /// [of its topic](super::Connector::topic_of) wait behind it.
-    fn refuse_topic(&mut self, letter: Envelope, reason: Reason, topic: RefusedTopic<'_>);
+    fn refuse_topic(&mut self, letter: Envelope, reason: DeadLetterReason, topic: RefusedTopic<'_>);
 
     /// Tells all connectors of the node that have the same peer as this one to stay disconnected, because
     /// another node uses this one's client id. They get `GiveWay`.
@@ -101,7 +105,7 @@ pub trait PeerApi {
 
     /// Asks the I/O shell to delete sessions that the module no longer uses at their brokers. The connector
     /// gets `Left` on success.
-    fn leave(&mut self, formers: Parcel);
+    fn leave(&mut self, formers: DriverParcel);
 }
 
 /// The worker's interface for a connector that stores more than it can hold in memory, and reads its keys
@@ -148,15 +152,15 @@ pub trait FunctionApi {
     fn takes_answers(&self) -> bool;
 }
 
-/// The worker's interface for connectors that exchange records with each other. They have no `Ledger` that
-/// tracks commits, so they must watch the worker's epoch and free memory themselves.
+/// The worker's interface for connectors that exchange records with each other. They have no `DurableQueue`
+/// that tracks commits, so they must watch the worker's epoch and free memory themselves.
 pub trait PostApi: WorkerApi {
     /// Sends a value to another connector, as a message to its `home_id` without a caller. The receiver gets
     /// it in `handle_posted`. If the receiver is on this worker, that may happen before this call returns.
     fn post(&mut self, to: ConnectorIndex, value: TypedValue);
 
     /// Broadcasts a notice to all connectors of the node. It is not stored, so a crash loses it.
-    fn notify(&mut self, notice: Notice);
+    fn notify(&mut self, notice: ConnectorNotice);
 
     /// Asks for a commit of the working epoch.
     fn commit(&mut self);
@@ -184,27 +188,27 @@ pub trait SharedApi {
 
     /// Passes news to another connector, in order after earlier calls of `post_at_once`. A crash loses the
     /// news.
-    fn tell(&mut self, to: ConnectorIndex, news: News);
+    fn tell(&mut self, to: ConnectorIndex, news: SessionUpdate);
 
     /// What all members of the cluster support. The worker flushes the connector when that changes.
     fn features(&self) -> Features;
 }
 
-/// The worker's interface for the gateway, the connector through which an application [moves](super::moving)
-/// to Flink.
+/// The worker's interface for the gateway, the connector through which an application
+/// [moves](super::flink_move) to Flink.
 pub trait GatewayApi {
     /// Sends a query about the move to Flink to the workers. The gateway later gets a
-    /// [`Report`](super::moving::Report) in `handle_parcel`, and sends no other query until then.
-    fn ask(&mut self, query: Query);
+    /// [`MoveReport`](super::flink_move::MoveReport) in `handle_parcel`, and sends no other query until then.
+    fn ask(&mut self, query: MoveQuery);
 
     /// Delivers a message from Flink: one for an egress or a waiting HTTP client, or one of type
-    /// [`OPERATION`](super::moving::OPERATION) or [`FAILED`](super::moving::FAILED).
+    /// [`OPERATION`](super::flink_move::OPERATION) or [`FAILED`](super::flink_move::FAILED).
     fn deliver(&mut self, message: Message);
 }
 
 /// A record that is ready to be routed.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Decoded<'a> {
+pub struct DecodedRecord<'a> {
     /// The function types that receive the record under `id`. The ingress's routers may add others.
     pub targets: &'a [TypeName],
     pub id: Option<SmolStr>,
@@ -218,22 +222,22 @@ pub struct Decoded<'a> {
 
 /// Why a record is not routed.
 #[derive(Debug)]
-pub enum Undecodable {
+pub enum UndecodableReason {
     /// The ingress's settings say to ignore the record. It is counted under this name.
     Ignored(Counter),
     /// The record becomes a dead letter.
-    Invalid(Reason),
+    Invalid(DeadLetterReason),
 }
 
-impl From<DecodeError> for Undecodable {
+impl From<DecodeError> for UndecodableReason {
     fn from(error: DecodeError) -> Self {
-        Self::Invalid(Reason::new(error.kind(), error))
+        Self::Invalid(DeadLetterReason::new(error.kind(), error))
     }
 }
 
 /// The outcome of [`WorkerApi::offer`]. It is final once the working epoch is committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Taken {
+pub enum OfferOutcome {
     Accepted,
     /// The record is a duplicate: its message id (`RepeatKey`) was seen before.
     Repeated,
@@ -243,12 +247,12 @@ pub enum Taken {
 
 /// Why a message or record became a dead letter.
 #[derive(Debug)]
-pub struct Reason {
+pub struct DeadLetterReason {
     pub kind: DeadLetterKind,
     pub text: String,
 }
 
-impl Reason {
+impl DeadLetterReason {
     pub fn new(kind: DeadLetterKind, text: impl ToString) -> Self {
         Self { kind, text: text.to_string() }
     }

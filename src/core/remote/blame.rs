@@ -28,7 +28,7 @@ pub enum Caller {
 
 /// What caused a failed call, as shown by a probe: a following request without messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fault {
+pub enum FailureCause {
     /// The endpoint is down. The messages wait, and the failure does not use up one of their attempts.
     Endpoint,
     /// The function also fails on a request without messages. The messages wait, but not forever.
@@ -40,18 +40,18 @@ pub enum Fault {
 impl Caller {
     /// Decides what caused a failed call, from the result of the probe, a request without messages, that
     /// followed it.
-    pub fn fault(self, failure: CallFailure, probe: &AttemptResult) -> Fault {
-        let Err(probe) = probe else { return Fault::Messages };
+    pub fn fault(self, failure: CallFailure, probe: &AttemptResult) -> FailureCause {
+        let Err(probe) = probe else { return FailureCause::Messages };
         let is_probe_lost = probe.kind.is_down() || probe.kind == CallFailure::Broken;
         match self {
             // The endpoint has just responded to the failed call, so it is not down. Its failure on the empty
             // probe request may only mean that it drops such requests.
-            Self::Node if failure.has_response() => Fault::Function,
-            _ if is_probe_lost => Fault::Endpoint,
+            Self::Node if failure.has_response() => FailureCause::Function,
+            _ if is_probe_lost => FailureCause::Endpoint,
             // The endpoint has responded to the empty probe request, although with an error. So it is up
             // again, and the messages have probably crashed or hung it.
-            Self::Node => Fault::Messages,
-            Self::Serve => Fault::Function,
+            Self::Node => FailureCause::Messages,
+            Self::Serve => FailureCause::Function,
         }
     }
 
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_probe_decides_whose_fault_a_failure_is() {
-        use Fault::{Endpoint, Function, Messages};
+        use FailureCause::{Endpoint, Function, Messages};
         let cases = [
             (Ok(EncodedReply { body: bytes::Bytes::new(), unix_us: None }), [Messages; 3], [Messages; 3]),
             (Err(Failure::new(CallFailure::Unreachable, "")), [Endpoint, Endpoint, Function], [Endpoint; 3]),

@@ -14,7 +14,7 @@ use std::iter;
 use bytes::Bytes;
 
 use super::request::encode_request;
-use super::specs::Spec;
+use super::specs::StateSpec;
 use crate::value::Address;
 use crate::value::protobuf::{Reader, put_bool};
 
@@ -68,7 +68,7 @@ impl Declaration {
         for field in Reader::new(message) {
             let field = field.ok()?;
             if field.number == MISSING_VALUES {
-                names.push(Spec::decode(field.bytes().ok()?).ok()?.name.to_string());
+                names.push(StateSpec::decode(field.bytes().ok()?).ok()?.name.to_string());
             }
         }
         (!names.is_empty()).then_some(Self::States(names))

@@ -5,11 +5,11 @@
 //! Extension                1 takes_partial_reply · 2 zone_name · 3 zone_rules
 //!                          · 4 value_bytes · 5 states_bytes · 6 takes_window_stop · 7 removes_rejection
 //! FromFunction             1000 stop: Stop · 1001 skipped · 1002 elapsed_us · 1003 skip: Skip, …
-//!                          · 1004 unused_attribute: UnusedAttribute, … · 1005 unread: Unread, …
+//!                          · 1004 unused_attribute: UnusedAttribute, … · 1005 unread: UndecodedAnswer, …
 //! Stop                     1 handled · 2 error · 3 is_rejection · 4 is_for_window
 //! Skip                     1 position, … · 2 method · 3 reason · 4 is_kept
 //! UnusedAttribute          1 state · 2 attribute
-//! Unread                   1 position · 2 asked · 3 reason
+//! UndecodedAnswer          1 position · 2 asked · 3 reason
 //! ```
 //! A reply with a `Stop` is *partial*. Its result has the effects of the first `handled` messages, the next
 //! message has failed, and the rest did not run. A caller that skips the field would take all messages as
@@ -209,7 +209,7 @@ pub fn unused_attributes(body: &[u8]) -> impl Iterator<Item = (String, String)> 
 /// An answer to a function's request. It arrived but could not be decoded, so the function got a failure
 /// instead.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Unread {
+pub struct UndecodedAnswer {
     /// The position of the message in its batch.
     pub position: usize,
     /// The egress or the function type that has answered.
@@ -218,11 +218,15 @@ pub struct Unread {
 }
 
 /// Reads from a reply the answers that a Python class could not use, because of their type or their size.
-pub fn unread_answers(body: &[u8]) -> Vec<Unread> {
+pub fn unread_answers(body: &[u8]) -> Vec<UndecodedAnswer> {
     let read = |encoded| {
         let position = Reader::new(encoded).map_while(Result::ok).find(|field| field.number == POSITION);
         let position = position.and_then(|field| usize::try_from(field.varint().ok()?).ok());
-        Unread { position: position.unwrap_or(0), asked: text(encoded, ASKED), reason: text(encoded, REASON) }
+        UndecodedAnswer {
+            position: position.unwrap_or(0),
+            asked: text(encoded, ASKED),
+            reason: text(encoded, REASON),
+        }
     };
     repeats(body, UNREAD).map(read).collect()
 }
@@ -262,7 +266,7 @@ const ELAPSED: u32 = 1_002;
 const SKIP: u32 = 1_003;
 const UNUSED_ATTRIBUTE: u32 = 1_004;
 const UNREAD: u32 = 1_005;
-// Fields of Skip and of Unread.
+// Fields of Skip and of UndecodedAnswer.
 const POSITION: u32 = 1;
 const METHOD: u32 = 2;
 const ASKED: u32 = 2;

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use smol_str::SmolStr;
 
-use super::specs::{Spec, SpecError, Specs};
+use super::specs::{SpecError, StateSpec, StateSpecs};
 use super::value::{WireAddress, WireValue, clipped};
 use crate::function::effects::Change;
 use crate::function::{Context, Expiration, FunctionError};
@@ -41,13 +41,13 @@ pub enum Reply {
     Done,
     /// The function did not run because the request lacked these states. Register them and repeat the
     /// request.
-    Missing(Vec<Spec>),
+    Missing(Vec<StateSpec>),
 }
 
 /// Adds the effects in `body` to `context`, which must have none yet. `specs` are the function type's states.
 ///
 /// Every state that has a value and expires after a call gets a new expiry time, even if it is unchanged.
-pub fn apply_reply(body: &[u8], specs: &Specs, context: &mut Context<'_>) -> Result<Reply, ReplyError> {
+pub fn apply_reply(body: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -> Result<Reply, ReplyError> {
     let applied = apply(body, specs, context);
     if applied.is_err() {
         context.forget_effects();
@@ -55,12 +55,12 @@ pub fn apply_reply(body: &[u8], specs: &Specs, context: &mut Context<'_>) -> Res
     applied
 }
 
-fn apply(body: &[u8], specs: &Specs, context: &mut Context<'_>) -> Result<Reply, ReplyError> {
+fn apply(body: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -> Result<Reply, ReplyError> {
     let from_function = |source| ReplyError::malformed("FromFunction", source);
     match arm(body).map_err(from_function)? {
-        Arm::Neither => refresh(specs, context)?,
-        Arm::Missing(parts) => return missing(parts).map(Reply::Missing),
-        Arm::Result(parts) => {
+        OneofMember::Neither => refresh(specs, context)?,
+        OneofMember::Missing(parts) => return missing(parts).map(Reply::Missing),
+        OneofMember::Result(parts) => {
             send_all(parts, context)?;
             refresh(specs, context)?;
             mutate_all(parts, specs, context)?;
@@ -77,7 +77,7 @@ pub fn results_by_message(body: &[u8], handled: u32) -> Option<impl Iterator<Ite
 }
 
 /// Adds to `context` the effects of one of the [`results_by_message`]. It renews no expiry time.
-pub fn read_result(result: &[u8], specs: &Specs, context: &mut Context<'_>) -> Result<(), ReplyError> {
+pub fn read_result(result: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -> Result<(), ReplyError> {
     send_all(result, context)?;
     mutate_all(result, specs, context)
 }
@@ -88,26 +88,30 @@ fn send_all(parts: &[u8], context: &mut Context<'_>) -> Result<(), ReplyError> {
     each(parts, INVOCATION_RESULT, OUTGOING_EGRESSES, |message| egress(message, context))
 }
 
-fn mutate_all(parts: &[u8], specs: &Specs, context: &mut Context<'_>) -> Result<(), ReplyError> {
+fn mutate_all(parts: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -> Result<(), ReplyError> {
     each(parts, INVOCATION_RESULT, STATE_MUTATIONS, |message| mutate(message, specs, context))
 }
 
 /// Which member of a `FromFunction`'s `oneof` applies: the last one in the message, as in protobuf. A member
 /// may occur in several parts, so the slice starts at its first part after any other member.
-enum Arm<'a> {
+enum OneofMember<'a> {
     Neither,
     Result(&'a [u8]),
     Missing(&'a [u8]),
 }
 
-fn arm(body: &[u8]) -> Result<Arm<'_>, WireError> {
-    let mut arm = Arm::Neither;
+fn arm(body: &[u8]) -> Result<OneofMember<'_>, WireError> {
+    let mut arm = OneofMember::Neither;
     let mut rest = body;
     for field in Reader::new(body) {
         let field = field?;
         match (field.number, &arm) {
-            (INVOCATION_RESULT, Arm::Neither | Arm::Missing(_)) => arm = Arm::Result(rest),
-            (INCOMPLETE_CONTEXT, Arm::Neither | Arm::Result(_)) => arm = Arm::Missing(rest),
+            (INVOCATION_RESULT, OneofMember::Neither | OneofMember::Missing(_)) => {
+                arm = OneofMember::Result(rest)
+            }
+            (INCOMPLETE_CONTEXT, OneofMember::Neither | OneofMember::Result(_)) => {
+                arm = OneofMember::Missing(rest)
+            }
             _ => {}
         }
         (_, rest) = rest.split_at(field.raw.len());
@@ -138,13 +142,13 @@ fn each<'a>(
     Ok(())
 }
 
-fn missing(parts: &[u8]) -> Result<Vec<Spec>, ReplyError> {
+fn missing(parts: &[u8]) -> Result<Vec<StateSpec>, ReplyError> {
     let mut specs = Vec::new();
     each(parts, INCOMPLETE_CONTEXT, MISSING_VALUES, |message| {
         if specs.len() == STATES_PER_FUNCTION_TYPE_MAX {
             return Err(SpecError::TooMany.into());
         }
-        specs.push(Spec::decode(message)?);
+        specs.push(StateSpec::decode(message)?);
         Ok(())
     })?;
     Ok(specs)
@@ -219,7 +223,7 @@ fn egress(message: &[u8], context: &mut Context<'_>) -> Result<(), ReplyError> {
 }
 
 /// Renews the expiry time of the states with the expiration `AfterCall`.
-fn refresh(specs: &Specs, context: &mut Context<'_>) -> Result<(), ReplyError> {
+fn refresh(specs: &StateSpecs, context: &mut Context<'_>) -> Result<(), ReplyError> {
     for spec in specs.iter().filter(|spec| matches!(spec.expiration, Expiration::AfterCall(_))) {
         let refreshed = context.read(&spec.name, &Payload::EMPTY, spec.expiration, |_| Ok(()));
         refreshed.map_err(|source| ReplyError::State { name: spec.name.clone(), source })?;
@@ -227,7 +231,7 @@ fn refresh(specs: &Specs, context: &mut Context<'_>) -> Result<(), ReplyError> {
     Ok(())
 }
 
-fn mutate(message: &[u8], specs: &Specs, context: &mut Context<'_>) -> Result<(), ReplyError> {
+fn mutate(message: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -> Result<(), ReplyError> {
     let mut kind = DELETE;
     let mut name = "";
     let mut value = WireValue::default();

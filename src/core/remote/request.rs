@@ -28,14 +28,14 @@ use crate::value::protobuf::{bytes_length, message_length, put_bytes, put_length
 
 /// Who reads a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Recipient {
+pub enum RecipientKind {
     /// Any HTTP server at a URL. It does not get the headers of records.
     Url,
     /// A program that the node has started. It also gets the headers of records.
     Program,
 }
 
-impl Recipient {
+impl RecipientKind {
     pub fn of(endpoint: &EndpointConfig) -> Self {
         if endpoint.is_program() { Self::Program } else { Self::Url }
     }
@@ -58,12 +58,12 @@ pub fn encode_request<'a>(
     states: impl Iterator<Item = (&'a str, Option<&'a StateValue>)>,
     envelopes: impl Iterator<Item = &'a Envelope>,
 ) -> Bytes {
-    encode_request_for(Recipient::Url, &Extension::default(), target, states, envelopes)
+    encode_request_for(RecipientKind::Url, &Extension::default(), target, states, envelopes)
 }
 
 /// Encodes a `ToFunction` message deterministically, into one buffer that grows as needed.
 pub fn encode_request_for<'a>(
-    recipient: Recipient,
+    recipient: RecipientKind,
     extension: &Extension,
     target: &Address,
     states: impl Iterator<Item = (&'a str, Option<&'a StateValue>)>,
@@ -89,7 +89,7 @@ pub fn encode_request_for<'a>(
 }
 
 /// Returns how many bytes this message adds to a request.
-pub fn invocation_bytes(recipient: Recipient, envelope: &Envelope) -> usize {
+pub fn invocation_bytes(recipient: RecipientKind, envelope: &Envelope) -> usize {
     message_length(INVOCATIONS, invocation_length(recipient, envelope))
 }
 
@@ -104,7 +104,7 @@ fn put_state(name: &str, value: Option<&StateValue>, out: &mut Vec<u8>) {
     }
 }
 
-fn invocation_length(recipient: Recipient, envelope: &Envelope) -> usize {
+fn invocation_length(recipient: RecipientKind, envelope: &Envelope) -> usize {
     let caller = envelope.caller.as_ref().map_or(0, |caller| message_length(CALLER, address_length(caller)));
     let headers =
         recipient.headers(envelope).map_or(0, |headers| message_length(HEADERS, headers_length(headers)));
@@ -119,7 +119,7 @@ fn header_length((name, value): (&str, &[u8])) -> usize {
     bytes_length(HEADER_NAME, name.as_bytes()) + bytes_length(HEADER_VALUE, value)
 }
 
-fn put_invocation(recipient: Recipient, envelope: &Envelope, out: &mut Vec<u8>) {
+fn put_invocation(recipient: RecipientKind, envelope: &Envelope, out: &mut Vec<u8>) {
     put_length(INVOCATIONS, invocation_length(recipient, envelope), out);
     if let Some(caller) = &envelope.caller {
         put_length(CALLER, address_length(caller), out);

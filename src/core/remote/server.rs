@@ -102,11 +102,11 @@ fn read_invocation(message: &[u8]) -> Result<(WireAddress<'_>, WireValue<'_>), W
 /// Builds the reply with the effects of a batch. The caller of the function applies the effects of each kind
 /// in the order in which they were added.
 #[derive(Default)]
-pub struct Response {
+pub struct ResponseBuilder {
     fields: Vec<u8>,
 }
 
-impl Response {
+impl ResponseBuilder {
     /// Returns the reply that asks the caller to repeat its request with this state, which does not expire.
     pub fn missing(name: &str, typename: &str) -> Vec<u8> {
         let mut spec = Vec::new();

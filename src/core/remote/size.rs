@@ -4,7 +4,7 @@
 //! |---|---|---|---|
 //! | [`BatchSize`] | function | by half at an oversized response | by a sixteenth after a run that fits |
 //! | [`TimedSize`] | address | to what the last call's speed allows | up to eightfold per call |
-//! | [`Split`] | the messages of a failed batch | to what the failure demands | when they are consumed |
+//! | [`BatchSplit`] | the messages of a failed batch | to what the failure demands | when they are consumed |
 
 use std::time::Duration;
 
@@ -75,13 +75,13 @@ impl TimedSize {
 
 /// After a batch has failed, makes the worker resend its messages in smaller batches.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Split {
+pub struct BatchSplit {
     /// How many messages of the failed batch remain to be sent in smaller batches.
     left: u32,
     size: u32,
 }
 
-impl Split {
+impl BatchSplit {
     /// Returns how many messages the next request may have, or `None` if no split is in force.
     pub fn now(self) -> Option<u32> {
         (self.left > 0).then_some(self.size)

@@ -6,8 +6,8 @@
 //!
 //! - Repeating a declaration changes nothing, not even the expiration. Repeating it with another type is an
 //!   error.
-//! - [`Specs::outdate`] lets a new version of a function declare other types and expirations. Until it does,
-//!   the old declarations apply to replies.
+//! - [`StateSpecs::outdate`] lets a new version of a function declare other types and expirations. Until it
+//!   does, the old declarations apply to replies.
 //! - States are sorted by name, so a request's bytes do not depend on the order of declaration.
 //!
 //! Source: StateFun's `PersistedRemoteFunctionValues`.
@@ -24,28 +24,28 @@ use crate::value::protobuf::{Reader, WireError};
 
 /// The states that one function type declared.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct Specs {
-    by_name: BTreeMap<SmolStr, Spec>,
+pub struct StateSpecs {
+    by_name: BTreeMap<SmolStr, StateSpec>,
     /// The states that requests leave out, so that the function declares them again.
     outdated: BTreeSet<SmolStr>,
     version: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Spec {
+pub struct StateSpec {
     pub name: SmolStr,
     /// The type of the state's values. [`UNSET`] allows any type.
     pub typename: SmolStr,
     pub expiration: Expiration,
 }
 
-impl Specs {
+impl StateSpecs {
     /// Registers all declared states, or none after an error. Returns how many were new.
     ///
     /// A result of zero means that the function asked only for states that are already known. If they were
     /// already known when the request was built ([`version`](Self::version) is the same), repeating the
     /// request would loop forever.
-    pub fn register(&mut self, declared: Vec<Spec>) -> Result<usize, SpecError> {
+    pub fn register(&mut self, declared: Vec<StateSpec>) -> Result<usize, SpecError> {
         let mut new = BTreeMap::new();
         for spec in declared {
             let current =
@@ -82,7 +82,7 @@ impl Specs {
     }
 
     /// The states that a request lists.
-    pub fn current(&self) -> impl Iterator<Item = &Spec> {
+    pub fn current(&self) -> impl Iterator<Item = &StateSpec> {
         self.iter().filter(|spec| !self.outdated.contains(&spec.name))
     }
 
@@ -91,11 +91,11 @@ impl Specs {
         self.version
     }
 
-    pub fn get(&self, name: &str) -> Option<&Spec> {
+    pub fn get(&self, name: &str) -> Option<&StateSpec> {
         self.by_name.get(name)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Spec> {
+    pub fn iter(&self) -> impl Iterator<Item = &StateSpec> {
         self.by_name.values()
     }
 
@@ -109,7 +109,7 @@ impl Specs {
     }
 }
 
-impl Spec {
+impl StateSpec {
     /// Decodes a `PersistedValueSpec`: 1 state_name · 2 expiration_spec (1 mode, 2 expire_after_millis) · 3
     /// type_typename.
     pub fn decode(message: &[u8]) -> Result<Self, SpecError> {
@@ -193,13 +193,13 @@ const TYPENAME_BYTES_MAX: usize = 1_024;
 mod tests {
     use super::*;
 
-    fn spec(name: &str, typename: &str, expiration: Expiration) -> Spec {
-        Spec { name: name.into(), typename: typename.into(), expiration }
+    fn spec(name: &str, typename: &str, expiration: Expiration) -> StateSpec {
+        StateSpec { name: name.into(), typename: typename.into(), expiration }
     }
 
     #[test]
     fn a_declaration_stands() {
-        let mut specs = Specs::default();
+        let mut specs = StateSpecs::default();
         let first = spec("seen", "a/b", Expiration::AfterWrite(Duration::from_secs(1)));
         assert_eq!(specs.register(vec![first.clone(), spec("x", UNSET, Expiration::None)]).unwrap(), 2);
         assert_eq!(specs.register(vec![spec("seen", "a/b", Expiration::None)]).unwrap(), 0);
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn an_outdated_declaration_applies_until_it_is_replaced() {
-        let mut specs = Specs::default();
+        let mut specs = StateSpecs::default();
         let old = spec("seen", "a/b", Expiration::None);
         specs.register(vec![old.clone(), spec("gone", "a/b", Expiration::None)]).unwrap();
         specs.outdate();
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn there_is_an_end_to_declaring() {
-        let mut specs = Specs::default();
+        let mut specs = StateSpecs::default();
         let many = |prefix: &str, count| -> Vec<_> {
             (0..count).map(|number| spec(&format!("{prefix}{number}"), UNSET, Expiration::None)).collect()
         };
@@ -245,7 +245,7 @@ mod tests {
             bytes.push(u8::try_from(2 + after.len()).unwrap());
             bytes.extend([0x08, mode]);
             bytes.extend(after);
-            Spec::decode(&bytes).map(|spec| spec.expiration)
+            StateSpec::decode(&bytes).map(|spec| spec.expiration)
         };
         let second = &[0x10, 0xe8, 0x07][..];
         let minus_one = &[0x10, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01][..];
@@ -255,7 +255,7 @@ mod tests {
         assert_eq!(millis(1, &[]), Err(SpecError::Life { name: "s".into(), after_ms: 0 }));
         assert_eq!(millis(2, minus_one), Err(SpecError::Life { name: "s".into(), after_ms: -1 }));
         assert_eq!(millis(3, second), Err(SpecError::Mode { name: "s".into(), mode: 3 }));
-        assert_eq!(Spec::decode(&[0x0a, 1, b's']).unwrap(), spec("s", UNSET, Expiration::None));
+        assert_eq!(StateSpec::decode(&[0x0a, 1, b's']).unwrap(), spec("s", UNSET, Expiration::None));
         assert!(spec("s", UNSET, Expiration::None).takes("any/thing"));
         assert!(!spec("s", "a/b", Expiration::None).takes("any/thing"));
     }
@@ -265,9 +265,9 @@ mod tests {
         let named = |name: &str| {
             let mut bytes = vec![0x0a, u8::try_from(name.len()).unwrap()];
             bytes.extend(name.as_bytes());
-            Spec::decode(&bytes)
+            StateSpec::decode(&bytes)
         };
-        assert!(matches!(Spec::decode(&[]), Err(SpecError::Name { .. })));
+        assert!(matches!(StateSpec::decode(&[]), Err(SpecError::Name { .. })));
         assert!(named(&"s".repeat(STATE_NAME_BYTES_MAX)).is_ok());
         assert!(matches!(named(&"s".repeat(STATE_NAME_BYTES_MAX + 1)), Err(SpecError::Name { .. })));
     }

@@ -7,8 +7,8 @@ use proptest::prelude::*;
 
 use super::extension::Extension;
 use super::reply::{Reply, ReplyError, apply_reply};
-use super::request::{Recipient, encode_request, encode_request_for, invocation_bytes};
-use super::specs::{Spec, SpecError, Specs, UNSET};
+use super::request::{RecipientKind, encode_request, encode_request_for, invocation_bytes};
+use super::specs::{SpecError, StateSpec, StateSpecs, UNSET};
 use super::value::ValueToWrite;
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation};
 use crate::function::testing::MemoryState;
@@ -72,8 +72,8 @@ fn foreign() -> UnknownFields {
 }
 
 /// The states of the greeter in `make.py`.
-fn greeter_specs() -> Vec<Spec> {
-    let spec = |name: &str, typename: &str, expiration| Spec {
+fn greeter_specs() -> Vec<StateSpec> {
+    let spec = |name: &str, typename: &str, expiration| StateSpec {
         name: name.into(),
         typename: typename.into(),
         expiration,
@@ -86,13 +86,17 @@ fn greeter_specs() -> Vec<Spec> {
     ]
 }
 
-fn registered(declared: Vec<Spec>) -> Specs {
-    let mut specs = Specs::default();
+fn registered(declared: Vec<StateSpec>) -> StateSpecs {
+    let mut specs = StateSpecs::default();
     specs.register(declared).unwrap();
     specs
 }
 
-fn apply_to(state: &mut MemoryState, body: &[u8], specs: &Specs) -> (Result<Reply, ReplyError>, Effects) {
+fn apply_to(
+    state: &mut MemoryState,
+    body: &[u8],
+    specs: &StateSpecs,
+) -> (Result<Reply, ReplyError>, Effects) {
     let target = address(GREETER, "Bob");
     let mut effects = Effects::default();
     let mut context = Context::new(&target, None, None, NOW_MS, &mut effects, state, &Known);
@@ -100,7 +104,7 @@ fn apply_to(state: &mut MemoryState, body: &[u8], specs: &Specs) -> (Result<Repl
     (reply, effects)
 }
 
-fn applied(body: &[u8], specs: &Specs) -> (Result<Reply, ReplyError>, Effects) {
+fn applied(body: &[u8], specs: &StateSpecs) -> (Result<Reply, ReplyError>, Effects) {
     apply_to(&mut MemoryState::default(), body, specs)
 }
 
@@ -183,7 +187,7 @@ fn a_message_adds_the_predicted_number_of_bytes() {
         let added =
             length(&[small.clone(), small.clone(), next.clone()]) - length(&[small.clone(), small.clone()]);
         // The batch's own length may need more bytes.
-        let predicted = invocation_bytes(Recipient::Url, &next);
+        let predicted = invocation_bytes(RecipientKind::Url, &next);
         assert!((predicted..=predicted + 2).contains(&added));
     }
 }
@@ -203,18 +207,18 @@ fn only_a_program_gets_the_headers_of_a_record() {
             std::iter::once(letter),
         )
     };
-    assert_eq!(request(Recipient::Url, &record), request(Recipient::Program, &plain));
+    assert_eq!(request(RecipientKind::Url, &record), request(RecipientKind::Program, &plain));
     let header = b"\xc2\x3e\x0c\x0a\x0a\x0a\x04time\x12\x0217";
-    assert!(request(Recipient::Program, &record).ends_with(header));
+    assert!(request(RecipientKind::Program, &record).ends_with(header));
     let bytes = |recipient| invocation_bytes(recipient, &record);
-    assert_eq!(bytes(Recipient::Program), bytes(Recipient::Url) + header.len());
+    assert_eq!(bytes(RecipientKind::Program), bytes(RecipientKind::Url) + header.len());
 }
 
 #[test]
 fn what_the_sdk_declares_is_learnt() {
-    let (reply, effects) = applied(&vector("reply.missing"), &Specs::default());
+    let (reply, effects) = applied(&vector("reply.missing"), &StateSpecs::default());
     let Ok(Reply::Missing(missing)) = reply else { panic!("{reply:?}") };
-    let by_name = |specs: Vec<Spec>| {
+    let by_name = |specs: Vec<StateSpec>| {
         specs.into_iter().map(|spec| (spec.name.clone(), spec)).collect::<BTreeMap<_, _>>()
     };
     assert_eq!(by_name(missing), by_name(greeter_specs()));
@@ -279,7 +283,7 @@ fn put(name: &str, value: StateValue) -> Mutation {
 fn no_bytes_and_neither_arm_are_a_function_that_did_nothing() {
     assert!(vector("reply.nothing").is_empty());
     for body in [&[][..], &result(&[]), b"\x0a\x01x"] {
-        let (reply, effects) = applied(body, &Specs::default());
+        let (reply, effects) = applied(body, &StateSpecs::default());
         assert_eq!(reply.unwrap(), Reply::Done);
         assert!(effects.is_empty());
     }
@@ -320,7 +324,7 @@ fn parts_of_a_reply_are_all_of_it_and_the_last_arm_counts() {
             effects.messages.iter().map(|message| message.target.id().to_owned()).collect::<Vec<_>>(),
         )
     };
-    let more = Spec { name: "more".into(), typename: UNSET.into(), expiration: Expiration::None };
+    let more = StateSpec { name: "more".into(), typename: UNSET.into(), expiration: Expiration::None };
     assert_eq!(ids(&[one.clone(), two.clone()].concat()), (Reply::Done, vec!["1".into(), "2".into()]));
     assert_eq!(ids(&[one.clone(), missing.clone(), two].concat()), (Reply::Done, vec!["2".into()]));
     assert_eq!(ids(&[one, missing].concat()), (Reply::Missing(vec![more]), vec![]));
@@ -437,7 +441,7 @@ fn a_reply_cannot_declare_without_end() {
     let declare = |count| {
         let specs: Vec<_> =
             (0..count).map(|number: usize| nested(1, &[text(1, &number.to_string())])).collect();
-        applied(&nested(101, &specs), &Specs::default()).0
+        applied(&nested(101, &specs), &StateSpecs::default()).0
     };
     assert!(matches!(declare(STATES_PER_FUNCTION_TYPE_MAX), Ok(Reply::Missing(_))));
     let error = declare(STATES_PER_FUNCTION_TYPE_MAX + 1).unwrap_err();
@@ -449,7 +453,7 @@ fn memory_max(body: &[u8]) -> u64 {
     u64::try_from(64 * body.len() + EFFECTS_BYTES_DEFAULT).unwrap()
 }
 
-fn memory(body: &[u8], specs: &Specs) -> u64 {
+fn memory(body: &[u8], specs: &StateSpecs) -> u64 {
     allocation_counter::measure(|| drop(applied(body, specs))).bytes_max
 }
 

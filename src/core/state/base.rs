@@ -50,17 +50,17 @@ pub trait BaseRead {
     /// Like [`seek`](Self::seek), but may skip the key group's checksum check, and may stop after the keys
     /// with the group and kind of `from`. So entries may be missing or old: the caller must not act on them
     /// before the group has passed that check.
-    fn peek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+    fn peek(&self, from: &[u8], visit: &mut EntryVisitor<'_>) -> Result<(), BaseError> {
         self.seek(from, visit)
     }
 
     /// Visits the entries with this prefix that can still be read in a damaged key group. They may be
     /// incomplete or old, so they serve only to count.
-    fn read_surviving(&self, _prefix: &[u8], _visit: &mut Visit<'_>) {}
+    fn read_surviving(&self, _prefix: &[u8], _visit: &mut EntryVisitor<'_>) {}
 }
 
 /// Takes a key and its value.
-pub type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v;
+pub type EntryVisitor<'v> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v;
 
 /// An operation on the LMDB base failed because of the storage, and changed nothing.
 #[derive(Debug, thiserror::Error)]

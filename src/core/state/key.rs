@@ -121,7 +121,7 @@ pub enum Direction {
 /// The kind of connector that wrote a key. Connectors of two kinds may have had the same name, so each kind
 /// uses a separate range of the key's `incarnation` field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Writer {
+pub enum ConnectorKind {
     /// An ingress or egress without a remote session that could be lost, such as a schedule. Its storage keys
     /// have the incarnation number 0.
     Plain,
@@ -274,8 +274,10 @@ impl<'a> Key<'a> {
             return Some("the listener".to_owned());
         }
         let what = match self.writer() {
-            Some(Writer::Plain | Writer::Kafka | Writer::Http) => "the ingress or egress",
-            Some(Writer::Mqtt) | None => "MQTT session",
+            Some(ConnectorKind::Plain | ConnectorKind::Kafka | ConnectorKind::Http) => {
+                "the ingress or egress"
+            }
+            Some(ConnectorKind::Mqtt) | None => "MQTT session",
         };
         let session = self.session().map(|name| format!("{what} {}", name.escape_debug()));
         session.or_else(|| self.address().map(of_address))
@@ -283,14 +285,14 @@ impl<'a> Key<'a> {
 
     /// The kind of connector that wrote the key. `None` unless the key is of a kind from which a connector is
     /// restored at startup: `Session`, `Progress`, `Outbox` or `Accepted`.
-    pub fn writer(&self) -> Option<Writer> {
+    pub fn writer(&self) -> Option<ConnectorKind> {
         match *self {
-            Key::Session { .. } | Key::Progress { .. } => Some(Writer::Mqtt),
-            Key::Outbox { incarnation: HTTP_OUTBOX, .. } => Some(Writer::Http),
+            Key::Session { .. } | Key::Progress { .. } => Some(ConnectorKind::Mqtt),
+            Key::Outbox { incarnation: HTTP_OUTBOX, .. } => Some(ConnectorKind::Http),
             Key::Outbox { incarnation, .. } | Key::Accepted { incarnation, .. } => Some(match incarnation {
-                0 => Writer::Plain,
-                HASHED_INCARNATIONS.. => Writer::Kafka,
-                _ => Writer::Mqtt,
+                0 => ConnectorKind::Plain,
+                HASHED_INCARNATIONS.. => ConnectorKind::Kafka,
+                _ => ConnectorKind::Mqtt,
             }),
             _ => None,
         }
@@ -298,7 +300,7 @@ impl<'a> Key<'a> {
 
     /// Whether the key still matters once its connector is removed or renamed, as Kafka's offsets do.
     pub fn outlasts_connector(&self) -> bool {
-        matches!(self, Key::Accepted { .. }) && self.writer() == Some(Writer::Kafka)
+        matches!(self, Key::Accepted { .. }) && self.writer() == Some(ConnectorKind::Kafka)
     }
 
     /// The name of the connector (MQTT session, other ingress or egress) to which the key belongs.

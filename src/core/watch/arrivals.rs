@@ -7,13 +7,14 @@ use embassy_time::{Duration, Instant};
 
 #[derive(Default, Debug)]
 pub struct Arrivals {
-    marks: Vec<Mark>,
+    marks: Vec<ArrivalMark>,
     count: u64,
 }
 
-/// A stored arrival time: the items from the number `first` up to the next `Mark` arrived at `at` or later.
+/// A stored arrival time: the items from the number `first` up to the next `ArrivalMark` arrived at `at` or
+/// later.
 #[derive(Clone, Copy, Debug)]
-struct Mark {
+struct ArrivalMark {
     at: Instant,
     first: u64,
 }
@@ -25,9 +26,9 @@ impl Arrivals {
         let before = std::mem::replace(&mut self.count, count);
         match self.marks.last() {
             _ if is_empty => self.marks.clear(),
-            None => self.marks.push(Mark { at: now, first: 0 }),
+            None => self.marks.push(ArrivalMark { at: now, first: 0 }),
             Some(last) if count > before && now >= last.at + SPACING => {
-                self.marks.push(Mark { at: now, first: before });
+                self.marks.push(ArrivalMark { at: now, first: before });
                 self.merge_one(now);
             }
             Some(_) => {}
@@ -46,7 +47,7 @@ impl Arrivals {
     /// Thins out the stored arrival times: removes the oldest one whose two neighbours are at most an eighth
     /// of their age apart.
     fn merge_one(&mut self, now: Instant) {
-        let is_close = |marks: &[Mark]| marks[2].at - marks[0].at <= (now - marks[2].at) / 8;
+        let is_close = |marks: &[ArrivalMark]| marks[2].at - marks[0].at <= (now - marks[2].at) / 8;
         if let Some(before) = self.marks.windows(3).position(is_close) {
             self.marks.remove(before + 1);
         }

@@ -11,4 +11,4 @@ mod trend;
 
 pub use arrivals::Arrivals;
 pub use outcomes::Outcomes;
-pub use trend::Trend;
+pub use trend::QueueTrend;

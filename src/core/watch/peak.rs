@@ -13,7 +13,7 @@ use embassy_time::Instant;
 
 /// A queue's greatest length. It is forgotten when as many items have left, because their work is done then.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Peak {
+pub(super) struct PeakLength {
     at: Instant,
     length: u64,
     /// The number of items that have left since the peak.
@@ -21,7 +21,7 @@ pub(super) struct Peak {
     shortest_since: u64,
 }
 
-impl Peak {
+impl PeakLength {
     pub(super) fn new(now: Instant, length: u64) -> Self {
         Self { at: now, length, departed: 0, shortest_since: length }
     }

@@ -1,18 +1,18 @@
 //! Distinguishes a queue that falls behind from one that catches up, by its lengths in the last minute and
-//! by its [`Peak`].
+//! by its [`PeakLength`].
 
 use std::collections::VecDeque;
 
 use embassy_time::{Duration, Instant};
 
-use super::peak::Peak;
+use super::peak::PeakLength;
 use crate::admin::{QueueKind, QueueStatus};
 use crate::backoff::ticks;
 
 /// Tracks a queue's length over the last minute, to tell whether it is falling behind. A queue that empties
 /// within seconds costs no allocation.
 #[derive(Default, Debug)]
-pub struct Trend {
+pub struct QueueTrend {
     current: Option<Backlog>,
     past: VecDeque<Period>,
     /// The interval of a rate limit that lets items leave so rarely that a constant length says nothing.
@@ -24,7 +24,7 @@ pub struct Trend {
 struct Backlog {
     began: Instant,
     period: Period,
-    peak: Peak,
+    peak: PeakLength,
     /// Until this time the queue is between two bursts, so it does not catch up by becoming shorter.
     next_burst_by: Instant,
 }
@@ -36,7 +36,7 @@ struct Period {
     last: u64,
 }
 
-impl Trend {
+impl QueueTrend {
     /// Creates the trend of a queue whose rate limit lets one item leave per `interval`.
     pub fn with_rate(interval: std::time::Duration) -> Self {
         Self { long_pause: (interval >= LONG_PAUSE).then(|| ticks(interval)), ..Self::default() }
@@ -48,7 +48,8 @@ impl Trend {
             return self.forget();
         }
         let new = Period { begin: now, shortest: length, last: length };
-        let first = || Backlog { began: now, period: new, peak: Peak::new(now, length), next_burst_by: now };
+        let first =
+            || Backlog { began: now, period: new, peak: PeakLength::new(now, length), next_burst_by: now };
         let Backlog { began, period, peak, next_burst_by } = self.current.get_or_insert_with(first);
         if let Some(expected_by) = peak.observe(now, period.last, length)
             && now >= *began + BURST_TIME
@@ -142,7 +143,7 @@ mod tests {
 
     /// Observes the length in every `step`th second up to `end`, and judges an item of the second 0.
     fn is_behind_at(end: u64, step: usize, length: fn(u64) -> u64) -> bool {
-        let mut trend = Trend::default();
+        let mut trend = QueueTrend::default();
         for second in (0..=end).step_by(step) {
             trend.observe(Instant::from_secs(second), length(second));
             assert!(trend.past.len() <= 13);

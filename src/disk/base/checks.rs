@@ -24,17 +24,17 @@ use std::time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::state::base::BaseError;
-use fogfun_core::state::base::{Visit, bounds_of};
+use fogfun_core::state::base::{EntryVisitor, bounds_of};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_process::clock::{utc, wall_ms};
-use fogfun_store::audit::{CheckError, Damage, Tally};
+use fogfun_store::audit::{CheckError, ChecksumTally, Damage};
 use heed::{RoTxn, WithoutTls};
 
-use super::guard::Guard;
-use super::pages::{Keys, Roots, Source};
+use super::guard::LmdbGuard;
+use super::pages::{KeyRange, PageSource, Roots};
 use super::{Shared, check_error, stored_sums};
 
-pub(super) struct Checks {
+pub(super) struct GroupChecks {
     opened: Instant,
     groups: [Group; KEY_GROUPS as usize],
     damage: Mutex<Damage>,
@@ -69,7 +69,7 @@ enum Survey {
     Failed(Arc<CheckError>),
 }
 
-impl Checks {
+impl GroupChecks {
     pub(super) fn new() -> Self {
         Self {
             opened: Instant::now(),
@@ -152,7 +152,7 @@ impl Checks {
     }
 }
 
-impl std::fmt::Debug for Checks {
+impl std::fmt::Debug for GroupChecks {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.damage().fmt(formatter)
     }
@@ -177,7 +177,7 @@ impl Shared {
         if milliseconds(begun) < trusted_until_ms.load(Ordering::SeqCst) {
             return Ok(());
         }
-        self.check(group, Source::Cache);
+        self.check(group, PageSource::Cache);
         let ended = clock();
         let trusted = (ended - begun).saturating_mul(TRUST_PER_CHECK).clamp(TRUST_MIN, TRUST_MAX);
         trusted_until_ms.store(milliseconds(ended.saturating_add(trusted)), Ordering::SeqCst);
@@ -186,8 +186,8 @@ impl Shared {
 
     /// Reads a whole key group to check it for damage, and records any that it finds. Returns the size of its
     /// entries in bytes.
-    pub(super) fn check(&self, group: KeyGroup, source: Source) -> usize {
-        let mut tally = Tally::default();
+    pub(super) fn check(&self, group: KeyGroup, source: PageSource) -> usize {
+        let mut tally = ChecksumTally::default();
         let Group { trusted_until_ms, read_since, .. } = &self.checks.groups[group.index()];
         let begun_ms = milliseconds(self.checks.opened.elapsed());
         let used = self.add_up_group(group, source, &mut tally).unwrap_or_else(|error| {
@@ -212,13 +212,13 @@ impl Shared {
     fn add_up_group(
         &self,
         group: KeyGroup,
-        source: Source,
-        tally: &mut Tally,
+        source: PageSource,
+        tally: &mut ChecksumTally,
     ) -> Result<Vec<usize>, CheckError> {
-        let _guard = Guard::enter();
+        let _guard = LmdbGuard::enter();
         let (transaction, roots) = self.rooted()?;
         let (from, until) = bounds_of(group);
-        let keys = Keys { from: &from, until: until.as_deref() };
+        let keys = KeyRange { from: &from, until: until.as_deref() };
         let mut walk = self.pages.walk(source, &roots);
         let mut take = |key: &[u8], sealed: &[u8]| {
             tally.take(key, sealed);
@@ -237,20 +237,28 @@ impl Shared {
 
     /// Visits the entries in `keys`, checksums included, by parsing the pages without LMDB. That is slower,
     /// but safe even in an unchecked or damaged key group.
-    pub(super) fn walk_entries(&self, keys: Keys<'_>, visit: &mut Visit<'_>) -> Result<(), CheckError> {
-        let _guard = Guard::enter();
+    pub(super) fn walk_entries(
+        &self,
+        keys: KeyRange<'_>,
+        visit: &mut EntryVisitor<'_>,
+    ) -> Result<(), CheckError> {
+        let _guard = LmdbGuard::enter();
         let (transaction, roots) = self.rooted()?;
-        let mut walk = self.pages.walk(Source::Cache, &roots);
+        let mut walk = self.pages.walk(PageSource::Cache, &roots);
         self.with_diverted(&transaction, keys, &mut |visit| walk.entries(roots.values, keys, visit), visit)
     }
 
     /// Like [`walk_entries`](Self::walk_entries), but ignores damage in the `values` tree, so that the
     /// changes stored beside that tree are still visited.
-    pub(super) fn walk_readable(&self, keys: Keys<'_>, visit: &mut Visit<'_>) -> Result<(), CheckError> {
-        let _guard = Guard::enter();
+    pub(super) fn walk_readable(
+        &self,
+        keys: KeyRange<'_>,
+        visit: &mut EntryVisitor<'_>,
+    ) -> Result<(), CheckError> {
+        let _guard = LmdbGuard::enter();
         let (transaction, roots) = self.rooted()?;
-        let mut walk = self.pages.walk(Source::Cache, &roots);
-        let mut of_tree = |visit: &mut Visit<'_>| walk.entries(roots.values, keys, visit).or(Ok(()));
+        let mut walk = self.pages.walk(PageSource::Cache, &roots);
+        let mut of_tree = |visit: &mut EntryVisitor<'_>| walk.entries(roots.values, keys, visit).or(Ok(()));
         self.with_diverted(&transaction, keys, &mut of_tree, visit)
     }
 
@@ -267,7 +275,7 @@ impl Shared {
                 Survey::UnderWay { unchecked, used } => match unchecked.last().copied() {
                     Some(group) => {
                         drop(survey);
-                        bytes += self.check(group, Source::Cache);
+                        bytes += self.check(group, PageSource::Cache);
                     }
                     None => *survey = self.finish_survey(used),
                 },
@@ -284,9 +292,9 @@ impl Shared {
 
     fn check_free_list(&self, used: &mut Vec<bool>) -> Result<(), CheckError> {
         let (_transaction, roots) = self.rooted()?;
-        let mut walk = self.pages.walk(Source::Cache, &roots);
+        let mut walk = self.pages.walk(PageSource::Cache, &roots);
         for root in [roots.main, roots.meta] {
-            walk.entries(root, Keys::default(), &mut |_, _| ControlFlow::Continue(()))?;
+            walk.entries(root, KeyRange::default(), &mut |_, _| ControlFlow::Continue(()))?;
         }
         let free = walk.free_pages(&roots)?;
         for page in walk.used {

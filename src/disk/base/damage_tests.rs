@@ -106,9 +106,9 @@ fn history() -> History {
     let versions = (0..5).map(&mut version).collect();
     let Shared { env, pages, .. } = &*base.shared;
     let roots = pages.roots(env.read_txn().unwrap().id()).unwrap();
-    let mut walk = pages.walk(Source::Cache, &roots);
+    let mut walk = pages.walk(PageSource::Cache, &roots);
     for root in [roots.main, roots.meta, roots.values] {
-        walk.entries(root, Keys::default(), &mut |_, _| ControlFlow::Continue(())).unwrap();
+        walk.entries(root, KeyRange::default(), &mut |_, _| ControlFlow::Continue(())).unwrap();
     }
     walk.free_pages(&roots).unwrap();
     History { model, versions, used: walk.used, page_bytes: env.unnamed_database_stat().page_size as usize }
@@ -276,15 +276,15 @@ fn damage_casts_doubt_only_on_a_group_that_was_read_since_its_last_good_check() 
     // `check` reads the real clock, which must not reach these times.
     let seconds = |seconds: u64| std::time::Duration::from_secs(86_400 + seconds);
     let doubt = || shared.checks.doubt(group, seconds(160), 100_000);
-    shared.check(group, Source::Cache);
+    shared.check(group, PageSource::Cache);
     assert_eq!(doubt(), None, "the audit's check allows no read");
     shared.trust_by(group, || seconds(100)).unwrap();
-    shared.check(group, Source::Cache);
+    shared.check(group, PageSource::Cache);
     let warning = doubt().expect("reads may follow a check while the group is trusted");
     assert!(warning.contains(&format!("key group {} was", group.number())), "{warning}");
     assert!(warning.contains("since 19700101T000040Z"), "{warning}");
     shared.checks.distrust();
-    shared.check(group, Source::Cache);
+    shared.check(group, PageSource::Cache);
     assert_eq!(doubt(), None);
 }
 
@@ -302,8 +302,8 @@ fn the_daily_pass_reads_the_storage_although_the_pages_are_cached() {
         let bytes: usize = KeyGroup::all().map(|group| base.shared.check(group, source)).sum();
         (bytes as u64, before.zip(read_bytes()).map(|(before, after)| after - before))
     };
-    let (bytes, _) = pass(Source::Cache);
-    let (direct_bytes, from_storage) = pass(Source::Storage);
+    let (bytes, _) = pass(PageSource::Cache);
+    let (direct_bytes, from_storage) = pass(PageSource::Storage);
     assert!(base.shared.checks.damage().is_empty() && bytes == direct_bytes);
     // Only a file system on a block device counts its reads.
     let is_on_device = rustix::fs::major(rustix::fs::stat(directory.path()).unwrap().st_dev) != 0;

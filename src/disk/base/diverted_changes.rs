@@ -10,11 +10,11 @@
 use std::ops::{Bound, ControlFlow};
 use std::sync::atomic::Ordering;
 
-use fogfun_core::state::base::{Visit, group_in};
-use fogfun_store::audit::{Audit, CheckError, seal};
+use fogfun_core::state::base::{EntryVisitor, group_in};
+use fogfun_store::audit::{CheckError, GroupChecksums, seal};
 use heed::{RoTxn, RwTxn};
 
-use super::pages::Keys;
+use super::pages::KeyRange;
 use super::{MARK, Shared, check_error};
 
 impl Shared {
@@ -31,7 +31,7 @@ impl Shared {
     pub(super) fn divert(
         &self,
         transaction: &mut RwTxn<'_>,
-        audit: &mut Audit,
+        audit: &mut GroupChecksums,
         key: &[u8],
         new: Option<&[u8]>,
     ) -> heed::Result<()> {
@@ -55,7 +55,7 @@ impl Shared {
     fn readable(&self, key: &[u8]) -> Option<Vec<u8>> {
         let until = [key, &[0]].concat();
         let mut found = None;
-        let _unreadable = self.walk_entries(Keys { from: key, until: Some(&until) }, &mut |_, sealed| {
+        let _unreadable = self.walk_entries(KeyRange { from: key, until: Some(&until) }, &mut |_, sealed| {
             found = Some(sealed.to_vec());
             ControlFlow::Break(())
         });
@@ -80,9 +80,9 @@ impl Shared {
     pub(super) fn with_diverted(
         &self,
         transaction: &RoTxn<'_>,
-        keys: Keys<'_>,
-        of_tree: &mut dyn FnMut(&mut Visit<'_>) -> Result<(), CheckError>,
-        visit: &mut Visit<'_>,
+        keys: KeyRange<'_>,
+        of_tree: &mut dyn FnMut(&mut EntryVisitor<'_>) -> Result<(), CheckError>,
+        visit: &mut EntryVisitor<'_>,
     ) -> Result<(), CheckError> {
         if !self.is_frozen.load(Ordering::SeqCst) {
             return of_tree(visit);

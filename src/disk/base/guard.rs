@@ -16,12 +16,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Marks that a thread is using LMDB. While a guard exists, any memory fault, and an abort of the guard's
 /// thread, is reported as a damaged database.
-pub(super) struct Guard {
+pub(super) struct LmdbGuard {
     /// The slot of [`USERS`] that holds the id of this guard's thread.
     user: Option<&'static AtomicUsize>,
 }
 
-impl Guard {
+impl LmdbGuard {
     pub(super) fn enter() -> Self {
         GUARDS.fetch_add(1, Ordering::SeqCst);
         let claims = |user: &&AtomicUsize| {
@@ -31,7 +31,7 @@ impl Guard {
     }
 }
 
-impl Drop for Guard {
+impl Drop for LmdbGuard {
     fn drop(&mut self) {
         GUARDS.fetch_sub(1, Ordering::SeqCst);
         if let Some(user) = self.user {
@@ -153,7 +153,7 @@ mod tests {
             if child == 0 {
                 libc::close(libc::STDERR_FILENO);
                 libc::prctl(libc::PR_SET_DUMPABLE, 0);
-                let _guard = is_in_base.then(Guard::enter);
+                let _guard = is_in_base.then(LmdbGuard::enter);
                 libc::abort();
             }
             assert_eq!(libc::waitpid(child, &raw mut status, 0), child);

@@ -10,14 +10,14 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::PathBuf;
 
-use fogfun_core::state::base::Visit;
+use fogfun_core::state::base::EntryVisitor;
 use fogfun_store::audit::CheckError;
 
 use crate::page::{Database, FIRST_PAGE, HEAD_BYTES, Kind, Page, Value, database_name, free_pages};
 
 /// LMDB's data file, opened to read and check its pages without LMDB.
 #[derive(Debug)]
-pub(super) struct Pages {
+pub(super) struct DataFile {
     path: PathBuf,
     file: File,
     page_bytes: usize,
@@ -25,7 +25,7 @@ pub(super) struct Pages {
 
 /// From where a damage check reads LMDB's pages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Source {
+pub(super) enum PageSource {
     /// The kernel's page cache, which is what LMDB sees.
     Cache,
     /// The storage itself, which is what LMDB sees after an eviction or a reboot.
@@ -45,15 +45,15 @@ pub(super) struct Roots {
 
 /// The keys from `from` on, and below `until`.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Keys<'k> {
+pub(super) struct KeyRange<'k> {
     pub(super) from: &'k [u8],
     pub(super) until: Option<&'k [u8]>,
 }
 
 /// Reads the B-trees of one LMDB transaction page by page, without LMDB. The caller keeps the transaction
 /// open.
-pub(super) struct Walk<'p> {
-    pages: &'p Pages,
+pub(super) struct TreeWalker<'p> {
+    pages: &'p DataFile,
     /// The file, opened so that reads bypass the page cache.
     direct: Option<File>,
     last_page: usize,
@@ -61,7 +61,7 @@ pub(super) struct Walk<'p> {
     pub(super) used: Vec<usize>,
 }
 
-impl Pages {
+impl DataFile {
     pub(super) fn open(path: PathBuf, page_bytes: usize) -> io::Result<Self> {
         Ok(Self { file: File::open(&path)?, path, page_bytes })
     }
@@ -69,7 +69,7 @@ impl Pages {
     /// Reads the B-tree root pages of the LMDB transaction with this id. Fails if two later transactions have
     /// been committed, because the second overwrites its header page.
     pub(super) fn roots(&self, transaction: usize) -> Result<Roots, CheckError> {
-        let mut walk = self.walk(Source::Cache, &Roots::default());
+        let mut walk = self.walk(PageSource::Cache, &Roots::default());
         let of_page = |number: usize| {
             let header = walk.read(number, 1).ok()?.page().header()?;
             let last_page = header.last_page;
@@ -82,7 +82,7 @@ impl Pages {
         let mut roots = roots.ok_or(CheckError::NoHeader)?;
         walk.last_page = roots.last_page;
         let mut is_whole = true;
-        walk.entries(roots.main, Keys::default(), &mut |name, tree| {
+        walk.entries(roots.main, KeyRange::default(), &mut |name, tree| {
             match (database_name(name), Database::named(tree).filter(|tree| tree.is_plain)) {
                 (b"values", Some(tree)) => roots.values = tree.root,
                 (b"meta", Some(tree)) => roots.meta = tree.root,
@@ -93,24 +93,24 @@ impl Pages {
         is_whole.then_some(roots).ok_or(CheckError::MalformedDatabases)
     }
 
-    pub(super) fn walk(&self, source: Source, roots: &Roots) -> Walk<'_> {
+    pub(super) fn walk(&self, source: PageSource, roots: &Roots) -> TreeWalker<'_> {
         // If the file system refuses direct reads, as tmpfs does, fall back to the page cache.
         let open = || File::options().read(true).custom_flags(libc::O_DIRECT).open(&self.path).ok();
-        let direct = if source == Source::Storage { open() } else { None };
-        Walk { pages: self, direct, last_page: roots.last_page, used: Vec::new() }
+        let direct = if source == PageSource::Storage { open() } else { None };
+        TreeWalker { pages: self, direct, last_page: roots.last_page, used: Vec::new() }
     }
 }
 
-impl Walk<'_> {
+impl TreeWalker<'_> {
     /// Visits a tree's entries with these keys in order, until `visit` breaks.
     pub(super) fn entries(
         &mut self,
         root: Option<usize>,
-        keys: Keys<'_>,
-        visit: &mut Visit<'_>,
+        keys: KeyRange<'_>,
+        visit: &mut EntryVisitor<'_>,
     ) -> Result<(), CheckError> {
         let Some(root) = root else { return Ok(()) };
-        let place = TreePage { number: root, depth: 0, holds: Keys::default() };
+        let place = TreePage { number: root, depth: 0, holds: KeyRange::default() };
         self.descend(place, Some(keys), visit).map(drop)
     }
 
@@ -121,7 +121,7 @@ impl Walk<'_> {
         let Some(root) = roots.free else { return Ok(free) };
         // Walk the free list without checking its key order: its keys are integers, which do not sort as
         // bytes.
-        let place = TreePage { number: root, depth: 0, holds: Keys::default() };
+        let place = TreePage { number: root, depth: 0, holds: KeyRange::default() };
         let _all = self.descend(place, None, &mut |key, list| {
             is_whole &= free_pages(key, list).map(|pages| free.extend(pages)).is_some();
             ControlFlow::Continue(())
@@ -135,8 +135,8 @@ impl Walk<'_> {
     fn descend(
         &mut self,
         place: TreePage<'_>,
-        wanted: Option<Keys<'_>>,
-        visit: &mut Visit<'_>,
+        wanted: Option<KeyRange<'_>>,
+        visit: &mut EntryVisitor<'_>,
     ) -> Result<ControlFlow<()>, CheckError> {
         let TreePage { number, depth, holds } = place;
         let page = self.page(number)?;
@@ -160,7 +160,7 @@ impl Walk<'_> {
                     continue;
                 }
                 let from = if at == 0 { holds.from } else { holds.from.max(node.key) };
-                let holds = Keys { from, until: next.into_iter().chain(holds.until).min() };
+                let holds = KeyRange { from, until: next.into_iter().chain(holds.until).min() };
                 self.descend(TreePage { number: node.child(), depth: depth + 1, holds }, wanted, visit)?
             } else if node.key < keys.from {
                 continue;
@@ -183,7 +183,7 @@ impl Walk<'_> {
         key: &[u8],
         first: usize,
         bytes: usize,
-        visit: &mut Visit<'_>,
+        visit: &mut EntryVisitor<'_>,
     ) -> Result<ControlFlow<()>, CheckError> {
         let head = self.page(first)?;
         let end = bytes.saturating_add(HEAD_BYTES);
@@ -197,7 +197,7 @@ impl Walk<'_> {
     }
 
     /// Reads the page `number`, and fails unless the page's head states that same number.
-    fn page(&mut self, number: usize) -> Result<Block, CheckError> {
+    fn page(&mut self, number: usize) -> Result<AlignedBuffer, CheckError> {
         if !(FIRST_PAGE..=self.last_page).contains(&number) {
             return Err(CheckError::NoPage(number));
         }
@@ -209,11 +209,11 @@ impl Walk<'_> {
         Ok(page)
     }
 
-    fn read(&self, first: usize, count: usize) -> Result<Block, CheckError> {
-        let Pages { file, page_bytes, .. } = self.pages;
+    fn read(&self, first: usize, count: usize) -> Result<AlignedBuffer, CheckError> {
+        let DataFile { file, page_bytes, .. } = self.pages;
         let offset = first as u64 * *page_bytes as u64;
         let mut block =
-            Block::new(count * page_bytes, if self.direct.is_some() { DIRECT_ALIGNMENT } else { 1 });
+            AlignedBuffer::new(count * page_bytes, if self.direct.is_some() { DIRECT_ALIGNMENT } else { 1 });
         let read = match self.direct.as_ref().map(|direct| direct.read_exact_at(block.bytes_mut(), offset)) {
             Some(Err(error)) if error.kind() != io::ErrorKind::InvalidInput => Err(error),
             Some(Ok(())) => Ok(()),
@@ -223,7 +223,7 @@ impl Walk<'_> {
     }
 }
 
-impl Keys<'_> {
+impl KeyRange<'_> {
     fn is_after(&self, key: &[u8]) -> bool {
         self.until.is_some_and(|until| key >= until)
     }
@@ -231,7 +231,11 @@ impl Keys<'_> {
 
 /// Whether a binary search among a page's keys finds every wanted one: lower keys come first, higher ones
 /// last, and the wanted ones ascend and lie in the range that the page `holds`.
-fn is_searchable<'k>(keys: impl Iterator<Item = &'k [u8]>, wanted: Keys<'_>, holds: Keys<'_>) -> bool {
+fn is_searchable<'k>(
+    keys: impl Iterator<Item = &'k [u8]>,
+    wanted: KeyRange<'_>,
+    holds: KeyRange<'_>,
+) -> bool {
     let mut last = None;
     let mut is_past = false;
     for key in keys {
@@ -259,16 +263,16 @@ struct TreePage<'k> {
     number: usize,
     depth: usize,
     /// The range of keys that the parent branches assign to this page.
-    holds: Keys<'k>,
+    holds: KeyRange<'k>,
 }
 
 /// A buffer for pages, which begins at an aligned address as direct reads require.
-struct Block {
+struct AlignedBuffer {
     buffer: Vec<u8>,
     start: usize,
 }
 
-impl Block {
+impl AlignedBuffer {
     fn new(bytes: usize, alignment: usize) -> Self {
         let mut buffer = vec![0; bytes + alignment];
         let address = buffer.as_ptr().addr();

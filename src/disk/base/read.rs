@@ -4,18 +4,18 @@ use std::ops::{Bound, ControlFlow};
 use std::sync::atomic::Ordering;
 
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::base::{Visit, group_in};
+use fogfun_core::state::base::{EntryVisitor, group_in};
 use fogfun_core::state::key::PREFIX_BYTES;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_store::audit::{CheckError, Mismatch, fails_checksum, seek_checked, unseal};
 
-use super::guard::Guard;
-use super::pages::Keys;
+use super::guard::LmdbGuard;
+use super::pages::KeyRange;
 use super::{LmdbReader, Shared, base_error, check_error};
 
 impl BaseRead for LmdbReader {
     fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError> {
-        let _guard = Guard::enter();
+        let _guard = LmdbGuard::enter();
         let shared = &self.shared;
         let group = group_in(key);
         value.clear();
@@ -29,12 +29,13 @@ impl BaseRead for LmdbReader {
         Ok(true)
     }
 
-    fn seek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+    fn seek(&self, from: &[u8], visit: &mut EntryVisitor<'_>) -> Result<(), BaseError> {
         // LMDB rejects an empty key. A single zero byte sorts before all other keys.
         let from = if from.is_empty() { &[0][..] } else { from };
         let note = |group, why| self.shared.checks.note(group, why);
         self.read(|transaction| {
-            let mut entries = |visit: &mut Visit<'_>| self.shared.seek_stored(transaction, from, visit);
+            let mut entries =
+                |visit: &mut EntryVisitor<'_>| self.shared.seek_stored(transaction, from, visit);
             seek_checked(self, &note, from, &mut entries, visit)
         })
     }
@@ -47,7 +48,7 @@ impl BaseRead for LmdbReader {
         self.shared.checks.is_damaged(group)
     }
 
-    fn peek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+    fn peek(&self, from: &[u8], visit: &mut EntryVisitor<'_>) -> Result<(), BaseError> {
         let checks = &self.shared.checks;
         let group = group_in(from);
         checks.refuse_damaged(group)?;
@@ -56,7 +57,7 @@ impl BaseRead for LmdbReader {
             _ => return self.seek(from, visit),
         };
         let mut whole = Ok(());
-        let keys = Keys { from, until: Some(&[high, low, kind.saturating_add(1)]) };
+        let keys = KeyRange { from, until: Some(&[high, low, kind.saturating_add(1)]) };
         let walked = self.shared.walk_entries(keys, &mut |key, sealed| match unseal(key, sealed) {
             Ok(value) => visit(key, value),
             Err(_) => {
@@ -67,8 +68,8 @@ impl BaseRead for LmdbReader {
         walked.and(whole).map_err(|error| checks.note(group, error.to_string()))
     }
 
-    fn read_surviving(&self, prefix: &[u8], visit: &mut Visit<'_>) {
-        let keys = Keys { from: prefix, until: Some(&[prefix, &[u8::MAX]].concat()) };
+    fn read_surviving(&self, prefix: &[u8], visit: &mut EntryVisitor<'_>) {
+        let keys = KeyRange { from: prefix, until: Some(&[prefix, &[u8::MAX]].concat()) };
         let _unreadable = self.shared.walk_readable(keys, &mut |key, sealed| {
             unseal(key, sealed).map_or(ControlFlow::Continue(()), |value| visit(key, value))
         });
@@ -91,9 +92,9 @@ impl Shared {
         &self,
         transaction: &heed::RoTxn<'_>,
         from: &[u8],
-        visit: &mut Visit<'_>,
+        visit: &mut EntryVisitor<'_>,
     ) -> Result<(), CheckError> {
-        let mut of_tree = |visit: &mut Visit<'_>| {
+        let mut of_tree = |visit: &mut EntryVisitor<'_>| {
             let range = (Bound::Included(from), Bound::Unbounded);
             for entry in self.values.range(transaction, &range).map_err(check_error)? {
                 let (key, sealed) = entry.map_err(check_error)?;
@@ -107,6 +108,6 @@ impl Shared {
             }
             Ok(())
         };
-        self.with_diverted(transaction, Keys { from, until: None }, &mut of_tree, visit)
+        self.with_diverted(transaction, KeyRange { from, until: None }, &mut of_tree, visit)
     }
 }

@@ -130,7 +130,7 @@ fn a_base_of_format_1_without_room_opens_and_gets_its_sums_later() {
         let (base, reader) = LmdbBase::open(directory.path(), 0).unwrap();
         assert!(reader.meta(SUMS).unwrap().is_empty(), "there was room");
         assert_eq!(base.digest(), digest);
-        let of_snapshot = Audit::decode(&reader.sums().unwrap()).unwrap();
+        let of_snapshot = GroupChecksums::decode(&reader.sums().unwrap()).unwrap();
         assert_eq!(of_snapshot.digest(), digest);
     }
     assert_whole(directory.path(), digest);

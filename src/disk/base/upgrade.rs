@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use fogfun_process::notify::Supervisor;
+use fogfun_process::notify::ServiceManager;
 
 use super::{LOCK, LOCK_BYTES};
 use crate::files::private;
@@ -37,7 +37,7 @@ impl Progress {
             done * 100 / all.max(1)
         );
         log::info!("{text}");
-        Supervisor::from_environment().extend();
+        ServiceManager::from_environment().extend();
         // Ignore a failure to write the progress file, as on a full disk. The log output still shows the
         // progress.
         let _not_told = std::fs::write(&self.file, text);

@@ -10,7 +10,7 @@ use std::path::Path;
 use fogfun_core::limits::READ_ATTEMPTS_MAX;
 use fogfun_store::audit::unseal;
 
-use crate::page::{HEAD_BYTES, Header, Kind, NODE_HEAD_BYTES, Page, PageEntry, SIGNED_BYTES, Value};
+use crate::page::{HEAD_BYTES, Kind, MetaPage, NODE_HEAD_BYTES, Page, PageEntry, SIGNED_BYTES, Value};
 
 pub(super) struct Pages {
     /// LMDB's data file; `None` if it does not exist.
@@ -20,7 +20,7 @@ pub(super) struct Pages {
 }
 
 /// A page as it was read, and its place in the file.
-pub(super) struct Block {
+pub(super) struct LoadedPage {
     number: usize,
     bytes: Vec<u8>,
 }
@@ -75,15 +75,15 @@ impl Pages {
     }
 
     /// LMDB's meta pages that can still be read, the newest commit first.
-    pub(super) fn headers(&self) -> Vec<Header> {
-        let mut headers: Vec<Header> = (0..2).filter_map(|number| self.page(number)?.header()).collect();
+    pub(super) fn headers(&self) -> Vec<MetaPage> {
+        let mut headers: Vec<MetaPage> = (0..2).filter_map(|number| self.page(number)?.header()).collect();
         headers.sort_by_key(|header| std::cmp::Reverse(header.commit));
         headers
     }
 
     /// `None` if the page is beyond the file's end or unreadable.
-    pub(super) fn page(&self, number: usize) -> Option<Block> {
-        Some(Block { number, bytes: self.bytes_from(number, self.page_bytes)? })
+    pub(super) fn page(&self, number: usize) -> Option<LoadedPage> {
+        Some(LoadedPage { number, bytes: self.bytes_from(number, self.page_bytes)? })
     }
 
     /// Reads a leaf entry's value. Also returns the overflow pages that hold it, if any, and whether the head
@@ -107,7 +107,7 @@ impl Pages {
 
     /// Reads a leaf whose values end with a checksum. In a damaged page it corrects single flipped bits, and
     /// looks for entries that no pointer leads to.
-    pub(super) fn sealed(&self, page: &mut Block) -> IntactEntries {
+    pub(super) fn sealed(&self, page: &mut LoadedPage) -> IntactEntries {
         let pointers: Vec<usize> = page.page().pointers().into_iter().flatten().collect();
         let is_complete = page.is_intact(Kind::Leaf);
         let mut leaf = IntactEntries { is_complete, is_whole: is_complete, ..IntactEntries::default() };
@@ -152,7 +152,7 @@ impl Pages {
     }
 
     #[expect(clippy::type_complexity, reason = "the key, and the result of `value`")]
-    fn entry(&self, page: &Block, at: usize) -> Option<(Vec<u8>, (Vec<u8>, Range<usize>, bool))> {
+    fn entry(&self, page: &LoadedPage, at: usize) -> Option<(Vec<u8>, (Vec<u8>, Range<usize>, bool))> {
         let node = page.page().node(at).filter(|node| !node.key.is_empty())?;
         let value = self.value(&node)?;
         (unseal(node.key, &value.0).is_ok() || is_delete(node.key, &value.0))
@@ -161,7 +161,7 @@ impl Pages {
 
     /// Tries to repair the entry at offset `at`: flips each of its bits in turn, and keeps the flip with
     /// which it passes its checksum. The sum of the key group confirms the result later.
-    fn repair_bit(&self, page: &mut Block, at: usize) -> bool {
+    fn repair_bit(&self, page: &mut LoadedPage, at: usize) -> bool {
         for place in at..page.bytes.len().min(at + BIT_REPAIR_BYTES_MAX) {
             for bit in 0..8 {
                 page.bytes[place] ^= 1 << bit;
@@ -191,7 +191,7 @@ impl Pages {
     }
 }
 
-impl Block {
+impl LoadedPage {
     pub(super) fn page(&self) -> Page<'_> {
         Page(&self.bytes)
     }
@@ -213,7 +213,7 @@ impl Block {
         self.page().number() == Some(self.number) && self.page().is(kind)
     }
 
-    fn header(&self) -> Option<Header> {
+    fn header(&self) -> Option<MetaPage> {
         if !self.has_head(Kind::Header) {
             return None;
         }

@@ -18,8 +18,11 @@ use fogfun_store::coverage::LogCoverage;
 use fogfun_store::{Disk, Mark, OpenError};
 
 use super::pages::Pages;
-use super::tree::{DivertedKeys, Keys, Leaf, Meta, NO_SUMS, Record, Roots, Sums, Tree, Version, add_up};
-use crate::page::{Header, Kind};
+use super::tree::{
+    CommitMetadata, DivertedKeys, GroupSums, KeyRange, Leaf, Meta, NO_SUMS, ReadableCommit, Roots, TreeScan,
+    add_up,
+};
+use crate::page::{Kind, MetaPage};
 
 pub(super) struct Plan {
     pub(super) mark: Mark,
@@ -28,12 +31,12 @@ pub(super) struct Plan {
     pub(super) has_record: bool,
     /// For each key group, the leaf pages whose entries add up to its stored sum, which proves it intact;
     /// `None` if none were found.
-    proofs: Vec<Option<Proof>>,
+    proofs: Vec<Option<VerifiedSource>>,
     found: FileContents,
 }
 
 #[derive(Clone, Copy)]
-struct Proof {
+struct VerifiedSource {
     view: usize,
     /// One more leaf page that the key group needs besides those of `view`, as an index into
     /// `FileContents::leaves`.
@@ -42,14 +45,14 @@ struct Proof {
 
 /// Everything that a search of all pages found in the damaged LMDB file, from any commit.
 struct FileContents {
-    newest: Version,
+    newest: ReadableCommit,
     /// Every leaf page with values, of any commit.
     leaves: Vec<Leaf>,
     /// Candidate sets of leaf pages, each with its key groups' sums. The first is the newest tree, plus the
     /// leaves that its damaged branches no longer point to.
-    views: Vec<(Vec<Leaf>, Sums)>,
+    views: Vec<(Vec<Leaf>, GroupSums)>,
     /// The log position and sums of each commit that was found, the newest first.
-    records: Vec<Record>,
+    records: Vec<CommitMetadata>,
 }
 
 impl Plan {
@@ -60,8 +63,8 @@ impl Plan {
         log: &mut LogCoverage<'_, D>,
     ) -> Result<Option<Self>, OpenError> {
         let headers = pages.headers();
-        let newest = Version::read(pages, headers.first());
-        if let ([new, old], Some(Record { mark, sums })) = (&headers[..], &newest.meta.record)
+        let newest = ReadableCommit::read(pages, headers.first());
+        if let ([new, old], Some(CommitMetadata { mark, sums })) = (&headers[..], &newest.meta.record)
             && newest.is_whole
             && new.commit - old.commit == 1
             && sums.is_none_or(|sums| {
@@ -77,8 +80,8 @@ impl Plan {
         let needed = found.newest.meta.record.as_ref().map_or(0, |record| record.mark.entry);
 
         // Among the records that the log continues far enough, choose the one that proves most key groups.
-        let mut best: Option<(Mark, Vec<Option<Proof>>)> = None;
-        let count = |proofs: &[Option<Proof>]| proofs.iter().flatten().count();
+        let mut best: Option<(Mark, Vec<Option<VerifiedSource>>)> = None;
+        let count = |proofs: &[Option<VerifiedSource>]| proofs.iter().flatten().count();
         for record in found.records.iter().cloned().chain(found.stand_ins(log, &latest)?) {
             let proofs = found.prove(&record);
             if best.as_ref().is_none_or(|(_, best)| count(best) < count(&proofs))
@@ -111,8 +114,8 @@ impl Plan {
     /// The leaf pages from which the repair takes this key group's entries: those that match its sum, or else
     /// those of the newest tree.
     pub(super) fn leaves(&self, group: u16) -> impl Iterator<Item = &Leaf> {
-        let Proof { view, further } =
-            self.proofs[usize::from(group)].unwrap_or(Proof { view: 0, further: None });
+        let VerifiedSource { view, further } =
+            self.proofs[usize::from(group)].unwrap_or(VerifiedSource { view: 0, further: None });
         let leaves = self.found.views[view].0.iter().chain(further.map(|at| &self.found.leaves[at]));
         leaves.filter(move |leaf| leaf.sum(group).is_some())
     }
@@ -135,7 +138,7 @@ impl Plan {
     }
 
     /// The key ranges that overlap this key group and cannot be read from the newest tree.
-    pub(super) fn holes(&self, group: u16) -> impl Iterator<Item = &Keys> {
+    pub(super) fn holes(&self, group: u16) -> impl Iterator<Item = &KeyRange> {
         self.found.holes(group)
     }
 
@@ -146,7 +149,7 @@ impl Plan {
 }
 
 impl FileContents {
-    fn search(pages: &Pages, headers: &[Header], newest: Version) -> Self {
+    fn search(pages: &Pages, headers: &[MetaPage], newest: ReadableCommit) -> Self {
         let mut leaves = Vec::new();
         let mut strays = Vec::new();
         let mut roots = Vec::new();
@@ -156,7 +159,7 @@ impl FileContents {
             };
             roots.extend(Roots::decode(&page));
             let leaf = pages.sealed(&mut page);
-            strays.extend(Record::decode(&leaf.entries).map(|record| (number, record)));
+            strays.extend(CommitMetadata::decode(&leaf.entries).map(|record| (number, record)));
             if !newest.meta.tree.pages.contains(&number) {
                 leaves.push(Leaf::new(number, leaf, &newest.meta.hidden));
             }
@@ -176,7 +179,7 @@ impl FileContents {
         });
 
         let older = named.iter().skip(1).filter_map(|roots| Meta::read(pages, roots).record);
-        let mut records: Vec<Record> = newest.meta.record.iter().cloned().collect();
+        let mut records: Vec<CommitMetadata> = newest.meta.record.iter().cloned().collect();
         records.extend(older.filter(|record| record.sums.is_some()));
         records.extend(strays.into_iter().map(|(_, record)| record));
         records.sort_by_key(|record| std::cmp::Reverse(record.mark.entry));
@@ -185,7 +188,7 @@ impl FileContents {
             leaves.iter().filter(|leaf| newest.uses(leaf.page) == Some(true)).cloned().collect();
         let orphans = in_use.iter().filter(|leaf| !newest.values.pages.contains(&leaf.page));
         let mut views = vec![newest.values.leaves.iter().chain(orphans).cloned().collect(), in_use];
-        let of_roots = |roots: &Roots| Tree::of_values(pages, roots, &newest.meta.hidden).leaves;
+        let of_roots = |roots: &Roots| TreeScan::of_values(pages, roots, &newest.meta.hidden).leaves;
         views.extend(named.iter().chain(&roots).map(of_roots));
         views.iter_mut().for_each(|view: &mut Vec<Leaf>| view.extend_from_slice(&newest.meta.tree.leaves));
         views.push(Vec::new());
@@ -200,40 +203,41 @@ impl FileContents {
         &self,
         log: &mut LogCoverage<'_, D>,
         latest: &Mark,
-    ) -> Result<Vec<Record>, OpenError> {
+    ) -> Result<Vec<CommitMetadata>, OpenError> {
         let mut records = Vec::new();
         if let Some((entry, at_stop)) = log.base_at_stop()
             && let Some((_, sums)) = self.views.iter().find(|(_, sums)| digest(sums) == at_stop)
             && log.end_from(&Mark { entry, ..Mark::default() })?.is_some()
         {
-            records.push(Record { mark: log.mark_at(entry, latest)?, sums: Some(*sums) });
+            records.push(CommitMetadata { mark: log.mark_at(entry, latest)?, sums: Some(*sums) });
         }
-        records.extend(log.is_complete().then(|| Record { mark: Mark::default(), sums: Some(NO_SUMS) }));
+        records
+            .extend(log.is_complete().then(|| CommitMetadata { mark: Mark::default(), sums: Some(NO_SUMS) }));
         Ok(records)
     }
 
-    fn prove(&self, record: &Record) -> Vec<Option<Proof>> {
+    fn prove(&self, record: &CommitMetadata) -> Vec<Option<VerifiedSource>> {
         let prove = |group: u16| {
             let Some(sums) = &record.sums else {
                 // A database of format 1 has no sums, so a key group counts as intact if it has no visible
                 // damage.
                 let is_intact = self.holes(group).next().is_none() && self.broken(group).next().is_none();
-                return is_intact.then_some(Proof { view: 0, further: None });
+                return is_intact.then_some(VerifiedSource { view: 0, further: None });
             };
             let missing =
                 |view: usize| sums[usize::from(group)].wrapping_sub(self.views[view].1[usize::from(group)]);
             if let Some(view) = (0..self.views.len()).find(|view| missing(*view) == 0) {
-                return Some(Proof { view, further: None });
+                return Some(VerifiedSource { view, further: None });
             }
             (0..self.views.len()).find_map(|view| {
                 let further = self.leaves.iter().position(|leaf| leaf.sum(group) == Some(missing(view)))?;
-                Some(Proof { view, further: Some(further) })
+                Some(VerifiedSource { view, further: Some(further) })
             })
         };
         (0..KEY_GROUPS).map(prove).collect()
     }
 
-    fn holes(&self, group: u16) -> impl Iterator<Item = &Keys> {
+    fn holes(&self, group: u16) -> impl Iterator<Item = &KeyRange> {
         self.newest.values.holes.iter().filter(move |keys| keys.touches(group))
     }
 
@@ -244,6 +248,6 @@ impl FileContents {
 
 /// The digest of a database whose key groups have these hash sums
 /// ([`Base::digest`](fogfun_store::Base::digest)).
-fn digest(sums: &Sums) -> u64 {
+fn digest(sums: &GroupSums) -> u64 {
     xxhash_rust::xxh3::xxh3_64(sums.map(u64::to_le_bytes).as_flattened())
 }

@@ -7,21 +7,21 @@ use fogfun_core::state::key::group_number;
 use fogfun_store::Mark;
 use fogfun_store::audit::{unseal, weight};
 
-use super::pages::{Block, Entries, IntactEntries, Pages, is_delete};
+use super::pages::{Entries, IntactEntries, LoadedPage, Pages, is_delete};
 use crate::base::decode_mark;
-use crate::page::{Database, Header, Kind, PageEntry, Value, database_name, free_pages};
+use crate::page::{Database, Kind, MetaPage, PageEntry, Value, database_name, free_pages};
 
 /// For each key group, the sum of its entries' hashes.
-pub(super) type Sums = [u64; KEY_GROUPS as usize];
-pub(super) const NO_SUMS: Sums = [0; KEY_GROUPS as usize];
+pub(super) type GroupSums = [u64; KEY_GROUPS as usize];
+pub(super) const NO_SUMS: GroupSums = [0; KEY_GROUPS as usize];
 
 /// The keys whose changes were diverted to `meta` because `values` was damaged. They override the entries of
 /// `values` with the same keys.
 pub(super) type DivertedKeys = BTreeSet<Vec<u8>>;
 
 /// One commit of the base, as far as it can be read.
-pub(super) struct Version {
-    pub(super) values: Tree,
+pub(super) struct ReadableCommit {
+    pub(super) values: TreeScan,
     pub(super) meta: Meta,
     /// The pages that the commit does not use; `None` if their list is damaged.
     free: Option<BTreeSet<usize>>,
@@ -41,27 +41,27 @@ pub(super) struct Roots {
 /// diverted from a damaged `values`.
 #[derive(Default)]
 pub(super) struct Meta {
-    pub(super) record: Option<Record>,
+    pub(super) record: Option<CommitMetadata>,
     /// The leaf pages of `meta`, which hold the puts that were diverted from a damaged `values` tree.
-    pub(super) tree: Tree,
+    pub(super) tree: TreeScan,
     pub(super) hidden: DivertedKeys,
 }
 
 /// What one commit stores about itself: the log position that it has reached, and each key group's sum of
 /// entry hashes.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Record {
+pub(super) struct CommitMetadata {
     pub(super) mark: Mark,
     /// Each key group's sum of entry hashes; `None` in a database of format 1, which stores none.
-    pub(super) sums: Option<Sums>,
+    pub(super) sums: Option<GroupSums>,
 }
 
 /// What a walk of one B-tree has found: its leaf pages, and the damage.
 #[derive(Default)]
-pub(super) struct Tree {
+pub(super) struct TreeScan {
     pub(super) leaves: Vec<Leaf>,
     /// The key ranges that could not be read completely, so that entries may be missing there.
-    pub(super) holes: Vec<Keys>,
+    pub(super) holes: Vec<KeyRange>,
     /// The keys of entries that fail their checksums.
     pub(super) broken: Vec<Vec<u8>>,
     /// Every page that the walk reached.
@@ -83,20 +83,21 @@ pub(super) struct Leaf {
 
 /// The keys from `from` on, and below `to`.
 #[derive(Clone)]
-pub(super) struct Keys {
+pub(super) struct KeyRange {
     pub(super) from: Vec<u8>,
     pub(super) to: Vec<u8>,
 }
 
-impl Version {
-    pub(super) fn read(pages: &Pages, header: Option<&Header>) -> Self {
+impl ReadableCommit {
+    pub(super) fn read(pages: &Pages, header: Option<&MetaPage>) -> Self {
         let roots = header.and_then(|header| Roots::of(pages, header));
         let meta = roots.map(|roots| Meta::read(pages, &roots)).unwrap_or_default();
-        let values = roots.map_or_else(Tree::lost, |roots| Tree::of_values(pages, &roots, &meta.hidden));
+        let values =
+            roots.map_or_else(TreeScan::lost, |roots| TreeScan::of_values(pages, &roots, &meta.hidden));
         let free = header.and_then(|header| free_list(pages, &header.free_list));
         let last_page = header.map_or(0, |header| header.last_page);
         let is_whole =
-            header.zip(free.as_ref()).is_some_and(|(Header { directory, .. }, (free, of_list))| {
+            header.zip(free.as_ref()).is_some_and(|(MetaPage { directory, .. }, (free, of_list))| {
                 let mut used =
                     values.pages.iter().chain(&meta.tree.pages).chain(of_list).chain(&directory.root);
                 let is_apart = used.all(|page| *page <= last_page && !free.contains(page));
@@ -115,11 +116,11 @@ impl Version {
 }
 
 impl Roots {
-    pub(super) fn of(pages: &Pages, header: &Header) -> Option<Self> {
+    pub(super) fn of(pages: &Pages, header: &MetaPage) -> Option<Self> {
         Self::decode(&pages.page(header.directory.root?)?)
     }
 
-    pub(super) fn decode(page: &Block) -> Option<Self> {
+    pub(super) fn decode(page: &LoadedPage) -> Option<Self> {
         let [meta, values] = &page.nodes(Kind::Leaf)?[..] else { return None };
         let database = |node: &PageEntry<'_>, name: &[u8]| match node.value()? {
             Value::Database(bytes) if database_name(node.key) == name => Database::named(bytes),
@@ -133,9 +134,9 @@ impl Meta {
     pub(super) fn read(pages: &Pages, roots: &Roots) -> Self {
         let mut hidden = DivertedKeys::new();
         let mut own = Entries::new();
-        let all = Keys { from: Vec::new(), to: vec![u8::MAX] };
-        let tree = Tree::read(pages, &roots.meta, all, &mut |page, mut leaf| {
-            own.append(&mut leaf.entries.split_off(&Keys::all().to));
+        let all = KeyRange { from: Vec::new(), to: vec![u8::MAX] };
+        let tree = TreeScan::read(pages, &roots.meta, all, &mut |page, mut leaf| {
+            own.append(&mut leaf.entries.split_off(&KeyRange::all().to));
             hidden.extend(leaf.entries.keys().cloned());
             Leaf { is_diverted: true, ..Leaf::new(page, leaf, &DivertedKeys::new()) }
         });
@@ -145,33 +146,34 @@ impl Meta {
             return Self::default();
         }
         let is_complete = tree.is_whole || (own.contains_key(MARK) && own.contains_key(SUMS));
-        let empty = Record { mark: Mark::default(), sums: roots.values.root.is_none().then_some(NO_SUMS) };
-        let record = if roots.meta.root.is_none() { Some(empty) } else { Record::decode(&own) };
+        let empty =
+            CommitMetadata { mark: Mark::default(), sums: roots.values.root.is_none().then_some(NO_SUMS) };
+        let record = if roots.meta.root.is_none() { Some(empty) } else { CommitMetadata::decode(&own) };
         Self { record: if is_complete { record } else { None }, tree, hidden }
     }
 }
 
-impl Record {
+impl CommitMetadata {
     pub(super) fn decode(entries: &Entries) -> Option<Self> {
         let value = |key: &[u8]| unseal(key, entries.get(key)?).ok();
         let mark = value(MARK);
         let sums = value(SUMS);
         mark.or(sums)?;
         let sums = sums.map(|bytes| bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect());
-        let sums = sums.map(|sums: Vec<u64>| Sums::try_from(sums)).transpose().ok()?;
+        let sums = sums.map(|sums: Vec<u64>| GroupSums::try_from(sums)).transpose().ok()?;
         Some(Self { mark: mark.map_or_else(|| Some(Mark::default()), decode_mark)?, sums })
     }
 }
 
-impl Tree {
+impl TreeScan {
     pub(super) fn of_values(pages: &Pages, roots: &Roots, hidden: &DivertedKeys) -> Self {
-        Self::read(pages, &roots.values, Keys::all(), &mut |page, leaf| Leaf::new(page, leaf, hidden))
+        Self::read(pages, &roots.values, KeyRange::all(), &mut |page, leaf| Leaf::new(page, leaf, hidden))
     }
 
     fn read(
         pages: &Pages,
         database: &Database,
-        all: Keys,
+        all: KeyRange,
         take: &mut dyn FnMut(usize, IntactEntries) -> Leaf,
     ) -> Self {
         let mut tree = Self { is_whole: true, ..Self::default() };
@@ -203,7 +205,7 @@ impl Tree {
     }
 
     fn lost() -> Self {
-        Self { holes: vec![Keys::all()], ..Self::default() }
+        Self { holes: vec![KeyRange::all()], ..Self::default() }
     }
 }
 
@@ -248,7 +250,7 @@ fn is_shown(key: &[u8], sealed: &[u8], hidden: &DivertedKeys) -> bool {
     key < &KEY_GROUPS.to_be_bytes()[..] && !hidden.contains(key) && !is_delete(key, sealed)
 }
 
-pub(super) fn add_up<'l>(leaves: impl IntoIterator<Item = &'l Leaf>) -> Sums {
+pub(super) fn add_up<'l>(leaves: impl IntoIterator<Item = &'l Leaf>) -> GroupSums {
     let mut sums = NO_SUMS;
     for (group, sum) in leaves.into_iter().flat_map(|leaf| &leaf.sums) {
         sums[usize::from(*group)] = sums[usize::from(*group)].wrapping_add(*sum);
@@ -256,7 +258,7 @@ pub(super) fn add_up<'l>(leaves: impl IntoIterator<Item = &'l Leaf>) -> Sums {
     sums
 }
 
-impl Keys {
+impl KeyRange {
     pub(super) fn all() -> Self {
         Self { from: Vec::new(), to: KEY_GROUPS.to_be_bytes().to_vec() }
     }
@@ -275,7 +277,7 @@ fn free_list(pages: &Pages, database: &Database) -> Option<(BTreeSet<usize>, BTr
     let mut free = BTreeSet::new();
     let mut overflow = Vec::new();
     let mut count = 0;
-    let mut take = |page: Option<(usize, Block)>| {
+    let mut take = |page: Option<(usize, LoadedPage)>| {
         for node in page?.1.nodes(Kind::Leaf)? {
             let (value, pages, is_right) = pages.value(&node)?;
             let is_new = free_pages(node.key, &value)?.into_iter().all(|page| free.insert(page));
@@ -287,18 +289,23 @@ fn free_list(pages: &Pages, database: &Database) -> Option<(BTreeSet<usize>, BTr
     };
     let mut is_whole = true;
     let (mut used, is_even) =
-        walk(pages, database, Keys::all(), &mut |page, _| is_whole &= take(page).is_some());
+        walk(pages, database, KeyRange::all(), &mut |page, _| is_whole &= take(page).is_some());
     used.extend(overflow);
     (is_whole && is_even && count == database.size.1).then_some((free, used))
 }
 
 /// A callback for each page that is not an intact branch. It gets the page, if that is readable, and the
 /// range of keys that belongs there.
-type Visit<'v> = dyn FnMut(Option<(usize, Block)>, &Keys) + 'v;
+type PageVisitor<'v> = dyn FnMut(Option<(usize, LoadedPage)>, &KeyRange) + 'v;
 
 /// Visits a B-tree's leaves and unreadable pages in key order. Returns the numbers of the pages that it
 /// reached, and whether the tree's depth and flags match what `database` states.
-fn walk(pages: &Pages, database: &Database, all: Keys, visit: &mut Visit<'_>) -> (BTreeSet<usize>, bool) {
+fn walk(
+    pages: &Pages,
+    database: &Database,
+    all: KeyRange,
+    visit: &mut PageVisitor<'_>,
+) -> (BTreeSet<usize>, bool) {
     let mut reached = BTreeSet::new();
     let mut is_even = database.is_plain && database.root.is_some() == (database.depth > 0);
     let mut waiting: Vec<_> = database.root.map(|root| (root, 1, all)).into_iter().collect();
@@ -315,7 +322,7 @@ fn walk(pages: &Pages, database: &Database, all: Keys, visit: &mut Visit<'_>) ->
         // first key of a branch.
         for (index, node) in children.iter().enumerate().rev() {
             let from = if index == 0 { &keys.from[..] } else { node.key.max(&keys.from[..]) };
-            waiting.push((node.child(), depth + 1, Keys { from: from.to_vec(), to: to.to_vec() }));
+            waiting.push((node.child(), depth + 1, KeyRange { from: from.to_vec(), to: to.to_vec() }));
             to = from.min(&keys.to[..]);
         }
     }

@@ -25,15 +25,15 @@ pub enum Pacing {
 }
 
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct CutPacer {
     pacing: Pacing,
     pause: Duration,
-    bucket: Bucket,
+    bucket: TokenBucket,
 }
 
-impl Pace {
+impl CutPacer {
     pub(super) fn new(pacing: Pacing, pause: Duration) -> Self {
-        Self { pacing, pause, bucket: Bucket::new(pause, BUCKET) }
+        Self { pacing, pause, bucket: TokenBucket::new(pause, BUCKET) }
     }
 
     pub(super) fn on_sync(&mut self, now: Instant) {
@@ -57,11 +57,11 @@ impl Pace {
 ///
 /// Invariant: there is a token at most one period after the last epoch was written.
 #[derive(Debug)]
-pub(super) struct LateCuts(Bucket);
+pub(super) struct LateCuts(TokenBucket);
 
 impl LateCuts {
     pub(super) fn new(period: Duration) -> Self {
-        Self(Bucket::new(period, period * BURST_FRAMES))
+        Self(TokenBucket::new(period, period * BURST_FRAMES))
     }
 
     pub(super) fn on_frame(&mut self, now: Instant) {
@@ -69,21 +69,21 @@ impl LateCuts {
     }
 
     pub(super) fn next_cut(&self) -> Instant {
-        let Bucket { period, fill_time, full_at } = self.0;
+        let TokenBucket { period, fill_time, full_at } = self.0;
         (full_at + period).checked_sub(fill_time).unwrap_or(Instant::MIN)
     }
 }
 
 /// A token bucket that gains one token per period. Taking a token from the empty bucket leaves no debt.
 #[derive(Debug)]
-struct Bucket {
+struct TokenBucket {
     period: Duration,
     fill_time: Duration,
     /// When the bucket will be full again if no token is taken.
     full_at: Instant,
 }
 
-impl Bucket {
+impl TokenBucket {
     fn new(period: Duration, fill_time: Duration) -> Self {
         Self { period, fill_time, full_at: Instant::MIN }
     }
@@ -108,7 +108,7 @@ mod tests {
     const SYNC: Duration = Duration::from_millis(5);
 
     /// Cuts as soon as the pace allows, from `start` on for `span`. Returns the times of the cuts.
-    fn cuts(pace: &mut Pace, start: Instant, span: Duration) -> Vec<Instant> {
+    fn cuts(pace: &mut CutPacer, start: Instant, span: Duration) -> Vec<Instant> {
         let mut cuts = Vec::new();
         let mut now = start;
         while now < start + span {
@@ -121,22 +121,22 @@ mod tests {
 
     #[test]
     fn a_burst_of_five_hundred_records_waits_only_for_its_syncs() {
-        let mut pace = Pace::new(Pacing::Budget, PAUSE);
+        let mut pace = CutPacer::new(Pacing::Budget, PAUSE);
         assert_eq!(cuts(&mut pace, Instant::MIN, SYNC * 500).len(), 500);
     }
 
     #[test]
     fn steady_load_causes_no_more_syncs_than_the_pause_and_one_bucket() {
         let hour = Duration::from_secs(3_600);
-        let fixed = cuts(&mut Pace::new(Pacing::Fixed, PAUSE), Instant::MIN, hour).len();
-        let with_budget = cuts(&mut Pace::new(Pacing::Budget, PAUSE), Instant::MIN, hour).len();
+        let fixed = cuts(&mut CutPacer::new(Pacing::Fixed, PAUSE), Instant::MIN, hour).len();
+        let with_budget = cuts(&mut CutPacer::new(Pacing::Budget, PAUSE), Instant::MIN, hour).len();
         assert_eq!(fixed, 90_000);
         assert!((fixed..=fixed + 1_500).contains(&with_budget), "{with_budget}");
     }
 
     #[test]
     fn the_budget_returns_after_a_rest() {
-        let mut pace = Pace::new(Pacing::Budget, PAUSE);
+        let mut pace = CutPacer::new(Pacing::Budget, PAUSE);
         let last = *cuts(&mut pace, Instant::MIN, BUCKET * 10).last().unwrap();
         assert!(last + PAUSE / 2 < pace.next_cut(last));
         assert_eq!(cuts(&mut pace, last + BUCKET, SYNC * 500).len(), 500);

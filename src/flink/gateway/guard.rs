@@ -18,8 +18,8 @@
 use embassy_time::Instant;
 use minicbor::{Decode, Encode};
 
-use super::answers::{Answer, Answers};
-use super::marks::{Mark, Marks};
+use super::answers::{Answers, HelloAnswer};
+use super::marks::{Marks, PartitionMark};
 use crate::parcel::Hello;
 
 #[derive(Default, Encode, Decode)]
@@ -27,7 +27,7 @@ pub(super) struct Guard {
     /// Whether Flink's results may pass. It is not encoded here, because the move's `Progress` stores it in
     /// two fields.
     #[cbor(skip)]
-    hold: Hold,
+    hold: ResultHold,
     #[n(0)]
     answers: Answers,
     #[n(1)]
@@ -50,7 +50,7 @@ pub(super) struct Guard {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Hold {
+pub(super) enum ResultHold {
     #[default]
     Open,
     /// Flink's results are held back in Kafka until the operator releases or discards them.
@@ -73,7 +73,7 @@ pub(super) enum JobCheck {
 }
 
 impl Guard {
-    pub(super) fn restore(&mut self, hold: Hold) {
+    pub(super) fn restore(&mut self, hold: ResultHold) {
         self.hold = hold;
     }
 
@@ -81,7 +81,7 @@ impl Guard {
     /// devices. Does nothing while the operator has released them.
     pub(super) fn hold(&mut self) {
         if self.released_ms().is_none() {
-            self.hold = Hold::Held;
+            self.hold = ResultHold::Held;
             // M9: send numbered marks to Flink now. If this job reads them and its results are then
             // discarded, the missing answers reveal any job that continues from there.
             self.marks.hasten();
@@ -99,7 +99,7 @@ impl Guard {
 
     pub(super) fn release(&mut self, now: Instant) {
         self.held_ms = None;
-        self.hold = Hold::Released { at_ms: now.as_millis() };
+        self.hold = ResultHold::Released { at_ms: now.as_millis() };
         self.lacks_discarded = false;
         self.marks.begin_anew(now);
     }
@@ -107,7 +107,7 @@ impl Guard {
     /// Lets results pass again after the operator has discarded the held ones. The next job must continue
     /// from the last test records (hellos and marks) that were answered before the hold.
     pub(super) fn on_discarded(&mut self) {
-        self.hold = Hold::Open;
+        self.hold = ResultHold::Open;
         self.held_ms = None;
         self.has_lost_state = false;
         self.lacks_discarded = false;
@@ -133,16 +133,16 @@ impl Guard {
         let is_after_release = self.released_ms().is_some_and(|at_ms| at_ms <= hello.sent_ms);
         let has_caught_up = is_after_release && self.answers.is_last(hello);
         match self.answers.judge(hello, owner) {
-            Answer::InOrder | Answer::Repeated if has_caught_up => {
+            HelloAnswer::InOrder | HelloAnswer::Repeated if has_caught_up => {
                 self.answers.continue_from(hello);
                 self.end_release();
                 self.has_lost_state = false;
                 JobCheck::Pass
             }
-            Answer::InOrder => JobCheck::Pass,
-            Answer::Repeated => JobCheck::WentBack,
-            Answer::Unclaimed => JobCheck::WrongJob,
-            Answer::StateLost => self.on_lost_state(),
+            HelloAnswer::InOrder => JobCheck::Pass,
+            HelloAnswer::Repeated => JobCheck::WentBack,
+            HelloAnswer::Unclaimed => JobCheck::WrongJob,
+            HelloAnswer::StateLost => self.on_lost_state(),
         }
     }
 
@@ -169,20 +169,20 @@ impl Guard {
             return self.on_lost_state();
         }
         match self.marks.judge(trial) {
-            Mark::Repeated => {
+            PartitionMark::Repeated => {
                 self.end_release();
                 JobCheck::WentBack
             }
-            Mark::AfterDiscarded => {
+            PartitionMark::AfterDiscarded => {
                 self.lacks_discarded = true;
                 self.answers.forget_since_discard();
                 JobCheck::WrongJob
             }
-            Mark::AfterGap if self.gap_ms.is_none() => {
+            PartitionMark::AfterGap if self.gap_ms.is_none() => {
                 self.gap_ms = Some(now.as_millis());
                 JobCheck::FirstGap
             }
-            Mark::AfterGap | Mark::InOrder => JobCheck::Pass,
+            PartitionMark::AfterGap | PartitionMark::InOrder => JobCheck::Pass,
         }
     }
 
@@ -193,7 +193,7 @@ impl Guard {
     }
 
     pub(super) fn is_held(&self) -> bool {
-        self.hold == Hold::Held
+        self.hold == ResultHold::Held
     }
 
     pub(super) fn held_ms(&self) -> Option<u64> {
@@ -202,8 +202,8 @@ impl Guard {
 
     pub(super) fn released_ms(&self) -> Option<u64> {
         match self.hold {
-            Hold::Released { at_ms } => Some(at_ms),
-            Hold::Open | Hold::Held => None,
+            ResultHold::Released { at_ms } => Some(at_ms),
+            ResultHold::Open | ResultHold::Held => None,
         }
     }
 
@@ -237,7 +237,7 @@ impl Guard {
 
     fn end_release(&mut self) {
         if self.released_ms().is_some() {
-            self.hold = Hold::Open;
+            self.hold = ResultHold::Open;
         }
     }
 }

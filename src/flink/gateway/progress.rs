@@ -1,11 +1,11 @@
 //! The stored form of a move to Flink: one byte for its phase, and then its [`Progress`] as CBOR.
 
-use fogfun_core::connector::moving::Phase;
+use fogfun_core::connector::flink_move::MovePhase;
 use fogfun_core::state::value::encode;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
-use super::guard::{Guard, Hold};
+use super::guard::{Guard, ResultHold};
 
 /// How far the application's move to Flink has got. It is stored after one byte for the phase.
 #[derive(Default, Encode, Decode)]
@@ -41,8 +41,8 @@ pub(super) struct Progress {
     /// because queued records are addressed to the topics of this name.
     #[n(9)]
     pub(super) name: String,
-    /// Whether Flink's results are held back or released (the guard's [`Hold`]). It is stored in these two
-    /// fields, not in `guard`, because the release 638647f reads only them.
+    /// Whether Flink's results are held back or released (the guard's [`ResultHold`]). It is stored in these
+    /// two fields, not in `guard`, because the release 638647f reads only them.
     #[n(10)]
     is_held: bool,
     #[n(11)]
@@ -83,9 +83,9 @@ impl Progress {
     pub(super) fn from_stored(stored: &[u8]) -> Option<Self> {
         let mut progress: Self = minicbor::decode(stored.get(1..)?).ok()?;
         progress.guard.restore(match progress.released_ms {
-            _ if progress.is_held => Hold::Held,
-            Some(at_ms) => Hold::Released { at_ms },
-            None => Hold::Open,
+            _ if progress.is_held => ResultHold::Held,
+            Some(at_ms) => ResultHold::Released { at_ms },
+            None => ResultHold::Open,
         });
         Some(progress)
     }
@@ -97,12 +97,12 @@ impl Progress {
         encode(&*self, out);
     }
 
-    pub(super) fn phase(&self) -> Phase {
+    pub(super) fn phase(&self) -> MovePhase {
         match self.step {
-            Step::Here | Step::Check => Phase::Here,
-            Step::Rest | Step::States => Phase::Resting,
-            Step::Moved if !self.is_outdated => Phase::Away,
-            Step::Timers | Step::Moved => Phase::Leaving,
+            Step::Here | Step::Check => MovePhase::Here,
+            Step::Rest | Step::States => MovePhase::Resting,
+            Step::Moved if !self.is_outdated => MovePhase::Away,
+            Step::Timers | Step::Moved => MovePhase::Leaving,
         }
     }
 }

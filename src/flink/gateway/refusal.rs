@@ -2,7 +2,7 @@
 
 /// Why a move to Flink is aborted.
 #[derive(Clone, Copy)]
-pub(super) enum Refusal<'a> {
+pub(super) enum AbortReason<'a> {
     /// The check before the move found state that cannot move. Its findings already say why, so no text is
     /// added.
     Findings,
@@ -11,7 +11,7 @@ pub(super) enum Refusal<'a> {
     Other(&'a str),
 }
 
-impl Refusal<'_> {
+impl AbortReason<'_> {
     pub(super) fn text(self) -> Option<String> {
         match self {
             Self::Findings => None,

@@ -21,31 +21,31 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::sentences::{trial_and_rest, without_trial_id};
 use fogfun_core::admin::{AlarmKind, ConnectorProblem, FlinkStatus, FlinkStep};
 use fogfun_core::connector::WorkerApi;
-use fogfun_core::connector::moving::{Census, FENCE_KEY, PHASE_KEY, Phase, Query, Report};
+use fogfun_core::connector::flink_move::{Census, FENCE_KEY, MovePhase, MoveQuery, MoveReport, PHASE_KEY};
 use fogfun_core::state::frame::FrameBuilder;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::guard::JobCheck;
 use super::hellos::Hellos;
 use super::progress::{Progress, Step};
-use super::refusal::{self, Refusal};
-use super::survey::{self, Page, Survey};
+use super::refusal::{self, AbortReason};
+use super::survey::{self, StateExporter, StatePage};
 use crate::parcel::{Hello, Parcel, Receipt, States, Welcome};
 use crate::{DOOR, FlinkConfig, order};
 
-pub(super) struct Move {
+pub(super) struct MoveDriver {
     config: Arc<FlinkConfig>,
     identity: u64,
     progress: Progress,
     is_dirty: bool,
     step: StepState,
     /// The phase of the move that the workers were last told.
-    told: Phase,
+    told: MovePhase,
     /// Whether the workers have been asked for a page of state or a count of their messages, and have not
     /// answered yet.
     is_asking: bool,
     /// The workers' answer to the last query, kept until the next [`advance`](Self::advance) handles it.
-    pub(super) report: Option<Report>,
+    pub(super) report: Option<MoveReport>,
     /// The records that the gateway must write to Flink's input topic, each with the id that becomes its
     /// Kafka key.
     pub(super) parcels: Vec<(String, Parcel)>,
@@ -79,14 +79,14 @@ struct StepState {
     /// Whether the check found state that rules the move out even with `--yes`, such as a value that is too
     /// large for Flink.
     is_refused: bool,
-    survey: Survey,
+    survey: StateExporter,
 }
 
-impl Move {
+impl MoveDriver {
     /// Restores the move's progress at startup. `stored` is the value of [`PHASE_KEY`], or empty if there is
     /// none.
     pub(super) fn recover(now: Instant, config: Arc<FlinkConfig>, identity: u64, stored: &[u8]) -> Self {
-        let told = Phase::decode(stored);
+        let told = MovePhase::decode(stored);
         // The fallback for progress that a later version wrote. An application that has moved must not return
         // to the node only because its progress is unreadable.
         let unread = || Progress::at(if told.has_left() { Step::Moved } else { Step::Here });
@@ -164,7 +164,7 @@ impl Move {
                 self.is_dirty = true;
                 self.hellos.hasten();
             }
-            order::CANCEL => self.refuse(Refusal::Other("the move was cancelled")),
+            order::CANCEL => self.refuse(AbortReason::Other("the move was cancelled")),
             _ => {}
         }
     }
@@ -216,7 +216,7 @@ impl Move {
     }
 
     /// Aborts the move, unless the application has already moved to Flink.
-    fn refuse(&mut self, refusal: Refusal<'_>) {
+    fn refuse(&mut self, refusal: AbortReason<'_>) {
         if !self.has_begun() || self.has_left() {
             return;
         }
@@ -225,7 +225,7 @@ impl Move {
         }
         self.progress.findings.truncate(FINDINGS_MAX);
         self.progress.findings.extend(refusal.text());
-        if matches!(refusal, Refusal::Used) {
+        if matches!(refusal, AbortReason::Used) {
             self.progress.findings.push(refusal::BEGIN_ANEW.to_owned());
         } else if self.progress.step == Step::States {
             self.progress
@@ -247,13 +247,13 @@ impl Move {
         let refusal = match owner {
             // M3: refuse a job that writes without transactions. Flink does that, with only a warning, if
             // checkpoints are off.
-            _ if !is_transactional => Some(Refusal::Other(refusal::NO_CHECKPOINTS)),
-            Some(owner) if owner != hello.number => Some(Refusal::Used),
+            _ if !is_transactional => Some(AbortReason::Other(refusal::NO_CHECKPOINTS)),
+            Some(owner) if owner != hello.number => Some(AbortReason::Used),
             _ if fingerprint != self.config.outline.fingerprint => {
-                Some(Refusal::Other(refusal::OTHER_MODULE))
+                Some(AbortReason::Other(refusal::OTHER_MODULE))
             }
             _ if !on_time.contains(&now_ms) && self.progress.step == Step::Check => {
-                Some(Refusal::Other(refusal::OTHER_CLOCK))
+                Some(AbortReason::Other(refusal::OTHER_CLOCK))
             }
             _ => None,
         };
@@ -261,7 +261,7 @@ impl Move {
         self.on_job_check(check);
         let trouble = trouble.map(|text| without_trial_id(&text, TRIAL_ID));
         let reported = if self.is_held() { None } else { refusal };
-        self.trouble = reported.and_then(Refusal::text).or(trouble);
+        self.trouble = reported.and_then(AbortReason::text).or(trouble);
         self.step.is_welcome |= self.progress.step == Step::Check || owner == Some(hello.number);
         if let Some(refusal) = refusal {
             self.refuse(refusal);
@@ -274,7 +274,7 @@ impl Move {
             JobCheck::Pass => {}
             JobCheck::WentBack => {
                 self.hold();
-                self.refuse(Refusal::Other(refusal::JOB_WENT_BACK));
+                self.refuse(AbortReason::Other(refusal::JOB_WENT_BACK));
             }
             JobCheck::WrongJob => self.hold(),
             JobCheck::FirstGap => self.events.extend(self.gap().map(|gap| (AlarmKind::KafkaGap, gap.text))),
@@ -321,7 +321,7 @@ impl Move {
         self.is_dirty = true;
         match (trial, refusal) {
             (_, None) => {}
-            (None, Some(refusal)) => self.refuse(Refusal::Other(&refusal)),
+            (None, Some(refusal)) => self.refuse(AbortReason::Other(&refusal)),
             (Some(kind), Some(refusal)) => {
                 self.progress.left.push(kind);
                 self.add_finding(refusal);
@@ -344,7 +344,7 @@ impl Move {
     /// job. Aborts the move, or holds the results if the application has already moved.
     pub(super) fn on_foreign(&mut self) {
         self.hold();
-        self.refuse(Refusal::Used);
+        self.refuse(AbortReason::Used);
     }
 
     fn hold(&mut self) {
@@ -427,7 +427,7 @@ impl Move {
     }
 
     fn marks_due(&self, has_room: bool) -> Option<Instant> {
-        let may_send = self.phase() == Phase::Away && self.partitions > 0;
+        let may_send = self.phase() == MovePhase::Away && self.partitions > 0;
         if may_send { self.progress.guard.marks_due(has_room) } else { None }
     }
 
@@ -440,28 +440,28 @@ impl Move {
         self.is_dirty = true;
     }
 
-    fn next_query(&self, has_room: bool) -> Option<Query> {
-        let census = Some(Query::Census(self.phase()));
+    fn next_query(&self, has_room: bool) -> Option<MoveQuery> {
+        let census = Some(MoveQuery::Census(self.phase()));
         let cursor = self.progress.cursor.as_ref();
         match self.progress.step {
             _ if self.told != self.phase() => census,
             Step::Check if self.step.census.is_none() => census,
             Step::Check | Step::States => {
                 let may_read = self.progress.step == Step::Check || self.step.is_welcome && has_room;
-                if may_read { cursor.map(|after| Query::States(after.to_vec())) } else { None }
+                if may_read { cursor.map(|after| MoveQuery::States(after.to_vec())) } else { None }
             }
             Step::Rest | Step::Timers => census,
             Step::Here | Step::Moved => None,
         }
     }
 
-    fn on_report(&mut self, now: Instant, report: Report) {
-        let pause = if matches!(report, Report::States(..)) { PAGE_PAUSE } else { CENSUS_PAUSE };
+    fn on_report(&mut self, now: Instant, report: MoveReport) {
+        let pause = if matches!(report, MoveReport::States(..)) { PAGE_PAUSE } else { CENSUS_PAUSE };
         self.step.ask_at = Some(now + pause);
         match report {
-            Report::Obstacle(text) => self.refuse(Refusal::Other(&text)),
-            Report::Census(census) => self.on_census(now, census),
-            Report::States(page, next) => {
+            MoveReport::Obstacle(text) => self.refuse(AbortReason::Other(&text)),
+            MoveReport::Census(census) => self.on_census(now, census),
+            MoveReport::States(page, next) => {
                 self.progress.cursor = next.map(Into::into);
                 self.on_page(now, page);
             }
@@ -482,7 +482,7 @@ impl Move {
         }
     }
 
-    fn on_page(&mut self, now: Instant, page: Page) {
+    fn on_page(&mut self, now: Instant, page: StatePage) {
         let parcels = if self.progress.step == Step::Check {
             let before = self.progress.findings.len();
             let trials = self.step.survey.try_out(page, &mut self.progress.findings);
@@ -513,23 +513,24 @@ impl Move {
         let lagging = self.lagging.as_ref().and_then(|boards| boards.first());
         match step {
             Step::Check | Step::Rest | Step::States if self.is_outdated() => {
-                self.refuse(Refusal::Other(refusal::WENT_BACK))
+                self.refuse(AbortReason::Other(refusal::WENT_BACK))
             }
-            Step::Check if let Some(why) = lagging => self
-                .refuse(Refusal::Other(&format!("{why}, but every board must be able to continue the move"))),
-            Step::Check if self.step.is_refused && cursor.is_none() => self.refuse(Refusal::Findings),
+            Step::Check if let Some(why) = lagging => self.refuse(AbortReason::Other(&format!(
+                "{why}, but every board must be able to continue the move"
+            ))),
+            Step::Check if self.step.is_refused && cursor.is_none() => self.refuse(AbortReason::Findings),
             Step::Check if is_complete && !left.is_empty() && !may_leave => {
-                self.refuse(Refusal::Other(refusal::LEAVE_THEM))
+                self.refuse(AbortReason::Other(refusal::LEAVE_THEM))
             }
             Step::Check if is_complete && self.lagging.is_some() => self.enter(now, Step::Rest),
-            Step::Check if is_late => self.refuse(Refusal::Other(refusal::NO_ANSWER)),
-            Step::Rest if is_late => self.refuse(Refusal::Other(refusal::NO_REST)),
+            Step::Check if is_late => self.refuse(AbortReason::Other(refusal::NO_ANSWER)),
+            Step::Rest if is_late => self.refuse(AbortReason::Other(refusal::NO_REST)),
             Step::States if is_complete => self.enter(now, Step::Timers),
             _ => {}
         }
     }
 
-    fn phase(&self) -> Phase {
+    fn phase(&self) -> MovePhase {
         self.progress.phase()
     }
 
@@ -546,7 +547,7 @@ impl Move {
             self.progress.findings.truncate(FINDINGS_MAX + 2);
             frame.put(&PHASE_KEY, |out| self.progress.store(out));
             match self.phase() {
-                Phase::Here => frame.delete(&FENCE_KEY),
+                MovePhase::Here => frame.delete(&FENCE_KEY),
                 _ => frame.put(&FENCE_KEY, |out| out.push(0)),
             }
         }
@@ -617,7 +618,7 @@ mod tests {
     use fogfun_kafka::config::Cluster;
 
     use super::*;
-    use crate::Outline;
+    use crate::ApplicationSummary;
 
     #[test]
     fn a_move_keeps_its_name() {
@@ -625,14 +626,14 @@ mod tests {
             name: "new".to_owned(),
             cluster: Cluster::plain("k", 1),
             functions: "http://f:1".to_owned(),
-            outline: Outline::default(),
+            outline: ApplicationSummary::default(),
         });
         for (step, name) in [(Step::Here, "new"), (Step::Check, "old"), (Step::Moved, "old")] {
             let mut progress = Progress::at(step);
             progress.name = "old".to_owned();
             let mut stored = Vec::new();
             progress.store(&mut stored);
-            let status = Move::recover(Instant::MIN, Arc::clone(&config), 1, &stored).status();
+            let status = MoveDriver::recover(Instant::MIN, Arc::clone(&config), 1, &stored).status();
             assert_eq!((&*status.name, status.is_renamed), (name, name == "old"));
         }
     }

@@ -14,20 +14,20 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use crate::parcel::{Entry, States};
 use crate::{ADDRESS_BYTES_MAX, entry_bytes};
 
-pub(super) type Page = Vec<(Vec<u8>, StateValue)>;
+pub(super) type StatePage = Vec<(Vec<u8>, StateValue)>;
 
 #[derive(Default)]
-pub(super) struct Survey {
+pub(super) struct StateExporter {
     kinds: Vec<u64>,
     /// The function type and id of the last entry that was read, and the size of that address's entries so
     /// far.
     address: (String, String, usize),
 }
 
-impl Survey {
+impl StateExporter {
     /// Returns a test entry for each kind of state in `page` that has not been tested on Flink yet. Adds to
     /// `findings` the states that are too large to move.
-    pub(super) fn try_out(&mut self, page: Page, findings: &mut Vec<String>) -> Vec<States> {
+    pub(super) fn try_out(&mut self, page: StatePage, findings: &mut Vec<String>) -> Vec<States> {
         let mut trials = Vec::new();
         for (key, value) in page {
             let Some(Key::State { id, function_type, name, subkey }) = Key::decode(&key) else { continue };
@@ -66,7 +66,7 @@ impl Survey {
 
 /// Groups a page of state into one record for Flink per address. Leaves out the entries whose kind is in
 /// `left`, which stay on the node.
-pub(super) fn pack(page: Page, left: &[u64]) -> Vec<States> {
+pub(super) fn pack(page: StatePage, left: &[u64]) -> Vec<States> {
     let mut parcels = Vec::<States>::new();
     for (key, value) in page {
         let Some(Key::State { id, function_type, name, subkey }) = Key::decode(&key) else { continue };

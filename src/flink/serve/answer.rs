@@ -5,10 +5,10 @@ use std::sync::Arc;
 use fogfun_core::admin::reasons::NAMESPACE_NOT_IN_FLINK;
 use fogfun_core::admin::{AdminValue, DeadLetterKind, EventText};
 use fogfun_core::connector::REPLY_TYPE;
-use fogfun_core::connector::moving::{FAILED, OPERATION};
+use fogfun_core::connector::flink_move::{FAILED, OPERATION};
 use fogfun_core::function::effects::{DelayedEffect, Effects};
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
-use fogfun_core::remote::server::Response;
+use fogfun_core::remote::server::ResponseBuilder;
 use fogfun_core::state::key::SESSION_TYPE;
 use fogfun_core::state::value::{DeadLetter, Envelope, encode_dead_letter, encode_operation};
 use fogfun_core::value::message::{EgressRecord, Headers, Message};
@@ -20,7 +20,7 @@ use fogfun_kafka::producer_record;
 
 use crate::files::tag_of;
 use crate::parcel::{Parcel, key_of};
-use crate::{DOOR, Deployment, Edge, topic_out};
+use crate::{DOOR, Deployment, RecordPath, topic_out};
 
 pub(super) struct Answer {
     deployment: Arc<Deployment>,
@@ -28,7 +28,7 @@ pub(super) struct Answer {
     /// The hashes of the namespaces for which Flink's module has endpoints, from the request's URL; `None` if
     /// the URL has none.
     pub(super) namespaces: Option<String>,
-    pub(super) response: Response,
+    pub(super) response: ResponseBuilder,
     /// A log line for each dead letter of this request, up to `LOGGED_MAX`.
     pub(super) dead_letters: Vec<EventText>,
 }
@@ -39,7 +39,7 @@ impl Answer {
             topic: deployment.own_topic(),
             namespaces: None,
             deployment,
-            response: Response::default(),
+            response: ResponseBuilder::default(),
             dead_letters: Vec::new(),
         }
     }
@@ -47,7 +47,7 @@ impl Answer {
     /// Directs the records for the node to the topic of the job called `name`. Writing to any other topic
     /// would make Flink's job fail.
     pub(super) fn write_for(&mut self, name: &str) {
-        if let Edge::Node(_) = self.deployment.edge {
+        if let RecordPath::Node(_) = self.deployment.edge {
             self.topic = topic_out(name);
         }
     }
@@ -124,7 +124,7 @@ impl Answer {
     }
 
     fn egress(&mut self, sender: &str, egress: &Address, value: Envelope) {
-        let Edge::Kafka(all) = &self.deployment.edge else {
+        let RecordPath::Kafka(all) = &self.deployment.edge else {
             return self.for_node(sender, &Parcel::message(egress, &value));
         };
         for config in all.iter().filter(|config| config.name.as_str() == egress.id()) {
@@ -148,7 +148,7 @@ impl Answer {
         // Flink's job fail.
         letter.value.value.take_if(|value| value.len() > VALUE_BYTES_DEFAULT);
 
-        if let Edge::Kafka(_) = self.deployment.edge {
+        if let RecordPath::Kafka(_) = self.deployment.edge {
             let json = serde_json::json!({
                 "function_type": target.function_type().as_str(),
                 "id": target.id(),

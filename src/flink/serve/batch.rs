@@ -16,11 +16,11 @@ use fogfun_kafka::config::Role;
 
 use super::answer::Answer;
 use crate::parcel::{Parcel, Receipt, States};
-use crate::{DOOR, Deployment, Edge, RECORD_OF};
+use crate::{DOOR, Deployment, RECORD_OF, RecordPath};
 
 /// What the HTTP server must do next for a request from Flink.
 #[derive(Debug)]
-pub enum Next {
+pub enum ServerAction {
     Call(Call),
     Wait(Duration),
     /// Answer with this `FromFunction`.
@@ -105,7 +105,7 @@ impl<'a> Batch<'a> {
 
     /// Converts a record that Flink has read from Kafka into a value, according to its topic's `format`.
     fn decode_record(&self, name: &str, record: &Envelope) -> Result<Envelope, String> {
-        let all = if let Edge::Kafka(all) = &self.deployment.edge { &all[..] } else { &[] };
+        let all = if let RecordPath::Kafka(all) = &self.deployment.edge { &all[..] } else { &[] };
         let mut topics = all.iter().flat_map(|config| match &config.role {
             Role::Ingress(ingress) => &ingress.topics[..],
             Role::Egress(_) => &[],
@@ -147,17 +147,17 @@ impl<'a> Batch<'a> {
 
     /// The pause before the next attempt. Flink's request has a timeout, so the pauses for all its messages
     /// together are limited to `PAUSES_MAX`.
-    pub(super) fn pause(&mut self, retry: &RetryPolicy) -> Next {
+    pub(super) fn pause(&mut self, retry: &RetryPolicy) -> ServerAction {
         let wanted =
             Duration::from(Backoff::configured(retry.backoff_first, retry.backoff_max).nth(self.failures));
         let pause = wanted.min(PAUSES_MAX - self.paused);
         self.paused += pause;
-        Next::Wait(pause)
+        ServerAction::Wait(pause)
     }
 
     /// Answers a request for a function that cannot run: its messages become dead letters with the reason
     /// `why`, and states from the node are refused.
-    pub(super) fn refuse_all(&mut self, why: &str) -> Next {
+    pub(super) fn refuse_all(&mut self, why: &str) -> ServerAction {
         while let Some(item) = self.peek(0)
             && self.answer.response.byte_count() < REPLY_BYTES_MAX
         {
@@ -170,10 +170,10 @@ impl<'a> Batch<'a> {
         self.finish()
     }
 
-    pub(super) fn finish(&mut self) -> Next {
+    pub(super) fn finish(&mut self) -> ServerAction {
         match std::mem::take(&mut self.answer.response) {
-            response if response.byte_count() < REPLY_BYTES_MAX => Next::Reply(response.finish()),
-            _ => Next::Unavailable(format!("the reply has more than {REPLY_BYTES_MAX} bytes")),
+            response if response.byte_count() < REPLY_BYTES_MAX => ServerAction::Reply(response.finish()),
+            _ => ServerAction::Unavailable(format!("the reply has more than {REPLY_BYTES_MAX} bytes")),
         }
     }
 }

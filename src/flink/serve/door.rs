@@ -9,21 +9,21 @@
 use fogfun_core::admin::reasons::NAMESPACE_NOT_IN_FLINK;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::limits::DELAY_MS_MAX;
-use fogfun_core::remote::server::Response;
+use fogfun_core::remote::server::ResponseBuilder;
 use fogfun_core::state::key::address_of;
 use fogfun_core::state::value::{StateValue, decode_delayed, decode_unsent};
 use fogfun_core::value::{TypeName, TypedValue, UnknownFields, Value};
 
 use super::Functions;
-use super::batch::{Batch, Next, own_address};
+use super::batch::{Batch, ServerAction, own_address};
 use crate::DOOR;
 use crate::parcel::{MARK_PREFIX, NotParcel, Parcel, Receipt, Welcome};
 
-pub(super) fn pass_on(batch: &mut Batch<'_>, functions: &dyn Functions) -> Next {
+pub(super) fn pass_on(batch: &mut Batch<'_>, functions: &dyn Functions) -> ServerAction {
     let mut first_mark = None;
     if batch.address.id().starts_with(MARK_PREFIX) {
         let Some(stored) = batch.request.state(FIRST_MARK) else {
-            return Next::Reply(Response::missing(FIRST_MARK, i64::TYPENAME));
+            return ServerAction::Reply(ResponseBuilder::missing(FIRST_MARK, i64::TYPENAME));
         };
         first_mark = stored.and_then(number_in);
     }
@@ -94,9 +94,9 @@ fn pass_one_on(
     Ok(())
 }
 
-pub(super) fn welcome(batch: &mut Batch<'_>, trouble: Option<String>) -> Next {
+pub(super) fn welcome(batch: &mut Batch<'_>, trouble: Option<String>) -> ServerAction {
     let Some(stored) = batch.request.state(OWNER) else {
-        return Next::Reply(Response::missing(OWNER, i64::TYPENAME));
+        return ServerAction::Reply(ResponseBuilder::missing(OWNER, i64::TYPENAME));
     };
     let mut owner = stored.and_then(number_in);
     for envelope in (0..batch.request.count()).filter_map(|position| batch.request.message(position)) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fogfun_core::compute::helper::Helper;
 
 use super::Functions;
-use super::batch::{Batch, Item, Next};
+use super::batch::{Batch, Item, ServerAction};
 use super::state::State;
 
 pub(super) fn advance(
@@ -13,7 +13,7 @@ pub(super) fn advance(
     batch: &mut Batch<'_>,
     helper: &mut Helper,
     functions: &dyn Functions,
-) -> Next {
+) -> ServerAction {
     state.copy.wall_ms = batch.wall_ms;
     for _ in 0..MESSAGES_PER_STEP {
         match batch.peek(0) {
@@ -39,7 +39,7 @@ pub(super) fn advance(
             Some(Item::Invalid(letter, why)) => batch.dead_letter(letter, &why),
         }
     }
-    Next::Wait(Duration::ZERO)
+    ServerAction::Wait(Duration::ZERO)
 }
 
 /// How many messages are handled before control returns to the caller, which reads the clock again.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::function::Context;
 use fogfun_core::function::effects::Effects;
-use fogfun_core::remote::blame::{self, Caller, Fault};
+use fogfun_core::remote::blame::{self, Caller, FailureCause};
 use fogfun_core::remote::call::{
     Call, CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex, Failure,
 };
@@ -19,25 +19,25 @@ use fogfun_core::remote::extension::{Extension, Stop, StopCause};
 use fogfun_core::remote::health::{Health, PATIENCE};
 use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::reply::{Reply, apply_reply};
-use fogfun_core::remote::request::{Recipient, encode_request_for, invocation_bytes};
-use fogfun_core::remote::specs::Specs;
+use fogfun_core::remote::request::{RecipientKind, encode_request_for, invocation_bytes};
+use fogfun_core::remote::specs::StateSpecs;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypeName};
 
 use super::Functions;
-use super::batch::{Batch, Item, Next, own_address};
+use super::batch::{Batch, Item, ServerAction, own_address};
 use super::state::State;
 use crate::parcel::States;
 
 /// What `serve` has learned about each remote function from earlier requests: its declared states and its
 /// health.
 #[derive(Default)]
-pub(super) struct Remotes(Vec<Function>);
+pub(super) struct RemoteFunctions(Vec<Function>);
 
 struct Function {
     function_type: TypeName,
     endpoint: EndpointIndex,
-    specs: Specs,
+    specs: StateSpecs,
     /// Whether `specs` has all states that the function declares.
     is_declared: bool,
     has_answered: bool,
@@ -47,7 +47,7 @@ struct Function {
 }
 
 /// Handles one request from Flink for a function that runs in a program or at a URL.
-pub(super) struct Remote {
+pub(super) struct RemoteExchange {
     endpoint: EndpointIndex,
     config: Arc<EndpointConfig>,
     extension: Extension,
@@ -82,7 +82,7 @@ enum CallInFlight {
     Pause(usize, String),
 }
 
-impl Remotes {
+impl RemoteFunctions {
     fn find(&mut self, function_type: &TypeName, endpoint: EndpointIndex) -> &mut Function {
         let position = self.0.iter().position(|known| known.function_type == *function_type);
         let position = position.unwrap_or_else(|| {
@@ -91,7 +91,7 @@ impl Remotes {
             self.0.push(Function {
                 function_type,
                 endpoint,
-                specs: Specs::default(),
+                specs: StateSpecs::default(),
                 is_declared: false,
                 has_answered: false,
                 health: Health::default(),
@@ -120,13 +120,13 @@ impl Function {
     }
 }
 
-impl Remote {
+impl RemoteExchange {
     pub(super) fn new(now: Instant, batch: &Batch<'_>, endpoint: EndpointIndex, state: State) -> Self {
         let config = Arc::clone(&batch.deployment.endpoints[endpoint.0]);
         let asked = CallInFlight::Messages(0, 0);
         Self {
             endpoint,
-            extension: Recipient::of(&config).extension(batch.deployment.zone.as_ref()),
+            extension: RecipientKind::of(&config).extension(batch.deployment.zone.as_ref()),
             config,
             began: now,
             state,
@@ -143,10 +143,10 @@ impl Remote {
         &mut self,
         now: Instant,
         batch: &mut Batch<'_>,
-        remotes: &mut Remotes,
+        remotes: &mut RemoteFunctions,
         functions: &dyn Functions,
         outcome: Option<CallOutcome>,
-    ) -> Next {
+    ) -> ServerAction {
         if let Some(next) =
             outcome.and_then(|outcome| self.on_outcome(now, batch, remotes, functions, &outcome))
         {
@@ -174,7 +174,7 @@ impl Remote {
 
     /// M5: imports states that the node has sent. Refuses them all unless the function declares each with the
     /// same type.
-    fn import(&mut self, specs: &Specs, states: &States) -> Result<(), &'static str> {
+    fn import(&mut self, specs: &StateSpecs, states: &States) -> Result<(), &'static str> {
         for entry in &states.entries {
             let spec = specs.current().find(|spec| spec.name == entry.name && entry.subkey.is_empty());
             let spec = spec.ok_or("the function does not declare it")?;
@@ -187,8 +187,8 @@ impl Remote {
     }
 
     /// Calls the function with the next messages, as far as the endpoint's limits allow.
-    fn call(&mut self, batch: &mut Batch<'_>, specs: &Specs) -> Next {
-        let recipient = Recipient::of(&self.config);
+    fn call(&mut self, batch: &mut Batch<'_>, specs: &StateSpecs) -> ServerAction {
+        let recipient = RecipientKind::of(&self.config);
         let count_max = if self.is_split { 1 } else { self.config.batch.invocations_max as usize };
         let mut messages = Vec::<Envelope>::new();
         let mut bytes = 0;
@@ -214,7 +214,7 @@ impl Remote {
             _ => CallKind::Ordinary,
         };
         match self.config.url.url_for(&batch.address) {
-            Some(url) => Next::Call(Call {
+            Some(url) => ServerAction::Call(Call {
                 number: CallNumber(0),
                 endpoint: self.endpoint,
                 url,
@@ -226,14 +226,20 @@ impl Remote {
         }
     }
 
-    fn probe(&mut self, batch: &Batch<'_>, remotes: &Remotes, count: usize, why: String) -> Option<Next> {
+    fn probe(
+        &mut self,
+        batch: &Batch<'_>,
+        remotes: &RemoteFunctions,
+        count: usize,
+        why: String,
+    ) -> Option<ServerAction> {
         let witness =
             own_address(remotes.witness(batch.address.function_type(), self.endpoint), batch.address.id());
         let body =
             fogfun_core::remote::request::encode_request(&witness, std::iter::empty(), std::iter::empty());
         self.asked = CallInFlight::Probe(count, why);
         let url = self.config.url.url_for(&witness)?;
-        Some(Next::Call(Call {
+        Some(ServerAction::Call(Call {
             number: CallNumber(0),
             endpoint: self.endpoint,
             url,
@@ -249,10 +255,10 @@ impl Remote {
         &mut self,
         now: Instant,
         batch: &mut Batch<'_>,
-        remotes: &mut Remotes,
+        remotes: &mut RemoteFunctions,
         functions: &dyn Functions,
         outcome: &CallOutcome,
-    ) -> Option<Next> {
+    ) -> Option<ServerAction> {
         let function = remotes.find(batch.address.function_type(), self.endpoint);
         let asked = std::mem::replace(&mut self.asked, CallInFlight::Messages(0, 0));
         let may_wait = !batch.is_late && self.restart_until.is_some_and(|until| now < until);
@@ -282,21 +288,21 @@ impl Remote {
                 (1, text)
             }
             (CallInFlight::Messages(..), Err(failure)) if failure.kind.is_down() && may_wait => {
-                return Some(Next::Wait(RESTART_POLL));
+                return Some(ServerAction::Wait(RESTART_POLL));
             }
             (CallInFlight::Messages(..), Err(failure)) if failure.kind.is_down() => {
-                return Some(Next::Unavailable(failure.text));
+                return Some(ServerAction::Unavailable(failure.text));
             }
             (CallInFlight::Probe(count, why) | CallInFlight::Pause(count, why), result) => {
                 let fault = Caller::Serve.fault(self.cause(), &result);
                 return match (fault, result) {
                     // Wait for the endpoint instead of answering 503. After a 503 the count of attempts
                     // restarts, so a message that crashes its program would block forever.
-                    (Fault::Endpoint, _) if may_wait => {
+                    (FailureCause::Endpoint, _) if may_wait => {
                         self.asked = CallInFlight::Pause(count, why);
-                        Some(Next::Wait(RESTART_POLL))
+                        Some(ServerAction::Wait(RESTART_POLL))
                     }
-                    (Fault::Endpoint, Err(failure)) => Some(Next::Unavailable(failure.text)),
+                    (FailureCause::Endpoint, Err(failure)) => Some(ServerAction::Unavailable(failure.text)),
                     _ => self.blame(now, batch, function, count, why, fault),
                 };
             }
@@ -392,8 +398,8 @@ impl Remote {
         function: &mut Function,
         count: usize,
         why: String,
-        fault: Fault,
-    ) -> Option<Next> {
+        fault: FailureCause,
+    ) -> Option<ServerAction> {
         let letter = match batch.peek(0)? {
             Item::Message(letter) => letter,
             Item::States(states) if states.trial.is_some() => {
@@ -401,7 +407,7 @@ impl Remote {
                 return None;
             }
             Item::Invalid(..) => return None,
-            _ => return Some(Next::Unavailable(why)),
+            _ => return Some(ServerAction::Unavailable(why)),
         };
 
         // Send the messages one at a time, to find the one that fails.
@@ -411,7 +417,7 @@ impl Remote {
         }
 
         batch.failures += 1;
-        let works = fault == Fault::Messages;
+        let works = fault == FailureCause::Messages;
         if works && batch.failures < Caller::Serve.attempts_max(self.cause(), &self.config.retry) {
             return Some(batch.pause(&self.config.retry));
         }
@@ -425,7 +431,7 @@ impl Remote {
             let is_spent = works && health.fails_since().is_some_and(|since| now >= since + PATIENCE);
             self.gives_up = is_spent || health.gives_one_up(now);
             if !self.gives_up {
-                return Some(Next::Unavailable(why));
+                return Some(ServerAction::Unavailable(why));
             }
         }
 

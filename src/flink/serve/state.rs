@@ -11,13 +11,13 @@ use fogfun_core::compute::helper::StateCopy;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::{Change, Effects, Mutation};
 use fogfun_core::limits::DELAY_MS_MAX;
-use fogfun_core::remote::server::Response;
+use fogfun_core::remote::server::ResponseBuilder;
 use fogfun_core::state::value::{StateValue, to_cbor};
 use fogfun_core::value::payload::Payload;
 use fogfun_core::value::{TypedValue, UnknownFields};
 use minicbor::{Decode, Encode};
 
-use super::batch::{Batch, Next, SWEEP};
+use super::batch::{Batch, SWEEP, ServerAction};
 use crate::parcel::{Entry, States};
 use crate::{ADDRESS_BYTES_MAX, entry_bytes};
 
@@ -47,9 +47,9 @@ struct StoredValue {
 impl State {
     /// Decodes the address's state from Flink's request. If Flink did not send it, or it cannot be decoded,
     /// the error is the reply to send to Flink.
-    pub(super) fn open(batch: &mut Batch<'_>) -> Result<Self, Next> {
+    pub(super) fn open(batch: &mut Batch<'_>) -> Result<Self, ServerAction> {
         let Some(stored) = batch.request.state(NAME) else {
-            return Err(Next::Reply(Response::missing(NAME, TYPENAME)));
+            return Err(ServerAction::Reply(ResponseBuilder::missing(NAME, TYPENAME)));
         };
         let state = Self::decode(stored, batch.now_ms);
         state.ok_or_else(|| {
@@ -66,7 +66,7 @@ impl State {
     }
 
     /// Adds the state to the reply if it has changed, and returns the finished reply to Flink.
-    pub(super) fn finish(&mut self, batch: &mut Batch<'_>) -> Next {
+    pub(super) fn finish(&mut self, batch: &mut Batch<'_>) -> ServerAction {
         if self.is_changed {
             self.store(batch);
         }

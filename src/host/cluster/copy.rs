@@ -21,13 +21,13 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fogfun_cluster::repair::Repairs;
+use fogfun_cluster::repair::RepairHistory;
 use fogfun_core::limits::Limit;
 use fogfun_core::state::base::BaseError;
 use fogfun_disk::base::{LmdbBase, LmdbReader, decode_mark};
 use fogfun_disk::files::{sync_directory, unless_missing};
 use fogfun_process::spawn_thread;
-use fogfun_store::part::{Copy, PART_BYTES, Part};
+use fogfun_store::part::{IncomingCopy, PART_BYTES, Part};
 use fogfun_store::{Base, Disk, Store};
 use serde::{Deserialize, Serialize};
 
@@ -75,7 +75,7 @@ enum CopyMessage {
 struct Download {
     from: u64,
     /// `None` between a failed attempt and the next one.
-    copy: Option<Copy<LmdbBase>>,
+    copy: Option<IncomingCopy<LmdbBase>>,
     /// When to repeat the request, or to start the next attempt.
     due: Instant,
 }
@@ -178,9 +178,9 @@ impl Copier {
             let directory = self.data.join(PART);
             remove(&directory).map_err(failed)?;
             let (base, _) = LmdbBase::open(&directory, self.map_bytes)?;
-            download.copy = Some(Copy::into_empty(base));
+            download.copy = Some(IncomingCopy::into_empty(base));
         }
-        if let Some(from_key) = download.copy.as_ref().and_then(Copy::wanted) {
+        if let Some(from_key) = download.copy.as_ref().and_then(IncomingCopy::wanted) {
             self.send(download.from, &CopyMessage::Ask { from_key: from_key.to_vec() });
         }
         Ok(())
@@ -255,11 +255,11 @@ pub fn end_alarm<D: Disk, B: Base>(data: &Path, store: &mut Store<D, B>) -> io::
 }
 
 /// Reads the file [`REPAIRED`]: when a damaged LMDB base was last replaced, and how many times in a row.
-pub fn repairs(data: &Path) -> Repairs {
+pub fn repairs(data: &Path) -> RepairHistory {
     let text = std::fs::read_to_string(data.join(REPAIRED)).unwrap_or_default();
     let (at_ms, in_a_row) = text.split_once(' ').unwrap_or((&text, "1"));
     let both = at_ms.parse().ok().zip(in_a_row.parse().ok());
-    both.map(|(at_ms, in_a_row)| Repairs { at_ms, in_a_row }).unwrap_or_default()
+    both.map(|(at_ms, in_a_row)| RepairHistory { at_ms, in_a_row }).unwrap_or_default()
 }
 
 fn remove(directory: &Path) -> io::Result<()> {
@@ -386,7 +386,7 @@ mod tests {
 
         LmdbBase::open(&data.path().join("base"), MAP_BYTES).unwrap();
         let (copy, _) = LmdbBase::open(&data.path().join(PART), MAP_BYTES).unwrap();
-        let mut copy = Copy::into_empty(copy);
+        let mut copy = IncomingCopy::into_empty(copy);
         let mut parts = 0;
         while let Some(from_key) = copy.wanted().map(<[u8]>::to_vec) {
             let read = || Part::read(&reader, &from_key, 5_000).unwrap();

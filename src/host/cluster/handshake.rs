@@ -19,7 +19,7 @@
 
 use bytes::Bytes;
 use fogfun_cluster::BoardId;
-use fogfun_cluster::twins::Introduction;
+use fogfun_cluster::twins::ProcessIntroduction;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Handshake {
@@ -39,13 +39,13 @@ pub(super) struct Handshake {
 }
 
 impl Handshake {
-    pub(super) fn new(sender: Introduction, port: u16, host: String, cluster: u64) -> Self {
-        let Introduction { board, process, is_checking, age_us, shut_out } = sender;
+    pub(super) fn new(sender: ProcessIntroduction, port: u16, host: String, cluster: u64) -> Self {
+        let ProcessIntroduction { board, process, is_checking, age_us, shut_out } = sender;
         Self { board: board.0, start: process, port, host, checks: is_checking, cluster, age_us, shut_out }
     }
 
-    pub(super) fn introduction(&self) -> Introduction {
-        Introduction {
+    pub(super) fn introduction(&self) -> ProcessIntroduction {
+        ProcessIntroduction {
             board: BoardId(self.board),
             process: self.start,
             is_checking: self.checks,

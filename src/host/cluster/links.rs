@@ -27,12 +27,12 @@ use bytes::Bytes;
 pub use clone_check::StateConflict;
 use fogfun_advice::judgement::THIS_BOARD;
 use fogfun_cluster::BoardId;
-use fogfun_cluster::twins::Twins;
+use fogfun_cluster::twins::TwinDetector;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::reasons::LinkFailure;
 use fogfun_core::admin::status::{LinkStatus, LinksStatus};
 use fogfun_core::limits::Limit;
-use fogfun_process::bell::Bell;
+use fogfun_process::bell::PollWaker;
 use fogfun_process::clock;
 use fogfun_process::inbox::Inbox;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -41,7 +41,7 @@ use rustls::{ClientConfig, ServerConfig};
 use super::connection::{Connection, link_failure};
 use super::handshake::Handshake;
 use super::key::ClusterKey;
-use super::peers::{Peer, Resolution};
+use super::peers::{PeerAddress, Resolution};
 use crate::sensors;
 
 /// The largest frame, which must hold a whole epoch with the largest effects of each worker. Memory is
@@ -62,18 +62,18 @@ pub struct Links {
     own: OwnIdentity,
     /// This board's own address, learned when a connection that it dialled turned out to lead to itself.
     own_address: Option<SocketAddr>,
-    twins: Twins,
+    twins: TwinDetector,
     /// The twins (processes that duplicate another board's identity) that were recently refused a link, by
     /// address.
     refused: BTreeMap<SocketAddr, clone_check::RefusedTwin>,
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
     listener: TcpListener,
-    bell: Arc<Bell>,
+    bell: Arc<PollWaker>,
     waker: Waker,
-    peers: Vec<Peer>,
+    peers: Vec<PeerAddress>,
     resolved: Arc<Inbox<Resolution>>,
-    connections: BTreeMap<u64, Contact>,
+    connections: BTreeMap<u64, PeerConnection>,
     connections_made: u64,
     /// The established links, by board id.
     links: BTreeMap<u64, Link>,
@@ -129,12 +129,12 @@ pub enum LinkEvent {
 }
 
 /// A connection and the stage of its handshake.
-struct Contact {
+struct PeerConnection {
     connection: Connection,
     /// The remote address.
     address: SocketAddr,
     origin: Origin,
-    stage: Stage,
+    stage: HandshakeStage,
     /// When the connection was opened, which is before this board sent its first byte.
     opened: embassy_time::Instant,
 }
@@ -148,7 +148,7 @@ enum Origin {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum HandshakeStage {
     /// Waiting for the peer's handshake, until this deadline.
     Handshake(Instant),
     /// Waiting for the peer to close the connection: either the peer has the lower id and dials back, or it
@@ -183,19 +183,19 @@ impl Links {
         let listener = listen(port)
             .map_err(|error| format!("cannot listen on port {port} for other boards: {error}"))?;
         let port = listener.local_addr().map_err(|error| format!("port for other boards: {error}"))?.port();
-        let bell = Bell::new().map_err(|error| format!("links: {error}"))?;
+        let bell = PollWaker::new().map_err(|error| format!("links: {error}"))?;
         let now = Instant::now();
         Ok(Self {
             own: OwnIdentity { board, port, host: sensors::host_name(), cluster: 0 },
             own_address: None,
-            twins: Twins::new(clock::now(), BoardId(board), start),
+            twins: TwinDetector::new(clock::now(), BoardId(board), start),
             refused: BTreeMap::new(),
             client,
             server,
             listener,
             waker: Arc::clone(&bell).into(),
             bell,
-            peers: peers.iter().map(|peer| Peer::parse(peer, now)).collect::<Result<_, _>>()?,
+            peers: peers.iter().map(|peer| PeerAddress::parse(peer, now)).collect::<Result<_, _>>()?,
             resolved: Arc::default(),
             connections: BTreeMap::new(),
             connections_made: 0,
@@ -257,24 +257,24 @@ impl Links {
 
     fn peer_name(&self, address: SocketAddr) -> Option<String> {
         // If `--peers` has only one entry, that name resolves to all boards, so it cannot name one of them.
-        let is_there = |peer: &&Peer| self.peers.len() > 1 && peer.addresses.contains(&address);
-        self.peers.iter().find(is_there).map(Peer::short_name)
+        let is_there = |peer: &&PeerAddress| self.peers.len() > 1 && peer.addresses.contains(&address);
+        self.peers.iter().find(is_there).map(PeerAddress::short_name)
     }
 
     /// Describes the entries of `--peers` whose last connection attempt failed.
     pub fn not_reached(&self) -> Vec<String> {
-        self.peers.iter().filter(|peer| peer.failure.is_some()).map(Peer::describe).collect()
+        self.peers.iter().filter(|peer| peer.failure.is_some()).map(PeerAddress::describe).collect()
     }
 
     /// The peers whose names have never resolved in this process.
     pub fn not_found(&self) -> Vec<String> {
-        self.peers.iter().filter(|peer| peer.is_not_found()).map(Peer::short_name).collect()
+        self.peers.iter().filter(|peer| peer.is_not_found()).map(PeerAddress::short_name).collect()
     }
 
     /// Returns the name of a peer that seems hung: its kernel accepted the last connection, but its process
     /// did not answer.
     pub fn stalled_peer(&self) -> Option<String> {
-        self.peers.iter().find(|peer| peer.is_stalled && peer.failure.is_some()).map(Peer::short_name)
+        self.peers.iter().find(|peer| peer.is_stalled && peer.failure.is_some()).map(PeerAddress::short_name)
     }
 
     pub fn port(&self) -> u16 {
@@ -344,7 +344,7 @@ impl Links {
                 frames_dropped: link.frames_dropped,
             }
         };
-        let failure = |peer: &Peer| Some((peer.short_name(), peer.failure.clone()?));
+        let failure = |peer: &PeerAddress| Some((peer.short_name(), peer.failure.clone()?));
         LinksStatus {
             port: self.own.port,
             links: self.links.iter().map(link).collect(),
@@ -360,7 +360,7 @@ impl Links {
         let own = self.poll_timeout().map(|due| due.saturating_duration_since(Instant::now()));
         let wait = [wait_max, own, is_called.then_some(Duration::ZERO)].into_iter().flatten().min();
         let wait = wait.and_then(|wait| Timespec::try_from(wait).ok());
-        let flags = |contact: &Contact| match contact.connection.wants_write() {
+        let flags = |contact: &PeerConnection| match contact.connection.wants_write() {
             true => PollFlags::IN | PollFlags::OUT,
             false => PollFlags::IN,
         };
@@ -387,14 +387,14 @@ impl Links {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        let handshakes = self.connections.values().filter_map(Contact::due);
-        self.peers.iter().filter_map(Peer::poll_timeout).chain(handshakes).min()
+        let handshakes = self.connections.values().filter_map(PeerConnection::due);
+        self.peers.iter().filter_map(PeerAddress::poll_timeout).chain(handshakes).min()
     }
 
     fn accept(&mut self, now: Instant) {
         while let Ok((socket, address)) = self.listener.accept() {
-            let is_new = |(_, contact): &(&u64, &Contact)| {
-                contact.origin == Origin::Accepted && !matches!(contact.stage, Stage::Linked(_))
+            let is_new = |(_, contact): &(&u64, &PeerConnection)| {
+                contact.origin == Origin::Accepted && !matches!(contact.stage, HandshakeStage::Linked(_))
             };
             let handshakes: Vec<u64> =
                 self.connections.iter().filter(is_new).map(|(number, _)| *number).collect();
@@ -417,14 +417,14 @@ impl Links {
 
     fn add(&mut self, now: Instant, connection: Connection, address: SocketAddr, origin: Origin) {
         self.connections_made += 1;
-        let stage = Stage::Handshake(now + HANDSHAKE_TIME_MAX.get());
+        let stage = HandshakeStage::Handshake(now + HANDSHAKE_TIME_MAX.get());
         let opened = clock::now();
         self.connections
-            .insert(self.connections_made, Contact { connection, address, origin, stage, opened });
+            .insert(self.connections_made, PeerConnection { connection, address, origin, stage, opened });
     }
 
     fn dial(&mut self, now: Instant, address: SocketAddr, peer: Option<usize>) {
-        let is_dialled = |contact: &Contact| {
+        let is_dialled = |contact: &PeerConnection| {
             contact.address == address
                 && matches!(contact.origin, Origin::Dialled(_))
                 && contact.due().is_some()
@@ -502,16 +502,18 @@ impl Links {
         let Some(contact) = self.connections.get_mut(&number) else { return };
         let mut frames = Vec::new();
         let read = contact.connection.read(&mut self.buffer, FRAME_BYTES_MAX, &mut frames);
-        if let Stage::Linked(board) = contact.stage {
+        if let HandshakeStage::Linked(board) = contact.stage {
             self.links.entry(board).and_modify(|link| link.heard = now);
             self.events.push_back(LinkEvent::Heard { board });
         }
         // Deliver the frames that arrived before an error.
         for frame in frames {
             match self.connections.get(&number).map(|contact| contact.stage) {
-                Some(Stage::Linked(board)) => self.events.push_back(LinkEvent::Frame { board, frame }),
-                Some(Stage::Handshake(_)) => self.on_handshake(now, number, &frame),
-                Some(Stage::AwaitsClose(_)) | None => return,
+                Some(HandshakeStage::Linked(board)) => {
+                    self.events.push_back(LinkEvent::Frame { board, frame })
+                }
+                Some(HandshakeStage::Handshake(_)) => self.on_handshake(now, number, &frame),
+                Some(HandshakeStage::AwaitsClose(_)) | None => return,
             }
         }
         if let Err(error) = read {
@@ -520,7 +522,7 @@ impl Links {
     }
 
     fn on_handshake(&mut self, now: Instant, number: u64, frame: &[u8]) {
-        let Some(Contact { origin, address, .. }) = self.connections.get(&number) else { return };
+        let Some(PeerConnection { origin, address, .. }) = self.connections.get(&number) else { return };
         let origin = *origin;
         let address = *address;
         let other = match Handshake::decode(frame) {
@@ -561,7 +563,7 @@ impl Links {
             }
             (Origin::Dialled(_), false) => {
                 contact.connection.push(handshake);
-                contact.stage = Stage::AwaitsClose(now + HANDSHAKE_TIME_MAX.get());
+                contact.stage = HandshakeStage::AwaitsClose(now + HANDSHAKE_TIME_MAX.get());
             }
             (Origin::Accepted, true) => self.link(number, other, reached_at),
             (Origin::Accepted, false) => {
@@ -590,7 +592,7 @@ impl Links {
     fn link(&mut self, number: u64, other: Handshake, address: SocketAddr) {
         let board = other.board;
         if let Some(contact) = self.connections.get_mut(&number) {
-            contact.stage = Stage::Linked(board);
+            contact.stage = HandshakeStage::Linked(board);
             if let Origin::Dialled(peer) = contact.origin {
                 self.note(peer, None);
             }
@@ -624,21 +626,21 @@ impl Links {
     fn close(&mut self, now: Instant, number: u64, error: &io::Error) {
         let Some(contact) = self.connections.remove(&number) else { return };
         match (contact.stage, contact.origin) {
-            (Stage::Linked(board), _) => {
+            (HandshakeStage::Linked(board), _) => {
                 self.links.remove(&board);
                 self.events.push_back(LinkEvent::Closed { board });
                 self.peers.iter_mut().for_each(|peer| peer.reset_backoff(now));
             }
-            (Stage::AwaitsClose(_), _) => {}
-            (Stage::Handshake(_), Origin::Dialled(peer)) => {
+            (HandshakeStage::AwaitsClose(_), _) => {}
+            (HandshakeStage::Handshake(_), Origin::Dialled(peer)) => {
                 self.note(peer, Some(link_failure(contact.address, error)));
                 if let Some(peer) = peer.and_then(|peer| self.peers.get_mut(peer)) {
                     peer.is_stalled =
                         error.kind() == ErrorKind::TimedOut && contact.connection.is_connected();
                 }
             }
-            (Stage::Handshake(_), Origin::Accepted) if contact.connection.is_proven() => {}
-            (Stage::Handshake(_), Origin::Accepted) => {
+            (HandshakeStage::Handshake(_), Origin::Accepted) if contact.connection.is_proven() => {}
+            (HandshakeStage::Handshake(_), Origin::Accepted) => {
                 self.foreign_peers += 1;
                 let text = format!("{}: {error}", contact.address.ip());
                 self.events.push_back(LinkEvent::Alarm { kind: AlarmKind::Stranger, text });
@@ -651,7 +653,7 @@ impl Links {
         let silent: Vec<u64> = silent.map(|link| link.connection).collect();
         let error = io::Error::new(ErrorKind::TimedOut, format!("nothing received for {SILENCE_MAX:?}"));
         silent.into_iter().for_each(|number| self.close(now, number, &error));
-        let is_late = |(_, contact): &(&u64, &Contact)| contact.due().is_some_and(|due| due <= now);
+        let is_late = |(_, contact): &(&u64, &PeerConnection)| contact.due().is_some_and(|due| due <= now);
         let late: Vec<u64> = self.connections.iter().filter(is_late).map(|(number, _)| *number).collect();
         let error = io::Error::new(
             ErrorKind::TimedOut,
@@ -661,11 +663,11 @@ impl Links {
     }
 }
 
-impl Contact {
+impl PeerConnection {
     fn due(&self) -> Option<Instant> {
         match self.stage {
-            Stage::Handshake(until) | Stage::AwaitsClose(until) => Some(until),
-            Stage::Linked(_) => None,
+            HandshakeStage::Handshake(until) | HandshakeStage::AwaitsClose(until) => Some(until),
+            HandshakeStage::Linked(_) => None,
         }
     }
 }

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use embassy_time::{Duration as Ticks, Instant};
 use fogfun_cluster::scheduler::io::ComputeInput;
 use fogfun_cluster::{
-    BoardId, Frame, LifeWatch, Member, MemberInput, MemberOutput, Notice, RaftEvent, RaftInput,
+    BoardId, Frame, LifeWatch, Member, MemberInput, MemberOutput, OperatorNotice, RaftEvent, RaftInput,
     ReplicatedOutput,
 };
 use fogfun_core::admin::status::ClusterStatus;
@@ -30,11 +30,11 @@ use fogfun_process::inbox::Inbox;
 use fogfun_store::StoreStatus;
 pub use names::Names;
 pub use support::LastSupport;
-use view::View;
+use view::StatusView;
 
 use super::copy::{CopyJob, CopyOutput};
 use super::links::{LinkEvent, Links};
-use super::replace::{keep_failure, keep_served, keep_takeovers};
+use super::reexec::{keep_failure, keep_served, keep_takeovers};
 use super::routes::Routes;
 
 mod admission;
@@ -45,7 +45,7 @@ mod support;
 mod view;
 
 /// An input that another thread sends to the member thread, which runs this board's cluster protocols.
-pub enum Order {
+pub enum MemberCommand {
     Member(MemberInput),
     Copier(CopyOutput),
     /// Sends messages of the compute thread, each to one board or to all.
@@ -72,15 +72,15 @@ pub trait MemberInbox {
     fn input(&self, input: impl Into<MemberInput>);
 }
 
-impl MemberInbox for Inbox<Order> {
+impl MemberInbox for Inbox<MemberCommand> {
     fn input(&self, input: impl Into<MemberInput>) {
-        self.push(Order::Member(input.into()));
+        self.push(MemberCommand::Member(input.into()));
     }
 }
 
 /// An output of the member thread, which runs this board's cluster protocols, for another thread.
 #[derive(Debug)]
-pub enum Report {
+pub enum MemberReport {
     /// An output of the `Member` state machine that is not sent to another board. If it asks for a restart,
     /// the process restarts right after this report.
     Member(MemberOutput),
@@ -105,9 +105,9 @@ pub enum Report {
 }
 
 /// The member thread's channels to the other threads, and the data that it needs from them.
-pub struct Wiring {
-    pub inbox: Arc<Inbox<Order>>,
-    pub emit: Box<dyn Fn(Report) + Send>,
+pub struct MemberWiring {
+    pub inbox: Arc<Inbox<MemberCommand>>,
+    pub emit: Box<dyn Fn(MemberReport) + Send>,
     /// Re-executes the process from this thread, and logs the given reason.
     pub replace: Box<dyn Fn(&str) + Send>,
     /// The store's status after its last command.
@@ -122,7 +122,7 @@ pub struct Wiring {
 pub struct MemberThread {
     member: Member,
     links: Links,
-    wiring: Wiring,
+    wiring: MemberWiring,
     is_stopping: bool,
     /// The last reported line that says which board is active and which are unreachable.
     summary: String,
@@ -134,7 +134,7 @@ pub struct MemberThread {
 }
 
 impl MemberThread {
-    pub fn new(member: Member, links: Links, wiring: Wiring) -> Self {
+    pub fn new(member: Member, links: Links, wiring: MemberWiring) -> Self {
         Self {
             member,
             links,
@@ -183,12 +183,12 @@ impl MemberThread {
             if self.summary_due.take_if(|due| *due <= now()).is_some() {
                 self.remember_names();
                 if self.update_support() {
-                    self.emit(Report::Support(self.wiring.support.get()));
+                    self.emit(MemberReport::Support(self.wiring.support.get()));
                 }
                 let text = self.view().summary();
                 if text != self.summary {
                     self.summary.clone_from(&text);
-                    self.emit(Report::Summary(text));
+                    self.emit(MemberReport::Summary(text));
                 }
             }
         }
@@ -208,7 +208,7 @@ impl MemberThread {
         let routes = self.view().routes();
         if routes != self.routes {
             self.routes = routes.clone();
-            self.emit(Report::Routes(routes));
+            self.emit(MemberReport::Routes(routes));
         }
     }
 
@@ -226,7 +226,7 @@ impl MemberThread {
 
     fn on_link(&mut self, event: LinkEvent) {
         match event {
-            LinkEvent::Alarm { kind, text } => self.emit(Report::Alarm { kind, text }),
+            LinkEvent::Alarm { kind, text } => self.emit(MemberReport::Alarm { kind, text }),
             LinkEvent::ShutOut { why } => self.handle(MemberInput::ShutOut { why }),
             LinkEvent::Opened { board } => {
                 self.summarise_soon();
@@ -235,7 +235,7 @@ impl MemberThread {
             }
             LinkEvent::Closed { board } => {
                 self.summarise_soon();
-                self.emit(Report::Compute(ComputeInput::Closed { board: BoardId(board) }));
+                self.emit(MemberReport::Compute(ComputeInput::Closed { board: BoardId(board) }));
                 self.handle(RaftInput::Closed { board: BoardId(board) });
             }
             LinkEvent::Heard { board } => self.handle(RaftInput::Heard { board: BoardId(board) }),
@@ -248,10 +248,12 @@ impl MemberThread {
             Ok(None) => {}
             Ok(Some(Frame::Copy(_) | Frame::Compute(_))) | Err(_)
                 if !self.member.membership().hears(from) => {}
-            Ok(Some(Frame::Copy(frame))) => self.emit(Report::Copy(CopyJob::Frame { from: from.0, frame })),
+            Ok(Some(Frame::Copy(frame))) => {
+                self.emit(MemberReport::Copy(CopyJob::Frame { from: from.0, frame }))
+            }
             Ok(Some(Frame::Compute(bytes))) => {
                 if let Some(message) = ComputeMessage::decode(&bytes) {
-                    self.emit(Report::Compute(ComputeInput::Message { from, message }));
+                    self.emit(MemberReport::Compute(ComputeInput::Message { from, message }));
                 }
             }
             Ok(Some(frame)) => {
@@ -260,41 +262,43 @@ impl MemberThread {
                 }
                 self.handle(MemberInput::Received { from, frame });
             }
-            Err(error) => self.log(Notice::Malformed { from, why: error.to_string() }),
+            Err(error) => self.log(OperatorNotice::Malformed { from, why: error.to_string() }),
         }
     }
 
-    fn on_order(&mut self, order: Order) {
+    fn on_order(&mut self, order: MemberCommand) {
         match order {
-            Order::Member(input) => {
+            MemberCommand::Member(input) => {
                 self.is_stopping |= matches!(input, MemberInput::End);
                 self.handle(input);
             }
-            Order::Copier(CopyOutput::Send { board, bytes }) => {
+            MemberCommand::Copier(CopyOutput::Send { board, bytes }) => {
                 self.links.send(board, Frame::Copy(bytes.into()).encode());
             }
-            Order::Copier(CopyOutput::Complete) => self.handle(MemberInput::Copied { wall_ms: wall_ms() }),
-            Order::Copier(CopyOutput::Failed { text }) => {
-                self.emit(Report::Alarm { kind: AlarmKind::CopyFailed, text })
+            MemberCommand::Copier(CopyOutput::Complete) => {
+                self.handle(MemberInput::Copied { wall_ms: wall_ms() })
             }
-            Order::Compute(messages) => {
+            MemberCommand::Copier(CopyOutput::Failed { text }) => {
+                self.emit(MemberReport::Alarm { kind: AlarmKind::CopyFailed, text })
+            }
+            MemberCommand::Compute(messages) => {
                 for (to, message) in messages {
                     let mut bytes = Vec::new();
                     message.encode(&mut bytes);
                     self.send(to, &Frame::Compute(bytes.into()));
                 }
             }
-            Order::Status(answer) => answer(self.view().status(&self.wiring.set_aside)),
-            Order::Boards { question, answer } => {
+            MemberCommand::Status(answer) => answer(self.view().status(&self.wiring.set_aside)),
+            MemberCommand::Boards { question, answer } => {
                 answer(boards::change(&mut self.member, &self.links, &self.wiring.names, question));
                 self.drain();
             }
-            Order::WatchForLife { watch, answer } => {
+            MemberCommand::WatchForLife { watch, answer } => {
                 let watch = watch.unwrap_or_else(|| LifeWatch::begin(now(), &self.member));
                 let checked = boards::check_for_life(&self.member, &self.links, &self.wiring.names, &watch);
                 let _watch_has_ended = answer.try_send(checked.map(|()| watch));
             }
-            Order::Stop => self.is_stopping = true,
+            MemberCommand::Stop => self.is_stopping = true,
         }
     }
 
@@ -320,28 +324,28 @@ impl MemberThread {
                     self.summarise_soon()
                 }
                 MemberOutput::Replicated(ReplicatedOutput::Raft(RaftEvent::Copy { from })) => {
-                    self.emit(Report::Copy(CopyJob::Begin { from: from.0 }));
+                    self.emit(MemberReport::Copy(CopyJob::Begin { from: from.0 }));
                 }
                 MemberOutput::Leads { ref handoff, .. } => {
                     self.summarise_soon();
                     self.update_support();
-                    self.emit(Report::Support(self.wiring.support.get()));
-                    self.emit(Report::Compute(ComputeInput::Lead { term: handoff.term }));
-                    self.emit(Report::Member(output));
+                    self.emit(MemberReport::Support(self.wiring.support.get()));
+                    self.emit(MemberReport::Compute(ComputeInput::Lead { term: handoff.term }));
+                    self.emit(MemberReport::Member(output));
                 }
                 MemberOutput::Restart(ref restart) => {
                     let why = restart.to_string();
-                    self.emit(Report::Member(output));
+                    self.emit(MemberReport::Member(output));
                     if !self.is_stopping {
                         keep_served(&self.member.membership().served(now()));
                         keep_failure(self.member.failure());
                         keep_takeovers(self.member.takeovers(now()));
                         (self.wiring.replace)(&why);
                     }
-                    self.emit(Report::Deposed);
+                    self.emit(MemberReport::Deposed);
                 }
                 MemberOutput::Notice(notice) => self.log(notice),
-                _ => self.emit(Report::Member(output)),
+                _ => self.emit(MemberReport::Member(output)),
             }
         }
     }
@@ -355,33 +359,33 @@ impl MemberThread {
         }
     }
 
-    fn log(&self, notice: Notice) {
+    fn log(&self, notice: OperatorNotice) {
         let name = |board| self.view().name_of(board);
         match notice {
-            Notice::Malformed { from, why } => {
-                self.emit(Report::Alarm {
+            OperatorNotice::Malformed { from, why } => {
+                self.emit(MemberReport::Alarm {
                     kind: AlarmKind::MessageMalformed,
                     text: format!("{}: {why}", name(from)),
                 });
             }
-            Notice::HandsOver { to, why } => log::warn!("handing over to {}: {why}", name(to)),
-            Notice::Repairs { from, damage, is_again } => {
+            OperatorNotice::HandsOver { to, why } => log::warn!("handing over to {}: {why}", name(to)),
+            OperatorNotice::Repairs { from, damage, is_again } => {
                 let advice =
                     if is_again { ". This is not the first repair today: replace the disk" } else { "" };
                 let text = format!("{damage}; copying the state from {}{advice}", name(from));
-                self.emit(Report::Alarm { kind: AlarmKind::CopiesDiffer, text });
+                self.emit(MemberReport::Alarm { kind: AlarmKind::CopiesDiffer, text });
             }
-            Notice::WaitsToStop { seconds } => {
+            OperatorNotice::WaitsToStop { seconds } => {
                 log::info!("waiting up to {seconds} s until the other boards can continue without this one");
             }
         }
     }
 
-    fn view(&self) -> View<'_> {
-        View::new(&self.member, &self.links, &self.wiring.names)
+    fn view(&self) -> StatusView<'_> {
+        StatusView::new(&self.member, &self.links, &self.wiring.names)
     }
 
-    fn emit(&self, report: Report) {
+    fn emit(&self, report: MemberReport) {
         (self.wiring.emit)(report);
     }
 }

@@ -2,17 +2,17 @@
 //!
 //! - [`key`] authenticates boards, and [`links`] finds them and carries frames between them.
 //! - [`member`] is the thread that drives the state machines, and [`copy`] transfers an LMDB base.
-//! - [`replace`] re-executes a deposed leader, and [`outside`] marks data that must not be served.
+//! - [`reexec`] re-executes a deposed leader, and [`exclusion_markers`] marks data that must not be served.
 
 mod connection;
 pub mod copy;
+pub mod exclusion_markers;
 mod handshake;
 pub mod key;
 pub mod links;
 pub mod member;
-pub mod outside;
 mod peers;
-pub mod replace;
+pub mod reexec;
 pub mod routes;
 
 /// The default port for links between boards.

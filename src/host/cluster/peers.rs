@@ -16,7 +16,7 @@ use super::CLUSTER_PORT;
 
 /// A name or address with a port. A name may resolve to several boards, including this one.
 #[derive(Debug)]
-pub(super) struct Peer {
+pub(super) struct PeerAddress {
     host: String,
     port: u16,
     due: Instant,
@@ -41,7 +41,7 @@ pub(super) struct Resolution {
     pub(super) addresses: Result<Vec<SocketAddr>, String>,
 }
 
-impl Peer {
+impl PeerAddress {
     pub(super) fn parse(text: &str, now: Instant) -> Result<Self, String> {
         let (host, port) =
             split(text).ok_or_else(|| format!("`{text}` is not a NAME, ADDRESS or NAME:PORT"))?;
@@ -169,16 +169,16 @@ mod tests {
             ("[fe80::1]:9", "[fe80::1]:9"),
         ];
         for (text, name) in right {
-            assert_eq!(Peer::parse(text, Instant::now()).unwrap().name(), name);
+            assert_eq!(PeerAddress::parse(text, Instant::now()).unwrap().name(), name);
         }
         for text in ["", ":7077", "kitchen:", "kitchen:x", "kitchen:99999", "a b", "mqtt://kitchen"] {
-            Peer::parse(text, Instant::now()).unwrap_err();
+            PeerAddress::parse(text, Instant::now()).unwrap_err();
         }
     }
 
     #[test]
     fn a_name_that_never_resolved_is_reported() {
-        let mut peer = Peer::parse("kitchn", Instant::now()).unwrap();
+        let mut peer = PeerAddress::parse("kitchn", Instant::now()).unwrap();
         assert_eq!(peer.describe(), "kitchn", "it was not looked for yet");
         peer.failure = Some(LinkFailure::Other("the server of names does not know it".to_owned()));
         assert_eq!(peer.describe(), "kitchn (host name not found)");
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn a_lost_peer_is_dialled_with_backoff() {
         let now = Instant::now();
-        let mut peer = Peer::parse("kitchen", now).unwrap();
+        let mut peer = PeerAddress::parse("kitchen", now).unwrap();
         for _ in 0..10 {
             peer.schedule_next(now, false);
         }

@@ -28,7 +28,7 @@ use fogfun_core::compute::Mode;
 use fogfun_core::compute::message::{Message, Outcome};
 use fogfun_core::value::key_group::WorkerIndex;
 use fogfun_disk::files;
-use fogfun_process::bell::Bell;
+use fogfun_process::bell::PollWaker;
 use fogfun_process::clock::now;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::{AbortOnPanic, spawn_thread};
@@ -46,31 +46,31 @@ pub struct Options {
 
 /// The handle through which other threads reach the compute thread.
 #[derive(Clone, Default)]
-pub struct Compute {
+pub struct ComputeHandle {
     inbox: Arc<Inbox<ComputeInput>>,
     load: Arc<Mutex<ComputeInfo>>,
 }
 
 /// The outcomes of the function calls that finished in one loop iteration, each with the worker that asked
 /// and the number of its request.
-pub type Answers = Vec<(WorkerIndex, u64, Outcome)>;
+pub type FinishedCalls = Vec<(WorkerIndex, u64, Outcome)>;
 
 /// An output for the member thread.
-pub enum Report {
+pub enum ComputeReport {
     /// Messages for the member thread to send, each to one board, or to all if the board is `None`.
     Send(Vec<(Option<BoardId>, Message)>),
     Load(ComputeInfo),
 }
 
-impl Compute {
+impl ComputeHandle {
     /// Starts the compute thread. Returns `None` with `--compute leader`, where the leader's workers invoke
     /// all functions themselves. `board` is `None` without peers.
     pub fn spawn(
         options: &Options,
         board: Option<BoardId>,
         invocation_max: Duration,
-        answer: impl Fn(Answers) + Send + 'static,
-        report: impl Fn(Report) + Send + 'static,
+        answer: impl Fn(FinishedCalls) + Send + 'static,
+        report: impl Fn(ComputeReport) + Send + 'static,
     ) -> io::Result<Option<Self>> {
         if options.mode == Mode::Leader {
             return Ok(None);
@@ -89,7 +89,7 @@ impl Compute {
         };
 
         let handle = Self::default();
-        let bell = Bell::new()?;
+        let bell = PollWaker::new()?;
         let module_text = options.module_text.clone();
         let thread = Thread {
             scheduler: Scheduler::new(now(), settings),
@@ -136,15 +136,15 @@ fn fingerprint(module_text: &str) -> io::Result<u64> {
 
 struct Thread {
     scheduler: Scheduler,
-    handle: Compute,
-    bell: Arc<Bell>,
+    handle: ComputeHandle,
+    bell: Arc<PollWaker>,
     /// The helper processes, by index. An entry is `None` until a request for that helper starts its process.
     helpers: Vec<Option<Process>>,
     module_text: String,
-    answers: Answers,
+    answers: FinishedCalls,
     messages: Vec<(Option<BoardId>, Message)>,
-    answer: Box<dyn Fn(Answers) + Send>,
-    report: Box<dyn Fn(Report) + Send>,
+    answer: Box<dyn Fn(FinishedCalls) + Send>,
+    report: Box<dyn Fn(ComputeReport) + Send>,
 }
 
 impl Thread {
@@ -158,7 +158,7 @@ impl Thread {
                 (self.answer)(std::mem::take(&mut self.answers));
             }
             if !self.messages.is_empty() {
-                (self.report)(Report::Send(std::mem::take(&mut self.messages)));
+                (self.report)(ComputeReport::Send(std::mem::take(&mut self.messages)));
             }
             // Read responses before handling timeouts. Otherwise, if only this thread was suspended, a
             // message would be blamed for a timeout although its response has arrived.
@@ -236,7 +236,7 @@ impl Thread {
                 ComputeOutput::Kill { helper, why } => self.end(helper, Some(why)),
                 ComputeOutput::Load(info) => {
                     self.handle.load.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&info);
-                    (self.report)(Report::Load(info));
+                    (self.report)(ComputeReport::Load(info));
                 }
             }
         }

@@ -10,7 +10,7 @@
 
 use std::time::{Duration, Instant};
 
-use fogfun_module::Declared;
+use fogfun_module::DeclaredSettings;
 use fogfun_mqtt::codec::{ConnAck, Connect, Filter, Packet, Publish, RetainHandling};
 use fogfun_mqtt::config::{Qos, Role, SessionConfig};
 use smol::Timer;
@@ -37,14 +37,14 @@ pub struct Broker {
     pub keeps_qos_0: Option<bool>,
 }
 
-pub fn probe(session: &Declared<SessionConfig>) -> Result<Broker, ClientError> {
+pub fn probe(session: &DeclaredSettings<SessionConfig>) -> Result<Broker, ClientError> {
     smol::block_on(examine(session)).or_else(|error| match error {
         ClientError::Refused(_, ack) => Ok(Broker { ack, version: None, dropped: None, keeps_qos_0: None }),
         error => Err(error),
     })
 }
 
-async fn examine(session: &Declared<SessionConfig>) -> Result<Broker, ClientError> {
+async fn examine(session: &DeclaredSettings<SessionConfig>) -> Result<Broker, ClientError> {
     let dialer = Dialer::of(session);
     let name = format!("doctor-{:08x}", fastrand::u32(..));
     let (mut client, ack) = dialer.connect(connect(session, &name)).await?;
@@ -104,7 +104,10 @@ async fn read_sys(client: &mut Client) -> Result<(Option<String>, Option<u64>), 
 
 /// Subscribes, disconnects, publishes one record with QoS 0 and one with QoS 1, and checks which of them the
 /// broker queued. Returns `None` if even the second is missing: the broker does not allow the topic.
-async fn keeps_qos_0(session: &Declared<SessionConfig>, name: &str) -> Result<Option<bool>, ClientError> {
+async fn keeps_qos_0(
+    session: &DeclaredSettings<SessionConfig>,
+    name: &str,
+) -> Result<Option<bool>, ClientError> {
     let dialer = Dialer::of(session);
     let topic = format!("$fogfun/doctor/{}", std::process::id());
     let resume = connect(session, name).resuming(SESSION_TIME_MAX);

@@ -8,7 +8,7 @@
 
 use std::time::{Duration, Instant};
 
-use fogfun_module::{Declared, Specification};
+use fogfun_module::{DeclaredSettings, Specification};
 use fogfun_mqtt::client::reason::may_be_in_use;
 use fogfun_mqtt::codec::Connect;
 use fogfun_mqtt::config::SessionConfig;
@@ -65,7 +65,7 @@ impl BrokerWatch {
 /// Connects with one session's client id, and sends the id to `in_use` if another client takes it back.
 /// Retries a failed connection until `until`, since the broker may be stalling too.
 async fn watch_session(
-    session: &Declared<SessionConfig>,
+    session: &DeclaredSettings<SessionConfig>,
     cluster: u64,
     until: Instant,
     in_use: &Sender<String>,
@@ -89,7 +89,7 @@ async fn watch_session(
 }
 
 async fn is_taken_back(
-    session: &Declared<SessionConfig>,
+    session: &DeclaredSettings<SessionConfig>,
     client_id: &str,
     until: Instant,
 ) -> Result<bool, ClientError> {

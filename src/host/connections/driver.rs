@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::Context;
 
 use fogfun_core::admin::status::HostStatus;
-use fogfun_core::connector::io::Parcel;
+use fogfun_core::connector::io::DriverParcel;
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::value::TypedValue;
 use fogfun_module::Application;
@@ -47,7 +47,7 @@ pub trait ConnectorDriver {
 
     /// Handles a parcel (a value that a connector sends to its driver) from `connector`. Each driver sees all
     /// parcels, and ignores those of other types than its own.
-    fn handle_parcel(&mut self, connector: ConnectorIndex, parcel: &Parcel);
+    fn handle_parcel(&mut self, connector: ConnectorIndex, parcel: &DriverParcel);
 
     /// Handles a function's committed reply to the client that waits under the id `waiter`.
     fn handle_reply(&mut self, waiter: &str, value: &TypedValue) {}
@@ -60,7 +60,7 @@ pub trait ConnectorDriver {
 
     /// Reads the sockets, once per iteration of the event loop. Returns what was read as a parcel for a
     /// connector on worker 0.
-    fn receive(&mut self) -> Option<(ConnectorIndex, Parcel)> {
+    fn receive(&mut self) -> Option<(ConnectorIndex, DriverParcel)> {
         None
     }
 

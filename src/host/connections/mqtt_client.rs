@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
-use fogfun_module::Declared;
+use fogfun_module::DeclaredSettings;
 use fogfun_mqtt::client::reason::{describe_connack, describe_reason};
 use fogfun_mqtt::codec::{self, CodecError, ConnAck, Connect, Packet, Will};
 use fogfun_mqtt::config::{Broker, Protocol, SessionConfig};
@@ -74,7 +74,10 @@ impl ClientError {
 }
 
 /// Returns `session` with the address at which a client on this machine reaches `listener`.
-pub fn as_client_of(listener: &ListenerConfig, session: &Declared<SessionConfig>) -> Declared<SessionConfig> {
+pub fn as_client_of(
+    listener: &ListenerConfig,
+    session: &DeclaredSettings<SessionConfig>,
+) -> DeclaredSettings<SessionConfig> {
     let address = listener.address.filter(|address| !address.is_unspecified());
     let mut session = session.clone();
     let broker = &mut Arc::make_mut(&mut session.config).broker;
@@ -93,7 +96,7 @@ pub struct Dialer<'a> {
 }
 
 impl<'a> Dialer<'a> {
-    pub fn of(session: &'a Declared<SessionConfig>) -> Self {
+    pub fn of(session: &'a DeclaredSettings<SessionConfig>) -> Self {
         Self {
             broker: &session.broker,
             password_file: session.password_file(),

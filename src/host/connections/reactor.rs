@@ -25,14 +25,14 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
-use fogfun_process::bell::Bell;
+use fogfun_process::bell::PollWaker;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 /// How long a busy thread may go without polling its sockets. Chosen: about one turn of the shell.
 const BUSY_TIME_MAX: Duration = Duration::from_micros(500);
 
 pub struct Reactor {
-    sleeper: Arc<Sleeper>,
+    sleeper: Arc<ThreadWaker>,
     /// At most one per connection. A closed socket is removed at the next wait.
     sockets: RefCell<Vec<WatchedStream>>,
     timeout: Cell<Option<Duration>>,
@@ -49,7 +49,7 @@ impl Reactor {
     pub fn new() -> io::Result<Self> {
         let state = AtomicU8::new(RUNNING);
         let thread = std::thread::current();
-        let sleeper = Arc::new(Sleeper { state, bell: Bell::new()?, thread });
+        let sleeper = Arc::new(ThreadWaker { state, bell: PollWaker::new()?, thread });
         Ok(Self { sleeper, sockets: RefCell::default(), timeout: Cell::new(None), deferral: Cell::new(None) })
     }
 
@@ -132,9 +132,9 @@ impl Reactor {
 }
 
 /// The waker of the thread in [`Reactor::block_on`].
-struct Sleeper {
+struct ThreadWaker {
     state: AtomicU8,
-    bell: Arc<Bell>,
+    bell: Arc<PollWaker>,
     thread: Thread,
 }
 
@@ -146,7 +146,7 @@ const PARKED: u8 = 2;
 /// The thread polls its future again before it sleeps.
 const WOKEN: u8 = 3;
 
-impl Wake for Sleeper {
+impl Wake for ThreadWaker {
     fn wake(self: Arc<Self>) {
         match self.state.swap(WOKEN, Ordering::SeqCst) {
             POLLING => self.bell.wake_by_ref(),

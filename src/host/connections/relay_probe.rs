@@ -24,7 +24,7 @@ pub(crate) struct RelayActivity {
 /// Repeatedly tests whether this follower can connect to the leader's ports, until the future is dropped.
 /// After each round, `report` gets the reason why clients cannot be forwarded, or `None`.
 pub(crate) async fn probe(look: impl Fn() -> RelayActivity, report: impl Fn(Option<String>)) -> Infallible {
-    let mut outage = Outage::default();
+    let mut outage = RouteOutage::default();
     loop {
         let relayed = look();
         let began = Instant::now();
@@ -56,9 +56,9 @@ async fn first_failure(routes: &[Route]) -> Option<(Route, String)> {
 /// The route to the leader on which the latest test connections have all failed, and when the first of them
 /// began.
 #[derive(Default)]
-struct Outage(Option<(Route, Instant)>);
+struct RouteOutage(Option<(Route, Instant)>);
 
-impl Outage {
+impl RouteOutage {
     /// Records a probe. `failed` is the route of a failed probe, or `None` after a success. Returns whether
     /// the outage has lasted long enough to report.
     fn note(&mut self, failed: Option<Route>, began: Instant, now: Instant) -> bool {
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn only_failures_that_last_on_one_route_count() {
         let start = Instant::now();
-        let mut outage = Outage::default();
+        let mut outage = RouteOutage::default();
         let mut note = |term: Option<u64>, second: u64| {
             let now = start + Duration::from_secs(second);
             outage.note(term.map(|term| Route { term, from: HERE, to: (HERE, 1).into() }), now, now)

@@ -23,7 +23,7 @@ use crate::cluster::routes::Route;
 
 /// How long bytes may wait at the follower. `None` sets no limit.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Waits {
+pub(crate) struct RelayTimeouts {
     /// The connection is aborted if the client's bytes lay unread at the follower for longer than this
     /// although the leader could accept them, as when the follower's process was frozen.
     pub(crate) read_max: Option<Duration>,
@@ -45,11 +45,11 @@ pub(crate) async fn carry(
     first: Vec<u8>,
     client: &Async<TcpStream>,
     leader: &Async<TcpStream>,
-    waits: Waits,
+    waits: RelayTimeouts,
 ) -> io::Result<()> {
     let has_ended = Cell::new(false);
-    let up = copy(first, client, leader, Waits { write_max: None, ..waits }, &has_ended);
-    let down = copy(Vec::new(), leader, client, Waits { read_max: None, ..waits }, &has_ended);
+    let up = copy(first, client, leader, RelayTimeouts { write_max: None, ..waits }, &has_ended);
+    let down = copy(Vec::new(), leader, client, RelayTimeouts { read_max: None, ..waits }, &has_ended);
     or(up, down).await
 }
 
@@ -90,7 +90,7 @@ async fn copy(
     mut chunk: Vec<u8>,
     from: &Async<TcpStream>,
     to: &Async<TcpStream>,
-    waits: Waits,
+    waits: RelayTimeouts,
     has_ended: &Cell<bool>,
 ) -> io::Result<()> {
     while write(to, chunk, waits.write_max).await? {

@@ -14,7 +14,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use fogfun_mqtt::web_socket::Offer;
+use fogfun_mqtt::web_socket::ClientHandshake;
 use rustls::ClientConnection;
 use smol::Async;
 
@@ -66,7 +66,7 @@ impl Stream {
 
     /// Performs the handshake of WebSocket. All later bytes travel in frames, except those of `poll_write`.
     pub(crate) async fn upgraded(self, host: &str, port: u16, path: &str) -> io::Result<Self> {
-        let offer = Offer::new(random()?);
+        let offer = ClientHandshake::new(random()?);
         let request = offer.request(host, port, self.tls.is_some(), path);
         self.write_all(&mut VecDeque::from([request.into()])).await?;
         let mut answer = Vec::new();

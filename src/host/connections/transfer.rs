@@ -14,13 +14,13 @@ use super::age::{acknowledged_bytes, has_nothing_in_flight};
 /// A sample of how many bytes a connection has queued since its beginning, and how many the peer has
 /// acknowledged.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Transfer {
+pub(super) struct TransferSample {
     acknowledged: u64,
     /// All bytes ever queued: those acknowledged, and those that still wait in the process or in the kernel.
     queued: u64,
 }
 
-impl Transfer {
+impl TransferSample {
     /// Samples the socket's byte counts. `unwritten` is the number of bytes that the process has not written
     /// to it yet.
     pub(super) fn of(socket: &impl AsFd, unwritten: usize) -> Self {
@@ -64,8 +64,8 @@ mod tests {
 
     #[test]
     fn only_bytes_that_have_waited_and_then_arrive_are_progress() {
-        let earlier = Transfer { acknowledged: 100, queued: 500 };
-        let moves = |acknowledged| Transfer { acknowledged, queued: 900 }.is_moving_slowly(earlier);
+        let earlier = TransferSample { acknowledged: 100, queued: 500 };
+        let moves = |acknowledged| TransferSample { acknowledged, queued: 900 }.is_moving_slowly(earlier);
         assert_eq!([100, 101, 499, 500, 800].map(moves), [false, true, true, false, false]);
     }
 
@@ -74,18 +74,18 @@ mod tests {
         let port = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut sender = TcpStream::connect(port.local_addr().unwrap()).unwrap();
         let (mut reader, _) = port.accept().unwrap();
-        let start = Transfer::of(&sender, 0);
+        let start = TransferSample::of(&sender, 0);
         sender.set_nonblocking(true).unwrap();
         let written: usize = std::iter::from_fn(|| sender.write(&[0; 4_096]).ok()).sum();
-        assert!(start.is_complete() && !Transfer::of(&sender, 0).is_complete());
+        assert!(start.is_complete() && !TransferSample::of(&sender, 0).is_complete());
         while !is_window_closed(&sender) {
             std::thread::yield_now();
         }
         reader.read_exact(&mut vec![0; written]).unwrap();
-        while !Transfer::of(&sender, 0).is_complete() {
+        while !TransferSample::of(&sender, 0).is_complete() {
             std::thread::yield_now();
         }
-        assert_eq!(Transfer::of(&sender, 0).acknowledged - start.acknowledged, written as u64);
+        assert_eq!(TransferSample::of(&sender, 0).acknowledged - start.acknowledged, written as u64);
         assert!(!is_window_closed(&sender));
     }
 }

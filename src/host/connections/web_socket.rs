@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 
 use bytes::{Buf, Bytes};
-use fogfun_mqtt::web_socket::{Decoder, End, Opcode, Side, frame};
+use fogfun_mqtt::web_socket::{CloseReason, Decoder, Opcode, Side, frame};
 use ring::rand::{SecureRandom, SystemRandom};
 
 pub(super) struct WebSocket {
@@ -16,7 +16,7 @@ pub(super) struct WebSocket {
 }
 
 /// Writes as much of a queue as the socket takes, and returns whether that was all.
-type Write<'a> = &'a dyn Fn(&mut VecDeque<Bytes>) -> io::Result<bool>;
+type WriteFn<'a> = &'a dyn Fn(&mut VecDeque<Bytes>) -> io::Result<bool>;
 
 impl WebSocket {
     /// `behind_answer` holds the bytes that arrived directly after the response to the upgrade request.
@@ -33,12 +33,12 @@ impl WebSocket {
         &mut self,
         buffer: &mut [u8],
         read: &dyn Fn(&mut [u8]) -> io::Result<usize>,
-        write: Write<'_>,
+        write: WriteFn<'_>,
     ) -> io::Result<usize> {
         let count = match self.decoder.end() {
             None => read(buffer)?,
-            Some(End::Closed) => 0,
-            Some(End::Invalid(what)) => return Err(invalid(what)),
+            Some(CloseReason::Closed) => 0,
+            Some(CloseReason::Invalid(what)) => return Err(invalid(what)),
         };
         let length = self.decoder.decode(&mut buffer[..count]);
         if self.decoder.has_ping() {
@@ -49,7 +49,7 @@ impl WebSocket {
     }
 
     /// Sends `queue` in frames. Returns whether everything was written.
-    pub(super) fn write(&mut self, queue: &mut VecDeque<Bytes>, write: Write<'_>) -> io::Result<bool> {
+    pub(super) fn write(&mut self, queue: &mut VecDeque<Bytes>, write: WriteFn<'_>) -> io::Result<bool> {
         while write(&mut self.unwritten)? {
             if let Some(ping) = self.decoder.take_ping() {
                 self.push(Opcode::Pong, &ping)?;
@@ -62,7 +62,7 @@ impl WebSocket {
         Ok(false)
     }
 
-    pub(super) fn close(&mut self, write: Write<'_>) -> io::Result<bool> {
+    pub(super) fn close(&mut self, write: WriteFn<'_>) -> io::Result<bool> {
         self.push(Opcode::Close, &[])?;
         write(&mut self.unwritten)
     }

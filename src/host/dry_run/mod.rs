@@ -20,7 +20,7 @@ use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 
-use fogfun_core::connector::io::{ConnectorIndex, Parcel};
+use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
 use fogfun_core::connector::{ConnectorConfig, StandIn};
 use fogfun_core::value::TypeName;
 use fogfun_module::Application;
@@ -73,16 +73,16 @@ pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
             subscribers.push(Subscriber::new(index, connector.clone(), Arc::clone(node.inbox)));
         }
     }
-    Box::new(Server { subscribers })
+    Box::new(DryRunDriver { subscribers })
 }
 
 /// The driver of a dry run. It runs the MQTT clients that receive real records, and prints what the egresses
 /// would send.
-struct Server {
+struct DryRunDriver {
     subscribers: Vec<Subscriber>,
 }
 
-impl ConnectorDriver for Server {
+impl ConnectorDriver for DryRunDriver {
     fn start(&mut self) -> Result<(), String> {
         for subscriber in self.subscribers.drain(..) {
             spawn_thread("subscriber", move || subscriber.run())
@@ -91,7 +91,7 @@ impl ConnectorDriver for Server {
         Ok(())
     }
 
-    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &Parcel) {
+    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &DriverParcel) {
         if let Some(Line(line)) = parcel.get() {
             print(line);
         }

@@ -9,15 +9,15 @@ use std::sync::Arc;
 use embassy_time::Instant;
 use fogfun_core::admin::objects::ANNOUNCE_TYPENAME;
 use fogfun_core::admin::{AlarmKind, ConnectorStatus};
-use fogfun_core::connector::io::{ConnectorInput, Intake, Parcel};
+use fogfun_core::connector::io::{ConnectorInput, DriverParcel, IntakeState};
 use fogfun_core::connector::{
-    Condition, Connector, ConnectorConfig, ConnectorRole, NOT_AN_EGRESS, Opening, Outgoing, SendError,
-    WorkerApi,
+    Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, NOT_AN_EGRESS,
+    OutgoingValue, SendError, WorkerApi,
 };
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypeName;
-use fogfun_module::Declared;
+use fogfun_module::DeclaredSettings;
 use fogfun_mqtt::codec::Publish;
 use fogfun_mqtt::config::{Qos, Role, SessionConfig};
 use fogfun_mqtt::connector::records;
@@ -26,7 +26,7 @@ use fogfun_mqtt::publish::ReceivedPublish;
 
 #[derive(Debug)]
 pub(super) enum StandInConfig {
-    Mqtt(Declared<SessionConfig>),
+    Mqtt(DeclaredSettings<SessionConfig>),
     /// Replaces an egress that is not MQTT, and prints its records.
     Printer(Arc<dyn ConnectorConfig>),
 }
@@ -77,9 +77,9 @@ impl ConnectorConfig for StandInConfig {
         }
     }
 
-    fn open(self: Arc<Self>, _: Instant, _: Opening<'_>) -> Box<dyn Connector> {
+    fn open(self: Arc<Self>, _: Instant, _: ConnectorStart<'_>) -> Box<dyn Connector> {
         let connection = (self.role() == ConnectorRole::Ingress).then_some(Connection::Connecting);
-        Box::new(StandIn { config: self, connection, intake: Intake::Open, held: VecDeque::new() })
+        Box::new(StandIn { config: self, connection, intake: IntakeState::Open, held: VecDeque::new() })
     }
 
     fn targets(&self) -> Vec<ServedTypes> {
@@ -93,7 +93,7 @@ struct StandIn {
     config: Arc<StandInConfig>,
     /// The state of an ingress's connection to its broker. `None` for an egress.
     connection: Option<Connection>,
-    intake: Intake,
+    intake: IntakeState,
     /// The received records that wait for the next flush, or until the worker accepts records again.
     held: VecDeque<Publish>,
 }
@@ -102,7 +102,7 @@ impl Connector for StandIn {
     fn handle_input(&mut self, _: Instant, input: ConnectorInput) {
         match input {
             ConnectorInput::Intake(intake) => self.intake = intake,
-            ConnectorInput::Stop { .. } => self.intake = Intake::Closed,
+            ConnectorInput::Stop { .. } => self.intake = IntakeState::Closed,
             ConnectorInput::Trigger(name) => {
                 if let Some((topic, payload)) = name.split_once(END_OF_TOPIC) {
                     self.held.push_back(Publish::new(topic.to_owned(), payload.to_owned(), Qos::AtMostOnce));
@@ -112,7 +112,7 @@ impl Connector for StandIn {
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &Parcel, _: &mut dyn WorkerApi) {
+    fn handle_parcel(&mut self, parcel: &DriverParcel, _: &mut dyn WorkerApi) {
         if let Some(publish) = parcel.get::<Publish>() {
             self.held.push_back(publish.clone());
         } else if let Some(connection) = parcel.get() {
@@ -121,7 +121,7 @@ impl Connector for StandIn {
     }
 
     fn flush(&mut self, _: Instant, worker: &mut dyn WorkerApi) {
-        while self.intake == Intake::Open
+        while self.intake == IntakeState::Open
             && let Some(publish) = self.held.pop_front()
         {
             self.accept(publish, worker);
@@ -139,7 +139,7 @@ impl Connector for StandIn {
     fn handle_outgoing(
         &mut self,
         _: Instant,
-        value: Outgoing<'_>,
+        value: OutgoingValue<'_>,
         worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         match &*self.config {
@@ -167,8 +167,11 @@ impl Connector for StandIn {
         }
     }
 
-    fn condition(&self) -> Condition {
-        Condition { is_away: self.connection == Some(Connection::Failed), ..Condition::default() }
+    fn condition(&self) -> ConnectorCondition {
+        ConnectorCondition {
+            is_away: self.connection == Some(Connection::Failed),
+            ..ConnectorCondition::default()
+        }
     }
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
@@ -197,7 +200,7 @@ impl StandIn {
 
 fn show(label: &str, topic: &str, payload: &[u8], worker: &mut dyn WorkerApi) {
     let payload = String::from_utf8_lossy(payload).replace('\n', " ");
-    worker.send_now(Parcel::new(Line(format!("{label:<4} {topic} {payload}"))));
+    worker.send_now(DriverParcel::new(Line(format!("{label:<4} {topic} {payload}"))));
 }
 
 /// The most records that may wait while the worker accepts none (chosen: at most 20 MiB). Beyond that, the

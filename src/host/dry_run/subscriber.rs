@@ -7,9 +7,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::connector::io::{ConnectorIndex, Parcel};
+use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
 use fogfun_core::value::key_group::KeyGroup;
-use fogfun_module::Declared;
+use fogfun_module::DeclaredSettings;
 use fogfun_mqtt::codec::{ConnAck, Connect, Filter, Packet, RetainHandling};
 use fogfun_mqtt::config::{Qos, SessionConfig};
 use fogfun_mqtt::routes::{self, WidestFilter};
@@ -25,7 +25,7 @@ const LOGIN_REFUSALS: [u8; 4] = [0x04, 0x05, 0x86, 0x87];
 
 pub(super) struct Subscriber {
     index: ConnectorIndex,
-    session: Declared<SessionConfig>,
+    session: DeclaredSettings<SessionConfig>,
     inbox: Arc<Inbox<Event>>,
     has_subscribed: bool,
     /// The last failure that was logged since the last subscription.
@@ -35,7 +35,7 @@ pub(super) struct Subscriber {
 impl Subscriber {
     pub(super) fn new(
         index: ConnectorIndex,
-        session: Declared<SessionConfig>,
+        session: DeclaredSettings<SessionConfig>,
         inbox: Arc<Inbox<Event>>,
     ) -> Self {
         Self { index, session, inbox, has_subscribed: false, reported: None }
@@ -56,7 +56,7 @@ impl Subscriber {
                 );
                 self.reported = Some(error);
             }
-            self.post(Parcel::new(Connection::Failed));
+            self.post(DriverParcel::new(Connection::Failed));
             std::thread::sleep(RECONNECT_PAUSE);
         }
     }
@@ -83,7 +83,9 @@ impl Subscriber {
 
         loop {
             match client.receive().await? {
-                Packet::Publish(record) if takes_retained || !record.retain => self.post(Parcel::new(record)),
+                Packet::Publish(record) if takes_retained || !record.retain => {
+                    self.post(DriverParcel::new(record))
+                }
                 Packet::SubAck { id, reasons } => {
                     let is_refused = reasons.iter().any(|reason| *reason >= REFUSED);
                     if is_refused && let Some(asked) = filters.get(usize::from(id).wrapping_sub(1)) {
@@ -103,11 +105,11 @@ impl Subscriber {
     fn on_subscribed(&mut self) {
         self.has_subscribed = true;
         self.reported = None;
-        self.post(Parcel::new(Connection::Subscribed));
+        self.post(DriverParcel::new(Connection::Subscribed));
     }
 
     /// Sends a parcel to the ingress. Blocks while the inbox is full, which bounds the records in memory.
-    fn post(&self, parcel: Parcel) {
+    fn post(&self, parcel: DriverParcel) {
         let group = KeyGroup::of(self.session.name.as_str());
         self.inbox.push_waiting(Event::Parcel { connector: self.index, group, parcel });
     }

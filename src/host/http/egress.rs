@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fogfun_core::connector::format::Format;
-use fogfun_core::connector::io::{ConnectorIndex, Parcel};
-use fogfun_core::connector::probe::Verdict;
+use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
+use fogfun_core::connector::probe::ProbeVerdict;
 use fogfun_core::limits::DELAY_MS_MAX;
 use fogfun_core::remote::call::{CallFailure, Failure};
 use fogfun_core::remote::config::Transport;
@@ -27,8 +27,8 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::question::BODY_BYTES_MAX;
 use fogfun_disk::files::read_small;
 use fogfun_http::egress::{
-    Abandon, Answered, BodyFormat, Cause, EgressConfig, Filled, Mask, OWN_HEADERS, Outcome, REPLY_BYTES_MAX,
-    Reply, Request,
+    AbortRequest, Answered, BodyFormat, EgressConfig, FailureCause, FilledRequest, OWN_HEADERS, Outcome,
+    REPLY_BYTES_MAX, Reply, Request, SecretMask,
 };
 use fogfun_module::Specification;
 use fogfun_process::clock::wall_ms;
@@ -36,7 +36,7 @@ use fogfun_process::inbox::Inbox;
 use hyper::{Method, Response};
 use smol::{LocalExecutor, Task, Timer};
 
-use super::client::{HttpClient, Route, WholeBody};
+use super::client::{ConnectionSettings, HttpClient, WholeBody};
 use crate::connections::driver::{ConnectorDriver, DriverStart};
 use crate::connections::{dial, tls};
 use crate::dev::is_under_dev;
@@ -57,7 +57,7 @@ pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
     })
 }
 
-pub(crate) fn examine(module: &Specification) -> Vec<Verdict> {
+pub(crate) fn examine(module: &Specification) -> Vec<ProbeVerdict> {
     module.of_kind::<EgressConfig>().iter().map(|(_, config)| config.verdict(&probe(config))).collect()
 }
 
@@ -74,7 +74,7 @@ fn probe(config: &Arc<EgressConfig>) -> Outcome {
         let tls = async { if is_tls { Ok(Some(Arc::new(tls::read(&config.tls).await?))) } else { Ok(None) } };
         match dial::open(config.url.server(), tls, CONNECT_TIME_MAX).await {
             Ok(_) => Outcome::Taken,
-            Err(error) => Outcome::failed(Cause::Unreachable, error.to_string()),
+            Err(error) => Outcome::failed(FailureCause::Unreachable, error.to_string()),
         }
     }))
 }
@@ -95,11 +95,11 @@ impl ConnectorDriver for Egresses {
         Ok(())
     }
 
-    fn handle_parcel(&mut self, connector: ConnectorIndex, parcel: &Parcel) {
+    fn handle_parcel(&mut self, connector: ConnectorIndex, parcel: &DriverParcel) {
         if !self.is_started {
             return;
         }
-        if let Some(Abandon(number)) = parcel.get() {
+        if let Some(AbortRequest(number)) = parcel.get() {
             self.running.remove(&(connector.0, *number));
         }
         let Some(request) = parcel.get::<Request>().cloned() else { return };
@@ -110,7 +110,7 @@ impl ConnectorDriver for Egresses {
         let inbox = Arc::clone(&self.inbox);
         let key = (connector.0, request.number);
         let task = async move {
-            let parcel = Parcel::new(egress.perform(&request).await);
+            let parcel = DriverParcel::new(egress.perform(&request).await);
             inbox.push(Event::Parcel { connector, group: egress.group, parcel });
         };
         self.running.retain(|_, task| !task.is_finished());
@@ -122,7 +122,7 @@ struct Egress {
     config: Arc<EgressConfig>,
     group: KeyGroup,
     client: HttpClient,
-    route: Route,
+    route: ConnectionSettings,
     secrets: RefCell<Option<Rc<Secrets>>>,
     /// When the secret files are read again.
     secrets_due: Cell<Instant>,
@@ -136,7 +136,7 @@ struct Egress {
 /// The contents of the secret files, and a mask that hides them and the secrets of `module.yaml` in messages.
 struct Secrets {
     files: Vec<Secret>,
-    mask: Mask,
+    mask: SecretMask,
 }
 
 impl Egress {
@@ -164,7 +164,7 @@ impl Egress {
             group: KeyGroup::of(config.name.as_str()),
             config,
             client: HttpClient::new(Vec::new(), executor, Arc::clone(inbox)),
-            route: Route::of_egress(transport, header_names),
+            route: ConnectionSettings::of_egress(transport, header_names),
             secrets: RefCell::new(None),
             secrets_due: Cell::new(Instant::now()),
             is_shown: is_under_dev(),
@@ -176,17 +176,17 @@ impl Egress {
         let unsent = |outcome| Answered { number: request.number, outcome, reply: None, see_other: None };
         let secrets = match before_timeout(request, self.secrets()).await {
             Some(Ok(secrets)) => secrets,
-            Some(Err(text)) => return unsent(Outcome::failed(Cause::Denied, text)),
+            Some(Err(text)) => return unsent(Outcome::failed(FailureCause::Denied, text)),
             None => {
                 return unsent(Outcome::failed(
-                    Cause::Denied,
+                    FailureCause::Denied,
                     "the secret files are not read yet".to_owned(),
                 ));
             }
         };
         let mut filled = match request.fill(&self.config, &secrets.files) {
             Ok(filled) => filled,
-            Err(error) => return unsent(Outcome::failed(Cause::Unfit, error.to_string())),
+            Err(error) => return unsent(Outcome::failed(FailureCause::Unfit, error.to_string())),
         };
 
         let mask = secrets.mask.with(request.secrets(&self.config));
@@ -194,7 +194,7 @@ impl Egress {
         if self.is_dry {
             show(&self.line(request, &filled, &mask), "not sent");
             if request.is_question() {
-                return unsent(Outcome::failed(Cause::Unfit, "a dry run sends no request".to_owned()));
+                return unsent(Outcome::failed(FailureCause::Unfit, "a dry run sends no request".to_owned()));
             }
             return unsent(Outcome::Taken);
         }
@@ -205,9 +205,9 @@ impl Egress {
             Some(Ok(response)) => self.judge(request, response, &mask),
             Some(Err(failure)) => Outcome::of_failure(failure, &mask),
             None if has_left.get() => {
-                Outcome::failed(Cause::Unanswered, "the server did not answer".to_owned())
+                Outcome::failed(FailureCause::Unanswered, "the server did not answer".to_owned())
             }
-            None => Outcome::failed(Cause::Unreachable, "could not connect to the server".to_owned()),
+            None => Outcome::failed(FailureCause::Unreachable, "could not connect to the server".to_owned()),
         };
 
         let response = answer.and_then(Result::ok);
@@ -222,7 +222,8 @@ impl Egress {
         }
         // Close idle connections, so that the retry resolves the host name again. The name may have moved to
         // another address, while a server at the old one still answers.
-        if matches!(&outcome, Outcome::Failed(it) if !it.cause.is_refusal() && it.cause != Cause::SeeOther) {
+        if matches!(&outcome, Outcome::Failed(it) if !it.cause.is_refusal() && it.cause != FailureCause::SeeOther)
+        {
             self.client.close_idle();
         }
 
@@ -230,11 +231,11 @@ impl Egress {
         Answered { number: request.number, outcome, reply, see_other: filled.see_other }
     }
 
-    fn judge(&self, request: &Request, response: &Response<Bytes>, mask: &Mask) -> Outcome {
+    fn judge(&self, request: &Request, response: &Response<Bytes>, mask: &SecretMask) -> Outcome {
         if !request.is_question() {
             Outcome::of_response(response, &self.config.meaning, mask, wall_ms())
         } else if is_cut_short(response) {
-            Outcome::failed(Cause::Unanswered, "the body of the answer is incomplete".to_owned())
+            Outcome::failed(FailureCause::Unanswered, "the body of the answer is incomplete".to_owned())
         } else {
             Outcome::of_answer(response, &self.config.meaning, mask, wall_ms())
         }
@@ -245,7 +246,7 @@ impl Egress {
     async fn follow(
         &self,
         request: &Request,
-        filled: &mut Filled,
+        filled: &mut FilledRequest,
         has_left: &Cell<bool>,
     ) -> Result<Response<Bytes>, Failure> {
         let time_max = match self.config.timeout {
@@ -285,13 +286,19 @@ impl Egress {
         let paths = self.config.secret_files.clone();
         let files = smol::unblock(move || read_secrets(&paths)).await?;
         self.secrets_due.set(Instant::now() + SECRETS_AGE_MAX);
-        let secrets = Rc::new(Secrets { mask: Mask::new(self.config.secrets.iter().chain(&files)), files });
+        let secrets =
+            Rc::new(Secrets { mask: SecretMask::new(self.config.secrets.iter().chain(&files)), files });
         *self.secrets.borrow_mut() = Some(Rc::clone(&secrets));
         Ok(secrets)
     }
 
     /// Formats a request the way `dev` prints a record: a label, the URL, and the payload.
-    fn line(&self, request: &Request, Filled { url, method, .. }: &Filled, mask: &Mask) -> String {
+    fn line(
+        &self,
+        request: &Request,
+        FilledRequest { url, method, .. }: &FilledRequest,
+        mask: &SecretMask,
+    ) -> String {
         let place = format!("{}{}", self.config.url.origin(), mask.quote(&url.path));
         format!("http {method} {place} {}", mask.quote(&shown_body(method, request)))
     }

@@ -27,10 +27,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fogfun_core::admin::status::HttpServerStatus;
 use fogfun_http::FullBody;
-use fogfun_http::server::body::Partial;
+use fogfun_http::server::body::PartialBody;
 use fogfun_http::server::request::Refusal;
 use fogfun_http::server::{
-    BODY_BYTES_MAX, CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX, TOO_MANY_CONNECTIONS, Times,
+    BODY_BYTES_MAX, CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX, TOO_MANY_CONNECTIONS, Timeouts,
 };
 use fogfun_process::inbox::Inbox;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
@@ -44,7 +44,7 @@ use smol::future::{FutureExt, or};
 use smol::stream::StreamExt;
 use smol::{Async, LocalExecutor, Task, Timer};
 
-use super::client::{Counters, READ_BYTES, Scratch, Socket};
+use super::client::{Counters, READ_BYTES, ScratchBuffer, Socket};
 use crate::connections::accept::serve_clients;
 use crate::connections::stream::Stream;
 use crate::connections::timeout::timeout;
@@ -54,9 +54,9 @@ use crate::event::Event;
 pub struct HttpServer {
     connections_max: usize,
     requests: RequestsPerConnection,
-    pub(super) times: Times,
+    pub(super) times: Timeouts,
     inbox: Arc<Inbox<Event>>,
-    scratch: Scratch,
+    scratch: ScratchBuffer,
     /// The weak count is the number of connected clients.
     clients: Rc<()>,
     body_bytes: Rc<Cell<usize>>,
@@ -108,7 +108,7 @@ impl HttpServer {
         Rc::new(Self {
             connections_max,
             requests,
-            times: Times::default(),
+            times: Timeouts::default(),
             inbox: Arc::clone(inbox),
             scratch: Rc::new(RefCell::new(vec![0; READ_BYTES])),
             clients: Rc::default(),
@@ -166,9 +166,9 @@ impl HttpServer {
     }
 
     /// Reads a request's body of at most `bytes_max` bytes.
-    pub async fn read_body(&self, body: &mut Incoming, bytes_max: usize) -> Result<Partial, Refusal> {
+    pub async fn read_body(&self, body: &mut Incoming, bytes_max: usize) -> Result<PartialBody, Refusal> {
         let read = async {
-            let mut partial = Partial::new(&self.body_bytes, body.size_hint().lower(), bytes_max)?;
+            let mut partial = PartialBody::new(&self.body_bytes, body.size_hint().lower(), bytes_max)?;
             partial.budget = self.bodies_bytes_max;
             while let Some(frame) = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await {
                 let frame = frame.map_err(|error| {

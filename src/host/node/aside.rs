@@ -21,7 +21,7 @@ use fogfun_disk::files::{FileDisk, create_directory, replace_file, sync_director
 use fogfun_process::clock::{utc, wall_ms};
 use fogfun_store::Disk;
 
-use crate::cluster::outside::LEFT_BEHIND;
+use crate::cluster::exclusion_markers::LEFT_BEHIND;
 
 /// Writes a marker file that makes the next start move this board's data aside, because it has at least
 /// `entries` committed entries that the leader lacks. If the write fails, the member detects the conflict
@@ -112,7 +112,7 @@ const GIVES_UP: &str = "log/gives-up";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::outside::is_outside;
+    use crate::cluster::exclusion_markers::is_outside;
 
     #[test]
     fn base_and_segments_are_kept_aside_whole_though_the_move_is_interrupted() {

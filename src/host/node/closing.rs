@@ -3,7 +3,7 @@
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use fogfun_process::notify::Supervisor;
+use fogfun_process::notify::ServiceManager;
 
 use super::error::RunError;
 use super::pause::wait_at_most;
@@ -20,7 +20,7 @@ fn wait(is_closed: impl Fn() -> bool, usual: Duration, extra: Duration) -> Resul
     }
     let seconds = extra.as_secs();
     log::warn!("the disk is slow: waiting up to {seconds} s more to record the end of the log");
-    Supervisor::from_environment().extend();
+    ServiceManager::from_environment().extend();
     wait_at_most(extra, &is_closed);
     if is_closed() { Ok(()) } else { Err(RunError::DiskHangs) }
 }

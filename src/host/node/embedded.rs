@@ -7,7 +7,7 @@ use fogfun_process::inbox::Inbox;
 use fogfun_process::{AbortOnPanic, NoThread};
 
 use super::error::RunError;
-use super::start::{Purpose, Start, assemble};
+use super::start::{StartOptions, StartPurpose, assemble};
 use super::threads::Teardown;
 use crate::event::Event;
 
@@ -19,13 +19,13 @@ pub struct Embedded {
 
 impl Embedded {
     /// Starts a node on a new thread. Returns once the node has recovered its state and opened its ports.
-    pub fn start(start: Start) -> Result<Self, RunError> {
+    pub fn start(start: StartOptions) -> Result<Self, RunError> {
         let (started, outcome) = mpsc::sync_channel(1);
         let body = move || {
             let _guard = AbortOnPanic;
             let teardown = Teardown::default();
-            let start = Start { embedded: Some(teardown.clone()), ..start };
-            let result = assemble(start, Purpose::Serve, None).and_then(|(shell, store)| {
+            let start = StartOptions { embedded: Some(teardown.clone()), ..start };
+            let result = assemble(start, StartPurpose::Serve, None).and_then(|(shell, store)| {
                 teardown.defer(move || drop(store.join()));
                 let inbox = shell.inbox();
                 shell.run_with(&|| drop(started.send(Arc::clone(&inbox))))

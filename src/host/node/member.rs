@@ -20,7 +20,7 @@ use std::time::Duration;
 use embassy_time::Instant;
 use fogfun_cluster::peer_info::PeerInfo;
 use fogfun_cluster::{
-    BoardId, Handoff, Member, MemberInput, MemberSettings, RaftInput, ReplicatedInput, membership,
+    BoardId, LeaderHandoff, Member, MemberInput, MemberSettings, RaftInput, ReplicatedInput, membership,
 };
 use fogfun_core::backoff::ticks;
 use fogfun_core::support::Support;
@@ -30,8 +30,8 @@ use fogfun_disk::files::FileDisk;
 use fogfun_module::Application;
 use fogfun_process::clock::{Clock, now, wall_ms};
 use fogfun_process::inbox::Inbox;
-use fogfun_process::notify::{StartProgress, Supervisor};
-use fogfun_process::signals::Reload;
+use fogfun_process::notify::{ServiceManager, StartProgress};
+use fogfun_process::signals::ReloadCheck;
 use fogfun_process::{AbortOnPanic, NoThread, last_addresses, spawn_thread};
 use fogfun_store::{Recovered, Store};
 use fogfun_worker::Suspect;
@@ -39,18 +39,18 @@ use smol::LocalExecutor;
 use smol::future::or;
 
 use self::follower::Follower;
-use self::open::{BoardResources, Standing, seconds};
+use self::open::{BoardResources, OpenedMember, seconds};
 use self::reports::ReportRouter;
 use super::error::RunError;
 use super::shell::{FollowerHandover, open_signals_and_admin};
-use super::snapshot::Source;
-use super::start::{self, Services, Start};
-use super::threads::{self, StoreJob, StorePath};
+use super::snapshot::SnapshotSource;
+use super::start::{self, Services, StartOptions};
+use super::threads::{self, StoreHandle, StoreJob};
 use super::{closing, readiness};
 use crate::cluster::copy::{self, Copier};
 use crate::cluster::key::ClusterKey;
-use crate::cluster::member::{LastSupport, MemberInbox, MemberThread, Names, Order, Wiring};
-use crate::cluster::{outside, replace};
+use crate::cluster::member::{LastSupport, MemberCommand, MemberInbox, MemberThread, MemberWiring, Names};
+use crate::cluster::{exclusion_markers, reexec};
 use crate::connections::listener::Ports;
 use crate::connections::listener::relay::Relay;
 use crate::connections::relay_probe::{RelayActivity, probe};
@@ -85,11 +85,11 @@ pub struct ClusterOptions {
 }
 
 /// Runs a node until it is asked to stop.
-pub fn serve(start: Start, others: ClusterOptions) -> Result<(), RunError> {
+pub fn serve(start: StartOptions, others: ClusterOptions) -> Result<(), RunError> {
     // Block the stop signals before any thread starts, so that all threads inherit the mask. Only the member
     // thread unblocks them.
-    replace::hold_signals();
-    let supervisor = Supervisor::from_environment();
+    reexec::hold_signals();
+    let supervisor = ServiceManager::from_environment();
     let _progress = StartProgress::new(&supervisor);
     last_addresses::keep_in(&start.data);
     let mut metrics = start.open_metrics();
@@ -101,10 +101,11 @@ pub fn serve(start: Start, others: ClusterOptions) -> Result<(), RunError> {
     // active board needs it.
     let page = if others.shares_machine { None } else { start.page };
     let about = start::about(&recovered, &start.board);
-    let store_path = StorePath::default();
-    let snapshots = Source::new(store_path.clone(), reader.clone(), recovered.identity, start.kept.clone());
+    let store_path = StoreHandle::default();
+    let snapshots =
+        SnapshotSource::new(store_path.clone(), reader.clone(), recovered.identity, start.kept.clone());
 
-    let (mut services, board) = Board::start(start, &supervisor, store_path, reader)?;
+    let (mut services, board) = BoardContext::start(start, &supervisor, store_path, reader)?;
     if let Some(port) = &mut metrics {
         port.attach(&services.paths.main).map_err(RunError::Part)?;
     }
@@ -135,14 +136,14 @@ pub fn serve(start: Start, others: ClusterOptions) -> Result<(), RunError> {
 }
 
 /// What a board keeps from its start to its end, as a follower and as the leader.
-struct Board {
+struct BoardContext {
     relay: Arc<Relay>,
     http_relay: Rc<HttpRelay>,
     /// The inbox of the member thread.
-    orders: Arc<Inbox<Order>>,
+    orders: Arc<Inbox<MemberCommand>>,
     programs: Rc<Programs>,
     executor: Rc<LocalExecutor<'static>>,
-    store: StorePath,
+    store: StoreHandle,
     reader: LmdbReader,
     application: Arc<Application>,
     data: PathBuf,
@@ -152,20 +153,20 @@ struct Board {
 }
 
 /// What a newly elected board needs to build its node.
-struct Lead {
+struct LeaderStart {
     up_to: u64,
-    handoff: Handoff,
+    handoff: LeaderHandoff,
     suspects: Vec<Suspect>,
     support: Support,
     is_takeover: bool,
 }
 
-impl Board {
+impl BoardContext {
     /// Starts the watchdog and the module's programs.
     fn start(
-        start: Start,
-        supervisor: &Supervisor,
-        store: StorePath,
+        start: StartOptions,
+        supervisor: &ServiceManager,
+        store: StoreHandle,
         reader: LmdbReader,
     ) -> Result<(Services, Self), RunError> {
         let application = Arc::clone(&start.application);
@@ -174,12 +175,12 @@ impl Board {
         let map_bytes = start::map_bytes(&start.board);
         let worker_memory_bytes = start.board.worker_memory_bytes();
         let services = Services::new(start, true, supervisor.clone())?;
-        replace::reap_children();
+        reexec::reap_children();
 
         let main = &services.paths.main;
         let executor = Rc::new(LocalExecutor::new());
         let programs = Programs::of_node(&application, Some(&data), &executor, main);
-        let orders = Arc::<Inbox<Order>>::default();
+        let orders = Arc::<Inbox<MemberCommand>>::default();
         readiness::watch(&application, &executor, main, &orders);
         let relay = Relay::new(Arc::clone(main));
         let http_relay = Rc::new(HttpRelay::new(http_ports(&application), Arc::clone(main)));
@@ -203,14 +204,14 @@ impl Board {
     fn start_compute(&self, services: &mut Services, id: BoardId) -> Result<(), RunError> {
         let orders = Arc::clone(&self.orders);
         services.start_compute(Some(id), move |report| match report {
-            compute::Report::Send(messages) => orders.push(Order::Compute(messages)),
-            compute::Report::Load(load) => orders.input(MemberInput::Load(load)),
+            compute::ComputeReport::Send(messages) => orders.push(MemberCommand::Compute(messages)),
+            compute::ComputeReport::Load(load) => orders.input(MemberInput::Load(load)),
         })
     }
 
     /// Opens the admin socket and watches for signals. The member (Raft) thread decides when the board may
     /// stop.
-    fn listen_to_operator(&self, services: &Services, reload: Option<&Reload>) -> Result<(), RunError> {
+    fn listen_to_operator(&self, services: &Services, reload: Option<&ReloadCheck>) -> Result<(), RunError> {
         let orders = Arc::clone(&self.orders);
         let supervisor = services.supervisor.clone();
         let stop = move || {
@@ -244,10 +245,10 @@ impl Board {
         services: &Services,
         others: &ClusterOptions,
         recovered: &Recovered,
-        standing: Standing,
+        standing: OpenedMember,
     ) -> Result<JoinHandle<()>, NoThread> {
         let orders = Arc::clone(&self.orders);
-        let emit = Box::new(move |output| orders.push(Order::Copier(output)));
+        let emit = Box::new(move |output| orders.push(MemberCommand::Copier(output)));
         let copier =
             Copier { data: self.data.clone(), map_bytes: self.map_bytes, reader: self.reader.clone(), emit };
         let copy_jobs = copier.spawn().map_err(NoThread)?;
@@ -257,7 +258,7 @@ impl Board {
         let notes = Arc::clone(&services.notes);
         let journal = services.journal.clone();
         let replace_process = others.replace;
-        let wiring = Wiring {
+        let wiring = MemberWiring {
             inbox: Arc::clone(&self.orders),
             emit: Box::new(move |report| router.route(report)),
             replace: Box::new(move |why: &str| {
@@ -266,7 +267,7 @@ impl Board {
                 replace_process(why);
             }),
             store: Arc::clone(&self.store.summary),
-            set_aside: outside::set_aside(&self.data),
+            set_aside: exclusion_markers::set_aside(&self.data),
             names: Names::read(&self.data),
             support: LastSupport::read(&self.data),
         };
@@ -274,7 +275,7 @@ impl Board {
         let member = MemberThread::new(Member::new(now(), standing.found, settings), standing.links, wiring);
         let body = move || {
             let _guard = AbortOnPanic;
-            replace::take_signals();
+            reexec::take_signals();
             member.run();
         };
         spawn_thread("member", body).map_err(NoThread)
@@ -285,7 +286,7 @@ impl Board {
         services: &Services,
         others: &ClusterOptions,
         recovered: &Recovered,
-        standing: &Standing,
+        standing: &OpenedMember,
     ) -> MemberSettings {
         let suspects = services.notes.suspects().into_iter();
         let repairs = copy::repairs(&self.data);
@@ -300,11 +301,11 @@ impl Board {
                 left_behind: standing.left_behind.clone(),
                 brings: (!recovered.is_shared).then_some(recovered.identity),
                 at_seconds: seconds(recovered),
-                served: replace::served(),
+                served: reexec::served(),
             },
             repairs,
-            failure: replace::failure(),
-            takeovers: replace::takeovers(),
+            failure: reexec::failure(),
+            takeovers: reexec::takeovers(),
             about: PeerInfo {
                 host: sensors::host_name(),
                 version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -323,7 +324,7 @@ impl Board {
     }
 
     /// Forwards the listener's MQTT clients to the active board. Returns only after a permanent failure.
-    async fn pass_clients_on(&self, ports: Option<&Ports>) -> Result<Option<Lead>, String> {
+    async fn pass_clients_on(&self, ports: Option<&Ports>) -> Result<Option<LeaderStart>, String> {
         let Some((ports, listener)) = ports.zip(self.application.listener.as_deref()) else {
             return std::future::pending().await;
         };
@@ -332,7 +333,7 @@ impl Board {
 
     /// Repeatedly tests whether the active board's ports, to which this board forwards clients, are
     /// reachable. Never returns.
-    async fn probe_relays(&self) -> Result<Option<Lead>, String> {
+    async fn probe_relays(&self) -> Result<Option<LeaderStart>, String> {
         if self.application.listener.is_none() && self.application.http_ports().is_empty() {
             return std::future::pending().await;
         }
@@ -355,7 +356,7 @@ impl Board {
         &self,
         services: &Services,
         page: Option<SocketAddr>,
-    ) -> Result<Option<Lead>, String> {
+    ) -> Result<Option<LeaderStart>, String> {
         let notice = cfg_select! {
             feature = "page" => crate::operator::page::notice::serve(page, &self.data, &services.paths.main),
             _ => std::future::pending(),
@@ -364,7 +365,7 @@ impl Board {
     }
 
     /// Builds the node and runs it. It continues where the last leader stopped, as after a crash.
-    fn take_over(&self, services: Services, lead: Lead) -> Result<(), RunError> {
+    fn take_over(&self, services: Services, lead: LeaderStart) -> Result<(), RunError> {
         self.orders.input(MemberInput::RelayFailure(None));
         readiness::watch_modules(&self.application, &self.executor, &services.paths.main, &self.orders);
         readiness::watch_versions(&self.application, &self.executor, &services.paths.main, &self.orders);

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use fogfun_core::admin::AdminReply;
 use fogfun_disk::files::FileDisk;
 
-use crate::cluster::replace;
+use crate::cluster::reexec;
 
 /// What a running node with a damaged base answers to `doctor --accept`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,21 +55,21 @@ impl DamagedBaseReply {
 /// A shared flag that makes a stopping node restart afterwards, once `doctor --accept` has rebuilt its
 /// damaged base.
 #[derive(Clone, Default, Debug)]
-pub struct Pause(Arc<AtomicBool>);
+pub struct RepairPause(Arc<AtomicBool>);
 
-impl Pause {
+impl RepairPause {
     /// Cleans up in case this process was re-executed after a pause: unblocks the stop signals, and reaps the
     /// old child processes.
     pub(super) fn new() -> Self {
-        replace::take_signals();
-        replace::reap_children();
+        reexec::take_signals();
+        reexec::reap_children();
         Self::default()
     }
 
     /// Begins a pause. The caller must then stop the node. A stop signal that arrives from now on cancels the
     /// restart.
     pub(super) fn begin(&self) {
-        replace::hold_signals();
+        reexec::hold_signals();
         self.0.store(true, Ordering::SeqCst);
     }
 
@@ -77,7 +77,7 @@ impl Pause {
     pub(super) fn resume(&self, data: &Path) {
         if self.0.load(Ordering::SeqCst) {
             wait_at_most(COMMAND_WAIT_MAX, || FileDisk::open_read_only(&data.join("log")).is_err());
-            replace::replace_process("`fogfun doctor --accept` rebuilds the base");
+            reexec::replace_process("`fogfun doctor --accept` rebuilds the base");
         }
     }
 }

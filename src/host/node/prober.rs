@@ -14,9 +14,9 @@ use fogfun_cluster::peer_info::Fault;
 use fogfun_core::admin::FaultKind;
 use fogfun_core::admin::wording::without_error_number;
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_core::connector::probe::Purpose;
+use fogfun_core::connector::probe::ProbePurpose;
 use fogfun_core::remote::url::Server;
-use fogfun_module::{Declared, Specification};
+use fogfun_module::{DeclaredSettings, Specification};
 use fogfun_mqtt::codec::Connect;
 use fogfun_mqtt::config::SessionConfig;
 use fogfun_process::detach;
@@ -35,7 +35,7 @@ pub(super) struct Prober {
 
 /// A login at a broker, which is probed once for all sessions that use it.
 struct Login {
-    first: Declared<SessionConfig>,
+    first: DeclaredSettings<SessionConfig>,
     sessions: usize,
     /// Whether the broker is known to replace the client id.
     replaces_id: AtomicBool,
@@ -111,7 +111,7 @@ impl Prober {
 
 /// Runs the probes of a connector, and returns why this board cannot use its peer.
 fn obstacle_of(config: &Arc<dyn ConnectorConfig>) -> Option<String> {
-    Arc::clone(config).probes(Purpose::Login, fastrand::u64(..)).into_iter().find_map(|mut each| {
+    Arc::clone(config).probes(ProbePurpose::Login, fastrand::u64(..)).into_iter().find_map(|mut each| {
         probe::run(&mut *each);
         each.obstacle()
     })

@@ -12,8 +12,8 @@ use fogfun_cluster::peer_info::Fault;
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminAnswer, AdminRequest};
 use fogfun_core::connector::ConnectorRole;
-use fogfun_core::connector::io::{ConnectorIndex, Parcel};
-use fogfun_core::connector::moving::{GATEWAY, LaggingBoards};
+use fogfun_core::connector::flink_move::{GATEWAY, LaggingBoards};
+use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_disk::files::hash;
 use fogfun_engine::Delivery;
@@ -24,7 +24,7 @@ use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::Broadcast;
 use smol::{LocalExecutor, Timer};
 
-use crate::cluster::member::{MemberInbox, Order};
+use crate::cluster::member::{MemberCommand, MemberInbox};
 use crate::connections::listener::input_event;
 use crate::event::Event;
 use crate::operator::admin;
@@ -36,7 +36,7 @@ pub(super) fn watch(
     module: &Arc<Application>,
     executor: &LocalExecutor<'static>,
     main: &Arc<Inbox<Event>>,
-    orders: &Arc<Inbox<Order>>,
+    orders: &Arc<Inbox<MemberCommand>>,
 ) {
     let module = Arc::clone(module);
     let main = Arc::clone(main);
@@ -88,7 +88,7 @@ pub(super) fn watch_versions(
     module: &Application,
     executor: &LocalExecutor<'static>,
     main: &Arc<Inbox<Event>>,
-    orders: &Arc<Inbox<Order>>,
+    orders: &Arc<Inbox<MemberCommand>>,
 ) {
     let listener = module.of_kind::<ListenerConfig>().pop().map(|(connector, _)| connector);
     let gateway =
@@ -103,9 +103,9 @@ pub(super) fn watch_versions(
         while gateway.is_some() || !is_done.load(Ordering::Relaxed) {
             let main = Arc::clone(&main);
             let is_done = Arc::clone(&is_done);
-            orders.push(Order::Status(Box::new(move |cluster: ClusterStatus| {
+            orders.push(MemberCommand::Status(Box::new(move |cluster: ClusterStatus| {
                 if let Some(connector) = gateway {
-                    let parcel = Parcel::new(lagging_boards(&cluster));
+                    let parcel = DriverParcel::new(lagging_boards(&cluster));
                     main.push(Event::Parcel { connector, group: KeyGroup::of(GATEWAY.as_str()), parcel });
                 }
 
@@ -130,7 +130,7 @@ pub(super) fn watch_modules(
     module: &Application,
     executor: &LocalExecutor<'static>,
     main: &Arc<Inbox<Event>>,
-    orders: &Arc<Inbox<Order>>,
+    orders: &Arc<Inbox<MemberCommand>>,
 ) {
     let is_done = Arc::new(AtomicBool::new(module.renames().is_empty()));
     let main = Arc::clone(main);
@@ -139,7 +139,7 @@ pub(super) fn watch_modules(
         while !is_done.load(Ordering::Relaxed) {
             let main = Arc::clone(&main);
             let is_done = Arc::clone(&is_done);
-            orders.push(Order::Status(Box::new(move |cluster: ClusterStatus| {
+            orders.push(MemberCommand::Status(Box::new(move |cluster: ClusterStatus| {
                 if !cluster.boards.is_empty() && lagging_boards(&cluster).0.is_empty() {
                     is_done.store(true, Ordering::Relaxed);
                     main.push(Event::Deliver(Delivery::EveryWorker(Broadcast::SameModule)));

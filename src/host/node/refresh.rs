@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::AdminAnswer;
-use fogfun_module::{Application, Declared};
+use fogfun_module::{Application, DeclaredSettings};
 use fogfun_mqtt::codec::{Connect, Filter, Packet, RetainHandling};
 use fogfun_mqtt::config::{Qos, SessionConfig};
-use fogfun_objects::refresh::{Input, Output, Refresh, Request, Response, RetainedValues};
+use fogfun_objects::refresh::{FieldRefresh, Input, Output, Request, Response, RetainedValues};
 use fogfun_process::clock::Clock;
 use fogfun_process::inbox::Inbox;
 use smol::channel::{Receiver, Sender};
@@ -24,16 +24,16 @@ use crate::connections::timeout::{between, timeout};
 use crate::event::Event;
 use crate::operator::{admin, declarations};
 
-/// The handle of the task that drives a [`Refresh`]. Dropping it stops the task.
+/// The handle of the task that drives a [`FieldRefresh`]. Dropping it stops the task.
 pub(super) struct RefreshTask {
-    machine: Rc<RefCell<Refresh>>,
+    machine: Rc<RefCell<FieldRefresh>>,
     clock: Clock,
     wake: Sender<()>,
     _task: Task<()>,
 }
 
 struct Driver {
-    machine: Rc<RefCell<Refresh>>,
+    machine: Rc<RefCell<FieldRefresh>>,
     clock: Clock,
     woken: Receiver<()>,
     application: Arc<Application>,
@@ -49,7 +49,7 @@ impl RefreshTask {
         data: PathBuf,
     ) -> Option<Self> {
         let clock = Clock::start(embassy_time::Instant::MIN);
-        let machine = Rc::new(RefCell::new(Refresh::new(clock.now(), application)?));
+        let machine = Rc::new(RefCell::new(FieldRefresh::new(clock.now(), application)?));
         let (wake, woken) = smol::channel::bounded(1);
         let driver = Driver {
             machine: Rc::clone(&machine),
@@ -108,7 +108,7 @@ impl Driver {
 /// Reads the broker's retained values on a separate connection. MQTT does not signal the last retained value,
 /// so this stops when the broker has confirmed the subscription, and then sent none for a moment.
 async fn read_retained(
-    session: &Declared<SessionConfig>,
+    session: &DeclaredSettings<SessionConfig>,
     filters: Vec<String>,
 ) -> Result<RetainedValues, ClientError> {
     let client_id = format!("{}-read", session.client_id_of(fastrand::u64(..)));

@@ -16,10 +16,10 @@ use fogfun_cluster::{MemberInput, MemberOutput, RaftEvent, RaftInput, Replicated
 use fogfun_core::admin::status::{ClusterStatus, HostStatus};
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, AlarmKind, EventText};
 use fogfun_core::backoff::ticks;
+use fogfun_core::connector::flink_move::FunctionsLeft;
 use fogfun_core::connector::io::{
-    ClockSource, ConnectionNumber, ConnectorInput, Notice, Parcel, SocketRequest,
+    ClockSource, ConnectionNumber, ConnectorInput, ConnectorNotice, DriverParcel, SocketRequest,
 };
-use fogfun_core::connector::moving::FunctionsLeft;
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::support::Support;
 use fogfun_core::value::key_group::Placement;
@@ -34,23 +34,23 @@ use fogfun_objects::refresh::Input as RefreshInput;
 use fogfun_process::clock::{self, Clock};
 use fogfun_process::failpoint;
 use fogfun_process::inbox::Inbox;
-use fogfun_process::notify::Supervisor;
-use fogfun_process::signals::{self, Reload};
+use fogfun_process::notify::ServiceManager;
+use fogfun_process::signals::{self, ReloadCheck};
 use fogfun_worker::Suspect;
 use fogfun_worker::io::{Broadcast, ConnectorIndex, OperationNumber, ShellRequest, WorkerIndex, WorkerInput};
 use smol::LocalExecutor;
 use smol::channel::Sender;
 
-use self::wait::Work;
+use self::wait::WorkState;
 use super::error::RunError;
 use super::refresh::RefreshTask;
-use super::threads::{StoreJob, StorePath, invoke_for_a_turn};
-use super::usage::Usage;
+use super::threads::{StoreHandle, StoreJob, invoke_for_a_turn};
+use super::usage::UnusedStateTask;
 use super::watchdog::Watchdog;
 use super::{operations, snapshot};
 use crate::clock_file;
-use crate::cluster::member::{MemberInbox, Order};
-use crate::compute::Compute;
+use crate::cluster::member::{MemberCommand, MemberInbox};
+use crate::compute::ComputeHandle;
 use crate::connections::driver::{ConnectorDriver, DriverStart};
 use crate::connections::listener::relay::Relay;
 use crate::connections::listener::{self, Ports};
@@ -59,14 +59,14 @@ use crate::connections::reactor::Reactor;
 use crate::connections::session_cleanup::SessionCleanup;
 use crate::connections::timeout::KeptTimer;
 use crate::connections::tls::expiry::CertificateWatch;
+use crate::crash_markers::WorkerMonitor;
 use crate::dev::DevUse;
 use crate::drivers::DRIVERS;
-use crate::event::{Event, Paths};
+use crate::event::{Event, Inboxes};
 use crate::node::wall_clock::WallClockReader;
-use crate::notes::WorkerNotes;
 use crate::operator::alarms::Alarms;
 use crate::operator::metrics::MetricsPort;
-use crate::operator::ready::{self, Attempt};
+use crate::operator::ready::{self, FirstConnect};
 use crate::operator::{admin, metrics, reports};
 use crate::programs::Programs;
 
@@ -93,10 +93,10 @@ pub struct ShellConfig {
     pub about: HostStatus,
     pub certificates: CertificateWatch,
     pub(crate) dev_use: DevUse,
-    pub supervisor: Supervisor,
+    pub supervisor: ServiceManager,
     /// Whether the node runs inside another program, which handles the signals.
     pub is_embedded: bool,
-    pub reload: Option<Reload>,
+    pub reload: Option<ReloadCheck>,
     /// The port for metrics and health probes. `None` in a cluster, where the caller owns it, because it is
     /// open on a standby too.
     pub metrics: Option<MetricsPort>,
@@ -104,9 +104,9 @@ pub struct ShellConfig {
     pub page: Option<std::net::SocketAddr>,
     /// The listener's ports, if they were already bound during startup.
     pub ports: Option<Ports>,
-    pub snapshots: snapshot::Source,
+    pub snapshots: snapshot::SnapshotSource,
     /// Set if helper processes may invoke functions.
-    pub compute: Option<Compute>,
+    pub compute: Option<ComputeHandle>,
     /// Set if the board is part of a cluster.
     pub member: Option<FollowerHandover>,
 }
@@ -120,7 +120,7 @@ pub struct FollowerHandover {
     /// The open HTTP ports, by their addresses in the module. Clients may wait in their backlogs.
     pub http_ports: Vec<(std::net::SocketAddr, std::net::TcpListener)>,
     /// The inbox of the cluster thread, which connects the coordinator, the store and the other boards.
-    pub orders: Arc<Inbox<Order>>,
+    pub orders: Arc<Inbox<MemberCommand>>,
     /// The messages that other boards were handling when they crashed, and that may have caused those
     /// crashes.
     pub suspects: Vec<Suspect>,
@@ -136,10 +136,10 @@ pub struct Shell {
     config: ShellConfig,
     clock: Arc<Clock>,
     /// The coordinator and worker 0.
-    engine: Engine<LmdbReader, WorkerNotes>,
+    engine: Engine<LmdbReader, WorkerMonitor>,
     watchdog: Arc<Watchdog>,
-    paths: Paths,
-    store: StorePath,
+    paths: Inboxes,
+    store: StoreHandle,
     /// This thread's own `ppoll` loop, which needs fewer system calls. Set only if the application uses
     /// nothing but MQTT. Without it, the thread always waits in smol's reactor.
     reactor: Option<Rc<Reactor>>,
@@ -152,14 +152,14 @@ pub struct Shell {
     /// Notifies the live page of a commit. The capacity is one, so notifications coalesce.
     page_commits: Sender<()>,
     executor: Rc<LocalExecutor<'static>>,
-    questions: HashMap<u64, Question>,
+    questions: HashMap<u64, PendingAdminRequest>,
     questions_asked: u64,
     /// `None` in an offline command, which knows no functions.
-    usage: Option<Usage>,
+    usage: Option<UnusedStateTask>,
     refresh: Option<RefreshTask>,
     alarms: Alarms,
     /// The outcome of each session's first connection attempt; `None` after `ready` is logged.
-    attempts: Option<Vec<Attempt>>,
+    attempts: Option<Vec<FirstConnect>>,
     started: std::time::Instant,
     /// When to check again whether the wall clock is synchronised, and pass its time to the coordinator.
     clock_proof_due: Instant,
@@ -176,7 +176,7 @@ pub struct Shell {
 }
 
 /// An admin request that is waiting for replies from workers.
-struct Question {
+struct PendingAdminRequest {
     question: AdminRequest,
     answers: BTreeMap<usize, AdminReply>,
     answers_due: usize,
@@ -192,7 +192,7 @@ struct Question {
 enum PendingAction {
     Connect { connector: ConnectorIndex, connection: ConnectionNumber },
     Input { connector: ConnectorIndex, input: ConnectorInput },
-    Parcel { connector: ConnectorIndex, parcel: Parcel },
+    Parcel { connector: ConnectorIndex, parcel: DriverParcel },
     Question { question: AdminRequest, answer: Sender<AdminAnswer> },
     Operate { worker: WorkerIndex, number: OperationNumber, operation: TypeName, request: TypedValue },
 }
@@ -202,10 +202,10 @@ impl Shell {
     pub fn new(
         mut config: ShellConfig,
         clock: Arc<Clock>,
-        engine: Engine<LmdbReader, WorkerNotes>,
+        engine: Engine<LmdbReader, WorkerMonitor>,
         watchdog: Arc<Watchdog>,
-        paths: Paths,
-        store: StorePath,
+        paths: Inboxes,
+        store: StoreHandle,
     ) -> Self {
         let executor = config.member.as_ref().map(|member| Rc::clone(&member.executor)).unwrap_or_default();
         let application = &config.application;
@@ -232,7 +232,7 @@ impl Shell {
         let listener = listener::start(&node, config.ports.take(), relay.clone(), Arc::clone(&clock));
         let drivers = DRIVERS.iter().map(|driver| (driver.start)(&node)).chain(listener).collect();
 
-        let attempts = Some(vec![Attempt::UnderWay; application.at_brokers.len()]);
+        let attempts = Some(vec![FirstConnect::UnderWay; application.at_brokers.len()]);
         let has_session = application.connectors().iter().map(|config| config.has_session()).collect();
         let is_takeover = config.member.as_ref().is_some_and(|member| member.is_takeover);
         let clock_proof_due = clock.now() + ticks(clock::CLOCK_PROOF_INTERVAL);
@@ -310,7 +310,8 @@ impl Shell {
             self.config.journal.start(self.config.boot);
             let start_refresh = |data| RefreshTask::start(application, &executor, inbox, data);
             self.refresh = self.config.data.clone().and_then(start_refresh);
-            self.usage = Some(Usage::start(application, &executor, inbox, Rc::clone(&self.programs)));
+            self.usage =
+                Some(UnusedStateTask::start(application, &executor, inbox, Rc::clone(&self.programs)));
             if let Some(port) = &mut self.config.metrics {
                 port.attach(inbox).map_err(RunError::Part)?;
             }
@@ -409,7 +410,7 @@ impl Shell {
             }
 
             self.on_timeouts(now);
-            let work = if self.invoke(now) { Work::Runnable } else { Work::Done };
+            let work = if self.invoke(now) { WorkState::Runnable } else { WorkState::Done };
             self.drain(now);
             if !self.questions.is_empty() {
                 self.hurry_questions(now);
@@ -455,7 +456,7 @@ impl Shell {
             if reading.source == ClockSource::Synchronised && !self.config.is_clock_synchronised {
                 self.prove_clock(now);
             }
-            let notice = Broadcast::Notice(Notice::Clock(reading));
+            let notice = Broadcast::Notice(ConnectorNotice::Clock(reading));
             self.deliver(now, Delivery::EveryWorker(notice));
             self.drain(now);
         }
@@ -682,7 +683,7 @@ impl Shell {
                 // Record the outcome of the first connection attempt, for the `ready` line. A session in a
                 // damaged key group never connects, but reports an outcome too.
                 if let Some(attempt) = self.attempts.as_mut().and_then(|all| all.get_mut(connector.0)) {
-                    *attempt = if is_reached { Attempt::Reached } else { Attempt::Failed };
+                    *attempt = if is_reached { FirstConnect::Reached } else { FirstConnect::Failed };
                 }
                 if let Some(member) = &self.config.member
                     && let Some(session) = self.config.application.brokered_position(connector)
@@ -743,7 +744,7 @@ impl Shell {
         let deadline = now + ticks(STOP_TIME_MAX);
         self.drivers.iter_mut().for_each(|driver| driver.handle_stop());
         if let Some(member) = &self.config.member {
-            member.orders.push(Order::Stop);
+            member.orders.push(MemberCommand::Stop);
         }
         self.stop_deadline = Some(deadline + ticks(STOP_GRACE));
         self.deliver(now, Delivery::Coordinator(CoordinatorInput::Stop { deadline }));
@@ -773,7 +774,7 @@ impl Shell {
     }
 
     fn report_ready(&mut self) {
-        let is_over = |attempts: &mut Vec<Attempt>| attempts.iter().all(Attempt::is_over);
+        let is_over = |attempts: &mut Vec<FirstConnect>| attempts.iter().all(FirstConnect::is_over);
         if self.config.data.is_some()
             && let Some(attempts) = self.attempts.take_if(is_over)
         {
@@ -790,10 +791,10 @@ impl Shell {
 pub(crate) fn open_signals_and_admin(
     data: &Path,
     executor: &Rc<LocalExecutor<'static>>,
-    paths: &Paths,
+    paths: &Inboxes,
     stop: impl Fn() + 'static,
-    supervisor: &Supervisor,
-    reload: Option<&Reload>,
+    supervisor: &ServiceManager,
+    reload: Option<&ReloadCheck>,
 ) -> Result<(), RunError> {
     signals::watch(executor, stop, supervisor, reload).map_err(RunError::Signals)?;
     admin::listen(data, executor, &paths.main).map_err(RunError::AdminSocket)

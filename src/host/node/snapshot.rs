@@ -5,7 +5,7 @@
 //! head: which node, when, which entry, sums │ part │ part │ … │ gaps, if any │ the last part
 //! ```
 //! The node folds its log into the LMDB base, takes a consistent view of that, and streams it through the
-//! admin socket while it keeps running. The client verifies the stream ([`Incoming`]) and writes [a
+//! admin socket while it keeps running. The client verifies the stream ([`IncomingSnapshot`]) and writes [a
 //! file](crate::snapshots).
 //!
 //! A snapshot of damaged storage says what is missing from it. Its header repeats the losses that the node
@@ -33,8 +33,8 @@ use fogfun_store::part::{PART_BYTES, Part};
 use fogfun_store::{Mark, StoreStatus, sealed_block};
 
 use super::snapshot_status::SnapshotStatus;
-use super::threads::{StoreJob, StorePath};
-use super::view::View;
+use super::threads::{StoreHandle, StoreJob};
+use super::view::SnapshotView;
 use crate::operator::admin;
 
 #[derive(minicbor::Encode, minicbor::Decode)]
@@ -72,9 +72,9 @@ struct Gaps {
 }
 
 /// For each key group, the checksum of the entries that were written or read so far.
-struct Sums([u64; KEY_GROUPS as usize]);
+struct GroupSums([u64; KEY_GROUPS as usize]);
 
-impl Sums {
+impl GroupSums {
     fn new() -> Self {
         Self([0; KEY_GROUPS as usize])
     }
@@ -107,8 +107,8 @@ impl Sums {
 
 /// The parts of a running node that a snapshot needs.
 #[derive(Clone)]
-pub struct Source {
-    pub store: StorePath,
+pub struct SnapshotSource {
+    pub store: StoreHandle,
     pub reader: LmdbReader,
     pub identity: u64,
     pub kept: SnapshotStatus,
@@ -117,8 +117,8 @@ pub struct Source {
     pub turn: Arc<Mutex<()>>,
 }
 
-impl Source {
-    pub(super) fn new(store: StorePath, reader: LmdbReader, identity: u64, kept: SnapshotStatus) -> Self {
+impl SnapshotSource {
+    pub(super) fn new(store: StoreHandle, reader: LmdbReader, identity: u64, kept: SnapshotStatus) -> Self {
         Self { store, reader, identity, kept, turn: Arc::default() }
     }
     /// Streams a snapshot, or an error as a line of JSON, on a new thread and at the client's pace.
@@ -179,7 +179,7 @@ pub fn refuse(mut to: &UnixStream, text: String) {
 /// Writes a snapshot. `lacks` describes the data that the store is known to have lost, and goes into the
 /// header.
 pub fn write(
-    held: &View,
+    held: &SnapshotView,
     identity: u64,
     lacks: Option<String>,
     to: &mut dyn Write,
@@ -192,7 +192,7 @@ pub fn write(
     let head = Header { format: FORMAT, identity, made_ms: wall_ms(), mark, sums, board, lacks };
     let mut block = Vec::new();
     let mut from_key = Vec::new();
-    let mut sums = Sums::new();
+    let mut sums = GroupSums::new();
     sealed_block::seal(&mut block, MAGIC, &head);
     loop {
         to.write_all(&block).map_err(WriteError::Output)?;
@@ -212,7 +212,7 @@ pub fn write(
 }
 
 /// A snapshot that is being read.
-pub struct Incoming<'r> {
+pub struct IncomingSnapshot<'r> {
     input: &'r mut dyn Read,
     /// The last block read, still encoded.
     block: Vec<u8>,
@@ -220,7 +220,7 @@ pub struct Incoming<'r> {
     pub mark: Mark,
 }
 
-impl<'r> Incoming<'r> {
+impl<'r> IncomingSnapshot<'r> {
     pub fn open(input: &'r mut dyn Read) -> Result<Self, ReadError> {
         let mut block = Vec::new();
         read_block(input, &[MAGIC], &mut block)?;
@@ -240,7 +240,7 @@ impl<'r> Incoming<'r> {
         mut self,
         take: &mut dyn FnMut(&[u8], &Part) -> std::io::Result<()>,
     ) -> Result<Option<String>, ReadError> {
-        let mut sums = Sums::new();
+        let mut sums = GroupSums::new();
         let mut gaps = None::<Gaps>;
         let none = Part { records: Vec::new(), next_key: Vec::new() };
         take(&self.block, &none).map_err(ReadError::NotTaken)?;
@@ -367,7 +367,7 @@ mod tests {
             keys += part.records.len();
             Ok(())
         };
-        Incoming::open(&mut input).unwrap().read(&mut count).unwrap();
+        IncomingSnapshot::open(&mut input).unwrap().read(&mut count).unwrap();
         assert_eq!(keys, 0);
     }
 
@@ -383,12 +383,12 @@ mod tests {
         let limits =
             StoreLimits { segment_bytes: 1 << 20, log_bytes_max: 1 << 24, fold_keys: 30, compression };
         let (mut store, _) = Store::open(disk, base, limits, 1, &mut |_, _| ()).unwrap();
-        let content = |view: View| {
+        let content = |view: SnapshotView| {
             let mut file = Vec::new();
             let mut records = Vec::new();
             write(&view, 7, None, &mut file).unwrap();
             let mut input = &file[..];
-            let incoming = Incoming::open(&mut input).unwrap();
+            let incoming = IncomingSnapshot::open(&mut input).unwrap();
             let head = (incoming.mark.clone(), incoming.head.sums.clone());
             let lacks = incoming.read(&mut |_, part| {
                 records.extend_from_slice(&part.records);
@@ -409,7 +409,7 @@ mod tests {
                 store.handle(StoreCommand::Append(vec![LogEntry::SessionEntries { records }]));
                 (0..steps).for_each(|_| drop(store.handle(StoreCommand::Fold)));
             }
-            let before = content(View { base: reader.clone(), pending: store.pending_fold() });
+            let before = content(SnapshotView { base: reader.clone(), pending: store.pending_fold() });
             while !store.is_folded(store.synced()) {
                 store.fold_all().unwrap();
             }
@@ -422,7 +422,7 @@ mod tests {
     fn a_damaged_length_is_refused_before_the_block_is_read() {
         let file = [&MAGIC[..], &[0xff; 8], b"the rest"].concat();
         let mut input = &file[..];
-        let error = Incoming::open(&mut input).err().unwrap().to_string();
+        let error = IncomingSnapshot::open(&mut input).err().unwrap().to_string();
         assert!(error.contains("damaged") && input == b"the rest", "{error}");
     }
 }

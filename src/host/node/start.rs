@@ -28,47 +28,47 @@ use fogfun_core::value::key_group::Placement;
 use fogfun_disk::base::{DATA, LmdbBase, LmdbReader};
 use fogfun_disk::dev_mark;
 use fogfun_disk::files::{self, FileDisk, LOCK_WAIT_MAX, PathError, create_directory};
-use fogfun_disk::survey::{Boards, Survey, survey};
+use fogfun_disk::survey::{BoardCount, DamageSurvey, survey};
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_engine::start::{Blueprint, Replay, WorkerSeed};
-use fogfun_engine::time::Readings;
+use fogfun_engine::start::{EngineConfig, LogReplay, WorkerSeed};
+use fogfun_engine::time::ClockReadings;
 use fogfun_engine::{Delivery, Engine};
 use fogfun_journal::Journal;
 use fogfun_module::Application;
 use fogfun_process::clock::{Clock, proven_wall_ms};
 use fogfun_process::inbox::Inbox;
-use fogfun_process::notify::{StartProgress, Supervisor};
+use fogfun_process::notify::{ServiceManager, StartProgress};
 use fogfun_process::platform::platform;
-use fogfun_process::signals::Reload;
+use fogfun_process::signals::ReloadCheck;
 use fogfun_process::{NoThread, allocator, failpoint, runtime};
 use fogfun_store::{OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
 
 use super::error::{NoData, RunError};
-use super::pause::Pause;
+use super::pause::RepairPause;
 use super::shell::{FollowerHandover, Shell, ShellConfig};
-use super::snapshot::{self, Source};
+use super::snapshot::{self, SnapshotSource};
 use super::snapshot_status::SnapshotStatus;
-use super::threads::{self, NodeWorker, StorePath, Teardown};
-use super::view::View;
+use super::threads::{self, NodeWorker, StoreHandle, Teardown};
+use super::view::SnapshotView;
 use super::watchdog::Watchdog;
 use super::{aside, closing};
 use crate::clock_file;
-use crate::cluster::{copy, outside};
-use crate::compute::{self, Compute, Report};
+use crate::cluster::{copy, exclusion_markers};
+use crate::compute::{self, ComputeHandle, ComputeReport};
 use crate::connections::listener::Ports;
 use crate::connections::tls::expiry::CertificateWatch;
+use crate::crash_markers::{CrashMarkerFile, WorkerMonitor};
 use crate::dev::{DevUse, is_under_dev};
-use crate::event::{Event, Paths};
-use crate::notes::{NotesFile, WorkerNotes};
+use crate::event::{Event, Inboxes};
 use crate::operator::admin;
 use crate::operator::metrics::MetricsPort;
 use crate::ram;
 
-pub struct Start {
+pub struct StartOptions {
     pub application: Arc<Application>,
     pub board: fogfun_module::BoardProfile,
     pub data: PathBuf,
-    pub reload: Option<Reload>,
+    pub reload: Option<ReloadCheck>,
     /// The address of the port for metrics and probes.
     pub metrics: Option<std::net::SocketAddr>,
     /// The address of the live page.
@@ -80,7 +80,7 @@ pub struct Start {
     pub embedded: Option<Teardown>,
 }
 
-impl Start {
+impl StartOptions {
     /// A node without live page, metrics, periodic snapshots or helper processes.
     pub fn new(application: Arc<Application>, board: fogfun_module::BoardProfile, data: PathBuf) -> Self {
         Self {
@@ -104,7 +104,7 @@ impl Start {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum StartPurpose {
     Serve,
     /// Answer an offline request that changes data.
     Change,
@@ -116,7 +116,7 @@ pub(crate) enum Purpose {
 }
 
 /// Runs a node until a signal stops it.
-pub fn serve(start: Start) -> Result<(), RunError> {
+pub fn serve(start: StartOptions) -> Result<(), RunError> {
     if let Ok(Some((owner, _))) = files::other_owner(&start.data) {
         let data = start.data.display();
         log::warn!(
@@ -124,8 +124,8 @@ pub fn serve(start: Start) -> Result<(), RunError> {
         );
     }
     let data = start.data.clone();
-    let pause = Pause::new();
-    let (shell, store) = assemble(start, Purpose::Serve, Some(pause.clone()))?;
+    let pause = RepairPause::new();
+    let (shell, store) = assemble(start, StartPurpose::Serve, Some(pause.clone()))?;
     let served = shell.run();
     let closed = closing::wait_for_store(&store);
     served.and(closed).map(|()| pause.resume(&data))
@@ -156,14 +156,14 @@ pub fn with_offline_node<T: Send + 'static>(
 ) -> Result<(T, bool), RunError> {
     require_data(data)?;
     let purpose = match question {
-        AdminRequest::Status => Purpose::Status,
-        question if question.only_reads() => Purpose::Read,
-        _ => Purpose::Change,
+        AdminRequest::Status => StartPurpose::Status,
+        question if question.only_reads() => StartPurpose::Read,
+        _ => StartPurpose::Change,
     };
-    if purpose == Purpose::Change {
+    if purpose == StartPurpose::Change {
         files::become_owner(data)?;
     }
-    let start = Start::new(Arc::new(Application::at_rest()), board, data.to_owned());
+    let start = StartOptions::new(Arc::new(Application::at_rest()), board, data.to_owned());
     let (shell, store) = assemble(start, purpose, None)?;
     let main = shell.inbox();
     let is_degraded = shell.is_degraded();
@@ -195,17 +195,17 @@ fn ask_until_found(main: &Inbox<Event>, mut question: AdminRequest) -> Option<St
 
 /// Returns the shell, and the store's thread, which ends after the shell has run.
 pub(crate) fn assemble(
-    start: Start,
-    purpose: Purpose,
-    pause: Option<Pause>,
+    start: StartOptions,
+    purpose: StartPurpose,
+    pause: Option<RepairPause>,
 ) -> Result<(Shell, JoinHandle<()>), RunError> {
     let placement = Placement::new(usize::from(start.board.workers));
-    let mut replayed = Replay::new(placement);
-    let is_served = purpose == Purpose::Serve;
+    let mut replayed = LogReplay::new(placement);
+    let is_served = purpose == StartPurpose::Serve;
     let supervisor = if is_served && start.embedded.is_none() {
-        Supervisor::from_environment()
+        ServiceManager::from_environment()
     } else {
-        Supervisor::default()
+        ServiceManager::default()
     };
 
     // Ignore a failure to bind, because the previous process may still hold the port. The listener tries
@@ -223,21 +223,21 @@ pub(crate) fn assemble(
 
     let found = store.status();
     if let Some(why) = &found.needs_copy
-        && purpose != Purpose::Status
+        && purpose != StartPurpose::Status
     {
         log::error!(
             "degraded: {why}; this board belongs to a cluster, and copies the state from another \
             board when you start it"
         );
     } else if let Some(lost) = found.lost()
-        && purpose != Purpose::Status
+        && purpose != StartPurpose::Status
     {
         log::error!(
             "degraded: {lost}; check your data, then run `{}`",
             with_data("fogfun doctor --accept", &start.data)
         );
     }
-    if purpose == Purpose::Read && recovered.has_members {
+    if purpose == StartPurpose::Read && recovered.has_members {
         warn_of_old_copy();
     }
 
@@ -249,7 +249,7 @@ pub(crate) fn assemble(
     }
 
     let main = Arc::clone(&services.paths.main);
-    let path = StorePath { pause, is_embedded, ..StorePath::default() };
+    let path = StoreHandle { pause, is_embedded, ..StoreHandle::default() };
     let shell = services.build(&mut recovered, replayed, &reader, path.clone(), None)?;
     let answered = Arc::clone(&main);
     let answer =
@@ -270,21 +270,25 @@ fn warn_of_old_copy() {
 
 /// The parts of a node that exist before its state is read.
 pub(crate) struct Services {
-    start: Start,
+    start: StartOptions,
     is_served: bool,
     dev_use: DevUse,
-    pub(crate) supervisor: Supervisor,
+    pub(crate) supervisor: ServiceManager,
     pub(crate) journal: Journal,
-    pub(crate) notes: Arc<NotesFile>,
-    pub(crate) paths: Paths,
+    pub(crate) notes: Arc<CrashMarkerFile>,
+    pub(crate) paths: Inboxes,
     pub(crate) watchdog: Arc<Watchdog>,
-    pub(crate) compute: Option<Compute>,
+    pub(crate) compute: Option<ComputeHandle>,
     pub(crate) ports: Option<Ports>,
     metrics: Option<MetricsPort>,
 }
 
 impl Services {
-    pub(crate) fn new(start: Start, is_served: bool, supervisor: Supervisor) -> Result<Self, RunError> {
+    pub(crate) fn new(
+        start: StartOptions,
+        is_served: bool,
+        supervisor: ServiceManager,
+    ) -> Result<Self, RunError> {
         let dev_use = DevUse::of(&start.data);
         if is_served && !is_under_dev() {
             dev_mark::remove(&start.data).map_err(PathError::at(&start.data))?;
@@ -299,13 +303,14 @@ impl Services {
         let notes = if is_served {
             let runtime =
                 if start.embedded.is_none() { runtime::directory(&start.data) } else { start.data.clone() };
-            NotesFile::open(&runtime).map_err(|source| RunError::Notes { directory: runtime, source })?
+            CrashMarkerFile::open(&runtime)
+                .map_err(|source| RunError::Notes { directory: runtime, source })?
         } else {
-            NotesFile::at_rest()
+            CrashMarkerFile::at_rest()
         };
 
         let workers = usize::from(start.board.workers);
-        let paths = Paths::new(workers);
+        let paths = Inboxes::new(workers);
         let own = Arc::clone(&notes);
         let watched = supervisor.clone();
         let woken = paths.clone();
@@ -341,12 +346,12 @@ impl Services {
     pub(crate) fn start_compute(
         &mut self,
         board: Option<BoardId>,
-        report: impl Fn(Report) + Send + 'static,
+        report: impl Fn(ComputeReport) + Send + 'static,
     ) -> Result<(), RunError> {
         let main = Arc::clone(&self.paths.main);
         let limit = self.start.board.invocation_max();
         let answer = move |answers| main.push(Event::Computed(answers));
-        let spawned = Compute::spawn(&self.start.compute, board, limit, answer, report);
+        let spawned = ComputeHandle::spawn(&self.start.compute, board, limit, answer, report);
         self.compute = spawned.map_err(RunError::Compute)?;
         Ok(())
     }
@@ -355,9 +360,9 @@ impl Services {
     pub(crate) fn build(
         self,
         recovered: &mut Recovered,
-        replayed: Replay,
+        replayed: LogReplay,
         reader: &LmdbReader,
-        store: StorePath,
+        store: StoreHandle,
         member: Option<FollowerHandover>,
     ) -> Result<Shell, RunError> {
         reader.distrust();
@@ -366,8 +371,17 @@ impl Services {
         let has_lost_downtime = self.is_served && readings.has_lost_downtime(last_stamp);
 
         let Self { start, is_served, notes, paths, watchdog, .. } = self;
-        let Start { application, board, data, reload, metrics: _, page, kept, compute: options, embedded } =
-            start;
+        let StartOptions {
+            application,
+            board,
+            data,
+            reload,
+            metrics: _,
+            page,
+            kept,
+            compute: options,
+            embedded,
+        } = start;
         let placement = Placement::new(usize::from(board.workers));
         let connector_workers =
             application.connectors().iter().map(|config| placement.owner_of(config.home_id())).collect();
@@ -392,7 +406,7 @@ impl Services {
             metrics: self.metrics,
             page,
             ports: self.ports,
-            snapshots: Source::new(store.clone(), reader.clone(), recovered.identity, kept),
+            snapshots: SnapshotSource::new(store.clone(), reader.clone(), recovered.identity, kept),
             compute: self.compute,
             member,
         };
@@ -400,7 +414,7 @@ impl Services {
         let of_listener = application.listener.as_ref().map_or(0, |listener| listener.memory_bytes);
         let mut limits = board.worker_limits(of_listener);
         limits.sizes = support.sizes.within(limits.memory_bytes);
-        let blueprint = Blueprint {
+        let blueprint = EngineConfig {
             application,
             placement,
             limits,
@@ -454,11 +468,11 @@ impl Services {
         &self,
         recovered: &mut Recovered,
         member: Option<&FollowerHandover>,
-    ) -> (Arc<Clock>, Readings) {
+    ) -> (Arc<Clock>, ClockReadings) {
         let saved = clock_file::read(&self.start.data, recovered.identity);
         let wall_ms = proven_wall_ms();
         let of_cluster = member.and_then(|joined| joined.clock).map(|clock| clock.now());
-        let readings = Readings { continued: of_cluster.or(saved.continued), wall_ms, ..saved };
+        let readings = ClockReadings { continued: of_cluster.or(saved.continued), wall_ms, ..saved };
 
         let clock = Arc::new(Clock::start(readings.resume(&mut recovered.time)));
         if self.is_served {
@@ -473,7 +487,7 @@ fn build_worker(
     seed: WorkerSeed,
     now: embassy_time::Instant,
     base: LmdbReader,
-    notes: WorkerNotes,
+    notes: WorkerMonitor,
 ) -> Result<NodeWorker, String> {
     let mut worker = seed.build(now, base, notes).map_err(|error| cannot_start(&error))?;
     worker.start_journal();
@@ -489,7 +503,7 @@ pub fn open_shared(
     create_directory(data).map_err(failed)?;
     let mut locked = FileDisk::open_waiting(&data.join("log"), LOCK_WAIT_MAX)?;
     aside::settle(data, &mut locked).map_err(failed)?;
-    outside::settle(data).map_err(failed)?;
+    exclusion_markers::settle(data).map_err(failed)?;
     copy::settle(data, map_bytes(board)).map_err(failed)?;
     drop(locked);
     open_to_write(board, data, LOCK_WAIT_MAX, |disk, base, limits, entropy| {
@@ -507,19 +521,19 @@ const SHARED_LOG_BYTES_MAX: u64 = 8 * 1024 * 1024;
 fn open_store(
     board: &fogfun_module::BoardProfile,
     data: &Path,
-    purpose: Purpose,
+    purpose: StartPurpose,
     replay: &mut dyn FnMut(&[u8], Option<&[u8]>),
 ) -> Result<(Store<FileDisk, LmdbBase>, Recovered, LmdbReader), RunError> {
-    if matches!(purpose, Purpose::Serve | Purpose::Change) {
+    if matches!(purpose, StartPurpose::Serve | StartPurpose::Change) {
         // An offline command does not wait for the lock: if a node runs, that node answers.
-        let wait_max = if purpose == Purpose::Serve { LOCK_WAIT_MAX } else { Duration::ZERO };
+        let wait_max = if purpose == StartPurpose::Serve { LOCK_WAIT_MAX } else { Duration::ZERO };
         let (store, recovered, reader) =
             open_to_write(board, data, wait_max, |disk, base, limits, entropy| {
                 Store::open(disk, base, limits, entropy, replay)
             })?;
         // On a full disk, a node waits for free space, but an offline command must exit.
         if let Some(error) = &recovered.disk_full
-            && purpose == Purpose::Change
+            && purpose == StartPurpose::Change
         {
             return Err(RunError::DiskFull { data: data.to_owned(), why: error.clone() });
         }
@@ -584,14 +598,14 @@ pub(crate) fn snapshot_at_rest(data: &Path, to: &mut dyn std::io::Write) -> Resu
     files::become_owner(data)?;
     let board = fogfun_module::BoardProfile::default();
     let surveyed = FileDisk::open_read_only(&data.join("log")).map(|mut disk| survey(data, &mut disk));
-    if let Ok(Ok(Survey { salvage: Some(_), boards: Boards::One, .. })) = surveyed {
-        let (store, recovered, base) = open_store(&board, data, Purpose::Read, &mut |_, _| ())?;
-        let view = View { base, pending: store.pending_fold() };
+    if let Ok(Ok(DamageSurvey { salvage: Some(_), boards: BoardCount::One, .. })) = surveyed {
+        let (store, recovered, base) = open_store(&board, data, StartPurpose::Read, &mut |_, _| ())?;
+        let view = SnapshotView { base, pending: store.pending_fold() };
         return Ok(snapshot::write(&view, recovered.identity, store.status().lost(), to)?);
     }
-    let (mut store, recovered, reader) = match outside::is_outside(data) {
+    let (mut store, recovered, reader) = match exclusion_markers::is_outside(data) {
         true => open_to_write(&board, data, Duration::ZERO, Store::open_shared)?,
-        false => open_store(&board, data, Purpose::Change, &mut |_, _| ())?,
+        false => open_store(&board, data, StartPurpose::Change, &mut |_, _| ())?,
     };
     while !store.is_folded(store.synced()) {
         if let StoreEvent::NotFolded { text } = store.handle(StoreCommand::Fold) {

@@ -16,7 +16,7 @@ use fogfun_core::value::key_group::Placement;
 use fogfun_disk::base::LmdbReader;
 use fogfun_engine::Delivery;
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_engine::start::Replay;
+use fogfun_engine::start::LogReplay;
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use fogfun_process::clock::Clock;
 use fogfun_process::inbox::Inbox;
@@ -25,11 +25,11 @@ use fogfun_store::{Base, Disk, Recovered, Store, StoreCommand, StoreEvent, Store
 use fogfun_worker::Worker;
 use fogfun_worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
 
-use super::pause::{DamagedBaseReply, Pause};
-use super::view::View;
+use super::pause::{DamagedBaseReply, RepairPause};
+use super::view::SnapshotView;
 use super::watchdog::Watchdog;
-use crate::event::{Event, Paths};
-use crate::notes::WorkerNotes;
+use crate::crash_markers::WorkerMonitor;
+use crate::event::{Event, Inboxes};
 
 /// The maximum number of invocations between two polls of the inbox. More starves the sockets; fewer wastes
 /// polls.
@@ -38,12 +38,12 @@ pub const INVOCATIONS_PER_TURN: usize = 256;
 /// the iteration at most four times as long, unless a single invocation is slower.
 const TURN_MIN: Ticks = Ticks::from_micros(500);
 
-pub type NodeWorker = Worker<LmdbReader, WorkerNotes>;
+pub type NodeWorker = Worker<LmdbReader, WorkerMonitor>;
 
 /// Spawns a worker thread. The thread builds the worker itself, because functions never change threads.
 pub fn spawn_worker(
     index: WorkerIndex,
-    paths: Paths,
+    paths: Inboxes,
     clock: Arc<Clock>,
     watchdog: Arc<Watchdog>,
     build: impl FnOnce(Instant) -> Result<NodeWorker, String> + Send + 'static,
@@ -71,7 +71,7 @@ pub fn spawn_worker(
 struct WorkerThread {
     index: WorkerIndex,
     worker: NodeWorker,
-    paths: Paths,
+    paths: Inboxes,
     clock: Arc<Clock>,
     watchdog: Arc<Watchdog>,
     /// The worker's outputs in the current iteration of its loop.
@@ -175,21 +175,21 @@ pub(crate) fn invoke_for_a_turn(
 
 /// The handle through which thread 0 reaches the store thread.
 #[derive(Debug, Clone)]
-pub struct StorePath {
+pub struct StoreHandle {
     /// The store's inbox. It holds at most one command of the coordinator at a time.
     pub jobs: Arc<Inbox<StoreJob>>,
     /// The store's status after its last command.
     pub summary: Arc<Mutex<Option<StoreStatus>>>,
     /// Lets the node stop and restart itself, so that `doctor --accept` can rebuild a damaged base. Set only
     /// on a single board whose node owns the process.
-    pub pause: Option<Pause>,
+    pub pause: Option<RepairPause>,
     /// Whether the node runs inside another program, and so cannot restart itself for the rebuild of a
     /// damaged base.
     pub is_embedded: bool,
     pub opened: std::time::Instant,
 }
 
-impl Default for StorePath {
+impl Default for StoreHandle {
     fn default() -> Self {
         let opened = std::time::Instant::now();
         Self { jobs: Arc::default(), summary: Arc::default(), pause: None, is_embedded: false, opened }
@@ -204,13 +204,13 @@ pub enum StoreJob {
     Read {
         last: u64,
         placement: Placement,
-        answer: std::sync::mpsc::SyncSender<(Recovered, Replay)>,
+        answer: std::sync::mpsc::SyncSender<(Recovered, LogReplay)>,
     },
     /// Returns a consistent view of the state. First folds the log into the LMDB base, unless that needs a
     /// repair.
     Hold {
         reader: LmdbReader,
-        answer: std::sync::mpsc::SyncSender<Result<View, BaseError>>,
+        answer: std::sync::mpsc::SyncSender<Result<SnapshotView, BaseError>>,
     },
     /// The operator accepts the loss of data.
     AcceptDegraded {
@@ -236,7 +236,7 @@ pub enum StoreJob {
 pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'static>(
     store: Store<D, B>,
     audited: Option<&LmdbReader>,
-    path: StorePath,
+    path: StoreHandle,
     main: Arc<Inbox<Event>>,
     answer: impl Fn(StoreEvent) + Send + 'static,
 ) -> std::io::Result<JoinHandle<()>> {
@@ -258,7 +258,7 @@ pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'stati
 /// never reads a stale one.
 struct StoreThread<D: Disk, B: Base> {
     store: Store<D, B>,
-    path: StorePath,
+    path: StoreHandle,
     main: Arc<Inbox<Event>>,
     holds: Holds,
     /// The description of the base's damage in the last published status. An alarm is raised when it changes.
@@ -276,7 +276,7 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
                 match job {
                     StoreJob::Command(command) => self.run_command(command, report),
                     StoreJob::Read { last, placement, answer } => {
-                        let mut replay = Replay::new(placement);
+                        let mut replay = LogReplay::new(placement);
                         let recovered = self.store.read(last, &mut |key, value| replay.take(key, value));
                         // The requester may have ended.
                         let _gone = answer.send((recovered, replay));
@@ -317,13 +317,13 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
     fn hold_base(
         &mut self,
         reader: LmdbReader,
-        answer: std::sync::mpsc::SyncSender<Result<View, BaseError>>,
+        answer: std::sync::mpsc::SyncSender<Result<SnapshotView, BaseError>>,
     ) {
         self.store.audit(0);
         self.publish_status();
         if let Some(pending) = self.store.status().damaged.and_then(|_| self.store.pending_fold()) {
             // The requester may have ended.
-            let _gone = answer.send(reader.hold().map(|base| View { base, pending: Some(pending) }));
+            let _gone = answer.send(reader.hold().map(|base| SnapshotView { base, pending: Some(pending) }));
         } else {
             self.holds.push_back((self.store.synced(), reader, answer));
             hold(&self.store, &mut self.holds, &self.main);
@@ -390,14 +390,14 @@ pub fn close<D: Disk, B: Base>(store: &mut Store<D, B>) {
     }
 }
 
-type Holds = VecDeque<(u64, LmdbReader, std::sync::mpsc::SyncSender<Result<View, BaseError>>)>;
+type Holds = VecDeque<(u64, LmdbReader, std::sync::mpsc::SyncSender<Result<SnapshotView, BaseError>>)>;
 
 /// Answers each waiting snapshot request with a view of the LMDB base, if the base now includes the log entry
 /// that the request waits for. Requests another fold if any requests remain.
 fn hold<D: Disk, B: Base>(store: &Store<D, B>, holds: &mut Holds, main: &Inbox<Event>) {
     while let Some((_, reader, answer)) = holds.pop_front_if(|(entry, ..)| store.is_folded(*entry)) {
         // The requester may have ended.
-        let _gone = answer.send(reader.hold().map(View::from));
+        let _gone = answer.send(reader.hold().map(SnapshotView::from));
     }
     if !holds.is_empty() {
         main.push(Event::Deliver(Delivery::Coordinator(CoordinatorInput::FoldWanted {

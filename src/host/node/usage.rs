@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use fogfun_core::admin::status::HostStatus;
 use fogfun_core::admin::{
-    AdminAnswer, AdminReply, AdminRequest, AlarmKind, Lacks, StoredStates, UnusedStates,
+    AdminAnswer, AdminReply, AdminRequest, AlarmKind, IncompleteReasons, StoredStates, UnusedStates,
 };
 use fogfun_core::remote::call::{CallFailure, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::UrlTemplate;
@@ -40,7 +40,7 @@ use crate::programs::Programs;
 use crate::programs::declaration::declaration_call;
 
 /// The handle of the task that finds stored states which no function uses. Dropping it stops the task.
-pub(super) struct Usage {
+pub(super) struct UnusedStateTask {
     result: Rc<SurveyResult>,
     wake: Sender<()>,
     _task: Task<()>,
@@ -57,7 +57,7 @@ struct SurveyResult {
     depends_on_program: Cell<bool>,
 }
 
-struct Survey {
+struct UnusedStateScan {
     application: Arc<Application>,
     inbox: Arc<Inbox<Event>>,
     programs: Rc<Programs>,
@@ -68,7 +68,7 @@ struct Survey {
 /// type.
 type StoredIdCounts = BTreeMap<(String, Option<String>), u64>;
 
-impl Usage {
+impl UnusedStateTask {
     pub(super) fn start(
         application: &Arc<Application>,
         executor: &LocalExecutor<'static>,
@@ -78,7 +78,7 @@ impl Usage {
         let result = Rc::new(SurveyResult::default());
         let (wake, woken) = smol::channel::bounded(1);
         let name_checks = NameChecks::start(application, executor, inbox, Rc::clone(&programs));
-        let survey = Survey {
+        let survey = UnusedStateScan {
             application: Arc::clone(application),
             inbox: Arc::clone(inbox),
             programs,
@@ -135,7 +135,7 @@ impl Usage {
     }
 }
 
-impl Survey {
+impl UnusedStateScan {
     async fn repeat(self, woken: Receiver<()>) {
         loop {
             self.await_end_of_migration().await;
@@ -240,7 +240,7 @@ impl Survey {
 
     async fn ask(&self, request: AdminRequest) -> Option<AdminReply> {
         let AdminAnswer::Reply(reply) = admin::request(&self.inbox, request).await? else { return None };
-        Lacks::default().take(reply)
+        IncompleteReasons::default().take(reply)
     }
 }
 

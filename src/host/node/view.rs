@@ -8,29 +8,29 @@
 use std::ops::ControlFlow;
 
 use fogfun_core::limits::KEY_GROUPS;
-use fogfun_core::state::base::Visit;
+use fogfun_core::state::base::EntryVisitor;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame::encode_record;
 use fogfun_core::state::key::group_number;
 use fogfun_disk::base::{LmdbReader, encode_mark};
 use fogfun_store::PendingFold;
-use fogfun_store::audit::{Audit, seal};
+use fogfun_store::audit::{GroupChecksums, seal};
 use fogfun_store::part::{PART_BYTES, Part};
 
 #[derive(Debug)]
-pub struct View {
+pub struct SnapshotView {
     /// The LMDB base. It must not change while this view is read.
     pub base: LmdbReader,
     pub pending: Option<PendingFold>,
 }
 
-impl From<LmdbReader> for View {
+impl From<LmdbReader> for SnapshotView {
     fn from(base: LmdbReader) -> Self {
         Self { base, pending: None }
     }
 }
 
-impl View {
+impl SnapshotView {
     pub(super) fn encoded_mark(&self) -> Result<Vec<u8>, BaseError> {
         self.pending
             .as_ref()
@@ -41,7 +41,7 @@ impl View {
     /// group still includes the entries that cannot be read.
     pub(super) fn sums(&self) -> Result<Vec<u8>, BaseError> {
         let mut sums = self.base.sums()?;
-        let Some(mut audit) = Audit::decode(&sums) else { return Ok(sums) };
+        let Some(mut audit) = GroupChecksums::decode(&sums) else { return Ok(sums) };
         for (key, new) in (0..KEY_GROUPS).flat_map(|group| self.changes(group)) {
             let sealed = |value: &[u8]| {
                 let mut sealed = value.to_vec();
@@ -66,7 +66,7 @@ impl View {
         let mut part = Part { records: Vec::new(), next_key: Vec::new() };
         for group in group_number(&from_key)..KEY_GROUPS {
             let before = part.records.len();
-            let of_base = |visit: &mut Visit<'_>| {
+            let of_base = |visit: &mut EntryVisitor<'_>| {
                 self.base.seek(&from_key, &mut |key, value| {
                     if group < group_number(key) { ControlFlow::Break(()) } else { visit(key, value) }
                 })
@@ -93,7 +93,7 @@ impl View {
         &self,
         part: &mut Part,
         from_key: &[u8],
-        of_base: &dyn Fn(&mut Visit<'_>) -> Result<(), BaseError>,
+        of_base: &dyn Fn(&mut EntryVisitor<'_>) -> Result<(), BaseError>,
     ) -> Result<(), BaseError> {
         let mut add = |key: &[u8], value: Option<&[u8]>| {
             if part.next_key.is_empty() && part.records.len() >= PART_BYTES && from_key < key {

@@ -23,14 +23,14 @@ use fogfun_process::spawn_thread;
 
 pub(super) struct WallClockReader {
     pub(super) due: Instant,
-    evidence: Evidence,
+    evidence: ClockEvidence,
     file: Option<PathBuf>,
     boot: String,
 }
 
 /// A *boot time* is the Unix time minus the boot clock, in milliseconds. It changes only if the clock is set.
 #[derive(Default, Clone, Copy)]
-struct Evidence {
+struct ClockEvidence {
     /// The Unix time of this boot according to the synchronised clock, if the clock has been synchronised
     /// since the boot.
     synchronised_ms: Option<u64>,
@@ -49,7 +49,7 @@ impl WallClockReader {
         let hardware = std::fs::read_to_string("/sys/class/rtc/rtc0/since_epoch").unwrap_or_default();
         let has_card_slot =
             std::fs::read_dir("/sys/class/mmc_host").is_ok_and(|mut all| all.next().is_some());
-        let evidence = Evidence {
+        let evidence = ClockEvidence {
             synchronised_ms: saved.as_deref().and_then(of_this_boot),
             hardware_ms: hardware
                 .trim()
@@ -91,7 +91,7 @@ impl WallClockReader {
     }
 }
 
-impl Evidence {
+impl ClockEvidence {
     /// Decides how far to trust a wall clock that the kernel does not report as synchronised. `boot_ms` is
     /// the Unix time of the boot according to that clock.
     fn source(self, boot_ms: u64) -> ClockSource {
@@ -121,26 +121,26 @@ mod tests {
     use super::*;
 
     const BOOT_MS: u64 = 1_790_000_000_000;
-    const BOARD: Evidence =
-        Evidence { synchronised_ms: None, hardware_ms: None, expects_synchronisation: true };
+    const BOARD: ClockEvidence =
+        ClockEvidence { synchronised_ms: None, hardware_ms: None, expects_synchronisation: true };
 
     #[test]
     fn a_board_guesses_unless_a_battery_or_an_earlier_synchronisation_agrees() {
         assert_eq!(BOARD.source(BOOT_MS), ClockSource::Guess);
         // A Raspberry Pi 5 without a battery has a hardware clock that starts in 1970.
-        assert_eq!(Evidence { hardware_ms: Some(0), ..BOARD }.source(BOOT_MS), ClockSource::Guess);
+        assert_eq!(ClockEvidence { hardware_ms: Some(0), ..BOARD }.source(BOOT_MS), ClockSource::Guess);
         assert_eq!(
-            Evidence { hardware_ms: Some(BOOT_MS + 900), ..BOARD }.source(BOOT_MS),
+            ClockEvidence { hardware_ms: Some(BOOT_MS + 900), ..BOARD }.source(BOOT_MS),
             ClockSource::Battery
         );
-        let offline = Evidence { synchronised_ms: Some(BOOT_MS), ..BOARD };
+        let offline = ClockEvidence { synchronised_ms: Some(BOOT_MS), ..BOARD };
         assert_eq!(offline.source(BOOT_MS), ClockSource::OnceSynchronised);
         assert_eq!(offline.source(BOOT_MS + 3_600_000), ClockSource::Guess);
     }
 
     #[test]
     fn a_machine_that_never_reports_a_synchronisation_is_believed() {
-        assert_eq!(Evidence::default().source(BOOT_MS), ClockSource::Host);
+        assert_eq!(ClockEvidence::default().source(BOOT_MS), ClockSource::Host);
     }
 
     #[test]

@@ -15,10 +15,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use fogfun_process::clock::monotonic_micros;
-use fogfun_process::notify::Supervisor;
+use fogfun_process::notify::ServiceManager;
 use fogfun_process::spawn_thread;
 
-use crate::notes::NotesFile;
+use crate::crash_markers::CrashMarkerFile;
 
 /// Keep-alive notifications per watchdog interval of the service manager, so that it may miss one or two.
 pub const FEEDS_PER_INTERVAL: u32 = 3;
@@ -41,15 +41,15 @@ impl Watchdog {
     /// Starts the watchdog thread. `wake_up` must make every worker run its loop once, even if it has nothing
     /// to do.
     pub fn start(
-        notes: Arc<NotesFile>,
+        notes: Arc<CrashMarkerFile>,
         workers: usize,
         invocation_max: Duration,
-        supervisor: Supervisor,
+        supervisor: ServiceManager,
         wake_up: impl Fn() + Send + 'static,
     ) -> std::io::Result<(Arc<Self>, JoinHandle<()>)> {
         let watchdog = Arc::new(Self::of(workers));
         let own = Arc::clone(&watchdog);
-        let feeder = Feeder::new(supervisor, workers);
+        let feeder = ServiceWatchdogFeeder::new(supervisor, workers);
         let body = move || own.watch(&notes, invocation_max, feeder, &wake_up);
         Ok((watchdog, spawn_thread("watchdog", body)?))
     }
@@ -75,7 +75,7 @@ impl Watchdog {
 
     /// Counts an iteration of `worker`'s loop as a sign of life, and marks the worker as busy until the guard
     /// is dropped.
-    pub fn busy(&self, worker: usize) -> Busy<'_> {
+    pub fn busy(&self, worker: usize) -> BusyGuard<'_> {
         if let Some(turns) = self.turns.get(worker) {
             turns.fetch_add(1, Ordering::Relaxed);
         }
@@ -85,14 +85,14 @@ impl Watchdog {
             self.asleep.store(false, Ordering::SeqCst);
             self.wake.notify_one();
         }
-        Busy(self)
+        BusyGuard(self)
     }
 
     fn watch(
         &self,
-        notes: &NotesFile,
+        notes: &CrashMarkerFile,
         invocation_max: Duration,
-        mut feeder: Option<Feeder>,
+        mut feeder: Option<ServiceWatchdogFeeder>,
         wake_up: &dyn Fn(),
     ) {
         let mut since: BTreeMap<usize, (u64, u64)> = BTreeMap::new();
@@ -121,7 +121,7 @@ impl Watchdog {
             }
 
             let next = feeder.as_mut().map(|feeder| {
-                let feed = |worker: usize| Mark {
+                let feed = |worker: usize| WorkerProgress {
                     turns: self.turns.get(worker).map_or(0, |turns| turns.load(Ordering::Relaxed)),
                     is_invoking: notes.running(worker).is_some(),
                 };
@@ -165,38 +165,38 @@ impl WatchedTime {
 }
 
 #[derive(Debug)]
-pub struct Busy<'a>(&'a Watchdog);
+pub struct BusyGuard<'a>(&'a Watchdog);
 
-impl Drop for Busy<'_> {
+impl Drop for BusyGuard<'_> {
     fn drop(&mut self) {
         self.0.busy.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Mark {
+struct WorkerProgress {
     turns: u64,
     is_invoking: bool,
 }
 
 /// Notifies the service manager while every worker makes progress.
 #[derive(Debug)]
-struct Feeder {
-    supervisor: Supervisor,
+struct ServiceWatchdogFeeder {
+    supervisor: ServiceManager,
     interval: Duration,
     due: u64,
     /// Each worker's number of loop iterations at the last check.
     seen: Vec<u64>,
 }
 
-impl Feeder {
-    fn new(supervisor: Supervisor, workers: usize) -> Option<Self> {
+impl ServiceWatchdogFeeder {
+    fn new(supervisor: ServiceManager, workers: usize) -> Option<Self> {
         let interval = supervisor.watchdog()? / FEEDS_PER_INTERVAL;
         Some(Self { supervisor, interval, due: 0, seen: vec![0; workers] })
     }
 
     /// Sends the notification if it is due and all workers are alive. Returns the time until the next one.
-    fn turn(&mut self, now: u64, mark: impl Fn(usize) -> Mark, wake_up: &dyn Fn()) -> Duration {
+    fn turn(&mut self, now: u64, mark: impl Fn(usize) -> WorkerProgress, wake_up: &dyn Fn()) -> Duration {
         if now < self.due {
             return Duration::from_micros(self.due - now);
         }
@@ -209,10 +209,10 @@ impl Feeder {
     }
 
     /// Records each worker's progress, and logs those that are stuck. Returns whether all are alive.
-    fn check_workers(&mut self, mark: impl Fn(usize) -> Mark) -> bool {
+    fn check_workers(&mut self, mark: impl Fn(usize) -> WorkerProgress) -> bool {
         let mut all = true;
         for (worker, seen) in self.seen.iter_mut().enumerate() {
-            let Mark { turns, is_invoking } = mark(worker);
+            let WorkerProgress { turns, is_invoking } = mark(worker);
             // A worker that has not run its loop yet counts as alive: it is still starting, which the service
             // manager's start timeout covers.
             let is_alive = turns == 0 || is_invoking || turns != *seen;
@@ -232,21 +232,21 @@ impl Feeder {
 mod tests {
     use super::*;
 
-    fn mark(turns: u64) -> Mark {
-        Mark { turns, is_invoking: false }
+    fn mark(turns: u64) -> WorkerProgress {
+        WorkerProgress { turns, is_invoking: false }
     }
 
     #[test]
     fn a_worker_that_does_not_turn_starves_the_service_manager() {
-        let supervisor = Supervisor::at("/nowhere".as_ref(), Some(Duration::from_secs(30)));
-        let mut feeder = Feeder::new(supervisor, 2).unwrap();
+        let supervisor = ServiceManager::at("/nowhere".as_ref(), Some(Duration::from_secs(30)));
+        let mut feeder = ServiceWatchdogFeeder::new(supervisor, 2).unwrap();
         assert!(feeder.check_workers(|_| mark(0)), "both start");
         assert!(feeder.check_workers(|worker| mark(7 + worker as u64)));
         assert!(!feeder.check_workers(|_| mark(8)), "worker 1 stands still");
         assert!(feeder.check_workers(|_| mark(9)));
-        let invoking = |worker| Mark { turns: 9, is_invoking: worker == 1 };
+        let invoking = |worker| WorkerProgress { turns: 9, is_invoking: worker == 1 };
         assert!(!feeder.check_workers(invoking), "worker 0 is in no invocation");
-        let both = |_| Mark { turns: 9, is_invoking: true };
+        let both = |_| WorkerProgress { turns: 9, is_invoking: true };
         assert!(feeder.check_workers(both), "a long invocation is for another to judge");
         assert!(!feeder.check_workers(|_| mark(9)));
     }
@@ -254,11 +254,11 @@ mod tests {
     #[test]
     fn it_is_fed_three_times_an_interval_and_idle_workers_are_roused() {
         let directory = tempfile::tempdir().unwrap();
-        let notes = NotesFile::open(directory.path()).unwrap();
+        let notes = CrashMarkerFile::open(directory.path()).unwrap();
         let path = directory.path().join("notify");
         let socket = std::os::unix::net::UnixDatagram::bind(&path).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-        let supervisor = Supervisor::at(path.as_os_str(), Some(Duration::from_millis(60)));
+        let supervisor = ServiceManager::at(path.as_os_str(), Some(Duration::from_millis(60)));
         let woken = Arc::new(AtomicU64::new(0));
         let own = Arc::clone(&woken);
         let wake_up = move || {

@@ -9,7 +9,7 @@ use fogfun_advice::judgement::judge;
 use fogfun_advice::methods::only_skipping;
 use fogfun_core::admin::{AdminAnswer, AdminRequest, ReportedAlarm, SiteReport, Status};
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_core::connector::io::{ConnectorIndex, Parcel};
+use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::Application;
 use fogfun_process::clock::wall_ms;
@@ -82,7 +82,7 @@ fn offer(report: &SiteReport, application: &Application, inbox: &Inbox<Event>) {
             inbox.push(Event::Parcel {
                 connector: ConnectorIndex(index),
                 group,
-                parcel: Parcel::new(report.clone()),
+                parcel: DriverParcel::new(report.clone()),
             });
         }
     }

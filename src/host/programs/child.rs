@@ -23,8 +23,8 @@ use smol::{Async, Timer};
 
 use super::interpreter;
 use super::link::Link;
-use super::load::Load;
-use super::output::{self, Output};
+use super::load::CpuLoad;
+use super::output::{self, OutputTail};
 use super::shim::{ProgramExit, SHIM_COMMAND};
 use crate::connections::reactor::Reactor;
 use crate::connections::timeout::timeout;
@@ -50,8 +50,8 @@ pub(super) struct Child {
     /// it stops the program.
     shim: RefCell<Option<UnixStream>>,
     has_listened: Cell<bool>,
-    load: RefCell<Load>,
-    output: RefCell<Output>,
+    load: RefCell<CpuLoad>,
+    output: RefCell<OutputTail>,
     /// The advice that is appended to the description of the last exit.
     remedy: Cell<&'static str>,
 }
@@ -59,7 +59,7 @@ pub(super) struct Child {
 impl Child {
     pub(super) fn new(process: Process, socket: PathBuf) -> Self {
         Self {
-            output: RefCell::new(Output::new(process.to_string())),
+            output: RefCell::new(OutputTail::new(process.to_string())),
             process,
             link: RefCell::default(),
             is_proven: Cell::new(false),
@@ -207,7 +207,7 @@ impl Child {
     /// A program opens that socket before its HTTP socket.
     async fn try_connect(&self) -> bool {
         let Ok(socket) = Async::<UnixStream>::connect(&self.socket).await else { return false };
-        self.load.replace(Load::of_peer(socket.get_ref()));
+        self.load.replace(CpuLoad::of_peer(socket.get_ref()));
         drop(socket);
         let path = self.socket.with_extension(frames::SOCKET_EXTENSION);
         let link = Async::<UnixStream>::connect(&path).await.ok().map(Link::new);

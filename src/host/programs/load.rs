@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use rustix::net::sockopt::socket_peercred;
 
 #[derive(Default)]
-pub(super) struct Load(Option<Samples>);
+pub(super) struct CpuLoad(Option<Samples>);
 
 /// Two samples of a process's CPU time. Under load, `earlier` is one to two times `SPAN_MIN` old.
 struct Samples {
@@ -24,7 +24,7 @@ struct Sample {
     cpu_ms: u64,
 }
 
-impl Load {
+impl CpuLoad {
     /// Starts to measure the process that listens at the other end of `socket`. That may be a child of the
     /// started program, if the program is a script.
     pub(super) fn of_peer(socket: &UnixStream) -> Self {

@@ -44,7 +44,7 @@ use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::{clock, runtime};
 pub use fogfun_supervisor::Role;
-use fogfun_supervisor::{AttemptNumber, Caller, Input, Output, Place, ProcessNumber, Supervisor};
+use fogfun_supervisor::{AttemptNumber, CallTarget, Caller, Input, Output, ProcessNumber, Supervisor};
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 use smol::channel::Sender;
 use smol::stream::StreamExt;
@@ -98,7 +98,7 @@ pub struct Programs {
 }
 
 /// Cancels a call whose future is dropped.
-struct Asker<'a> {
+struct CancelOnDrop<'a> {
     programs: &'a Programs,
     number: CallNumber,
 }
@@ -172,7 +172,7 @@ impl Programs {
         let number = CallNumber(self.asked.replace(self.asked.get() + 1));
         let (sender, outcome) = smol::channel::bounded(1);
         self.askers.borrow_mut().insert(number, sender);
-        let _asker = Asker { programs: self, number };
+        let _asker = CancelOnDrop { programs: self, number };
         self.report(Input::Call(Caller::Shell, Call { number, ..call.clone() }));
         let Ok(outcome) = outcome.recv().await else { unreachable!("each call gets an outcome") };
         outcome
@@ -378,10 +378,10 @@ impl Programs {
         });
     }
 
-    fn send(self: &Rc<Self>, number: AttemptNumber, place: Place, call: Call) {
+    fn send(self: &Rc<Self>, number: AttemptNumber, place: CallTarget, call: Call) {
         // Send the call in a frame if the process supports that. A probe (a request without messages) goes
         // over HTTP, because it may ask for a declaration, which frames do not carry.
-        if let Place::Process(process) = place
+        if let CallTarget::Process(process) = place
             && call.kind != CallKind::Probe
             && let Some(link) = &mut *self.children[process.0].link.borrow_mut()
         {
@@ -393,10 +393,10 @@ impl Programs {
         self.requests.borrow_mut().insert(number, request);
     }
 
-    async fn request(self: Rc<Self>, number: AttemptNumber, place: Place, call: Call) {
+    async fn request(self: Rc<Self>, number: AttemptNumber, place: CallTarget, call: Call) {
         let result = match place {
-            Place::Replica(peer) => self.client.call_replica(&peer, &call).await,
-            Place::Process(process) => {
+            CallTarget::Replica(peer) => self.client.call_replica(&peer, &call).await,
+            CallTarget::Process(process) => {
                 let child = &self.children[process.0];
                 let result = self.client.attempt(&Call { url: Arc::new(child.url()), ..call }).await;
                 if result.is_ok() {
@@ -443,7 +443,7 @@ impl Programs {
     }
 }
 
-impl Drop for Asker<'_> {
+impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         if self.programs.askers.borrow_mut().remove(&self.number).is_some() {
             self.programs.report(Input::Cancel(self.number));

@@ -34,7 +34,7 @@ const DYING_TIME_MAX: Duration = Duration::from_secs(2);
 const STATUS_OF_EXCEPTION: i32 = 1;
 
 /// The last lines of a program.
-pub(super) struct Output {
+pub(super) struct OutputTail {
     name: String,
     kept: VecDeque<String>,
     /// The number of kept lines that the current process wrote, and that may explain its exit.
@@ -53,7 +53,7 @@ pub(super) struct Output {
     left_out: u64,
 }
 
-impl Output {
+impl OutputTail {
     pub(super) fn new(name: String) -> Self {
         Self {
             name,
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn lines_are_bounded_and_the_last_are_kept() {
-        let mut output = Output::new("test".to_owned());
+        let mut output = OutputTail::new("test".to_owned());
         output.take(b"first\nsec");
         output.take(b"ond\n\xff\n");
         output.take(&[b'x'; 3 * LINE_BYTES_MAX]);
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn a_crash_of_node_js_names_its_error_and_the_users_line() {
-        let mut output = Output::new("test".to_owned());
+        let mut output = OutputTail::new("test".to_owned());
         output.take(
             b"/app/f.js:1\nconst rooms = roomz;\n              ^\n\nReferenceError: roomz is not defined\n",
         );
@@ -303,7 +303,7 @@ mod tests {
 
     #[test]
     fn a_crash_of_python_names_the_users_line() {
-        let mut output = Output::new("test".to_owned());
+        let mut output = OutputTail::new("test".to_owned());
         output.take(
             b"Traceback (most recent call last):\n  File \"/app/f.py\", line 2, in <module>\n    import a\n",
         );
@@ -315,7 +315,7 @@ mod tests {
 
     #[test]
     fn an_error_that_the_process_has_outlived_is_not_the_cause_of_its_end() {
-        let mut output = Output::new("test".to_owned());
+        let mut output = OutputTail::new("test".to_owned());
         output.take(b"ValueError: one message fails\n");
         output.on_answer(output.written_at + DYING_TIME_MAX);
         assert_eq!(output.cause().as_deref(), Some("ValueError: one message fails"));
@@ -326,7 +326,7 @@ mod tests {
     #[test]
     fn the_traceback_of_a_failed_call_is_not_the_cause_of_a_later_crash() {
         let cause = |text: &str, status: &str| {
-            let mut output = Output::new("test".to_owned());
+            let mut output = OutputTail::new("test".to_owned());
             output.take(text.as_bytes());
             output.on_exit_after_serving(&ProgramExit::parse(status.to_owned()));
             output.cause()
@@ -342,7 +342,7 @@ mod tests {
 
     #[test]
     fn a_start_that_fails_as_before_is_not_logged_again() {
-        let mut output = Output::new("test".to_owned());
+        let mut output = OutputTail::new("test".to_owned());
         let mut held_back = |text: &str, serves: bool| {
             output.begin();
             output.take(text.as_bytes());
@@ -364,7 +364,7 @@ mod tests {
 
     #[test]
     fn the_last_lines_of_a_flood_are_kept_whole() {
-        let mut output = Output::new("test".to_owned());
+        let mut output = OutputTail::new("test".to_owned());
         output.take(b"begun");
         let flood: String = (0..10_000).map(|line| format!("{line}\n")).collect();
         output.take(format!("{flood}la").as_bytes());

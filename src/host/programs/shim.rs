@@ -26,7 +26,7 @@ use rustix::process::{
 };
 
 use super::script::Script;
-use crate::cluster::replace::take_signals;
+use crate::cluster::reexec::take_signals;
 
 /// The hidden command that runs this binary as a shim: `program-shim PROGRAM ARGUMENT …`, with the node's
 /// socket as standard input.

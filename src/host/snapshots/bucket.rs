@@ -21,7 +21,7 @@ use ring::{digest, hmac};
 use crate::http::client::{RequestError, ask_once};
 
 pub struct Bucket {
-    site: RefCell<Site>,
+    site: RefCell<S3Endpoint>,
     name: String,
     /// The prefix of all object names: empty, or ending with a slash.
     prefix: String,
@@ -34,12 +34,12 @@ pub struct Bucket {
 /// The S3 endpoint for requests, and the region in their signatures. Both change if the store answers that
 /// the bucket is in another region.
 #[derive(Clone)]
-struct Site {
+struct S3Endpoint {
     endpoint: Url,
     region: String,
 }
 
-impl Site {
+impl S3Endpoint {
     /// The AWS endpoint of a region. Other stores have one endpoint for all regions.
     fn of_aws(region: &str) -> String {
         format!("https://s3.{region}.amazonaws.com")
@@ -65,12 +65,12 @@ impl Bucket {
         let region = variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"));
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
         let endpoint = variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL"));
-        let endpoint = endpoint.unwrap_or_else(|| Site::of_aws(&region));
+        let endpoint = endpoint.unwrap_or_else(|| S3Endpoint::of_aws(&region));
         let endpoint = Url::parse(&endpoint).map_err(|source| BucketError::Endpoint { endpoint, source })?;
         let (name, prefix) = place.split_once('/').unwrap_or((place, ""));
         let prefix = prefix.trim_matches('/');
         Ok(Self {
-            site: RefCell::new(Site { endpoint, region }),
+            site: RefCell::new(S3Endpoint { endpoint, region }),
             name: name.to_owned(),
             prefix: if prefix.is_empty() { String::new() } else { format!("{prefix}/") },
             key_id: needed("AWS_ACCESS_KEY_ID")?,
@@ -105,8 +105,8 @@ impl Bucket {
         format!("s3://{}/{}{name}", self.name, self.prefix)
     }
 
-    pub fn open<'b>(&'b self, name: &'b str) -> Object<'b> {
-        Object { bucket: self, name, at: 0, bytes: Bytes::new(), next: FIRST_BYTES }
+    pub fn open<'b>(&'b self, name: &'b str) -> ObjectReader<'b> {
+        ObjectReader { bucket: self, name, at: 0, bytes: Bytes::new(), next: FIRST_BYTES }
     }
 
     pub fn remove(&self, name: &str) -> Result<(), BucketError> {
@@ -173,7 +173,7 @@ impl Bucket {
     ) -> Result<Request<FullBody>, BucketError> {
         let key = if name.is_empty() { String::new() } else { format!("/{}{name}", self.prefix) };
         let levels: Vec<String> = key.split('/').map(percent_encoded).collect();
-        let Site { endpoint, region } = &*self.site.borrow();
+        let S3Endpoint { endpoint, region } = &*self.site.borrow();
         let path = format!("{}/{}{}", endpoint.path.trim_end_matches('/'), self.name, levels.join("/"));
 
         let host = endpoint.host_header();
@@ -215,7 +215,7 @@ impl Bucket {
 }
 
 /// An object that is being read, a range at a time.
-pub struct Object<'b> {
+pub struct ObjectReader<'b> {
     bucket: &'b Bucket,
     name: &'b str,
     at: u64,
@@ -223,7 +223,7 @@ pub struct Object<'b> {
     next: u64,
 }
 
-impl Read for Object<'_> {
+impl Read for ObjectReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.bytes.is_empty() {
             let range = format!("bytes={}-{}", self.at, self.at + self.next - 1);

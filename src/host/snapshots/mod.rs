@@ -19,22 +19,22 @@ use std::time::{Duration, Instant};
 use fogfun_cluster::BoardId;
 use fogfun_cluster::peer_info::{Fault, SnapshotsInfo, StoredSnapshot};
 use fogfun_core::admin::{AdminRequest, Status};
-use fogfun_core::connector::moving::{PHASE_KEY, Phase};
+use fogfun_core::connector::flink_move::{MovePhase, PHASE_KEY};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_disk::base::LmdbBase;
 use fogfun_disk::files::{
     self, DirectoryError, FileDisk, OwnerError, PathError, create_directory, unless_missing,
 };
-use fogfun_module::{Setback, renew};
+use fogfun_module::{RestoreImpact, renew};
 use fogfun_process::platform::platform;
 use fogfun_process::spawn_thread;
-use fogfun_store::audit::Audit;
+use fogfun_store::audit::GroupChecksums;
 use fogfun_store::{Base, Disk, Mark, OpenError, found, set_aside};
 
 use self::place::{Destination, PlaceError, name_end};
 use self::writers::delay_in;
-use crate::node::snapshot::{Incoming, ReadError, WAIT_MAX, spawn};
+use crate::node::snapshot::{IncomingSnapshot, ReadError, WAIT_MAX, spawn};
 use crate::node::snapshot_status::SnapshotStatus;
 use crate::node::start;
 use crate::operator::admin;
@@ -73,7 +73,7 @@ pub struct SnapshotTask {
 
 /// What a [`SnapshotTask`] remembers from one attempt to the next.
 #[derive(Default)]
-struct Progress {
+struct TaskState {
     /// When this board first knew its position in the order in which the boards write snapshots.
     start: Option<Instant>,
     newest: Option<StoredSnapshot>,
@@ -85,7 +85,7 @@ impl SnapshotTask {
     /// Runs on its own thread until the process ends, so that a destination that hangs cannot block the node.
     pub fn spawn(self, kept: SnapshotStatus) -> io::Result<()> {
         kept.begin(self.every);
-        let mut progress = Progress::default();
+        let mut progress = TaskState::default();
         let body = move || {
             loop {
                 if let Err(error) = self.take_turn(&mut progress, &kept) {
@@ -100,7 +100,7 @@ impl SnapshotTask {
 
     /// Makes a snapshot if one is due and no other board has written it, reports the outcome, and sleeps
     /// until the next one may be due.
-    fn take_turn(&self, progress: &mut Progress, kept: &SnapshotStatus) -> Result<(), String> {
+    fn take_turn(&self, progress: &mut TaskState, kept: &SnapshotStatus) -> Result<(), String> {
         let late = self.waits_for_others();
         progress.lacks_cluster = late.is_err();
         let Some(late) = late? else {
@@ -119,7 +119,7 @@ impl SnapshotTask {
 
     /// Sleeps until the next attempt. If only an active board was missing, as while the containers of a Swarm
     /// start, the alarm must not outlast that.
-    fn pause_after_failure(&self, progress: &Progress) {
+    fn pause_after_failure(&self, progress: &TaskState) {
         let pause = self.every.min(RETRY_AFTER);
         let begin = Instant::now();
         while let Some(rest) = pause.checked_sub(begin.elapsed()) {
@@ -148,12 +148,12 @@ impl SnapshotTask {
     fn make(
         &self,
         late: Duration,
-        progress: &mut Progress,
+        progress: &mut TaskState,
         kept: &SnapshotStatus,
     ) -> Result<Duration, Box<dyn Error>> {
         let since_start = progress.start.get_or_insert_with(Instant::now).elapsed();
         let Some(mut input) = ask(&self.data)? else { return Ok(START_POLL_INTERVAL) };
-        let incoming = Incoming::open(&mut input)?;
+        let incoming = IncomingSnapshot::open(&mut input)?;
         let end = name_end(incoming.head.identity);
         let made_ms = incoming.head.made_ms;
 
@@ -169,7 +169,7 @@ impl SnapshotTask {
             newest => newest?,
         };
         let newest = newest.and_then(|mut newest| {
-            let Incoming { head, mark, .. } = Incoming::open(&mut *newest).ok()?;
+            let IncomingSnapshot { head, mark, .. } = IncomingSnapshot::open(&mut *newest).ok()?;
             Some((head, mark))
         });
         progress.newest = own.last().zip(newest.as_ref()).map(|(name, (head, _))| StoredSnapshot {
@@ -243,9 +243,9 @@ fn rest(now_ms: u64, made_ms: u64, every: Duration, late: Duration) -> Option<Du
 ///
 /// Until the operator accepts the loss of what is missing from the snapshot, the directory is degraded. Its
 /// incomplete key groups count as damaged, so their ids are not invoked.
-pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<Restored, RestoreError> {
-    let incoming =
-        Incoming::open(input).map_err(|source| RestoreError::Read { file: file.to_owned(), source })?;
+pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<RestoreOutcome, RestoreError> {
+    let incoming = IncomingSnapshot::open(input)
+        .map_err(|source| RestoreError::Read { file: file.to_owned(), source })?;
     let base = data.join("base");
     let log = data.join("log");
     if base.exists() || log.exists() {
@@ -306,38 +306,43 @@ fn require_no_state(data: &Path, log: Option<&mut FileDisk>) -> Result<(), Resto
     Err(RestoreError::HasState { data: data.to_owned(), remedy })
 }
 
-pub struct Restored {
+pub struct RestoreOutcome {
     /// Describes the data that is missing from the snapshot because its node's storage was damaged, if any.
     pub lacks: Option<String>,
     /// Whether the application was leaving for Flink, or running there, when the snapshot was made.
     pub has_moved: bool,
-    pub setback: Setback,
+    pub setback: RestoreImpact,
 }
 
-fn fill(incoming: Incoming<'_>, file: &str, directory: &Path, mark: &Mark) -> Result<Restored, RestoreError> {
+fn fill(
+    incoming: IncomingSnapshot<'_>,
+    file: &str,
+    directory: &Path,
+    mark: &Mark,
+) -> Result<RestoreOutcome, RestoreError> {
     let of_base = |source| RestoreError::Base { directory: directory.to_owned(), source };
     let failed = |error: BaseError| of_base(io::Error::other(error));
     let map_bytes = start::map_bytes(&fogfun_module::BoardProfile::default());
     let (mut base, reader) = LmdbBase::open(directory, map_bytes).map_err(failed)?;
-    let committed = Audit::decode(&incoming.head.sums);
+    let committed = GroupChecksums::decode(&incoming.head.sums);
     let read = incoming.read(&mut |_, part| part.put(&mut base, Some(mark)).map_err(io::Error::other));
     let lacks = read.map_err(|error| match error {
         ReadError::NotTaken(source) => of_base(source),
         source => RestoreError::Read { file: file.to_owned(), source },
     })?;
     let random = files::random().map(u32::from_le_bytes).map_err(RestoreError::Entropy)?;
-    let restored = Audit::decode(&reader.sums().map_err(failed)?);
-    let setback = Setback::read(&reader).map_err(failed)?;
+    let restored = GroupChecksums::decode(&reader.sums().map_err(failed)?);
+    let setback = RestoreImpact::read(&reader).map_err(failed)?;
     renew(&mut base, &reader, KeyGroup::all(), random).map_err(failed)?;
     setback.store(&mut base).map_err(failed)?;
     let mut phase = Vec::new();
     reader.get(&PHASE_KEY.to_vec(), &mut phase).map_err(failed)?;
-    let sum = |sums: &Option<Audit>, group| sums.as_ref().map(|sums| sums.of(group));
+    let sum = |sums: &Option<GroupChecksums>, group| sums.as_ref().map(|sums| sums.of(group));
     base.withhold(KeyGroup::all().filter(|group| sum(&committed, *group) != sum(&restored, *group)));
     // Commit twice, because a repair may fall back on LMDB's second-to-last commit, which must therefore be
     // complete too.
     (0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(mark))).map_err(failed)?;
-    Ok(Restored { lacks, has_moved: Phase::decode(&phase).has_left(), setback })
+    Ok(RestoreOutcome { lacks, has_moved: MovePhase::decode(&phase).has_left(), setback })
 }
 
 /// While a board waits for other boards to write a snapshot first, it checks this often whether its turn has

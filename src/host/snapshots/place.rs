@@ -11,7 +11,7 @@ use fogfun_process::clock::utc;
 
 use super::bucket::Bucket;
 pub use super::bucket::BucketError;
-use crate::node::snapshot::{Header, Incoming};
+use crate::node::snapshot::{Header, IncomingSnapshot};
 
 pub enum Destination {
     Directory(PathBuf),
@@ -19,7 +19,7 @@ pub enum Destination {
 }
 
 /// A snapshot that is complete and durable.
-pub struct Saved {
+pub struct SavedSnapshot {
     pub name: String,
     /// What the snapshot lacks of the committed state, because the node's storage was damaged.
     pub lacks: Option<String>,
@@ -98,7 +98,7 @@ impl Destination {
     /// snapshot, unless its header already records a loss.
     pub(super) fn lacks(&self, name: &str) -> Result<Option<String>, Box<dyn Error>> {
         let mut input = self.open(name)?;
-        let incoming = Incoming::open(&mut *input)?;
+        let incoming = IncomingSnapshot::open(&mut *input)?;
         match incoming.head.lacks.clone() {
             Some(lacks) => Ok(Some(lacks)),
             None => Ok(incoming.read(&mut |_, _| Ok(()))?),
@@ -106,7 +106,7 @@ impl Destination {
     }
 
     /// Saves a snapshot. Its name appears only when it is complete and durable.
-    pub fn save(&self, incoming: Incoming<'_>) -> Result<Saved, PlaceError> {
+    pub fn save(&self, incoming: IncomingSnapshot<'_>) -> Result<SavedSnapshot, PlaceError> {
         let Header { identity, made_ms, board, .. } = incoming.head;
         // The name has milliseconds, because several snapshots may be made in the same second.
         let time = utc(made_ms);
@@ -122,7 +122,7 @@ impl Destination {
                 lacks.and_then(|lacks| upload.finish().map(|()| lacks).map_err(io::Error::other))
             }
         };
-        self.with_path("", saved).map(|lacks| Saved { name, lacks })
+        self.with_path("", saved).map(|lacks| SavedSnapshot { name, lacks })
     }
 
     /// Prefixes an error with the path or URL.
@@ -136,7 +136,12 @@ impl Destination {
     }
 }
 
-fn save_file(incoming: Incoming<'_>, directory: &Path, board: u64, name: &str) -> io::Result<Option<String>> {
+fn save_file(
+    incoming: IncomingSnapshot<'_>,
+    directory: &Path,
+    board: u64,
+    name: &str,
+) -> io::Result<Option<String>> {
     let unfinished = directory.join(format!("fogfun-{board:016x}.part"));
     let mut file = open_unfinished(&unfinished)?;
     let written = incoming
@@ -220,12 +225,12 @@ mod tests {
         let mut bytes = Vec::new();
         snapshot::write(&reader.into(), 7, None, &mut bytes).unwrap();
         let save = |made_ms: u64, input: &mut dyn Read| {
-            let mut incoming = Incoming::open(input).unwrap();
+            let mut incoming = IncomingSnapshot::open(input).unwrap();
             incoming.head.made_ms = made_ms;
             Destination::Directory(directory.path().to_owned()).save(incoming).map(|saved| saved.name)
         };
         let mut behind_head = &bytes[..];
-        Incoming::open(&mut behind_head).unwrap();
+        IncomingSnapshot::open(&mut behind_head).unwrap();
         let (done, second) = mpsc::channel();
         let done = &done;
         let save = &save;
@@ -244,7 +249,7 @@ mod tests {
         assert_eq!(names.len(), 2, "{names:?}");
         for (name, _) in names {
             let mut input = place.open(&name).unwrap();
-            Incoming::open(&mut *input).unwrap().read(&mut |_, _| Ok(())).unwrap();
+            IncomingSnapshot::open(&mut *input).unwrap().read(&mut |_, _| Ok(())).unwrap();
         }
     }
 }

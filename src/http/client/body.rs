@@ -17,7 +17,7 @@ const PIECE_BYTES: usize = 16 * 1024;
 const COPIED_BYTES_MAX: usize = 16 * 1024;
 
 /// A response body that is being received.
-pub struct Partial {
+pub struct PartialBody {
     sink: Sink,
     /// The body, if it arrived uncompressed in one piece. A large one is not copied.
     whole: Option<Bytes>,
@@ -25,7 +25,7 @@ pub struct Partial {
     bytes_max: usize,
 }
 
-impl Partial {
+impl PartialBody {
     /// Starts a body of at least `announced` bytes.
     pub fn new(headers: &HeaderMap, announced: u64, bytes_max: usize) -> Result<Self, Failure> {
         let announced = usize::try_from(announced).unwrap_or(usize::MAX);

@@ -7,10 +7,10 @@ mod redirect;
 mod request;
 mod tap;
 
-pub use self::body::Partial;
+pub use self::body::PartialBody;
 pub use self::redirect::{location, redirect};
 pub use self::request::{Headers, InvalidHeader, is_reserved_header};
-pub use self::tap::Tap;
+pub use self::tap::WireObserver;
 
 /// Bytes of a response's status line and headers, or of its trailers, at most. More is
 /// [`BadResponse`](fogfun_core::remote::call::CallFailure::BadResponse). hyper accepts 100 headers.

@@ -11,7 +11,7 @@ use hyper::{Response, StatusCode};
 
 use super::HEAD_BYTES_MAX;
 
-pub struct Tap {
+pub struct WireObserver {
     /// Header names, spelled as they must be sent. The first case-insensitive match is used.
     names: Arc<[String]>,
     /// The part of the respelled request head that is not written to the socket yet; `None` before the first
@@ -21,7 +21,7 @@ pub struct Tap {
     received: Vec<u8>,
 }
 
-impl Tap {
+impl WireObserver {
     pub fn new(names: Arc<[String]>) -> Self {
         Self { names, unsent: None, received: Vec::new() }
     }
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn only_the_names_change_however_little_the_socket_takes() {
         let request = b"PUT /api-key HTTP/1.1\r\napi-key: api-key\r\n\r\napi-key: 1";
-        let mut tap = Tap::new(["API-Key".to_owned()].into());
+        let mut tap = WireObserver::new(["API-Key".to_owned()].into());
         let mut written = Vec::new();
         for (at, byte) in request.iter().enumerate() {
             written.push(*tap.respell(&request[at..]).first().unwrap_or(byte));
@@ -118,7 +118,7 @@ mod tests {
             ("HTTP/1.1 20", None),
             ("SMTP 200 OK\r\n", None),
         ] {
-            let mut tap = Tap::new([].into());
+            let mut tap = WireObserver::new([].into());
             tap.respell(b"GET / HTTP/1.1\r\n\r\n");
             tap.on_read(answer.as_bytes());
             assert_eq!(tap.response().map(|it| it.status().as_u16()), expected, "{answer}");

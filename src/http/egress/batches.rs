@@ -1,7 +1,7 @@
 //! Sizes the batches of InfluxDB points. A failed request may halve the next batch, and a success doubles it.
 
-use super::lanes::{Disposition, NumberedRecord};
-use super::outcome::{Cause, Outcome};
+use super::lanes::{NumberedRecord, RecordDisposition};
+use super::outcome::{FailureCause, Outcome};
 
 pub(super) struct Batches {
     points_max: usize,
@@ -28,18 +28,18 @@ impl Batches {
 
     /// Decides what happens to the last batch, and adjusts the batch size. Must not be called for a failure
     /// that suggests a bad point.
-    pub(super) fn judge(&mut self, outcome: Outcome) -> Disposition {
+    pub(super) fn judge(&mut self, outcome: Outcome) -> RecordDisposition {
         let Outcome::Failed(failure) = outcome else {
             self.points_max = (2 * self.points_max).min(POINTS_MAX);
-            return Disposition::Taken(self.sent);
+            return RecordDisposition::Taken(self.sent);
         };
         match failure.cause {
-            Cause::Unfit => return Disposition::Dead(self.sent, failure),
+            FailureCause::Unfit => return RecordDisposition::Dead(self.sent, failure),
             // Halve the batch, because a slow link or a gateway may have timed out on this many points.
-            Cause::Unanswered | Cause::Failing => self.halve(self.sent),
+            FailureCause::Unanswered | FailureCause::Failing => self.halve(self.sent),
             _ => {}
         }
-        Disposition::Wait(failure)
+        RecordDisposition::Wait(failure)
     }
 
     /// Limits the next batch to half of this many points.

@@ -9,8 +9,8 @@ use fogfun_core::value::credentials::{Secret, TlsFiles};
 use hyper::Method;
 use hyper::header::HeaderName;
 
-use super::meaning::Meaning;
-use super::places::Places;
+use super::meaning::ResponseRules;
+use super::places::InFlightLimit;
 use super::template::{Template, UrlTemplate};
 
 /// The settings of one `fogfun.http.v1/egress`. `Debug` shows no path, query or header value.
@@ -23,7 +23,7 @@ pub struct EgressConfig {
     pub headers: Vec<(HeaderName, Template)>,
     /// The names of the headers as the module writes them.
     pub header_names: Vec<String>,
-    pub meaning: Meaning,
+    pub meaning: ResponseRules,
     /// Whether functions may send questions to this egress, and get the server's responses as answers.
     pub answers: bool,
     /// The age at which a waiting result becomes a dead letter.
@@ -32,7 +32,7 @@ pub struct EgressConfig {
     pub spacing: Duration,
     /// The longest time from the start of a request to the status of its answer, if the module sets one.
     pub timeout: Option<Duration>,
-    pub places: Places,
+    pub places: InFlightLimit,
     pub tls: TlsFiles,
     /// The files that the placeholders `{file:…}` refer to. The host's I/O code reads them, not the
     /// connector.

@@ -1,8 +1,8 @@
 //! The HTTP egress as a [`Connector`]: it stores the unsent records, and coordinates the other parts.
 //!
-//! Senders finish their records in any order, and a [`Ledger`] removes entries only from its front. So the
-//! ledger holds a record only until its commit, and then hands it to its sender's queue. A record that keeps
-//! failing therefore pins nothing of the other senders in memory.
+//! Senders finish their records in any order, and a [`DurableQueue`] removes entries only from its front. So
+//! the ledger holds a record only until its commit, and then hands it to its sender's queue. A record that
+//! keeps failing therefore pins nothing of the other senders in memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +12,11 @@ use fogfun_core::admin::{
     AlarmKind, ConnectionStatus, ConnectorProblem, ConnectorStatus, Counter, DeadLetterKind,
 };
 use fogfun_core::backoff::ticks;
-use fogfun_core::connector::io::{ConnectorInput, Notice, Parcel};
-use fogfun_core::connector::ledger::Ledger;
+use fogfun_core::connector::durable_queue::DurableQueue;
+use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, DriverParcel};
 use fogfun_core::connector::{
-    Condition, Connector, MemoryUse, Opening, Outgoing, Reason, SendError, SenderQueue, WorkerApi,
+    Connector, ConnectorCondition, ConnectorStart, DeadLetterReason, MemoryUse, OutgoingValue, SendError,
+    SenderQueue, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -27,45 +28,48 @@ use fogfun_core::value::question::QUESTION_TYPENAME;
 use super::batches::Batches;
 use super::config::{BodyFormat, EgressConfig};
 use super::expiry::Expiry;
-use super::lanes::{Circumstances, Deadline, Disposition, Lanes, NumberedRecord, RemovedRecords, Turn};
-use super::outcome::{Answered, Cause, Failure, Outcome};
-use super::pace::Pace;
+use super::lanes::{
+    Deadline, FailureContext, NumberedRecord, RecordDisposition, RemovedRecords, SendTurn, SenderLanes,
+};
+use super::outcome::{Answered, Failure, FailureCause, Outcome};
+use super::pace::RequestPacer;
 use super::point_times::PointTimes;
-use super::questions::{End, Questions};
-use super::record::{Record, Sender};
-use super::request::{Abandon, Request};
-use super::search::Search;
-use super::silence::Silence;
-use super::stamp::Stamp;
-use super::tally::Tally;
+use super::questions::{Questions, RecordOutcome};
+use super::record::{Record, SenderKey};
+use super::request::{AbortRequest, Request};
+use super::search::BadPointSearch;
+use super::silence::ServerSilence;
+use super::stamp::ResultMetadata;
+use super::tally::UnfinishedTotals;
 
 pub(super) struct Egress {
     config: Arc<EgressConfig>,
-    circumstances: Circumstances,
+    circumstances: FailureContext,
     /// Numbers, stores and deletes the records.
-    outbox: Ledger<Box<Record>>,
-    tally: Tally,
+    outbox: DurableQueue<Box<Record>>,
+    tally: UnfinishedTotals,
     /// The number of records that have left the outbox undelivered since the node started.
     undelivered: u64,
     /// Whether the outbox had no room for the last value and no record has finished since. All senders then
     /// wait.
     is_full: bool,
-    lanes: Lanes,
+    lanes: SenderLanes,
     batches: Batches,
-    search: Search,
+    search: BadPointSearch,
     expiry: Expiry,
     questions: Questions,
-    silence: Silence,
+    silence: ServerSilence,
     /// Set while the functions cannot accept answers, during a move to Flink. The egress then neither starts
     /// nor finishes a request.
     is_paused: bool,
-    /// The random [salt](Stamp::salt) that keeps the `Idempotency-Key` of new results unique after a restore.
+    /// The random [salt](ResultMetadata::salt) that keeps the `Idempotency-Key` of new results unique after a
+    /// restore.
     salt: u64,
     times: PointTimes,
     /// The time at which the worker last called `flush`.
     now: Instant,
     answers: Vec<Answered>,
-    stop: Option<Stop>,
+    stop: Option<ShutdownDeadlines>,
     /// The problem to report if the outbox has stored results that this egress cannot read.
     stranded: Option<ConnectorProblem>,
 }
@@ -73,17 +77,17 @@ pub(super) struct Egress {
 /// The time limits of a shutdown. The node starts no request whose response would probably come too late,
 /// because it would have to repeat that request after the restart.
 #[derive(Clone, Copy)]
-struct Stop {
+struct ShutdownDeadlines {
     last_start: Instant,
     deadline: Instant,
 }
 
 impl Egress {
-    pub(super) fn new(now: Instant, config: Arc<EgressConfig>, opening: Opening<'_>) -> Self {
-        let lanes = Lanes::new(Pace::new(ticks(config.spacing), config.answers), config.places);
+    pub(super) fn new(now: Instant, config: Arc<EgressConfig>, opening: ConnectorStart<'_>) -> Self {
+        let lanes = SenderLanes::new(RequestPacer::new(ticks(config.spacing), config.answers), config.places);
         let expiry = Expiry::new(now, config.give_up_after.map(ticks));
 
-        let mut tally = Tally::default();
+        let mut tally = UnfinishedTotals::default();
         let mut next = 0;
         let mut times = None;
         let mut of_other_kind = 0;
@@ -108,18 +112,18 @@ impl Egress {
         }
 
         let mut egress = Self {
-            circumstances: Circumstances { varies_by_record: config.varies_by_record(), recovered: next },
+            circumstances: FailureContext { varies_by_record: config.varies_by_record(), recovered: next },
             config,
-            outbox: Ledger::new(Direction::Out, next),
+            outbox: DurableQueue::new(Direction::Out, next),
             tally,
             undelivered: 0,
             is_full: false,
             lanes,
             batches: Batches::NEW,
-            search: Search::NEW,
+            search: BadPointSearch::NEW,
             expiry,
             questions: Questions::new(now, next),
-            silence: Silence::new(now, 0),
+            silence: ServerSilence::new(now, 0),
             is_paused: false,
             salt: opening.seed,
             times: PointTimes::new(now, times.as_deref()),
@@ -153,7 +157,7 @@ impl Egress {
         self.expiry.on_request_ended(self.now);
         if !matches!(answered.outcome, Outcome::Failed(Failure { status: None, .. })) {
             self.lanes.on_response(self.now, answered.number);
-            self.silence = Silence::new(self.now, self.questions.count());
+            self.silence = ServerSilence::new(self.now, self.questions.count());
         }
 
         // Ignore the answer if the operator removed the record while its request was in flight.
@@ -162,44 +166,44 @@ impl Egress {
 
         let Answered { number, outcome, reply, .. } = answered;
         let disposition = match (sender, outcome) {
-            (Sender::Points, Outcome::Failed(failure)) if failure.may_be_of_point() => {
+            (SenderKey::Points, Outcome::Failed(failure)) if failure.may_be_of_point() => {
                 if !self.lanes.has_suspects() {
                     self.search.begin(self.batches.sent());
                 }
-                Disposition::Suspect(self.batches.sent())
+                RecordDisposition::Suspect(self.batches.sent())
             }
-            (Sender::Points, outcome) => self.batches.judge(outcome),
-            (Sender::Suspects, outcome) => self.search.judge(outcome),
-            (Sender::Caller(_), Outcome::Failed(Failure { cause: Cause::SeeOther, text, .. })) => {
+            (SenderKey::Points, outcome) => self.batches.judge(outcome),
+            (SenderKey::Suspects, outcome) => self.search.judge(outcome),
+            (SenderKey::Caller(_), Outcome::Failed(Failure { cause: FailureCause::SeeOther, text, .. })) => {
                 worker.event(AlarmKind::HttpSeeOther, &format!("{text}. The result counts as delivered"));
-                Disposition::Taken(1)
+                RecordDisposition::Taken(1)
             }
-            (Sender::Caller(_), outcome) => self.lanes.judge(number, outcome, &self.circumstances),
+            (SenderKey::Caller(_), outcome) => self.lanes.judge(number, outcome, &self.circumstances),
         };
 
-        if let Disposition::Wait(failure) | Disposition::Defer(failure) = &disposition {
+        if let RecordDisposition::Wait(failure) | RecordDisposition::Defer(failure) = &disposition {
             worker.event(AlarmKind::HttpRetry, &failure.text);
             self.tally.on_failure(sender);
         }
 
         let finished = self.lanes.end(self.now, number, &disposition);
         match disposition {
-            Disposition::Dead(_, failure) => {
-                let is_unfit = failure.cause == Cause::Unfit;
+            RecordDisposition::Dead(_, failure) => {
+                let is_unfit = failure.cause == FailureCause::Unfit;
                 let kind = if is_unfit { DeadLetterKind::NotPublishable } else { DeadLetterKind::Refused };
-                self.delete(&finished, End::Refused(&failure, reply.as_ref()));
+                self.delete(&finished, RecordOutcome::Refused(&failure, reply.as_ref()));
                 self.dead_letter(finished, kind, &failure.text, worker);
             }
-            Disposition::Taken(_) => {
+            RecordDisposition::Taken(_) => {
                 self.search.on_taken();
-                self.delete(&finished, End::Taken(reply.as_ref()));
+                self.delete(&finished, RecordOutcome::Taken(reply.as_ref()));
             }
             _ => {}
         }
     }
 
     /// Deletes finished records from the outbox, and answers those that are questions.
-    fn delete(&mut self, records: &[NumberedRecord], end: End<'_>) {
+    fn delete(&mut self, records: &[NumberedRecord], end: RecordOutcome<'_>) {
         for (number, record) in records {
             self.questions.finish(*number, record, end);
             self.outbox.delete([(HTTP_OUTBOX, *number)]);
@@ -219,7 +223,7 @@ impl Egress {
     ) {
         for (_, record) in records {
             if !record.is_question() {
-                worker.dead_letter(record.into_letter(), Reason::new(kind, text));
+                worker.dead_letter(record.into_letter(), DeadLetterReason::new(kind, text));
             }
             self.undelivered += 1;
         }
@@ -237,7 +241,7 @@ impl Egress {
         for RemovedRecords { sender, records, failure } in removed {
             for record in records {
                 let text = with_failure(what(&record.1), &record.1, failure.as_ref());
-                self.delete(std::slice::from_ref(&record), End::GivenUp(&text));
+                self.delete(std::slice::from_ref(&record), RecordOutcome::GivenUp(&text));
                 self.dead_letter(vec![record], kind, &text, worker);
             }
             // Count this as a failure of the sender, so that the freed memory does not let it queue more
@@ -250,7 +254,7 @@ impl Egress {
         if !self.expiry.begin_sweep(self.now) {
             return;
         }
-        let with_first = |sender: &Sender| (sender.clone(), self.lanes.records_of(sender)[0].0);
+        let with_first = |sender: &SenderKey| (sender.clone(), self.lanes.records_of(sender)[0].0);
         let in_flight: BTreeMap<_, _> = self.lanes.in_flight().map(with_first).collect();
         let removed = self.lanes.remove(self.now, &mut |sender, (number, record)| {
             if !self.expiry.sweep(self.now, record.age()) {
@@ -283,14 +287,14 @@ impl Egress {
                 self.skip(turn, worker);
             } else {
                 let request = self.start_request(turn, deadline);
-                worker.send_now(Parcel::new(request));
+                worker.send_now(DriverParcel::new(request));
             }
         }
     }
 
     /// Fails a question without sending it. If earlier attempts failed, the answer reports the last failure,
     /// as it would at the question's timeout.
-    fn skip(&mut self, turn: Turn, worker: &mut dyn WorkerApi) {
+    fn skip(&mut self, turn: SendTurn, worker: &mut dyn WorkerApi) {
         let skipped = self.lanes.skip(turn);
         if skipped.failure.is_some() {
             return self.give_up(
@@ -300,23 +304,23 @@ impl Egress {
                 worker,
             );
         }
-        self.delete(&skipped.records, End::TooLate);
+        self.delete(&skipped.records, RecordOutcome::TooLate);
         self.undelivered += 1;
     }
 
-    fn start_request(&mut self, turn: Turn, question_ends: Option<Instant>) -> Request {
+    fn start_request(&mut self, turn: SendTurn, question_ends: Option<Instant>) -> Request {
         let sender = turn.sender.clone();
         let deadline = question_ends.map(|at| Deadline { at, answer_time: self.questions.answer_time() });
         let number = self.lanes.start(self.now, turn, deadline);
         let records = self.lanes.records_of(&sender);
         match sender {
-            Sender::Caller(_) => {
+            SenderKey::Caller(_) => {
                 let (first, record) = &records[0];
                 let see_other = self.questions.on_start(self.now, *first);
                 Request { question_ends, see_other, ..record.request(number) }
             }
-            Sender::Points => Request::of_points(number, self.batches.form(&mut records.iter()).into()),
-            Sender::Suspects => Request::of_points(number, self.search.form(records).into()),
+            SenderKey::Points => Request::of_points(number, self.batches.form(&mut records.iter()).into()),
+            SenderKey::Suspects => Request::of_points(number, self.search.form(records).into()),
         }
     }
 
@@ -368,15 +372,17 @@ impl Egress {
             };
             let (sender, oldest) = failure_streaks().min_by_key(|(_, streak)| streak.since)?;
             let whose = match (sender, failure_streaks().count() - 1) {
-                (Sender::Caller(Some(caller)), 0) => format!("the results of {caller}"),
-                (Sender::Caller(Some(caller)), 1) => format!("the results of {caller} and of another sender"),
-                (Sender::Caller(Some(caller)), others) => {
+                (SenderKey::Caller(Some(caller)), 0) => format!("the results of {caller}"),
+                (SenderKey::Caller(Some(caller)), 1) => {
+                    format!("the results of {caller} and of another sender")
+                }
+                (SenderKey::Caller(Some(caller)), others) => {
                     format!("the results of {caller} and of {others} other senders")
                 }
                 _ => "results".to_owned(),
             };
             let whose = match sender {
-                Sender::Caller(_) if self.is_full => format!("{whose} fill the memory, and all results"),
+                SenderKey::Caller(_) if self.is_full => format!("{whose} fill the memory, and all results"),
                 _ => whose,
             };
             let origin = self.config.url.origin();
@@ -391,19 +397,19 @@ impl Connector for Egress {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         match input {
             ConnectorInput::Committed { epoch } => self.on_committed(now, epoch),
-            ConnectorInput::Notice(Notice::Clock(clock)) => {
+            ConnectorInput::Notice(ConnectorNotice::Clock(clock)) => {
                 self.times.handle_clock(clock);
                 self.expiry.handle_clock(clock);
             }
             ConnectorInput::Stop { deadline } => {
                 let last_start = now + deadline.saturating_duration_since(now) / 4;
-                self.stop.get_or_insert(Stop { last_start, deadline });
+                self.stop.get_or_insert(ShutdownDeadlines { last_start, deadline });
             }
             _ => {}
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &Parcel, _: &mut dyn WorkerApi) {
+    fn handle_parcel(&mut self, parcel: &DriverParcel, _: &mut dyn WorkerApi) {
         let Some(answered) = parcel.get::<Answered>() else { unreachable!("the shell sends only this") };
         self.answers.push(answered.clone());
     }
@@ -427,7 +433,7 @@ impl Connector for Egress {
         }
         self.expire(worker);
         for request in self.lanes.take_abandoned() {
-            worker.send_now(Parcel::new(Abandon(request)));
+            worker.send_now(DriverParcel::new(AbortRequest(request)));
         }
         if self.may_start() {
             self.start_requests(worker);
@@ -443,20 +449,20 @@ impl Connector for Egress {
         } else {
             self.config.give_up_after.map(|_| self.expiry.sent_at(now))
         };
-        Stamp { salt, sent }.write(envelope);
+        ResultMetadata { salt, sent }.write(envelope);
     }
 
     fn handle_outgoing(
         &mut self,
         now: Instant,
-        value: Outgoing<'_>,
+        value: OutgoingValue<'_>,
         worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
-        let Outgoing { envelope, message_id, has_room } = value;
+        let OutgoingValue { envelope, message_id, has_room } = value;
         // An InfluxDB point from the backlog or from a retried dead letter keeps the timestamp that it
         // already has.
         let time_of = |series| envelope.time_ms().or_else(|| self.times.next(now, series));
-        let stamp = Stamp::read(envelope);
+        let stamp = ResultMetadata::read(envelope);
         let mut record = Record::new(self.config.format, envelope, stamp.salted(message_id), time_of)?;
         record.sent = stamp.sent;
         // A question has no send time if a commit stored it while it was in transit between two workers. Give
@@ -486,7 +492,7 @@ impl Connector for Egress {
         }
     }
 
-    fn condition(&self) -> Condition {
+    fn condition(&self) -> ConnectorCondition {
         let bytes = self.tally.memory_bytes()
             + self.outbox.memory_bytes()
             + self.lanes.memory_bytes()
@@ -494,7 +500,7 @@ impl Connector for Egress {
         let is_away = self.lanes.is_held_up() || self.waits_for_clock();
         let has_work =
             self.lanes.in_flight().len() > 0 || self.tally.count() > 0 && !is_away && self.may_start();
-        Condition {
+        ConnectorCondition {
             bytes: MemoryUse { all: bytes, held: 0, outbox: bytes },
             is_dirty: self.outbox.is_dirty() || self.outbox.has_deletes(),
             is_away,
@@ -522,7 +528,7 @@ impl Connector for Egress {
     }
 
     fn queue_of(&self, sender: Option<&Address>) -> SenderQueue {
-        self.tally.queue_of(&Sender::Caller(sender.cloned()))
+        self.tally.queue_of(&SenderKey::Caller(sender.cloned()))
     }
 
     fn set_aside(&mut self, worker: &mut dyn WorkerApi) -> bool {
@@ -541,7 +547,7 @@ impl Connector for Egress {
     fn drop_unsent(&mut self, _: Instant) -> u64 {
         let mut count = 0;
         for RemovedRecords { records, .. } in self.lanes.remove(self.now, &mut |_, _| true) {
-            self.delete(&records, End::GivenUp("the operator dropped it"));
+            self.delete(&records, RecordOutcome::GivenUp("the operator dropped it"));
             count += records.len() as u64;
         }
         self.undelivered += count;
@@ -550,9 +556,9 @@ impl Connector for Egress {
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
         let in_flight = self.lanes.in_flight().map(|sender| match sender {
-            Sender::Points => self.batches.sent() as u64,
-            Sender::Suspects => self.search.sent() as u64,
-            Sender::Caller(_) => 1,
+            SenderKey::Points => self.batches.sent() as u64,
+            SenderKey::Suspects => self.search.sent() as u64,
+            SenderKey::Caller(_) => 1,
         });
         let mut status = ConnectorStatus { outbox_in_flight: in_flight.sum(), is_on_demand: true, ..general };
         status.published = status.published.saturating_sub(self.undelivered);

@@ -26,29 +26,29 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::Backoff;
 use fogfun_core::connector::queue::shrink;
 
-use super::outcome::{Cause, Failure, Outcome};
-use super::pace::Pace;
-use super::places::{Place, Places, Renewals};
-use super::record::{Record, Sender};
+use super::outcome::{Failure, FailureCause, Outcome};
+use super::pace::RequestPacer;
+use super::places::{InFlightLimit, InFlightPermit, PermitRenewals};
+use super::record::{Record, SenderKey};
 
 #[derive(Debug)]
-pub(super) struct Lanes {
-    lanes: BTreeMap<Sender, Lane>,
+pub(super) struct SenderLanes {
+    lanes: BTreeMap<SenderKey, SenderLane>,
     /// The ready lanes whose last request did not fail. `ready_again` has the lanes that wait to retry.
-    ready: VecDeque<Sender>,
-    ready_again: VecDeque<Sender>,
+    ready: VecDeque<SenderKey>,
+    ready_again: VecDeque<SenderKey>,
     /// Whether the most recently started request was a retry. Retries and first attempts take turns.
     was_repeat: bool,
-    resting: BTreeSet<(Instant, Sender)>,
+    resting: BTreeSet<(Instant, SenderKey)>,
     /// The senders that are due to send, but must wait until the wall clock is trusted.
-    parked: Vec<Turn>,
+    parked: Vec<SendTurn>,
     in_flight: BTreeMap<u64, Attempt>,
-    places: Places,
-    renewals: Renewals,
+    places: InFlightLimit,
+    renewals: PermitRenewals,
     /// The requests in flight whose records were removed. They are listed until the host is told to abort
     /// them.
     abandoned: Vec<u64>,
-    pace: Pace,
+    pace: RequestPacer,
     /// The number of requests that have started, and the number that the server has accepted.
     started: u64,
     taken: u64,
@@ -67,7 +67,7 @@ pub(super) struct Lanes {
 pub(super) type NumberedRecord = (u64, Box<Record>);
 
 #[derive(Debug, Default)]
-struct Lane {
+struct SenderLane {
     records: VecDeque<NumberedRecord>,
     streak: Option<Box<FailureStreak>>,
     has_succeeded: bool,
@@ -76,7 +76,7 @@ struct Lane {
     missing_at: Option<u64>,
 }
 
-impl Lane {
+impl SenderLane {
     fn last_failure(&self) -> Option<&String> {
         self.streak.as_ref().map(|streak| &streak.last.text)
     }
@@ -91,7 +91,7 @@ impl Lane {
 
 /// Records that were removed from a sender's queue before the server accepted or refused them.
 pub(super) struct RemovedRecords {
-    pub(super) sender: Sender,
+    pub(super) sender: SenderKey,
     pub(super) records: Vec<NumberedRecord>,
     /// The last failure that prevented the delivery of `records`.
     pub(super) failure: Option<String>,
@@ -115,15 +115,15 @@ pub(super) struct FailureStreak {
 /// A sender's turn to send a request. Its lane has left the ready queue, so the caller must start, skip or
 /// park it.
 #[derive(Debug)]
-pub(super) struct Turn {
-    pub(super) sender: Sender,
+pub(super) struct SendTurn {
+    pub(super) sender: SenderKey,
     is_repeat: bool,
 }
 
 #[derive(Debug)]
 struct Attempt {
-    sender: Sender,
-    place: Place,
+    sender: SenderKey,
+    place: InFlightPermit,
     is_repeat: bool,
     /// Set if the record is a question.
     deadline: Option<Deadline>,
@@ -153,7 +153,7 @@ impl Deadline {
 
 /// What happens to the first records in a sender's queue (its lane) once their request has finished.
 #[derive(Debug, PartialEq)]
-pub(super) enum Disposition {
+pub(super) enum RecordDisposition {
     /// The server accepted this many records.
     Taken(usize),
     /// This many records become dead letters, with the failure as their reason.
@@ -169,17 +169,17 @@ pub(super) enum Disposition {
     Suspect(usize),
 }
 
-impl Disposition {
+impl RecordDisposition {
     /// Keeps a refused record waiting instead of making it a dead letter. After [`REFUSALS_MAX`] refusals in
     /// a row, the egress's settings are probably at fault.
     pub(super) fn after_refusals(refusal: Failure) -> Self {
         let text = format!("{}. It has refused the last {REFUSALS_MAX} results too", refusal.text);
-        Self::Wait(Failure { cause: Cause::Denied, text, ..refusal })
+        Self::Wait(Failure { cause: FailureCause::Denied, text, ..refusal })
     }
 }
 
 /// Facts about the whole egress that are needed to judge the failure of a single record.
-pub(super) struct Circumstances {
+pub(super) struct FailureContext {
     /// Whether the URL or a header depends on the record, so that a 403 or 404 may concern only one sender.
     pub(super) varies_by_record: bool,
     /// Records below this number were stored before the node started, so the server may have received them
@@ -187,8 +187,8 @@ pub(super) struct Circumstances {
     pub(super) recovered: u64,
 }
 
-impl Lanes {
-    pub(super) fn new(pace: Pace, places: Places) -> Self {
+impl SenderLanes {
+    pub(super) fn new(pace: RequestPacer, places: InFlightLimit) -> Self {
         Self {
             lanes: BTreeMap::new(),
             ready: VecDeque::new(),
@@ -198,7 +198,7 @@ impl Lanes {
             parked: Vec::new(),
             in_flight: BTreeMap::new(),
             places,
-            renewals: Renewals::default(),
+            renewals: PermitRenewals::default(),
             abandoned: Vec::new(),
             pace,
             started: 0,
@@ -212,21 +212,21 @@ impl Lanes {
 
     pub(super) fn push(&mut self, number: u64, record: Box<Record>) {
         let mut sender = record.sender();
-        if sender == Sender::Points
+        if sender == SenderKey::Points
             && let Some(count) = self.suspected.get_mut(&record.row)
         {
             *count += 1;
-            sender = Sender::Suspects;
+            sender = SenderKey::Suspects;
         }
         let lane = self.lanes.entry(sender).or_insert_with_key(|sender| {
             self.ready.push_back(sender.clone());
-            Lane::default()
+            SenderLane::default()
         });
         lane.records.push_back((number, record));
     }
 
     /// Returns the sender that sends next, if a request may start now.
-    pub(super) fn next_turn(&mut self, now: Instant) -> Option<Turn> {
+    pub(super) fn next_turn(&mut self, now: Instant) -> Option<SendTurn> {
         while self.resting.first().is_some_and(|(until, _)| *until <= now) {
             self.ready_again.extend(self.resting.pop_first().map(|(_, sender)| sender));
         }
@@ -238,23 +238,29 @@ impl Lanes {
         let line = if is_repeat { &mut self.ready_again } else { &mut self.ready };
         let sender = line.pop_front()?;
         shrink(line);
-        Some(Turn { sender, is_repeat })
+        Some(SendTurn { sender, is_repeat })
     }
 
     /// Starts a request, and returns its number. `deadline` is that of a question.
-    pub(super) fn start(&mut self, now: Instant, turn: Turn, deadline: Option<Deadline>) -> u64 {
-        let Turn { sender, is_repeat } = turn;
+    pub(super) fn start(&mut self, now: Instant, turn: SendTurn, deadline: Option<Deadline>) -> u64 {
+        let SendTurn { sender, is_repeat } = turn;
         self.was_repeat = is_repeat;
         self.started += 1;
         let pause = self.pace.on_start(now);
-        let attempt =
-            Attempt { sender, place: Place::new(now), is_repeat, deadline, pause, taken: self.taken };
+        let attempt = Attempt {
+            sender,
+            place: InFlightPermit::new(now),
+            is_repeat,
+            deadline,
+            pause,
+            taken: self.taken,
+        };
         self.in_flight.insert(self.started, attempt);
         self.started
     }
 
     /// Removes the first record of a lane without sending it.
-    pub(super) fn skip(&mut self, Turn { sender, .. }: Turn) -> RemovedRecords {
+    pub(super) fn skip(&mut self, SendTurn { sender, .. }: SendTurn) -> RemovedRecords {
         let Some(lane) = self.lanes.get_mut(&sender) else { unreachable!("a turn has a lane") };
         let failure = self.unreachable.as_ref().or(lane.last_failure()).cloned();
         let records: Vec<_> = lane.records.drain(..1).collect();
@@ -265,7 +271,7 @@ impl Lanes {
         RemovedRecords { sender, records, failure }
     }
 
-    pub(super) fn park(&mut self, turn: Turn) {
+    pub(super) fn park(&mut self, turn: SendTurn) {
         self.parked.push(turn);
     }
 
@@ -297,38 +303,45 @@ impl Lanes {
     }
 
     /// Puts a lane back at the end of the ready queue that it came from.
-    fn requeue(&mut self, sender: Sender, is_repeat: bool) {
+    fn requeue(&mut self, sender: SenderKey, is_repeat: bool) {
         let line = if is_repeat { &mut self.ready_again } else { &mut self.ready };
         line.push_back(sender);
     }
 
-    pub(super) fn sender_of(&self, request: u64) -> Option<&Sender> {
+    pub(super) fn sender_of(&self, request: u64) -> Option<&SenderKey> {
         self.in_flight.get(&request).map(|attempt| &attempt.sender)
     }
 
     /// Decides from the outcome of a single-record request whether the record is delivered, retried or a dead
     /// letter.
-    pub(super) fn judge(&self, request: u64, outcome: Outcome, circumstances: &Circumstances) -> Disposition {
-        let Outcome::Failed(failure) = outcome else { return Disposition::Taken(1) };
+    pub(super) fn judge(
+        &self,
+        request: u64,
+        outcome: Outcome,
+        circumstances: &FailureContext,
+    ) -> RecordDisposition {
+        let Outcome::Failed(failure) = outcome else { return RecordDisposition::Taken(1) };
         let attempt = &self.in_flight[&request];
         let lane = &self.lanes[&attempt.sender];
         let streak = lane.streak.as_deref();
         let is_question = lane.records[0].1.is_question();
         let is_final = match failure.cause {
             cause if is_question && cause.ends_question() => true,
-            Cause::Refused if self.refused >= REFUSALS_MAX => return Disposition::after_refusals(failure),
-            Cause::Refused | Cause::Listed | Cause::Unfit => true,
+            FailureCause::Refused if self.refused >= REFUSALS_MAX => {
+                return RecordDisposition::after_refusals(failure);
+            }
+            FailureCause::Refused | FailureCause::Listed | FailureCause::Unfit => true,
             cause if cause.may_be_of_url() => {
                 circumstances.varies_by_record && lane.missing_at.is_some_and(|taken| taken < attempt.taken)
             }
-            Cause::Conflict => {
+            FailureCause::Conflict => {
                 let is_in_doubt =
                     lane.records[0].0 < circumstances.recovered || streak.is_some_and(|it| it.is_in_doubt);
                 !is_in_doubt || streak.is_some_and(|it| it.conflicts >= CONFLICTS_MAX)
             }
             _ => false,
         };
-        if is_final { Disposition::Dead(1, failure) } else { Disposition::Wait(failure) }
+        if is_final { RecordDisposition::Dead(1, failure) } else { RecordDisposition::Wait(failure) }
     }
 
     /// Notes that the server has responded to a request, with any status.
@@ -347,7 +360,7 @@ impl Lanes {
         &mut self,
         now: Instant,
         request: u64,
-        disposition: &Disposition,
+        disposition: &RecordDisposition,
     ) -> Vec<NumberedRecord> {
         let Some(attempt) = self.in_flight.remove(&request) else {
             unreachable!("the caller has its sender")
@@ -355,34 +368,34 @@ impl Lanes {
         let Some(lane) = self.lanes.get_mut(&attempt.sender) else { unreachable!("a request has a lane") };
 
         let count = match disposition {
-            Disposition::Wait(failure) => {
+            RecordDisposition::Wait(failure) => {
                 self.on_failure(now, attempt, failure);
                 return Vec::new();
             }
-            Disposition::Defer(failure) => {
+            RecordDisposition::Defer(failure) => {
                 let row = lane.records[0].1.row;
                 let deferred = lane.extract(&mut |(_, record)| record.row == row);
                 lane.records.extend(deferred);
                 self.on_failure(now, attempt, failure);
                 return Vec::new();
             }
-            Disposition::Suspect(count) => {
+            RecordDisposition::Suspect(count) => {
                 self.suspect(*count);
                 return Vec::new();
             }
-            Disposition::Again => {
+            RecordDisposition::Again => {
                 self.requeue(attempt.sender, attempt.is_repeat);
                 return Vec::new();
             }
-            Disposition::Taken(count) => {
+            RecordDisposition::Taken(count) => {
                 self.taken += 1;
                 self.refused = 0;
                 lane.has_succeeded = true;
                 lane.missing_at = None;
                 *count
             }
-            Disposition::Dead(count, failure) => {
-                self.refused += usize::from(failure.cause == Cause::Refused);
+            RecordDisposition::Dead(count, failure) => {
+                self.refused += usize::from(failure.cause == FailureCause::Refused);
                 *count
             }
         };
@@ -397,7 +410,7 @@ impl Lanes {
     /// Moves the first `count` InfluxDB points to the queue that is searched for bad points. Later points
     /// with the same series and time move too, so that they stay in order.
     fn suspect(&mut self, count: usize) {
-        let Some(lane) = self.lanes.remove(&Sender::Points) else { unreachable!("a request has a lane") };
+        let Some(lane) = self.lanes.remove(&SenderKey::Points) else { unreachable!("a request has a lane") };
         self.failing -= usize::from(lane.streak.is_some());
         self.unreachable = None;
         for (_, point) in lane.records.range(..count) {
@@ -413,7 +426,7 @@ impl Lanes {
     pub(super) fn remove(
         &mut self,
         now: Instant,
-        chosen: &mut dyn FnMut(&Sender, &NumberedRecord) -> bool,
+        chosen: &mut dyn FnMut(&SenderKey, &NumberedRecord) -> bool,
     ) -> Vec<RemovedRecords> {
         let mut all = Vec::new();
         let mut restarted = BTreeSet::new();
@@ -421,7 +434,7 @@ impl Lanes {
             let first = lane.records[0].0;
             let records = lane.extract(&mut |record| chosen(sender, record));
             let Some((first_removed, _)) = records.first() else { continue };
-            if *first_removed == first || !matches!(sender, Sender::Caller(_)) {
+            if *first_removed == first || !matches!(sender, SenderKey::Caller(_)) {
                 restarted.insert(sender.clone());
             }
             let failure = self.pace.asked_pause(now).or(self.unreachable.as_ref()).or(lane.last_failure());
@@ -445,7 +458,7 @@ impl Lanes {
 
     /// Makes a lane ready again after the `removed` records have left it, or deletes the lane if it is empty.
     /// The lane must not be ready, in flight or resting.
-    fn go_on(&mut self, sender: Sender, removed: &[NumberedRecord]) {
+    fn go_on(&mut self, sender: SenderKey, removed: &[NumberedRecord]) {
         let Some(lane) = self.lanes.get_mut(&sender) else { unreachable!("the sender has a lane") };
         self.failing -= usize::from(lane.streak.take().is_some());
         for (_, record) in removed {
@@ -463,7 +476,7 @@ impl Lanes {
 
     fn on_failure(&mut self, now: Instant, attempt: Attempt, failure: &Failure) {
         self.pace.on_failure(now, attempt.pause, failure);
-        if failure.cause == Cause::Unreachable {
+        if failure.cause == FailureCause::Unreachable {
             self.unreachable = Some(failure.text.clone());
             return self.requeue(attempt.sender, attempt.is_repeat);
         }
@@ -490,8 +503,9 @@ impl Lanes {
         });
         streak.last = failure.clone();
         streak.failures = streak.failures.saturating_add(1);
-        streak.conflicts = streak.conflicts.saturating_add(u32::from(failure.cause == Cause::Conflict));
-        streak.is_in_doubt |= matches!(failure.cause, Cause::Unanswered | Cause::Failing);
+        streak.conflicts =
+            streak.conflicts.saturating_add(u32::from(failure.cause == FailureCause::Conflict));
+        streak.is_in_doubt |= matches!(failure.cause, FailureCause::Unanswered | FailureCause::Failing);
 
         let mut rest = REST.nth(streak.failures);
         if let Some(deadline) = attempt.deadline
@@ -520,7 +534,7 @@ impl Lanes {
         self.pace.next_start()
     }
 
-    pub(super) fn records_of(&self, sender: &Sender) -> &VecDeque<NumberedRecord> {
+    pub(super) fn records_of(&self, sender: &SenderKey) -> &VecDeque<NumberedRecord> {
         &self.lanes[sender].records
     }
 
@@ -532,11 +546,11 @@ impl Lanes {
         self.unreachable.as_ref()
     }
 
-    pub(super) fn failure_streaks(&self) -> impl Iterator<Item = (&Sender, &FailureStreak)> {
+    pub(super) fn failure_streaks(&self) -> impl Iterator<Item = (&SenderKey, &FailureStreak)> {
         self.lanes.iter().filter_map(|(sender, lane)| Some((sender, lane.streak.as_deref()?)))
     }
 
-    pub(super) fn in_flight(&self) -> impl ExactSizeIterator<Item = &Sender> {
+    pub(super) fn in_flight(&self) -> impl ExactSizeIterator<Item = &SenderKey> {
         self.in_flight.values().map(|attempt| &attempt.sender)
     }
 
@@ -560,7 +574,7 @@ const CONFLICTS_MAX: u32 = 8;
 /// letters. Chosen: half of the dead letters that a node keeps per function type.
 pub(super) const REFUSALS_MAX: usize = 500;
 /// Approximate bytes of a lane, with its entries in the map and in a queue.
-const LANE_BYTES: usize = 2 * size_of::<(Sender, Lane)>() + size_of::<Sender>();
+const LANE_BYTES: usize = 2 * size_of::<(SenderKey, SenderLane)>() + size_of::<SenderKey>();
 /// Approximate bytes of a [`FailureStreak`], with its excerpt of the server's response.
 const FAILURE_STREAK_BYTES: usize = 512;
 /// Approximate bytes of bookkeeping for one InfluxDB point that is suspected of failing a batch.

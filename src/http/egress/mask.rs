@@ -17,9 +17,9 @@ use super::template::{Template, names_secret};
 
 /// The texts that an egress never shows.
 #[derive(Clone)]
-pub struct Mask(Vec<String>);
+pub struct SecretMask(Vec<String>);
 
-impl Mask {
+impl SecretMask {
     pub fn new<'a>(secrets: impl Iterator<Item = &'a Secret>) -> Self {
         let mut hidden = Vec::new();
         for Secret(secret) in secrets {
@@ -105,10 +105,10 @@ const QUOTE_BYTES_MAX: usize = 300;
 mod tests {
     use super::*;
 
-    fn mask(path: &str, header: &str, variables: &[&str]) -> Mask {
+    fn mask(path: &str, header: &str, variables: &[&str]) -> SecretMask {
         let [path, header] = [path, header].map(|text| Template::parse(text, &mut |_| 0).unwrap());
         let variables: Vec<_> = variables.iter().map(|&value| value.to_owned()).collect();
-        Mask::new(secrets_in(&path, [&header].into_iter(), &variables).iter())
+        SecretMask::new(secrets_in(&path, [&header].into_iter(), &variables).iter())
     }
 
     #[test]

@@ -9,7 +9,7 @@ use serde_json::Value;
 /// How the module classifies the server's responses. By default it sets no rules, and `outcome` classifies
 /// every response.
 #[derive(Clone, Debug, Default)]
-pub struct Meaning {
+pub struct ResponseRules {
     /// If set, only these statuses count as a successful delivery.
     pub delivered: Option<Statuses>,
     /// A field that the response's JSON body must also contain to count as a delivery.
@@ -32,7 +32,7 @@ pub struct Field {
     pub equals: String,
 }
 
-impl Meaning {
+impl ResponseRules {
     /// Whether `delivered` or `refused` lists this status. A redirect with a listed status is not followed.
     pub fn names(&self, status: StatusCode) -> bool {
         self.refused.contains(status) || self.delivered.as_ref().is_some_and(|it| it.contains(status))

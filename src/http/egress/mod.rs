@@ -57,22 +57,22 @@ use std::sync::Arc;
 use embassy_time::Instant;
 use fogfun_core::admin::sentences::connection_cause;
 use fogfun_core::connector::expiry;
-use fogfun_core::connector::probe::{Grade, Verdict};
+use fogfun_core::connector::probe::{Grade, ProbeVerdict};
 use fogfun_core::connector::{
-    Connector, ConnectorConfig, ConnectorRole, Opening, Outgoing, SendError, StandIn,
+    Connector, ConnectorConfig, ConnectorRole, ConnectorStart, OutgoingValue, SendError, StandIn,
 };
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use serde_json::json;
 
 pub use self::config::{BodyFormat, EgressConfig, InvalidSecret};
-pub use self::mask::{Mask, secrets_in};
-pub use self::meaning::{Field, Meaning, Statuses};
-pub use self::outcome::{Answered, Cause, Outcome};
-pub use self::places::{Places, REQUESTS_MAX};
+pub use self::mask::{SecretMask, secrets_in};
+pub use self::meaning::{Field, ResponseRules, Statuses};
+pub use self::outcome::{Answered, FailureCause, Outcome};
+pub use self::places::{InFlightLimit, REQUESTS_MAX};
 use self::record::Record;
 pub use self::reply::{REPLY_BYTES_MAX, Reply};
-pub use self::request::{Abandon, Filled, OWN_HEADERS, Request, UnfitRecord};
+pub use self::request::{AbortRequest, FilledRequest, OWN_HEADERS, Request, UnfitRecord};
 pub use self::template::{DotSegment, FillError, Template, TemplateError, UrlTemplate};
 
 impl ConnectorConfig for EgressConfig {
@@ -88,7 +88,7 @@ impl ConnectorConfig for EgressConfig {
         self.url.origin()
     }
 
-    fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
+    fn open(self: Arc<Self>, now: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
         Box::new(connector::Egress::new(now, self, opening))
     }
 
@@ -147,7 +147,7 @@ impl ConnectorConfig for EgressConfig {
 
     /// Returns the egress's name and the request body. Does not read secret files, because a machine that
     /// only runs tests does not have them.
-    fn show(&self, value: &Outgoing<'_>) -> Result<(String, Vec<u8>), String> {
+    fn show(&self, value: &OutgoingValue<'_>) -> Result<(String, Vec<u8>), String> {
         let request = match Record::new(self.format, value.envelope, value.message_id, |_| Some(0)) {
             Ok(record) => record.request(0),
             Err(SendError::Unfit(reason)) => return Err(reason),
@@ -161,7 +161,7 @@ impl ConnectorConfig for EgressConfig {
 
 impl EgressConfig {
     /// Turns the outcome of `fogfun doctor`'s test request to the server into a verdict.
-    pub fn verdict(&self, probed: &Outcome) -> Verdict {
+    pub fn verdict(&self, probed: &Outcome) -> ProbeVerdict {
         let place = self.place();
         let (text, grade) = match probed {
             Outcome::Taken if self.format == BodyFormat::Influx => {
@@ -176,12 +176,12 @@ impl EgressConfig {
                 let advice =
                     "check the egress's `url` and login, and that the server is running. Results wait for it";
                 let cause = match failure.cause {
-                    Cause::Unreachable => connection_cause(&failure.text, &place),
+                    FailureCause::Unreachable => connection_cause(&failure.text, &place),
                     _ => &failure.text,
                 };
                 (cause.to_owned(), Grade::Fail { advice })
             }
         };
-        Verdict { check: format!("http {}", self.name), text: format!("{place}: {text}"), grade }
+        ProbeVerdict { check: format!("http {}", self.name), text: format!("{place}: {text}"), grade }
     }
 }

@@ -1,6 +1,6 @@
 //! What an answer of the server, or the lack of one, means for a request's records.
 //!
-//! Only this file turns a status into a [`Cause`]. The rest of the egress decides by that.
+//! Only this file turns a status into a [`FailureCause`]. The rest of the egress decides by that.
 
 use bytes::Bytes;
 use embassy_time::Duration;
@@ -11,8 +11,8 @@ use hyper::header::{DATE, HeaderName, LOCATION, RETRY_AFTER};
 use hyper::{HeaderMap, Response, StatusCode};
 use jiff::fmt::rfc2822::DateTimeParser;
 
-use super::mask::Mask;
-use super::meaning::Meaning;
+use super::mask::SecretMask;
+use super::meaning::ResponseRules;
 use super::reply::{Reply, decompressed};
 
 /// The host's report to the connector on how one HTTP request ended.
@@ -35,7 +35,7 @@ pub enum Outcome {
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Failure {
-    pub cause: Cause,
+    pub cause: FailureCause,
     /// What happened, for the operator. It contains no secret.
     pub text: String,
     /// The status of the answer, if there was one.
@@ -47,7 +47,7 @@ pub struct Failure {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Cause {
+pub enum FailureCause {
     /// There was no connection, so the server has not seen the request.
     Unreachable,
     /// The request timed out, its connection broke, or the answer was not HTTP. The server may have processed
@@ -85,13 +85,18 @@ pub enum Cause {
 }
 
 impl Outcome {
-    pub fn failed(cause: Cause, text: String) -> Self {
-        let may_have_effect = cause == Cause::Unanswered;
+    pub fn failed(cause: FailureCause, text: String) -> Self {
+        let may_have_effect = cause == FailureCause::Unanswered;
         Self::Failed(Failure { cause, text, status: None, retry_after: None, may_have_effect })
     }
 
     /// Judges a response. The beginning of its body is enough. `unix_ms` is the board's time.
-    pub fn of_response(response: &Response<Bytes>, meaning: &Meaning, mask: &Mask, unix_ms: u64) -> Self {
+    pub fn of_response(
+        response: &Response<Bytes>,
+        meaning: &ResponseRules,
+        mask: &SecretMask,
+        unix_ms: u64,
+    ) -> Self {
         let status = response.status();
         let body = decompressed(response).unwrap_or_default();
         if meaning.is_delivery(status, &body) {
@@ -103,16 +108,16 @@ impl Outcome {
         let text = describe_response(response, &body, mask);
         let is_listed = meaning.refused.contains(status);
         let (cause, text) = match (status.as_u16(), location) {
-            _ if is_listed => (Cause::Listed, text),
+            _ if is_listed => (FailureCause::Listed, text),
             (200..=299 | 303, _) if meaning.delivered.is_some() => {
-                (Cause::Denied, format!("{text}. {NO_DELIVERY}"))
+                (FailureCause::Denied, format!("{text}. {NO_DELIVERY}"))
             }
-            (301 | 307 | 308, _) => (Cause::Denied, format!("{text}. {NOT_FOLLOWED}")),
-            (302 | 303, Some(to)) if is_login(to) => (Cause::Denied, format!("{text}. {LOGIN}")),
-            (302, Some(_)) => (Cause::Refused, format!("{text}. {NO_PROOF}")),
-            (303, Some(_)) => (Cause::SeeOther, text),
-            (401 | 403, _) if meaning.has_own_login => (Cause::Refused, text),
-            _ => (Cause::of(status), text),
+            (301 | 307 | 308, _) => (FailureCause::Denied, format!("{text}. {NOT_FOLLOWED}")),
+            (302 | 303, Some(to)) if is_login(to) => (FailureCause::Denied, format!("{text}. {LOGIN}")),
+            (302, Some(_)) => (FailureCause::Refused, format!("{text}. {NO_PROOF}")),
+            (303, Some(_)) => (FailureCause::SeeOther, text),
+            (401 | 403, _) if meaning.has_own_login => (FailureCause::Refused, text),
+            _ => (FailureCause::of(status), text),
         };
 
         let is_refusal = is_refusal_status(status.as_u16());
@@ -128,26 +133,31 @@ impl Outcome {
 
     /// Judges the last response to a question. A redirect that was not followed fails the question without a
     /// retry, because the server might carry out the request again at each retry.
-    pub fn of_answer(response: &Response<Bytes>, meaning: &Meaning, mask: &Mask, unix_ms: u64) -> Self {
+    pub fn of_answer(
+        response: &Response<Bytes>,
+        meaning: &ResponseRules,
+        mask: &SecretMask,
+        unix_ms: u64,
+    ) -> Self {
         let Self::Failed(mut failure) = Self::of_response(response, meaning, mask, unix_ms) else {
             return Self::Taken;
         };
         if response.status() == StatusCode::NOT_MODIFIED {
-            failure.cause = Cause::Declined;
+            failure.cause = FailureCause::Declined;
             failure.may_have_effect = false;
-        } else if response.status().is_redirection() && failure.cause != Cause::Listed {
-            failure.cause = Cause::Refused;
+        } else if response.status().is_redirection() && failure.cause != FailureCause::Listed {
+            failure.cause = FailureCause::Refused;
             failure.text = format!("{}. {QUESTION_NOT_FOLLOWED}", describe_response(response, b"", mask));
         }
         Self::Failed(failure)
     }
 
     /// Judges an attempt that ended without a response.
-    pub fn of_failure(failure: &call::Failure, mask: &Mask) -> Self {
+    pub fn of_failure(failure: &call::Failure, mask: &SecretMask) -> Self {
         let text = mask.quote(&failure.text);
         match failure.kind {
-            CallFailure::Unreachable => Self::failed(Cause::Unreachable, text),
-            _ => Self::failed(Cause::Unanswered, format!("the request got no valid answer: {text}")),
+            CallFailure::Unreachable => Self::failed(FailureCause::Unreachable, text),
+            _ => Self::failed(FailureCause::Unanswered, format!("the request got no valid answer: {text}")),
         }
     }
 }
@@ -163,8 +173,8 @@ impl Failure {
     /// because either may be a configuration mistake.
     pub(super) fn is_ordinary_refusal(&self) -> bool {
         match self.cause {
-            Cause::Declined | Cause::Conflict | Cause::Listed => true,
-            Cause::Refused => !self.may_have_effect,
+            FailureCause::Declined | FailureCause::Conflict | FailureCause::Listed => true,
+            FailureCause::Refused => !self.may_have_effect,
             _ => false,
         }
     }
@@ -172,8 +182,8 @@ impl Failure {
     /// Whether the server rejected the form of the request, so that the next request may fail in the same
     /// way.
     pub(super) fn is_of_request(&self) -> bool {
-        self.cause == Cause::Refused
-            || self.cause == Cause::Declined && matches!(self.status, Some(405 | 406 | 411))
+        self.cause == FailureCause::Refused
+            || self.cause == FailureCause::Declined && matches!(self.status, Some(405 | 406 | 411))
     }
 
     /// Returns a sentence to append to the error, which suggests the setting in `module.yaml` that handles
@@ -192,7 +202,7 @@ impl Failure {
     }
 }
 
-impl Cause {
+impl FailureCause {
     fn of(status: StatusCode) -> Self {
         match status.as_u16() {
             400 | 413 | 414 | 415 | 422 | 431 => Self::Refused,
@@ -235,7 +245,7 @@ impl Cause {
 }
 
 /// Describes the status, followed by the target of a redirect or else by the beginning of the body.
-fn describe_response(response: &Response<Bytes>, body: &[u8], mask: &Mask) -> String {
+fn describe_response(response: &Response<Bytes>, body: &[u8], mask: &SecretMask) -> String {
     let status = response.status();
     let detail = match header(response.headers(), &LOCATION) {
         // A query may carry a secret of the server, such as a signed login.
@@ -308,8 +318,8 @@ mod tests {
     fn failure(status: u16, headers: &[(&str, &str)], body: &'static str) -> Failure {
         let response = headers.iter().fold(Response::builder(), |it, (name, value)| it.header(*name, *value));
         let response = response.status(status).body(Bytes::from(body)).unwrap();
-        let mask = Mask::new([Secret("topsecret".to_owned())].iter());
-        match Outcome::of_response(&response, &Meaning::default(), &mask, 784_111_767_000) {
+        let mask = SecretMask::new([Secret("topsecret".to_owned())].iter());
+        match Outcome::of_response(&response, &ResponseRules::default(), &mask, 784_111_767_000) {
             Outcome::Failed(failure) => failure,
             Outcome::Taken => panic!("{status} is taken"),
         }
@@ -334,7 +344,7 @@ mod tests {
             "/",
             "/v2?zone=Europe%2FBerlin",
         ] {
-            assert_eq!(causes(to), [Cause::Refused, Cause::SeeOther], "{to}");
+            assert_eq!(causes(to), [FailureCause::Refused, FailureCause::SeeOther], "{to}");
         }
         for to in [
             "/Login.aspx",
@@ -346,9 +356,9 @@ mod tests {
             "/index.php?return=admin/hook",
             "/portal?rd=https%3A%2F%2Fb%2Fhook",
         ] {
-            assert_eq!(causes(to), [Cause::Denied; 2], "{to}");
+            assert_eq!(causes(to), [FailureCause::Denied; 2], "{to}");
         }
-        assert_eq!(failure(303, &[], "").cause, Cause::Denied);
+        assert_eq!(failure(303, &[], "").cause, FailureCause::Denied);
     }
 
     #[test]
@@ -366,7 +376,8 @@ mod tests {
         for status in 300..=308 {
             let response = Response::builder().status(status).header("location", "/authorizations/7");
             let response = response.body(Bytes::new()).unwrap();
-            let outcome = Outcome::of_answer(&response, &Meaning::default(), &Mask::new([].iter()), 0);
+            let outcome =
+                Outcome::of_answer(&response, &ResponseRules::default(), &SecretMask::new([].iter()), 0);
             let Outcome::Failed(failure) = outcome else { panic!("{status} is taken") };
             assert!(failure.cause.ends_question(), "{status}");
             assert_eq!([failure.is_ordinary_refusal(), !failure.may_have_effect], [status == 304; 2]);

@@ -15,10 +15,10 @@
 use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::Backoff;
 
-use super::outcome::{Cause, Failure};
+use super::outcome::{Failure, FailureCause};
 
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct RequestPacer {
     /// The time between two requests; zero while requests succeed.
     pause: Duration,
     pause_max: Duration,
@@ -35,7 +35,7 @@ pub(super) struct Pace {
     spaced_until: Instant,
 }
 
-impl Pace {
+impl RequestPacer {
     pub(super) fn new(spacing: Duration, is_asked: bool) -> Self {
         Self {
             pause: Duration::MIN,
@@ -81,8 +81,8 @@ impl Pace {
     /// (`pause_at_start`) lengthen it only once, because they tend to fail together.
     pub(super) fn on_failure(&mut self, now: Instant, pause_at_start: Duration, failure: &Failure) {
         let backoff = match failure.cause {
-            Cause::Unreachable => UNREACHABLE,
-            cause if cause == Cause::Busy || cause.is_of_settings() => OF_SERVER,
+            FailureCause::Unreachable => UNREACHABLE,
+            cause if cause == FailureCause::Busy || cause.is_of_settings() => OF_SERVER,
             _ => OF_SENDER,
         };
         let pause = if pause_at_start == self.pause { backoff.after(self.pause) } else { self.pause };
@@ -93,7 +93,7 @@ impl Pace {
                 self.asked_until = now + wait;
                 self.asked_by = format!("{}, and asks for a pause of {} s", failure.text, wait.as_secs());
             }
-        } else if failure.cause == Cause::Busy {
+        } else if failure.cause == FailureCause::Busy {
             self.busy_until = now + BUSY_TIME;
         }
     }

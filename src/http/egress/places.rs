@@ -12,14 +12,14 @@
 use embassy_time::{Duration, Instant};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Places {
+pub enum InFlightLimit {
     /// Allows [`REQUESTS_MAX`] requests in flight, not counting those that have given up their places.
     Default,
     /// The module's `requestsMax`. Every request counts.
     Strict(usize),
 }
 
-impl Places {
+impl InFlightLimit {
     pub fn count(self) -> usize {
         match self {
             Self::Default => REQUESTS_MAX,
@@ -39,7 +39,7 @@ impl Places {
     /// first.
     pub(super) fn free_at(
         self,
-        in_flight: impl Iterator<Item = Place> + Clone,
+        in_flight: impl Iterator<Item = InFlightPermit> + Clone,
         spared: usize,
     ) -> Option<Instant> {
         let count = in_flight.clone().count();
@@ -56,12 +56,12 @@ impl Places {
 
 /// The time in which a request in flight counts towards the default limit.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct InFlightPermit {
     pub(super) began: Instant,
     until: Instant,
 }
 
-impl Place {
+impl InFlightPermit {
     pub(super) fn new(now: Instant) -> Self {
         Self { began: now, until: now + COUNTED_FOR }
     }
@@ -69,15 +69,15 @@ impl Place {
 
 /// Renews places while the server works through a queue.
 #[derive(Debug, Default)]
-pub(super) struct Renewals {
-    server: Server,
+pub(super) struct PermitRenewals {
+    server: ServerBehaviour,
     /// The latest start of a request that has been answered.
     newest_start: Option<Instant>,
 }
 
 /// What the answers have shown about the server.
 #[derive(Clone, Copy, Debug, Default)]
-enum Server {
+enum ServerBehaviour {
     #[default]
     Unknown,
     /// A request has kept its place until its answer only through renewals. Any answer now renews places, so
@@ -87,25 +87,25 @@ enum Server {
     Parallel { until: Instant },
 }
 
-impl Renewals {
+impl PermitRenewals {
     pub(super) fn on_answer<'a>(
         &mut self,
         now: Instant,
-        answered: Place,
-        in_flight: impl Iterator<Item = &'a mut Place>,
+        answered: InFlightPermit,
+        in_flight: impl Iterator<Item = &'a mut InFlightPermit>,
     ) {
         let took = now - answered.began;
         self.newest_start = self.newest_start.max(Some(answered.began));
         if self.newest_start.is_some_and(|newest| newest >= answered.began + COUNTED_FOR) {
-            self.server = Server::Parallel { until: now + took * 2 };
+            self.server = ServerBehaviour::Parallel { until: now + took * 2 };
         }
         let has_place = now < answered.until;
         match self.server {
-            Server::Parallel { until } if now < until => return,
-            _ if has_place && took > COUNTED_FOR => self.server = Server::HasLongQueue,
-            _ if has_place => self.server = Server::Unknown,
-            Server::HasLongQueue => {}
-            Server::Unknown | Server::Parallel { .. } => return,
+            ServerBehaviour::Parallel { until } if now < until => return,
+            _ if has_place && took > COUNTED_FOR => self.server = ServerBehaviour::HasLongQueue,
+            _ if has_place => self.server = ServerBehaviour::Unknown,
+            ServerBehaviour::HasLongQueue => {}
+            ServerBehaviour::Unknown | ServerBehaviour::Parallel { .. } => return,
         }
         // A request that has waited twice as long was overtaken, so it does not stand in the same queue.
         for place in in_flight.filter(|place| now - place.began < took * 2) {

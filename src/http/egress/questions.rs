@@ -16,7 +16,7 @@ use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::question::RawAnswer;
 
 use super::answer_times::AnswerTimes;
-use super::outcome::{Answered, Cause, Failure, Outcome};
+use super::outcome::{Answered, Failure, FailureCause, Outcome};
 use super::record::Record;
 use super::reply::Reply;
 
@@ -54,7 +54,7 @@ struct Progress {
 
 /// How a record left its sender's queue.
 #[derive(Clone, Copy)]
-pub(super) enum End<'a> {
+pub(super) enum RecordOutcome<'a> {
     Taken(Option<&'a Reply>),
     Refused(&'a Failure, Option<&'a Reply>),
     /// The egress gave up the record before the server accepted or refused it. The text says why.
@@ -132,7 +132,7 @@ impl Questions {
         // A failure that will be retried says little about how long an answer takes.
         if failure.cause.ends_question() {
             self.times.on_answer(now, took);
-        } else if failure.cause == Cause::Unanswered {
+        } else if failure.cause == FailureCause::Unanswered {
             self.times.on_no_answer(now, took);
             // Blame the timeout on overload if the server answered another request meanwhile, or was
             // overloaded recently. A server that still works on abandoned requests soon answers none in time.
@@ -144,7 +144,7 @@ impl Questions {
     }
 
     /// Creates the answer for a finished record, if the record is a question.
-    pub(super) fn finish(&mut self, number: u64, record: &Record, end: End<'_>) {
+    pub(super) fn finish(&mut self, number: u64, record: &Record, end: RecordOutcome<'_>) {
         let Some(progress) = self.open.remove(&number) else { return };
         let Some((asker, question)) = record.question() else { unreachable!("the record is a question") };
 
@@ -154,10 +154,10 @@ impl Questions {
             if may_have_effect { answer.unknown(reason) } else { answer.rejected(reason) }
         };
         let (mut answer, reply) = match end {
-            End::Taken(reply) => (question.answer(), reply),
-            End::Refused(failure, reply) => (failed(&failure.text), reply),
-            End::GivenUp(reason) => (failed(reason), None),
-            End::TooLate => (failed(TOO_LATE), None),
+            RecordOutcome::Taken(reply) => (question.answer(), reply),
+            RecordOutcome::Refused(failure, reply) => (failed(&failure.text), reply),
+            RecordOutcome::GivenUp(reason) => (failed(reason), None),
+            RecordOutcome::TooLate => (failed(TOO_LATE), None),
         };
         if let Some(reply) = reply {
             answer = reply.add_to(answer, question.answer_format.unwrap_or_default());
@@ -166,17 +166,13 @@ impl Questions {
         let meaning = match end {
             // The service declined this attempt, but an earlier attempt may have taken effect, so the outcome
             // is unknown.
-            End::Refused(failure, _) if !failure.may_have_effect && !answer.rejected => {
+            RecordOutcome::Refused(failure, _) if !failure.may_have_effect && !answer.rejected => {
                 QuestionEnd::Unanswered
             }
-            End::Refused(failure, _) if failure.is_ordinary_refusal() => {
-                if failure.is_of_request() {
-                    QuestionEnd::Refused
-                } else {
-                    QuestionEnd::Ordinary
-                }
+            RecordOutcome::Refused(failure, _) if failure.is_ordinary_refusal() => {
+                if failure.is_of_request() { QuestionEnd::Refused } else { QuestionEnd::Ordinary }
             }
-            End::TooLate => QuestionEnd::Overload,
+            RecordOutcome::TooLate => QuestionEnd::Overload,
             _ if answer.failure.is_none() => QuestionEnd::Ordinary,
             _ if progress.is_crowded => match self.last_crowded.replace(asker.clone()) {
                 Some(last) if last != asker => QuestionEnd::Crowded,

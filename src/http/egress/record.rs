@@ -21,7 +21,7 @@ use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::config::BodyFormat;
-use super::expiry::{Age, SentAt};
+use super::expiry::{RecordAge, SentAt};
 use super::form;
 use super::influx::Point;
 use super::request::Request;
@@ -50,7 +50,7 @@ pub(super) struct Record {
 
 /// Identifies a group of records that are delivered in order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Sender {
+pub(super) enum SenderKey {
     /// All InfluxDB points (`format: influx`), whichever function sent them, because they are batched
     /// together.
     Points,
@@ -207,14 +207,14 @@ impl Record {
         self.caller.clone().zip(Question::of(&self.value))
     }
 
-    pub(super) fn age(&self) -> Age {
-        Age { sent: self.sent, timeout_ms: self.timeout_ms.map(NonZeroU64::get) }
+    pub(super) fn age(&self) -> RecordAge {
+        RecordAge { sent: self.sent, timeout_ms: self.timeout_ms.map(NonZeroU64::get) }
     }
 
-    pub(super) fn sender(&self) -> Sender {
+    pub(super) fn sender(&self) -> SenderKey {
         match self.format {
-            BodyFormat::Influx => Sender::Points,
-            BodyFormat::Single(_) | BodyFormat::Form => Sender::Caller(self.caller.clone()),
+            BodyFormat::Influx => SenderKey::Points,
+            BodyFormat::Single(_) | BodyFormat::Form => SenderKey::Caller(self.caller.clone()),
         }
     }
 

@@ -11,7 +11,7 @@ use fogfun_core::value::question::{AnswerFormat, BODY_BYTES_MAX, RawAnswer, body
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Response, StatusCode};
 
-use crate::client::Partial;
+use crate::client::PartialBody;
 
 /// The longest body that an egress reads, before and after its decompression. Chosen: if `delivered` checks a
 /// field of the response, the body must be read even if it echoes the whole request.
@@ -78,7 +78,7 @@ pub(super) fn decompressed(response: &Response<Bytes>) -> Result<Bytes, Failure>
         return Ok(response.body().clone());
     };
     let headers = HeaderMap::from_iter([(CONTENT_ENCODING, HeaderValue::from_static(encoding))]);
-    let mut body = Partial::new(&headers, 0, REPLY_BYTES_MAX)?;
+    let mut body = PartialBody::new(&headers, 0, REPLY_BYTES_MAX)?;
     body.take(response.body().clone(), true)?;
     body.end()
 }

@@ -46,10 +46,10 @@ pub struct Request {
 
 /// The connector's order to the host to abort the request with this number, because its record was removed.
 #[derive(Debug)]
-pub struct Abandon(pub u64);
+pub struct AbortRequest(pub u64);
 
 /// A request whose placeholders are filled. It contains secrets, so it has no `Debug`.
-pub struct Filled {
+pub struct FilledRequest {
     pub url: Url,
     pub method: Method,
     headers: HeaderMap,
@@ -85,7 +85,7 @@ impl Request {
     }
 
     /// Fills URL and headers. `files` has the contents of the egress's secret files.
-    pub fn fill(&self, config: &EgressConfig, files: &[Secret]) -> Result<Filled, UnfitRecord> {
+    pub fn fill(&self, config: &EgressConfig, files: &[Secret]) -> Result<FilledRequest, UnfitRecord> {
         let is_used = |name: &str| config.templates().flat_map(Template::names).any(|used| used == name);
         let key = self.key.as_deref();
         let filling = PlaceholderValues {
@@ -120,7 +120,7 @@ impl Request {
         }
         let is_question = self.is_question();
         let mut filled =
-            Filled { url, method: config.method.clone(), headers, body, is_question, see_other: None };
+            FilledRequest { url, method: config.method.clone(), headers, body, is_question, see_other: None };
         if let Some(Secret(path)) = &self.see_other {
             filled.get_answer_from(path.clone());
         }
@@ -128,7 +128,7 @@ impl Request {
     }
 }
 
-impl Filled {
+impl FilledRequest {
     pub fn request(&self) -> Result<hyper::Request<FullBody>, InvalidUri> {
         let mut request = hyper::Request::new(FullBody(self.body.clone()));
         *request.method_mut() = self.method.clone();

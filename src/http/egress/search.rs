@@ -21,10 +21,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::batches::Batches;
-use super::lanes::{Disposition, NumberedRecord, REFUSALS_MAX};
-use super::outcome::{Cause, Failure, Outcome};
+use super::lanes::{NumberedRecord, REFUSALS_MAX, RecordDisposition};
+use super::outcome::{Failure, FailureCause, Outcome};
 
-pub(super) struct Search {
+pub(super) struct BadPointSearch {
     batches: Batches,
     /// The outbox number of the first point in the last batch that was sent.
     first: u64,
@@ -36,17 +36,17 @@ pub(super) struct Search {
     /// The number of batches that the server has accepted, both ordinary ones and those of the search.
     taken: u64,
     /// The points that got a 500 when they were sent alone, by their outbox numbers.
-    strikes: BTreeMap<u64, Strikes>,
+    strikes: BTreeMap<u64, PointFailures>,
 }
 
 #[derive(Default)]
-struct Strikes {
+struct PointFailures {
     count: u32,
-    /// The number of accepted batches ([`Search::taken`]) when this point last got the status 500.
+    /// The number of accepted batches ([`BadPointSearch::taken`]) when this point last got the status 500.
     taken: u64,
 }
 
-impl Search {
+impl BadPointSearch {
     pub(super) const NEW: Self = Self {
         batches: Batches::NEW,
         first: 0,
@@ -75,14 +75,14 @@ impl Search {
     }
 
     /// Judges the outcome of the last request.
-    pub(super) fn judge(&mut self, outcome: Outcome) -> Disposition {
+    pub(super) fn judge(&mut self, outcome: Outcome) -> RecordDisposition {
         if let Some(refusal) = self.refusal.take() {
             let disposition = if self.batches.sent() > 0 {
                 self.judge_newest(refusal, outcome)
             } else {
                 judge_empty(refusal, outcome)
             };
-            self.refused += usize::from(matches!(disposition, Disposition::Dead(..)));
+            self.refused += usize::from(matches!(disposition, RecordDisposition::Dead(..)));
             return disposition;
         }
         let failure = match outcome {
@@ -91,11 +91,11 @@ impl Search {
         };
         self.batches.halve(self.batches.sent());
         match failure.cause {
-            _ if self.batches.sent() > 1 => Disposition::Again,
-            Cause::Listed => Disposition::Dead(1, failure),
-            Cause::Refused => {
+            _ if self.batches.sent() > 1 => RecordDisposition::Again,
+            FailureCause::Listed => RecordDisposition::Dead(1, failure),
+            FailureCause::Refused => {
                 self.refusal = Some(failure);
-                Disposition::Again
+                RecordDisposition::Again
             }
             _ => self.strike(failure),
         }
@@ -123,15 +123,15 @@ impl Search {
         self.batches.sent()
     }
 
-    fn strike(&mut self, failure: Failure) -> Disposition {
+    fn strike(&mut self, failure: Failure) -> RecordDisposition {
         let strikes = self.strikes.entry(self.first).or_default();
         strikes.count = strikes.count.saturating_add(1);
         let takes_others = self.taken > strikes.taken;
         strikes.taken = self.taken;
         if strikes.count >= STRIKES_MAX && takes_others {
-            Disposition::Dead(1, failure)
+            RecordDisposition::Dead(1, failure)
         } else {
-            Disposition::Defer(failure)
+            RecordDisposition::Defer(failure)
         }
     }
 
@@ -139,26 +139,28 @@ impl Search {
         self.refused >= REFUSALS_MAX
     }
 
-    fn judge_newest(&mut self, refusal: Failure, outcome: Outcome) -> Disposition {
+    fn judge_newest(&mut self, refusal: Failure, outcome: Outcome) -> RecordDisposition {
         match outcome {
             Outcome::Taken => {
                 self.refused = 0;
-                Disposition::Dead(1, refusal)
+                RecordDisposition::Dead(1, refusal)
             }
-            Outcome::Failed(failure) if failure.cause.is_refusal() => Disposition::after_refusals(refusal),
-            Outcome::Failed(failure) => Disposition::Wait(failure),
+            Outcome::Failed(failure) if failure.cause.is_refusal() => {
+                RecordDisposition::after_refusals(refusal)
+            }
+            Outcome::Failed(failure) => RecordDisposition::Wait(failure),
         }
     }
 }
 
-fn judge_empty(refusal: Failure, outcome: Outcome) -> Disposition {
+fn judge_empty(refusal: Failure, outcome: Outcome) -> RecordDisposition {
     match outcome {
-        Outcome::Failed(failure) if !failure.cause.is_refusal() => Disposition::Wait(failure),
+        Outcome::Failed(failure) if !failure.cause.is_refusal() => RecordDisposition::Wait(failure),
         Outcome::Failed(failure) if is_alike(&failure.text, &refusal.text) => {
-            Disposition::Wait(Failure { cause: Cause::Denied, status: None, ..failure })
+            RecordDisposition::Wait(Failure { cause: FailureCause::Denied, status: None, ..failure })
         }
         // Some servers refuse every empty batch, but with a different error text.
-        Outcome::Failed(_) | Outcome::Taken => Disposition::Dead(1, refusal),
+        Outcome::Failed(_) | Outcome::Taken => RecordDisposition::Dead(1, refusal),
     }
 }
 

@@ -4,14 +4,14 @@
 use embassy_time::{Duration, Instant};
 
 /// What has happened since the server's last response, or since no question was open.
-pub(super) struct Silence {
+pub(super) struct ServerSilence {
     since: Instant,
     /// The greatest number of questions that were open together.
     open_max: u64,
     hangs_until: Instant,
 }
 
-impl Silence {
+impl ServerSilence {
     pub(super) fn new(now: Instant, open: u64) -> Self {
         Self { since: now, open_max: open, hangs_until: Instant::MIN }
     }

@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 
 use fogfun_core::connector::SenderQueue;
 
-use super::record::{Record, Sender};
+use super::record::{Record, SenderKey};
 
 #[derive(Default)]
-pub(super) struct Tally {
+pub(super) struct UnfinishedTotals {
     count: u64,
     bytes: usize,
-    senders: BTreeMap<Sender, SenderQueue>,
+    senders: BTreeMap<SenderKey, SenderQueue>,
 }
 
-impl Tally {
+impl UnfinishedTotals {
     pub(super) fn add(&mut self, record: &Record) {
         let bytes = record.memory_bytes();
         self.count += 1;
@@ -37,13 +37,13 @@ impl Tally {
         }
     }
 
-    pub(super) fn on_failure(&mut self, sender: &Sender) {
+    pub(super) fn on_failure(&mut self, sender: &SenderKey) {
         if let Some(queue) = self.senders.get_mut(sender) {
             queue.is_moving = false;
         }
     }
 
-    pub(super) fn queue_of(&self, sender: &Sender) -> SenderQueue {
+    pub(super) fn queue_of(&self, sender: &SenderKey) -> SenderQueue {
         self.senders.get(sender).copied().unwrap_or_default()
     }
 
@@ -52,6 +52,6 @@ impl Tally {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.bytes + self.senders.len() * 2 * size_of::<(Sender, SenderQueue)>()
+        self.bytes + self.senders.len() * 2 * size_of::<(SenderKey, SenderQueue)>()
     }
 }

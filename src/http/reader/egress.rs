@@ -7,21 +7,23 @@ use std::time::Duration;
 
 use fogfun_core::connector::expiry::{AGE_MAX, AGE_MIN};
 use fogfun_core::limits::{ENDPOINT_HEADERS_MAX, HEADER_BYTES_MAX};
-use fogfun_document::error::Report;
-use fogfun_document::fields::{self, Fields};
+use fogfun_document::error::ErrorCollector;
+use fogfun_document::fields::{self, MappingReader};
 use fogfun_document::keys;
-use fogfun_document::settings::{Declared, FileUse, NamedFile};
+use fogfun_document::settings::{DeclaredSettings, FileUse, NamedFile};
 use fogfun_document::yaml::{Entry, Value, Yaml};
 use hyper::Method;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName};
 
 use crate::client::is_reserved_header;
-use crate::egress::{BodyFormat, EgressConfig, Places, Template, TemplateError, UrlTemplate, secrets_in};
+use crate::egress::{
+    BodyFormat, EgressConfig, InFlightLimit, Template, TemplateError, UrlTemplate, secrets_in,
+};
 
 mod service;
 
-pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<EgressConfig>> {
-    let mut fields = Fields::of(spec, "`spec` of `fogfun.http.v1/egress`", report)?;
+pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<EgressConfig>> {
+    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.http.v1/egress`", report)?;
     let mut files = Vec::new();
 
     let name = fields.required("id", "example/notify").and_then(|node| fields::type_name(node, report));
@@ -65,13 +67,13 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<EgressCo
         give_up_after,
         spacing,
         timeout,
-        places: requests_max.map_or(Places::Default, Places::Strict),
+        places: requests_max.map_or(InFlightLimit::Default, InFlightLimit::Strict),
         tls,
         secret_files,
         secrets,
     };
 
-    let declared = Declared::new(config, spec, files);
+    let declared = DeclaredSettings::new(config, spec, files);
     if declared.format == BodyFormat::Influx {
         check_influx(&declared, report);
     }
@@ -83,7 +85,7 @@ fn template<T>(
     node: &Yaml,
     parse: impl FnOnce(&str, &mut dyn FnMut(&str) -> usize) -> Result<T, TemplateError>,
     files: &mut Vec<NamedFile>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Option<T> {
     let text = fields::text(node, report)?;
     let parsed = parse(text, &mut |path| {
@@ -93,7 +95,11 @@ fn template<T>(
     parsed.map_err(|error| report.add(node.place, error.to_string(), None)).ok()
 }
 
-fn headers(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut Report) -> Vec<(HeaderName, Template)> {
+fn headers(
+    node: &Yaml,
+    files: &mut Vec<NamedFile>,
+    report: &mut ErrorCollector,
+) -> Vec<(HeaderName, Template)> {
     if !matches!(node.value, Value::Mapping(_) | Value::Broken) {
         let help = r#"for example `headers: {Authorization: "Bearer {file:token}"}`"#.to_owned();
         report.add(node.place, "expected a mapping of names to values", help);
@@ -121,7 +127,11 @@ fn headers(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut Report) -> Vec<
     headers
 }
 
-fn header_name(entry: &Entry, earlier: &[(HeaderName, Template)], report: &mut Report) -> Option<HeaderName> {
+fn header_name(
+    entry: &Entry,
+    earlier: &[(HeaderName, Template)],
+    report: &mut ErrorCollector,
+) -> Option<HeaderName> {
     let fault = match HeaderName::try_from(&entry.key) {
         Err(_) => "is not a valid header name",
         Ok(name) if is_reserved_header(name.as_str()) => "is set by FogFun and cannot be overridden",
@@ -142,7 +152,7 @@ fn is_own_login(header: &HeaderName, value: &Template) -> bool {
         && value.names().any(|placeholder| names_login(header.as_str()) || names_login(placeholder))
 }
 
-fn check_influx(egress: &Declared<EgressConfig>, report: &mut Report) {
+fn check_influx(egress: &DeclaredSettings<EgressConfig>, report: &mut ErrorCollector) {
     if egress.varies_by_record() || egress.templates().any(Template::has_key) {
         let message =
             "`format: influx` sends many records in one request, so `{file:…}` is its only placeholder";

@@ -6,18 +6,18 @@ use std::time::Duration;
 use fogfun_core::limits::{MESSAGE_IDS_REMEMBERED_MAX, PLAYGROUND_TOPICS_MAX, SizeLimits};
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::TypeName;
-use fogfun_document::error::Report;
-use fogfun_document::fields::{self, Fields};
+use fogfun_document::error::ErrorCollector;
+use fogfun_document::fields::{self, MappingReader};
 use fogfun_document::keys;
-use fogfun_document::settings::Declared;
+use fogfun_document::settings::DeclaredSettings;
 use fogfun_document::yaml::Yaml;
 
 use crate::config::{
-    Dialect, HttpConfig, HttpIngress, HttpRole, PLAYGROUND_EGRESS, PLAYGROUND_INGRESS, Targets,
+    HttpConfig, HttpIngress, HttpRole, PLAYGROUND_EGRESS, PLAYGROUND_INGRESS, RequestFormat, Targets,
 };
 
-pub(super) fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<HttpConfig>> {
-    let mut fields = Fields::of(spec, "`spec` of `fogfun.http.v1/ingress`", report)?;
+pub(super) fn read_ingress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<HttpConfig>> {
+    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.http.v1/ingress`", report)?;
     let name = fields.required("id", "example/orders").and_then(|node| fields::type_name(node, report));
     let listen = listen(&mut fields, LOOPBACK, report);
     let path = fields.optional("path").and_then(|node| path(node, report));
@@ -31,7 +31,7 @@ pub(super) fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<
     fields.finish(report);
     let (name, listen) = name.zip(listen)?;
     let ingress = HttpIngress {
-        dialect: Dialect::Fogfun,
+        dialect: RequestFormat::Fogfun,
         path: path.unwrap_or_default(),
         targets: targets.map_or(Targets::Every, Targets::Listed),
         function_methods: function_methods.unwrap_or_default(),
@@ -42,15 +42,18 @@ pub(super) fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<
         wait_max: wait_max.unwrap_or(WAIT_MAX),
     };
     let config = HttpConfig { name, listen, role: HttpRole::Ingress(ingress) };
-    Some(Declared::new(config, spec, Vec::new()))
+    Some(DeclaredSettings::new(config, spec, Vec::new()))
 }
 
-pub(super) fn read_playground_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<HttpConfig>> {
-    let mut fields = Fields::of(spec, "`spec` of `io.statefun.playground.v1/ingress`", report)?;
+pub(super) fn read_playground_ingress(
+    spec: &Yaml,
+    report: &mut ErrorCollector,
+) -> Option<DeclaredSettings<HttpConfig>> {
+    let mut fields = MappingReader::of(spec, "`spec` of `io.statefun.playground.v1/ingress`", report)?;
     let listen = listen(&mut fields, EVERY_INTERFACE, report);
     fields.finish_leniently(playground_hint, report);
     let role = HttpRole::Ingress(HttpIngress {
-        dialect: Dialect::Playground,
+        dialect: RequestFormat::Playground,
         path: String::new(),
         targets: Targets::Every,
         function_methods: Vec::new(),
@@ -61,17 +64,20 @@ pub(super) fn read_playground_ingress(spec: &Yaml, report: &mut Report) -> Optio
         wait_max: Duration::ZERO,
     });
     let config = HttpConfig { name: PLAYGROUND_INGRESS, listen: listen?, role };
-    Some(Declared::new(config, spec, Vec::new()))
+    Some(DeclaredSettings::new(config, spec, Vec::new()))
 }
 
-pub(super) fn read_playground_egress(spec: &Yaml, report: &mut Report) -> Option<Declared<HttpConfig>> {
-    let mut fields = Fields::of(spec, "`spec` of `io.statefun.playground.v1/egress`", report)?;
+pub(super) fn read_playground_egress(
+    spec: &Yaml,
+    report: &mut ErrorCollector,
+) -> Option<DeclaredSettings<HttpConfig>> {
+    let mut fields = MappingReader::of(spec, "`spec` of `io.statefun.playground.v1/egress`", report)?;
     let listen = listen(&mut fields, EVERY_INTERFACE, report);
     let topics = fields.required("topics", "[greetings]").and_then(|node| topics(node, report));
     fields.finish_leniently(playground_hint, report);
     let role = HttpRole::PlaygroundEgress { topics: topics.unwrap_or_default() };
     let config = HttpConfig { name: PLAYGROUND_EGRESS, listen: listen?, role };
-    Some(Declared::new(config, spec, Vec::new()))
+    Some(DeclaredSettings::new(config, spec, Vec::new()))
 }
 
 fn playground_hint(key: &str) -> Option<&'static str> {
@@ -82,14 +88,18 @@ fn playground_hint(key: &str) -> Option<&'static str> {
     }
 }
 
-fn listen(fields: &mut Fields<'_>, default: Ipv4Addr, report: &mut Report) -> Option<SocketAddr> {
+fn listen(
+    fields: &mut MappingReader<'_>,
+    default: Ipv4Addr,
+    report: &mut ErrorCollector,
+) -> Option<SocketAddr> {
     let address = fields.optional("address").and_then(|node| keys::ip_address(node, report));
     let port = fields::number(fields.required("port", "8090")?, 1, u16::MAX, report)?;
     Some(SocketAddr::new(address.unwrap_or(IpAddr::V4(default)), port))
 }
 
 /// Reads a path such as `/a/b`, and removes a trailing slash.
-fn path(node: &Yaml, report: &mut Report) -> Option<String> {
+fn path(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
     let text = fields::text(node, report)?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte);
     if !text.starts_with('/') || text.contains("//") || !text.bytes().all(is_plain) {
@@ -99,7 +109,7 @@ fn path(node: &Yaml, report: &mut Report) -> Option<String> {
     Some(text.trim_end_matches('/').to_owned())
 }
 
-fn targets(node: &Yaml, report: &mut Report) -> Vec<ServedTypes> {
+fn targets(node: &Yaml, report: &mut ErrorCollector) -> Vec<ServedTypes> {
     let nodes = fields::items(node, report).unwrap_or_default();
     if nodes.is_empty() {
         let help = "without `targets` every function can be addressed".to_owned();
@@ -108,7 +118,7 @@ fn targets(node: &Yaml, report: &mut Report) -> Vec<ServedTypes> {
     nodes.iter().filter_map(|node| keys::served(node, report)).collect()
 }
 
-fn function_methods(node: &Yaml, report: &mut Report) -> Vec<(TypeName, String)> {
+fn function_methods(node: &Yaml, report: &mut ErrorCollector) -> Vec<(TypeName, String)> {
     let mut methods = Vec::new();
     for node in fields::items(node, report).unwrap_or_default() {
         let Some(text) = fields::text(node, report) else { continue };
@@ -122,7 +132,7 @@ fn function_methods(node: &Yaml, report: &mut Report) -> Vec<(TypeName, String)>
 }
 
 /// Reads origins in the form that browsers send: lower case, without path or default port.
-fn origins(node: &Yaml, report: &mut Report) -> Vec<String> {
+fn origins(node: &Yaml, report: &mut ErrorCollector) -> Vec<String> {
     let mut origins = Vec::new();
     for node in fields::items(node, report).unwrap_or_default() {
         let Some(text) = fields::text(node, report) else { continue };
@@ -142,7 +152,7 @@ fn origins(node: &Yaml, report: &mut Report) -> Vec<String> {
     origins
 }
 
-fn topics(node: &Yaml, report: &mut Report) -> Option<Vec<String>> {
+fn topics(node: &Yaml, report: &mut ErrorCollector) -> Option<Vec<String>> {
     let nodes = fields::items(node, report)?;
     if nodes.len() > PLAYGROUND_TOPICS_MAX {
         let message = format!("at most {PLAYGROUND_TOPICS_MAX} topics are allowed, found {}", nodes.len());

@@ -9,13 +9,13 @@ use hyper::{Response, StatusCode};
 
 use super::request::{JSON, Refusal, TYPE_HEADER};
 use crate::FullBody;
-use crate::config::Dialect;
+use crate::config::RequestFormat;
 
 /// The response for a committed record without a reply. `wait` is the time granted for a reply.
-pub fn accepted(dialect: Dialect, wait: Option<Duration>) -> Response<FullBody> {
+pub fn accepted(dialect: RequestFormat, wait: Option<Duration>) -> Response<FullBody> {
     match dialect {
-        Dialect::Fogfun => applied(json(StatusCode::ACCEPTED, "accepted"), wait),
-        Dialect::Playground => whole(StatusCode::OK, None, Bytes::new()),
+        RequestFormat::Fogfun => applied(json(StatusCode::ACCEPTED, "accepted"), wait),
+        RequestFormat::Playground => whole(StatusCode::OK, None, Bytes::new()),
     }
 }
 
@@ -160,7 +160,7 @@ mod tests {
     #[test]
     fn a_preference_that_was_applied_is_said() {
         let wait = Some(Duration::from_secs(7));
-        assert_eq!(accepted(Dialect::Fogfun, wait).headers()["preference-applied"], "wait=7");
-        assert!(accepted(Dialect::Fogfun, None).headers().get("preference-applied").is_none());
+        assert_eq!(accepted(RequestFormat::Fogfun, wait).headers()["preference-applied"], "wait=7");
+        assert!(accepted(RequestFormat::Fogfun, None).headers().get("preference-applied").is_none());
     }
 }

@@ -11,7 +11,7 @@ use super::BODY_BYTES_MAX;
 use super::request::{BodyType, Refusal};
 
 /// A request body that is being received. Holds its share of the budget until dropped.
-pub struct Partial {
+pub struct PartialBody {
     bytes: Vec<u8>,
     bytes_max: usize,
     /// Bytes of this body.
@@ -22,7 +22,7 @@ pub struct Partial {
     pub budget: usize,
 }
 
-impl Partial {
+impl PartialBody {
     /// Starts a body of at least `announced` bytes.
     pub fn new(under_way: &Rc<Cell<usize>>, announced: u64, bytes_max: usize) -> Result<Self, Refusal> {
         let body = Self {
@@ -80,7 +80,7 @@ impl Partial {
     }
 }
 
-impl Drop for Partial {
+impl Drop for PartialBody {
     fn drop(&mut self) {
         self.under_way.set(self.under_way.get() - self.held);
     }

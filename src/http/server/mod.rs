@@ -29,7 +29,7 @@ const _: () = assert!(HEAD_BYTES_MAX <= CONNECTION_BUFFER_BYTES);
 
 /// The timeouts of a connection.
 #[derive(Clone, Copy, Debug)]
-pub struct Times {
+pub struct Timeouts {
     /// The time from the accept or the last response until the next request's headers must be complete. It
     /// closes slow and idle connections.
     pub head: Duration,
@@ -43,7 +43,7 @@ pub struct Times {
     pub commit: Duration,
 }
 
-impl Default for Times {
+impl Default for Timeouts {
     fn default() -> Self {
         let seconds = Duration::from_secs;
         Self { head: seconds(10), body: seconds(10), write: seconds(10), commit: seconds(30) }

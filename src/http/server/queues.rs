@@ -32,23 +32,23 @@ impl Queues {
     }
 
     /// Queues a record. An error says why it was dropped.
-    pub fn push(&mut self, value: &TypedValue) -> Result<(), Dropped> {
+    pub fn push(&mut self, value: &TypedValue) -> Result<(), DropReason> {
         let pushed = self.try_push(value);
         self.dropped += u64::from(pushed.is_err());
         pushed
     }
 
-    fn try_push(&mut self, value: &TypedValue) -> Result<(), Dropped> {
+    fn try_push(&mut self, value: &TypedValue) -> Result<(), DropReason> {
         if value.typename != EGRESS_RECORD {
-            return Err(Dropped::OtherType(value.typename.to_string()));
+            return Err(DropReason::OtherType(value.typename.to_string()));
         }
-        let record: EgressRecord = serde_json::from_slice(value.bytes()).map_err(Dropped::Invalid)?;
+        let record: EgressRecord = serde_json::from_slice(value.bytes()).map_err(DropReason::Invalid)?;
         let bytes = record.payload.len() + RECORD_BYTES;
         let Some(queue) = self.topics.get_mut(&record.topic) else {
-            return Err(Dropped::UnknownTopic(record.topic));
+            return Err(DropReason::UnknownTopic(record.topic));
         };
         if self.records >= FETCHABLE_RECORDS_MAX.get() || bytes > self.bytes_max - self.bytes {
-            return Err(Dropped::Full(self.records));
+            return Err(DropReason::Full(self.records));
         }
         queue.push_back(record.payload);
         self.records += 1;
@@ -86,7 +86,7 @@ struct EgressRecord {
 
 /// Why a record is not queued.
 #[derive(Debug, thiserror::Error)]
-pub enum Dropped {
+pub enum DropReason {
     #[error("a value of type `{0}`; clients can fetch only `{EGRESS_RECORD}`")]
     OtherType(String),
     #[error("an invalid `{EGRESS_RECORD}`: {0}")]

@@ -27,7 +27,7 @@ use hyper::{Method, StatusCode, Uri};
 use smol_str::SmolStr;
 
 use self::url::Url;
-use crate::config::{Dialect, HttpIngress, Targets};
+use crate::config::{HttpIngress, RequestFormat, Targets};
 
 pub mod form;
 mod url;
@@ -87,8 +87,8 @@ pub fn read(
     refuse_pages(&ingress.origins, headers)?;
 
     let url = match ingress.dialect {
-        Dialect::Fogfun if !has_body(headers) => Url::of_bare_request(uri, &ingress.path)?,
-        Dialect::Fogfun | Dialect::Playground => Url::of(uri),
+        RequestFormat::Fogfun if !has_body(headers) => Url::of_bare_request(uri, &ingress.path)?,
+        RequestFormat::Fogfun | RequestFormat::Playground => Url::of(uri),
     };
     let (target, function_method) = target(ingress, functions, url.path)?;
     if headers.contains_key(CONTENT_ENCODING) {
@@ -96,7 +96,7 @@ pub fn read(
         return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     }
 
-    if ingress.dialect == Dialect::Playground {
+    if ingress.dialect == RequestFormat::Playground {
         if url.query.is_some() {
             let text = "a query string is not allowed here; a `?` in an id is written `%3F`";
             return Err(Refusal::new(StatusCode::BAD_REQUEST, text));
@@ -168,8 +168,8 @@ fn target<'i>(
     let nowhere = |text: String| {
         // StateFun's playground answers 500 to a path without a valid target.
         let status = match ingress.dialect {
-            Dialect::Fogfun => StatusCode::NOT_FOUND,
-            Dialect::Playground => StatusCode::INTERNAL_SERVER_ERROR,
+            RequestFormat::Fogfun => StatusCode::NOT_FOUND,
+            RequestFormat::Playground => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Refusal::new(status, text)
     };

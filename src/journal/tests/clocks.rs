@@ -27,8 +27,10 @@ impl Board {
     }
 
     fn set_clock(&mut self, wrong_by_ms: i64) {
-        self.data
-            .set_now(Now { unix_ms: self.true_ms().saturating_add_signed(wrong_by_ms), ..self.data.now() });
+        self.data.set_now(ClockReading {
+            unix_ms: self.true_ms().saturating_add_signed(wrong_by_ms),
+            ..self.data.now()
+        });
         self.wrong_by_ms = wrong_by_ms;
     }
 

@@ -8,14 +8,14 @@ fn batch(first: i64, producer: i64, attributes: u16, values: &[&[u8]], pack: Pac
     let mut writer = Writer::default();
     values.iter().for_each(|value| writer.push(Some(b"k"), Some(value), ("h", b"v")));
     writer.records = pack(&writer.records);
-    let mut bytes = writer.finish(Stamp { producer, epoch: 0, sequence: 0 }, -1, attributes);
+    let mut bytes = writer.finish(ProducerStamp { producer, epoch: 0, sequence: 0 }, -1, attributes);
     bytes[..8].copy_from_slice(&first.to_be_bytes());
     bytes
 }
 
 /// The offsets of the records from `next` on, and the offset after them.
 fn read(batches: &[Vec<u8>], aborted: &[(i64, i64)], mut next: i64) -> Result<(Vec<i64>, i64), BatchError> {
-    let mut fetched = Fetched::new(batches.concat().into(), aborted.to_vec());
+    let mut fetched = FetchedRecords::new(batches.concat().into(), aborted.to_vec());
     let mut offsets = Vec::new();
     while let Some(record) = fetched.read(&mut next, 100_000)? {
         assert_eq!(record.headers().collect::<Vec<_>>(), [("h".into(), "v".into())]);
@@ -103,10 +103,11 @@ fn a_record_has_its_own_time_or_the_brokers_or_none() {
         writer.push(None, None, ("", b""));
         // After its length and attributes, the record has its distance from the first time, as a zigzag.
         writer.records[2] = 2 * 3;
-        let mut bytes = writer.finish(Stamp { producer: 1, epoch: 0, sequence: 0 }, first_ms, attributes);
+        let mut bytes =
+            writer.finish(ProducerStamp { producer: 1, epoch: 0, sequence: 0 }, first_ms, attributes);
         bytes[35..43].copy_from_slice(&2_000_i64.to_be_bytes());
         seal(&mut bytes);
-        let record = Fetched::new(bytes.into(), Vec::new()).read(&mut 0, 0).unwrap().unwrap();
+        let record = FetchedRecords::new(bytes.into(), Vec::new()).read(&mut 0, 0).unwrap().unwrap();
         assert_eq!(record.time_ms, expected);
     }
 }

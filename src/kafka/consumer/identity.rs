@@ -4,20 +4,20 @@
 //! before reading goes on. A different record at its offset proves that the topic was created again or has
 //! lost records. A witness that is gone proves nothing, because retention and compaction remove records.
 
-use crate::batch::Fetched;
+use crate::batch::FetchedRecords;
 use crate::values::Witness;
 
 /// Detects that a topic without an id was created again, by remembering the last record read from a partition
 /// (the *witness*).
 #[derive(Default)]
-pub(super) struct Identity {
+pub(super) struct TopicIdentity {
     witness: Option<Witness>,
     /// Whether the last record that was read has been fetched again and compared, since the node started and
     /// since the last error.
     is_checked: bool,
 }
 
-impl Identity {
+impl TopicIdentity {
     pub(super) fn stored(witness: Option<Witness>) -> Self {
         Self { witness, is_checked: false }
     }
@@ -44,7 +44,7 @@ impl Identity {
 
     /// Compares the last record that was read with the one that Kafka now has at the same offset. Returns
     /// that offset if they differ, which means that the topic was created again or has lost records.
-    pub(super) fn check(&mut self, mut fetched: Fetched, bytes_max: usize) -> Option<i64> {
+    pub(super) fn check(&mut self, mut fetched: FetchedRecords, bytes_max: usize) -> Option<i64> {
         self.is_checked = true;
         let witness = self.witness?;
         let mut from = witness.offset;

@@ -5,7 +5,7 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{QueueKind, QueueStatus};
-use fogfun_core::watch::{Arrivals, Trend};
+use fogfun_core::watch::{Arrivals, QueueTrend};
 
 use super::partition::Partition;
 
@@ -15,7 +15,7 @@ use super::partition::Partition;
 pub(super) struct Backlog {
     unread: u64,
     arrivals: Arrivals,
-    trend: Trend,
+    trend: QueueTrend,
 }
 
 impl Backlog {

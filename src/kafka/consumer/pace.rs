@@ -4,7 +4,8 @@
 //! Copying is needed only if a function is stuck, so that the records for other functions can overtake its
 //! records.
 //!
-//! Topics take [turns](Turns), so that a slow function's backlog in one topic does not hold up the others.
+//! Topics take [turns](TopicTurns), so that a slow function's backlog in one topic does not hold up the
+//! others.
 
 use embassy_time::{Duration, Instant};
 
@@ -14,13 +15,13 @@ use embassy_time::{Duration, Instant};
 /// [`WAITING_MAX`]. So a function that stalls briefly costs little memory, and one that is stuck delays the
 /// others by only a few pauses.
 #[derive(Default)]
-pub(super) struct Pace {
+pub(super) struct IngressThrottle {
     /// The number of messages that may wait beyond [`WAITING_MAX`].
     extra: u64,
     held_until: Option<Instant>,
 }
 
-impl Pace {
+impl IngressThrottle {
     /// Pauses or resumes the ingress, given the number of messages that wait for the worker's functions.
     pub(super) fn update(&mut self, now: Instant, waiting: u64) {
         let Some(beyond) = waiting.checked_sub(WAITING_MAX) else {
@@ -47,7 +48,7 @@ impl Pace {
 ///
 /// If a topic's records held the ingress back for some time, the other topics have priority for the same
 /// length of time.
-pub(super) struct Turns {
+pub(super) struct TopicTurns {
     /// For each topic, the time at which it is due again. The topic with the earliest time passes its records
     /// to the worker next.
     due: Vec<Instant>,
@@ -55,7 +56,7 @@ pub(super) struct Turns {
     last: Option<(usize, Instant)>,
 }
 
-impl Turns {
+impl TopicTurns {
     pub(super) fn new(topics: usize) -> Self {
         Self { due: vec![Instant::MIN; topics], last: None }
     }
@@ -92,7 +93,7 @@ mod tests {
 
     #[test]
     fn full_mailboxes_hold_the_ingress_back_unless_they_stay_full() {
-        let mut pace = Pace::default();
+        let mut pace = IngressThrottle::default();
         let full = WAITING_MAX;
         let steps = [
             (0, full - 1),
@@ -115,7 +116,7 @@ mod tests {
     /// Reads an endless topic for functions that handle `handled(ms)` messages in each millisecond. Returns
     /// the number of waiting messages at each, until the intake would close at a million.
     fn waiting_by_ms(duration_ms: u64, handled: impl Fn(u64) -> u64) -> Vec<u64> {
-        let mut pace = Pace::default();
+        let mut pace = IngressThrottle::default();
         let mut waiting = 0_u64;
         let step = |ms| {
             waiting = waiting.saturating_sub(handled(ms));
@@ -146,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_slow_topic_and_a_fast_one_get_the_same_time_however_many_partitions_they_have() {
-        let mut turns = Turns::new(2);
+        let mut turns = TopicTurns::new(2);
         let mut now = Instant::MIN;
         let mut used_ms = [0, 0];
         let waiting = [0, 0, 0, 1];

@@ -2,7 +2,7 @@
 
 use embassy_time::Instant;
 
-use super::identity::Identity;
+use super::identity::TopicIdentity;
 use crate::config::EARLIEST;
 use crate::values::Position;
 
@@ -23,7 +23,7 @@ pub(super) struct Partition {
     /// accepts that.
     pub(super) has_shrunk: bool,
     /// Detects that a topic without an id was created again, by comparing the last record that was read.
-    pub(super) identity: Identity,
+    pub(super) identity: TopicIdentity,
     /// The offset at which an open transaction holds up reading, and since when.
     pub(super) held_up: Option<(i64, Instant)>,
     /// I2: set until the start offsets of all partitions of a new topic are known and stored together. None
@@ -44,8 +44,8 @@ pub(super) struct Partition {
     pub(super) unread_when_measured: u64,
     /// The end to query next to measure the lag, and the one whose query is in flight. Such a query does not
     /// change `is_busy`.
-    pub(super) wanted_end: Option<End>,
-    pub(super) asked_end: Option<End>,
+    pub(super) wanted_end: Option<EndOffsetKind>,
+    pub(super) asked_end: Option<EndOffsetKind>,
     /// The readable end offset at the first fetch after the node's start. Timers do not fire until the
     /// records before it have been read.
     pub(super) end_at_start: Option<i64>,
@@ -64,7 +64,7 @@ pub(super) enum Seek {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum EndOffsetKind {
     /// The end of all records, including open transactions.
     HighWatermark,
     /// The beginning of the first open transaction, if there is one.
@@ -82,7 +82,7 @@ impl Partition {
             last_epoch: position.last_epoch,
             missed: position.missed,
             has_shrunk: position.has_shrunk == Some(true),
-            identity: Identity::stored(position.witness),
+            identity: TopicIdentity::stored(position.witness),
             committed: (position.next >= 0).then_some(position.next),
             ..Self::at(position.next)
         }

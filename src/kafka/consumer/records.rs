@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::connector::format::DecodeError;
-use fogfun_core::connector::{Decoded, Reason, UNDECODED_TYPENAME, Undecodable, WorkerApi};
+use fogfun_core::connector::{
+    DeadLetterReason, DecodedRecord, UNDECODED_TYPENAME, UndecodableReason, WorkerApi,
+};
 use fogfun_core::limits::{ID_BYTES_MAX, SizeLimits};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypedValue;
@@ -13,12 +15,17 @@ use fogfun_core::value::message::Headers;
 use fogfun_core::value::payload::Payload;
 use itoa::Buffer;
 
-use super::Origin;
+use super::RecordOrigin;
 use crate::batch::Record;
 use crate::config::Topic;
 
 /// Has the worker route a record, or make a dead letter of it. Returns about how much memory that takes.
-pub(super) fn accept(topic: &Topic, origin: Origin, record: &Record, worker: &mut dyn WorkerApi) -> usize {
+pub(super) fn accept(
+    topic: &Topic,
+    origin: RecordOrigin,
+    record: &Record,
+    worker: &mut dyn WorkerApi,
+) -> usize {
     let mut headers = Headers::new();
     headers.push("topic", topic.name.as_bytes());
     headers.push("partition", Buffer::new().format(origin.partition).as_bytes());
@@ -87,7 +94,7 @@ fn decode<'a>(
     key: Option<&[u8]>,
     value: Option<&Bytes>,
     headers: &Arc<Headers>,
-) -> Result<Decoded<'a>, Undecodable> {
+) -> Result<DecodedRecord<'a>, UndecodableReason> {
     let topic =
         topic.ok_or_else(|| invalid(DeadLetterKind::Topic, "the ingress no longer lists the topic"))?;
     let value = value.ok_or_else(|| invalid(DeadLetterKind::NoValue, TOMBSTONE))?;
@@ -111,7 +118,7 @@ fn decode<'a>(
     let corrected = topic.format.check(value, topic.value_type.as_deref())?;
     let value = topic.format.decode(corrected.as_ref().unwrap_or(value), topic.value_type.clone())?;
     let headers = Some(Arc::clone(headers));
-    Ok(Decoded { targets: &topic.targets, id, value, headers, repeat_key: None, reply_to: None })
+    Ok(DecodedRecord { targets: &topic.targets, id, value, headers, repeat_key: None, reply_to: None })
 }
 
 fn undecoded(headers: &Headers, key: Option<&[u8]>, value: Option<&Bytes>) -> Envelope {
@@ -124,8 +131,8 @@ fn undecoded(headers: &Headers, key: Option<&[u8]>, value: Option<&Bytes>) -> En
     Envelope { caller: None, value: argument, headers: Some(Arc::new(headers)) }
 }
 
-fn invalid(kind: DeadLetterKind, text: &str) -> Undecodable {
-    Undecodable::Invalid(Reason::new(kind, text))
+fn invalid(kind: DeadLetterKind, text: &str) -> UndecodableReason {
+    UndecodableReason::Invalid(DeadLetterReason::new(kind, text))
 }
 
 const TOMBSTONE: &str = "the record has no value: it is a tombstone. `ignoreTombstones: true` in the \

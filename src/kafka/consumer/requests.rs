@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use embassy_time::Duration;
-use fogfun_core::connector::io::Intake;
+use fogfun_core::connector::io::IntakeState;
 
 use super::Consumer;
 use super::lag::MEASURE_EVERY;
-use super::partition::{End, Partition, Seek};
+use super::partition::{EndOffsetKind, Partition, Seek};
 use crate::config::LATEST;
-use crate::wire::{Action, Part, TopicPartition};
+use crate::wire::{Action, PartitionEntry, TopicPartition};
 
 impl Consumer {
     /// Fetches start offsets from the consumer group, or commits to it the offsets that the node has stored.
@@ -27,9 +27,9 @@ impl Consumer {
         for (of, partition) in &mut self.partitions {
             if seeks(partition) {
                 partition.is_busy = true;
-                parts.push(Part::at(of, 0));
+                parts.push(PartitionEntry::at(of, 0));
             } else if let (false, Some(committed)) = (is_seeking, partition.committed) {
-                parts.push(Part::at(of, committed));
+                parts.push(PartitionEntry::at(of, committed));
             }
         }
         let action = if is_seeking { Action::OffsetFetch } else { Action::OffsetCommit };
@@ -43,16 +43,16 @@ impl Consumer {
 
     /// Queries the partitions' ends at intervals, while the worker does not keep up with the fetches.
     pub(super) fn ask_for_ends(&mut self) {
-        let is_closed = self.intake == Intake::Closed;
+        let is_closed = self.intake == IntakeState::Closed;
         let is_due = self.measure_at.is_none() && self.partitions.values().all(|it| it.asked_end.is_none());
         if is_due && (is_closed || !self.queue.is_empty()) {
             self.measure_at = Some(self.now + MEASURE_EVERY);
             for partition in self.partitions.values_mut() {
-                partition.wanted_end = Some(End::HighWatermark);
+                partition.wanted_end = Some(EndOffsetKind::HighWatermark);
             }
         }
-        for end in [End::LastStable, End::HighWatermark] {
-            let mut led = BTreeMap::<i32, Vec<Part>>::new();
+        for end in [EndOffsetKind::LastStable, EndOffsetKind::HighWatermark] {
+            let mut led = BTreeMap::<i32, Vec<PartitionEntry>>::new();
             for (of, partition) in &mut self.partitions {
                 if partition.wanted_end == Some(end)
                     && partition.asked_end.is_none()
@@ -60,11 +60,11 @@ impl Consumer {
                     && let Some(id) = self.brokers.idle_leader(of)
                 {
                     partition.asked_end = partition.wanted_end.take();
-                    led.entry(id).or_default().push(Part::at(of, LATEST));
+                    led.entry(id).or_default().push(PartitionEntry::at(of, LATEST));
                 }
             }
             for (id, parts) in led {
-                let action = Action::ListOffsets { is_read_committed: end == End::LastStable };
+                let action = Action::ListOffsets { is_read_committed: end == EndOffsetKind::LastStable };
                 self.brokers.ask_about(self.now, id, action, parts);
             }
         }
@@ -96,7 +96,7 @@ impl Consumer {
             let action = if partitions.iter().any(|(_, partition)| time_to_look_up(partition).is_some()) {
                 partitions.retain(|(_, partition)| time_to_look_up(partition).is_some());
                 Action::ListOffsets { is_read_committed }
-            } else if self.intake != Intake::Closed
+            } else if self.intake != IntakeState::Closed
                 && has_room
                 && (!is_partial || self.pace.held_until().is_some() && keep_idle_topics(&mut partitions))
             {
@@ -148,11 +148,13 @@ fn time_to_look_up(partition: &Partition) -> Option<i64> {
 }
 
 /// The partition's entry in a request to its leader: a time to look up, or an offset to fetch from.
-fn request_part(of: &TopicPartition, partition: &Partition) -> Part {
+fn request_part(of: &TopicPartition, partition: &Partition) -> PartitionEntry {
     match (time_to_look_up(partition), partition.identity.unchecked_offset()) {
-        (Some(time), _) => Part::at(of, time),
-        (None, Some(offset)) => Part::at(of, offset),
-        (None, None) => Part { last_epoch: partition.last_epoch, ..Part::at(of, partition.next) },
+        (Some(time), _) => PartitionEntry::at(of, time),
+        (None, Some(offset)) => PartitionEntry::at(of, offset),
+        (None, None) => {
+            PartitionEntry { last_epoch: partition.last_epoch, ..PartitionEntry::at(of, partition.next) }
+        }
     }
 }
 

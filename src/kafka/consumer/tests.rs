@@ -30,7 +30,9 @@ fn a_topic_that_is_created_again_loses_its_offsets_and_alarms() {
     consumer
         .partitions
         .extend([0, 1].map(|index| (of(index), Partition { topic_id: 7, ..Partition::at(20) })));
-    consumer.brokers.retry(now, &Part { error: code::UNKNOWN_TOPIC, ..Part::at(&of(1), 0) });
+    consumer
+        .brokers
+        .retry(now, &PartitionEntry { error: code::UNKNOWN_TOPIC, ..PartitionEntry::at(&of(1), 0) });
     for (id, expected) in [(7, (0, 1)), (0, (0, 1)), (8, (1, 0))] {
         consumer.brokers.topics.insert(
             "in".into(),

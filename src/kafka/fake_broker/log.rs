@@ -6,8 +6,8 @@ use std::io::Write;
 use bytes::{Buf, Bytes};
 use flate2::write::GzEncoder;
 
-use super::{Caller, Mistake};
-use crate::batch::{Batch, CONTROL, Fetched, Record, Stamp, TRANSACTIONAL, Writer};
+use super::{Caller, PlantedMistake};
+use crate::batch::{Batch, CONTROL, FetchedRecords, ProducerStamp, Record, TRANSACTIONAL, Writer};
 
 #[derive(Default)]
 pub struct Log {
@@ -58,7 +58,7 @@ impl Log {
             let mut gzip = GzEncoder::new(Vec::new(), flate2::Compression::fast());
             writer.records = gzip.write_all(&writer.records).and_then(|()| gzip.finish()).unwrap_or_default();
         }
-        let stamp = Stamp { producer: OTHER_PRODUCER, epoch: 0, sequence: 0 };
+        let stamp = ProducerStamp { producer: OTHER_PRODUCER, epoch: 0, sequence: 0 };
         self.append(writer.finish(
             stamp,
             -1,
@@ -76,12 +76,12 @@ impl Log {
     pub fn write_tombstone(&mut self, key: &str) {
         let mut writer = Writer::default();
         writer.push(Some(key.as_bytes()), None, ("from", b"sim"));
-        self.append(writer.finish(Stamp { producer: OTHER_PRODUCER, epoch: 0, sequence: 0 }, -1, 0));
+        self.append(writer.finish(ProducerStamp { producer: OTHER_PRODUCER, epoch: 0, sequence: 0 }, -1, 0));
     }
 
     /// Returns all records, as a reader without isolation sees them.
     pub fn records(&self) -> Vec<Record> {
-        let mut all = Fetched::new(self.batches.values().flatten().copied().collect(), Vec::new());
+        let mut all = FetchedRecords::new(self.batches.values().flatten().copied().collect(), Vec::new());
         let mut next = 0;
         std::iter::from_fn(|| all.read(&mut next, usize::MAX / 2).ok()?).collect()
     }
@@ -101,18 +101,18 @@ impl Log {
         &mut self,
         bytes: &Bytes,
         caller: Caller,
-        mistake: Option<Mistake>,
+        mistake: Option<PlantedMistake>,
     ) -> Result<i64, i16> {
         let Ok(Some(batch)) = Batch::take(&mut bytes.clone()) else { unreachable!("a batch is sound") };
         let time_ms = (&bytes[TIME_AT..]).get_i64();
         if time_ms
             .try_into()
-            .map_or(mistake == Some(Mistake::SendsWrongTime), |ms: u64| caller.wall_ms + HOUR_MS < ms)
+            .map_or(mistake == Some(PlantedMistake::SendsWrongTime), |ms: u64| caller.wall_ms + HOUR_MS < ms)
         {
             return Err(32);
         }
         let on_link =
-            if mistake == Some(Mistake::RestampsRepeat) { caller.link.cast_signed() << 32 } else { 0 };
+            if mistake == Some(PlantedMistake::RestampsRepeat) { caller.link.cast_signed() << 32 } else { 0 };
         let known = self.producers.entry(batch.stamp.producer + on_link).or_default();
         let sequence = i64::from(batch.stamp.sequence);
         let count = batch.end - batch.first;
@@ -133,13 +133,13 @@ impl Log {
         offset: i64,
         (bytes_max, is_first): (usize, bool),
         is_committed: bool,
-        mistake: Option<Mistake>,
+        mistake: Option<PlantedMistake>,
     ) -> Result<Read, i16> {
-        let offset = if mistake == Some(Mistake::HidesGap) { offset.max(self.start) } else { offset };
+        let offset = if mistake == Some(PlantedMistake::HidesGap) { offset.max(self.start) } else { offset };
         if !(self.start..=self.end).contains(&offset) {
             return Err(1);
         }
-        if mistake == Some(Mistake::SkipsReadBack) && !is_committed {
+        if mistake == Some(PlantedMistake::SkipsReadBack) && !is_committed {
             return Ok(Read { end: offset, ..Read::default() });
         }
         let stable_end = if is_committed { self.open_from.unwrap_or(self.end) } else { self.end };
@@ -147,13 +147,13 @@ impl Log {
         let mut batches = batches.map(|(_, batch)| batch).peekable();
         let whole = if is_first { batches.peek().map_or(0, |batch| batch.len()) } else { 0 };
         let mut records: Vec<u8> = batches.flatten().copied().take(bytes_max.max(whole)).collect();
-        if let (Some(Mistake::RereadsBatch), Some(first), true) =
+        if let (Some(PlantedMistake::RereadsBatch), Some(first), true) =
             (mistake, records.first_chunk_mut(), is_committed)
         {
             *first = offset.to_be_bytes();
         }
         let is_listed =
-            |it: &&[i64; 3]| is_committed && offset <= it[2] && mistake != Some(Mistake::ReadsAborted);
+            |it: &&[i64; 3]| is_committed && offset <= it[2] && mistake != Some(PlantedMistake::ReadsAborted);
         let aborted = self.aborted.iter().filter(is_listed).map(|it| [it[0], it[1]]).collect();
         Ok(Read { end: self.end, stable_end, aborted, records })
     }

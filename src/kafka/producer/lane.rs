@@ -22,13 +22,13 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::state::epoch::Epoch;
 
 use super::record::Record;
-use crate::batch::{self, Stamp, Writer};
+use crate::batch::{self, ProducerStamp, Writer};
 use crate::quota::STARVED_TIME;
 use crate::values::StoredBatch;
 use crate::wire::code;
 
 #[derive(Default)]
-pub(super) struct Lane {
+pub(super) struct PartitionLane {
     pub(super) queue: VecDeque<Record>,
     /// Whether a request for the partition is in flight.
     pub(super) is_asked: bool,
@@ -39,7 +39,7 @@ pub(super) struct Lane {
     batch: Option<Batch>,
     /// The producer id, epoch and sequence number for the next batch, which continue those of the last
     /// delivered one.
-    following: Option<Stamp>,
+    following: Option<ProducerStamp>,
     /// A recent end offset of the partition, and until when it may be used. A new batch records it as the
     /// offset from which to search for that batch before a retry.
     floor: Option<(i64, Instant)>,
@@ -48,24 +48,24 @@ pub(super) struct Lane {
     /// After a repeated batch was delivered: the offsets where its first attempt may have landed too. They
     /// are checked for a duplicate before anything else is sent.
     between: Option<OffsetGap>,
-    doubt: Option<Doubt>,
+    doubt: Option<PossibleDuplicates>,
     /// Since when a quota has made the broker refuse every fetch that searches for the sent batch.
     refused_since: Option<Instant>,
 }
 
 /// The number of results that may be in the partition twice.
-type Doubt = usize;
+type PossibleDuplicates = usize;
 
 /// The offsets between the end of the search for a batch and the place where its repeat was written. A late
 /// first attempt could be there.
 struct OffsetGap {
     offsets: Range<i64>,
-    stamp: Stamp,
+    stamp: ProducerStamp,
     count: usize,
 }
 
 struct Batch {
-    stamp: Stamp,
+    stamp: ProducerStamp,
     floor: i64,
     records: Vec<Record>,
     step: Step,
@@ -101,7 +101,7 @@ enum Step {
 }
 
 impl Batch {
-    fn new(stamp: Stamp, floor: i64, records: Vec<Record>, step: Step, attempts: u32) -> Self {
+    fn new(stamp: ProducerStamp, floor: i64, records: Vec<Record>, step: Step, attempts: u32) -> Self {
         Self {
             stamp,
             floor,
@@ -125,8 +125,8 @@ pub(super) enum LaneRequest {
     ReadBack,
 }
 
-impl Lane {
-    pub(super) fn recovered(stamp: Stamp, floor: i64, records: Vec<Record>) -> Self {
+impl PartitionLane {
+    pub(super) fn recovered(stamp: ProducerStamp, floor: i64, records: Vec<Record>) -> Self {
         let step = Step::Unsure { from: floor, bytes: 0 };
         let batch = (!records.is_empty()).then(|| Batch::new(stamp, floor, records, step, 1));
         Self { is_changed: batch.is_none(), batch, ..Self::default() }
@@ -191,7 +191,7 @@ impl Lane {
         let count = fitting.count().max(1);
         let records = self.queue.drain(..count).collect();
         self.queue.shrink_to(2 * self.queue.len());
-        let first = Stamp { producer: id, epoch: id_epoch, sequence: 0 };
+        let first = ProducerStamp { producer: id, epoch: id_epoch, sequence: 0 };
         let stamp = self.following.filter(|it| (it.producer, it.epoch) == (id, id_epoch)).unwrap_or(first);
         let step = Step::Committing { epoch, until: now + FRESH };
         self.batch = Some(Batch::new(stamp, floor, records, step, 0));
@@ -199,7 +199,7 @@ impl Lane {
     }
 
     pub(super) fn stored<'a>(&self, topic: &'a str) -> Option<StoredBatch<'a>> {
-        let Batch { stamp: Stamp { producer, epoch, sequence }, floor, ref records, .. } =
+        let Batch { stamp: ProducerStamp { producer, epoch, sequence }, floor, ref records, .. } =
             *self.batch.as_ref()?;
         let numbers = records.iter().map(|record| record.number).collect();
         Some(StoredBatch { topic, producer, epoch, sequence, floor, numbers })
@@ -298,7 +298,7 @@ impl Lane {
     }
 
     /// Returns the number of results that may be in the partition twice. Each batch is reported at most once.
-    pub(super) fn take_doubt(&mut self) -> Option<Doubt> {
+    pub(super) fn take_doubt(&mut self) -> Option<PossibleDuplicates> {
         self.doubt.take()
     }
 
@@ -312,7 +312,8 @@ impl Lane {
         self.between = from.map(|from| OffsetGap { offsets: from..offset, stamp, count: records.len() });
         let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
         // Kafka's sequence numbers continue at 0 after the largest.
-        self.following = Some(Stamp { sequence: stamp.sequence.wrapping_add(count) & i32::MAX, ..stamp });
+        self.following =
+            Some(ProducerStamp { sequence: stamp.sequence.wrapping_add(count) & i32::MAX, ..stamp });
         self.floor = (offset >= 0).then(|| (offset.saturating_add(count.into()), now + FRESH));
         self.is_changed = true;
         records
@@ -391,14 +392,14 @@ mod tests {
     const OTHER: i64 = 2;
 
     /// A lane whose batch of one record may have been written after the offset 10.
-    fn unsure() -> Lane {
+    fn unsure() -> PartitionLane {
         let stored =
             [&b"\x84\x61t\xf6\x41v"[..], &minicbor::to_vec(MessageId::NONE.as_str()).unwrap()].concat();
-        Lane::recovered(stamp(OWN), 10, vec![Record::decode(0, &stored).unwrap().1])
+        PartitionLane::recovered(stamp(OWN), 10, vec![Record::decode(0, &stored).unwrap().1])
     }
 
-    fn stamp(producer: i64) -> Stamp {
-        Stamp { producer, epoch: 0, sequence: 0 }
+    fn stamp(producer: i64) -> ProducerStamp {
+        ProducerStamp { producer, epoch: 0, sequence: 0 }
     }
 
     /// Batches of one record, each given by its offset and producer.

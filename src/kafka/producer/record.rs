@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use fogfun_core::connector::format::UnfitValue;
-use fogfun_core::connector::{MessageId, Outgoing};
+use fogfun_core::connector::{MessageId, OutgoingValue};
 use fogfun_core::state::value::{Envelope, encode};
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::Headers;
@@ -29,7 +29,7 @@ pub(super) struct Record {
 /// converted.
 pub fn producer_record(config: &Egress, envelope: &Envelope) -> Result<TypedValue, RecordError> {
     let (topic, record) =
-        Record::of(config, 0, &Outgoing { envelope, message_id: MessageId::NONE, has_room: true })?;
+        Record::of(config, 0, &OutgoingValue { envelope, message_id: MessageId::NONE, has_room: true })?;
     match (&record.value, record.key.as_deref().map(std::str::from_utf8)) {
         (None, _) => Err(RecordError::TombstoneOnFlink),
         (_, Some(Err(_))) => Err(RecordError::BinaryKeyOnFlink),
@@ -40,7 +40,7 @@ pub fn producer_record(config: &Egress, envelope: &Envelope) -> Result<TypedValu
 /// Converts a function's value for display: returns its topic, and its Kafka record as `KEY:VALUE`.
 pub(crate) fn shown_record(
     config: &Egress,
-    outgoing: &Outgoing<'_>,
+    outgoing: &OutgoingValue<'_>,
 ) -> Result<(SmolStr, Vec<u8>), RecordError> {
     let (topic, record) = Record::of(config, 0, outgoing)?;
     let parts = [&record.key, &record.value].map(|bytes| bytes.as_deref().unwrap_or_default());
@@ -62,7 +62,7 @@ impl Record {
     pub(super) fn of(
         config: &Egress,
         number: u64,
-        outgoing: &Outgoing<'_>,
+        outgoing: &OutgoingValue<'_>,
     ) -> Result<(SmolStr, Self), RecordError> {
         let Envelope { caller, value: argument, headers } = outgoing.envelope;
         let caller = caller.as_ref().map_or("", |caller| caller.id()).as_bytes();
@@ -199,7 +199,7 @@ mod tests {
         let message_id = MessageId::NONE;
         for value in [None, Some(Payload::EMPTY)] {
             let record = Record { number: 0, key: None, value, message_id };
-            let outgoing = Outgoing { envelope: &record.letter("out"), message_id, has_room: true };
+            let outgoing = OutgoingValue { envelope: &record.letter("out"), message_id, has_room: true };
             assert_eq!(
                 Record::of(&config, 1, &outgoing).unwrap().1.value.as_deref(),
                 record.value.as_deref()

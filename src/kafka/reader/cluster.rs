@@ -2,8 +2,8 @@
 //! keys that FogFun has for MQTT too.
 
 use fogfun_core::value::credentials::{Secret, TlsFiles};
-use fogfun_document::error::Report;
-use fogfun_document::fields::{self, Fields};
+use fogfun_document::error::ErrorCollector;
+use fogfun_document::fields::{self, MappingReader};
 use fogfun_document::keys;
 use fogfun_document::settings::{FileUse, NamedFile};
 use fogfun_document::yaml::Yaml;
@@ -13,10 +13,10 @@ use super::word;
 use crate::config::{BrokerAddress, Cluster, Login, Mechanism};
 
 pub fn read<'n>(
-    fields: &mut Fields<'n>,
+    fields: &mut MappingReader<'n>,
     properties: &mut Properties<'n>,
     files: &mut Vec<NamedFile>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Cluster {
     let address = match properties.take("bootstrap.servers") {
         Some(servers) => fields.optional("address").or(Some(servers)),
@@ -73,7 +73,7 @@ pub fn read<'n>(
 }
 
 /// Reads the name of a group or client.
-pub(super) fn name(node: &Yaml, report: &mut Report) -> Option<String> {
+pub(super) fn name(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
     match fields::text(node, report)? {
         long if long.len() > 255 => {
             report.reject(node.place, "a consumer group id or client id may have at most 255 bytes", None)
@@ -83,7 +83,7 @@ pub(super) fn name(node: &Yaml, report: &mut Report) -> Option<String> {
 }
 
 /// Reads `host:port,host:port`. Kafka ignores a listener's name before each, as in `PLAINTEXT://host:port`.
-fn addresses(node: &Yaml, report: &mut Report) -> Option<Vec<BrokerAddress>> {
+fn addresses(node: &Yaml, report: &mut ErrorCollector) -> Option<Vec<BrokerAddress>> {
     let address = |text: &str| {
         let (host, port) = text.trim().rsplit("://").next()?.rsplit_once(':')?;
         let host = host.trim_matches(['[', ']']);
@@ -100,10 +100,10 @@ fn addresses(node: &Yaml, report: &mut Report) -> Option<Vec<BrokerAddress>> {
 }
 
 fn tls<'n>(
-    fields: &mut Fields<'n>,
+    fields: &mut MappingReader<'n>,
     properties: &mut Properties<'n>,
     files: &mut Vec<NamedFile>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> TlsFiles {
     if let Some(node) = properties.take("ssl.endpoint.identification.algorithm")
         && !node.text().is_some_and(|text| text.eq_ignore_ascii_case("https"))
@@ -133,7 +133,7 @@ fn tls<'n>(
 }
 
 /// Returns the location of Java's trust store or key store, if that is a PEM file.
-fn store<'n>(name: &str, properties: &mut Properties<'n>, report: &mut Report) -> Option<&'n Yaml> {
+fn store<'n>(name: &str, properties: &mut Properties<'n>, report: &mut ErrorCollector) -> Option<&'n Yaml> {
     let store_type = properties.take(&format!("ssl.{name}.type")).and_then(Yaml::text).unwrap_or("JKS");
     let location = properties.take(&format!("ssl.{name}.location"))?;
     if store_type.eq_ignore_ascii_case("PEM") {
@@ -147,7 +147,7 @@ fn login(
     user: Option<String>,
     password_file: Option<std::path::PathBuf>,
     properties: &mut Properties<'_>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Option<Login> {
     let named = properties.take("sasl.mechanism");
     let jaas_node = properties.take("sasl.jaas.config");
@@ -186,7 +186,7 @@ fn login(
     })
 }
 
-fn password(node: &Yaml, text: &str, report: &mut Report) -> Option<Secret> {
+fn password(node: &Yaml, text: &str, report: &mut ErrorCollector) -> Option<Secret> {
     let help = "keep the file private, or take the password from a variable or a `passwordFile`".to_owned();
     report.warn(node.place, "a password is written in module.yaml", help);
     Some(Secret(text.to_owned()))

@@ -1,6 +1,6 @@
 //! The `properties` of a Kafka document: settings of Java's clients, a few of which apply here.
 
-use fogfun_document::error::Report;
+use fogfun_document::error::ErrorCollector;
 use fogfun_document::fields;
 use fogfun_document::yaml::{Entry, Value, Yaml};
 
@@ -8,7 +8,7 @@ use fogfun_document::yaml::{Entry, Value, Yaml};
 pub struct Properties<'n>(Vec<&'n Entry>);
 
 impl<'n> Properties<'n> {
-    pub fn read(node: Option<&'n Yaml>, report: &mut Report) -> Self {
+    pub fn read(node: Option<&'n Yaml>, report: &mut ErrorCollector) -> Self {
         Self(node.map(|node| pairs(node, report)).unwrap_or_default())
     }
 
@@ -17,13 +17,13 @@ impl<'n> Properties<'n> {
         self.0.extract_if(.., |entry| entry.key == name).last().map(|entry| &entry.value)
     }
 
-    pub(super) fn size(&mut self, name: &str, report: &mut Report) -> Option<usize> {
+    pub(super) fn size(&mut self, name: &str, report: &mut ErrorCollector) -> Option<usize> {
         fields::number(self.take(name)?, 1, u32::MAX, report).map(|bytes| bytes as usize)
     }
 
     /// Reports the properties that were not consumed: as errors if ignoring them would change login, TLS or a
     /// Java class, and otherwise as warnings.
-    pub fn finish(self, report: &mut Report) {
+    pub fn finish(self, report: &mut ErrorCollector) {
         for Entry { key, key_place, .. } in self.0 {
             let help = match key.as_str() {
                 _ if key.ends_with(".class") || key.ends_with(".classes") => "FogFun runs no Java classes",
@@ -43,7 +43,7 @@ impl<'n> Properties<'n> {
 }
 
 /// The entries of a list of mappings, as StateFun writes pairs, or of one mapping.
-pub(super) fn pairs<'n>(node: &'n Yaml, report: &mut Report) -> Vec<&'n Entry> {
+pub(super) fn pairs<'n>(node: &'n Yaml, report: &mut ErrorCollector) -> Vec<&'n Entry> {
     let items = if let Value::Sequence(items) = &node.value { items } else { std::slice::from_ref(node) };
     for item in items.iter().filter(|item| !matches!(item.value, Value::Mapping(_) | Value::Broken)) {
         // Do not show the item in the error, because it may hold a password.

@@ -1,14 +1,14 @@
 //! Checks `storedAs` and `ignoreOffsetsOf` against the other documents.
 
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_document::error::Report;
-use fogfun_document::settings::Declared;
+use fogfun_document::error::ErrorCollector;
+use fogfun_document::settings::DeclaredSettings;
 
 use crate::config::KafkaConfig;
 
 /// Checks that connectors share a storage id only if they are Kafka ingresses that read different topics.
-pub(super) fn check(module: &[Declared<dyn ConnectorConfig>], report: &mut Report) {
-    let all: Vec<_> = module.iter().filter_map(Declared::downcast::<KafkaConfig>).collect();
+pub(super) fn check(module: &[DeclaredSettings<dyn ConnectorConfig>], report: &mut ErrorCollector) {
+    let all: Vec<_> = module.iter().filter_map(DeclaredSettings::downcast::<KafkaConfig>).collect();
     let reads = |kafka: &KafkaConfig, topic: &str| kafka.topics_read().iter().any(|it| it.name == topic);
 
     for kafka in &all {

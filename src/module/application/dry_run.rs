@@ -6,14 +6,14 @@ use fogfun_core::connector::ConnectorConfig;
 use fogfun_mqtt::config::SessionConfig;
 
 use super::Application;
-use crate::settings::Declared;
+use crate::settings::DeclaredSettings;
 
 impl Application {
     /// Prepares a dry run: replaces each ingress and egress by the stand-in that the callbacks return, and
     /// removes the listener, the metrics and the gateway to Flink.
     pub fn make_dry<E>(
         &mut self,
-        replace_mqtt: impl Fn(&Declared<SessionConfig>) -> Arc<dyn ConnectorConfig>,
+        replace_mqtt: impl Fn(&DeclaredSettings<SessionConfig>) -> Arc<dyn ConnectorConfig>,
         replace_other: impl Fn(&Arc<dyn ConnectorConfig>) -> Result<Arc<dyn ConnectorConfig>, E>,
     ) -> Result<(), E> {
         let module = &mut self.specification;
@@ -23,7 +23,7 @@ impl Application {
         let sessions = module.at_brokers.drain(..).chain(module.at_listener.drain(..));
         for session in sessions.filter(|session| !session.is_shared_outbox()) {
             let config = replace_mqtt(&session);
-            module.others.push(Declared { config, spec: session.spec, files: session.files });
+            module.others.push(DeclaredSettings { config, spec: session.spec, files: session.files });
         }
         module.listener = None;
         module.metrics = None;

@@ -9,7 +9,7 @@ use fogfun_core::remote::config::RetryPolicy;
 use fogfun_core::value::TypeName;
 use fogfun_core::wiring::{Binding, Wiring};
 use fogfun_flink::serve::{Endpoint, Functions};
-use fogfun_flink::{Deployment, Edge, FlinkConfig, Outline, UnfitForFlink};
+use fogfun_flink::{ApplicationSummary, Deployment, FlinkConfig, RecordPath, UnfitForFlink};
 use fogfun_kafka::config::KafkaConfig;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -21,13 +21,13 @@ impl Application {
     pub fn deployment(&self) -> Result<Deployment, UnfitForFlink> {
         let mut outline = self.outline();
         let (name, edge) = match self.of_kind::<FlinkConfig>().pop() {
-            Some((_, flink)) => (flink.name.clone(), Edge::Node(flink)),
+            Some((_, flink)) => (flink.name.clone(), RecordPath::Node(flink)),
             None => {
                 outline.incompatibilities.extend(self.node_only_parts());
                 let kafka: Vec<Arc<KafkaConfig>> = self.of_kind().into_iter().map(|(_, it)| it).collect();
                 let first = kafka.first().map_or("", |kafka| kafka.name.as_str()).to_ascii_lowercase();
                 let name = first.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-                (name, Edge::Kafka(kafka))
+                (name, RecordPath::Kafka(kafka))
             }
         };
         if !outline.incompatibilities.is_empty() {
@@ -61,7 +61,7 @@ impl Application {
         self.specification.gateway = Some(gateway.erase());
     }
 
-    fn outline(&self) -> Outline {
+    fn outline(&self) -> ApplicationSummary {
         let mut functions = self.target_functions();
         let mut namespaces = Vec::new();
         functions.retain(|target| !self.functions.contains_key(target));
@@ -83,7 +83,7 @@ impl Application {
             names.iter().fold(0, |hash, name| hash ^ xxh3_64_with_seed(name.as_bytes(), seed))
         };
         let fingerprint = names.iter().zip(0..).map(hash).fold(0, |all, hash| all ^ hash);
-        Outline { fingerprint, functions, namespaces, incompatibilities: self.incompatibilities() }
+        ApplicationSummary { fingerprint, functions, namespaces, incompatibilities: self.incompatibilities() }
     }
 
     fn incompatibilities(&self) -> Vec<String> {

@@ -8,10 +8,10 @@ use fogfun_core::value::{TypeName, Value};
 use fogfun_mqtt::config::{Role, Subscription};
 
 use super::Application;
-use crate::error::{Report, Span};
+use crate::error::{ErrorCollector, Span};
 
 impl Application {
-    pub(super) fn check_handlers(&self, functions: &[(TypeName, Handlers)], report: &mut Report) {
+    pub(super) fn check_handlers(&self, functions: &[(TypeName, Handlers)], report: &mut ErrorCollector) {
         for (function_type, handlers) in functions {
             for mistake in handlers.mistakes() {
                 let message = format!("messages to `{function_type}` will fail: {mistake}");
@@ -21,7 +21,7 @@ impl Application {
         }
     }
 
-    fn check_topics(&self, function_type: &TypeName, handlers: &Handlers, report: &mut Report) {
+    fn check_topics(&self, function_type: &TypeName, handlers: &Handlers, report: &mut ErrorCollector) {
         for session in self.mqtt() {
             let Role::Ingress { subscriptions } = &session.role else { continue };
             for (subscription, topic) in subscriptions.iter().zip(session.spec.items_of("topics")) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fogfun_core::admin::Rename;
 use fogfun_core::compute::helper::Provider;
-use fogfun_core::connector::{ConnectorConfig, Leftover, MessageId, Retired, StoredEntries};
+use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, MessageId, RetiredSession, StoredEntries};
 use fogfun_core::function::StatefulFunction;
 use fogfun_core::function::router::Router;
 use fogfun_core::remote::call::EndpointIndex;
@@ -19,14 +19,14 @@ use fogfun_mqtt::config::Role;
 use fogfun_mqtt::format::outbox_of;
 use jiff::tz::TimeZone;
 
-use super::{Application, Bound};
+use super::{Application, BoundTo};
 use crate::protocols;
 
 impl Provider for Application {
     fn make_function(&self, function_type: &TypeName) -> Option<Box<dyn StatefulFunction>> {
         match self.bound(function_type)? {
-            Bound::Embedded(provider) => Some(provider(function_type)),
-            Bound::Remote(_) => None,
+            BoundTo::Embedded(provider) => Some(provider(function_type)),
+            BoundTo::Remote(_) => None,
         }
     }
 
@@ -38,14 +38,17 @@ impl Provider for Application {
 impl Wiring for Application {
     fn binding(&self, function_type: &TypeName) -> Option<Binding> {
         self.bound(function_type).map(|bound| match bound {
-            Bound::Embedded(_) => Binding::Embedded,
-            Bound::Remote(endpoint) => Binding::Remote(*endpoint),
+            BoundTo::Embedded(_) => Binding::Embedded,
+            BoundTo::Remote(endpoint) => Binding::Remote(*endpoint),
         })
     }
 
     fn is_in_program(&self, function_type: &TypeName) -> bool {
         !self.endpoints.is_empty()
-            && matches!(self.bound(function_type), Some(Bound::Remote(at)) if self.endpoints[at.0].is_program())
+            && matches!(
+                self.bound(function_type),
+                Some(BoundTo::Remote(at)) if self.endpoints[at.0].is_program()
+            )
     }
 
     fn is_class(&self, function_type: &TypeName) -> bool {
@@ -75,8 +78,8 @@ impl Wiring for Application {
         Some((record.topic.into(), record.payload.to_vec()))
     }
 
-    fn retire(&self, name: &str, stored: StoredEntries, identity: u64) -> Retired {
-        protocols::retire(Leftover { name, stored, identity, module: &self.connectors().into() })
+    fn retire(&self, name: &str, stored: StoredEntries, identity: u64) -> RetiredSession {
+        protocols::retire(LeftoverKeys { name, stored, identity, module: &self.connectors().into() })
     }
 
     fn abandoned_queues(&self) -> Option<(&'static str, Vec<u8>)> {

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use super::mqtt_broker::{self, kind_of};
 use super::{ENDPOINT_V1, ENDPOINT_V2, Specification, twice};
-use crate::error::{Report, Source};
-use crate::fields::{self, Fields};
+use crate::error::{ErrorCollector, Source};
+use crate::fields::{self, MappingReader};
 use crate::origin;
 use crate::yaml::{self, Entry, Value, Yaml};
 
@@ -97,7 +97,7 @@ impl OwnDocuments {
 
 /// Parses the YAML documents and ignores errors, which [`Specification::parse`] reports later.
 fn documents_of(text: &str) -> Vec<Yaml> {
-    yaml::read(text, None, &mut Report::new(Arc::new(Source::default())))
+    yaml::read(text, None, &mut ErrorCollector::new(Arc::new(Source::default())))
 }
 
 fn texts_of(spec: &Yaml) -> BTreeMap<String, String> {
@@ -105,11 +105,13 @@ fn texts_of(spec: &Yaml) -> BTreeMap<String, String> {
     spec.entries().iter().filter_map(text).collect()
 }
 
-pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report) {
+pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCollector) {
     if let Some(first) = module.app_place.replace(spec.begin()) {
         twice(spec.begin(), "the kind", KIND, first, report);
     }
-    let Some(mut fields) = Fields::of(spec, "`spec` of `fogfun.python.v1/app`", report) else { return };
+    let Some(mut fields) = MappingReader::of(spec, "`spec` of `fogfun.python.v1/app`", report) else {
+        return;
+    };
     if let Some(node) = fields.required("file", "app.py")
         && let Some(name) = fields::text(node, report)
         && name.contains('/')
@@ -124,7 +126,7 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
 }
 
 /// Merges each generated document into the user's document of the same kind and name, if there is one.
-pub(crate) fn merge_wiring(text: &str, documents: &mut Vec<Yaml>, report: &mut Report) {
+pub(crate) fn merge_wiring(text: &str, documents: &mut Vec<Yaml>, report: &mut ErrorCollector) {
     let Some(separator) = origin::separator_line(text) else { return };
     let own_count = documents.partition_point(|document| document.begin().line < separator);
     for printed in documents.split_off(own_count) {
@@ -145,7 +147,7 @@ fn is_same(one: &Yaml, other: &Yaml) -> bool {
 
 /// Adds the generated keys (`printed`) to the user's document. The user's keys win, but overriding a list is
 /// an error, because the application's methods would silently lose their topics or schedules.
-fn add_keys(own: &mut Vec<Entry>, printed: &[Entry], report: &mut Report) {
+fn add_keys(own: &mut Vec<Entry>, printed: &[Entry], report: &mut ErrorCollector) {
     for entry in printed {
         match own.iter().find(|other| other.key == entry.key) {
             None => own.push(entry.clone()),

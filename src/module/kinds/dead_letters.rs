@@ -2,12 +2,12 @@
 
 use fogfun_core::wiring::WhenFull;
 
-use crate::error::{Report, Span};
-use crate::fields::{self, Fields};
+use crate::error::{ErrorCollector, Span};
+use crate::fields::{self, MappingReader};
 use crate::yaml::Yaml;
 
-pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<(WhenFull, Span)> {
-    let mut fields = Fields::of(spec, "`spec` of `fogfun.dead-letters.v1/policy`", report)?;
+pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<(WhenFull, Span)> {
+    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.dead-letters.v1/policy`", report)?;
     let node = fields.required("whenFull", "wait");
     fields.finish(report);
     let words = [("drop", WhenFull::Drop), ("wait", WhenFull::Wait)];

@@ -16,10 +16,10 @@ use fogfun_http::client::is_reserved_header;
 
 use super::{program, transport};
 use crate::endpoint::check_header_value;
-use crate::error::Report;
-use crate::fields::{self, Fields};
+use crate::error::ErrorCollector;
+use crate::fields::{self, MappingReader};
 use crate::keys;
-use crate::settings::{Declared, FileUse, NamedFile};
+use crate::settings::{DeclaredSettings, FileUse, NamedFile};
 use crate::yaml::Yaml;
 
 /// The version of the endpoint kind, which determines how the transport is configured.
@@ -31,12 +31,16 @@ pub(super) enum Version {
     V2,
 }
 
-pub(super) fn read(spec: &Yaml, version: Version, report: &mut Report) -> Option<Declared<EndpointConfig>> {
+pub(super) fn read(
+    spec: &Yaml,
+    version: Version,
+    report: &mut ErrorCollector,
+) -> Option<DeclaredSettings<EndpointConfig>> {
     let what = match version {
         Version::V1 => "`spec` of `io.statefun.endpoints.v1/http`",
         Version::V2 => "`spec` of `io.statefun.endpoints.v2/http`",
     };
-    let mut fields = Fields::of(spec, what, report)?;
+    let mut fields = MappingReader::of(spec, what, report)?;
     let mut files = Vec::new();
 
     let functions = fields.required("functions", "example/*").and_then(|node| keys::served(node, report));
@@ -87,7 +91,7 @@ pub(super) fn read(spec: &Yaml, version: Version, report: &mut Report) -> Option
 
     let on_failure = on_failure.unwrap_or_default();
     let config = EndpointConfig { functions, url, batch, transport, sets_payload: false, retry, on_failure };
-    Some(Declared::new(config, &without_ignored(spec, version), files))
+    Some(DeclaredSettings::new(config, &without_ignored(spec, version), files))
 }
 
 fn v1_hint(key: &str) -> Option<&'static str> {
@@ -105,7 +109,7 @@ fn v2_hint(key: &str) -> Option<&'static str> {
     }
 }
 
-/// Removes the ignored keys that [`Declared::explicit`] would later take for settings.
+/// Removes the ignored keys that [`DeclaredSettings::explicit`] would later take for settings.
 fn without_ignored(spec: &Yaml, version: Version) -> Yaml {
     let mut spec = spec.clone();
     let key_of_other_version = match version {
@@ -119,7 +123,7 @@ fn without_ignored(spec: &Yaml, version: Version) -> Yaml {
     spec
 }
 
-fn url(node: &Yaml, functions: Option<&ServedTypes>, report: &mut Report) -> Option<UrlTemplate> {
+fn url(node: &Yaml, functions: Option<&ServedTypes>, report: &mut ErrorCollector) -> Option<UrlTemplate> {
     let text = fields::text(node, report)?;
     let help =
         "for example `http://functions:8000/statefun`; `{function.name}` stands for the function's name";
@@ -137,7 +141,7 @@ fn url(node: &Yaml, functions: Option<&ServedTypes>, report: &mut Report) -> Opt
 }
 
 /// Reads StateFun's back-pressure threshold as the batch limit. Zero or less selects FogFun's maximum.
-fn threshold_of_batch(node: &Yaml, report: &mut Report) -> Option<u32> {
+fn threshold_of_batch(node: &Yaml, report: &mut ErrorCollector) -> Option<u32> {
     let Some(number) = node.text().and_then(|text| text.parse::<i64>().ok()) else {
         return fields::expected(node.place, "a whole number", &node.value, report);
     };
@@ -154,9 +158,9 @@ fn threshold_of_batch(node: &Yaml, report: &mut Report) -> Option<u32> {
 }
 
 /// Reads `batch`. The byte limit is fitted to the board later, when all endpoints are known.
-fn batch(node: Option<&Yaml>, threshold: u32, report: &mut Report) -> BatchLimits {
+fn batch(node: Option<&Yaml>, threshold: u32, report: &mut ErrorCollector) -> BatchLimits {
     let mut limits = BatchLimits { invocations_max: threshold, bytes_max: 0 };
-    let Some(mut fields) = node.and_then(|node| Fields::of(node, "`batch`", report)) else {
+    let Some(mut fields) = node.and_then(|node| MappingReader::of(node, "`batch`", report)) else {
         return limits;
     };
     limits.invocations_max =
@@ -167,14 +171,14 @@ fn batch(node: Option<&Yaml>, threshold: u32, report: &mut Report) -> BatchLimit
 }
 
 /// Reads `retry`. Omitted values are filled in later from the board's defaults.
-fn retry(node: Option<&Yaml>, report: &mut Report) -> RetryPolicy {
+fn retry(node: Option<&Yaml>, report: &mut ErrorCollector) -> RetryPolicy {
     let mut policy = RetryPolicy {
         attempts_max: 1,
         backoff_first: BACKOFF_MIN,
         backoff_max: BACKOFF_MIN,
         down_statuses: DOWN_STATUSES.to_vec(),
     };
-    let Some(mut fields) = node.and_then(|node| Fields::of(node, "`retry`", report)) else {
+    let Some(mut fields) = node.and_then(|node| MappingReader::of(node, "`retry`", report)) else {
         return policy;
     };
     policy.attempts_max = fields.number("attempts", 1, ATTEMPTS_MAX, report).unwrap_or(policy.attempts_max);
@@ -204,7 +208,11 @@ fn retry(node: Option<&Yaml>, report: &mut Report) -> RetryPolicy {
     policy
 }
 
-fn headers(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut Report) -> Vec<(String, Secret)> {
+fn headers(
+    node: Option<&Yaml>,
+    files: &mut Vec<NamedFile>,
+    report: &mut ErrorCollector,
+) -> Vec<(String, Secret)> {
     let Some((node, nodes)) = node.and_then(|node| Some((node, fields::items(node, report)?))) else {
         return Vec::new();
     };
@@ -216,7 +224,7 @@ fn headers(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut Report)
 
     let mut headers: Vec<(String, Secret)> = Vec::new();
     for node in nodes {
-        let Some(mut fields) = Fields::of(node, "a header field", report) else {
+        let Some(mut fields) = MappingReader::of(node, "a header field", report) else {
             continue;
         };
         let name =
@@ -245,7 +253,7 @@ fn headers(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut Report)
     headers
 }
 
-fn header_name(node: &Yaml, earlier: &[(String, Secret)], report: &mut Report) -> Option<String> {
+fn header_name(node: &Yaml, earlier: &[(String, Secret)], report: &mut ErrorCollector) -> Option<String> {
     let text = fields::text(node, report)?;
     let name = text.to_ascii_lowercase();
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use fogfun_mqtt::config::{Entity, OfCaller, Role, SessionConfig, TopicTemplate};
+use fogfun_mqtt::config::{DiscoveryEntity, OfCaller, Role, SessionConfig, TopicTemplate};
 use serde_json::{Map, Number, Value as Json};
 
 use super::{Specification, mqtt};
-use crate::error::{Report, Span};
-use crate::fields::{self, Fields};
+use crate::error::{ErrorCollector, Span};
+use crate::fields::{self, MappingReader};
 use crate::yaml::{Entry, Value, Yaml};
 
 mod vocabulary;
@@ -21,9 +21,9 @@ const SHORTHANDS: [(&str, &str); 4] = [
 ];
 
 /// Reads one entity or a list of them. `topic` is the egress's topic, which carries their values.
-pub(super) fn read(node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> Vec<Entity> {
+pub(super) fn read(node: &Yaml, topic: &TopicTemplate, report: &mut ErrorCollector) -> Vec<DiscoveryEntity> {
     let nodes = if let Value::Sequence(items) = &node.value { items } else { std::slice::from_ref(node) };
-    let mut entities: Vec<Entity> = Vec::new();
+    let mut entities: Vec<DiscoveryEntity> = Vec::new();
     for node in nodes {
         let Some(entity) = entity(node, topic, report) else { continue };
         if entities.iter().any(|earlier| earlier.suffix == entity.suffix) {
@@ -35,14 +35,15 @@ pub(super) fn read(node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> V
     entities
 }
 
-fn entity(node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> Option<Entity> {
-    let mut fields = Fields::of(node, "`homeAssistant`", report)?;
+fn entity(node: &Yaml, topic: &TopicTemplate, report: &mut ErrorCollector) -> Option<DiscoveryEntity> {
+    let mut fields = MappingReader::of(node, "`homeAssistant`", report)?;
     let component = fields.required("component", "sensor").and_then(|node| component(node, report));
     let prefix = fields.optional("discoveryPrefix").and_then(|node| prefix(node, report));
     let device = fields.optional("device").and_then(|node| device(node, topic, report));
     let is_of_each = topic.placeholders().any(|of_caller| of_caller == OfCaller::Id);
     let of_each = || if is_of_each { TopicTemplate::parse("{caller.id}").ok() } else { None };
-    let given = fields.optional("discovery").filter(|node| Fields::of(node, "`discovery`", report).is_some());
+    let given =
+        fields.optional("discovery").filter(|node| MappingReader::of(node, "`discovery`", report).is_some());
     let mut discovery = mapping(given.map_or(&[], Yaml::entries), topic, report);
     let mut text = |key| fields.optional(key).and_then(|node| fields::text(node, report)).map(str::to_owned);
     for (shorthand, key) in SHORTHANDS {
@@ -55,7 +56,15 @@ fn entity(node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> Option<Ent
     fields.finish(report);
     let component = component?.to_owned();
     let device = device.or_else(of_each);
-    let entity = Entity { component, prefix, suffix, device, value_template, discovery, ..Entity::default() };
+    let entity = DiscoveryEntity {
+        component,
+        prefix,
+        suffix,
+        device,
+        value_template,
+        discovery,
+        ..DiscoveryEntity::default()
+    };
     vocabulary::check(&entity, &mut |key, message, help| report.warn(place_of(node, key), message, help));
     Some(entity)
 }
@@ -69,7 +78,7 @@ fn place_of(entity: &Yaml, key: &str) -> Span {
 }
 
 /// Reads `component`, which becomes one level of the discovery topic.
-fn component<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n str> {
+fn component<'n>(node: &'n Yaml, report: &mut ErrorCollector) -> Option<&'n str> {
     let text = fields::text(node, report)?;
     if text.len() <= COMPONENT_BYTES_MAX && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
     {
@@ -82,7 +91,7 @@ fn component<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n str> {
 const COMPONENT_BYTES_MAX: usize = 57;
 
 /// Reads `discoveryPrefix`, which begins the discovery topic.
-fn prefix(node: &Yaml, report: &mut Report) -> Option<String> {
+fn prefix(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
     let text = fields::text(node, report)?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     let is_level = |level: &str| !level.is_empty() && level.bytes().all(is_plain);
@@ -96,7 +105,7 @@ fn prefix(node: &Yaml, report: &mut Report) -> Option<String> {
 const PREFIX_BYTES_MAX: usize = 64;
 
 /// Reads `device`. A topic belongs to one device, so the name may use only the topic's placeholders.
-fn device(node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> Option<TopicTemplate> {
+fn device(node: &Yaml, topic: &TopicTemplate, report: &mut ErrorCollector) -> Option<TopicTemplate> {
     let device = mqtt::template(node, report)?;
     if let Some(missing) =
         device.placeholders().find(|missing| topic.placeholders().all(|other| other != *missing))
@@ -114,7 +123,7 @@ fn device(node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> Option<Top
     Some(device)
 }
 
-fn mapping(entries: &[Entry], topic: &TopicTemplate, report: &mut Report) -> Map<String, Json> {
+fn mapping(entries: &[Entry], topic: &TopicTemplate, report: &mut ErrorCollector) -> Map<String, Json> {
     let mut mapping = Map::new();
     for Entry { key, value, .. } in entries {
         // Home Assistant compares these with payloads, and would turn a bool into `True`.
@@ -132,7 +141,7 @@ fn typed(text: &str) -> Option<Json> {
 }
 
 /// Converts the value of `key`. Scalars in a list stay text, as the `options` of a `select` must.
-fn json(key: &str, node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> Json {
+fn json(key: &str, node: &Yaml, topic: &TopicTemplate, report: &mut ErrorCollector) -> Json {
     match &node.value {
         Value::Null | Value::Broken => Json::Null,
         Value::Text(text) => {
@@ -144,7 +153,13 @@ fn json(key: &str, node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> J
     }
 }
 
-fn check_placeholders(key: &str, text: &str, place: Span, topic: &TopicTemplate, report: &mut Report) {
+fn check_placeholders(
+    key: &str,
+    text: &str,
+    place: Span,
+    topic: &TopicTemplate,
+    report: &mut ErrorCollector,
+) {
     for rest in text.split("{caller.").skip(1) {
         let name = format!("caller.{}", rest.split('}').next().unwrap_or(rest));
         if key.ends_with("template") || key.ends_with("tpl") {
@@ -161,7 +176,7 @@ fn check_placeholders(key: &str, text: &str, place: Span, topic: &TopicTemplate,
 impl Specification {
     /// Warns if two egresses give a Home Assistant entity the same id. That is not an error, because the
     /// egresses may publish for different function instances, and so never share a topic.
-    pub(crate) fn check_entities(&mut self, report: &mut Report) {
+    pub(crate) fn check_entities(&mut self, report: &mut ErrorCollector) {
         let mut contested = Vec::new();
         for (index, session) in self.at_brokers.iter().enumerate() {
             for (other, rival) in self.at_brokers.iter().enumerate().take(index) {
@@ -189,7 +204,7 @@ impl Specification {
 
 fn share_an_entity(one: &SessionConfig, other: &SessionConfig) -> bool {
     let (Role::Egress(ours), Role::Egress(theirs)) = (&one.role, &other.role) else { return false };
-    let is_theirs = |our: &Entity| {
+    let is_theirs = |our: &DiscoveryEntity| {
         theirs.home_assistant.iter().any(|their| {
             (&our.prefix, &our.component, &our.suffix) == (&their.prefix, &their.component, &their.suffix)
         })

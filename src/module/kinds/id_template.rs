@@ -3,7 +3,7 @@
 use fogfun_core::limits::ID_BYTES_MAX;
 use fogfun_mqtt::config::{Format, IdPart, TopicPattern};
 
-use crate::error::{Report, help_or};
+use crate::error::{ErrorCollector, help_or};
 use crate::fields;
 use crate::yaml::Yaml;
 
@@ -13,7 +13,7 @@ pub(super) fn read(
     node: &Yaml,
     pattern: &TopicPattern,
     format: Option<Format>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Option<Vec<IdPart>> {
     let text = fields::text(node, report)?;
     if !text.contains('{') {
@@ -39,7 +39,7 @@ pub(super) fn read(
 }
 
 /// Rejects a fixed id that looks like forgotten braces, which would merge the states of all devices.
-fn check_fixed(node: &Yaml, id: &str, pattern: &TopicPattern, report: &mut Report) {
+fn check_fixed(node: &Yaml, id: &str, pattern: &TopicPattern, report: &mut ErrorCollector) {
     let remedy = if pattern.capture_names().any(|capture| capture == id) {
         Some("for a fixed id, rename the capture")
     } else {
@@ -59,7 +59,7 @@ pub(super) fn capture(
     node: &Yaml,
     name: &str,
     pattern: &TopicPattern,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Option<String> {
     let names: Vec<&str> = pattern.capture_names().collect();
     if names.contains(&name) {
@@ -75,7 +75,7 @@ pub(super) fn json_pointer(
     node: &Yaml,
     pointer: &str,
     format: Option<Format>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Option<String> {
     let escapes_end_well = pointer.split('~').skip(1).all(|behind| behind.starts_with(['0', '1']));
     if !(pointer.is_empty() || pointer.starts_with('/')) || !escapes_end_well {

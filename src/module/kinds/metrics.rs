@@ -6,13 +6,13 @@ use fogfun_mqtt::client::metrics::{NODE_BYTES_MAX, is_node_name};
 use fogfun_mqtt::config::{MetricsConfig, MetricsRoot};
 
 use super::mqtt;
-use crate::error::Report;
-use crate::fields::{self, Fields};
-use crate::settings::Declared;
+use crate::error::ErrorCollector;
+use crate::fields::{self, MappingReader};
+use crate::settings::DeclaredSettings;
 use crate::yaml::Yaml;
 
-pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<MetricsConfig>> {
-    let mut fields = Fields::of(spec, "`spec` of `fogfun.metrics.v1/mqtt`", report)?;
+pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<MetricsConfig>> {
+    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.metrics.v1/mqtt`", report)?;
     let mut files = Vec::new();
     let broker = mqtt::broker(&mut fields, &mut files, report);
     let node_node = fields.optional("node");
@@ -34,7 +34,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<MetricsC
     fields.finish(report);
     let root = MetricsRoot::default();
     let config = MetricsConfig { broker, node, client_id, user, password: None, keep_alive, interval, root };
-    Some(Declared::new(config, spec, files))
+    Some(DeclaredSettings::new(config, spec, files))
 }
 
 /// The default interval, as for Mosquitto's `$SYS` topics. Collecting the metrics takes worker 0 about a

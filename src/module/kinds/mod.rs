@@ -21,9 +21,9 @@ use fogfun_http::replicas::ReplicaSettings;
 use fogfun_mqtt::config::{MetricsConfig, Role, SessionConfig};
 use fogfun_mqtt::listener::ListenerConfig;
 
-use super::error::{LoadError, Report, Source, Span};
+use super::error::{ErrorCollector, LoadError, Source, Span};
 use super::protocols::PROTOCOLS;
-use super::settings::{Declared, FileUse, NamedFile};
+use super::settings::{DeclaredSettings, FileUse, NamedFile};
 use super::yaml::Yaml;
 
 mod app;
@@ -63,7 +63,7 @@ pub(super) struct Kind {
     /// The value of `kind:`.
     pub(super) name: &'static str,
     /// Reads the document's `spec:` node.
-    pub(super) read: fn(spec: &Yaml, module: &mut Specification, report: &mut Report),
+    pub(super) read: fn(spec: &Yaml, module: &mut Specification, report: &mut ErrorCollector),
 }
 
 pub(super) const KINDS: &[Kind] = &[
@@ -80,7 +80,7 @@ pub(super) const KINDS: &[Kind] = &[
     Kind {
         name: "fogfun.schedule.v1/ingress",
         read: |spec, module, report| {
-            module.others.extend(schedule::read(spec, &module.time, report).map(Declared::erase))
+            module.others.extend(schedule::read(spec, &module.time, report).map(DeclaredSettings::erase))
         },
     },
     Kind { name: app::KIND, read: app::read },
@@ -108,23 +108,23 @@ pub(super) const ENDPOINT_V1: &str = "io.statefun.endpoints.v1/http";
 #[derive(Debug, Clone, Default)]
 pub struct Specification {
     /// The MQTT ingresses and egresses at brokers.
-    pub at_brokers: Vec<Declared<SessionConfig>>,
+    pub at_brokers: Vec<DeclaredSettings<SessionConfig>>,
     /// The MQTT ingresses and egresses at the listener.
-    pub at_listener: Vec<Declared<SessionConfig>>,
+    pub at_listener: Vec<DeclaredSettings<SessionConfig>>,
     /// The ingresses or egresses whose sessions carry this site's reports, one for each hub.
     pub reporters: Vec<TypeName>,
     /// The settings of the node's own MQTT server; `None` if no document declares or uses it.
-    pub listener: Option<Declared<ListenerConfig>>,
+    pub listener: Option<DeclaredSettings<ListenerConfig>>,
     /// The ingresses and egresses of all other kinds.
-    pub(super) others: Vec<Declared<dyn ConnectorConfig>>,
-    pub endpoints: Vec<Declared<EndpointConfig>>,
+    pub(super) others: Vec<DeclaredSettings<dyn ConnectorConfig>>,
+    pub endpoints: Vec<DeclaredSettings<EndpointConfig>>,
     /// The `fogfun replica` processes that run the programs, if this node does not start them itself.
     pub replicas: Option<Arc<ReplicaSettings>>,
     /// The gateway to Flink. In the list of connectors it comes after `others`.
-    pub gateway: Option<Declared<dyn ConnectorConfig>>,
-    pub metrics: Option<Declared<MetricsConfig>>,
+    pub gateway: Option<DeclaredSettings<dyn ConnectorConfig>>,
+    pub metrics: Option<DeclaredSettings<MetricsConfig>>,
     pub when_full: WhenFull,
-    pub renames: Vec<Declared<Rename>>,
+    pub renames: Vec<DeclaredSettings<Rename>>,
     pub time: TimeSettings,
     pub warnings: Vec<LoadError>,
     pub(super) when_full_place: Option<Span>,
@@ -154,18 +154,18 @@ impl Specification {
     }
 
     /// The MQTT ingresses and egresses, at brokers and at the listener.
-    pub fn mqtt(&self) -> impl Iterator<Item = &Declared<SessionConfig>> {
+    pub fn mqtt(&self) -> impl Iterator<Item = &DeclaredSettings<SessionConfig>> {
         self.at_brokers.iter().chain(&self.at_listener).filter(|session| !session.is_shared_outbox())
     }
 
     /// The connector with this index, if it is an MQTT ingress or egress.
-    pub(super) fn mqtt_at(&self, index: usize) -> Option<&Declared<SessionConfig>> {
+    pub(super) fn mqtt_at(&self, index: usize) -> Option<&DeclaredSettings<SessionConfig>> {
         let before_listener = self.at_brokers.len() + self.others.len() + self.gateway.iter().len();
         self.at_brokers.get(index).or_else(|| self.at_listener.get(index.checked_sub(before_listener)?))
     }
 
     /// The MQTT ingresses and egresses that have a session of their own, and the shared outboxes in use.
-    pub fn sessions(&self) -> impl Iterator<Item = &Declared<SessionConfig>> {
+    pub fn sessions(&self) -> impl Iterator<Item = &DeclaredSettings<SessionConfig>> {
         let has_members = |owner: &TypeName| self.at_brokers.iter().any(|it| it.owner() == Some(owner));
         let owners = self.at_brokers.iter().filter(|session| session.owner().is_none());
         owners.filter(move |session| !session.is_shared_outbox() || has_members(&session.name))
@@ -191,7 +191,7 @@ impl Specification {
 
     pub(super) fn declared_ports(
         &self,
-    ) -> impl Iterator<Item = (&Declared<dyn ConnectorConfig>, SocketAddr)> {
+    ) -> impl Iterator<Item = (&DeclaredSettings<dyn ConnectorConfig>, SocketAddr)> {
         self.others.iter().filter_map(|other| Some((other, other.http_port()?)))
     }
 
@@ -220,11 +220,11 @@ impl Specification {
     }
 
     /// All ingresses and egresses with their documents, in the order of [`connectors`](Self::connectors).
-    pub(super) fn declared(&self) -> Vec<Declared<dyn ConnectorConfig>> {
-        let mut all: Vec<_> = self.at_brokers.iter().cloned().map(Declared::erase).collect();
+    pub(super) fn declared(&self) -> Vec<DeclaredSettings<dyn ConnectorConfig>> {
+        let mut all: Vec<_> = self.at_brokers.iter().cloned().map(DeclaredSettings::erase).collect();
         all.extend(self.others.iter().chain(&self.gateway).cloned());
-        all.extend(self.at_listener.iter().cloned().map(Declared::erase));
-        all.extend(self.listener.clone().map(Declared::erase));
+        all.extend(self.at_listener.iter().cloned().map(DeclaredSettings::erase));
+        all.extend(self.listener.clone().map(DeclaredSettings::erase));
         all
     }
 
@@ -262,7 +262,12 @@ impl Specification {
     }
 
     /// Adds what a protocol has read from a document of this kind.
-    pub(super) fn add(&mut self, kind: &str, read: Declared<dyn ConnectorConfig>, report: &mut Report) {
+    pub(super) fn add(
+        &mut self,
+        kind: &str,
+        read: DeclaredSettings<dyn ConnectorConfig>,
+        report: &mut ErrorCollector,
+    ) {
         if read.role() != ConnectorRole::Gateway {
             self.others.push(read);
         } else if let Some(first) = &self.gateway {
@@ -274,7 +279,7 @@ impl Specification {
 
     pub fn add_built(&mut self, config: impl ConnectorConfig) {
         let spec = self.at_brokers[0].spec.clone();
-        self.others.push(Declared::new(config, &spec, Vec::new()).erase());
+        self.others.push(DeclaredSettings::new(config, &spec, Vec::new()).erase());
     }
 
     /// Returns the ids of all ingresses and egresses, which must be unique.
@@ -320,7 +325,7 @@ impl Specification {
         targets
     }
 
-    fn read_metrics(spec: &Yaml, module: &mut Self, report: &mut Report) {
+    fn read_metrics(spec: &Yaml, module: &mut Self, report: &mut ErrorCollector) {
         let Some(metrics) = metrics::read(spec, report) else { return };
         if let Some(first) = &module.metrics {
             let line = first.place(&[]).line;
@@ -331,7 +336,7 @@ impl Specification {
         }
     }
 
-    fn read_dead_letters(spec: &Yaml, module: &mut Self, report: &mut Report) {
+    fn read_dead_letters(spec: &Yaml, module: &mut Self, report: &mut ErrorCollector) {
         let Some((when_full, place)) = dead_letters::read(spec, report) else { return };
         if let Some(first) = module.when_full_place {
             twice(place, "the key", "whenFull", first, report);
@@ -343,7 +348,7 @@ impl Specification {
 }
 
 /// Reports a duplicate declaration.
-pub(super) fn twice(place: Span, what: &str, name: &str, first: Span, report: &mut Report) {
+pub(super) fn twice(place: Span, what: &str, name: &str, first: Span, report: &mut ErrorCollector) {
     let message = format!("{what} `{name}` is declared twice");
     report.add(place, message, format!("the first is in {}", report.line(first)));
 }

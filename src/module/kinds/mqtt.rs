@@ -9,8 +9,8 @@ use fogfun_mqtt::config::{Broker, IDENTITY, LISTENER, Protocol, Qos, Role, Sessi
 
 use crate::board::BoardProfile;
 use crate::broker_url::BrokerUrl;
-use crate::error::Report;
-use crate::fields::{self, Fields};
+use crate::error::ErrorCollector;
+use crate::fields::{self, MappingReader};
 use crate::keys;
 use crate::settings::NamedFile;
 use crate::yaml::Yaml;
@@ -18,9 +18,9 @@ use crate::yaml::Yaml;
 /// Reads the fields that MQTT ingress and egress share. Returns a session even if fields are invalid, so that
 /// the checks across documents see it. Returns `None` only without a valid id.
 pub(super) fn session(
-    fields: &mut Fields<'_>,
+    fields: &mut MappingReader<'_>,
     role: Role,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Option<(SessionConfig, Vec<NamedFile>)> {
     let id = fields.required("id", "example/fridges").and_then(|node| fields::type_name(node, report));
     let mut files = Vec::new();
@@ -53,12 +53,12 @@ pub(super) fn session(
 }
 
 /// Reads `qos`. The default is 2, which exactly-once delivery requires.
-pub(super) fn qos(fields: &mut Fields<'_>, report: &mut Report) -> Qos {
+pub(super) fn qos(fields: &mut MappingReader<'_>, report: &mut ErrorCollector) -> Qos {
     let words = [("0", Qos::AtMostOnce), ("1", Qos::AtLeastOnce), ("2", Qos::ExactlyOnce)];
     fields.one_of("qos", &words, report).unwrap_or(Qos::ExactlyOnce)
 }
 
-pub(super) fn template(node: &Yaml, report: &mut Report) -> Option<TopicTemplate> {
+pub(super) fn template(node: &Yaml, report: &mut ErrorCollector) -> Option<TopicTemplate> {
     let text = fields::text(node, report)?;
     let template = TopicTemplate::parse(text);
     template.map_err(|error| report.add(node.place, format!("`{text}`: {error}"), None)).ok()
@@ -66,10 +66,10 @@ pub(super) fn template(node: &Yaml, report: &mut Report) -> Option<TopicTemplate
 
 /// Reads `user` and `passwordFile`.
 pub(super) fn login(
-    fields: &mut Fields<'_>,
+    fields: &mut MappingReader<'_>,
     protocol: Protocol,
     files: &mut Vec<NamedFile>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Option<String> {
     let user = keys::login(fields, files, report);
     if let Some(node) = fields.optional("passwordFile")
@@ -84,11 +84,15 @@ pub(super) fn login(
 }
 
 /// Reads `keepAlive`. The default is 30 seconds.
-pub(super) fn keep_alive(fields: &mut Fields<'_>, report: &mut Report) -> Duration {
+pub(super) fn keep_alive(fields: &mut MappingReader<'_>, report: &mut ErrorCollector) -> Duration {
     fields.duration("keepAlive", KEEP_ALIVE_MIN, KEEP_ALIVE_MAX, report).unwrap_or(KEEP_ALIVE)
 }
 
-pub(super) fn broker(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report: &mut Report) -> Broker {
+pub(super) fn broker(
+    fields: &mut MappingReader<'_>,
+    files: &mut Vec<NamedFile>,
+    report: &mut ErrorCollector,
+) -> Broker {
     let address_node = fields.required("address", "mqtt://localhost");
     let is_listener = address_node.and_then(Yaml::text) == Some(LISTENER);
     let url_node = if is_listener { None } else { address_node };
@@ -131,7 +135,7 @@ pub(super) fn broker(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report
 
 /// Reads `alpn`, a protocol name for TLS. `plain_scheme` is the address's scheme if that has no TLS, which is
 /// an error.
-fn alpn(node: &Yaml, plain_scheme: Option<&str>, report: &mut Report) -> Option<String> {
+fn alpn(node: &Yaml, plain_scheme: Option<&str>, report: &mut ErrorCollector) -> Option<String> {
     let text = fields::text(node, report)?;
     if let Some(scheme) = plain_scheme {
         let message = format!("`alpn` is for TLS, but `{scheme}://` does not use TLS");
@@ -144,7 +148,7 @@ fn alpn(node: &Yaml, plain_scheme: Option<&str>, report: &mut Report) -> Option<
     Some(text.to_owned())
 }
 
-pub(super) fn client_id(node: &Yaml, report: &mut Report) -> Option<String> {
+pub(super) fn client_id(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
     let text = fields::text(node, report)?;
     if text.len() > CLIENT_ID_BYTES_MAX {
         let message = format!(
@@ -156,7 +160,11 @@ pub(super) fn client_id(node: &Yaml, report: &mut Report) -> Option<String> {
     Some(text.to_owned())
 }
 
-fn session_expiry(fields: &mut Fields<'_>, protocol: Protocol, report: &mut Report) -> Option<Duration> {
+fn session_expiry(
+    fields: &mut MappingReader<'_>,
+    protocol: Protocol,
+    report: &mut ErrorCollector,
+) -> Option<Duration> {
     let node = fields.optional("sessionExpiry")?;
     if protocol == Protocol::V311 {
         let message = "MQTT 3.1.1 has no session expiry";

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use super::{Specification, mqtt, mqtt_one_session, twice};
-use crate::error::{Report, Span};
-use crate::fields::{self, Fields};
+use crate::error::{ErrorCollector, Span};
+use crate::fields::{self, MappingReader};
 use crate::suggest;
 use crate::yaml::{Entry, Value, Yaml};
 
@@ -16,7 +16,7 @@ pub(super) const KIND: &str = "fogfun.mqtt.v1/broker";
 
 /// Copies each broker's keys into the documents that use it. A document's own keys win. A document with its
 /// own `address` gets none, so that a login never goes to another broker.
-pub(crate) fn share_broker(documents: &mut [Yaml], report: &mut Report) {
+pub(crate) fn share_broker(documents: &mut [Yaml], report: &mut ErrorCollector) {
     let brokers: Vec<_> = documents.iter().filter(|document| kind_of(document) == KIND).cloned().collect();
     for (index, broker) in brokers.iter().enumerate() {
         if let Some(first) = find(&brokers[..index], name_of(broker)) {
@@ -42,7 +42,7 @@ pub(super) fn find<'n>(documents: &'n [Yaml], name: Option<&str>) -> Option<&'n 
 }
 
 /// Returns the keys that an ingress or egress gets from its broker.
-fn shared_with(spec: &Yaml, brokers: &[Yaml], report: &mut Report) -> Vec<Entry> {
+fn shared_with(spec: &Yaml, brokers: &[Yaml], report: &mut ErrorCollector) -> Vec<Entry> {
     let has_address = spec.find("address").is_some();
     let Some(node) = spec.find("broker").filter(|node| node.value != Value::Null) else {
         return if has_address { Vec::new() } else { find(brokers, None).map(keys_of).unwrap_or_default() };
@@ -86,7 +86,7 @@ fn name_of(broker: &Yaml) -> Option<&str> {
     broker.find("spec")?.find("name")?.text()
 }
 
-fn report_second(second: &Yaml, first: &Yaml, report: &mut Report) {
+fn report_second(second: &Yaml, first: &Yaml, report: &mut ErrorCollector) {
     if let Some(name) = name_of(second) {
         return twice(second.begin(), "the broker", name, first.begin(), report);
     }
@@ -95,8 +95,10 @@ fn report_second(second: &Yaml, first: &Yaml, report: &mut Report) {
 }
 
 /// Reports the mistakes in the document, even if no other document uses it.
-pub(super) fn check(spec: &Yaml, report: &mut Report) {
-    let Some(mut fields) = Fields::of(spec, "`spec` of `fogfun.mqtt.v1/broker`", report) else { return };
+pub(super) fn check(spec: &Yaml, report: &mut ErrorCollector) {
+    let Some(mut fields) = MappingReader::of(spec, "`spec` of `fogfun.mqtt.v1/broker`", report) else {
+        return;
+    };
     if let Some(node) = fields.optional("name")
         && let Some(name) = fields::text(node, report)
         && !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))

@@ -6,14 +6,14 @@ use fogfun_mqtt::config::{EgressConfig, Format, Protocol, Role, SessionConfig};
 
 use super::mqtt_one_session::has_qos_2;
 use super::{Specification, home_assistant, mqtt, result_sources};
-use crate::error::Report;
-use crate::fields::{self, Fields};
+use crate::error::ErrorCollector;
+use crate::fields::{self, MappingReader};
 use crate::keys;
-use crate::settings::Declared;
+use crate::settings::DeclaredSettings;
 use crate::yaml::Yaml;
 
-pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionConfig>> {
-    let mut fields = Fields::of(spec, "`spec` of `fogfun.mqtt.v1/egress`", report)?;
+pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<SessionConfig>> {
+    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.mqtt.v1/egress`", report)?;
     let topic_node = fields.optional("topic");
     let topic = topic_node.and_then(|node| mqtt::template(node, report));
     let qos = mqtt::qos(&mut fields, report);
@@ -62,12 +62,12 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
     result_sources::check(&mut fields, report);
     reject_url_arguments(&mut fields, report);
     fields.finish(report);
-    session.map(|(config, files)| Declared::new(config, spec, files))
+    session.map(|(config, files)| DeclaredSettings::new(config, spec, files))
 }
 
 impl Specification {
     /// Warns once if results with QoS 2 use MQTT 3.1.1. Only these stay in flight at Mosquitto.
-    pub(crate) fn warn_of_assumed_window(&self, report: &mut Report) {
+    pub(crate) fn warn_of_assumed_window(&self, report: &mut ErrorCollector) {
         let mut egresses = self.mqtt().filter(|session| has_qos_2(session) && !session.broker.is_listener());
         let Some(egress) = egresses.find(|egress| egress.broker.protocol == Protocol::V311) else { return };
 
@@ -80,7 +80,7 @@ impl Specification {
         report.warn(egress.place(&["protocol"]), message, help.to_owned());
     }
 
-    pub(crate) fn warn_of_unused_expiry(&self, report: &mut Report) {
+    pub(crate) fn warn_of_unused_expiry(&self, report: &mut ErrorCollector) {
         for node in self.at_listener.iter().filter_map(|egress| egress.explicit("giveUpAfter")) {
             let key = if report.is_wiring(node.place) { "give_up_after" } else { "giveUpAfter" };
             let message = format!("`{key}` has no effect at the listener, which accepts each result at once");
@@ -92,7 +92,7 @@ impl Specification {
 }
 
 /// Reports the arguments of an `Output` that only an HTTP egress has, in the spelling of Python and Rust.
-fn reject_url_arguments(fields: &mut Fields<'_>, report: &mut Report) {
+fn reject_url_arguments(fields: &mut MappingReader<'_>, report: &mut ErrorCollector) {
     for (key, argument) in URL_ARGUMENTS {
         if let Some(place) = fields.key_place(key)
             && report.is_wiring(place)

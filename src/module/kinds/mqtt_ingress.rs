@@ -2,21 +2,21 @@
 
 use fogfun_core::limits::{INGRESS_TOPICS_MAX, MESSAGE_IDS_REMEMBERED_MAX};
 use fogfun_mqtt::config::{
-    Format, IdSource, MessageIdSource, Protocol, Retained, Role, Scope, SessionConfig, Subscription,
+    Format, IdScope, IdSource, MessageIdSource, Protocol, Retained, Role, SessionConfig, Subscription,
     TopicPattern,
 };
 use fogfun_mqtt::routes;
 use smol_str::SmolStr;
 
 use super::{id_template, mqtt};
-use crate::error::{Report, Span};
-use crate::fields::{self, Fields};
+use crate::error::{ErrorCollector, Span};
+use crate::fields::{self, MappingReader};
 use crate::keys;
-use crate::settings::Declared;
+use crate::settings::DeclaredSettings;
 use crate::yaml::{Value, Yaml};
 
-pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionConfig>> {
-    let mut fields = Fields::of(spec, "`spec` of `fogfun.mqtt.v1/ingress`", report)?;
+pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<SessionConfig>> {
+    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.mqtt.v1/ingress`", report)?;
     let topics_node =
         fields.required("topics", "[{topic: \"fridge/{id}\", format: number, targets: [example/fridge]}]");
     let role = Role::Ingress { subscriptions: Vec::new() };
@@ -37,10 +37,10 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
     }
     let (mut config, files) = session?;
     config.role = Role::Ingress { subscriptions };
-    Some(Declared::new(config, spec, files))
+    Some(DeclaredSettings::new(config, spec, files))
 }
 
-fn topic_nodes<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n [Yaml]> {
+fn topic_nodes<'n>(node: &'n Yaml, report: &mut ErrorCollector) -> Option<&'n [Yaml]> {
     let nodes = fields::items(node, report)?;
     if nodes.is_empty() {
         report.add(node.place, "an ingress needs at least one topic", None);
@@ -55,7 +55,7 @@ fn topic_nodes<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n [Yaml]> {
     Some(nodes)
 }
 
-fn check_repeats(topics: &[Subscription], places: &[Span], report: &mut Report) {
+fn check_repeats(topics: &[Subscription], places: &[Span], report: &mut ErrorCollector) {
     let names: Vec<String> = topics.iter().map(Subscription::route_name).collect();
     for (index, name) in names.iter().enumerate() {
         if let Some(first) = names[..index].iter().position(|earlier| earlier == name) {
@@ -67,7 +67,7 @@ fn check_repeats(topics: &[Subscription], places: &[Span], report: &mut Report) 
 
 /// Rejects subscriptions that overlap. A broker may deliver a record once per matching filter, and MQTT 3.1.1
 /// cannot tell the copies apart.
-fn check_overlaps(topics: &[Subscription], places: &[Span], report: &mut Report) {
+fn check_overlaps(topics: &[Subscription], places: &[Span], report: &mut ErrorCollector) {
     let mut filters = routes::filters(topics);
     filters.retain(|filter| !filter.pattern.is_shared());
     for (position, filter) in filters.iter().enumerate() {
@@ -87,8 +87,8 @@ struct Topic {
 }
 
 impl Topic {
-    fn read(node: &Yaml, protocol: Protocol, report: &mut Report) -> Option<Self> {
-        let mut fields = Fields::of(node, "a topic", report)?;
+    fn read(node: &Yaml, protocol: Protocol, report: &mut ErrorCollector) -> Option<Self> {
+        let mut fields = MappingReader::of(node, "a topic", report)?;
         let topic_node = fields.required("topic", "fridge/{id}/temperature");
         let pattern = topic_node.and_then(|node| pattern(node, report));
         let qos = mqtt::qos(&mut fields, report);
@@ -98,7 +98,7 @@ impl Topic {
         let value_type = keys::value_type(&mut fields, format, report);
         let targets = keys::targets(fields.optional("targets"), report);
         let method = fields.optional("method").and_then(|node| fields::text(node, report)).map(SmolStr::from);
-        let context = Context { pattern: pattern.as_ref(), format, protocol };
+        let context = IdSourceContext { pattern: pattern.as_ref(), format, protocol };
         let id = id(&mut fields, &context, !targets.is_empty(), report);
         let message_id = fields.optional("messageId").and_then(|node| message_id(node, &context, report));
         fields.finish(report);
@@ -121,20 +121,25 @@ impl Topic {
 
 /// The topic's settings against which the source of an id (a capture, JSON pointer or property) is validated.
 /// A field is `None` if it already has an error.
-struct Context<'a> {
+struct IdSourceContext<'a> {
     pattern: Option<&'a TopicPattern>,
     format: Option<Format>,
     protocol: Protocol,
 }
 
-fn pattern(node: &Yaml, report: &mut Report) -> Option<TopicPattern> {
+fn pattern(node: &Yaml, report: &mut ErrorCollector) -> Option<TopicPattern> {
     let text = fields::text(node, report)?;
     TopicPattern::parse(text)
         .map_err(|error| report.add(node.place, format!("`{text}` is not a valid topic: {error}"), None))
         .ok()
 }
 
-fn id(fields: &mut Fields<'_>, context: &Context<'_>, needed: bool, report: &mut Report) -> IdSource {
+fn id(
+    fields: &mut MappingReader<'_>,
+    context: &IdSourceContext<'_>,
+    needed: bool,
+    report: &mut ErrorCollector,
+) -> IdSource {
     if let Some(node) = fields.optional("id") {
         if node.text().is_some() {
             let read = |pattern| id_template::read(node, pattern, context.format, report);
@@ -176,7 +181,11 @@ fn id(fields: &mut Fields<'_>, context: &Context<'_>, needed: bool, report: &mut
     }
 }
 
-fn message_id(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<MessageIdSource> {
+fn message_id(
+    node: &Yaml,
+    context: &IdSourceContext<'_>,
+    report: &mut ErrorCollector,
+) -> Option<MessageIdSource> {
     if let Some(text) = node.text() {
         let message = format!("expected a mapping, found `{text}`");
         return report.reject(node.place, message, format!("did you mean `{{property: {text}}}`?"));
@@ -191,23 +200,23 @@ fn message_id(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option
             help,
         );
     }
-    let scope = fields.optional("scope").map_or(Some(Scope::Topic), |node| scope(node, context, report));
+    let scope = fields.optional("scope").map_or(Some(IdScope::Topic), |node| scope(node, context, report));
     let count = |node| fields::number(node, 1, MESSAGE_IDS_REMEMBERED_MAX, report);
     let remembered = fields.optional("remembered").map_or(Some(MESSAGE_IDS_REMEMBERED), count);
     fields.finish(report);
     Some(MessageIdSource { source, scope: scope?, remembered: remembered? })
 }
 
-fn scope(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<Scope> {
+fn scope(node: &Yaml, context: &IdSourceContext<'_>, report: &mut ErrorCollector) -> Option<IdScope> {
     if let Value::Mapping(_) = node.value {
-        let mut fields = Fields::of(node, "`scope`", report)?;
+        let mut fields = MappingReader::of(node, "`scope`", report)?;
         let capture = fields.required("capture", "id").and_then(|node| capture(node, context, report));
         fields.finish(report);
-        return capture.map(Scope::Capture);
+        return capture.map(IdScope::Capture);
     }
     match &node.value {
-        Value::Text(text) if text == "topic" => Some(Scope::Topic),
-        Value::Text(text) if text == "ingress" => Some(Scope::Ingress),
+        Value::Text(text) if text == "topic" => Some(IdScope::Topic),
+        Value::Text(text) if text == "ingress" => Some(IdScope::Ingress),
         other => fields::expected(node.place, "`topic`, `ingress` or `{capture: name}`", other, report),
     }
 }
@@ -223,10 +232,10 @@ struct SourceKey {
 fn source<'n>(
     node: &'n Yaml,
     written: &SourceKey,
-    context: &Context<'_>,
-    report: &mut Report,
-) -> Option<(IdSource, Fields<'n>)> {
-    let mut fields = Fields::of(node, written.what, report)?;
+    context: &IdSourceContext<'_>,
+    report: &mut ErrorCollector,
+) -> Option<(IdSource, MappingReader<'n>)> {
+    let mut fields = MappingReader::of(node, written.what, report)?;
     let given: Vec<(&'static str, &Yaml)> = ["capture", "jsonPointer", "property"]
         .into_iter()
         .filter_map(|key| Some((key, fields.optional(key)?)))
@@ -254,18 +263,18 @@ fn source<'n>(
     Some((source?, fields))
 }
 
-fn capture(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<String> {
+fn capture(node: &Yaml, context: &IdSourceContext<'_>, report: &mut ErrorCollector) -> Option<String> {
     id_template::capture(node, fields::text(node, report)?, context.pattern?, report)
 }
 
-fn json_pointer(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<String> {
+fn json_pointer(node: &Yaml, context: &IdSourceContext<'_>, report: &mut ErrorCollector) -> Option<String> {
     let Some(pointer) = node.text() else {
         return fields::expected(node.place, "a JSON pointer", &node.value, report);
     };
     id_template::json_pointer(node, pointer, context.format, report)
 }
 
-fn property(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<String> {
+fn property(node: &Yaml, context: &IdSourceContext<'_>, report: &mut ErrorCollector) -> Option<String> {
     let name = fields::text(node, report)?;
     if context.protocol == Protocol::V311 {
         return report.reject(

@@ -11,15 +11,17 @@ use fogfun_mqtt::listener::{AccessList, ListenerConfig, PACKET_BYTES_DEFAULT, Si
 
 use super::{Specification, WhenFull, mqtt, mqtt_sessions, mqtt_sites, mqtt_web_socket};
 use crate::board::BoardProfile;
-use crate::error::Report;
-use crate::fields::{self, Fields};
+use crate::error::ErrorCollector;
+use crate::fields::{self, MappingReader};
 use crate::keys;
-use crate::settings::{Declared, FileUse, NamedFile};
+use crate::settings::{DeclaredSettings, FileUse, NamedFile};
 use crate::users::Users;
 use crate::yaml::{Value, Yaml};
 
-pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report) {
-    let Some(mut fields) = Fields::of(spec, "`spec` of `fogfun.mqtt.v1/listener`", report) else { return };
+pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCollector) {
+    let Some(mut fields) = MappingReader::of(spec, "`spec` of `fogfun.mqtt.v1/listener`", report) else {
+        return;
+    };
     let default = ListenerConfig::default();
     let mut files = Vec::new();
     let address_node = fields.optional("address");
@@ -81,12 +83,17 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
         let help = format!("the first is in line {}", first.place(&[]).line);
         report.add(spec.begin(), "a module may have only one listener", help);
     } else {
-        module.listener = Some(Declared::new(config, spec, files));
+        module.listener = Some(DeclaredSettings::new(config, spec, files));
     }
 }
 
 /// Reads the plain port, which is a number or `off`.
-fn read_port(node: Option<&Yaml>, tls_node: Option<&Yaml>, config: &mut ListenerConfig, report: &mut Report) {
+fn read_port(
+    node: Option<&Yaml>,
+    tls_node: Option<&Yaml>,
+    config: &mut ListenerConfig,
+    report: &mut ErrorCollector,
+) {
     if let Some(node) = node.filter(|node| node.text() == Some("off")) {
         if let Some(tls) = &config.tls {
             config.port = tls.port;
@@ -108,8 +115,8 @@ fn read_port(node: Option<&Yaml>, tls_node: Option<&Yaml>, config: &mut Listener
     }
 }
 
-fn read_tls(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut Report) -> Option<TlsConfig> {
-    let mut fields = Fields::of(node, "`tls`", report)?;
+fn read_tls(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut ErrorCollector) -> Option<TlsConfig> {
+    let mut fields = MappingReader::of(node, "`tls`", report)?;
     let port = fields.number("port", 1, u16::MAX, report).unwrap_or(TLS_PORT);
     let certificate = fields.required("certificateFile", "server.pem");
     let certificate_file = keys::file(certificate, FileUse::ServerCertificate, files, report);
@@ -118,7 +125,7 @@ fn read_tls(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut Report) -> Opt
     Some(TlsConfig { port, certificate_file: certificate_file?, key_file: key_file? })
 }
 
-fn check_users(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: &mut Report) {
+fn check_users(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: &mut ErrorCollector) {
     let path = file.path.display();
     match Users::read(bytes) {
         Err(error) => report.add(file.place, format!("`{path}`: {error}"), None),
@@ -160,7 +167,7 @@ fn check_users(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: 
     }
 }
 
-fn check_access_list(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: &mut Report) {
+fn check_access_list(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: &mut ErrorCollector) {
     let path = file.path.display();
     match AccessList::read(bytes) {
         Err(error) => report.add(file.place, format!("`{path}`: {error}"), None),
@@ -182,7 +189,7 @@ impl Specification {
     pub(crate) fn check_files_of_listener(
         &self,
         read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-        report: &mut Report,
+        report: &mut ErrorCollector,
     ) {
         let Some(listener) = &self.listener else { return };
         for file in &listener.files {
@@ -197,7 +204,7 @@ impl Specification {
 
     /// Moves the ingresses and egresses with `address: listener` from `at_brokers` to `at_listener`. Adds a
     /// default listener if one is needed and the module declares none.
-    pub(crate) fn gather_at_listener(&mut self, report: &mut Report) {
+    pub(crate) fn gather_at_listener(&mut self, report: &mut ErrorCollector) {
         self.at_listener = self.at_brokers.extract_if(.., |session| session.broker.is_listener()).collect();
         for session in &self.at_listener {
             let Role::Ingress { subscriptions } = &session.role else { continue };
@@ -218,7 +225,7 @@ impl Specification {
             && self.listener.is_none()
         {
             let spec = Yaml { value: Value::Null, place };
-            self.listener = Some(Declared::new(ListenerConfig::default(), &spec, Vec::new()));
+            self.listener = Some(DeclaredSettings::new(ListenerConfig::default(), &spec, Vec::new()));
         }
         let Some(listener) = &mut self.listener else { return };
         Arc::make_mut(&mut listener.config).dead_letters_max.take_if(|_| self.when_full == WhenFull::Wait);
@@ -231,7 +238,7 @@ impl Specification {
 
     /// Gives the listener a quarter of the workers' memory, and half of the database's space for queues and
     /// retained values.
-    pub(crate) fn fit_listener(&mut self, board: &BoardProfile, report: &mut Report) {
+    pub(crate) fn fit_listener(&mut self, board: &BoardProfile, report: &mut ErrorCollector) {
         let Some(listener) = &mut self.listener else { return };
         let place = listener.place(&["packetBytesMax"]);
         let has_own_limit = listener.explicit("connectionsMax").is_some();

@@ -6,17 +6,17 @@
 use std::sync::Arc;
 
 use fogfun_core::connector::shared_session::ResultSource;
-use fogfun_mqtt::config::{Qos, Role, SessionConfig, SharedSession, Sharing};
+use fogfun_mqtt::config::{Qos, Role, SessionConfig, SessionSharing, SharedSession};
 
 use super::result_sources::{SourcedEgress, sources_of};
 use super::{Specification, mqtt};
-use crate::error::{Report, Span};
-use crate::fields::{self, Fields};
-use crate::settings::Declared;
+use crate::error::{ErrorCollector, Span};
+use crate::fields::{self, MappingReader};
+use crate::settings::DeclaredSettings;
 use crate::yaml::{Entry, Value, Yaml};
 
 /// Checks a broker document's `oneSession`, and rejects session keys such as `keepAlive` without it.
-pub(super) fn check(fields: &mut Fields<'_>, report: &mut Report) {
+pub(super) fn check(fields: &mut MappingReader<'_>, report: &mut ErrorCollector) {
     let has_one = fields.optional(KEY).map_or(Some(false), |node| fields::boolean(node, report));
     for key in SESSION_KEYS {
         if let Some(node) = fields.optional(key)
@@ -59,9 +59,9 @@ fn give_to_first(kind: &str, keys: &[&str], broker: &Yaml, documents: &mut [Yaml
 
 impl Specification {
     /// Makes the ingresses and egresses of each broker with `oneSession: true` share one MQTT session.
-    pub(crate) fn share_sessions(&mut self, documents: &[Yaml], report: &mut Report) {
+    pub(crate) fn share_sessions(&mut self, documents: &[Yaml], report: &mut ErrorCollector) {
         for broker in with_one_session(documents) {
-            let uses = |session: &&Declared<SessionConfig>| is_at(&session.spec, broker);
+            let uses = |session: &&DeclaredSettings<SessionConfig>| is_at(&session.spec, broker);
             let Some(first) = self.at_brokers.iter().find(uses).filter(|it| !it.broker.is_listener()) else {
                 continue;
             };
@@ -78,7 +78,7 @@ impl Specification {
 
             let shared = SharedSession {
                 owner: owner.name.clone(),
-                sharing: Sharing::OneSession,
+                sharing: SessionSharing::OneSession,
                 source: ResultSource::Output,
                 spacing: party.iter().map(|session| session.spacing()).max().unwrap_or_default(),
                 has_qos_2: party.iter().any(|session| has_qos_2(session)),
@@ -108,7 +108,7 @@ pub(super) fn text_entry(key: &str, text: String, place: Span) -> Entry {
 /// The `spec` of each broker document with `oneSession: true`.
 fn with_one_session(documents: &[Yaml]) -> impl Iterator<Item = &Yaml> {
     let brokers = documents.iter().filter(|document| is_of_kind(document, BROKER));
-    let unheard = || Report::new(Arc::default());
+    let unheard = || ErrorCollector::new(Arc::default());
     let has_one = move |spec: &&Yaml| spec.find(KEY).and_then(|node| fields::boolean(node, &mut unheard()));
     brokers.filter_map(|broker| broker.find("spec")).filter(move |spec| has_one(spec) == Some(true))
 }
@@ -126,8 +126,8 @@ pub(super) fn is_at(spec: &Yaml, broker: &Yaml) -> bool {
 fn ingress_without_topics(
     broker: &Yaml,
     egress: &SessionConfig,
-    report: &mut Report,
-) -> Option<Declared<SessionConfig>> {
+    report: &mut ErrorCollector,
+) -> Option<DeclaredSettings<SessionConfig>> {
     let place = broker.find(KEY)?.place;
     let entry = |key, text| text_entry(key, text, place);
     let name = broker.find("name").and_then(Yaml::text);
@@ -135,14 +135,18 @@ fn ingress_without_topics(
     entries.push(entry("id", format!("{}/{}", egress.name.namespace(), name.unwrap_or("mqtt"))));
     entries.extend(name.map(|name| entry("broker", name.to_owned())));
     let spec = Yaml { place: broker.place, value: Value::Mapping(entries) };
-    let mut fields = Fields::of(&spec, "`spec` of `fogfun.mqtt.v1/broker`", report)?;
+    let mut fields = MappingReader::of(&spec, "`spec` of `fogfun.mqtt.v1/broker`", report)?;
     let (config, files) = mqtt::session(&mut fields, Role::Ingress { subscriptions: Vec::new() }, report)?;
-    Some(Declared::new(config, &spec, files))
+    Some(DeclaredSettings::new(config, &spec, files))
 }
 
-fn check_member(member: &Declared<SessionConfig>, owner: &Declared<SessionConfig>, report: &mut Report) {
+fn check_member(
+    member: &DeclaredSettings<SessionConfig>,
+    owner: &DeclaredSettings<SessionConfig>,
+    report: &mut ErrorCollector,
+) {
     let shares = format!("`{}` shares the session of `{}`", member.name, owner.name);
-    let login = |session: &Declared<SessionConfig>| {
+    let login = |session: &DeclaredSettings<SessionConfig>| {
         (session.broker.clone(), session.user.clone(), session.password_file().map(ToOwned::to_owned))
     };
     if login(member) != login(owner) {
@@ -159,10 +163,10 @@ fn check_member(member: &Declared<SessionConfig>, owner: &Declared<SessionConfig
 
 /// Rejects overlapping topics of ingresses that share a session. A broker may send one copy of a record or
 /// several, so the node could not tell which ingresses a copy is for.
-fn check_topics(party: &[Declared<SessionConfig>], report: &mut Report) {
+fn check_topics(party: &[DeclaredSettings<SessionConfig>], report: &mut ErrorCollector) {
     for (index, ingress) in party.iter().enumerate() {
         for (topic, node) in ingress.subscriptions().iter().zip(ingress.spec.items_of("topics")) {
-            let overlaps = |other: &&Declared<SessionConfig>| {
+            let overlaps = |other: &&DeclaredSettings<SessionConfig>| {
                 other.subscriptions().iter().any(|theirs| theirs.pattern.overlaps(&topic.pattern))
             };
             if let Some(other) = party[..index].iter().find(overlaps) {

@@ -8,24 +8,28 @@ use fogfun_mqtt::listener::{
 };
 
 use super::twice;
-use crate::error::{Report, Span};
-use crate::fields::{self, Fields};
+use crate::error::{ErrorCollector, Span};
+use crate::fields::{self, MappingReader};
 use crate::yaml::Yaml;
 
 /// Reads the listener's `sessions`. `listener` has the settings that were already read from the same
 /// document.
-pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) -> Vec<Arc<DeclaredSession>> {
+pub(super) fn read(
+    node: &Yaml,
+    listener: &ListenerConfig,
+    report: &mut ErrorCollector,
+) -> Vec<Arc<DeclaredSession>> {
     let is_site = |session: &DeclaredSession| {
         let site = listener.sites.as_ref().zip(session.user.as_ref());
         site.is_some_and(|(sites, user)| sites.session(&session.client_id, user).is_some())
     };
-    let sessions = read_list(node, Owner::User, listener, report).into_iter();
+    let sessions = read_list(node, SessionListOwner::User, listener, report).into_iter();
     sessions.map(|session| Arc::new(DeclaredSession { is_site: is_site(&session), ..session })).collect()
 }
 
 /// Whose sessions a list declares.
 #[derive(Clone, Copy)]
-pub(super) enum Owner {
+pub(super) enum SessionListOwner {
     /// The list under `sessions`, in which each entry can name its user.
     User,
     /// The list under `sites`: every site gets each of these sessions, with its user name in place of `%u`.
@@ -34,9 +38,9 @@ pub(super) enum Owner {
 
 pub(super) fn read_list(
     node: &Yaml,
-    owner: Owner,
+    owner: SessionListOwner,
     listener: &ListenerConfig,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Vec<DeclaredSession> {
     let nodes = fields::items(node, report).unwrap_or_default();
     if nodes.len() > DECLARED_SESSIONS_MAX {
@@ -55,29 +59,29 @@ pub(super) fn read_list(
     sessions.into_iter().map(|(session, _)| session).collect()
 }
 
-pub(super) fn queue_bytes_max(fields: &mut Fields<'_>, report: &mut Report) -> Option<u64> {
+pub(super) fn queue_bytes_max(fields: &mut MappingReader<'_>, report: &mut ErrorCollector) -> Option<u64> {
     fields.number("queueBytesMax", 4_096, 1 << 40, report)
 }
 
 fn read_session(
     node: &Yaml,
-    owner: Owner,
+    owner: SessionListOwner,
     listener: &ListenerConfig,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Option<DeclaredSession> {
-    let mut fields = Fields::of(node, "a session", report)?;
+    let mut fields = MappingReader::of(node, "a session", report)?;
     let (client_id, user) = match owner {
-        Owner::User => {
+        SessionListOwner::User => {
             let node = fields.required("clientId", "north-shop-hub");
             (node.and_then(|node| client_id(node, report)), user(&mut fields, listener, report))
         }
-        Owner::Sites => {
+        SessionListOwner::Sites => {
             let node = fields.required("clientId", "\"%u-shop-hub\"");
             (node.and_then(|node| client_id_of_sites(node, report)), None)
         }
     };
     let topics = fields.optional("topics").and_then(|node| fields::items(node, report)).unwrap_or_default();
-    if let Owner::Sites = owner {
+    if let SessionListOwner::Sites = owner {
         for node in topics.iter().chain(node.find("clientId")) {
             if node.text().is_some_and(|text| text.replace(SitePattern::USER, "").contains('%')) {
                 let help = "write `%u` for the site's user".to_owned();
@@ -94,7 +98,7 @@ fn read_session(
     Some(DeclaredSession { client_id: client_id?, user, topics, qos_max, queue_bytes_max, is_site: false })
 }
 
-fn client_id(node: &Yaml, report: &mut Report) -> Option<String> {
+fn client_id(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
     let text = fields::text(node, report)?;
     if text.len() > CLIENT_ID_BYTES_MAX {
         let message = format!("the listener accepts client ids of at most {CLIENT_ID_BYTES_MAX} bytes");
@@ -103,7 +107,7 @@ fn client_id(node: &Yaml, report: &mut Report) -> Option<String> {
     Some(text.to_owned())
 }
 
-fn client_id_of_sites(node: &Yaml, report: &mut Report) -> Option<String> {
+fn client_id_of_sites(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
     let text = client_id(node, report)?;
     if !text.contains(SitePattern::USER) {
         let help = "write `%u` for the site's user, as in `\"%u-shop-hub\"`".to_owned();
@@ -112,7 +116,11 @@ fn client_id_of_sites(node: &Yaml, report: &mut Report) -> Option<String> {
     Some(text)
 }
 
-fn user(fields: &mut Fields<'_>, listener: &ListenerConfig, report: &mut Report) -> Option<String> {
+fn user(
+    fields: &mut MappingReader<'_>,
+    listener: &ListenerConfig,
+    report: &mut ErrorCollector,
+) -> Option<String> {
     let has_users = listener.users_file.is_some();
     let needs_login = has_users && !listener.is_login_optional;
     let node = if needs_login { fields.required("user", "north") } else { fields.optional("user") }?;
@@ -128,7 +136,7 @@ fn user(fields: &mut Fields<'_>, listener: &ListenerConfig, report: &mut Report)
     fields::text(node, report).map(str::to_owned)
 }
 
-fn topic(node: &Yaml, report: &mut Report) -> Option<String> {
+fn topic(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
     let text = fields::text(node, report)?;
     // Refuse a capture such as `{id}`: it is a valid filter, but would match only that literal text.
     if !is_filter(text) || text.starts_with('$') || text.contains(['{', '}']) {

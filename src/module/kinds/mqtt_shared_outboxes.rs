@@ -10,13 +10,13 @@ use std::time::Duration;
 use fogfun_core::connector::shared_session::ResultSource;
 use fogfun_core::support::Feature;
 use fogfun_core::value::TypeName;
-use fogfun_mqtt::config::{IDENTITY, Protocol, SessionConfig, SharedSession, Sharing};
+use fogfun_mqtt::config::{IDENTITY, Protocol, SessionConfig, SessionSharing, SharedSession};
 
 use super::mqtt_one_session::{self, SESSION_KEYS, has_qos_2, is_at, text_entry};
 use super::result_sources::{source_of, sources_of};
 use super::{Specification, mqtt_broker, mqtt_egress};
-use crate::error::Report;
-use crate::settings::Declared;
+use crate::error::ErrorCollector;
+use crate::settings::DeclaredSettings;
 use crate::yaml::{Value, Yaml};
 
 impl Specification {
@@ -24,7 +24,7 @@ impl Specification {
     pub(crate) fn share_outboxes(&mut self, documents: &[Yaml]) {
         let Some(document) = mqtt_broker::find(documents, None) else { return };
         let Some(broker) = document.find("spec") else { return };
-        let is_here = |session: &Declared<SessionConfig>| is_at(&session.spec, broker);
+        let is_here = |session: &DeclaredSettings<SessionConfig>| is_at(&session.spec, broker);
         let Some(first) = self.at_brokers.iter().find(|it| is_here(it) && source_of(it).is_some()) else {
             return;
         };
@@ -38,7 +38,7 @@ impl Specification {
                 continue;
             }
             // The broker's own document has already reported the mistakes in its keys.
-            let unheard = Report::new(Arc::clone(&self.source));
+            let unheard = ErrorCollector::new(Arc::clone(&self.source));
             let Some(mut owner) = outbox_at(document, &name, unheard) else { return };
 
             // With MQTT 3.1.1 a session has 20 results in flight, which is too few for all fields.
@@ -50,7 +50,7 @@ impl Specification {
 
             let shared = SharedSession {
                 owner: name.clone(),
-                sharing: Sharing::Outbox,
+                sharing: SessionSharing::Outbox,
                 source,
                 spacing: Duration::ZERO,
                 has_qos_2: members.iter().any(|member| has_qos_2(&self.at_brokers[member.index])),
@@ -75,19 +75,23 @@ impl Specification {
     fn allows_shared_outboxes(&self, broker: &Yaml) -> bool {
         let mut ingresses = self.at_brokers.iter().filter(|it| !it.is_egress() && is_at(&it.spec, broker));
         let is_default = broker.find(mqtt_one_session::KEY).is_none_or(|node| node.value == Value::Null);
-        is_default && !ingresses.any(Declared::names_client_id)
+        is_default && !ingresses.any(DeclaredSettings::names_client_id)
     }
 }
 
 /// Returns the settings of an egress without a topic at this broker.
-fn outbox_at(broker: &Yaml, name: &TypeName, mut report: Report) -> Option<Declared<SessionConfig>> {
+fn outbox_at(
+    broker: &Yaml,
+    name: &TypeName,
+    mut report: ErrorCollector,
+) -> Option<DeclaredSettings<SessionConfig>> {
     let mut entries = mqtt_broker::keys_of(broker);
     entries.push(text_entry("id", name.to_string(), broker.begin()));
     mqtt_egress::read(&Yaml { place: broker.place, value: Value::Mapping(entries) }, &mut report)
 }
 
 /// Whether an egress has a `rate`, a login or a session key, which only a session of its own can honour.
-fn has_own_settings(egress: &Declared<SessionConfig>, broker: &Yaml) -> bool {
+fn has_own_settings(egress: &DeclaredSettings<SessionConfig>, broker: &Yaml) -> bool {
     egress.is_paced()
         || SESSION_KEYS.iter().any(|key| egress.explicit(key).is_some())
         || mqtt_broker::KEYS.iter().any(|key| egress.spec.find(key) != broker.find(key))

@@ -9,15 +9,19 @@ use fogfun_mqtt::config::{Protocol, Role};
 use fogfun_mqtt::listener::{ListenerConfig, SitePattern};
 
 use super::mqtt_one_session::is_at;
-use super::mqtt_sessions::{self, Owner};
+use super::mqtt_sessions::{self, SessionListOwner};
 use super::{Specification, mqtt, mqtt_broker};
-use crate::error::{LoadError, Report};
-use crate::fields::{self, Fields};
+use crate::error::{ErrorCollector, LoadError};
+use crate::fields::{self, MappingReader};
 use crate::yaml::{Value, Yaml};
 
 /// Reads the listener's `sites`. `listener` has the settings that were already read from the same document.
-pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) -> Option<SitePattern> {
-    let mut fields = Fields::of(node, "`sites`", report)?;
+pub(super) fn read(
+    node: &Yaml,
+    listener: &ListenerConfig,
+    report: &mut ErrorCollector,
+) -> Option<SitePattern> {
+    let mut fields = MappingReader::of(node, "`sites`", report)?;
     let users = fields.optional("users").map_or_else(|| vec!["*".to_owned()], |node| names(node, report));
     let except = fields.optional("except").map(|node| names(node, report)).unwrap_or_default();
     let away_max = fields.duration("awayMax", Duration::from_secs(1), mqtt::SESSION_EXPIRY_MAX, report);
@@ -51,12 +55,12 @@ pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) 
         let help = "add one, such as `{clientId: \"%u-shop-hub\"}`".to_owned();
         return report.reject(list.place, "a site needs a session", help);
     }
-    let sessions = mqtt_sessions::read_list(list, Owner::Sites, listener, report);
+    let sessions = mqtt_sessions::read_list(list, SessionListOwner::Sites, listener, report);
     Some(SitePattern { users, except, sessions, away_max: away_max.unwrap_or(AWAY_MAX) })
 }
 
 /// Reads one name, or a list of names.
-fn names(node: &Yaml, report: &mut Report) -> Vec<String> {
+fn names(node: &Yaml, report: &mut ErrorCollector) -> Vec<String> {
     let nodes = if let Value::Sequence(items) = &node.value { items } else { std::slice::from_ref(node) };
     let name = |node: &Yaml| {
         let text = fields::text(node, report)?;
@@ -80,13 +84,13 @@ impl Specification {
     /// Returns the warning that no result can reach a site. `topics` has the topic templates that only the
     /// program knows, as (egress id, template).
     pub fn warning_of_unreached_sites(&self, topics: &[(String, String)]) -> Option<LoadError> {
-        let mut report = Report::new(Arc::clone(&self.source));
+        let mut report = ErrorCollector::new(Arc::clone(&self.source));
         self.check_results_for_sites(topics, &mut report);
         report.take_warnings().pop()
     }
 
     /// Warns if the listener has egresses, but no topic filter of the sites' queues can match their results.
-    pub(crate) fn check_results_for_sites(&self, topics: &[(String, String)], report: &mut Report) {
+    pub(crate) fn check_results_for_sites(&self, topics: &[(String, String)], report: &mut ErrorCollector) {
         let Some(listener) = &self.listener else { return };
         let Some((sites, node)) = listener.sites.as_ref().zip(listener.spec.find("sites")) else { return };
         let mut has_egress = false;
@@ -116,7 +120,7 @@ impl Specification {
 
     /// For each broker with `report: true`, marks its sessions as connected to a hub, and chooses the first
     /// one to carry this site's status reports.
-    pub(crate) fn choose_reporters(&mut self, documents: &[Yaml], report: &mut Report) {
+    pub(crate) fn choose_reporters(&mut self, documents: &[Yaml], report: &mut ErrorCollector) {
         let brokers = documents.iter().filter(|document| mqtt_broker::kind_of(document) == mqtt_broker::KIND);
         for broker in brokers.filter_map(|document| document.find("spec")) {
             let Some(node) = broker.find("report").filter(|node| node.value != Value::Null) else { continue };

@@ -2,16 +2,20 @@
 
 use fogfun_mqtt::listener::{ListenerConfig, WebSocketConfig};
 
-use crate::error::Report;
-use crate::fields::{self, Fields};
+use crate::error::ErrorCollector;
+use crate::fields::{self, MappingReader};
 use crate::yaml::{Value, Yaml};
 
 /// Reads the listener's `webSocket`. A `port` that `listener` already uses is ignored.
-pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) -> Option<WebSocketConfig> {
+pub(super) fn read(
+    node: &Yaml,
+    listener: &ListenerConfig,
+    report: &mut ErrorCollector,
+) -> Option<WebSocketConfig> {
     if !matches!(node.value, Value::Mapping(_)) {
         return fields::boolean(node, report)?.then(WebSocketConfig::default);
     }
-    let mut fields = Fields::of(node, "`webSocket`", report)?;
+    let mut fields = MappingReader::of(node, "`webSocket`", report)?;
     // The listener's own ports accept WebSocket anyway.
     let port = fields.number("port", 1, u16::MAX, report).filter(|port| !listener.ports().contains(port));
     let origins = fields.optional("origins").and_then(|node| fields::items(node, report)).unwrap_or_default();
@@ -21,7 +25,7 @@ pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) 
 }
 
 /// Refuses the origin `null`, which any web page can have.
-fn origin(node: &Yaml, report: &mut Report) -> Option<String> {
+fn origin(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
     let text = fields::text(node, report)?;
     let is_origin = text.split_once("://").is_some_and(|(_, host)| !host.contains(['/', '*', ',', ' ']));
     if !is_origin {

@@ -6,12 +6,16 @@ use std::sync::Arc;
 use fogfun_core::remote::config::UrlTemplate;
 use fogfun_core::remote::program::{PROCESSES_MAX, Program};
 
-use crate::error::Report;
+use crate::error::ErrorCollector;
 use crate::fields;
 use crate::yaml::{Value, Yaml};
 
 /// Reads a command line. No shell is involved: a string is split at whitespace, and a list is used as it is.
-pub(super) fn read(node: &Yaml, processes: Option<&Yaml>, report: &mut Report) -> Option<UrlTemplate> {
+pub(super) fn read(
+    node: &Yaml,
+    processes: Option<&Yaml>,
+    report: &mut ErrorCollector,
+) -> Option<UrlTemplate> {
     let processes = processes.map_or(Some(1), |node| read_processes(node, report));
     let words = match &node.value {
         Value::Sequence(items) => {
@@ -43,7 +47,7 @@ pub(super) fn read(node: &Yaml, processes: Option<&Yaml>, report: &mut Report) -
 }
 
 /// Reads `processes`. [`EACH_CORE`] is read as 1, and replaced later when the number of cores is known.
-fn read_processes(node: &Yaml, report: &mut Report) -> Option<usize> {
+fn read_processes(node: &Yaml, report: &mut ErrorCollector) -> Option<usize> {
     let count = match node.text() {
         Some(EACH_CORE) => Some(1),
         text => text.and_then(|text| text.parse().ok()).filter(|count| (1..=PROCESSES_MAX).contains(count)),

@@ -5,14 +5,14 @@ use fogfun_core::limits::STATE_NAME_BYTES_MAX;
 use fogfun_core::wiring::RESERVED_NAMESPACE;
 
 use super::{Specification, twice};
-use crate::error::Report;
-use crate::fields::{self, Fields};
-use crate::settings::Declared;
+use crate::error::ErrorCollector;
+use crate::fields::{self, MappingReader};
+use crate::settings::DeclaredSettings;
 use crate::yaml::Yaml;
 
-pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report) {
+pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCollector) {
     let Some(rename) = read_names(spec, report) else { return };
-    let rename = Declared::new(rename, spec, Vec::new());
+    let rename = DeclaredSettings::new(rename, spec, Vec::new());
     let place = rename.place(&["formerly"]);
     if rename.former() == rename.present() {
         let help = "write the name that the previous version used".to_owned();
@@ -33,8 +33,8 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     module.renames.push(rename);
 }
 
-fn read_names(spec: &Yaml, report: &mut Report) -> Option<Rename> {
-    let mut fields = Fields::of(spec, "`spec` of `fogfun.state.v1/rename`", report)?;
+fn read_names(spec: &Yaml, report: &mut ErrorCollector) -> Option<Rename> {
+    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.state.v1/rename`", report)?;
     let function = fields.required("function", "home/energy");
     let state = fields.optional("state");
     let formerly = fields.required("formerly", "home/meter");
@@ -47,7 +47,7 @@ fn read_names(spec: &Yaml, report: &mut Report) -> Option<Rename> {
     Some(Rename { function_type: function, name: Some(state_name(formerly?, report)?), to })
 }
 
-fn function_type(node: &Yaml, report: &mut Report) -> Option<String> {
+fn function_type(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
     let name = fields::type_name(node, report)?;
     if name.namespace() == RESERVED_NAMESPACE {
         report.add(node.place, format!("the namespace `{RESERVED_NAMESPACE}` is reserved for FogFun"), None);
@@ -56,7 +56,7 @@ fn function_type(node: &Yaml, report: &mut Report) -> Option<String> {
     Some(name.to_string())
 }
 
-fn state_name(node: &Yaml, report: &mut Report) -> Option<String> {
+fn state_name(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
     let name = fields::text(node, report)?;
     if name.len() > STATE_NAME_BYTES_MAX {
         report.add(node.place, format!("a state's name must have 1 to {STATE_NAME_BYTES_MAX} bytes"), None);

@@ -3,12 +3,12 @@
 use fogfun_core::connector::shared_session::ResultSource;
 use fogfun_mqtt::config::SessionConfig;
 
-use crate::error::Report;
-use crate::fields::{self, Fields};
-use crate::settings::Declared;
+use crate::error::ErrorCollector;
+use crate::fields::{self, MappingReader};
+use crate::settings::DeclaredSettings;
 
 /// Checks the two keys in the document of an egress.
-pub(super) fn check(fields: &mut Fields<'_>, report: &mut Report) {
+pub(super) fn check(fields: &mut MappingReader<'_>, report: &mut ErrorCollector) {
     fields.one_of(SOURCE, &WORDS, report);
     if let Some(node) = fields.optional(SOURCE_TOPIC) {
         fields::text(node, report);
@@ -34,8 +34,8 @@ pub(super) struct SourcedEgress {
 /// Returns the egresses that have a source, among the sessions that `is_wanted` accepts. A field counts as an
 /// output if either's topic covers the other's, so that the later value stays retained.
 pub(super) fn sources_of(
-    sessions: &[Declared<SessionConfig>],
-    is_wanted: impl Fn(&Declared<SessionConfig>) -> bool,
+    sessions: &[DeclaredSettings<SessionConfig>],
+    is_wanted: impl Fn(&DeclaredSettings<SessionConfig>) -> bool,
 ) -> Vec<SourcedEgress> {
     let mut egresses = Vec::new();
     let mut output_topics = Vec::new();
@@ -58,50 +58,50 @@ pub(super) fn sources_of(
     egresses
 }
 
-pub(super) fn source_of(egress: &Declared<SessionConfig>) -> Option<ResultSource> {
+pub(super) fn source_of(egress: &DeclaredSettings<SessionConfig>) -> Option<ResultSource> {
     let text = egress.explicit(SOURCE)?.text()?;
     WORDS.iter().find(|(word, _)| *word == text).map(|(_, source)| *source)
 }
 
 /// One level of a topic with placeholders.
-enum Level<'a> {
+enum TopicLevel<'a> {
     Literal(&'a str),
     /// The texts before the level's first placeholder and after its last.
     Between(&'a str, &'a str),
 }
 
-fn levels_of(egress: &Declared<SessionConfig>) -> Option<Vec<Level<'_>>> {
+fn levels_of(egress: &DeclaredSettings<SessionConfig>) -> Option<Vec<TopicLevel<'_>>> {
     let topic = egress.explicit(SOURCE_TOPIC).or(egress.explicit("topic"))?.text()?;
     let level = |text| match (str::split_once(text, '{'), text.rsplit_once('}')) {
-        (Some((prefix, _)), Some((_, suffix))) => Level::Between(prefix, suffix),
-        _ => Level::Literal(text),
+        (Some((prefix, _)), Some((_, suffix))) => TopicLevel::Between(prefix, suffix),
+        _ => TopicLevel::Literal(text),
     };
     Some(topic.split('/').map(level).collect())
 }
 
 /// Whether `wide` can be every topic that `narrow` can be.
-fn covers(wide: &[Level<'_>], narrow: &[Level<'_>]) -> bool {
-    let covers_level = |levels: (&Level<'_>, &Level<'_>)| match levels {
-        (Level::Literal(one), Level::Literal(other)) => one == other,
-        (Level::Literal(_), Level::Between(..)) => false,
-        (Level::Between(prefix, suffix), Level::Literal(text)) => {
+fn covers(wide: &[TopicLevel<'_>], narrow: &[TopicLevel<'_>]) -> bool {
+    let covers_level = |levels: (&TopicLevel<'_>, &TopicLevel<'_>)| match levels {
+        (TopicLevel::Literal(one), TopicLevel::Literal(other)) => one == other,
+        (TopicLevel::Literal(_), TopicLevel::Between(..)) => false,
+        (TopicLevel::Between(prefix, suffix), TopicLevel::Literal(text)) => {
             text.starts_with(prefix) && text.ends_with(suffix)
         }
-        (Level::Between(prefix, suffix), Level::Between(start, end)) => {
+        (TopicLevel::Between(prefix, suffix), TopicLevel::Between(start, end)) => {
             start.starts_with(prefix) && end.ends_with(suffix)
         }
     };
     wide.len() == narrow.len() && wide.iter().zip(narrow).all(covers_level)
 }
 
-fn may_be_equal(one: &[Level<'_>], other: &[Level<'_>]) -> bool {
-    let overlap = |levels: (&Level<'_>, &Level<'_>)| match levels {
-        (Level::Literal(one), Level::Literal(other)) => one == other,
-        (Level::Literal(text), Level::Between(prefix, suffix))
-        | (Level::Between(prefix, suffix), Level::Literal(text)) => {
+fn may_be_equal(one: &[TopicLevel<'_>], other: &[TopicLevel<'_>]) -> bool {
+    let overlap = |levels: (&TopicLevel<'_>, &TopicLevel<'_>)| match levels {
+        (TopicLevel::Literal(one), TopicLevel::Literal(other)) => one == other,
+        (TopicLevel::Literal(text), TopicLevel::Between(prefix, suffix))
+        | (TopicLevel::Between(prefix, suffix), TopicLevel::Literal(text)) => {
             text.starts_with(prefix) && text.ends_with(suffix)
         }
-        (Level::Between(prefix, suffix), Level::Between(other_prefix, other_suffix)) => {
+        (TopicLevel::Between(prefix, suffix), TopicLevel::Between(other_prefix, other_suffix)) => {
             (prefix.starts_with(other_prefix) || other_prefix.starts_with(prefix))
                 && (suffix.ends_with(other_suffix) || other_suffix.ends_with(suffix))
         }

@@ -10,25 +10,25 @@ use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_schedule::rule::{Rule, Sun};
 use fogfun_schedule::zone::Zone;
-use fogfun_schedule::{EARLIEST_MS, Missed, Schedule, SchedulesConfig, Trust};
+use fogfun_schedule::{ClockTrust, EARLIEST_MS, MissedTickPolicy, Schedule, SchedulesConfig};
 use solar_positioning::{Horizon, Location};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::schedule_place;
 use super::time::{TimeSettings, has_unit, read_zone};
-use crate::error::Report;
-use crate::fields::{self, Fields, parse_duration};
-use crate::origin::Language;
-use crate::settings::Declared;
+use crate::error::ErrorCollector;
+use crate::fields::{self, MappingReader, parse_duration};
+use crate::origin::SourceLanguage;
+use crate::settings::DeclaredSettings;
 use crate::suggest;
 use crate::yaml::Yaml;
 
 pub(super) fn read(
     spec: &Yaml,
     time: &TimeSettings,
-    report: &mut Report,
-) -> Option<Declared<SchedulesConfig>> {
-    let mut fields = Fields::of(spec, "`spec` of `fogfun.schedule.v1/ingress`", report)?;
+    report: &mut ErrorCollector,
+) -> Option<DeclaredSettings<SchedulesConfig>> {
+    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.schedule.v1/ingress`", report)?;
     let name = fields.required("id", "home/clock").and_then(|node| fields::type_name(node, report));
     let zone = match fields.optional("timeZone") {
         Some(node) => read_zone(node, report),
@@ -38,8 +38,12 @@ pub(super) fn read(
             report.reject(spec.begin(), "the environment variable `TZ` is not a valid time zone", help)
         }),
     };
-    let trusts = [("auto", Trust::Auto), ("synchronised", Trust::Synchronised), ("trusted", Trust::Always)];
-    let trust = fields.one_of("clock", &trusts, report).unwrap_or(Trust::Auto);
+    let trusts = [
+        ("auto", ClockTrust::Auto),
+        ("synchronised", ClockTrust::Synchronised),
+        ("trusted", ClockTrust::Always),
+    ];
+    let trust = fields.one_of("clock", &trusts, report).unwrap_or(ClockTrust::Auto);
     let degrees = [("latitude", 90.0), ("longitude", 180.0)];
     let degrees = degrees.map(|(key, most)| Some(read_degrees(fields.optional(key)?, most, report)));
     let location = degrees[0].zip(degrees[1]).map(|(latitude, longitude)| Location { latitude, longitude });
@@ -72,14 +76,18 @@ pub(super) fn read(
         schedules.push(schedule);
     }
 
-    Some(Declared::new(SchedulesConfig { name: name?, zone: zone?, trust, schedules }, spec, Vec::new()))
+    Some(DeclaredSettings::new(
+        SchedulesConfig { name: name?, zone: zone?, trust, schedules },
+        spec,
+        Vec::new(),
+    ))
 }
 
 /// Replaces the built-in rules of a document's time zone by the system's, if it has them.
 pub(crate) fn read_zone_file(
-    declared: &mut Declared<dyn ConnectorConfig>,
+    declared: &mut DeclaredSettings<dyn ConnectorConfig>,
     read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) {
     let Some(mut config) = (&*declared.config as &dyn Any).downcast_ref::<SchedulesConfig>().cloned() else {
         return;
@@ -94,21 +102,22 @@ pub(crate) fn read_zone_file(
     declared.config = Arc::new(config);
 }
 
-fn read_degrees(node: &Yaml, most: f64, report: &mut Report) -> f64 {
+fn read_degrees(node: &Yaml, most: f64, report: &mut ErrorCollector) -> f64 {
     let degrees = node.text().and_then(|text| text.parse::<f64>().ok()).filter(|number| number.abs() <= most);
     let wanted = || format!("degrees from -{most} to {most}, such as 52.52");
     degrees.or_else(|| fields::expected(node.place, &wanted(), &node.value, report)).unwrap_or_default()
 }
 
-fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut Report) -> Option<Schedule> {
-    let mut fields = Fields::of(node, "a schedule", report)?;
+fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut ErrorCollector) -> Option<Schedule> {
+    let mut fields = MappingReader::of(node, "a schedule", report)?;
     let name = fields.optional("name").and_then(|node| fields::text(node, report));
     let [cron, every, at, offset] = ["cron", "every", "at", "offset"].map(|key| fields.optional(key));
     let targets = fields.required("targets", "[home/light]");
     let id = fields.optional("id");
     let ids = fields.optional("ids");
-    let policies = [("one", Missed::One), ("all", Missed::All), ("none", Missed::None)];
-    let missed = fields.one_of("missed", &policies, report).unwrap_or(Missed::One);
+    let policies =
+        [("one", MissedTickPolicy::One), ("all", MissedTickPolicy::All), ("none", MissedTickPolicy::None)];
+    let missed = fields.one_of("missed", &policies, report).unwrap_or(MissedTickPolicy::One);
     let is_misspelt = fields.has_others();
     fields.finish(report);
 
@@ -163,15 +172,15 @@ fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut Report) -
     Some(Schedule { name, number, rule, targets, id, missed })
 }
 
-fn rule_examples(language: Language) -> &'static str {
+fn rule_examples(language: SourceLanguage) -> &'static str {
     match language {
-        Language::Yaml => "`cron: '0 7 * * MON-FRI'`, `every: 30 s` or `at: sunset`",
-        Language::Python => r#"`cron="0 7 * * MON-FRI"`, `every=30` (seconds) or `at="sunset"`"#,
-        Language::Rust => r#"`cron = "0 7 * * MON-FRI"`, `every = "30 s"` or `at = "sunset"`"#,
+        SourceLanguage::Yaml => "`cron: '0 7 * * MON-FRI'`, `every: 30 s` or `at: sunset`",
+        SourceLanguage::Python => r#"`cron="0 7 * * MON-FRI"`, `every=30` (seconds) or `at="sunset"`"#,
+        SourceLanguage::Rust => r#"`cron = "0 7 * * MON-FRI"`, `every = "30 s"` or `at = "sunset"`"#,
     }
 }
 
-fn read_targets(list: &Yaml, report: &mut Report) -> Option<Vec<TypeName>> {
+fn read_targets(list: &Yaml, report: &mut ErrorCollector) -> Option<Vec<TypeName>> {
     let mut targets = Vec::new();
     for target in fields::items(list, report)? {
         let name = fields::type_name(target, report)?;
@@ -195,7 +204,7 @@ fn schedule_number(name: &str, expression: &str, rule: &Rule, id: Option<&str>) 
     xxh3_64(identity.as_bytes())
 }
 
-fn read_cron(node: &Yaml, report: &mut Report) -> Option<Rule> {
+fn read_cron(node: &Yaml, report: &mut ErrorCollector) -> Option<Rule> {
     let text = fields::text(node, report)?;
     let (why, help) = match (Rule::cron(text), cron_mistake(text)) {
         (Ok(rule), None) => return Some(rule),
@@ -231,7 +240,7 @@ fn cron_mistake(text: &str) -> Option<(String, String)> {
     })
 }
 
-fn read_every(node: &Yaml, report: &mut Report) -> Option<Rule> {
+fn read_every(node: &Yaml, report: &mut ErrorCollector) -> Option<Rule> {
     if parse_duration(fields::text(node, report)?).is_none() {
         return fields::expected(
             node.place,
@@ -249,7 +258,7 @@ fn read_at(
     node: &Yaml,
     offset: Option<&Yaml>,
     location: Option<Location>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Option<Rule> {
     let text = fields::text(node, report)?;
     let (horizon, is_rising) = match text {
@@ -270,9 +279,9 @@ fn read_at(
     let offset_ms = offset.map_or(Some(0), |offset| read_offset(offset, report))?;
     let Some(location) = location else {
         let remedy = match report.language(node.place) {
-            Language::Yaml => "add `latitude: 52.52` and `longitude: 13.40` to `spec`",
-            Language::Python => "add it to the application: `App(…, latitude=52.52, longitude=13.40)`",
-            Language::Rust => "add it to the application: `App::new(…).position(52.52, 13.40)`",
+            SourceLanguage::Yaml => "add `latitude: 52.52` and `longitude: 13.40` to `spec`",
+            SourceLanguage::Python => "add it to the application: `App(…, latitude=52.52, longitude=13.40)`",
+            SourceLanguage::Rust => "add it to the application: `App::new(…).position(52.52, 13.40)`",
         };
         let help = format!("{remedy}; south and west are negative");
         return report.reject(node.place, format!("`{text}` needs the board's location"), help);
@@ -291,7 +300,7 @@ fn time_of_day(text: &str) -> Option<Rule> {
     Rule::cron(&format!("{second} {minute} {hour} * * *")).ok()
 }
 
-fn read_offset(node: &Yaml, report: &mut Report) -> Option<i64> {
+fn read_offset(node: &Yaml, report: &mut ErrorCollector) -> Option<i64> {
     let text = fields::text(node, report)?.trim();
     let size =
         parse_duration(text.strip_prefix(['-', '+']).unwrap_or(text)).filter(|size| *size <= OFFSET_MAX);

@@ -5,12 +5,16 @@ use fogfun_schedule::rule::Rule;
 use fogfun_schedule::{EARLIEST_MS, SchedulesConfig};
 use solar_positioning::Location;
 
-use crate::error::Report;
-use crate::settings::Declared;
+use crate::error::ErrorCollector;
+use crate::settings::DeclaredSettings;
 
 /// Warns if the latitude or longitude does not fit the time zone. UTC is not checked, because users choose it
 /// anywhere.
-pub(super) fn check(config: &SchedulesConfig, declared: &Declared<dyn ConnectorConfig>, report: &mut Report) {
+pub(super) fn check(
+    config: &SchedulesConfig,
+    declared: &DeclaredSettings<dyn ConnectorConfig>,
+    report: &mut ErrorCollector,
+) {
     let Some(Location { latitude, longitude }) = location(config) else { return };
     let january_hours = config.zone.offset_hours(EARLIEST_MS);
     let july_hours = config.zone.offset_hours(EARLIEST_MS + HALF_YEAR_MS);

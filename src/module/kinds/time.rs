@@ -9,8 +9,8 @@ use fogfun_core::remote::extension::NamedZone;
 use fogfun_schedule::zone::Zone;
 
 use super::{Specification, twice};
-use crate::error::{Report, Span};
-use crate::fields::{self, Fields};
+use crate::error::{ErrorCollector, Span};
+use crate::fields::{self, MappingReader};
 use crate::suggest;
 use crate::yaml::Yaml;
 
@@ -65,13 +65,15 @@ impl Specification {
     }
 }
 
-pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report) {
+pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCollector) {
     let settings = &mut module.time;
     if let Some(first) = settings.place {
         return twice(spec.begin(), "the kind", KIND, first, report);
     }
     settings.place = Some(spec.begin());
-    let Some(mut fields) = Fields::of(spec, "`spec` of `fogfun.time.v1/settings`", report) else { return };
+    let Some(mut fields) = MappingReader::of(spec, "`spec` of `fogfun.time.v1/settings`", report) else {
+        return;
+    };
     if let Some(zone) = fields.optional("timeZone").and_then(|node| read_zone(node, report)) {
         settings.zone = zone;
         settings.has_own_zone = true;
@@ -82,7 +84,7 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     fields.finish(report);
 }
 
-fn read_catch_up(node: &Yaml, report: &mut Report) -> Option<Duration> {
+fn read_catch_up(node: &Yaml, report: &mut ErrorCollector) -> Option<Duration> {
     let catch_up = fields::duration(node, Duration::ZERO, CATCH_UP_MAX, report)?;
     if !catch_up.is_zero() {
         has_unit(node, report)?;
@@ -91,7 +93,7 @@ fn read_catch_up(node: &Yaml, report: &mut Report) -> Option<Duration> {
 }
 
 /// StateFun reads a bare number as milliseconds, which no user means here.
-pub(super) fn has_unit(node: &Yaml, report: &mut Report) -> Option<()> {
+pub(super) fn has_unit(node: &Yaml, report: &mut ErrorCollector) -> Option<()> {
     let text = node.text()?.trim();
     if text.ends_with(|last: char| last.is_ascii_digit()) {
         return report.reject(
@@ -104,7 +106,7 @@ pub(super) fn has_unit(node: &Yaml, report: &mut Report) -> Option<()> {
 }
 
 /// Reads the value of a key `timeZone`.
-pub(super) fn read_zone(node: &Yaml, report: &mut Report) -> Option<Zone> {
+pub(super) fn read_zone(node: &Yaml, report: &mut ErrorCollector) -> Option<Zone> {
     let text = fields::text(node, report)?;
     match Zone::named(text) {
         Ok(zone) => Some(zone),

@@ -11,15 +11,19 @@ use std::time::Duration;
 use fogfun_core::remote::config::Transport;
 use fogfun_core::value::credentials::TlsFiles;
 
-use crate::error::{Report, Span};
-use crate::fields::{self, Fields};
+use crate::error::{ErrorCollector, Span};
+use crate::fields::{self, MappingReader};
 use crate::settings::{FileUse, NamedFile};
 use crate::yaml::Yaml;
 use crate::{plug_in, suggest};
 
 /// Reads `transport`. Omitted and invalid fields get their defaults.
-pub(super) fn read(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut Report) -> Transport {
-    let Some(mut fields) = node.and_then(|node| Fields::of(node, "`transport`", report)) else {
+pub(super) fn read(
+    node: Option<&Yaml>,
+    files: &mut Vec<NamedFile>,
+    report: &mut ErrorCollector,
+) -> Transport {
+    let Some(mut fields) = node.and_then(|node| MappingReader::of(node, "`transport`", report)) else {
         return transport(ASYNC_CALL, ASYNC_CONNECT);
     };
     let type_node = fields.optional("type");
@@ -40,7 +44,7 @@ pub(super) fn read(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut
     }
 }
 
-fn report_unknown(name: &str, place: Span, report: &mut Report) {
+fn report_unknown(name: &str, place: Span, report: &mut ErrorCollector) {
     if plug_in::defines(name, &[ASYNC, OKHTTP]) {
         let message =
             format!("unknown transport `{name}`: only a Java plug-in can define it, and FogFun runs no Java");
@@ -50,9 +54,9 @@ fn report_unknown(name: &str, place: Span, report: &mut Report) {
     }
 }
 
-pub(super) fn okhttp(timeouts: Option<&Yaml>, report: &mut Report) -> Transport {
+pub(super) fn okhttp(timeouts: Option<&Yaml>, report: &mut ErrorCollector) -> Transport {
     let mut times = Transport { read: Some(SILENCE), write: Some(SILENCE), ..transport(CALL, CONNECT) };
-    if let Some(mut fields) = timeouts.and_then(|node| Fields::of(node, "`timeouts`", report)) {
+    if let Some(mut fields) = timeouts.and_then(|node| MappingReader::of(node, "`timeouts`", report)) {
         times.call = fields.duration("call", TIME_MIN, TIME_MAX, report).unwrap_or(CALL);
         let call = times.call;
         let mut part = |key, default: Duration| {
@@ -109,7 +113,11 @@ pub(super) fn remove_ignored(transport: &mut Yaml) {
     }
 }
 
-fn read_async(mut fields: Fields<'_>, files: &mut Vec<NamedFile>, report: &mut Report) -> Transport {
+fn read_async(
+    mut fields: MappingReader<'_>,
+    files: &mut Vec<NamedFile>,
+    report: &mut ErrorCollector,
+) -> Transport {
     let call_node = fields.optional("call");
     let connect_node = fields.optional("connect");
     let mut time =
@@ -119,7 +127,7 @@ fn read_async(mut fields: Fields<'_>, files: &mut Vec<NamedFile>, report: &mut R
     let mut times = transport(call, connect);
 
     if let Some(mut timeouts) =
-        fields.optional("timeouts").and_then(|node| Fields::of(node, "`timeouts`", report))
+        fields.optional("timeouts").and_then(|node| MappingReader::of(node, "`timeouts`", report))
     {
         for (key, node) in [("call", call_node), ("connect", connect_node)] {
             if let Some(node) = node {
@@ -150,7 +158,7 @@ fn read_async(mut fields: Fields<'_>, files: &mut Vec<NamedFile>, report: &mut R
     Transport { pool_ttl: pool_ttl.unwrap_or(ASYNC_POOL_TTL), tls, ..times }
 }
 
-fn tls(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report: &mut Report) -> TlsFiles {
+fn tls(fields: &mut MappingReader<'_>, files: &mut Vec<NamedFile>, report: &mut ErrorCollector) -> TlsFiles {
     let ca = file(fields.optional("trust_cacerts"), FileUse::Ca, files, report);
     let certificate_node = fields.optional("client_cert");
     let key_node = fields.optional("client_key");
@@ -174,7 +182,7 @@ fn file(
     node: Option<&Yaml>,
     used_as: FileUse,
     files: &mut Vec<NamedFile>,
-    report: &mut Report,
+    report: &mut ErrorCollector,
 ) -> Option<PathBuf> {
     let node = node?;
     let text = fields::text(node, report)?;

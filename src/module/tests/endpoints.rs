@@ -4,7 +4,7 @@ use fogfun_core::remote::config::{
     BatchLimits, DOWN_STATUSES, EndpointConfig, OnFailure, RetryPolicy, ServedTypes, Transport, UrlTemplate,
 };
 use fogfun_core::wiring::Wiring;
-use fogfun_http::config::{Dialect, HttpConfig, HttpIngress, HttpRole, PLAYGROUND_EGRESS, Targets};
+use fogfun_http::config::{HttpConfig, HttpIngress, HttpRole, PLAYGROUND_EGRESS, RequestFormat, Targets};
 
 use super::*;
 
@@ -302,7 +302,7 @@ spec: {id: example/all, port: 8091}
         name: TypeName::from_static("example/orders"),
         listen: "[::1]:8090".parse().unwrap(),
         role: HttpRole::Ingress(HttpIngress {
-            dialect: Dialect::Fogfun,
+            dialect: RequestFormat::Fogfun,
             path: "/records".into(),
             targets: Targets::Listed(vec![
                 ServedTypes::Function(TypeName::from_static("example/order")),

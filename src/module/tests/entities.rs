@@ -1,7 +1,7 @@
 //! From `homeAssistant` in a module.yaml to the announcements and warnings.
 
 use fogfun_core::value::{Address, TypeName};
-use fogfun_mqtt::config::{Entity, Role, SessionConfig};
+use fogfun_mqtt::config::{DiscoveryEntity, Role, SessionConfig};
 use fogfun_mqtt::home_assistant::announcement;
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ fn egress(name: &str, entities: &str) -> String {
     )
 }
 
-fn entities_of(session: &SessionConfig) -> &[Entity] {
+fn entities_of(session: &SessionConfig) -> &[DiscoveryEntity] {
     let Role::Egress(egress) = &session.role else { panic!("an ingress") };
     &egress.home_assistant
 }

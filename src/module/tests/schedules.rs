@@ -6,11 +6,12 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ScheduleStatus};
 use fogfun_core::connector::io::{
-    ClockSource, ConnectorInput, IdPage, IdQuery, Ids, Intake, Notice, Parcel, SessionStart, WallClock,
+    ClockSource, ConnectorInput, ConnectorNotice, DriverParcel, IdPage, IdQuery, Ids, IntakeState,
+    SessionStart, WallClock,
 };
 use fogfun_core::connector::{
-    Connector, ConnectorConfig, Decoded, FunctionApi, GatewayApi, KeyApi, Opening, PeerApi, PostApi, Reason,
-    SharedApi, Taken, Undecodable, WorkerApi,
+    Connector, ConnectorConfig, ConnectorStart, DeadLetterReason, DecodedRecord, FunctionApi, GatewayApi,
+    KeyApi, OfferOutcome, PeerApi, PostApi, SharedApi, UndecodableReason, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::{FrameBuilder, read_sections};
@@ -46,19 +47,23 @@ struct Recorded {
 }
 
 impl WorkerApi for Recorded {
-    fn accept(&mut self, record: Result<Decoded<'_>, Undecodable>, undecoded: &dyn Fn() -> Envelope) {
-        let Decoded { id, value, headers, .. } = record.unwrap();
+    fn accept(
+        &mut self,
+        record: Result<DecodedRecord<'_>, UndecodableReason>,
+        undecoded: &dyn Fn() -> Envelope,
+    ) {
+        let DecodedRecord { id, value, headers, .. } = record.unwrap();
         let tick: serde_json::Value = serde_json::from_slice(value.bytes()).unwrap();
         assert_eq!(headers.unwrap().text("schedule"), tick["schedule"].as_str());
         self.ticks.push((id.unwrap().into(), String::from_utf8(value.bytes().to_vec()).unwrap()));
         self.letters = vec![undecoded()];
     }
 
-    fn offer(&mut self, _: Decoded<'_>) -> Taken {
+    fn offer(&mut self, _: DecodedRecord<'_>) -> OfferOutcome {
         unreachable!()
     }
 
-    fn dead_letter(&mut self, _: Envelope, _: Reason) {}
+    fn dead_letter(&mut self, _: Envelope, _: DeadLetterReason) {}
 
     fn event(&mut self, kind: AlarmKind, _: &str) {
         self.events.push(kind.as_str());
@@ -66,9 +71,9 @@ impl WorkerApi for Recorded {
 
     fn count(&mut self, _: fogfun_core::admin::Counter) {}
 
-    fn send_after_commit(&mut self, _: Parcel) {}
+    fn send_after_commit(&mut self, _: DriverParcel) {}
 
-    fn send_now(&mut self, _: Parcel) {}
+    fn send_now(&mut self, _: DriverParcel) {}
 
     fn peer(&mut self) -> &mut dyn PeerApi {
         unreachable!()
@@ -138,7 +143,7 @@ fn unix_ms(time: &str) -> u64 {
 
 fn open(config: &Arc<SchedulesConfig>, stored: &BTreeMap<Vec<u8>, Vec<u8>>) -> Box<dyn Connector> {
     let stored = stored.clone().into_iter().collect();
-    let opening = Opening {
+    let opening = ConnectorStart {
         stored,
         first_waiting: None,
         start: SessionStart::Resume,
@@ -167,7 +172,7 @@ impl Bench {
 
     fn set(&mut self, time: &str, source: ClockSource) -> &mut Self {
         self.wall_ms = unix_ms(time);
-        self.input(ConnectorInput::Notice(Notice::Clock(WallClock {
+        self.input(ConnectorInput::Notice(ConnectorNotice::Clock(WallClock {
             at: self.now,
             unix_ms: self.wall_ms,
             source,
@@ -383,9 +388,15 @@ fn a_long_downtime_is_counted_exactly() {
 #[test]
 fn a_closed_intake_delays_ticks_and_then_counts_them_as_missed() {
     let mut bench = Bench::at(&berlin("every: 2 s"), NOON);
-    bench.input(ConnectorInput::Intake(Intake::Closed)).wait(5).input(ConnectorInput::Intake(Intake::Open));
+    bench
+        .input(ConnectorInput::Intake(IntakeState::Closed))
+        .wait(5)
+        .input(ConnectorInput::Intake(IntakeState::Open));
     assert_eq!(bench.wait(1).short(), "10T12:00:02+0 10T12:00:04+0 10T12:00:06+0");
-    bench.input(ConnectorInput::Intake(Intake::Closed)).wait(60).input(ConnectorInput::Intake(Intake::Open));
+    bench
+        .input(ConnectorInput::Intake(IntakeState::Closed))
+        .wait(60)
+        .input(ConnectorInput::Intake(IntakeState::Open));
     assert!(bench.short().starts_with("10T12:00:54+23"));
 }
 

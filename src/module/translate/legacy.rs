@@ -6,8 +6,8 @@
 //!
 //! StateFun ignores unknown keys at every level of a legacy module, so they cause only warnings.
 
-use crate::error::{Report, Span};
-use crate::fields::{self, Fields};
+use crate::error::{ErrorCollector, Span};
+use crate::fields::{self, MappingReader};
 use crate::kinds::{ENDPOINT_V1, ENDPOINT_V2, kind_names};
 use crate::yaml::{Entry, Value, Yaml};
 use crate::{plug_in, suggest};
@@ -20,7 +20,7 @@ pub(super) enum Version {
 }
 
 /// Returns the document's version. Reports an unknown one and returns `None`.
-pub(super) fn version(document: &Yaml, report: &mut Report) -> Option<Version> {
+pub(super) fn version(document: &Yaml, report: &mut ErrorCollector) -> Option<Version> {
     let node = document.find("version")?;
     let help = "use `\"3.0\"`; later modules have documents with `kind` and `spec`".to_owned();
     match &node.value {
@@ -34,11 +34,11 @@ pub(super) fn version(document: &Yaml, report: &mut Report) -> Option<Version> {
 }
 
 /// Returns the equivalent documents with `kind` and `spec`.
-pub(super) fn documents(document: &Yaml, version: Version, report: &mut Report) -> Vec<Yaml> {
+pub(super) fn documents(document: &Yaml, version: Version, report: &mut ErrorCollector) -> Vec<Yaml> {
     let Some(spec) = module_spec(document, report) else {
         return Vec::new();
     };
-    let Some(mut spec) = Fields::of(spec, "`spec` of `module`", report) else {
+    let Some(mut spec) = MappingReader::of(spec, "`spec` of `module`", report) else {
         return Vec::new();
     };
     let mut documents = Vec::new();
@@ -62,16 +62,16 @@ pub(super) fn documents(document: &Yaml, version: Version, report: &mut Report) 
 }
 
 /// Returns `module.spec`, after checking that `module.meta.type` is `remote`.
-fn module_spec<'n>(document: &'n Yaml, report: &mut Report) -> Option<&'n Yaml> {
-    let mut fields = Fields::of(document, "a legacy module", report)?;
+fn module_spec<'n>(document: &'n Yaml, report: &mut ErrorCollector) -> Option<&'n Yaml> {
+    let mut fields = MappingReader::of(document, "a legacy module", report)?;
     fields.skip(&["version"]);
     let module = fields.required("module", "{meta: {type: remote}, spec: {…}}");
     fields.finish_leniently(hint, report);
-    let mut module = Fields::of(module?, "`module`", report)?;
+    let mut module = MappingReader::of(module?, "`module`", report)?;
     let meta = module.required("meta", "{type: remote}");
     let spec = module.required("spec", "{…}");
     module.finish_leniently(hint, report);
-    let mut meta = Fields::of(meta?, "`meta` of `module`", report)?;
+    let mut meta = MappingReader::of(meta?, "`meta` of `module`", report)?;
     let module_type = meta.required("type", "remote");
     meta.finish_leniently(hint, report);
     let module_type = module_type?;
@@ -82,22 +82,23 @@ fn module_spec<'n>(document: &'n Yaml, report: &mut Report) -> Option<&'n Yaml> 
 }
 
 /// An item of a list: its `meta` and `spec`.
-struct Part<'n> {
+struct ListItem<'n> {
     place: Span,
     meta: &'n Yaml,
     spec: &'n Yaml,
 }
 
-fn parts<'n>(list: Option<&'n Yaml>, item: &'static str, report: &mut Report) -> Vec<Part<'n>> {
+fn parts<'n>(list: Option<&'n Yaml>, item: &'static str, report: &mut ErrorCollector) -> Vec<ListItem<'n>> {
     let nodes = list.and_then(|node| fields::items(node, report)).unwrap_or_default();
     let mut parts = Vec::new();
     for node in nodes {
-        let Some(mut outer) = Fields::of(node, "an item of the list", report) else {
+        let Some(mut outer) = MappingReader::of(node, "an item of the list", report) else {
             continue;
         };
         let inner = outer.required(item, "{meta: {…}, spec: {…}}");
         outer.finish_leniently(hint, report);
-        let Some(mut fields) = inner.and_then(|inner| Fields::of(inner, "an item of the list", report))
+        let Some(mut fields) =
+            inner.and_then(|inner| MappingReader::of(inner, "an item of the list", report))
         else {
             continue;
         };
@@ -106,14 +107,14 @@ fn parts<'n>(list: Option<&'n Yaml>, item: &'static str, report: &mut Report) ->
         let spec = fields.required("spec", "{…}");
         fields.finish_leniently(hint, report);
         if let (Some(meta), Some(spec)) = (meta, spec) {
-            parts.push(Part { place, meta, spec });
+            parts.push(ListItem { place, meta, spec });
         }
     }
     parts
 }
 
-fn endpoint(part: &Part<'_>, report: &mut Report) -> Option<Yaml> {
-    let mut meta = Fields::of(part.meta, "`meta` of an endpoint", report)?;
+fn endpoint(part: &ListItem<'_>, report: &mut ErrorCollector) -> Option<Yaml> {
+    let mut meta = MappingReader::of(part.meta, "`meta` of an endpoint", report)?;
     let kind = meta.required("kind", "http");
     meta.finish_leniently(hint, report);
     let kind = kind?;
@@ -126,8 +127,13 @@ fn endpoint(part: &Part<'_>, report: &mut Report) -> Option<Yaml> {
     Some(document(part.place, kind.place, modern, part.spec.clone()))
 }
 
-fn ingress_or_egress(part: &Part<'_>, what: &str, version: Version, report: &mut Report) -> Option<Yaml> {
-    let mut meta = Fields::of(part.meta, "`meta` of an ingress or egress", report)?;
+fn ingress_or_egress(
+    part: &ListItem<'_>,
+    what: &str,
+    version: Version,
+    report: &mut ErrorCollector,
+) -> Option<Yaml> {
+    let mut meta = MappingReader::of(part.meta, "`meta` of an ingress or egress", report)?;
     let kind_node = meta.required("type", "io.statefun.kafka/ingress");
     let id = meta.required("id", "example/orders");
     meta.finish_leniently(hint, report);
@@ -173,7 +179,7 @@ fn hint(key: &str) -> Option<&'static str> {
 }
 
 /// Converts a 2.x function into an endpoint.
-fn function(part: &Part<'_>) -> Option<Yaml> {
+fn function(part: &ListItem<'_>) -> Option<Yaml> {
     let own = |key: &str| part.spec.find(key).cloned();
     let mut spec = vec![entry("functions", part.meta.find("type")?.clone())];
     spec.push(entry("urlPathTemplate", own("endpoint")?));

@@ -71,7 +71,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::error::{Report, Source, Span};
+    use crate::error::{ErrorCollector, Source, Span};
     use crate::yaml::{self, Entry};
 
     fn without_places(node: &Yaml) -> Yaml {
@@ -120,7 +120,7 @@ mod tests {
         fn what_is_written_reads_back_as_the_same_tree(tree in tree()) {
             prop_assume!(tree.value != Value::Null);
             let text = lines(&tree).join("\n");
-            let mut report = Report::new(Arc::new(Source::new("m", &text)));
+            let mut report = ErrorCollector::new(Arc::new(Source::new("m", &text)));
             let read: Vec<Yaml> = yaml::read(&text, None, &mut report).iter().map(without_places).collect();
             prop_assert_eq!(read, vec![tree], "{}", text);
         }

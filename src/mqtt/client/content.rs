@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use crate::codec::{MESSAGE_ID_PROPERTY, Publish};
 
 #[derive(Debug, Default, Clone, Copy)]
-pub(super) struct Content {
+pub(super) struct ContentFingerprint {
     /// The hash of topic and payload.
     pub(super) hash: u64,
     pub(super) message_id: MessageIdHash,
@@ -19,7 +19,7 @@ pub(super) struct Content {
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct MessageIdHash(pub(super) u32);
 
-impl Content {
+impl ContentFingerprint {
     pub(super) fn of(publish: &Publish) -> Self {
         let hash = xxh3_64_with_seed(&publish.payload, xxh3_64_with_seed(&publish.topic, 0));
         let property = publish.user_properties.iter().find(|(name, _)| name == MESSAGE_ID_PROPERTY);

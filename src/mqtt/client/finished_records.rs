@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 
 use fogfun_core::limits::Limit;
 
-use super::content::{Content, MessageIdHash, upper_half};
+use super::content::{ContentFingerprint, MessageIdHash, upper_half};
 use super::stored_values::AcceptedValue;
 
 /// The QoS 2 records received in the current broker session whose handshakes are complete.
@@ -63,7 +63,7 @@ impl FinishedRecords {
     /// records.
     pub(super) fn recover(&mut self, number: u64, value: &AcceptedValue) -> bool {
         let message_id = value.message_id(value.earlier.len() / RECORD_BYTES);
-        let record = self.record_of(value.packet_id, Content { hash: value.hash, message_id });
+        let record = self.record_of(value.packet_id, ContentFingerprint { hash: value.hash, message_id });
         let earlier = value.earlier.chunks_exact(RECORD_BYTES).enumerate().filter_map(|(position, bytes)| {
             let (id, hash) = bytes.split_first_chunk()?;
             let hash = u32::from_be_bytes(hash.try_into().ok()?);
@@ -121,7 +121,7 @@ impl FinishedRecords {
     }
 
     /// Remembers a finished record whose entry is in the store.
-    pub(super) fn push(&mut self, id: u16, content: Content) {
+    pub(super) fn push(&mut self, id: u16, content: ContentFingerprint) {
         if self.is_counting {
             let record = self.record_of(id, content);
             self.records.push_back(record);
@@ -130,7 +130,7 @@ impl FinishedRecords {
     }
 
     /// Returns whether a record with this content was finished under this id.
-    pub(super) fn holds(&self, id: u16, content: Content) -> bool {
+    pub(super) fn holds(&self, id: u16, content: ContentFingerprint) -> bool {
         let Record { place, hash, message_id } = self.record_of(id, content);
         self.records
             .iter()
@@ -202,7 +202,7 @@ impl FinishedRecords {
         (self.records.len() + self.loose.len()) * size_of::<Record>()
     }
 
-    fn record_of(&self, id: u16, Content { hash, message_id }: Content) -> Record {
+    fn record_of(&self, id: u16, ContentFingerprint { hash, message_id }: ContentFingerprint) -> Record {
         Record { place: self.place_of(id), hash: upper_half(hash), message_id }
     }
 
@@ -253,8 +253,8 @@ mod tests {
         finished
     }
 
-    fn hash(id: u16) -> Content {
-        Content { hash: u64::from(id) << 40, message_id: MessageIdHash(id.into()) }
+    fn hash(id: u16) -> ContentFingerprint {
+        ContentFingerprint { hash: u64::from(id) << 40, message_id: MessageIdHash(id.into()) }
     }
 
     fn held(finished: &FinishedRecords) -> Vec<u16> {

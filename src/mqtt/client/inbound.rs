@@ -24,23 +24,23 @@ use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Direction, Key};
 use fogfun_core::state::value::encode;
 
-use super::content::Content;
+use super::content::ContentFingerprint;
 use super::finished_records::FinishedRecords;
 use super::io::ConnectionNumber;
-use super::progress::Mark;
+use super::progress::HandshakeStage;
 use super::stored_values::{AcceptedValue, RecoveredSession};
-use super::window::{State, Window};
-use super::wire::Wire;
+use super::window::{HandshakeWindow, State};
+use super::wire::OutputBuffer;
 use crate::codec::{Packet, Publish};
 use crate::config::Qos;
 
 /// The handshakes of the records that the broker sends to the session.
 #[derive(Debug)]
 pub(super) struct Inbound {
-    pub(super) window: Window<AcceptedPublish>,
+    pub(super) window: HandshakeWindow<AcceptedPublish>,
     by_packet: BTreeMap<u16, u64>,
     /// The QoS 1 records that are accepted and not yet acknowledged, by packet id.
-    once: BTreeMap<u16, Once>,
+    once: BTreeMap<u16, Qos1Publish>,
     once_order: VecDeque<(u64, u16)>,
     /// PUBCOMPs sent on this connection that the broker is not yet known to have received.
     unproven: VecDeque<(u64, Instant)>,
@@ -64,7 +64,7 @@ pub(super) struct Inbound {
 #[derive(Debug, Default)]
 pub(super) struct AcceptedPublish {
     packet_id: u16,
-    content: Content,
+    content: ContentFingerprint,
     /// The last connection on which the PUBLISH arrived.
     came_on: Option<ConnectionNumber>,
     /// Whether PUBREL arrived before the commit. A correct broker never does this.
@@ -72,9 +72,9 @@ pub(super) struct AcceptedPublish {
 }
 
 #[derive(Debug)]
-struct Once {
+struct Qos1Publish {
     serial: u64,
-    content: Content,
+    content: ContentFingerprint,
     came_on: Option<ConnectionNumber>,
     committed: bool,
 }
@@ -124,15 +124,15 @@ impl Inbound {
                 if of == incarnation {
                     // Mark the entry as done, so that its number is not reused. Otherwise one log frame could
                     // both delete this entry and store a new one under the same key.
-                    progress.advance(number, Mark::Done);
+                    progress.advance(number, HandshakeStage::Done);
                 }
-            } else if progress.mark(number) == Mark::Done {
+            } else if progress.mark(number) == HandshakeStage::Done {
                 if !finished.recover(number, &value) {
                     deletable.push(number);
                 }
             } else {
                 let packet_id = value.packet_id;
-                let content = Content { hash: value.hash, message_id: value.message_id(0) };
+                let content = ContentFingerprint { hash: value.hash, message_id: value.message_id(0) };
                 by_packet.insert(packet_id, number);
                 stored.insert(number, AcceptedPublish { packet_id, content, ..AcceptedPublish::default() });
             }
@@ -141,7 +141,7 @@ impl Inbound {
             finished.give_up();
         }
 
-        let mut window = Window::recover(Direction::In, progress, stored);
+        let mut window = HandshakeWindow::recover(Direction::In, progress, stored);
         window.recorder.deletable = deletable;
         window.delete(forgotten);
         Self {
@@ -182,8 +182,13 @@ impl Inbound {
     }
 
     /// Checks whether a QoS 1 or 2 PUBLISH is a repeat, and answers it if so.
-    pub(super) fn judge(&mut self, now: Instant, publish: &Publish, wire: &mut Wire) -> DuplicateCheck {
-        let content = Content::of(publish);
+    pub(super) fn judge(
+        &mut self,
+        now: Instant,
+        publish: &Publish,
+        wire: &mut OutputBuffer,
+    ) -> DuplicateCheck {
+        let content = ContentFingerprint::of(publish);
         self.outstanding.insert(publish.id);
         self.is_quiet = false;
         if publish.qos != Qos::ExactlyOnce {
@@ -227,7 +232,7 @@ impl Inbound {
         DuplicateCheck::Repeat
     }
 
-    fn on_duplicate(&mut self, number: u64, publish: &Publish, wire: &mut Wire) {
+    fn on_duplicate(&mut self, number: u64, publish: &Publish, wire: &mut OutputBuffer) {
         let is_committed = number < self.window.committed();
         let Some(entry) = self.window.entry_mut(number) else { return };
         if !publish.dup && entry.of.came_on != wire.connection {
@@ -247,7 +252,7 @@ impl Inbound {
     fn known(
         &self,
         publish: &Publish,
-        content: Content,
+        content: ContentFingerprint,
         connection: Option<ConnectionNumber>,
     ) -> PacketIdMatch {
         let is_again = publish.dup || self.catching_up.is_some();
@@ -274,7 +279,7 @@ impl Inbound {
     fn is_known_once(
         &self,
         publish: &Publish,
-        content: Content,
+        content: ContentFingerprint,
         connection: Option<ConnectionNumber>,
     ) -> bool {
         let once = self.once.get(&publish.id);
@@ -283,7 +288,12 @@ impl Inbound {
         })
     }
 
-    fn judge_once(&mut self, publish: &Publish, content: Content, wire: &mut Wire) -> DuplicateCheck {
+    fn judge_once(
+        &mut self,
+        publish: &Publish,
+        content: ContentFingerprint,
+        wire: &mut OutputBuffer,
+    ) -> DuplicateCheck {
         if !self.is_known_once(publish, content, wire.connection) {
             return DuplicateCheck::New;
         }
@@ -301,8 +311,8 @@ impl Inbound {
 
     /// Returns whether the PUBLISH is certainly a repeat. A repeat is answered even while new records must
     /// wait.
-    pub(super) fn is_repeat(&self, publish: &Publish, wire: &Wire) -> bool {
-        let content = Content::of(publish);
+    pub(super) fn is_repeat(&self, publish: &Publish, wire: &OutputBuffer) -> bool {
+        let content = ContentFingerprint::of(publish);
         match publish.qos {
             Qos::AtMostOnce => false,
             Qos::AtLeastOnce => self.is_known_once(publish, content, wire.connection),
@@ -315,14 +325,14 @@ impl Inbound {
 
     /// Starts the handshake of a new PUBLISH in the current epoch. It is acknowledged after that epoch's
     /// commit.
-    pub(super) fn accept(&mut self, publish: &Publish, wire: &Wire) {
-        let content = Content::of(publish);
+    pub(super) fn accept(&mut self, publish: &Publish, wire: &OutputBuffer) {
+        let content = ContentFingerprint::of(publish);
         match publish.qos {
             Qos::AtMostOnce => {}
             Qos::AtLeastOnce => {
                 let serial = self.window.pass();
                 self.once_order.push_back((serial, publish.id));
-                let once = Once { serial, content, came_on: wire.connection, committed: false };
+                let once = Qos1Publish { serial, content, came_on: wire.connection, committed: false };
                 self.once.insert(publish.id, once);
                 self.finished.pass(publish.id);
             }
@@ -347,7 +357,7 @@ impl Inbound {
         if publish.qos != Qos::ExactlyOnce {
             return None;
         }
-        let hash = Content::of(publish).hash;
+        let hash = ContentFingerprint::of(publish).hash;
         let open = || self.window.iter().filter(|(_, entry)| entry.state != State::Done);
         if self.finished.holds_anywhere(hash) || open().any(|(_, entry)| entry.of.content.hash == hash) {
             return Some(true);
@@ -360,7 +370,7 @@ impl Inbound {
 
     /// Acknowledges a PUBLISH without passing it to any function. Nothing has to become durable, so the
     /// acknowledgement is sent at once.
-    pub(super) fn decline(&mut self, publish: &Publish, wire: &mut Wire) {
+    pub(super) fn decline(&mut self, publish: &Publish, wire: &mut OutputBuffer) {
         let id = publish.id;
         let reason = 0;
         match publish.qos {
@@ -384,7 +394,7 @@ impl Inbound {
         self.outstanding.len().max(self.window.owed())
     }
 
-    pub(super) fn on_pubrel(&mut self, now: Instant, id: u16, wire: &mut Wire) {
+    pub(super) fn on_pubrel(&mut self, now: Instant, id: u16, wire: &mut OutputBuffer) {
         let committed = self.window.committed();
         let number = self.by_packet.get(&id).copied();
         let Some((number, entry)) = number.and_then(|number| Some((number, self.window.entry_mut(number)?)))
@@ -419,7 +429,7 @@ impl Inbound {
         }
     }
 
-    fn complete_unknown(&mut self, id: u16, wire: &mut Wire) {
+    fn complete_unknown(&mut self, id: u16, wire: &mut OutputBuffer) {
         self.outstanding.remove(&id);
         wire.send(&Packet::PubComp { id, reason: PACKET_ID_NOT_FOUND });
     }
@@ -430,7 +440,7 @@ impl Inbound {
         self.window.release(now, number, sync_by);
     }
 
-    fn complete(&mut self, now: Instant, number: u64, wire: &mut Wire) {
+    fn complete(&mut self, now: Instant, number: u64, wire: &mut OutputBuffer) {
         let Some(entry) = self.window.entry(number) else { return };
         let id = entry.of.packet_id;
         self.outstanding.remove(&id);
@@ -438,7 +448,7 @@ impl Inbound {
         self.unproven.push_back((number, now));
     }
 
-    pub(super) fn on_synced(&mut self, now: Instant, wire: &mut Wire) {
+    pub(super) fn on_synced(&mut self, now: Instant, wire: &mut OutputBuffer) {
         while let Some(number) = self.window.pop_owed(wire.synced) {
             self.complete(now, number, wire);
         }
@@ -503,7 +513,7 @@ impl Inbound {
         });
     }
 
-    pub(super) fn on_committed(&mut self, now: Instant, epoch: Epoch, wire: &mut Wire) {
+    pub(super) fn on_committed(&mut self, now: Instant, epoch: Epoch, wire: &mut OutputBuffer) {
         while let Some(committed) = self.window.pop_committed(epoch) {
             for number in committed.entries {
                 self.entry_committed(now, number, wire);
@@ -515,7 +525,7 @@ impl Inbound {
         }
     }
 
-    fn entry_committed(&mut self, now: Instant, number: u64, wire: &mut Wire) {
+    fn entry_committed(&mut self, now: Instant, number: u64, wire: &mut OutputBuffer) {
         let Some(entry) = self.window.entry(number).filter(|entry| entry.state == State::Open) else {
             return;
         };
@@ -528,7 +538,7 @@ impl Inbound {
         }
     }
 
-    fn once_committed(&mut self, serial: u64, id: u16, wire: &mut Wire) {
+    fn once_committed(&mut self, serial: u64, id: u16, wire: &mut OutputBuffer) {
         let Some(once) = self.once.get_mut(&id).filter(|once| once.serial == serial) else {
             return;
         };
@@ -563,14 +573,14 @@ impl Inbound {
     pub(super) fn memory_bytes(&self) -> usize {
         self.window.memory_bytes()
             + self.window.count() * MAP_ENTRY_BYTES
-            + self.once.len() * (size_of::<Once>() + MAP_ENTRY_BYTES)
+            + self.once.len() * (size_of::<Qos1Publish>() + MAP_ENTRY_BYTES)
             + self.finished.memory_bytes()
     }
 }
 
 /// Logs that the broker resent a finished record, or resent one without DUP. Both mean that it has lost
 /// state.
-fn log_redelivery(publish: &Publish, wire: &mut Wire) {
+fn log_redelivery(publish: &Publish, wire: &mut OutputBuffer) {
     let topic = String::from_utf8_lossy(&publish.topic);
     if publish.dup {
         let text = "the broker resent a completed record, probably after a crash; the duplicate was ignored";

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use embassy_time::Instant;
 use fogfun_core::admin::AlarmKind;
 pub use fogfun_core::connector::MessageId;
-pub use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, Intake, SessionStart};
+pub use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, IntakeState, SessionStart};
 
 pub use super::location::Location;
 pub use crate::publish::{OutboxRecord, ReceivedPublish};

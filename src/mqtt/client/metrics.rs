@@ -1,7 +1,7 @@
 //! The topics of a node's metrics, one retained value each: `$fogfun/<node>/<metric>`.
 //!
 //! Some brokers refuse topics that begin with `$`. [`RootChoice`] decides when to try `fogfun/…` instead, and
-//! [`Published`] decides which values must be sent. The host's I/O code owns the connection.
+//! [`PublishedMetrics`] decides which values must be sent. The host's I/O code owns the connection.
 
 use std::collections::BTreeMap;
 
@@ -106,9 +106,9 @@ fn evidence_of(reason: u8) -> u8 {
 
 /// The payloads that were last published on one connection, by metric.
 #[derive(Debug, Default)]
-pub struct Published(BTreeMap<String, String>);
+pub struct PublishedMetrics(BTreeMap<String, String>);
 
-impl Published {
+impl PublishedMetrics {
     /// Remembers the first [`VALUES_MAX`] of the current metric values. Returns the metrics to publish, with
     /// their payloads: the changed ones, and an empty payload that clears each metric that no longer exists.
     pub fn update(&mut self, values: BTreeMap<String, f64>) -> Vec<(String, String)> {

@@ -27,12 +27,12 @@ use fogfun_core::state::key::{Direction, Key};
 
 use super::inbound::PACKET_ID_NOT_FOUND;
 use super::io::{OutboxRecord, RefusalScope, SessionOutput};
-use super::progress::Mark;
+use super::progress::HandshakeStage;
 use super::reason::{QUOTA_EXCEEDED, describe_reason, describe_throttling};
 use super::stored_values::{RecoveredSession, encode_outbox};
 use super::subscriptions::REQUEST_PACKET_ID;
-use super::window::{RELEASED_BEFORE_START, State, Window};
-use super::wire::Wire;
+use super::window::{HandshakeWindow, RELEASED_BEFORE_START, State};
+use super::wire::OutputBuffer;
 use crate::codec::Packet;
 use crate::config::Qos;
 
@@ -42,14 +42,14 @@ mod record;
 mod suspects;
 
 use learned_limits::LearnedLimits;
-use pace::Pace;
+use pace::PublishPacer;
 use record::{packet_of, publish, record_bytes, unfit};
-use suspects::{STRIKES_MAX, Suspects, Verdict};
+use suspects::{STRIKES_MAX, SuspectRecords, Verdict};
 
 /// The outbox: the records that the session sends to the broker, and their handshakes.
 #[derive(Debug)]
 pub(super) struct Outbound {
-    pub(super) window: Window<SentRecord>,
+    pub(super) window: HandshakeWindow<SentRecord>,
     /// QoS 0 records, which are never stored.
     instant: VecDeque<OutboxRecord>,
     instant_committed: u64,
@@ -62,9 +62,9 @@ pub(super) struct Outbound {
     unknown: UnknownIdAnswer,
     /// Entries that the broker refused, each with the epoch whose frame deletes it.
     refused: Vec<(u64, Option<Epoch>)>,
-    suspects: Suspects,
+    suspects: SuspectRecords,
     learned: LearnedLimits,
-    pace: Pace,
+    pace: PublishPacer,
     bytes: usize,
     pub(super) published: u64,
 }
@@ -99,7 +99,7 @@ pub(super) enum UnansweredPacket {
 
 /// The broker's limits.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Peer {
+pub(super) struct BrokerLimits {
     pub(super) window: u64,
     pub(super) packet_bytes_max: usize,
     pub(super) qos_max: Qos,
@@ -118,11 +118,11 @@ impl Outbound {
         for ((of, number), record) in std::mem::take(&mut recovered.outbox) {
             if of != incarnation {
                 let old = recovered.progress.get(&(of, Direction::Out));
-                if old.map_or(Mark::Open, |old| old.mark(number)) != Mark::Done {
+                if old.map_or(HandshakeStage::Open, |old| old.mark(number)) != HandshakeStage::Done {
                     again.push(record);
                 }
                 forgotten.push((of, number));
-            } else if progress.mark(number) == Mark::Done {
+            } else if progress.mark(number) == HandshakeStage::Done {
                 deletable.push(number);
             } else {
                 bytes += record_bytes(&record);
@@ -130,7 +130,7 @@ impl Outbound {
             }
         }
 
-        let mut window = Window::recover(Direction::Out, progress, stored);
+        let mut window = HandshakeWindow::recover(Direction::Out, progress, stored);
         window.recorder.deletable = deletable;
         window.delete(forgotten);
         let mut outbound = Self {
@@ -141,9 +141,9 @@ impl Outbound {
             doubted: Vec::new(),
             unknown: UnknownIdAnswer::NotAsked,
             refused: Vec::new(),
-            suspects: Suspects::default(),
+            suspects: SuspectRecords::default(),
             learned: LearnedLimits::default(),
-            pace: Pace::new(spacing),
+            pace: PublishPacer::new(spacing),
             bytes,
             published: 0,
         };
@@ -178,7 +178,7 @@ impl Outbound {
     }
 
     /// Handles a connection closed by the broker. Returns whether a record is the likely cause.
-    pub(super) fn on_connection_lost(&mut self, wire: &mut Wire) -> bool {
+    pub(super) fn on_connection_lost(&mut self, wire: &mut OutputBuffer) -> bool {
         let sent = self.window.iter().take_while(|(number, _)| *number < self.cursor);
         let unanswered =
             sent.filter(|(_, entry)| entry.state == State::Open && entry.of.qos.is_some()).last();
@@ -198,7 +198,7 @@ impl Outbound {
     /// Logs that the broker has read the oldest record in flight but has not acknowledged it. That does not
     /// prove that QoS 2 is unsupported, so the session falls back to QoS 1 only if module.yaml no longer asks
     /// for QoS 2.
-    pub(super) fn on_overdue(&mut self, may_lower_qos: bool, wire: &mut Wire) {
+    pub(super) fn on_overdue(&mut self, may_lower_qos: bool, wire: &mut OutputBuffer) {
         let may_lack_qos = self.learned.may_lack(self.qos_of(self.window.first()));
         if may_lack_qos && may_lower_qos {
             self.learned.give_up_exactly_once();
@@ -245,7 +245,13 @@ impl Outbound {
 
     /// Sends PUBLISH or PUBREL for the committed entries that fit the in-flight window. `is_quiet` means that
     /// the connection has lasted long enough to test a record that may have caused earlier disconnects.
-    pub(super) fn pump(&mut self, now: Instant, is_quiet: bool, peer: &Peer, wire: &mut Wire) {
+    pub(super) fn pump(
+        &mut self,
+        now: Instant,
+        is_quiet: bool,
+        peer: &BrokerLimits,
+        wire: &mut OutputBuffer,
+    ) {
         let peer = &self.learned.limit(peer);
         let end =
             self.window.committed().min(self.window.recorder.progress.first().saturating_add(peer.window));
@@ -294,7 +300,7 @@ impl Outbound {
         self.instant.len().saturating_sub(uncommitted.unwrap_or(usize::MAX))
     }
 
-    fn continue_entry(&mut self, now: Instant, number: u64, peer: &Peer, wire: &mut Wire) {
+    fn continue_entry(&mut self, now: Instant, number: u64, peer: &BrokerLimits, wire: &mut OutputBuffer) {
         let Some(entry) = self.window.entry_mut(number) else {
             return;
         };
@@ -331,7 +337,7 @@ impl Outbound {
         }
     }
 
-    fn send_pubrel(&mut self, number: u64, record: u64, wire: &mut Wire) {
+    fn send_pubrel(&mut self, number: u64, record: u64, wire: &mut OutputBuffer) {
         if record <= wire.synced {
             wire.send(&Packet::PubRel { id: packet_id(number), reason: 0 });
         } else {
@@ -339,7 +345,7 @@ impl Outbound {
         }
     }
 
-    pub(super) fn on_puback(&mut self, now: Instant, id: u16, reason: u8, wire: &mut Wire) {
+    pub(super) fn on_puback(&mut self, now: Instant, id: u16, reason: u8, wire: &mut OutputBuffer) {
         match self.outstanding(id) {
             Some((number, State::Open, Some(qos))) => {
                 self.learned.on_puback(qos);
@@ -353,7 +359,7 @@ impl Outbound {
         }
     }
 
-    pub(super) fn on_pubrec(&mut self, now: Instant, id: u16, reason: u8, wire: &mut Wire) {
+    pub(super) fn on_pubrec(&mut self, now: Instant, id: u16, reason: u8, wire: &mut OutputBuffer) {
         let outstanding = self.outstanding(id);
         if matches!(outstanding, Some((_, _, Some(Qos::ExactlyOnce)))) {
             self.learned.on_pubrec();
@@ -375,7 +381,7 @@ impl Outbound {
         }
     }
 
-    pub(super) fn on_pubcomp(&mut self, now: Instant, id: u16, reason: u8, wire: &mut Wire) {
+    pub(super) fn on_pubcomp(&mut self, now: Instant, id: u16, reason: u8, wire: &mut OutputBuffer) {
         match self.outstanding(id) {
             Some((number, State::Released { record }, _)) => {
                 let is_proof = reason != PACKET_ID_NOT_FOUND && self.unknown == UnknownIdAnswer::IsNotFound;
@@ -394,7 +400,7 @@ impl Outbound {
     }
 
     /// Handles a PUBACK or PUBREC whose reason code says that the broker did not accept the record.
-    fn on_failure(&mut self, now: Instant, number: u64, reason: u8, wire: &mut Wire) {
+    fn on_failure(&mut self, now: Instant, number: u64, reason: u8, wire: &mut OutputBuffer) {
         if reason != QUOTA_EXCEEDED {
             return self.refuse(number, describe_reason(reason), RefusalScope::of(reason), wire);
         }
@@ -424,7 +430,7 @@ impl Outbound {
     /// Logs that a QoS 2 record may not have been delivered. Either an earlier PUBCOMP was lost, which is
     /// harmless, or the broker lost the session and the record with it. Both look the same on the wire
     /// (docs/internals/decisions/0007-releases-after-a-lost-session.md).
-    fn log_unproven(&self, number: u64, wire: &mut Wire) {
+    fn log_unproven(&self, number: u64, wire: &mut OutputBuffer) {
         let record = self.window.entry(number).and_then(|entry| entry.of.record.as_ref());
         let (topic, id) = record.map_or(("", ""), |record| (&record.topic, record.message_id.as_str()));
         let id = if id.is_empty() { "without an id" } else { id };
@@ -443,7 +449,7 @@ impl Outbound {
         self.window.entry(number).map(|entry| (number, entry.state, entry.of.qos))
     }
 
-    fn refuse(&mut self, number: u64, reason: String, scope: RefusalScope, wire: &mut Wire) {
+    fn refuse(&mut self, number: u64, reason: String, scope: RefusalScope, wire: &mut OutputBuffer) {
         let Some(entry) = self.window.entry_mut(number) else {
             return;
         };
@@ -469,7 +475,7 @@ impl Outbound {
         count
     }
 
-    pub(super) fn on_synced(&mut self, wire: &mut Wire) {
+    pub(super) fn on_synced(&mut self, wire: &mut OutputBuffer) {
         while let Some(number) = self.window.pop_owed(wire.synced) {
             wire.send(&Packet::PubRel { id: packet_id(number), reason: 0 });
         }
@@ -511,7 +517,7 @@ impl Outbound {
         });
     }
 
-    pub(super) fn on_committed(&mut self, now: Instant, epoch: Epoch, wire: &mut Wire) {
+    pub(super) fn on_committed(&mut self, now: Instant, epoch: Epoch, wire: &mut OutputBuffer) {
         while let Some(committed) = self.window.pop_committed(epoch) {
             self.instant_committed = committed.passed;
         }
@@ -579,7 +585,7 @@ impl Outbound {
         self.cursor.saturating_sub(self.window.first())
     }
 
-    pub(super) fn load(&self, peer: &Peer) -> OutboxLoad {
+    pub(super) fn load(&self, peer: &BrokerLimits) -> OutboxLoad {
         let in_flight = self.in_flight();
         OutboxLoad {
             queued: (self.entries() as u64).saturating_sub(in_flight),
@@ -591,14 +597,14 @@ impl Outbound {
     }
 
     /// Returns the size of the window if it is all that holds back further records.
-    pub(super) fn full_window(&self, peer: &Peer) -> Option<u64> {
+    pub(super) fn full_window(&self, peer: &BrokerLimits) -> Option<u64> {
         let OutboxLoad { queued, in_flight, window, .. } = self.load(peer);
         (queued > 0 && in_flight >= window && self.pace.poll_timeout().is_none()).then_some(window)
     }
 
     /// Returns the packet of the oldest record in flight that the broker has yet to answer. Returns `None` if
     /// that record waits for the disk or for the end of a pause.
-    pub(super) fn unanswered(&self, wire: &Wire) -> Option<UnansweredPacket> {
+    pub(super) fn unanswered(&self, wire: &OutputBuffer) -> Option<UnansweredPacket> {
         let number = self.window.first();
         let oldest = if self.in_flight() > 0 { self.window.entry(number)? } else { return None };
         match oldest.state {
@@ -631,7 +637,7 @@ fn unexpected(id: u16) -> String {
     format!("the broker acknowledged packet {id}, which is not in flight; no record is affected")
 }
 
-fn report_refused(record: OutboxRecord, reason: String, scope: RefusalScope, wire: &mut Wire) {
+fn report_refused(record: OutboxRecord, reason: String, scope: RefusalScope, wire: &mut OutputBuffer) {
     wire.error(AlarmKind::PublishRefused, format!("{}: {reason}", record.topic));
     wire.outputs.push_back(SessionOutput::Refused { record, reason, scope });
 }

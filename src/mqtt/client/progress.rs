@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 
 /// The stage of one handshake. Stages are ordered, and a handshake only advances.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Mark {
+pub(super) enum HandshakeStage {
     /// Outbound: the broker may not have the record. Inbound: PUBREL has not arrived.
     Open = 0,
     /// Outbound: PUBREC has arrived. Inbound: PUBREL has arrived, and the record is in the duplicate filter.
@@ -21,9 +21,9 @@ pub(super) enum Mark {
 
 /// The stage that each handshake has reached, for the incoming or the outgoing records of one broker session.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Progress {
+pub(super) struct HandshakeProgress {
     first: u64,
-    marks: VecDeque<Mark>,
+    marks: VecDeque<HandshakeStage>,
 }
 
 #[derive(Encode, Decode)]
@@ -36,7 +36,7 @@ struct ProgressStored {
     runs: Vec<u64>,
 }
 
-impl Progress {
+impl HandshakeProgress {
     pub(super) fn first(&self) -> u64 {
         self.first
     }
@@ -46,25 +46,25 @@ impl Progress {
         self.first + self.marks.len() as u64
     }
 
-    pub(super) fn mark(&self, number: u64) -> Mark {
+    pub(super) fn mark(&self, number: u64) -> HandshakeStage {
         match number.checked_sub(self.first).map(usize::try_from) {
-            None => Mark::Done,
-            Some(Ok(place)) => self.marks.get(place).copied().unwrap_or(Mark::Open),
-            Some(Err(_)) => Mark::Open,
+            None => HandshakeStage::Done,
+            Some(Ok(place)) => self.marks.get(place).copied().unwrap_or(HandshakeStage::Open),
+            Some(Err(_)) => HandshakeStage::Open,
         }
     }
 
     /// Advances entry `number` to `mark`. Panics if that is a step back.
-    pub(super) fn advance(&mut self, number: u64, mark: Mark) {
+    pub(super) fn advance(&mut self, number: u64, mark: HandshakeStage) {
         assert!(self.mark(number) <= mark, "progress goes back at {number}");
         let Some(Ok(place)) = number.checked_sub(self.first).map(usize::try_from) else {
             return;
         };
         if place >= self.marks.len() {
-            self.marks.resize(place + 1, Mark::Open);
+            self.marks.resize(place + 1, HandshakeStage::Open);
         }
         self.marks[place] = mark;
-        while self.marks.front() == Some(&Mark::Done) {
+        while self.marks.front() == Some(&HandshakeStage::Done) {
             self.marks.pop_front();
             self.first += 1;
         }
@@ -88,9 +88,9 @@ impl Progress {
         let mut marks = VecDeque::new();
         for run in stored.runs {
             let mark = match run & 3 {
-                0 => Mark::Open,
-                1 => Mark::Released,
-                2 => Mark::Done,
+                0 => HandshakeStage::Open,
+                1 => HandshakeStage::Released,
+                2 => HandshakeStage::Done,
                 _ => return None,
             };
             let count = usize::try_from(run >> 2).ok()?;
@@ -112,28 +112,28 @@ mod tests {
 
     #[test]
     fn progress_closes_up_behind_the_first_unfinished() {
-        let mut progress = Progress::default();
-        progress.advance(1, Mark::Released);
-        progress.advance(2, Mark::Done);
+        let mut progress = HandshakeProgress::default();
+        progress.advance(1, HandshakeStage::Released);
+        progress.advance(2, HandshakeStage::Done);
         assert_eq!((progress.first(), progress.end()), (0, 3));
-        progress.advance(0, Mark::Done);
-        assert_eq!((progress.first(), progress.mark(1)), (1, Mark::Released));
-        progress.advance(1, Mark::Done);
+        progress.advance(0, HandshakeStage::Done);
+        assert_eq!((progress.first(), progress.mark(1)), (1, HandshakeStage::Released));
+        progress.advance(1, HandshakeStage::Done);
         assert_eq!((progress.first(), progress.end()), (3, 3));
-        assert_eq!((progress.mark(2), progress.mark(3)), (Mark::Done, Mark::Open));
+        assert_eq!((progress.mark(2), progress.mark(3)), (HandshakeStage::Done, HandshakeStage::Open));
     }
 
     #[test]
     fn progress_has_these_bytes() {
-        let mut progress = Progress::default();
+        let mut progress = HandshakeProgress::default();
         for number in 0..300 {
-            progress.advance(number, Mark::Done);
+            progress.advance(number, HandshakeStage::Done);
         }
-        progress.advance(301, Mark::Released);
-        progress.advance(302, Mark::Released);
+        progress.advance(301, HandshakeStage::Released);
+        progress.advance(302, HandshakeStage::Released);
         let bytes = progress.encode();
         assert_eq!(bytes, [0xA2, 0, 0x19, 1, 44, 1, 0x82, 4, 9]);
-        assert_eq!(Progress::decode(&bytes), Some(progress));
-        assert_eq!(Progress::decode(&[0xA2, 0]), None);
+        assert_eq!(HandshakeProgress::decode(&bytes), Some(progress));
+        assert_eq!(HandshakeProgress::decode(&[0xA2, 0]), None);
     }
 }

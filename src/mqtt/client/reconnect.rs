@@ -1,7 +1,7 @@
 //! Decides when a session reconnects, and when it gives way to another client with the same client id.
 
 use embassy_time::Duration;
-use fogfun_core::backoff::{Backoff, Decorrelated};
+use fogfun_core::backoff::{Backoff, DecorrelatedBackoff};
 
 /// Detects that another client uses the same client id.
 ///
@@ -27,7 +27,7 @@ pub(super) struct TakeoverDetector {
     pub(super) has_given_way: bool,
     /// Whether the broker is a hub that knows this client as a site.
     pub(super) is_site: bool,
-    pauses: Decorrelated,
+    pauses: DecorrelatedBackoff,
 }
 
 impl TakeoverDetector {

@@ -17,7 +17,7 @@
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, SiteReport};
 
-use super::wire::Wire;
+use super::wire::OutputBuffer;
 use crate::codec::{Packet, Publish, REPORT_TOPIC};
 use crate::config::Qos;
 
@@ -49,7 +49,7 @@ impl Reports {
     }
 
     /// Sends the report if it is due.
-    pub(super) fn offer(&mut self, now: Instant, report: SiteReport, wire: &mut Wire) {
+    pub(super) fn offer(&mut self, now: Instant, report: SiteReport, wire: &mut OutputBuffer) {
         match &self.hub {
             HubState::Declines => {
                 self.hub = HubState::HasDeclined;

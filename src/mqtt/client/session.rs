@@ -27,9 +27,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ConnectionStatus, ConnectorProblem, ConnectorStatus, SiteReport};
-use fogfun_core::backoff::Decorrelated;
+use fogfun_core::backoff::DecorrelatedBackoff;
 use fogfun_core::backoff::ticks;
-use fogfun_core::connector::io::{Hold, Notice};
+use fogfun_core::connector::io::{ConnectorNotice, TimerHold};
 use fogfun_core::connector::shared_session::OutboxLoad;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -37,17 +37,17 @@ use fogfun_core::value::credentials::Secret;
 
 use super::inbound::{DuplicateCheck, Inbound};
 pub use super::io::{
-    ConnectionNumber, ConnectorInput, Intake, Location, MessageId, OutboxRecord, ReceivedPublish,
+    ConnectionNumber, ConnectorInput, IntakeState, Location, MessageId, OutboxRecord, ReceivedPublish,
     RefusalScope, SessionEvent, SessionOutput, SessionStart,
 };
-use super::outbound::{Outbound, Peer};
+use super::outbound::{BrokerLimits, Outbound};
 use super::reason::{describe_reason, describe_throttling};
 use super::reconnect::{RECONNECT, TAKEN_BACK_WITHIN, TakeoverDetector, USEFUL_AFTER};
 use super::report::Reports;
-pub use super::stored_values::{Abandoned, RecoveredSession, outdated, repeating};
+pub use super::stored_values::{AbandonedSession, RecoveredSession, outdated, repeating};
 pub(crate) use super::stored_values::{decode_outbox, encode_outbox};
 use super::subscriptions::Subscriptions;
-use super::wire::{ErrorKind, Wire};
+use super::wire::{ErrorKind, OutputBuffer};
 use crate::codec::{CodecError, ConnAck, Connect, Packet, RECEIVE_MAXIMUM_V311};
 use crate::config::{Protocol, Qos, SessionConfig};
 
@@ -67,10 +67,10 @@ use catch_up::CatchUp;
 use connection::{peer_of, run_id_of};
 use held_publishes::{HeldPublishes, IncomingPublish};
 use identity::Identity;
-use liveness::{Liveness, MissingAnswer, Socket};
-use overflow::Overflow;
+use liveness::{Liveness, MissingAnswer, ReadState};
+use overflow::InboundOverflow;
 use reader::Reader;
-use renewal::Losses;
+use renewal::LossPeriod;
 use stale_ids::StaleIds;
 
 /// One MQTT session.
@@ -97,7 +97,7 @@ pub struct Session {
     config: Arc<SessionConfig>,
     state: ConnectionState,
     last_connection: ConnectionNumber,
-    wire: Wire,
+    wire: OutputBuffer,
     reader: Reader,
     inbound: Inbound,
     outbound: Outbound,
@@ -106,20 +106,20 @@ pub struct Session {
     password: Option<Secret>,
     /// Until this time, the broker may have replaced the session without this client noticing.
     doubts_until: Instant,
-    peer: Peer,
-    backoff: Decorrelated,
+    peer: BrokerLimits,
+    backoff: DecorrelatedBackoff,
     takeovers: TakeoverDetector,
     clean_start: bool,
     /// Whether the session must first stay connected for a while, to check that no other client uses its
     /// client id, before it changes anything at the broker.
     listens_first: bool,
-    intake: Intake,
+    intake: IntakeState,
     held: HeldPublishes,
-    overflow: Overflow,
+    overflow: InboundOverflow,
     /// Set while the broker may hold packet ids of records that the store has lost.
     stale_ids: Option<StaleIds>,
     liveness: Liveness,
-    losses: Losses,
+    losses: LossPeriod,
     catch_up: CatchUp,
     reports: Reports,
     run_id: Option<String>,
@@ -165,7 +165,7 @@ impl Session {
         let outbound = Outbound::new(&mut recovered, incarnation, ticks(config.spacing()));
         let shares_qos_2 = config.shared.as_ref().is_some_and(|shared| shared.has_qos_2);
 
-        let mut wire = Wire::new(config.broker.protocol);
+        let mut wire = OutputBuffer::new(config.broker.protocol);
         if unreadable > 0 {
             let text = format!(
                 "cannot read {unreadable} stored values of the session. Either a newer version wrote them \
@@ -191,11 +191,11 @@ impl Session {
             stale_ids: (shares_qos_2 && identity.may_have_lost_ids()).then(StaleIds::default),
             identity,
             listens_first: matches!(start, SessionStart::Alone { .. }),
-            intake: Intake::Open,
+            intake: IntakeState::Open,
             held: HeldPublishes::new(&config),
-            overflow: Overflow::None,
+            overflow: InboundOverflow::None,
             liveness: Liveness::new(ticks(config.keep_alive)),
-            losses: Losses::default(),
+            losses: LossPeriod::default(),
             catch_up: CatchUp::default(),
             reports: Reports::default(),
             run_id: config.is_at_hub.then(|| run_id_of(seed)),
@@ -255,14 +255,14 @@ impl Session {
             }
             ConnectorInput::Committed { epoch } => self.on_committed(now, epoch),
             ConnectorInput::Synced { record } => self.on_synced(now, record),
-            ConnectorInput::Notice(Notice::Hold(hold)) => {
+            ConnectorInput::Notice(ConnectorNotice::Hold(hold)) => {
                 return match hold {
-                    Hold::Everything if !self.config.is_egress() => self.catch_up.begin(now),
+                    TimerHold::Everything if !self.config.is_egress() => self.catch_up.begin(now),
                     _ => self.catch_up.release(),
                 };
             }
-            ConnectorInput::Notice(Notice::Frozen) => return self.catch_up.on_freeze(now),
-            ConnectorInput::Notice(Notice::LossAccepted) => self.identity.on_loss_accepted(now),
+            ConnectorInput::Notice(ConnectorNotice::Frozen) => return self.catch_up.on_freeze(now),
+            ConnectorInput::Notice(ConnectorNotice::LossAccepted) => self.identity.on_loss_accepted(now),
             ConnectorInput::Notice(_) | ConnectorInput::Ids(_) | ConnectorInput::Trigger(_) => return,
             ConnectorInput::Intake(intake) => self.on_intake(now, intake),
             ConnectorInput::GiveWay { until } => self.on_give_way(now, until),
@@ -361,7 +361,7 @@ impl Session {
         }
 
         if self.overflow.poll_timeout().is_some_and(|at| at <= now) {
-            self.overflow = Overflow::Reading;
+            self.overflow = InboundOverflow::Reading;
             self.liveness.restart_wait(now);
             self.read_packets(now);
         }
@@ -492,7 +492,7 @@ impl Session {
             unmoved_since_ms: unmoved_since.map(|at| at.as_millis()),
             incarnation: self.identity.incarnation(),
             lost_session: self.losses.last(),
-            intake_open: self.intake != Intake::Closed,
+            intake_open: self.intake != IntakeState::Closed,
             accepted_unfinished: self.inbound.unfinished() as u64,
             outbox_entries: self.outbound.entries() as u64,
             outbox_in_flight: self.outbound.in_flight(),
@@ -672,7 +672,7 @@ impl Session {
             self.identity.emit(now, id, &self.subscriptions.held, reuses_ids, &mut self.wire);
         }
 
-        let is_blocked = self.intake == Intake::Closed && !self.held.has_room();
+        let is_blocked = self.intake == IntakeState::Closed && !self.held.has_room();
         self.overflow.observe(now, is_blocked && self.stored_entries() > 0);
 
         let unanswered = self.outbound.unanswered(&self.wire);
@@ -733,8 +733,8 @@ impl Session {
         if may_ping { self.catch_up.probe_at() } else { None }
     }
 
-    fn socket(&self) -> Socket {
-        if self.wants_bytes() { Socket::Read } else { Socket::Unread }
+    fn socket(&self) -> ReadState {
+        if self.wants_bytes() { ReadState::Read } else { ReadState::Unread }
     }
 
     fn flush(&mut self, now: Instant) {

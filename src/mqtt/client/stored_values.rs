@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 
 use fogfun_core::connector::StoredEntries;
-use fogfun_core::state::key::{Direction, Key, Writer};
+use fogfun_core::state::key::{ConnectorKind, Direction, Key};
 use fogfun_core::state::value::encode;
 use minicbor::{Decode, Encode};
 
 use super::content::MessageIdHash;
 use super::io::{MessageId, OutboxRecord};
 use super::location::Location;
-use super::progress::{Mark, Progress};
+use super::progress::{HandshakeProgress, HandshakeStage};
 use crate::config::Qos;
 
 /// What an MQTT session stores about itself under its `Session` key. It is written to the log outside of
@@ -53,7 +53,7 @@ pub(super) struct SessionValue {
 }
 
 /// A session that the module does not name any more.
-pub struct Abandoned {
+pub struct AbandonedSession {
     /// The `Session` value to store now, with `is_left` set. It is `None` if that flag was already set.
     pub marked: Option<Vec<u8>>,
     /// The brokers and client ids whose sessions must be discarded.
@@ -187,7 +187,7 @@ pub(crate) fn decode_outbox(bytes: &[u8]) -> Option<OutboxRecord> {
 #[derive(Default, Debug)]
 pub struct RecoveredSession {
     pub(super) session: SessionValue,
-    pub(super) progress: BTreeMap<(u64, Direction), Progress>,
+    pub(super) progress: BTreeMap<(u64, Direction), HandshakeProgress>,
     pub(super) accepted: BTreeMap<(u64, u64), AcceptedValue>,
     pub(super) outbox: BTreeMap<(u64, u64), OutboxRecord>,
     /// The number of values that could not be decoded. The session logs it.
@@ -226,7 +226,7 @@ impl RecoveredSession {
     pub fn waiting(&self) -> usize {
         let is_done = |incarnation: u64, number: u64| {
             let progress = self.progress.get(&(incarnation, Direction::Out));
-            progress.is_some_and(|progress| progress.mark(number) == Mark::Done)
+            progress.is_some_and(|progress| progress.mark(number) == HandshakeStage::Done)
         };
         let own = self.outbox.keys().filter(|(incarnation, number)| !is_done(*incarnation, *number));
         own.count() + usize::try_from(self.of_other_kind).unwrap_or(0)
@@ -239,7 +239,8 @@ impl RecoveredSession {
         let mut stored = Vec::new();
         for ((incarnation, number), record) in self.outbox {
             let progress = self.progress.get(&(incarnation, Direction::Out));
-            records.extend(progress.is_none_or(|it| it.mark(number) != Mark::Done).then_some(record));
+            records
+                .extend(progress.is_none_or(|it| it.mark(number) != HandshakeStage::Done).then_some(record));
             stored.push((incarnation, number));
         }
         (records, stored)
@@ -247,7 +248,7 @@ impl RecoveredSession {
 
     /// Returns the values to store and the brokers to contact, to discard a session that the module no longer
     /// names.
-    pub fn abandon(&self) -> Abandoned {
+    pub fn abandon(&self) -> AbandonedSession {
         let value = |session: &SessionValue| {
             let mut bytes = Vec::new();
             encode(session, &mut bytes);
@@ -256,7 +257,7 @@ impl RecoveredSession {
         let session = &self.session;
         let marked = SessionValue { is_left: true, ..session.clone() };
         let ended = SessionValue { location: None, left: Vec::new(), ..marked.clone() };
-        Abandoned {
+        AbandonedSession {
             marked: (!session.is_left).then(|| value(&marked)),
             locations: session.left.iter().chain(&session.location).cloned().collect(),
             ended: value(&ended),
@@ -270,7 +271,7 @@ impl RecoveredSession {
         let value = value.filter(|value| !value.is_empty());
         let unreadable = &mut self.unreadable;
         match *key {
-            _ if matches!(key.writer(), Some(Writer::Kafka | Writer::Http)) => {
+            _ if matches!(key.writer(), Some(ConnectorKind::Kafka | ConnectorKind::Http)) => {
                 self.of_other_kind += u64::from(value.is_some() && matches!(key, Key::Outbox { .. }));
             }
             Key::Session { .. } => {
@@ -280,7 +281,7 @@ impl RecoveredSession {
             Key::Progress { incarnation, direction, .. } => replace(
                 &mut self.progress,
                 (incarnation, direction),
-                read(value, unreadable, Progress::decode),
+                read(value, unreadable, HandshakeProgress::decode),
             ),
             Key::Accepted { incarnation, number, .. } => replace(
                 &mut self.accepted,
@@ -386,7 +387,7 @@ mod tests {
         assert_eq!(minicbor::decode::<SessionValue>(&bytes).unwrap(), session);
         let mut recovered = RecoveredSession::default();
         recovered.take(&Key::Session { id: "s" }, Some(&bytes));
-        let Abandoned { marked, locations, ended } = recovered.abandon();
+        let AbandonedSession { marked, locations, ended } = recovered.abandon();
         assert_eq!(locations, [location("a"), location("b")]);
         recovered.take(&Key::Session { id: "s" }, marked.as_deref());
         assert_eq!(recovered.abandon().marked, None);

@@ -32,7 +32,7 @@ use fogfun_core::admin::AlarmKind;
 
 use super::reason::describe_reason;
 use super::stored_values::ConfirmedSubscription;
-use super::wire::Wire;
+use super::wire::OutputBuffer;
 use crate::codec::{ConnAck, Filter, Packet, RetainHandling};
 use crate::config::{Protocol, Qos, Retained, Role, SessionConfig, TopicPattern};
 use crate::home_assistant::birth_topics;
@@ -139,7 +139,7 @@ impl Subscriptions {
     }
 
     /// Marks all subscriptions as unconfirmed for a new connection, and notes what its broker supports.
-    pub(super) fn connected(&mut self, now: Instant, ack: &ConnAck, wire: &mut Wire) {
+    pub(super) fn connected(&mut self, now: Instant, ack: &ConnAck, wire: &mut OutputBuffer) {
         if let Some(Request { of: SubscriptionRequest::Subscribe(filters), .. }) = self.request.take()
             && self.are_optional
         {
@@ -161,7 +161,7 @@ impl Subscriptions {
         self.expect_retained(now);
     }
 
-    fn report_overlap(&self, wire: &mut Wire) {
+    fn report_overlap(&self, wire: &mut OutputBuffer) {
         if let Some(wanted) = self.wanted.iter().find(|wanted| wanted.identifier.is_some()) {
             let text = format!(
                 "{}: the broker does not support subscription identifiers, so a record that also matches \
@@ -195,7 +195,7 @@ impl Subscriptions {
     }
 
     /// Sends the next UNSUBSCRIBE or SUBSCRIBE, unless a request is outstanding.
-    pub(super) fn pump(&mut self, now: Instant, wire: &mut Wire) {
+    pub(super) fn pump(&mut self, now: Instant, wire: &mut OutputBuffer) {
         if self.is_settled || self.request.is_some() {
             return;
         }
@@ -231,7 +231,7 @@ impl Subscriptions {
     fn subscribe<'a>(
         &self,
         missing: impl Iterator<Item = &'a WantedSubscription>,
-        wire: &mut Wire,
+        wire: &mut OutputBuffer,
     ) -> Option<Vec<Filter>> {
         let id = REQUEST_PACKET_ID;
         let (identified, plain): (Vec<_>, Vec<_>) =
@@ -278,7 +278,7 @@ impl Subscriptions {
 
     /// Handles SUBACK. Returns whether the list of confirmed subscriptions has changed, and so must be
     /// stored.
-    pub(super) fn on_suback(&mut self, now: Instant, reasons: &[u8], wire: &mut Wire) -> bool {
+    pub(super) fn on_suback(&mut self, now: Instant, reasons: &[u8], wire: &mut OutputBuffer) -> bool {
         if self.qos_2 == Qos2Answer::Missing && reasons.contains(&(Qos::ExactlyOnce as u8)) {
             // This is the late answer to the abandoned QoS 2 request. The request after it lowered the
             // subscriptions to QoS 1, so subscribe again.
@@ -342,7 +342,7 @@ impl Subscriptions {
         before != self.held
     }
 
-    fn on_refused(&mut self, now: Instant, filter: String, reason: u8, wire: &mut Wire) {
+    fn on_refused(&mut self, now: Instant, filter: String, reason: u8, wire: &mut OutputBuffer) {
         if self.are_optional {
             return self.do_without(now, filter, &describe_reason(reason), wire);
         }
@@ -350,7 +350,7 @@ impl Subscriptions {
         self.refused.push((filter, now + REFUSED_PAUSE));
     }
 
-    fn do_without(&mut self, now: Instant, filter: String, cause: &str, wire: &mut Wire) {
+    fn do_without(&mut self, now: Instant, filter: String, cause: &str, wire: &mut OutputBuffer) {
         let text = format!(
             "cannot subscribe to {filter} ({cause}), so entities that are deleted in Home Assistant may not \
              reappear; give the node read access to that topic"
@@ -361,7 +361,7 @@ impl Subscriptions {
 
     /// Handles UNSUBACK. Returns whether the list of confirmed subscriptions has changed, and so must be
     /// stored.
-    pub(super) fn on_unsuback(&mut self, wire: &mut Wire) -> bool {
+    pub(super) fn on_unsuback(&mut self, wire: &mut OutputBuffer) -> bool {
         let Some(SubscriptionRequest::Unsubscribe(gone)) =
             self.take_request(|of| matches!(of, SubscriptionRequest::Unsubscribe(_)))
         else {
@@ -415,7 +415,7 @@ impl Subscriptions {
     /// Handles PINGRESP, which proves that the broker has read everything before the PINGREQ. `is_quiet`
     /// means that no record was in flight since then. Returns whether the confirmed subscriptions must be
     /// stored again.
-    pub(super) fn on_pong(&mut self, now: Instant, is_quiet: bool, wire: &mut Wire) -> bool {
+    pub(super) fn on_pong(&mut self, now: Instant, is_quiet: bool, wire: &mut OutputBuffer) -> bool {
         if let Some(request) = self.request.take_if(|request| request.is_probed) {
             self.on_unanswered(now, request.of, wire);
         }
@@ -434,7 +434,7 @@ impl Subscriptions {
     }
 
     /// Handles a SUBSCRIBE or UNSUBSCRIBE that the broker has read but not answered.
-    fn on_unanswered(&mut self, now: Instant, asked: SubscriptionRequest, wire: &mut Wire) {
+    fn on_unanswered(&mut self, now: Instant, asked: SubscriptionRequest, wire: &mut OutputBuffer) {
         let filters = match asked {
             SubscriptionRequest::Subscribe(filters) if self.are_optional => {
                 let filters = filters.into_iter().map(|filter| filter.filter);

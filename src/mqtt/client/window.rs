@@ -4,7 +4,7 @@
 //! handshake   Open ──▶ Released ──▶ Done
 //!               └────▶ Refused ──────┘ (out only)
 //! ```
-//! A window is a [`Ledger`] of handshakes, and dereferences to it.
+//! A window is a [`DurableQueue`] of handshakes, and dereferences to it.
 //!
 //! [`Inbound`](super::inbound) and [`Outbound`](super::outbound) interpret the packets. These invariants hold
 //! for both:
@@ -16,17 +16,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Deref, DerefMut};
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::ledger::Ledger;
+use fogfun_core::connector::durable_queue::DurableQueue;
 use fogfun_core::state::key::{Direction, Key};
 
-use super::progress::{Mark, Progress};
-use super::wire::Wire;
+use super::progress::{HandshakeProgress, HandshakeStage};
+use super::wire::OutputBuffer;
 
 /// The unfinished handshakes of either the incoming or the outgoing records of one broker session.
 #[derive(Debug)]
-pub(super) struct Window<T> {
+pub(super) struct HandshakeWindow<T> {
     pub(super) recorder: ProgressRecorder,
-    ledger: Ledger<Entry<T>>,
+    ledger: DurableQueue<Entry<T>>,
     /// The PUBRELs or PUBCOMPs that wait for a disk sync, as (log entry number, handshake number). The log
     /// entry number is [`UNRECORDED`] until that entry is emitted.
     owed: VecDeque<(u64, u64)>,
@@ -52,22 +52,26 @@ pub(super) enum State {
     Done,
 }
 
-impl<T: Default> Window<T> {
+impl<T: Default> HandshakeWindow<T> {
     /// Recovers a window. `stored` has all stored entries that `progress` does not mark as done.
-    pub(super) fn recover(direction: Direction, progress: Progress, mut stored: BTreeMap<u64, T>) -> Self {
+    pub(super) fn recover(
+        direction: Direction,
+        progress: HandshakeProgress,
+        mut stored: BTreeMap<u64, T>,
+    ) -> Self {
         let end = stored.last_key_value().map_or(0, |(number, _)| number + 1).max(progress.end());
-        let ledger = Ledger::new(direction, progress.first());
+        let ledger = DurableQueue::new(direction, progress.first());
         let recorder = ProgressRecorder::new(direction, progress);
         let mut window = Self { recorder, ledger, owed: VecDeque::new(), releasing: Vec::new() };
         for number in window.first()..end {
             let state = match (stored.contains_key(&number), window.recorder.progress.mark(number)) {
-                (true, Mark::Released) => State::Released { record: RELEASED_BEFORE_START },
-                (true, Mark::Open) => State::Open,
+                (true, HandshakeStage::Released) => State::Released { record: RELEASED_BEFORE_START },
+                (true, HandshakeStage::Open) => State::Open,
                 // The entry was finished, or was refused and deleted by the frame that holds its dead letter.
-                (_, Mark::Done) | (false, _) => State::Done,
+                (_, HandshakeStage::Done) | (false, _) => State::Done,
             };
             if state == State::Done {
-                window.recorder.progress.advance(number, Mark::Done);
+                window.recorder.progress.advance(number, HandshakeStage::Done);
             }
             let of = stored.remove(&number).unwrap_or_default();
             window.ledger.push_recovered(Entry { state, of });
@@ -113,7 +117,7 @@ impl<T: Default> Window<T> {
     }
 
     /// Asks for the handshakes' progress to be written to the log, if that is due.
-    pub(super) fn emit(&mut self, now: Instant, id: &str, incarnation: u64, wire: &mut Wire) {
+    pub(super) fn emit(&mut self, now: Instant, id: &str, incarnation: u64, wire: &mut OutputBuffer) {
         let Some(record) = self.recorder.emit(now, id, incarnation, wire) else {
             return;
         };
@@ -160,15 +164,15 @@ impl<T: Default> Window<T> {
     }
 }
 
-impl<T> Deref for Window<T> {
-    type Target = Ledger<Entry<T>>;
+impl<T> Deref for HandshakeWindow<T> {
+    type Target = DurableQueue<Entry<T>>;
 
     fn deref(&self) -> &Self::Target {
         &self.ledger
     }
 }
 
-impl<T> DerefMut for Window<T> {
+impl<T> DerefMut for HandshakeWindow<T> {
     fn deref_mut(&mut self) -> &mut Self::Target {
         &mut self.ledger
     }
@@ -178,7 +182,7 @@ impl<T> DerefMut for Window<T> {
 #[derive(Debug)]
 pub(super) struct ProgressRecorder {
     direction: Direction,
-    pub(super) progress: Progress,
+    pub(super) progress: HandshakeProgress,
     due: Option<Deadlines>,
     /// The number and sync deadline of the last log entry with this progress. An entry that replaces an
     /// unsynced one inherits that deadline if it is earlier.
@@ -197,14 +201,14 @@ struct Deadlines {
 }
 
 impl ProgressRecorder {
-    pub(super) fn new(direction: Direction, progress: Progress) -> Self {
+    pub(super) fn new(direction: Direction, progress: HandshakeProgress) -> Self {
         Self { direction, progress, due: None, last: None, finished: Vec::new(), deletable: Vec::new() }
     }
 
     /// Records that PUBREC or PUBREL has arrived. The broker waits for an answer, so the log entry is due now
     /// and must be synced by `sync_by`.
     pub(super) fn release(&mut self, now: Instant, number: u64, sync_by: Instant) {
-        self.progress.advance(number, Mark::Released);
+        self.progress.advance(number, HandshakeStage::Released);
         self.want(now, sync_by);
     }
 
@@ -212,7 +216,7 @@ impl ProgressRecorder {
     /// commit](Self::join_commit) or after half a second, and synced by `sync_by`. `stored` means that the
     /// record is in the store.
     pub(super) fn finish(&mut self, now: Instant, number: u64, stored: bool, sync_by: Instant) {
-        self.progress.advance(number, Mark::Done);
+        self.progress.advance(number, HandshakeStage::Done);
         if stored {
             self.finished.push(number);
         }
@@ -242,7 +246,13 @@ impl ProgressRecorder {
 
     /// Asks for the progress to be written to the log if that is due, and returns the number of that log
     /// entry.
-    pub(super) fn emit(&mut self, now: Instant, id: &str, incarnation: u64, wire: &mut Wire) -> Option<u64> {
+    pub(super) fn emit(
+        &mut self,
+        now: Instant,
+        id: &str,
+        incarnation: u64,
+        wire: &mut OutputBuffer,
+    ) -> Option<u64> {
         let due = self.due.filter(|due| due.emit_at <= now)?;
         self.due = None;
         let deadline = match self.last {
@@ -261,7 +271,7 @@ impl ProgressRecorder {
     pub(super) fn start_over(&mut self) -> Vec<u64> {
         let mut stored = std::mem::take(&mut self.deletable);
         stored.append(&mut self.finished);
-        self.progress = Progress::default();
+        self.progress = HandshakeProgress::default();
         self.due = None;
         stored
     }

@@ -12,7 +12,7 @@ use crate::codec::{self, Packet, PublishRef};
 use crate::config::Protocol;
 
 #[derive(Debug)]
-pub(super) struct Wire {
+pub(super) struct OutputBuffer {
     pub(super) protocol: Protocol,
     /// The current connection, once CONNACK has arrived on it.
     pub(super) connection: Option<ConnectionNumber>,
@@ -37,7 +37,7 @@ pub(super) enum ErrorKind {
     Other,
 }
 
-impl Wire {
+impl OutputBuffer {
     pub(super) fn new(protocol: Protocol) -> Self {
         Self {
             protocol,

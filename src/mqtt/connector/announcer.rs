@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 use fogfun_core::admin::objects::{ANNOUNCE_TYPENAME, FORGET_TYPENAME};
-use fogfun_core::connector::{AllConfigs, KeyApi, Outgoing, RENEWAL_MS, SendError};
+use fogfun_core::connector::{AllConfigs, KeyApi, OutgoingValue, RENEWAL_MS, SendError};
 use fogfun_core::limits::Limit;
 use fogfun_core::state::key::{Key, address_of};
 use fogfun_core::state::value::Envelope;
@@ -39,9 +39,9 @@ use fogfun_core::value::{Address, TypedValue};
 use foldhash::fast::FixedState;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::review::Review;
-use super::round::Round;
-use crate::config::{EgressConfig, Entity, Role, SessionConfig};
+use super::review::DiscoveryCleanup;
+use super::round::DiscoveryRepublish;
+use crate::config::{DiscoveryEntity, EgressConfig, Role, SessionConfig};
 use crate::format::outbox_of;
 use crate::home_assistant::{announcement, announces, entity_id, withdrawal};
 use crate::publish::OutboxRecord;
@@ -49,20 +49,20 @@ use crate::publish::OutboxRecord;
 /// Produces the Home Assistant discovery announcements of one egress. The egress publishes the returned
 /// records.
 #[derive(Debug)]
-pub(super) struct Announcer {
+pub(super) struct DiscoveryAnnouncer {
     config: Arc<SessionConfig>,
     /// A cache of the topics that are already announced, to save database reads. Each hash includes the
     /// generation number of the broker session, so a new session makes every topic miss.
     known: HashSet<u64, FixedState>,
     module: AllConfigs,
-    pub(super) round: Round,
-    review: Review,
+    pub(super) round: DiscoveryRepublish,
+    review: DiscoveryCleanup,
 }
 
 /// The most topics that one egress caches as already announced, about 100 KiB. A full cache is cleared.
 const TOPICS_KNOWN_MAX: Limit<usize> = Limit { real: 8_192, tiny: 2 };
 
-impl Announcer {
+impl DiscoveryAnnouncer {
     /// Returns `None` unless the settings are those of an egress with entities.
     pub(super) fn of(
         config: &Arc<SessionConfig>,
@@ -74,8 +74,8 @@ impl Announcer {
             config: Arc::clone(config),
             known: HashSet::default(),
             module: Arc::clone(module),
-            round: Round::new(config.name.clone(), incarnation),
-            review: Review::new(config.name.clone()),
+            round: DiscoveryRepublish::new(config.name.clone(), incarnation),
+            review: DiscoveryCleanup::new(config.name.clone()),
         }))
     }
 
@@ -99,7 +99,7 @@ impl Announcer {
         }
         if has_moved {
             self.known = HashSet::default();
-            self.review = Review::new(self.config.name.clone());
+            self.review = DiscoveryCleanup::new(self.config.name.clone());
         }
     }
 
@@ -277,7 +277,7 @@ impl Announcer {
     /// Rebuilds the discovery record of a stored announcement from the current settings. Returns `None` if
     /// they no longer have its entity, or if an older version stored it without the sending function's
     /// address.
-    fn announcement_of(&self, key: u64, stored: &[u8]) -> Option<(&Entity, OutboxRecord)> {
+    fn announcement_of(&self, key: u64, stored: &[u8]) -> Option<(&DiscoveryEntity, OutboxRecord)> {
         let Role::Egress(egress) = &self.config.role else { return None };
         let (announced_at, caller) = topic_and_caller(stored)?;
         let topic = egress.topic.as_ref()?.fill(caller.as_ref()).ok()?;
@@ -289,7 +289,10 @@ impl Announcer {
 }
 
 /// Converts a value into its record. The record of a request to announce only determines the topic.
-pub(super) fn record_of(egress: &EgressConfig, outgoing: &Outgoing<'_>) -> Result<OutboxRecord, SendError> {
+pub(super) fn record_of(
+    egress: &EgressConfig,
+    outgoing: &OutgoingValue<'_>,
+) -> Result<OutboxRecord, SendError> {
     let Envelope { caller, value, .. } = outgoing.envelope;
     let value = if value.typename == ANNOUNCE_TYPENAME { &TypedValue::default() } else { value };
     outbox_of(egress, caller.as_ref(), value, outgoing.message_id)
@@ -306,7 +309,7 @@ pub(super) fn is_published(value: &Envelope, record: &OutboxRecord) -> bool {
     }
 }
 
-fn hash_of(entity: &Entity, announcement: &OutboxRecord, incarnation: u64) -> [u8; 8] {
+fn hash_of(entity: &DiscoveryEntity, announcement: &OutboxRecord, incarnation: u64) -> [u8; 8] {
     // A contested entity is one that another egress also announces. Use another hash for it, so that it is
     // announced again once the conflict is gone: the broker may still hold the other egress's announcement.
     let seed = if entity.is_contested { !incarnation } else { incarnation };

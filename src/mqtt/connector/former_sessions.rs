@@ -9,23 +9,23 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use fogfun_core::connector::io::Parcel;
-use fogfun_core::connector::{AllConfigs, Leftover, Retired};
+use fogfun_core::connector::io::DriverParcel;
+use fogfun_core::connector::{AllConfigs, LeftoverKeys, RetiredSession};
 use fogfun_core::state::key::Key;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 
 use crate::client::former_session::Former;
-use crate::client::session::{Abandoned, Location, RecoveredSession};
+use crate::client::session::{AbandonedSession, Location, RecoveredSession};
 use crate::config::{Broker, Protocol, SessionConfig};
 use crate::listener::ListenerConfig;
 
 /// Decides how to clean up after an ingress or egress that module.yaml no longer names: what to store, and at
 /// which brokers to discard its session.
-pub fn retire(leftover: Leftover<'_>) -> Retired {
+pub fn retire(leftover: LeftoverKeys<'_>) -> RetiredSession {
     if !leftover.stored.iter().any(|(key, _)| matches!(Key::decode(key), Some(Key::Session { .. }))) {
-        return Retired::of_outbox(leftover);
+        return RetiredSession::of_outbox(leftover);
     }
-    let Leftover { name, stored, identity, module } = leftover;
+    let LeftoverKeys { name, stored, identity, module } = leftover;
     CurrentSessions::of(module, identity).retire(name, &RecoveredSession::of(stored))
 }
 
@@ -40,25 +40,25 @@ impl CurrentSessions {
         Self { module: Arc::clone(module), identity }
     }
 
-    pub(super) fn retire(&self, name: &str, recovered: &RecoveredSession) -> Retired {
-        let Abandoned { marked, locations, ended } = recovered.abandon();
+    pub(super) fn retire(&self, name: &str, recovered: &RecoveredSession) -> RetiredSession {
+        let AbandonedSession { marked, locations, ended } = recovered.abandon();
         let formers = self.formers(name, &locations);
         let unsent = recovered.waiting() as u64;
         if !formers.is_empty() {
-            return Retired {
+            return RetiredSession {
                 unsent,
                 marked,
-                farewell: Some((Parcel::new(formers), ended)),
-                ..Retired::default()
+                farewell: Some((DriverParcel::new(formers), ended)),
+                ..RetiredSession::default()
             };
         }
         // No broker needs to be contacted, for example because a current ingress or egress uses the same
         // client id and has taken over the broker's session.
-        Retired {
+        RetiredSession {
             unsent,
             marked: if locations.is_empty() { marked } else { Some(ended) },
             farewell: None,
-            ..Retired::default()
+            ..RetiredSession::default()
         }
     }
 

@@ -15,29 +15,29 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ConnectionStatus, ConnectorProblem, ConnectorStatus};
 use fogfun_core::connector::expiry::SentAt;
-use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, Intake, Notice};
+use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, ConnectorNotice, IntakeState};
 use fogfun_core::connector::{
-    Condition, Connector, MemoryUse, MessageId, NOT_AN_EGRESS, Opening, Outgoing, Retired, SendError,
-    WorkerApi,
+    Connector, ConnectorCondition, ConnectorStart, MemoryUse, MessageId, NOT_AN_EGRESS, OutgoingValue,
+    RetiredSession, SendError, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::Envelope;
 
-use super::announcer::{Announcer, is_published, record_of};
+use super::announcer::{DiscoveryAnnouncer, is_published, record_of};
 use super::former_sessions::CurrentSessions;
-use super::post::Post;
+use super::post::SessionMessage;
 use super::records::{accept_again, accept_posted, take_posted};
 use crate::client::session::RecoveredSession;
 use crate::config::{Role, SessionConfig};
 use crate::format::outbox_of;
-use crate::listener::record::{POSTED_TYPES, Purpose, Record};
+use crate::listener::record::{ForwardReason, POSTED_TYPES, Record};
 use crate::listener::{ListenerConfig, NAME};
 use crate::publish::OutboxRecord;
 
-pub(super) fn open(config: Arc<SessionConfig>, opening: Opening<'_>) -> Box<dyn Connector> {
-    let Opening { stored, first_waiting, identity, module, .. } = opening;
+pub(super) fn open(config: Arc<SessionConfig>, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
+    let ConnectorStart { stored, first_waiting, identity, module, .. } = opening;
     let index_of = |name| ConnectorIndex(module.iter().take_while(|other| other.name() != name).count());
     let listener = module.iter().find_map(|other| (&**other as &dyn Any).downcast_ref::<ListenerConfig>());
 
@@ -58,7 +58,7 @@ pub(super) fn open(config: Arc<SessionConfig>, opening: Opening<'_>) -> Box<dyn 
     Box::new(ConnectorAtListener {
         own: index_of(&config.name),
         listener: index_of(&NAME),
-        announcer: Announcer::of(&config, INCARNATION, module),
+        announcer: DiscoveryAnnouncer::of(&config, INCARNATION, module),
         held_bytes: outbox.iter().map(|it| size_of_val(it) + it.topic.len() + it.payload.len()).sum(),
         start: Some(Box::new((retired, outbox))),
         first_held: first_held.map(Box::new),
@@ -91,10 +91,10 @@ struct ConnectorAtListener {
     config: Arc<SessionConfig>,
     own: ConnectorIndex,
     listener: ConnectorIndex,
-    announcer: Option<Box<Announcer>>,
+    announcer: Option<Box<DiscoveryAnnouncer>>,
     /// What remains from before the move from a broker to the listener: the old session, and its unsent
     /// records. New values wait until a flush has passed those records on, so that they do not overtake them.
-    start: Option<Box<(Retired, Vec<OutboxRecord>)>>,
+    start: Option<Box<(RetiredSession, Vec<OutboxRecord>)>>,
     /// The first result from before the move, until its topic has a subscriber.
     first_held: Option<Box<OutboxRecord>>,
     /// Whether this connector has moved here from a broker, and keeps its old session until the listener is
@@ -131,12 +131,12 @@ impl Connector for ConnectorAtListener {
     fn handle_input(&mut self, _: Instant, input: ConnectorInput) {
         match input {
             ConnectorInput::Intake(intake) if !self.config.is_egress() => {
-                self.is_closed = intake == Intake::Closed
+                self.is_closed = intake == IntakeState::Closed
             }
-            ConnectorInput::Notice(Notice::Intake { of, is_closed: false }) if of == self.own => {
+            ConnectorInput::Notice(ConnectorNotice::Intake { of, is_closed: false }) if of == self.own => {
                 self.held_until = self.held_until.and(Some(Instant::MIN));
             }
-            ConnectorInput::Notice(Notice::ExchangeServes) => self.awaits_listener = false,
+            ConnectorInput::Notice(ConnectorNotice::ExchangeServes) => self.awaits_listener = false,
             ConnectorInput::Committed { epoch } => self.uncommitted.retain(|(later, _)| *later > epoch),
             ConnectorInput::Left => self.has_left = true,
             _ => {}
@@ -156,7 +156,7 @@ impl Connector for ConnectorAtListener {
         if let Some(first) = &self.first_held
             && self.held_until.is_none()
         {
-            let awaited = Record::awaiting(first, self.own).into_message(Purpose::Awaited);
+            let awaited = Record::awaiting(first, self.own).into_message(ForwardReason::Awaited);
             worker.posts().post(self.listener, awaited);
             self.held_until = Some(now + HELD_MAX);
         }
@@ -182,7 +182,7 @@ impl Connector for ConnectorAtListener {
 
         if self.is_closed != self.is_told_closed {
             self.is_told_closed = self.is_closed;
-            worker.posts().notify(Notice::Intake { of: self.own, is_closed: self.is_closed });
+            worker.posts().notify(ConnectorNotice::Intake { of: self.own, is_closed: self.is_closed });
         }
 
         if let Some(announcer) = &mut self.announcer {
@@ -197,7 +197,7 @@ impl Connector for ConnectorAtListener {
     fn handle_outgoing(
         &mut self,
         now: Instant,
-        value: Outgoing<'_>,
+        value: OutgoingValue<'_>,
         worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         let Role::Egress(egress) = &self.config.role else {
@@ -233,11 +233,11 @@ impl Connector for ConnectorAtListener {
     /// Assistant's birth message.
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {
         // The message may instead be left over from when this connector shared a session at a broker.
-        let post = Post::of(posted);
-        if let Some(Post::Result(record)) = &post {
+        let post = SessionMessage::of(posted);
+        if let Some(SessionMessage::Result(record)) = &post {
             return self.post(record, now, worker);
         }
-        if self.config.is_egress() && !matches!(post, Some(Post::Refused { .. })) {
+        if self.config.is_egress() && !matches!(post, Some(SessionMessage::Refused { .. })) {
             self.unpublished += 1;
             if let Some(announcer) = &mut self.announcer {
                 announcer.round.begin(now, worker.keys());
@@ -262,8 +262,8 @@ impl Connector for ConnectorAtListener {
         }
     }
 
-    fn condition(&self) -> Condition {
-        Condition {
+    fn condition(&self) -> ConnectorCondition {
+        ConnectorCondition {
             bytes: MemoryUse { all: self.held_bytes, held: 0, outbox: self.held_bytes },
             is_dirty: !self.stale.is_empty() && self.start.is_none(),
             is_away: self.awaits_listener || self.held_until.is_some(),
@@ -313,7 +313,7 @@ impl Connector for ConnectorAtListener {
 
 impl ConnectorAtListener {
     /// Discards the connector's former session at a broker, now that the connector has moved to the listener.
-    fn leave_broker(&mut self, now: Instant, retired: Retired, worker: &mut dyn WorkerApi) {
+    fn leave_broker(&mut self, now: Instant, retired: RetiredSession, worker: &mut dyn WorkerApi) {
         if let Some(marked) = retired.marked {
             worker.peer().append(1, now, self.session_key(), marked);
             self.moved_until = now + HELD_MAX;
@@ -334,7 +334,7 @@ impl ConnectorAtListener {
     }
 
     fn post(&self, record: &OutboxRecord, now: Instant, worker: &mut dyn WorkerApi) {
-        let purpose = if now < self.moved_until { Purpose::Moved } else { Purpose::Published };
+        let purpose = if now < self.moved_until { ForwardReason::Moved } else { ForwardReason::Published };
         worker.posts().post(self.listener, Record::of_egress(record).into_message(purpose));
     }
 

@@ -13,7 +13,7 @@ use crate::config::Qos;
 use crate::publish::{OutboxRecord, ReceivedPublish};
 
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum Post {
+pub(super) enum SessionMessage {
     /// A result to publish, sent by an egress to the ingress that owns the shared session.
     Result(OutboxRecord),
     /// A result that the broker refused, returned by the session's owner to the egress that sent it.
@@ -59,7 +59,7 @@ struct ReceivedValue<'a> {
     oversize: Option<usize>,
 }
 
-impl Post {
+impl SessionMessage {
     pub(super) fn into_value(self) -> TypedValue {
         let mut bytes = Vec::new();
         let typename = match self {
@@ -171,13 +171,13 @@ mod tests {
             b"\xAA\x00\x61t\x01\x41x\x02\x01\x03\xF5\x04\xF4\x05\x81\x82\x61a\x61b\x06\x61r\x07\x41c\
                          \x08\x81\x07\x09\x05";
         for (post, bytes) in [
-            (Post::Result(record.clone()), &result[..]),
-            (Post::Refused { record, reason: "no".into(), scope: RefusalScope::Topic }, &refused),
-            (Post::Received { publish, oversize: Some(5) }, received),
+            (SessionMessage::Result(record.clone()), &result[..]),
+            (SessionMessage::Refused { record, reason: "no".into(), scope: RefusalScope::Topic }, &refused),
+            (SessionMessage::Received { publish, oversize: Some(5) }, received),
         ] {
             let value = post.clone().into_value();
             assert_eq!(value.bytes(), bytes);
-            assert_eq!(Post::of(&Envelope { caller: None, value, headers: None }), Some(post));
+            assert_eq!(SessionMessage::of(&Envelope { caller: None, value, headers: None }), Some(post));
         }
     }
 }

@@ -6,14 +6,16 @@
 use std::sync::Arc;
 
 use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind};
-use fogfun_core::connector::{Decoded, Reason, RefusedTopic, UNDECODED_TYPENAME, Undecodable, WorkerApi};
+use fogfun_core::connector::{
+    DeadLetterReason, DecodedRecord, RefusedTopic, UNDECODED_TYPENAME, UndecodableReason, WorkerApi,
+};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::{Headers, OF_SITE};
 use fogfun_core::value::payload::Payload;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::post::Post;
+use super::post::SessionMessage;
 use crate::client::session::RefusalScope;
 use crate::config::{Format, Qos, Retained, SessionConfig, Subscription};
 use crate::format::record_of;
@@ -86,11 +88,12 @@ pub(super) fn accept_posted(
 
     if parts.packet_bytes() <= (config.packet_bytes_max as usize) {
         decode_each(config, &publish, &mut |mut decoded, route| {
-            if let (Some(true), Ok(Decoded { headers: Some(headers), .. })) = (parts.is_of_site, &mut decoded)
+            if let (Some(true), Ok(DecodedRecord { headers: Some(headers), .. })) =
+                (parts.is_of_site, &mut decoded)
             {
                 Arc::make_mut(headers).push(OF_SITE, b"true".as_slice());
             }
-            if !matches!(decoded, Err(Undecodable::Invalid(_))) || may_keep(worker) {
+            if !matches!(decoded, Err(UndecodableReason::Invalid(_))) || may_keep(worker) {
                 accept_decoded(decoded, &publish, route, worker);
             }
         });
@@ -119,20 +122,25 @@ pub(super) fn take(
 pub(super) fn take_posted(
     config: &SessionConfig,
     posted: &Envelope,
-    post: Option<Post>,
+    post: Option<SessionMessage>,
     worker: &mut dyn WorkerApi,
 ) {
     match post {
-        Some(Post::Received { publish, oversize }) => take(config, &publish, oversize, worker),
-        Some(Post::Refused { record, reason, scope }) => dead_letter_refused(record, &reason, scope, worker),
+        Some(SessionMessage::Received { publish, oversize }) => take(config, &publish, oversize, worker),
+        Some(SessionMessage::Refused { record, reason, scope }) => {
+            dead_letter_refused(record, &reason, scope, worker)
+        }
         None if Record::of_message(posted).is_some() => accept_posted(config, posted, &mut |_| true, worker),
-        Some(Post::Result(_)) | None => {
-            worker.dead_letter(posted.clone(), Reason::new(DeadLetterKind::Storage, "it cannot be read"));
+        Some(SessionMessage::Result(_)) | None => {
+            worker.dead_letter(
+                posted.clone(),
+                DeadLetterReason::new(DeadLetterKind::Storage, "it cannot be read"),
+            );
         }
     }
 }
 
-type Decoding<'a> = Result<Decoded<'a>, Undecodable>;
+type Decoding<'a> = Result<DecodedRecord<'a>, UndecodableReason>;
 
 /// Decodes a record once for each matching topic of the ingress, and passes the result to `take`. If several
 /// match, `take` also gets the name of the topic entry.
@@ -155,7 +163,7 @@ fn decode_each(
             }
         }
         _ if topics.iter().any(|topic| topic.pattern.filter_matches(&publish.topic)) => {
-            take(Err(Undecodable::Ignored(Counter::RecordsUnmatched)), None);
+            take(Err(UndecodableReason::Ignored(Counter::RecordsUnmatched)), None);
         }
         _ => take(Err(invalid(DeadLetterKind::Topic, "no topic of the ingress matches")), None),
     }
@@ -164,12 +172,12 @@ fn decode_each(
 /// Decodes a record for one topic of an ingress. `position` counts the earlier topics that match it too.
 fn decode<'a>(subscription: &'a Subscription, position: usize, publish: &ReceivedPublish) -> Decoding<'a> {
     if publish.retain && subscription.retained == Retained::Ignored {
-        return Err(Undecodable::Ignored(Counter::RecordsRetainedIgnored));
+        return Err(UndecodableReason::Ignored(Counter::RecordsRetainedIgnored));
     }
     // Ignore an empty payload, which is neither a number nor JSON: it only clears a retained topic. The
     // RETAIN flag cannot identify it, because brokers forward it to subscribers without that flag.
     if publish.payload.is_empty() && matches!(subscription.format, Format::Number | Format::Json) {
-        return Err(Undecodable::Ignored(Counter::RecordsEmpty));
+        return Err(UndecodableReason::Ignored(Counter::RecordsEmpty));
     }
     let mut record = record_of(subscription, publish)?;
     if let Some(key) = &mut record.repeat_key
@@ -187,8 +195,8 @@ fn decode<'a>(subscription: &'a Subscription, position: usize, publish: &Receive
     Ok(record)
 }
 
-fn invalid(kind: DeadLetterKind, text: &str) -> Undecodable {
-    Undecodable::Invalid(Reason::new(kind, text))
+fn invalid(kind: DeadLetterKind, text: &str) -> UndecodableReason {
+    UndecodableReason::Invalid(DeadLetterReason::new(kind, text))
 }
 
 /// Makes a dead letter, without the payload, of a PUBLISH of `bytes` that exceeds the ingress's size bound.
@@ -223,7 +231,7 @@ pub(super) fn dead_letter_refused(
         MqttRecord::new(record.topic.clone(), &*record.payload).qos(record.qos).retain(record.retain);
     again.properties = record.published_properties().to_vec();
     let envelope = Envelope { caller: None, value: again.into(), headers: Some(Arc::new(headers)) };
-    let cause = Reason::new(DeadLetterKind::Refused, reason);
+    let cause = DeadLetterReason::new(DeadLetterKind::Refused, reason);
     if scope == RefusalScope::Topic && record.qos != Qos::AtMostOnce {
         let topic = RefusedTopic { name: &record.topic, message_id: record.message_id };
         worker.peer().refuse_topic(envelope, cause, topic);
@@ -237,9 +245,12 @@ pub(super) fn dead_letter_refused(
 pub(super) fn dead_letter_shared(record: OutboxRecord, reason: &str, worker: &mut dyn WorkerApi) {
     let mut headers = Headers::new();
     headers.push("topic", record.topic.as_bytes());
-    let letter =
-        Envelope { caller: None, value: Post::Result(record).into_value(), headers: Some(Arc::new(headers)) };
-    worker.dead_letter(letter, Reason::new(DeadLetterKind::Refused, reason));
+    let letter = Envelope {
+        caller: None,
+        value: SessionMessage::Result(record).into_value(),
+        headers: Some(Arc::new(headers)),
+    };
+    worker.dead_letter(letter, DeadLetterReason::new(DeadLetterKind::Refused, reason));
 }
 
 /// Wraps an undecoded record for storage as a dead letter or in a backlog.

@@ -8,26 +8,26 @@ use std::time::Duration;
 
 use embassy_time::Instant;
 use fogfun_core::backoff::ticks;
-use fogfun_core::connector::expiry::{Age, Expiry, SentAt};
-use fogfun_core::connector::io::Notice;
-use fogfun_core::connector::{AllConfigs, MessageId, NOT_AN_EGRESS, Outgoing, SendError, WorkerApi};
+use fogfun_core::connector::expiry::{Expiry, RecordAge, SentAt};
+use fogfun_core::connector::io::ConnectorNotice;
+use fogfun_core::connector::{AllConfigs, MessageId, NOT_AN_EGRESS, OutgoingValue, SendError, WorkerApi};
 use fogfun_core::state::value::Envelope;
 use smol_str::SmolStr;
 
-use super::announcer::{Announcer, is_published, record_of};
+use super::announcer::{DiscoveryAnnouncer, is_published, record_of};
 use crate::config::{Qos, Role, SessionConfig};
 use crate::format::outbox_of;
 use crate::listener::record::Record;
 use crate::publish::OutboxRecord;
 
 #[derive(Default)]
-pub(super) struct Results {
-    announcer: Option<Box<Announcer>>,
+pub(super) struct ResultPreparer {
+    announcer: Option<Box<DiscoveryAnnouncer>>,
     /// Decides when a waiting result is too old to send. It is `None` without `giveUpAfter`.
     expiry: Option<Expiry>,
 }
 
-impl Results {
+impl ResultPreparer {
     pub(super) fn new(
         now: Instant,
         config: &Arc<SessionConfig>,
@@ -35,7 +35,7 @@ impl Results {
         module: &AllConfigs,
     ) -> Self {
         Self {
-            announcer: Announcer::of(config, incarnation, module),
+            announcer: DiscoveryAnnouncer::of(config, incarnation, module),
             expiry: config.give_up_after().map(|age| Expiry::new(now, Some(ticks(age)))),
         }
     }
@@ -46,7 +46,7 @@ impl Results {
         &mut self,
         now: Instant,
         config: &SessionConfig,
-        value: &Outgoing<'_>,
+        value: &OutgoingValue<'_>,
         incarnation: u64,
         worker: &mut dyn WorkerApi,
     ) -> Result<impl Iterator<Item = OutboxRecord> + use<>, SendError> {
@@ -99,10 +99,10 @@ impl Results {
         }
     }
 
-    pub(super) fn on_notice(&mut self, notice: Notice) {
+    pub(super) fn on_notice(&mut self, notice: ConnectorNotice) {
         match (notice, &mut self.announcer, &mut self.expiry) {
-            (Notice::PlainMetrics, Some(announcer), _) => announcer.move_availability(),
-            (Notice::Clock(clock), _, Some(expiry)) => expiry.handle_clock(clock),
+            (ConnectorNotice::PlainMetrics, Some(announcer), _) => announcer.move_availability(),
+            (ConnectorNotice::Clock(clock), _, Some(expiry)) => expiry.handle_clock(clock),
             _ => {}
         }
     }
@@ -140,8 +140,8 @@ impl Results {
     }
 }
 
-fn age_of(waiting: &Envelope) -> Age {
-    Age { sent: SentAt::read(waiting), timeout_ms: None }
+fn age_of(waiting: &Envelope) -> RecordAge {
+    RecordAge { sent: SentAt::read(waiting), timeout_ms: None }
 }
 
 /// Returns the topic within which a value must keep its order. Returns `None` with QoS 0, which promises

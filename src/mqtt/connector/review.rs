@@ -10,7 +10,7 @@ use fogfun_core::value::TypeName;
 use super::round::{OUTBOX_BYTES_MAX, PAGE_ENTRIES, PAGE_PAUSE, POSITION, page_after};
 
 #[derive(Debug)]
-pub(super) struct Review {
+pub(super) struct DiscoveryCleanup {
     egress: TypeName,
     /// The key of the last announcement that was reviewed; `None` once all are.
     after: Option<u64>,
@@ -18,7 +18,7 @@ pub(super) struct Review {
     next_at: Option<Instant>,
 }
 
-impl Review {
+impl DiscoveryCleanup {
     pub(super) fn new(egress: TypeName) -> Self {
         Self { egress, after: Some(POSITION), next_at: None }
     }

@@ -11,7 +11,7 @@ use fogfun_core::state::key::{Key, Kind, id_prefix};
 use fogfun_core::value::TypeName;
 
 #[derive(Debug)]
-pub(super) struct Round {
+pub(super) struct DiscoveryRepublish {
     egress: TypeName,
     /// The generation number of the broker session at the last connect, or 0 before the first. A change means
     /// a lost session.
@@ -32,7 +32,7 @@ enum Position {
     },
 }
 
-impl Round {
+impl DiscoveryRepublish {
     pub(super) fn new(egress: TypeName, incarnation: u64) -> Self {
         Self { egress, incarnation, position: Position::Unread }
     }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use fogfun_core::connector::Decoded;
+use fogfun_core::connector::DecodedRecord;
 use fogfun_core::connector::format::{DecodeError, RECORD_TYPENAME};
-use fogfun_core::connector::id::{Fields, IdReader};
+use fogfun_core::connector::id::{IdReader, RecordFields};
 use fogfun_core::limits::MQTT_PAYLOAD_BYTES_MAX;
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::{Headers, METHOD};
@@ -18,7 +18,7 @@ use crate::publish::ReceivedPublish;
 pub fn record_of<'a>(
     subscription: &'a Subscription,
     publish: &ReceivedPublish,
-) -> Result<Decoded<'a>, DecodeError> {
+) -> Result<DecodedRecord<'a>, DecodeError> {
     check_size("the payload", &publish.payload)?;
     let corrected = subscription.format.check(&publish.payload, subscription.value_type.as_deref())?;
     if let Some(corrected) = &corrected {
@@ -36,7 +36,7 @@ pub fn record_of<'a>(
     };
     let value = matched.value()?;
     let headers = Some(Arc::new(matched.headers()?));
-    Ok(Decoded { targets: &subscription.targets, id, value, headers, repeat_key, reply_to: None })
+    Ok(DecodedRecord { targets: &subscription.targets, id, value, headers, repeat_key, reply_to: None })
 }
 
 /// Extracts only the target id from a PUBLISH. That may succeed even if the payload cannot be decoded.
@@ -105,7 +105,7 @@ impl<'a> MatchedPublish<'a> {
     }
 }
 
-impl Fields for MatchedPublish<'_> {
+impl RecordFields for MatchedPublish<'_> {
     fn topic(&self) -> &str {
         &self.publish.topic
     }

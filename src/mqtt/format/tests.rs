@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use fogfun_core::connector::Decoded;
+use fogfun_core::connector::DecodedRecord;
 use fogfun_core::connector::MessageId;
 use fogfun_core::connector::format::*;
 use fogfun_core::limits::{ID_BYTES_MAX, MQTT_PAYLOAD_BYTES_MAX};
@@ -41,10 +41,10 @@ fn publish(payload: &[u8]) -> ReceivedPublish {
     }
 }
 
-fn decoded(subscription: &Subscription, payload: &[u8]) -> Result<Decoded<'static>, String> {
+fn decoded(subscription: &Subscription, payload: &[u8]) -> Result<DecodedRecord<'static>, String> {
     let record = record_of(subscription, &publish(payload)).map_err(|error| error.to_string())?;
-    let Decoded { id, value, headers, repeat_key, reply_to, .. } = record;
-    Ok(Decoded { targets: &[], id, value, headers, repeat_key, reply_to })
+    let DecodedRecord { id, value, headers, repeat_key, reply_to, .. } = record;
+    Ok(DecodedRecord { targets: &[], id, value, headers, repeat_key, reply_to })
 }
 
 fn value(format: Format, value_type: Option<&str>, payload: &[u8]) -> Result<TypedValue, String> {
@@ -193,11 +193,11 @@ fn a_message_id_is_unique_within_its_scope() {
             .map(|decoded| decoded.repeat_key.map(|key| (key.scope, key.id)).unwrap())
     };
     let property = || IdSource::Property("n".into());
-    assert_eq!(message_id(Scope::Ingress, property()), Ok((b"".to_vec(), b"5".to_vec())));
-    assert_eq!(message_id(Scope::Topic, property()), Ok((b"fridge/7/t".to_vec(), b"5".to_vec())));
-    assert_eq!(message_id(Scope::Capture("id".into()), property()), Ok((b"7".to_vec(), b"5".to_vec())));
+    assert_eq!(message_id(IdScope::Ingress, property()), Ok((b"".to_vec(), b"5".to_vec())));
+    assert_eq!(message_id(IdScope::Topic, property()), Ok((b"fridge/7/t".to_vec(), b"5".to_vec())));
+    assert_eq!(message_id(IdScope::Capture("id".into()), property()), Ok((b"7".to_vec(), b"5".to_vec())));
     assert_eq!(
-        message_id(Scope::Topic, IdSource::Property("gone".into())).unwrap_err(),
+        message_id(IdScope::Topic, IdSource::Property("gone".into())).unwrap_err(),
         "there is no user property `gone`"
     );
 }

@@ -7,23 +7,23 @@
 
 use serde_json::{Map, Value};
 
-use crate::config::{Entity, Format};
+use crate::config::{DiscoveryEntity, Format};
 
 /// Whether the announcement sets `true` and `false` as the payloads. A light or a fan keeps `ON` and `OFF`,
 /// because its commands may need those payloads.
-pub(super) fn announces_bools(entity: &Entity) -> bool {
+pub(super) fn announces_bools(entity: &DiscoveryEntity) -> bool {
     matches!(entity.component.as_str(), "binary_sensor" | "switch")
 }
 
 /// Whether the entity takes its on/off state from `state_value_template`, as a light or a fan does.
-fn has_state_template(entity: &Entity) -> bool {
+fn has_state_template(entity: &DiscoveryEntity) -> bool {
     let schema = entity.discovery.get("schema").and_then(Value::as_str);
     WITH_STATE_TEMPLATE.contains(&entity.component.as_str()) && schema.is_none_or(|schema| schema == "basic")
 }
 
 /// Returns the discovery key and the Jinja template that extract the entity's state from a payload. Returns
 /// `None` if FogFun adds no template.
-pub(super) fn state_template(entity: &Entity, format: Format) -> Option<(&'static str, String)> {
+pub(super) fn state_template(entity: &DiscoveryEntity, format: Format) -> Option<(&'static str, String)> {
     if !has_state_template(entity) {
         return Some(("value_template", template(entity, format)?));
     }
@@ -33,7 +33,7 @@ pub(super) fn state_template(entity: &Entity, format: Format) -> Option<(&'stati
     Some(("state_value_template", template(entity, format)?))
 }
 
-fn template(entity: &Entity, format: Format) -> Option<String> {
+fn template(entity: &DiscoveryEntity, format: Format) -> Option<String> {
     let component = entity.component.as_str();
     let can_be_unknown = CAN_BE_UNKNOWN.contains(&component) || has_state_template(entity);
     let takes_text = can_be_unknown || OTHERS_WITH_TEXT.contains(&component);
@@ -53,7 +53,7 @@ fn template(entity: &Entity, format: Format) -> Option<String> {
 
 /// Whether one of the user's discovery values begins with a quote. The payload's JSON quotes must then be
 /// kept.
-fn expects_quotes(entity: &Entity) -> bool {
+fn expects_quotes(entity: &DiscoveryEntity) -> bool {
     let is_quoted = |value: &Value| value.as_str().is_some_and(|text| text.starts_with('"'));
     entity.discovery.values().any(|value| match value {
         Value::Array(options) => options.iter().any(is_quoted),
@@ -64,7 +64,7 @@ fn expects_quotes(entity: &Entity) -> bool {
 /// Wraps the template `state`, so that words such as `on`, `1` and `true` become the payloads that Home
 /// Assistant expects. If the user has set such a payload, only `true` or `false` is mapped to it. A word that
 /// the user has set as a payload is never changed.
-fn with_bool_words(entity: &Entity, state: &str) -> String {
+fn with_bool_words(entity: &DiscoveryEntity, state: &str) -> String {
     if !announces_bools(entity) && !has_state_template(entity) {
         return state.to_owned();
     }
@@ -103,7 +103,7 @@ struct BoolWords {
 }
 
 impl BoolWords {
-    fn named_by<'a>(&self, entity: &'a Entity) -> Option<&'a str> {
+    fn named_by<'a>(&self, entity: &'a DiscoveryEntity) -> Option<&'a str> {
         let named = self.keys.iter().find_map(|key| entity.discovery.get(*key))?;
         // Under an abbreviated key, the user's payload may be a bool or a number instead of a string. Use
         // `true` or `false` then, so that the state is not translated.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ListenerStatus, ListenerTrouble, LostResult};
 use fogfun_core::connector::PostApi;
-use fogfun_core::connector::io::{ConnectionNumber, Parcel};
+use fogfun_core::connector::io::{ConnectionNumber, DriverParcel};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::watch::Outcomes;
 use smol_str::SmolStr;
@@ -16,7 +16,7 @@ use super::access::{AccessList, Action, Identity};
 use super::client_faults::ClientFaults;
 use super::config::ListenerConfig;
 use super::io::Output;
-use super::records::pool::Pool;
+use super::records::pool::RecordPool;
 use super::records::publish_order::HeldRecords;
 use super::records::retained_in_memory::RetainedInMemory;
 
@@ -30,7 +30,7 @@ pub(super) struct ListenerContext<'a> {
 #[derive(Default)]
 pub(super) struct ListenerState {
     pub(super) config: Arc<ListenerConfig>,
-    pub(super) wire: Wire,
+    pub(super) wire: SocketOutputs,
     pub(super) committed: Epoch,
     /// When to request a commit for the non-urgent writes, unless another commit has included them by then.
     pub(super) lazy_due: Option<Instant>,
@@ -46,7 +46,7 @@ pub(super) struct ListenerState {
     pub(super) client_faults: BTreeMap<SmolStr, ClientFaults>,
     /// For each topic, the latest result that reached no site and no subscriber. The newest comes first.
     pub(super) lost_results: Vec<LostResult>,
-    pub(super) pool: Pool,
+    pub(super) pool: RecordPool,
     pub(super) held: HeldRecords,
     pub(super) retained: RetainedInMemory,
     /// `None` if there is no access list, or until the I/O layer has read it.
@@ -195,7 +195,7 @@ impl ListenerContext<'_> {
     pub(super) fn finish(self) {
         self.state.wire.seal();
         if !self.state.wire.outputs.is_empty() {
-            self.worker.send_now(Parcel::new(std::mem::take(&mut self.state.wire.outputs)));
+            self.worker.send_now(DriverParcel::new(std::mem::take(&mut self.state.wire.outputs)));
         }
     }
 }
@@ -212,13 +212,13 @@ pub(super) fn quoted_excerpt(text: &str) -> String {
 
 /// The outputs for the sockets from one call. Consecutive packets for one connection become one `Transmit`.
 #[derive(Default)]
-pub(super) struct Wire {
+pub(super) struct SocketOutputs {
     outputs: Vec<Output>,
     connection: ConnectionNumber,
     bytes: Vec<u8>,
 }
 
-impl Wire {
+impl SocketOutputs {
     /// The buffer to which packets for this connection are appended.
     pub(super) fn to(&mut self, connection: ConnectionNumber) -> &mut Vec<u8> {
         if self.connection != connection {

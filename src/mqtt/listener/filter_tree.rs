@@ -14,19 +14,19 @@ pub(super) struct FilterTree {
     /// The subtrees, by the next topic level. The wildcards are the children `+` and `#`.
     children: SmallMap<SmolStr, FilterTree>,
     /// The sessions whose filter ends here, by session number.
-    subscribers: SmallMap<u64, Options>,
+    subscribers: SmallMap<u64, SubscriptionOptions>,
 }
 
 /// The options of one subscription.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(super) struct Options {
+pub(super) struct SubscriptionOptions {
     /// The Subscription Options byte of an MQTT 5 SUBSCRIBE.
     pub(super) bits: u8,
     /// The subscription identifier, or 0.
     pub(super) identifier: u32,
 }
 
-impl Options {
+impl SubscriptionOptions {
     /// The option bits for a Mosquitto bridge's subscriptions: No Local and Retain As Published.
     pub(super) const OF_BRIDGE: u8 = 0x0C;
     /// The options (QoS 2) of a subscription that module.yaml declares, until the client subscribes to it
@@ -61,7 +61,7 @@ impl Options {
 }
 
 impl FilterTree {
-    pub(super) fn insert(&mut self, filter: &str, session_number: u64, options: Options) {
+    pub(super) fn insert(&mut self, filter: &str, session_number: u64, options: SubscriptionOptions) {
         let mut node = self;
         for level in filter.split('/') {
             if node.children.get(level).is_none() {
@@ -86,7 +86,7 @@ impl FilterTree {
     }
 
     /// Appends the subscriptions that match a topic.
-    pub(super) fn find(&self, topic: &str, found: &mut Vec<(u64, Options)>) {
+    pub(super) fn find(&self, topic: &str, found: &mut Vec<(u64, SubscriptionOptions)>) {
         if !topic.starts_with('$') {
             return self.find_levels(Some(topic), found);
         }
@@ -97,7 +97,7 @@ impl FilterTree {
         }
     }
 
-    fn find_levels(&self, levels: Option<&str>, found: &mut Vec<(u64, Options)>) {
+    fn find_levels(&self, levels: Option<&str>, found: &mut Vec<(u64, SubscriptionOptions)>) {
         if let Some(all) = self.wildcard("#") {
             found.extend_from_slice(all.subscribers.as_slice());
         }

@@ -45,7 +45,7 @@ pub enum Input {
     Opened {
         connection: ConnectionNumber,
         peer: SocketAddr,
-        reached: Reached,
+        reached: FirstContact,
     },
     /// The client of a new connection speaks TLS. This input comes before the first bytes.
     Encrypted {
@@ -97,14 +97,14 @@ pub enum Input {
 
 /// When a connection first reached any board, on the node's runtime clock. It may have waited there for long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reached {
+pub enum FirstContact {
     At(Instant),
     /// The connection arrived before this time, at which a follower passed it on. Followers of older versions
     /// do not report a connection's age.
     Before(Instant),
 }
 
-impl Reached {
+impl FirstContact {
     pub fn latest(self) -> Instant {
         match self {
             Self::At(time) | Self::Before(time) => time,

@@ -59,9 +59,10 @@ pub use declarations::{DeclaredSession, SitePattern};
 use embassy_time::{Duration, Instant};
 pub use filter_tree::is_filter;
 use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, LISTENER_NAME, ListenerStatus, WorkerStatus};
-use fogfun_core::connector::io::{ConnectorInput, Notice, Parcel, SessionStart};
+use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, DriverParcel, SessionStart};
 use fogfun_core::connector::{
-    Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, Opening, Outgoing, SendError, WorkerApi,
+    Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, MemoryUse, OutgoingValue,
+    SendError, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -98,7 +99,7 @@ impl ConnectorConfig for ListenerConfig {
         self.addresses()[0].to_string()
     }
 
-    fn open(self: Arc<Self>, _: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
+    fn open(self: Arc<Self>, _: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
         let is_outdated =
             matches!(opening.start, SessionStart::Clean | SessionStart::Alone { is_clean: true });
         Box::new(ListenerConnector::new(
@@ -110,7 +111,7 @@ impl ConnectorConfig for ListenerConfig {
 
     /// Opens the listener although its stored data is damaged. It then only forwards QoS 0 between its
     /// clients.
-    fn open_without_storage(self: Arc<Self>, opening: Opening<'_>) -> Option<Box<dyn Connector>> {
+    fn open_without_storage(self: Arc<Self>, opening: ConnectorStart<'_>) -> Option<Box<dyn Connector>> {
         let mut listener = ListenerConnector::new(
             self,
             &opening,
@@ -163,12 +164,12 @@ impl Connector for ListenerConnector {
                 self.server.dispatcher.on_committed();
                 self.server.sessions.touch_awaiting();
             }
-            ConnectorInput::Notice(Notice::Intake { of, is_closed }) => {
+            ConnectorInput::Notice(ConnectorNotice::Intake { of, is_closed }) => {
                 self.server.dispatcher.connectors.on_intake(of, is_closed)
             }
-            ConnectorInput::Notice(Notice::Hold(hold)) => self.server.catch_up.on_hold(hold),
-            ConnectorInput::Notice(Notice::LossAccepted) => self.inputs.push(Input::LossAccepted),
-            ConnectorInput::Notice(Notice::Frozen) => {
+            ConnectorInput::Notice(ConnectorNotice::Hold(hold)) => self.server.catch_up.on_hold(hold),
+            ConnectorInput::Notice(ConnectorNotice::LossAccepted) => self.inputs.push(Input::LossAccepted),
+            ConnectorInput::Notice(ConnectorNotice::Frozen) => {
                 self.server.catch_up.on_freeze(now, &self.server.sessions)
             }
             ConnectorInput::Stop { deadline } => {
@@ -182,7 +183,7 @@ impl Connector for ListenerConnector {
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &Parcel, _: &mut dyn WorkerApi) {
+    fn handle_parcel(&mut self, parcel: &DriverParcel, _: &mut dyn WorkerApi) {
         let Some(inputs) = parcel.get::<Vec<Input>>() else { unreachable!("the driver sends only inputs") };
         for input in inputs {
             match (input, &mut self.phase) {
@@ -231,7 +232,7 @@ impl Connector for ListenerConnector {
     fn handle_outgoing(
         &mut self,
         _: Instant,
-        _: Outgoing<'_>,
+        _: OutgoingValue<'_>,
         _: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         Err(SendError::Unfit("the listener accepts records only from its egresses".to_owned()))
@@ -249,9 +250,9 @@ impl Connector for ListenerConnector {
         self.state.lazy_due = None;
     }
 
-    fn condition(&self) -> Condition {
+    fn condition(&self) -> ConnectorCondition {
         let waiting = self.server.dispatcher.waiting_bytes();
-        Condition {
+        ConnectorCondition {
             bytes: MemoryUse { all: waiting, held: 0, outbox: waiting },
             is_dirty: false,
             is_away: !self.is_open(),
@@ -296,7 +297,7 @@ impl Connector for ListenerConnector {
 }
 
 impl ListenerConnector {
-    fn new(config: Arc<ListenerConfig>, opening: &Opening<'_>, phase: Phase) -> Self {
+    fn new(config: Arc<ListenerConfig>, opening: &ConnectorStart<'_>, phase: Phase) -> Self {
         let server = Server::new(SubscribedConnectors::of(opening.module), opening.seed);
         Self { server, state: ListenerState::new(config), phase, inputs: Vec::new() }
     }
@@ -365,7 +366,7 @@ impl Phase {
                 server.dispatcher.roster.begin_wait(context.now);
                 server.dispatcher.missed.begin();
             }
-            context.worker.notify(Notice::ExchangeServes);
+            context.worker.notify(ConnectorNotice::ExchangeServes);
         }
     }
 

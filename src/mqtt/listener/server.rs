@@ -32,7 +32,7 @@ use super::sessions::catch_up::CatchUp;
 use super::sessions::cleanup::Cleanup;
 use super::sessions::connection::{SMALL_BYTES_MAX, STUCK_BYTES_MAX};
 use super::sessions::inherited_wills::InheritedWills;
-use super::sessions::session::{Allowance, Session, Step};
+use super::sessions::session::{ClientLimits, NextStep, Session};
 use super::sessions::table::Sessions;
 use super::sessions::waiting_publishes::WaitingBounds;
 use super::storage_format::client_key;
@@ -270,24 +270,24 @@ impl Server {
             let allowance = self.allowance(context);
             let Some(session) = self.sessions.get_mut(session_number) else { return Ok(()) };
             match session.step(allowance, &mut self.dispatcher.tree, context)? {
-                Step::Again => {}
-                Step::Subscribed(added) if added.is_empty() => {}
-                Step::Subscribed(added) => {
+                NextStep::Again => {}
+                NextStep::Subscribed(added) if added.is_empty() => {}
+                NextStep::Subscribed(added) => {
                     self.on_subscribed(session_number, &added, context);
                     self.sessions.recount(session_number);
                     // Evict unused offline sessions now to keep some memory free: the next SUBSCRIBE may have
                     // a thousand filters.
                     self.make_room(context.state.config.memory_bytes / 32, context);
                 }
-                Step::Unsubscribed(removed) => self.on_unsubscribed(session_number, &removed),
-                Step::Publish(publish) => self.accept(session_number, &publish, context),
-                Step::Relay(publish) => self.relay(session_number, publish, context),
-                Step::Alive => self.hub.on_probe_answered(session, &mut self.handshakes, context),
-                Step::Left => {
+                NextStep::Unsubscribed(removed) => self.on_unsubscribed(session_number, &removed),
+                NextStep::Publish(publish) => self.accept(session_number, &publish, context),
+                NextStep::Relay(publish) => self.relay(session_number, publish, context),
+                NextStep::Alive => self.hub.on_probe_answered(session, &mut self.handshakes, context),
+                NextStep::Left => {
                     self.disconnect(session_number, None, context);
                     return Ok(());
                 }
-                Step::Done => {
+                NextStep::Done => {
                     session.finish(allowance, context);
                     let has_large =
                         session.connection.as_ref().is_some_and(|connection| connection.large_bytes() > 0);
@@ -320,7 +320,7 @@ impl Server {
     /// Returns the current limits for a client: whether it may publish, how many bytes may wait in its
     /// connection, and the memory left for filters. Sessions may use three quarters of the memory; once they
     /// use half, the limit on waiting bytes drops sharply.
-    fn allowance(&self, context: &ListenerContext<'_>) -> Allowance {
+    fn allowance(&self, context: &ListenerContext<'_>) -> ClientLimits {
         let usage = self.sessions.usage();
         let bytes_max = context.state.config.memory_bytes;
         let is_short = usage.sessions >= bytes_max / 2;
@@ -328,7 +328,7 @@ impl Server {
         // Let a connection whose PUBLISHes are stuck buffer more of them only while less than half of the
         // memory for large packets is used, because the extra bytes are charged to that memory.
         let has_spare = !is_short && usage.large < large_bytes_max(context) / 2;
-        Allowance {
+        ClientLimits {
             may_publish: self.dispatcher.is_open() && !self.is_stopping && !context.state.is_damaged,
             waiting: WaitingBounds { usual, with_qos_0: if has_spare { STUCK_BYTES_MAX } else { usual } },
             room: (bytes_max / 4 * 3).saturating_sub(usage.sessions),

@@ -30,7 +30,7 @@ pub enum Opcode {
 
 /// Why a WebSocket stream has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum CloseReason {
     /// The other side has sent a Close frame.
     Closed,
     /// The other side sent something that WebSocket or MQTT forbids. The text says what, for the log.
@@ -61,7 +61,7 @@ enum State {
         left: u64,
         mask: [u8; 4],
     },
-    Ended(End),
+    Ended(CloseReason),
 }
 
 impl Decoder {
@@ -103,7 +103,7 @@ impl Decoder {
         written
     }
 
-    pub fn end(&self) -> Option<End> {
+    pub fn end(&self) -> Option<CloseReason> {
         if let State::Ended(end) = self.state { Some(end) } else { None }
     }
 
@@ -139,7 +139,7 @@ impl Decoder {
         self.partial.clear();
         match self.check(first, second, length) {
             Ok(opcode) => self.expect_payload(opcode, length, mask),
-            Err(what) => self.state = State::Ended(End::Invalid(what)),
+            Err(what) => self.state = State::Ended(CloseReason::Invalid(what)),
         }
     }
 
@@ -176,7 +176,7 @@ impl Decoder {
     fn expect_payload(&mut self, opcode: Opcode, left: u64, mask: [u8; 4]) {
         self.state = match opcode {
             _ if left > 0 => State::Payload { opcode, left, mask },
-            Opcode::Close => State::Ended(End::Closed),
+            Opcode::Close => State::Ended(CloseReason::Closed),
             Opcode::Ping => {
                 self.ping = Some(std::mem::take(&mut self.partial));
                 State::Header

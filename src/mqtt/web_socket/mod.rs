@@ -17,6 +17,6 @@ mod server;
 mod tests;
 mod upgrade;
 
-pub use frames::{Decoder, End, Opcode, Side, frame, header};
+pub use frames::{CloseReason, Decoder, Opcode, Side, frame, header};
 pub use server::{Received, Server};
-pub use upgrade::{Offer, UpgradeError, is_request};
+pub use upgrade::{ClientHandshake, UpgradeError, is_request};

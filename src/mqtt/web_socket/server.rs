@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::frames::{Decoder, End, Opcode, Side, frame, header};
+use super::frames::{CloseReason, Decoder, Opcode, Side, frame, header};
 use super::upgrade::{REFUSAL, Request};
 
 /// The server's side of a WebSocket connection. Each method appends the bytes for the client to `unwritten`.
@@ -26,7 +26,7 @@ pub struct Received {
     /// The `Origin` header of the HTTP upgrade request, if this read completed that request.
     pub origin: Option<String>,
     pub mqtt: Vec<u8>,
-    pub end: Option<End>,
+    pub end: Option<CloseReason>,
 }
 
 impl Default for Server {
@@ -51,7 +51,7 @@ impl Server {
                 Err(what) => {
                     unwritten.push_back(REFUSAL.into());
                     self.0 = State::Closed;
-                    return Received { end: Some(End::Invalid(what)), ..Received::default() };
+                    return Received { end: Some(CloseReason::Invalid(what)), ..Received::default() };
                 }
             }
         }
@@ -61,8 +61,8 @@ impl Server {
         let end = decoder.end();
         match end {
             None => {}
-            Some(End::Closed) => self.close(unwritten),
-            Some(End::Invalid(_)) => self.close_with(PROTOCOL_ERROR, unwritten),
+            Some(CloseReason::Closed) => self.close(unwritten),
+            Some(CloseReason::Invalid(_)) => self.close_with(PROTOCOL_ERROR, unwritten),
         }
         Received { origin, mqtt: bytes, end }
     }

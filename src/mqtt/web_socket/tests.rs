@@ -64,7 +64,7 @@ fn other_requests_are_refused_and_nothing_behind_them_is_read() {
         let unwritten = &mut VecDeque::new();
         let mut server = Server::default();
         let received = server.receive(format!("{request}\r\n").into(), unwritten);
-        assert!(matches!(received.end, Some(End::Invalid(_))), "{request}");
+        assert!(matches!(received.end, Some(CloseReason::Invalid(_))), "{request}");
         assert!(written(unwritten).starts_with(b"HTTP/1.1 400 "));
         assert_eq!(server.receive(frame(Opcode::Binary, b"x", MASK).into(), unwritten).mqtt, b"");
     }
@@ -75,14 +75,14 @@ fn the_host_has_its_port_unless_that_is_the_default_of_the_scheme() {
     for (port, is_encrypted, host) in
         [(80, false, "hub"), (443, true, "hub"), (443, false, "hub:443"), (80, true, "hub:80")]
     {
-        let request = Offer::new([1; 16]).request("hub", port, is_encrypted, "/");
+        let request = ClientHandshake::new([1; 16]).request("hub", port, is_encrypted, "/");
         assert!(request.contains(&format!("\r\nHost: {host}\r\n")), "{request}");
     }
 }
 
 #[test]
 fn the_client_accepts_only_the_answer_to_its_own_key() {
-    let offer = Offer::new([1; 16]);
+    let offer = ClientHandshake::new([1; 16]);
     let request = offer.request("fe80::1%eth0", 9001, false, "/mqtt?a=b");
     assert!(request.starts_with("GET /mqtt?a=b HTTP/1.1\r\nHost: [fe80::1]:9001\r\n"), "{request}");
     assert!(request.contains("\r\nUser-Agent: fogfun\r\n"), "{request}");
@@ -91,7 +91,7 @@ fn the_client_accepts_only_the_answer_to_its_own_key() {
     let answer = written(unwritten);
     assert_eq!(offer.read_answer(&answer[..answer.len() - 1]), Ok(None));
     assert_eq!(offer.read_answer(&answer), Ok(Some(answer.len())));
-    assert_eq!(Offer::new([2; 16]).read_answer(&answer), Err(UpgradeError::Malformed));
+    assert_eq!(ClientHandshake::new([2; 16]).read_answer(&answer), Err(UpgradeError::Malformed));
     assert_eq!(offer.read_answer(b"HTTP/1.1 502 Bad Gateway\r\n\r\n"), Err(UpgradeError::Status(502)));
 }
 
@@ -109,7 +109,7 @@ fn a_ping_may_stand_between_the_frames_of_a_message() {
     let mut bytes = [&frames.concat(), &b"\x82\x01d"[..]].concat();
     let mut decoder = Decoder::new(Side::Server);
     let length = decoder.decode(&mut bytes);
-    assert_eq!((&bytes[..length], decoder.end()), (&b"abc"[..], Some(End::Closed)));
+    assert_eq!((&bytes[..length], decoder.end()), (&b"abc"[..], Some(CloseReason::Closed)));
     assert_eq!(decoder.take_ping().unwrap(), b"p");
 }
 
@@ -128,7 +128,10 @@ fn a_forbidden_frame_ends_the_connection_behind_the_bytes_before_it() {
     ] {
         let unwritten = &mut VecDeque::new();
         let received = open().receive([&frame(Opcode::Binary, b"ok", MASK), forbidden].concat(), unwritten);
-        assert!(received.mqtt == b"ok" && matches!(received.end, Some(End::Invalid(_))), "{forbidden:?}");
+        assert!(
+            received.mqtt == b"ok" && matches!(received.end, Some(CloseReason::Invalid(_))),
+            "{forbidden:?}"
+        );
         assert_eq!(written(unwritten), b"\x88\x02\x03\xea");
     }
 }

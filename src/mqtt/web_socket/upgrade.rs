@@ -60,7 +60,7 @@ pub(super) const REFUSAL: &str = "HTTP/1.1 400 Bad Request\r\nSec-WebSocket-Vers
 
 /// A client's side of the handshake.
 #[derive(Debug)]
-pub struct Offer {
+pub struct ClientHandshake {
     key: String,
 }
 
@@ -76,7 +76,7 @@ pub enum UpgradeError {
     Malformed,
 }
 
-impl Offer {
+impl ClientHandshake {
     pub fn new(random: [u8; 16]) -> Self {
         Self { key: BASE64_STANDARD.encode(random) }
     }

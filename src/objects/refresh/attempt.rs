@@ -19,7 +19,7 @@ use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_module::Application;
 
 use super::retained::RetainedValues;
-use super::rule::{ClassRule, Retained};
+use super::rule::{ClassRule, RetainedTopics};
 use super::settings::Settings;
 
 /// What the shell must read or send.
@@ -54,7 +54,7 @@ pub(super) struct Attempt {
     steps: VecDeque<Step>,
     /// `None` while the stored settings are unknown.
     settings: Option<Settings>,
-    retained: Retained,
+    retained: RetainedTopics,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -103,7 +103,7 @@ impl Attempt {
             application: Arc::clone(application),
             steps,
             settings: None,
-            retained: Retained::default(),
+            retained: RetainedTopics::default(),
         }
     }
 
@@ -204,7 +204,7 @@ impl ClassPass {
     }
 
     /// Returns whether the pass can continue.
-    fn handle_reply(&mut self, reply: AdminReply, retained: &Retained) -> bool {
+    fn handle_reply(&mut self, reply: AdminReply, retained: &RetainedTopics) -> bool {
         match reply {
             AdminReply::State { entries, next } => {
                 let is_last = next.is_none();

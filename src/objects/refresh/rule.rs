@@ -10,8 +10,8 @@ use fogfun_core::admin::objects::{Class, Field, ObjectAsk, ObjectRequest};
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
-use fogfun_module::{Application, Declared};
-use fogfun_mqtt::config::{Entity, Role, SessionConfig};
+use fogfun_module::{Application, DeclaredSettings};
+use fogfun_mqtt::config::{DiscoveryEntity, Role, SessionConfig};
 use fogfun_mqtt::home_assistant::{discovery_topic, is_control};
 
 use super::retained::RetainedValues;
@@ -23,18 +23,18 @@ pub(super) struct ClassRule {
     application: Arc<Application>,
     class: Class,
     fields: Vec<EntityField>,
-    owner: Owner,
+    owner: TopicOwner,
 }
 
 /// The retained values that an attempt has read. `None` means that they are unknown.
 #[derive(Default)]
-pub(super) struct Retained {
+pub(super) struct RetainedTopics {
     pub(super) at_broker: Option<RetainedValues>,
     pub(super) at_listener: Option<RetainedValues>,
 }
 
 /// The object that restores the topics without `{id}`: the one with the class's fixed id, or the only one.
-enum Owner {
+enum TopicOwner {
     NotListed,
     Listed(Row),
     Ambiguous,
@@ -47,12 +47,12 @@ struct EntityField {
     egress: String,
     is_control: bool,
     /// Where the field's values are retained; `None` if the node never repeats them.
-    place: Option<Place>,
+    place: Option<RetainedAt>,
     announcement: Announcement,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum RetainedAt {
     Broker(ConnectorIndex),
     Listener,
 }
@@ -63,13 +63,13 @@ enum Announcement {
     Current,
     /// The settings have changed. The egress has had the `replaced` entities, and no longer has them.
     Due {
-        replaced: Vec<Entity>,
+        replaced: Vec<DiscoveryEntity>,
     },
 }
 
 /// Whether the node may publish a value of this egress again. A subscriber at a named broker could take it
 /// for a command, and a broker with `oneSession` may close the node's connection when a second one opens.
-pub(super) fn may_repeat(session: &Declared<SessionConfig>) -> bool {
+pub(super) fn may_repeat(session: &DeclaredSettings<SessionConfig>) -> bool {
     let is_retained = matches!(&session.role, Role::Egress(egress) if egress.retain);
     is_retained && session.broker_name().is_none() && !session.has_one_session()
 }
@@ -88,7 +88,7 @@ impl ClassRule {
                 application: Arc::clone(application),
                 class: class.clone(),
                 fields: Vec::new(),
-                owner: Owner::NotListed,
+                owner: TopicOwner::NotListed,
             };
             for field in &class.fields {
                 rule.add_field(field, classes, settings);
@@ -131,14 +131,14 @@ impl ClassRule {
     }
 
     pub(super) fn reads_listener(&self) -> bool {
-        self.fields.iter().any(|field| field.place == Some(Place::Listener))
+        self.fields.iter().any(|field| field.place == Some(RetainedAt::Listener))
     }
 
     /// Returns the topic filters of the values to read from the broker, and an egress at that broker.
     pub(super) fn filters_at_broker(&self) -> Option<(ConnectorIndex, Vec<String>)> {
         let mut found = None;
         for field in &self.fields {
-            if let Some(Place::Broker(egress)) = field.place {
+            if let Some(RetainedAt::Broker(egress)) = field.place {
                 let (_, filters) = found.get_or_insert((egress, Vec::new()));
                 filters.push(field.filter());
             }
@@ -147,7 +147,7 @@ impl ClassRule {
     }
 
     /// Returns the requests for one listed object.
-    pub(super) fn asks_of(&mut self, row: Row, retained: &Retained) -> Vec<ObjectAsk> {
+    pub(super) fn asks_of(&mut self, row: Row, retained: &RetainedTopics) -> Vec<ObjectAsk> {
         let with_id = self.fields.iter().filter(|field| field.topic.contains("{id}"));
         let refresh = self.refresh(&row, with_id, retained);
         // A broker that has lost a value may have lost announcements too, and a control without a value has
@@ -160,8 +160,8 @@ impl ClassRule {
         });
         match (&self.class.id, &self.owner) {
             (Some(fixed), _) if *fixed != row.id => {}
-            (_, Owner::NotListed) => self.owner = Owner::Listed(row),
-            _ => self.owner = Owner::Ambiguous,
+            (_, TopicOwner::NotListed) => self.owner = TopicOwner::Listed(row),
+            _ => self.owner = TopicOwner::Ambiguous,
         }
         announce.into_iter().chain(refresh).collect()
     }
@@ -169,21 +169,21 @@ impl ClassRule {
     /// Notes that damage hides some objects, so that a listed one may not be the only one.
     pub(super) fn on_unlisted_objects(&mut self) {
         if self.class.id.is_none() {
-            self.owner = Owner::Ambiguous;
+            self.owner = TopicOwner::Ambiguous;
         }
     }
 
     /// Returns the request that is known only after the last object: for the topics without `{id}`, or for
     /// the controls of a fixed id that has no state yet.
-    pub(super) fn last_ask(&self, retained: &Retained) -> Option<ObjectAsk> {
+    pub(super) fn last_ask(&self, retained: &RetainedTopics) -> Option<ObjectAsk> {
         match &self.owner {
-            Owner::NotListed => {
+            TopicOwner::NotListed => {
                 self.announce(self.class.id.as_ref()?, |field| field.is_control && field.is_due())
             }
-            Owner::Listed(row) => {
+            TopicOwner::Listed(row) => {
                 self.refresh(row, self.fields.iter().filter(|field| !field.topic.contains("{id}")), retained)
             }
-            Owner::Ambiguous => None,
+            TopicOwner::Ambiguous => None,
         }
     }
 
@@ -198,7 +198,7 @@ impl ClassRule {
         &self,
         row: &Row,
         fields: impl Iterator<Item = &'a EntityField>,
-        retained: &Retained,
+        retained: &RetainedTopics,
     ) -> Option<ObjectAsk> {
         let is_subscribed = |topic: &str| self.application.mqtt().any(|it| it.pattern_of(topic).is_some());
         let outdated =
@@ -225,10 +225,11 @@ impl ClassRule {
 fn egresses_of<'a>(
     application: &'a Application,
     field: &'a Field,
-) -> impl Iterator<Item = (Place, &'a Declared<SessionConfig>)> {
+) -> impl Iterator<Item = (RetainedAt, &'a DeclaredSettings<SessionConfig>)> {
     let template = field.topic_of("{caller.id}");
-    let at_brokers = (0..).map(|index| Place::Broker(ConnectorIndex(index))).zip(&application.at_brokers);
-    let at_listener = application.at_listener.iter().map(|session| (Place::Listener, session));
+    let at_brokers =
+        (0..).map(|index| RetainedAt::Broker(ConnectorIndex(index))).zip(&application.at_brokers);
+    let at_listener = application.at_listener.iter().map(|session| (RetainedAt::Listener, session));
     at_brokers.chain(at_listener).filter(move |(_, session)| {
         let Role::Egress(egress) = &session.role else { return false };
         egress.topic.as_ref().map(|topic| &topic.text) == template.as_ref()
@@ -254,10 +255,10 @@ impl EntityField {
         self.is_control || self.field.default.is_some() || self.is_published(row)
     }
 
-    fn is_outdated(&self, row: &Row, retained: &Retained) -> bool {
+    fn is_outdated(&self, row: &Row, retained: &RetainedTopics) -> bool {
         let values = match self.place {
-            Some(Place::Broker(_)) => &retained.at_broker,
-            Some(Place::Listener) => &retained.at_listener,
+            Some(RetainedAt::Broker(_)) => &retained.at_broker,
+            Some(RetainedAt::Listener) => &retained.at_listener,
             None => return false,
         };
         let Some(values) = values else { return false };

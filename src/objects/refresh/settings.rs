@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fogfun_core::admin::AdminRequest;
 use fogfun_module::Application;
-use fogfun_mqtt::config::{Entity, Role, SessionConfig};
+use fogfun_mqtt::config::{DiscoveryEntity, Role, SessionConfig};
 use fogfun_mqtt::home_assistant::settings_hash;
 use serde::{Deserialize, Serialize};
 
@@ -39,7 +39,7 @@ struct Identity {
     suffix: Option<String>,
 }
 
-pub(super) fn entities_of(session: &SessionConfig) -> &[Entity] {
+pub(super) fn entities_of(session: &SessionConfig) -> &[DiscoveryEntity] {
     match &session.role {
         Role::Egress(egress) => &egress.home_assistant,
         Role::Ingress { .. } => &[],
@@ -62,13 +62,13 @@ impl Settings {
         self.current.get(egress).is_some_and(|it| it.announced.contains(field))
     }
 
-    pub(super) fn replaced(&self, egress: &str) -> Vec<Entity> {
+    pub(super) fn replaced(&self, egress: &str) -> Vec<DiscoveryEntity> {
         let replaced = self.current.get(egress).into_iter().flat_map(|it| it.replaced.clone());
-        let entity = |Identity { component, prefix, suffix }| Entity {
+        let entity = |Identity { component, prefix, suffix }| DiscoveryEntity {
             component,
             prefix,
             suffix,
-            ..Entity::default()
+            ..DiscoveryEntity::default()
         };
         replaced.map(entity).collect()
     }
@@ -95,7 +95,8 @@ impl OfEgress {
         if hash == self.hash {
             return self;
         }
-        let identity = |Entity { component, prefix, suffix, .. }| Identity { component, prefix, suffix };
+        let identity =
+            |DiscoveryEntity { component, prefix, suffix, .. }| Identity { component, prefix, suffix };
         let entities: BTreeSet<_> = entities_of(session).iter().cloned().map(identity).collect();
         let mut earlier = self.entities;
         // If the last change was never announced, the entities that it has replaced are still there.

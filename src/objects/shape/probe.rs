@@ -1,7 +1,7 @@
 //! A deserializer that leads a type's `Deserialize` to one of its parts, and examines that part.
 //!
 //! serde has no reflection, and tells the form of a type only to a deserializer. A probe follows a path of
-//! [`Step`]s, notes what it finds at the end, and then fails. So it needs no values for the other parts,
+//! [`PathStep`]s, notes what it finds at the end, and then fails. So it needs no values for the other parts,
 //! which a type such as a timestamp might refuse.
 
 use std::any::type_name;
@@ -15,7 +15,7 @@ use super::Kind;
 
 /// Leads from a type to a part. An `Option` and a newtype need no step.
 #[derive(Clone)]
-pub(super) enum Step {
+pub(super) enum PathStep {
     Field(&'static str),
     Variant(&'static str),
     /// The list or tuple item that comes after the given items, which are valid JSON samples.
@@ -65,7 +65,7 @@ pub(super) struct ProbeResult {
 const WRAPPERS_MAX: usize = 64;
 
 /// Finds the form of the part at `path`. With a `sample` of JSON, finds whether the part accepts that.
-pub(super) fn probe<T: DeserializeOwned>(path: &[Step], sample: Option<&str>) -> ProbeResult {
+pub(super) fn probe<T: DeserializeOwned>(path: &[PathStep], sample: Option<&str>) -> ProbeResult {
     let found = RefCell::default();
     let _always_fails = Probe { path, sample, found: &found }.enter(PhantomData::<T>);
     found.into_inner()
@@ -73,7 +73,7 @@ pub(super) fn probe<T: DeserializeOwned>(path: &[Step], sample: Option<&str>) ->
 
 #[derive(Clone, Copy)]
 struct Probe<'a> {
-    path: &'a [Step],
+    path: &'a [PathStep],
     sample: Option<&'a str>,
     found: &'a RefCell<ProbeResult>,
 }
@@ -94,9 +94,9 @@ impl<'a> Probe<'a> {
         };
         let access = Access { step, inner: Self { path, ..self }, position: 0 };
         match step {
-            Step::Field(_) | Step::Key | Step::Entry(_) => visitor.visit_map(access),
-            Step::Variant(_) => visitor.visit_enum(access),
-            Step::Item(_) => visitor.visit_seq(access),
+            PathStep::Field(_) | PathStep::Key | PathStep::Entry(_) => visitor.visit_map(access),
+            PathStep::Variant(_) => visitor.visit_enum(access),
+            PathStep::Item(_) => visitor.visit_seq(access),
         }
     }
 
@@ -219,7 +219,7 @@ impl<'a> de::Deserializer<'a> for Probe<'a> {
 
 /// Presents serde's visitor with a map, list or enum that leads only to the part which `step` selects.
 struct Access<'a> {
-    step: &'a Step,
+    step: &'a PathStep,
     inner: Probe<'a>,
     position: usize,
 }
@@ -227,9 +227,9 @@ struct Access<'a> {
 impl<'a> Access<'a> {
     fn key<S: DeserializeSeed<'a>>(&self, seed: S) -> Result<S::Value, Error> {
         match self.step {
-            Step::Field(name) | Step::Variant(name) => seed.deserialize(StrDeserializer::new(name)),
-            Step::Entry(sample) => read(seed, sample),
-            Step::Key | Step::Item(_) => self.inner.enter(seed),
+            PathStep::Field(name) | PathStep::Variant(name) => seed.deserialize(StrDeserializer::new(name)),
+            PathStep::Entry(sample) => read(seed, sample),
+            PathStep::Key | PathStep::Item(_) => self.inner.enter(seed),
         }
     }
 }
@@ -251,7 +251,7 @@ impl<'a> de::SeqAccess<'a> for Access<'a> {
     type Error = Error;
 
     fn next_element_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
-        let Step::Item(samples) = self.step else { return Err(ended()) };
+        let PathStep::Item(samples) = self.step else { return Err(ended()) };
         self.position += 1;
         match samples.get(self.position - 1) {
             Some(sample) => read(seed, sample).map(Some),

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::probe::{Form, NamedType, ProbeResult, Step, probe};
+use super::probe::{Form, NamedType, PathStep, ProbeResult, probe};
 use super::{Attribute, Kind, Shape, Structs};
 
 /// Discovers the shapes of types through serde, and collects the structs that occur in them.
@@ -29,10 +29,10 @@ struct TracedType {
 }
 
 /// One type, and the path to the part that is being traced.
-struct Walk<'a> {
+struct TypeWalk<'a> {
     tracer: &'a mut Tracer,
-    probe: fn(&[Step], Option<&str>) -> ProbeResult,
-    path: Vec<Step>,
+    probe: fn(&[PathStep], Option<&str>) -> ProbeResult,
+    path: Vec<PathStep>,
 }
 
 /// Types nested deeper than this count as `Any`, which stops the tracing of a list that contains itself.
@@ -54,7 +54,7 @@ const TEXTS: [(Kind, &str); 8] = [
 
 impl Tracer {
     pub fn shape_of<T: DeserializeOwned>(&mut self) -> Shape {
-        Walk { tracer: self, probe: probe::<T>, path: Vec::new() }.trace().shape
+        TypeWalk { tracer: self, probe: probe::<T>, path: Vec::new() }.trace().shape
     }
 
     /// Says what is wrong with the types that were traced since the last call.
@@ -74,7 +74,7 @@ impl Tracer {
     }
 }
 
-impl Walk<'_> {
+impl TypeWalk<'_> {
     fn trace(&mut self) -> TracedType {
         let found = (self.probe)(&self.path, None);
         let traced = match found.form {
@@ -92,8 +92,8 @@ impl Walk<'_> {
             Form::Scalar(kind @ Kind::Bool) => sampled(Shape::Scalar(kind), "true"),
             Form::Scalar(kind @ Kind::Char) => sampled(Shape::Scalar(kind), "\"a\""),
             Form::Scalar(kind) => sampled(Shape::Scalar(kind), "1"),
-            Form::List => sampled(Shape::List(self.part(Step::Item(Vec::new())).shape.into()), "[]"),
-            Form::Set => sampled(Shape::Set(self.part(Step::Item(Vec::new())).shape.into()), "[]"),
+            Form::List => sampled(Shape::List(self.part(PathStep::Item(Vec::new())).shape.into()), "[]"),
+            Form::Set => sampled(Shape::Set(self.part(PathStep::Item(Vec::new())).shape.into()), "[]"),
             Form::Map => self.map(),
             Form::Tuple(length) => self.tuple(length),
             Form::Struct(named) => self.once(&named, Self::structure),
@@ -102,7 +102,7 @@ impl Walk<'_> {
         if found.is_optional { sampled(Shape::Optional(traced.shape.into()), "null") } else { traced }
     }
 
-    fn part(&mut self, step: Step) -> TracedType {
+    fn part(&mut self, step: PathStep) -> TracedType {
         self.path.push(step);
         let traced = self.trace();
         self.path.pop();
@@ -142,9 +142,9 @@ impl Walk<'_> {
     /// Traces a map's key and value types. A struct with a flattened field also looks like a map, but reveals
     /// no key type, and so counts as `Any`.
     fn map(&mut self) -> TracedType {
-        match self.part(Step::Key) {
+        match self.part(PathStep::Key) {
             TracedType { shape: key, sample: Some(sample) } if key.kind() != Kind::Any => {
-                sampled(Shape::Map(key.into(), self.part(Step::Entry(sample)).shape.into()), "{}")
+                sampled(Shape::Map(key.into(), self.part(PathStep::Entry(sample)).shape.into()), "{}")
             }
             _ => self.any(),
         }
@@ -157,7 +157,7 @@ impl Walk<'_> {
         while items.len() < length {
             items.push(match (items.first(), samples(&items)) {
                 (Some(first), _) if length > TUPLE_LENGTH_MAX => first.clone(),
-                (_, Some(earlier)) => self.part(Step::Item(earlier)),
+                (_, Some(earlier)) => self.part(PathStep::Item(earlier)),
                 (_, None) => TracedType { shape: Shape::Any, sample: None },
             });
         }
@@ -179,7 +179,7 @@ impl Walk<'_> {
         let shape = Shape::Struct(name.clone());
         self.tracer.known.insert(named.identity, TracedType { shape: shape.clone(), sample: None });
         let fields: BTreeMap<&str, TracedType> =
-            named.members.iter().map(|key| (*key, self.part(Step::Field(key)))).collect();
+            named.members.iter().map(|key| (*key, self.part(PathStep::Field(key)))).collect();
         let (required, sample) = self.required_fields(&fields);
         let attributes = fields.into_iter().map(|(key, field)| {
             let name = self.field_of_alias(key, &field).unwrap_or_else(|| key.to_owned());
@@ -221,7 +221,7 @@ impl Walk<'_> {
         let mut options = Vec::new();
         let mut sample = None;
         for &variant in named.members {
-            let content = self.part(Step::Variant(variant));
+            let content = self.part(PathStep::Variant(variant));
             if content.shape == Shape::Scalar(Kind::Unit) {
                 names.push(variant.into());
                 sample = sample.or(Some(json!(variant).to_string()));

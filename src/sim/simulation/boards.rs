@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_cluster::MemberInput;
-use fogfun_cluster::repair::Repairs;
+use fogfun_cluster::repair::RepairHistory;
 use fogfun_cluster::scheduler::io::ComputeInput;
 use fogfun_core::connector::io::SocketRequest;
 use fogfun_core::journal::{Entry, GapCause};
@@ -14,24 +14,24 @@ use fogfun_core::limits::channel_bytes_max;
 use fogfun_core::support::{Features, Support};
 use fogfun_core::value::key_group::Placement;
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_engine::start::{Blueprint, Replay, WorkerSeed};
+use fogfun_engine::start::{EngineConfig, LogReplay, WorkerSeed};
 use fogfun_engine::{Delivery, Engine};
 use fogfun_mqtt::fake_broker::BrokerInput;
 use fogfun_store::fake::base::SimBase;
-use fogfun_store::fake::disk::{Crash, SimDisk};
+use fogfun_store::fake::disk::{CrashMode, SimDisk};
 use fogfun_store::{Recovered, Store};
 use fogfun_worker::Worker;
 use fogfun_worker::io::{Broadcast, ShellRequest, WorkerIndex, WorkerInput};
 
-use super::copies::Copy;
-use super::event::{BoardEvent, BoardIndex, Host};
+use super::copies::DurableLog;
+use super::event::{BoardEvent, BoardIndex, SupervisorHost};
 use super::helpers::Helpers;
-use super::invocations::{Invocations, SimNotes};
+use super::invocations::{Invocations, SimMonitor};
 use super::members::{ClusterMachines, LeaderAction};
 use super::programs::Programs;
 use super::sabotage::{Sabotage, SabotageState};
-use super::{Event, Pipe, Simulation, WALL_MS, below};
-use crate::watch::Watch;
+use super::{Event, PipeId, Simulation, WALL_MS, below};
+use crate::watch::DurabilityChecker;
 
 /// One board: its storage, its clock, and its process if one is running.
 pub(super) struct SimBoard {
@@ -51,12 +51,12 @@ pub(super) struct SimBoard {
     /// Node and workers; `None` on a standby.
     pub(super) running: Option<ActiveNode>,
     /// The part of the replicated log that is on this board's disk.
-    pub(super) copy: Copy,
+    pub(super) copy: DurableLog,
     /// The identity of the data directory, as of the last start.
     pub(super) identity: u64,
     /// The periods in which the cluster had a leader, passed from one process to the next.
     pub(super) served: Vec<(Instant, Instant)>,
-    pub(super) repairs: Repairs,
+    pub(super) repairs: RepairHistory,
     /// Whether the board waits with a restored state, because other boards still had that cluster.
     pub(super) waits: bool,
     /// Counts starts, so that events in transit at a crash are dropped.
@@ -73,7 +73,7 @@ pub(super) struct SimBoard {
     /// Whether the power has failed since the last node was built.
     pub(super) has_rebooted: bool,
     pub(super) invocations: Invocations,
-    pub(super) watch: Watch,
+    pub(super) watch: DurabilityChecker,
     /// Sessions that the broker has lost since the last complete fold.
     pub(super) sessions_lost: u64,
     /// The largest backlog for brokers that a failed fold has met since the last complete fold.
@@ -83,24 +83,24 @@ pub(super) struct SimBoard {
 
 /// The state machines of an active board.
 pub(super) struct ActiveNode {
-    pub(super) machines: Engine<SimBase, SimNotes>,
+    pub(super) machines: Engine<SimBase, SimMonitor>,
     /// Bytes that each worker recovered at its start and still holds. After a start with more workers this
     /// may exceed the worker's share; it may then grow only by what waits in its channels.
     recovered_bytes: Vec<usize>,
 }
 
 /// The state that a start reads from base and log.
-pub(super) struct Read {
+pub(super) struct LoadedState {
     placement: Placement,
-    replayed: Replay,
+    replayed: LogReplay,
     pub(super) values: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 
-impl Read {
+impl LoadedState {
     fn new(workers: usize, base: &SimBase) -> Self {
         let placement = Placement::new(workers);
         let values = base.values().into_iter().map(|(key, value)| (key, Some(value))).collect();
-        Self { placement, replayed: Replay::new(placement), values }
+        Self { placement, replayed: LogReplay::new(placement), values }
     }
 
     pub(super) fn take(&mut self, key: &[u8], value: Option<&[u8]>) {
@@ -122,10 +122,10 @@ impl SimBoard {
             member: None,
             helpers: None,
             running: None,
-            copy: Copy::default(),
+            copy: DurableLog::default(),
             identity: 0,
             served: Vec::new(),
-            repairs: Repairs::default(),
+            repairs: RepairHistory::default(),
             waits: false,
             start: 0,
             is_stopping: false,
@@ -135,7 +135,7 @@ impl SimBoard {
             wall_ms: super::WALL_MS,
             has_rebooted: false,
             invocations: Invocations::default(),
-            watch: Watch::default(),
+            watch: DurabilityChecker::default(),
             sessions_lost: 0,
             backlog_bytes: 0,
             sabotaged: SabotageState::default(),
@@ -258,10 +258,10 @@ impl Simulation {
         }
         self.counts.crashes += 1;
         let crash = match self.random.u8(0..4) {
-            0 => Crash::KillsProcess,
-            1 => Crash::LosesUnsynced,
-            2 if self.plan.faults.garbles_sectors => Crash::Garbles(self.random.u64(..)),
-            _ => Crash::Tears(self.random.u64(..)),
+            0 => CrashMode::KillsProcess,
+            1 => CrashMode::LosesUnsynced,
+            2 if self.plan.faults.garbles_sectors => CrashMode::Garbles(self.random.u64(..)),
+            _ => CrashMode::Tears(self.random.u64(..)),
         };
         self.trace.remark(self.now, &format!("board {} dies: {crash:?}", board.0));
         for link in self.take_links(board) {
@@ -326,7 +326,7 @@ impl Simulation {
         for link in self.take_links(board) {
             self.hang_up(link);
         }
-        self.restart(board, Crash::KillsProcess);
+        self.restart(board, CrashMode::KillsProcess);
     }
 
     /// Removes and returns the board's connections to the broker.
@@ -335,15 +335,15 @@ impl Simulation {
     }
 
     pub(super) fn hang_up(&mut self, link: u64) {
-        let at = self.arrival(Pipe::ToBroker(link));
+        let at = self.arrival(PipeId::ToBroker(link));
         self.schedule_at(at, Event::Broker(BrokerInput::Closed { connection: link }));
     }
 
-    fn restart(&mut self, board: BoardIndex, crash: Crash) {
+    fn restart(&mut self, board: BoardIndex, crash: CrashMode) {
         let ended = &mut self.boards[board.0];
         ended.is_stopping = false;
         ended.start += 1;
-        let is_power_cut = !matches!(crash, Crash::KillsProcess);
+        let is_power_cut = !matches!(crash, CrashMode::KillsProcess);
         ended.has_rebooted |= is_power_cut;
         ended.disk.crash(crash);
         ended.disk.set_space(None);
@@ -377,16 +377,16 @@ impl Simulation {
     }
 
     /// Draws the number of workers for this start, and reads the base.
-    pub(super) fn begin_reading(&mut self, board: BoardIndex) -> Read {
+    pub(super) fn begin_reading(&mut self, board: BoardIndex) -> LoadedState {
         let least = *self.plan.workers.start();
         let most = *self.plan.workers.end();
         let workers = least + below(&mut self.random, (most - least) as u64 + 1);
-        Read::new(workers, &self.boards[board.0].base)
+        LoadedState::new(workers, &self.boards[board.0].base)
     }
 
     /// Builds node and workers from what was read.
-    pub(super) fn serve(&mut self, index: BoardIndex, recovered: &Recovered, read: Read) {
-        let Read { placement, replayed, values } = read;
+    pub(super) fn serve(&mut self, index: BoardIndex, recovered: &Recovered, read: LoadedState) {
+        let LoadedState { placement, replayed, values } = read;
         let workers = placement.worker_count();
         let mut limits = self.plan.limits.clone();
         limits.memory_bytes = match self.plan.sabotage {
@@ -396,7 +396,7 @@ impl Simulation {
         let board = &mut self.boards[index.0];
         board.invocations.started();
         board.watch.started(recovered.epoch, values);
-        let blueprint = Blueprint {
+        let blueprint = EngineConfig {
             application: Arc::clone(&self.application) as _,
             placement,
             limits,
@@ -454,7 +454,7 @@ impl Simulation {
             (BoardEvent::Store(command), _) => self.handle_store(board, command),
             (BoardEvent::Member(input), _) => self.handle_member(board, input),
             (BoardEvent::Compute(input), _) => self.send_to_scheduler(board, input),
-            (BoardEvent::Program(event), _) => self.handle_program(Host::Board(board), event),
+            (BoardEvent::Program(event), _) => self.handle_program(SupervisorHost::Board(board), event),
             (BoardEvent::Lead { up_to, handoff }, _) => self.lead(board, up_to, handoff),
             (BoardEvent::PeerMessage { from, message }, _) => self.receive(board, from, message),
             (BoardEvent::ReadPart { to, from_key }, _) => self.read_part(board, to, from_key),

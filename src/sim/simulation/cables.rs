@@ -8,20 +8,20 @@ use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 use fogfun_cluster::{BoardId, Frame, MemberInput, RaftInput};
-use fogfun_store::fake::disk::Crash;
+use fogfun_store::fake::disk::CrashMode;
 
 use super::event::PeerMessage;
-use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};
+use super::{BoardEvent, BoardIndex, Event, PipeId, Simulation, below};
 
 #[derive(Default)]
-pub(super) struct Cables {
+pub(super) struct ClusterNetwork {
     /// The connections that each board considers open, with the peer's id. A new disk gives a board a new id.
     open: BTreeMap<(BoardIndex, BoardIndex), BoardId>,
     /// The time until which each direction is cut.
     partition: BTreeMap<(BoardIndex, BoardIndex), Instant>,
 }
 
-impl Cables {
+impl ClusterNetwork {
     fn is_partitioned(&self, now: Instant, from: BoardIndex, to: BoardIndex) -> bool {
         self.partition.get(&(from, to)).is_some_and(|until| now < *until)
     }
@@ -108,7 +108,7 @@ impl Simulation {
                     BoardEvent::Member(MemberInput::Received { frame: Frame::Raft(_), .. })
                 ) => {}
             Some(&until) => {
-                let last = self.pipes.entry(Pipe::Between(from, to)).or_insert(until);
+                let last = self.pipes.entry(PipeId::Between(from, to)).or_insert(until);
                 *last = until.max(*last);
                 self.send_over_cable(from, to, event);
             }
@@ -116,16 +116,16 @@ impl Simulation {
     }
 
     fn send_over_cable(&mut self, from: BoardIndex, to: BoardIndex, event: BoardEvent) {
-        let at = self.arrival(Pipe::Between(from, to));
+        let at = self.arrival(PipeId::Between(from, to));
         self.schedule_for(to, at, event);
     }
 
     /// Disconnects a board whose process has ended. Its peers notice at once, or by timeout after a power
     /// failure. HTTP clients that wait for an answer post again.
-    pub(super) fn leave_others(&mut self, board: BoardIndex, crash: Crash) {
+    pub(super) fn leave_others(&mut self, board: BoardIndex, crash: CrashMode) {
         for other in self.all_boards().filter(|other| *other != board) {
             self.cables.open.remove(&(board, other));
-            if crash != Crash::KillsProcess {
+            if crash != CrashMode::KillsProcess {
                 self.schedule_at(self.now + SILENCE_MAX, Event::Silence { of: board, to: other });
             } else {
                 self.close_end(board, other);

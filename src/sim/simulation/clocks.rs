@@ -1,10 +1,10 @@
 //! The clocks of a board: what a start knows about the time, and when the wall clock is synchronised.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::io::{ClockSource, Notice, WallClock};
+use fogfun_core::connector::io::{ClockSource, ConnectorNotice, WallClock};
 use fogfun_core::state::epoch::TimeStamp;
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_engine::time::{Readings, downtime_ms};
+use fogfun_engine::time::{ClockReadings, downtime_ms};
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 
 use super::event::{BoardEvent, BoardIndex};
@@ -42,7 +42,7 @@ impl Simulation {
             };
         }
         let wall_ms = (synchronised_after == Some(0)).then(|| self.wall_ms(index));
-        let runtime = Readings { continued, wall_ms, ..Readings::default() }.resume(stamp);
+        let runtime = ClockReadings { continued, wall_ms, ..ClockReadings::default() }.resume(stamp);
         let board = &mut self.boards[index.0];
         board.set_runtime(self.now, runtime);
         board.has_rebooted = false;
@@ -84,7 +84,7 @@ impl Simulation {
         }
         for (when, reading) in readings {
             for worker in (0..self.boards[index.0].workers()).map(WorkerIndex) {
-                let input = WorkerInput::Broadcast(Broadcast::Notice(Notice::Clock(reading)));
+                let input = WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::Clock(reading)));
                 self.schedule_for(index, when, BoardEvent::Worker { worker, input });
             }
         }

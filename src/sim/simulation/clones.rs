@@ -8,7 +8,7 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_cluster::MemberInput;
-use fogfun_cluster::twins::{Admission, Twins};
+use fogfun_cluster::twins::{ConnectionDecision, TwinDetector};
 
 use super::boards::SimBoard;
 use super::event::{BoardEvent, BoardIndex};
@@ -36,10 +36,10 @@ impl Simulation {
     }
 
     /// Creates what a starting process knows about twins.
-    pub(super) fn new_twins(&self, board: BoardIndex) -> Twins {
+    pub(super) fn new_twins(&self, board: BoardIndex) -> TwinDetector {
         // Each start schedules events, so no two have the same sequence number.
         let process = fastrand::Rng::with_seed(self.sequence).u64(..);
-        Twins::new(self.now, self.id_of(board), process)
+        TwinDetector::new(self.now, self.id_of(board), process)
     }
 
     /// Lets two boards that connect introduce themselves. Returns whether the connection becomes a link.
@@ -53,7 +53,7 @@ impl Simulation {
             return self.id_of(one) != self.id_of(other);
         }
         let admissions = [self.hear(one, other), self.hear(other, one)];
-        admissions == [Some(Admission::Link); 2]
+        admissions == [Some(ConnectionDecision::Link); 2]
     }
 
     /// Handles a process that has yielded to its twin. It stays out.
@@ -66,11 +66,11 @@ impl Simulation {
         self.replace(board, "is shut out");
     }
 
-    fn hear(&mut self, listener: BoardIndex, speaker: BoardIndex) -> Option<Admission> {
+    fn hear(&mut self, listener: BoardIndex, speaker: BoardIndex) -> Option<ConnectionDecision> {
         let introduction = self.boards[speaker.0].member.as_ref()?.twins.introduce(self.now);
         let twins = &mut self.boards[listener.0].member.as_mut()?.twins;
         let admission = twins.handle_introduction(self.now, self.now, &introduction);
-        if admission == Admission::Yield {
+        if admission == ConnectionDecision::Yield {
             self.send_to_member(listener, MemberInput::ShutOut { why: "it has a twin".to_owned() });
         }
         Some(admission)

@@ -14,14 +14,14 @@ use super::members::ClusterMachines;
 
 /// The entries that are durable on a board's disk.
 #[derive(Default)]
-pub(super) struct Copy {
+pub(super) struct DurableLog {
     /// The last entry that is folded into the base.
     folded: u64,
     /// The terms of the entries after `folded`. Index and term identify an entry.
     terms: Vec<u64>,
 }
 
-impl Copy {
+impl DurableLog {
     pub(super) fn of(store: &Store<SimDisk, SimBase>) -> Self {
         let log = store.shared_log();
         Self { folded: log.mark.entry, terms: log.entries.iter().map(|entry| entry.term).collect() }
@@ -54,11 +54,12 @@ impl Simulation {
     /// Rereads a board's log after a write, and updates what the leaders may send.
     pub(super) fn note_copy(&mut self, of: BoardIndex) {
         let Some(store) = &self.boards[of.0].store else { return };
-        self.boards[of.0].copy = Copy::of(store);
+        self.boards[of.0].copy = DurableLog::of(store);
         self.all_boards().for_each(|leader| self.cover(leader));
     }
 
-    /// Marks a leader's entries as committed in its `Watch`, as far as a majority has them on disk.
+    /// Marks a leader's entries as committed in its `DurabilityChecker`, as far as a majority has them on
+    /// disk.
     pub(super) fn cover(&mut self, leader: BoardIndex) {
         while self.boards[leader.0].watch.waiting() > 0
             && let Some(ClusterMachines { machine, lead: Some((term, covered)), .. }) =

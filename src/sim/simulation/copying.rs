@@ -5,17 +5,17 @@
 use embassy_time::Duration;
 use fogfun_cluster::{BoardId, MemberInput};
 use fogfun_store::fake::base::SimBase;
-use fogfun_store::part::{Copy, Part};
+use fogfun_store::part::{IncomingCopy, Part};
 use fogfun_store::{Base, Mark};
 
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
 use super::sabotage::Sabotage;
-use super::{Pipe, Simulation};
+use super::{PipeId, Simulation};
 
 /// An incoming copy of a base.
 pub(super) struct Download {
     from: BoardId,
-    copy: Copy<SimBase>,
+    copy: IncomingCopy<SimBase>,
     /// Counts this process's requests for parts.
     asked: u64,
 }
@@ -34,7 +34,7 @@ impl Simulation {
         let download = &mut cluster_machines.download;
         let asked = download.as_ref().map_or(0, |download| download.asked);
         self.trace.remark(self.now, &format!("board {} asks for a base", index.0));
-        *download = Some(Download { from, copy: Copy::into_empty(base), asked });
+        *download = Some(Download { from, copy: IncomingCopy::into_empty(base), asked });
         self.ask_for_part(index);
     }
 
@@ -61,9 +61,9 @@ impl Simulation {
     /// Schedules the read of a part. The disk may be slow, and folds continue meanwhile.
     pub(super) fn read_part_soon(&mut self, index: BoardIndex, to: BoardId, from_key: Vec<u8>) {
         if self.chance(self.plan.faults.disk_hangs_one_in) {
-            self.hang(Pipe::Copier(index), 2 * ANSWER_TIME_MAX);
+            self.hang(PipeId::Copier(index), 2 * ANSWER_TIME_MAX);
         }
-        let at = self.arrival(Pipe::Copier(index));
+        let at = self.arrival(PipeId::Copier(index));
         self.schedule_for(index, at, BoardEvent::ReadPart { to, from_key });
     }
 

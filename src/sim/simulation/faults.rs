@@ -15,7 +15,7 @@ use fogfun_worker::Worker;
 use fogfun_worker::io::{ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
 
 use super::sabotage::Sabotage;
-use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation};
+use super::{BoardEvent, BoardIndex, Event, PipeId, Simulation};
 
 /// The faults of a board's environment, drawn from the seed. The default has none.
 #[derive(Clone, Debug, Default)]
@@ -151,7 +151,7 @@ impl Simulation {
         if self.plan.sabotage == Sabotage::AnswersBeforeSync && matches!(event, StoreEvent::Appended { .. }) {
             return;
         }
-        let at = self.arrival(Pipe::FromStore(index));
+        let at = self.arrival(PipeId::FromStore(index));
         if self.boards[index.0].member.is_none() {
             self.schedule_for(index, at, BoardEvent::Coordinator(CoordinatorInput::Store(event)));
         } else if let Some(event) = self.sabotage_disk(index, event) {
@@ -296,7 +296,7 @@ impl Simulation {
                 _ => {}
             }
         }
-        self.arrival(Pipe::Worker(board, from, to))
+        self.arrival(PipeId::Worker(board, from, to))
     }
 
     /// Applies a planted mistake to a batch between workers.
@@ -311,7 +311,7 @@ impl Simulation {
         if let Some(astray) = board.sabotaged.channels.alter(self.plan.sabotage, from, to, &mut items) {
             let elsewhere = (0..board.workers()).map(WorkerIndex).find(|other| ![from, to].contains(other));
             let worker = elsewhere.unwrap_or(to);
-            let at = self.arrival(Pipe::Worker(index, from, worker));
+            let at = self.arrival(PipeId::Worker(index, from, worker));
             let input = WorkerInput::Channel { from, items: vec![astray] };
             self.schedule_for(index, at, BoardEvent::Worker { worker, input });
         }
@@ -329,7 +329,7 @@ impl Simulation {
         let wire = &mut self.boards[board.0].sabotaged.wire;
         let (heard, answer) = wire.receive(self.plan.sabotage, connector, bytes);
         if !answer.is_empty() {
-            let at = self.arrival(Pipe::ToBroker(link));
+            let at = self.arrival(PipeId::ToBroker(link));
             self.schedule_at(at, Event::Broker(BrokerInput::Received { connection: link, bytes: answer }));
         }
         heard

@@ -21,31 +21,31 @@ use fogfun_worker::io::{WorkerIndex, WorkerInput};
 
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
 use super::sabotage::Sabotage;
-use super::{Pipe, Simulation};
+use super::{PipeId, Simulation};
 
 /// The part of a board's process that exists only with `--compute`.
 pub(super) struct Helpers {
     scheduler: Scheduler,
     processes: [Helper; HELPERS as usize],
     /// The address of each open request.
-    open: BTreeMap<(WorkerIndex, u64), Name>,
+    open: BTreeMap<(WorkerIndex, u64), FunctionAddress>,
     /// The address of each call to another board, and whether its reply has arrived.
-    called: BTreeMap<u64, (Name, bool)>,
+    called: BTreeMap<u64, (FunctionAddress, bool)>,
     /// Ignored replies that a planted mistake applies in place of the address's next one.
-    ghosts: BTreeMap<Name, Outcome>,
+    ghosts: BTreeMap<FunctionAddress, Outcome>,
 }
 
 /// What the faults remember across processes.
 #[derive(Default)]
-pub(super) struct Tampering {
+pub(super) struct HelperFaults {
     /// The last reply that a board has received with each call number.
     replies: BTreeMap<(BoardIndex, u64), (Ticket, Outcome)>,
     /// How often a helper has crashed with a request of each address.
-    crashes: BTreeMap<Name, u64>,
+    crashes: BTreeMap<FunctionAddress, u64>,
 }
 
 /// A function type and an id.
-type Name = (String, String);
+type FunctionAddress = (String, String);
 
 impl Helpers {
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -83,7 +83,7 @@ impl Simulation {
             board.watch.violation("an address has two requests at a time".to_owned());
         }
         open.insert((job.worker, job.number), name);
-        let at = self.arrival(Pipe::Compute(index));
+        let at = self.arrival(PipeId::Compute(index));
         self.schedule_for(index, at, BoardEvent::Compute(ComputeInput::Submit(job)));
     }
 
@@ -218,7 +218,7 @@ impl Simulation {
     }
 }
 
-fn name_of(request: &[u8]) -> Name {
+fn name_of(request: &[u8]) -> FunctionAddress {
     Request::decode(request).map(|request| (request.function_type, request.id)).unwrap_or_default()
 }
 

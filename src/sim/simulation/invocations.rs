@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use embassy_time::Instant;
 use fogfun_core::compute::cost::LINE_US;
-use fogfun_worker::Notes;
+use fogfun_worker::InvocationMonitor;
 use fogfun_worker::io::WorkerIndex;
 
 use super::WALL_MS;
@@ -48,8 +48,8 @@ impl Invocations {
         known.running.clear();
     }
 
-    pub(super) fn notes(&self, worker: WorkerIndex) -> SimNotes {
-        SimNotes { worker, running: None, invocations: self.clone() }
+    pub(super) fn notes(&self, worker: WorkerIndex) -> SimMonitor {
+        SimMonitor { worker, running: None, invocations: self.clone() }
     }
 
     /// Makes invocations take time.
@@ -76,13 +76,13 @@ impl Invocations {
 }
 
 #[derive(Debug)]
-pub(super) struct SimNotes {
+pub(super) struct SimMonitor {
     worker: WorkerIndex,
     running: Option<u64>,
     invocations: Invocations,
 }
 
-impl Notes for SimNotes {
+impl InvocationMonitor for SimMonitor {
     fn wall_ms_of_call(&self, now: Instant) -> u64 {
         (WALL_MS + now.as_millis()).saturating_add_signed(self.invocations.0.borrow().clock_step_ms)
     }

@@ -7,20 +7,20 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes};
 use embassy_time::{Duration, Instant};
+use fogfun_core::connector::flink_move::{GATEWAY, LaggingBoards};
 use fogfun_core::connector::io::{
-    ConnectionNumber, ConnectorIndex, ConnectorInput, Intake, Parcel, SocketRequest,
+    ConnectionNumber, ConnectorIndex, ConnectorInput, DriverParcel, IntakeState, SocketRequest,
 };
-use fogfun_core::connector::moving::{GATEWAY, LaggingBoards};
 use fogfun_core::value::key_group::Placement;
 use fogfun_flink::FlinkConfig;
-use fogfun_kafka::fake_broker::{BROKERS, Caller, Kafka, Mistake, PORT, PRODUCE};
+use fogfun_kafka::fake_broker::{BROKERS, Caller, FakeKafka, PORT, PRODUCE, PlantedMistake};
 use fogfun_worker::io::WorkerInput;
 
-use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, WALL_MS, below};
+use super::{BoardEvent, BoardIndex, Event, PipeId, Simulation, WALL_MS, below};
 
 #[derive(Default)]
 pub(super) struct KafkaRoutes {
-    kafka: Kafka,
+    kafka: FakeKafka,
     links: BTreeMap<u64, KafkaLink>,
     down_until: Option<Instant>,
 }
@@ -45,7 +45,7 @@ pub(super) struct KafkaRequest {
 }
 
 impl Simulation {
-    pub fn kafka(&mut self) -> &mut Kafka {
+    pub fn kafka(&mut self) -> &mut FakeKafka {
         &mut self.kafka.kafka
     }
 
@@ -68,7 +68,7 @@ impl Simulation {
     pub(super) fn tell_gateway(&mut self, board: BoardIndex, lagging: Vec<String>) {
         let Some((connector, _)) = self.application.of_kind::<FlinkConfig>().pop() else { return };
         let worker = Placement::new(self.boards[board.0].workers()).owner_of(GATEWAY.as_str());
-        let input = WorkerInput::Parcel { connector, parcel: Parcel::new(LaggingBoards(lagging)) };
+        let input = WorkerInput::Parcel { connector, parcel: DriverParcel::new(LaggingBoards(lagging)) };
         self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
     }
 
@@ -115,12 +115,12 @@ impl Simulation {
             }
             SocketRequest::Transmit { connection, bytes } => {
                 let Some((link, broker)) = find(connection) else { return };
-                let mut at = self.arrival(Pipe::ToBroker(link));
+                let mut at = self.arrival(PipeId::ToBroker(link));
                 let is_produce = (&bytes[4..]).get_i16() == PRODUCE;
                 let mut request = KafkaRequest { link, bytes, broker, has_waited: false };
                 if self.draws_kafka_fault(is_produce) {
                     self.counts.disconnects += 1;
-                    if is_produce && self.kafka.kafka.mistake == Some(Mistake::OverlapsBatches) {
+                    if is_produce && self.kafka.kafka.mistake == Some(PlantedMistake::OverlapsBatches) {
                         self.acknowledge_early(&request);
                         request.link = 0;
                     } else {
@@ -161,8 +161,8 @@ impl Simulation {
             let bytes = answer.frame.split_to(count);
             self.pass_from_kafka(link, |connection| ConnectorInput::Received { connection, bytes });
         }
-        if self.kafka.kafka.mistake == Some(Mistake::IgnoresIntake) && answer.wait_ms == 0 {
-            (0..100).for_each(|_| self.pass_from_kafka(link, |_| ConnectorInput::Intake(Intake::Open)));
+        if self.kafka.kafka.mistake == Some(PlantedMistake::IgnoresIntake) && answer.wait_ms == 0 {
+            (0..100).for_each(|_| self.pass_from_kafka(link, |_| ConnectorInput::Intake(IntakeState::Open)));
         }
     }
 
@@ -190,7 +190,7 @@ impl Simulation {
 
     /// Answers a batch from an empty cluster, before the real one has it.
     fn acknowledge_early(&mut self, request: &KafkaRequest) {
-        let mut empty = Kafka::default();
+        let mut empty = FakeKafka::default();
         empty.topic("out").iter_mut().for_each(|log| log.leader = request.broker);
         let caller = Caller { broker: request.broker, link: request.link, wall_ms: u64::MAX / 2 };
         let bytes = empty.answer(caller, request.bytes.clone()).frame;
@@ -210,7 +210,7 @@ impl Simulation {
             return;
         };
         if start == self.boards[board.0].start {
-            let at = self.arrival(Pipe::FromBroker(link));
+            let at = self.arrival(PipeId::FromBroker(link));
             let worker = self.owner(board, connector);
             let input = WorkerInput::Connector { connector, input: input(connection) };
             self.schedule_for(board, at, BoardEvent::Worker { worker, input });

@@ -10,17 +10,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::io::{ConnectionNumber, Parcel};
+use fogfun_core::connector::io::{ConnectionNumber, DriverParcel};
 use fogfun_mqtt::codec::{Packet, read, write};
 use fogfun_mqtt::config::{Protocol, Qos};
 use fogfun_mqtt::fake_broker::BrokerInput;
 use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::{Input, Output, Reached};
+use fogfun_mqtt::listener::io::{FirstContact, Input, Output};
 use fogfun_worker::io::{WorkerIndex, WorkerInput};
 
 use super::members::LeaderAction;
 use super::sabotage::{ListenerMistake, Sabotage};
-use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};
+use super::{BoardEvent, BoardIndex, Event, PipeId, Simulation, below};
 use crate::device::Device;
 
 #[derive(Default)]
@@ -139,7 +139,7 @@ impl Simulation {
         }
         self.listener.devices[device].1 = Some(link);
         self.device(device).connect();
-        let at = self.arrival(Pipe::ToBroker(link));
+        let at = self.arrival(PipeId::ToBroker(link));
         self.schedule_at(at, Event::Broker(BrokerInput::Accepted { connection: link }));
     }
 
@@ -165,7 +165,7 @@ impl Simulation {
             while !bytes.is_empty() {
                 let piece =
                     bytes.split_to(1 + below(&mut self.random, 2 * bytes.len() as u64).min(bytes.len() - 1));
-                let at = self.arrival(Pipe::ToBroker(link));
+                let at = self.arrival(PipeId::ToBroker(link));
                 self.schedule_at(at, Event::Broker(BrokerInput::Received { connection: link, bytes: piece }));
             }
             if self.chance(self.plan.disconnect_one_in / 4) {
@@ -182,7 +182,7 @@ impl Simulation {
         let Some(device) = self.listener.device_at(link) else { return };
         self.device(device).handle_bytes(bytes);
         if self.device(device).habits.reads_late && self.chance(STALLS_ONE_IN) {
-            self.hang(Pipe::FromBroker(link), STALL_MAX);
+            self.hang(PipeId::FromBroker(link), STALL_MAX);
         }
     }
 
@@ -236,12 +236,12 @@ impl Simulation {
                     self.boards[board.0].watch.violation("a socket holds too many bytes".to_owned());
                 }
                 let bytes = self.sabotage_answers(link, bytes);
-                let at = self.arrival(Pipe::FromBroker(link));
+                let at = self.arrival(PipeId::FromBroker(link));
                 self.schedule_at(at, Event::FromBroker { link, bytes });
             }
             Output::Drain { .. } => {
                 let is_early = self.plan.sabotage == Sabotage::Listener(ListenerMistake::IgnoresFullSocket);
-                let at = if is_early { self.now } else { self.arrival(Pipe::FromBroker(link)) };
+                let at = if is_early { self.now } else { self.arrival(PipeId::FromBroker(link)) };
                 self.tell_listener(board, at, Input::Drained { connection });
             }
             Output::Read { is_wanted: false, .. } => _ = socket.unread.get_or_insert_default(),
@@ -282,7 +282,9 @@ impl Simulation {
         self.listener.sockets.insert(link, Socket { board, connection, unread: None, held_bytes: 0 });
         match self.listener.delayed.remove(&link) {
             Some(delayed) => self.pass_delayed(board, link, connection, delayed),
-            None => self.tell_opened(board, connection, Reached::At(self.boards[board.0].runtime(self.now))),
+            None => {
+                self.tell_opened(board, connection, FirstContact::At(self.boards[board.0].runtime(self.now)))
+            }
         }
     }
 
@@ -297,11 +299,11 @@ impl Simulation {
         let runtime = self.boards[board.0].runtime(self.now);
         let is_standby_older = self.random.u8(0..4) == 0;
         let reached = if self.plan.sabotage == Sabotage::Listener(ListenerMistake::AdmitsOutdated) {
-            Reached::At(runtime)
+            FirstContact::At(runtime)
         } else if is_standby_older {
-            Reached::Before(runtime)
+            FirstContact::Before(runtime)
         } else {
-            Reached::At(runtime.checked_sub(self.now - delayed.since).unwrap_or(Instant::MIN))
+            FirstContact::At(runtime.checked_sub(self.now - delayed.since).unwrap_or(Instant::MIN))
         };
         self.tell_opened(board, connection, reached);
         self.tell_listener(board, self.now, Input::Received { connection, bytes: delayed.bytes });
@@ -310,13 +312,13 @@ impl Simulation {
         }
     }
 
-    fn tell_opened(&mut self, board: BoardIndex, connection: ConnectionNumber, reached: Reached) {
+    fn tell_opened(&mut self, board: BoardIndex, connection: ConnectionNumber, reached: FirstContact) {
         let peer = ([10, 0, 0, 1], 1_000).into();
         self.tell_listener(board, self.now, Input::Opened { connection, peer, reached });
     }
 
     fn close_towards_client(&mut self, link: u64) {
-        let at = self.arrival(Pipe::FromBroker(link));
+        let at = self.arrival(PipeId::FromBroker(link));
         self.schedule_at(at, Event::BrokerClosed { link });
     }
 
@@ -328,7 +330,7 @@ impl Simulation {
         let Some((connector, _)) = self.application.of_kind::<ListenerConfig>().pop() else {
             unreachable!("only a module with a listener has its sockets")
         };
-        let input = WorkerInput::Parcel { connector, parcel: Parcel::new(vec![input]) };
+        let input = WorkerInput::Parcel { connector, parcel: DriverParcel::new(vec![input]) };
         BoardEvent::Worker { worker: WorkerIndex(0), input }
     }
 
@@ -352,7 +354,7 @@ impl Simulation {
                 && publish.qos == Qos::AtLeastOnce
             {
                 let bytes = encode([Packet::PubAck { id: publish.id, reason: 0 }].iter());
-                let at = self.arrival(Pipe::FromBroker(link));
+                let at = self.arrival(PipeId::FromBroker(link));
                 self.schedule_at(at, Event::FromBroker { link, bytes });
             }
         }

@@ -14,12 +14,12 @@ use super::event::BoardIndex;
 use super::{Event, Simulation, below};
 
 /// The board that is cut off, and misses the entries that will be lost.
-pub struct Lagging(BoardIndex);
+pub struct LaggingBoard(BoardIndex);
 
 impl Simulation {
     /// Cuts off a follower, and suspends other faults until [`lose_log_end`](Self::lose_log_end). Does
     /// nothing if other faults leave no opportunity.
-    pub fn prepare_log_loss(&mut self) -> Option<Lagging> {
+    pub fn prepare_log_loss(&mut self) -> Option<LaggingBoard> {
         self.recovery.returning.insert(BoardIndex(0));
         let is_whole = self.run_for_condition(Self::is_whole);
         let follower = if is_whole { self.all_boards().find(|board| !self.leads(*board)) } else { None };
@@ -27,11 +27,11 @@ impl Simulation {
             Some(board) => self.isolate(board, self.now + CUT_OFF_MAX),
             None => drop(self.recovery.returning.remove(&BoardIndex(0))),
         }
-        follower.map(Lagging)
+        follower.map(LaggingBoard)
     }
 
     /// Plays the rest of the schedule. Fails if the damaged log is never repaired.
-    pub fn lose_log_end(&mut self, lagging: &Lagging) -> Result<(), String> {
+    pub fn lose_log_end(&mut self, lagging: &LaggingBoard) -> Result<(), String> {
         self.run_until(self.now + RESTART_TIME_MAX);
         let mut others: Vec<BoardIndex> = self.all_boards().filter(|board| *board != lagging.0).collect();
         self.random.shuffle(&mut others);

@@ -8,7 +8,7 @@ use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
 use fogfun_store::{Entry, Store};
 
-use super::boards::Read;
+use super::boards::LoadedState;
 use super::event::BoardIndex;
 use super::members::ClusterMachines;
 use super::mistaken_recovery::MistakenRecovery;
@@ -43,7 +43,7 @@ impl Simulation {
     }
 
     /// Records the state with which the first leader of a branch starts.
-    pub(super) fn note_kept(&mut self, index: BoardIndex, branch: u64, read: &Read) {
+    pub(super) fn note_kept(&mut self, index: BoardIndex, branch: u64, read: &LoadedState) {
         if self.recovery.branch < branch && !self.is_mistaken(index) {
             let values = read.values.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
             self.recovery.kept = values.collect();

@@ -12,10 +12,10 @@ use fogfun_cluster::checkpoint::Checkpoint;
 use fogfun_cluster::membership::Settings;
 use fogfun_cluster::peer_info::PeerInfo;
 use fogfun_cluster::scheduler::io::ComputeInput;
-use fogfun_cluster::twins::Twins;
+use fogfun_cluster::twins::TwinDetector;
 use fogfun_cluster::{
-    BoardId, Handoff, Member, MemberInput, MemberOutput, MemberSettings, MemberStart, Membership, Notice,
-    RaftEvent, RaftInput, ReplicatedInput, ReplicatedOutput, Restart,
+    BoardId, LeaderHandoff, Member, MemberInput, MemberOutput, MemberSettings, MemberStart, Membership,
+    OperatorNotice, RaftEvent, RaftInput, ReplicatedInput, ReplicatedOutput, RestartReason,
 };
 use fogfun_core::admin::reasons::Exclusion;
 use fogfun_core::value::{TypeName, TypedValue};
@@ -31,12 +31,12 @@ use fogfun_worker::io::{ConnectorIndex, OperationNumber, WorkerIndex, WorkerInpu
 use super::copying::Download;
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
 use super::sabotage::Sabotage;
-use super::{Pipe, Simulation};
+use super::{PipeId, Simulation};
 
 /// The state machines that a board's process runs only in a cluster.
 pub(super) struct ClusterMachines {
     pub(super) machine: Member,
-    pub(super) twins: Twins,
+    pub(super) twins: TwinDetector,
     pub(super) download: Option<Download>,
     leadership_check: LeadershipCheck<HeldAction>,
     /// Whether the board is stopping and has told its member so.
@@ -78,7 +78,7 @@ pub(super) enum LeaderAction {
 }
 
 impl ClusterMachines {
-    fn new(machine: Member, twins: Twins) -> Self {
+    fn new(machine: Member, twins: TwinDetector) -> Self {
         let leadership_check = LeadershipCheck::default();
         Self {
             machine,
@@ -269,25 +269,27 @@ impl Simulation {
                     let text = "a leader lacks what is committed, and no disk has lost anything";
                     self.boards[board.0].watch.violation(text.to_owned());
                 }
-                let at = self.arrival(Pipe::FromMember(board));
+                let at = self.arrival(PipeId::FromMember(board));
                 self.schedule_for(board, at, BoardEvent::Lead { up_to, handoff });
             }
-            MemberOutput::Restart(Restart::Deposed) => self.replace(board, "leads no more"),
-            MemberOutput::Restart(Restart::Copied(repairs)) => {
+            MemberOutput::Restart(RestartReason::Deposed) => self.replace(board, "leads no more"),
+            MemberOutput::Restart(RestartReason::Copied(repairs)) => {
                 self.boards[board.0].repairs = repairs.unwrap_or(self.boards[board.0].repairs);
                 self.replace(board, "has another's base");
             }
-            MemberOutput::Restart(Restart::LeftBehind(_) | Restart::GivesWay(_)) => self.leave_behind(board),
-            MemberOutput::Restart(Restart::ShutOut(_)) => self.shut_out(board),
-            MemberOutput::Restart(restart @ Restart::GivesUp { .. }) => {
+            MemberOutput::Restart(RestartReason::LeftBehind(_) | RestartReason::GivesWay(_)) => {
+                self.leave_behind(board)
+            }
+            MemberOutput::Restart(RestartReason::ShutOut(_)) => self.shut_out(board),
+            MemberOutput::Restart(restart @ RestartReason::GivesUp { .. }) => {
                 self.boards[board.0].watch.violation(restart.to_string());
             }
-            MemberOutput::Restart(Restart::Recheck) => self.recheck(board),
+            MemberOutput::Restart(RestartReason::Recheck) => self.recheck(board),
             MemberOutput::Failed { .. } => self.replace(board, "has not written the first entry"),
             MemberOutput::MayStop => self.stop_node(board),
             MemberOutput::ProbeBrokers { asked_ms } => self.probe(board, BoardEvent::Tried { asked_ms }),
             MemberOutput::Probe { with_brokers } => self.probe(board, BoardEvent::Probed { with_brokers }),
-            MemberOutput::Notice(notice @ Notice::Malformed { .. }) => {
+            MemberOutput::Notice(notice @ OperatorNotice::Malformed { .. }) => {
                 self.boards[board.0]
                     .watch
                     .violation(format!("no disk or link has failed like this: {notice:?}"));
@@ -328,27 +330,27 @@ impl Simulation {
             }
             _ => unreachable!("the member handles {output:?}"),
         };
-        let at = self.arrival(Pipe::FromMember(board));
+        let at = self.arrival(PipeId::FromMember(board));
         self.schedule_for(board, at, event);
     }
 
     pub(super) fn send_to_store(&mut self, board: BoardIndex, command: StoreCommand) {
         if self.chance(self.plan.faults.disk_hangs_one_in) {
-            self.hang(Pipe::Store(board), DISK_HANGS_MAX);
+            self.hang(PipeId::Store(board), DISK_HANGS_MAX);
         } else if !self.is_healing {
-            self.hang(Pipe::Store(board), self.plan.faults.disk_time_max);
+            self.hang(PipeId::Store(board), self.plan.faults.disk_time_max);
         }
-        let at = self.arrival(Pipe::Store(board));
+        let at = self.arrival(PipeId::Store(board));
         self.schedule_for(board, at, BoardEvent::Store(command));
     }
 
     pub(super) fn send_to_member(&mut self, board: BoardIndex, input: impl Into<MemberInput>) {
-        let at = self.arrival(Pipe::Member(board));
+        let at = self.arrival(PipeId::Member(board));
         self.schedule_for(board, at, BoardEvent::Member(input.into()));
     }
 
     /// Builds node and workers from base and log, as a start does.
-    pub(super) fn lead(&mut self, index: BoardIndex, up_to: u64, handoff: Handoff) {
+    pub(super) fn lead(&mut self, index: BoardIndex, up_to: u64, handoff: LeaderHandoff) {
         let term = handoff.term;
         self.trace.remark(self.now, &format!("board {} leads in term {term}, from entry {up_to}", index.0));
         self.counts.leads += 1;

@@ -2,10 +2,10 @@
 
 use embassy_time::Duration;
 use fogfun_cluster::founding::MemberList;
-use fogfun_cluster::members::Relation;
+use fogfun_cluster::members::MembershipRelation;
 use fogfun_cluster::message::Rpc;
 use fogfun_cluster::{
-    Frame, MemberInput, MemberOutput, MemberStart, Message, ReplicatedInput, ReplicatedOutput, Restart,
+    Frame, MemberInput, MemberOutput, MemberStart, Message, ReplicatedInput, ReplicatedOutput, RestartReason,
 };
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_store::{Ballot, Base, LogFill, StoreCommand, StoreEvent};
@@ -80,7 +80,7 @@ impl Simulation {
         mut output: MemberOutput,
     ) -> Option<MemberOutput> {
         match (self.plan.sabotage, &mut output) {
-            (Sabotage::CommitsAsFollower, MemberOutput::Restart(Restart::Deposed)) => {
+            (Sabotage::CommitsAsFollower, MemberOutput::Restart(RestartReason::Deposed)) => {
                 self.report_committed(board);
                 let event = BoardEvent::End { is_undisturbed: false };
                 self.schedule_for(board, self.now + Duration::from_millis(100), event);
@@ -88,9 +88,9 @@ impl Simulation {
             }
             (
                 Sabotage::Listener(ListenerMistake::ServesWithoutMajority),
-                MemberOutput::Restart(Restart::Deposed),
+                MemberOutput::Restart(RestartReason::Deposed),
             ) => return None,
-            (Sabotage::WaitsForEver, MemberOutput::Restart(Restart::Recheck)) => return None,
+            (Sabotage::WaitsForEver, MemberOutput::Restart(RestartReason::Recheck)) => return None,
             (
                 Sabotage::LateYes,
                 MemberOutput::Send {
@@ -159,7 +159,8 @@ impl Simulation {
             .as_ref()
             .and_then(|cluster_machines| cluster_machines.membership().member());
         member.is_some_and(|member| {
-            member.members().relation(self.id_of(index), &member_list.members) == Relation::LeftBehind
+            member.members().relation(self.id_of(index), &member_list.members)
+                == MembershipRelation::LeftBehind
         })
     }
 

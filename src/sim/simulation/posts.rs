@@ -7,19 +7,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use embassy_time::Duration;
-use fogfun_core::connector::io::Parcel;
-use fogfun_core::connector::{REPLY_TYPE, Taken};
+use fogfun_core::connector::io::DriverParcel;
+use fogfun_core::connector::{OfferOutcome, REPLY_TYPE};
 use fogfun_core::value::key_group::Placement;
 use fogfun_core::value::{Address, TypedValue};
 use fogfun_http::config::HttpConfig;
-use fogfun_http::connector::{Committed, Take, TakenRecord};
+use fogfun_http::connector::{CommitNotice, Take, TakenRecord};
 use fogfun_worker::io::WorkerInput;
 
 use super::sabotage::Sabotage;
 use super::{BoardEvent, BoardIndex, Simulation};
 
 #[derive(Default)]
-pub(super) struct Posts {
+pub(super) struct HttpPosts {
     /// The target of each record, by number.
     targets: Vec<Address>,
     /// The records that are not confirmed yet, by number.
@@ -62,19 +62,23 @@ impl Simulation {
         let Some((connector, _)) = self.application.of_kind::<HttpConfig>().pop() else {
             unreachable!("a workload that posts has an HTTP ingress")
         };
-        let parcel = Parcel::new(Take { request: number, record });
+        let parcel = DriverParcel::new(Take { request: number, record });
         let input = WorkerInput::Parcel { connector, parcel };
         self.schedule_for(board, self.now + after, BoardEvent::Worker { worker, input });
     }
 
-    pub(super) fn answer_post(&mut self, parcel: &Parcel) {
-        let Some(&Committed::Taken { request: number, ref taken }) = parcel.get() else {
+    pub(super) fn answer_post(&mut self, parcel: &DriverParcel) {
+        let Some(&CommitNotice::Taken { request: number, ref taken }) = parcel.get() else {
             unreachable!("there is no playground here")
         };
         let is_heard = !self.chance(ANSWERS_LOST_ONE_IN);
         match taken {
-            Taken::Accepted | Taken::Repeated if is_heard => drop(self.posts.open.remove(&number)),
-            Taken::Accepted | Taken::Repeated | Taken::Refused(_) => self.post_again(number),
+            OfferOutcome::Accepted | OfferOutcome::Repeated if is_heard => {
+                drop(self.posts.open.remove(&number))
+            }
+            OfferOutcome::Accepted | OfferOutcome::Repeated | OfferOutcome::Refused(_) => {
+                self.post_again(number)
+            }
         }
     }
 

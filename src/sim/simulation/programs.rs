@@ -6,11 +6,11 @@
 use embassy_time::{Duration, Instant};
 use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::UrlTemplate;
-use fogfun_supervisor::{AttemptNumber, Caller, Input, Output, Place, ProcessNumber, Role, Supervisor};
+use fogfun_supervisor::{AttemptNumber, CallTarget, Caller, Input, Output, ProcessNumber, Role, Supervisor};
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 
 use super::Simulation;
-use super::event::{BoardEvent, BoardIndex, Host, ProgramEvent};
+use super::event::{BoardEvent, BoardIndex, ProgramEvent, SupervisorHost};
 use super::sabotage::Sabotage;
 
 /// A supervisor and its processes.
@@ -38,7 +38,7 @@ impl Simulation {
 
     /// A board starts its programs at the first call, so that a standby costs no events.
     pub(super) fn call_program(&mut self, board: BoardIndex, worker: WorkerIndex, mut call: Call) {
-        let host = Host::Board(board);
+        let host = SupervisorHost::Board(board);
         if self.boards[board.0].programs.is_none() && self.plan.faults.replicas == 0 {
             self.start_programs(host, Role::Node);
         } else if self.boards[board.0].programs.is_none() {
@@ -51,7 +51,7 @@ impl Simulation {
         self.supervise(host, Input::Call(Caller::Worker(worker), call));
     }
 
-    pub(super) fn start_programs(&mut self, host: Host, role: Role) {
+    pub(super) fn start_programs(&mut self, host: SupervisorHost, role: Role) {
         let endpoints = self.application.endpoints.iter().map(|endpoint| endpoint.config.clone()).collect();
         let supervisor = Supervisor::new(self.now, role, endpoints);
         let processes = supervisor.processes().map(|_| Process::default()).collect();
@@ -59,7 +59,7 @@ impl Simulation {
         self.drain_supervisor(host);
     }
 
-    pub(super) fn handle_program(&mut self, host: Host, event: ProgramEvent) {
+    pub(super) fn handle_program(&mut self, host: SupervisorHost, event: ProgramEvent) {
         let now = self.now;
         let Some(programs) = self.programs(host) else { return };
         match event {
@@ -77,7 +77,7 @@ impl Simulation {
         }
     }
 
-    pub(super) fn supervise(&mut self, host: Host, input: Input) {
+    pub(super) fn supervise(&mut self, host: SupervisorHost, input: Input) {
         let input = match input {
             Input::Broke(attempt, text) if self.plan.sabotage == Sabotage::BlamesBystanders => {
                 Input::Attempted(attempt, CallOutcome::Failed { failure: CallFailure::Broken, text })
@@ -91,7 +91,7 @@ impl Simulation {
         }
     }
 
-    fn drain_supervisor(&mut self, host: Host) {
+    fn drain_supervisor(&mut self, host: SupervisorHost) {
         while let Some(output) = self.programs(host).as_mut().and_then(|it| it.supervisor.poll_output()) {
             self.carry_out_supervision(host, output);
         }
@@ -104,22 +104,24 @@ impl Simulation {
         }
     }
 
-    fn carry_out_supervision(&mut self, host: Host, output: Output) {
+    fn carry_out_supervision(&mut self, host: SupervisorHost, output: Output) {
         match (output, host) {
             (Output::Start(process), _) => self.start_process(host, process),
             (Output::End(process), _) => {
                 self.counts.programs_replaced += 1;
                 self.end_process(host, process);
             }
-            (Output::Send(attempt, Place::Process(process), call), _) => {
+            (Output::Send(attempt, CallTarget::Process(process), call), _) => {
                 self.send_to_process(host, process, attempt, call);
             }
-            (Output::Send(attempt, Place::Replica(peer), call), Host::Board(board)) => {
+            (Output::Send(attempt, CallTarget::Replica(peer), call), SupervisorHost::Board(board)) => {
                 self.send_to_replica(board, &peer, attempt, call);
             }
-            (Output::Probe(peer), Host::Board(board)) => self.probe_replica(board, peer),
-            (Output::Abandon(attempt), Host::Board(board)) => self.cancel_at_replicas(board, attempt),
-            (Output::Called(Caller::Worker(worker), call, mut outcome), Host::Board(board)) => {
+            (Output::Probe(peer), SupervisorHost::Board(board)) => self.probe_replica(board, peer),
+            (Output::Abandon(attempt), SupervisorHost::Board(board)) => {
+                self.cancel_at_replicas(board, attempt)
+            }
+            (Output::Called(Caller::Worker(worker), call, mut outcome), SupervisorHost::Board(board)) => {
                 if let CallOutcome::Failed { failure: failure @ CallFailure::Hung, .. } = &mut outcome
                     && self.plan.sabotage == Sabotage::BlamesNoMessage
                 {
@@ -128,22 +130,23 @@ impl Simulation {
                 let input = WorkerInput::Called { call, outcome };
                 self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
             }
-            (Output::Called(Caller::Shell, call, outcome), Host::Replica(replica)) => {
+            (Output::Called(Caller::Shell, call, outcome), SupervisorHost::Replica(replica)) => {
                 self.answer_from_replica(replica, call, outcome);
             }
-            (Output::Serving(endpoint, process), Host::Board(board)) => {
+            (Output::Serving(endpoint, process), SupervisorHost::Board(board)) => {
                 // Workers must hear of it after the outcomes that came before it.
                 for worker in (0..self.boards[board.0].workers()).map(WorkerIndex) {
                     let input = WorkerInput::Broadcast(Broadcast::Serving(endpoint, process));
                     self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
                 }
             }
-            (Output::Serving(..) | Output::Abandon(_), Host::Replica(_)) | (Output::Alarm(..), _) => {}
+            (Output::Serving(..) | Output::Abandon(_), SupervisorHost::Replica(_))
+            | (Output::Alarm(..), _) => {}
             (output, _) => unreachable!("{output:?} is not for {host:?}"),
         }
     }
 
-    fn start_process(&mut self, host: Host, number: ProcessNumber) {
+    fn start_process(&mut self, host: SupervisorHost, number: ProcessNumber) {
         let stays_hung = self.plan.sabotage == Sabotage::KeepsHungProgram;
         let process = self.process(host, number);
         let life = process.life + 1;
@@ -155,7 +158,7 @@ impl Simulation {
     }
 
     /// Breaks the connections of a process, and reports its end somewhat later.
-    fn end_process(&mut self, host: Host, number: ProcessNumber) {
+    fn end_process(&mut self, host: SupervisorHost, number: ProcessNumber) {
         let process = self.process(host, number);
         if !std::mem::take(&mut process.is_running) {
             return;
@@ -170,7 +173,13 @@ impl Simulation {
         self.schedule_program(host, at, ProgramEvent::Input(Input::Ended(number, "killed".to_owned())));
     }
 
-    fn send_to_process(&mut self, host: Host, number: ProcessNumber, attempt: AttemptNumber, call: Call) {
+    fn send_to_process(
+        &mut self,
+        host: SupervisorHost,
+        number: ProcessNumber,
+        attempt: AttemptNumber,
+        call: Call,
+    ) {
         let process = self.process(host, number);
         if !process.is_running {
             let refused = Input::Attempted(attempt, unreachable("refused"));
@@ -182,7 +191,7 @@ impl Simulation {
         self.schedule_program(host, at, event);
     }
 
-    fn run_call(&mut self, host: Host, number: ProcessNumber, attempt: AttemptNumber, call: &Call) {
+    fn run_call(&mut self, host: SupervisorHost, number: ProcessNumber, attempt: AttemptNumber, call: &Call) {
         if self.process(host, number).is_blocked {
             return;
         }
@@ -197,7 +206,9 @@ impl Simulation {
             (CallOutcome::Failed { failure: CallFailure::TimedOut, .. }, _) => {
                 self.process(host, number).is_blocked = self.plan.faults.hangs_block_all;
             }
-            (CallOutcome::Failed { .. }, Host::Replica(replica)) if self.plan.faults.ends_take_replica => {
+            (CallOutcome::Failed { .. }, SupervisorHost::Replica(replica))
+                if self.plan.faults.ends_take_replica =>
+            {
                 let until = self.within(START_MS_MAX);
                 self.kill_replica(replica, until);
             }
@@ -210,11 +221,11 @@ impl Simulation {
     }
 
     /// One process or replica is sick at a time.
-    fn sicken(&mut self, host: Host, number: ProcessNumber) {
+    fn sicken(&mut self, host: SupervisorHost, number: ProcessNumber) {
         self.counts.sicknesses += 1;
         let mut until = self.now;
         match (self.random.u8(0..4), host) {
-            (0 | 1, Host::Replica(replica)) => until = self.sicken_replica(replica),
+            (0 | 1, SupervisorHost::Replica(replica)) => until = self.sicken_replica(replica),
             (0 | 2, _) => self.end_process(host, number),
             _ => self.process(host, number).is_blocked = true,
         }
@@ -236,21 +247,21 @@ impl Simulation {
         self.now + Duration::from_millis(self.random.u64(0..time_ms_max))
     }
 
-    fn schedule_program(&mut self, host: Host, at: Instant, event: ProgramEvent) {
+    fn schedule_program(&mut self, host: SupervisorHost, at: Instant, event: ProgramEvent) {
         match host {
-            Host::Board(board) => self.schedule_for(board, at, BoardEvent::Program(event)),
-            Host::Replica(replica) => self.schedule_in_replica(replica, at, event),
+            SupervisorHost::Board(board) => self.schedule_for(board, at, BoardEvent::Program(event)),
+            SupervisorHost::Replica(replica) => self.schedule_in_replica(replica, at, event),
         }
     }
 
-    fn programs(&mut self, host: Host) -> &mut Option<Programs> {
+    fn programs(&mut self, host: SupervisorHost) -> &mut Option<Programs> {
         match host {
-            Host::Board(board) => &mut self.boards[board.0].programs,
-            Host::Replica(replica) => &mut self.replicas[replica].programs,
+            SupervisorHost::Board(board) => &mut self.boards[board.0].programs,
+            SupervisorHost::Replica(replica) => &mut self.replicas[replica].programs,
         }
     }
 
-    fn process(&mut self, host: Host, number: ProcessNumber) -> &mut Process {
+    fn process(&mut self, host: SupervisorHost, number: ProcessNumber) -> &mut Process {
         let Some(programs) = self.programs(host) else { unreachable!("{host:?} runs") };
         &mut programs.processes[number.0]
     }

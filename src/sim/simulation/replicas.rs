@@ -6,9 +6,9 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::remote::call::{Call, CallNumber, CallOutcome};
 use fogfun_core::remote::url::{Server, Url};
-use fogfun_supervisor::{AttemptNumber, Caller, Input, Peer, ProbeResult, Role};
+use fogfun_supervisor::{AttemptNumber, Caller, Input, ProbeResult, ReplicaUrls, Role};
 
-use super::event::{BoardEvent, BoardIndex, Host, ProgramEvent};
+use super::event::{BoardEvent, BoardIndex, ProgramEvent, SupervisorHost};
 use super::programs::{Programs, unreachable};
 use super::sabotage::Sabotage;
 use super::{Event, Simulation, below};
@@ -53,13 +53,13 @@ impl Simulation {
             path: "/".to_owned(),
         };
         let urls = (0..).take(self.replicas.len()).map(url).collect();
-        self.supervise(Host::Board(board), Input::Found { named: url(0), urls });
+        self.supervise(SupervisorHost::Board(board), Input::Found { named: url(0), urls });
     }
 
     pub(super) fn start_replica(&mut self, replica: usize) {
         self.break_requests(replica);
         self.replicas[replica].outage = None;
-        self.start_programs(Host::Replica(replica), Role::Replica);
+        self.start_programs(SupervisorHost::Replica(replica), Role::Replica);
     }
 
     /// Begins an outage, and returns its end. A single replica is soon back, because all ids wait for it.
@@ -74,7 +74,7 @@ impl Simulation {
         self.end_replica(replica, Outage::Killed, until);
     }
 
-    pub(super) fn probe_replica(&mut self, board: BoardIndex, peer: Arc<Peer>) {
+    pub(super) fn probe_replica(&mut self, board: BoardIndex, peer: Arc<ReplicaUrls>) {
         let replica = &self.replicas[index_of(&peer)];
         let obstacle = replica.programs.as_ref().and_then(|programs| programs.supervisor.obstacle());
         let took = if replica.outage == Some(Outage::NoPower) { PROBE_TIME_MAX } else { LATENCY };
@@ -93,7 +93,7 @@ impl Simulation {
     pub(super) fn send_to_replica(
         &mut self,
         board: BoardIndex,
-        peer: &Peer,
+        peer: &ReplicaUrls,
         attempt: AttemptNumber,
         call: Call,
     ) {
@@ -105,7 +105,10 @@ impl Simulation {
         replica.requests_taken += 1;
         let number = CallNumber(replica.requests_taken);
         replica.requests.insert(number, request);
-        self.supervise(Host::Replica(index_of(peer)), Input::Call(Caller::Shell, Call { number, ..call }));
+        self.supervise(
+            SupervisorHost::Replica(index_of(peer)),
+            Input::Call(Caller::Shell, Call { number, ..call }),
+        );
     }
 
     pub(super) fn cancel_at_replicas(&mut self, board: BoardIndex, attempt: AttemptNumber) {
@@ -113,7 +116,7 @@ impl Simulation {
         for replica in 0..self.replicas.len() {
             let cancelled = self.replicas[replica].requests.extract_if(.., |_, it| *it == request).next();
             if let Some((number, _)) = cancelled {
-                self.supervise(Host::Replica(replica), Input::Cancel(number));
+                self.supervise(SupervisorHost::Replica(replica), Input::Cancel(number));
             }
         }
     }
@@ -134,7 +137,7 @@ impl Simulation {
 
     pub(super) fn handle_replica(&mut self, replica: usize, life: u64, event: ProgramEvent) {
         if life == self.replicas[replica].life {
-            self.handle_program(Host::Replica(replica), event);
+            self.handle_program(SupervisorHost::Replica(replica), event);
         }
     }
 
@@ -161,7 +164,7 @@ impl Simulation {
     }
 }
 
-fn index_of(peer: &Peer) -> usize {
+fn index_of(peer: &ReplicaUrls) -> usize {
     let Server::Tcp { port, .. } = peer.url.server else { unreachable!("a replica has a port") };
     port.into()
 }

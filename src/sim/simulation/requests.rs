@@ -6,9 +6,11 @@
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::ticks;
-use fogfun_core::connector::io::{ConnectorIndex, Parcel};
+use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
 use fogfun_core::value::credentials::Secret;
-use fogfun_http::egress::{Answered, Cause, EgressConfig, Mask, Meaning, Outcome, Reply, Request};
+use fogfun_http::egress::{
+    Answered, EgressConfig, FailureCause, Outcome, Reply, Request, ResponseRules, SecretMask,
+};
 use fogfun_worker::io::WorkerInput;
 use hyper::{Response, StatusCode};
 
@@ -54,10 +56,16 @@ impl Simulation {
         let soon = self.now + Duration::from_ticks(self.random.u64(1..=1 + self.plan.delay_max.as_ticks()));
         let url = match request.fill(config, &vec![Secret("secret".to_owned()); config.secret_files.len()]) {
             Ok(filled) => filled.url.to_string(),
-            Err(error) => return self.answer(soon, asker, Outcome::failed(Cause::Unfit, error.to_string())),
+            Err(error) => {
+                return self.answer(soon, asker, Outcome::failed(FailureCause::Unfit, error.to_string()));
+            }
         };
         if Some(self.now) < self.web.down_until && !self.is_healing {
-            return self.answer(soon, asker, Outcome::failed(Cause::Unreachable, "refused".to_owned()));
+            return self.answer(
+                soon,
+                asker,
+                Outcome::failed(FailureCause::Unreachable, "refused".to_owned()),
+            );
         }
         let question_ends = request.question_ends.unwrap_or(Instant::MAX);
         let request = self.sabotage_request(asker, request.clone());
@@ -66,12 +74,12 @@ impl Simulation {
         if self.chance(self.plan.faults.endpoint_fails_one_in) {
             let timeout = (self.now + ticks(config.result_timeout())).min(question_ends).max(self.now);
             let late = timeout + Duration::from_millis(self.random.u64(0..LATE_MS_MAX));
-            let silence = Outcome::failed(Cause::Unanswered, "no answer".to_owned());
+            let silence = Outcome::failed(FailureCause::Unanswered, "no answer".to_owned());
             let (at, outcome);
             (arrival, at, outcome) = match self.random.u8(0..6) {
                 0 => (None, timeout, silence),
                 1 => (Some(late), timeout, silence),
-                2 => (Some(soon), soon, Outcome::failed(Cause::Unanswered, "not HTTP".to_owned())),
+                2 => (Some(soon), soon, Outcome::failed(FailureCause::Unanswered, "not HTTP".to_owned())),
                 3 => (Some(soon), soon, self.garbage(&[408, 500, 502, 599])),
                 4 => (None, soon, self.garbage(&[302, 401, 429, 503])),
                 _ => {
@@ -124,7 +132,8 @@ impl Simulation {
         if start != self.boards[board.0].start {
             return;
         }
-        let is_silence = matches!(&outcome, Outcome::Failed(failure) if failure.cause == Cause::Unanswered);
+        let is_silence =
+            matches!(&outcome, Outcome::Failed(failure) if failure.cause == FailureCause::Unanswered);
         match self.plan.sabotage {
             Sabotage::Http(Mistake::TrustsSilence) if is_silence => outcome = Outcome::Taken,
             Sabotage::CallsSilenceRejected if is_silence => outcome = judged(400, None, Bytes::new()),
@@ -132,7 +141,7 @@ impl Simulation {
         }
         let input = WorkerInput::Parcel {
             connector,
-            parcel: Parcel::new(Answered { number, outcome, reply, see_other: None }),
+            parcel: DriverParcel::new(Answered { number, outcome, reply, see_other: None }),
         };
         self.schedule_for(board, at, BoardEvent::Worker { worker: self.owner(board, connector), input });
     }
@@ -162,7 +171,12 @@ fn judged(status: u16, retry_after: Option<&'static str>, body: Bytes) -> Outcom
     if let Some(text) = retry_after {
         response.headers_mut().insert("retry-after", hyper::header::HeaderValue::from_static(text));
     }
-    Outcome::of_response(&response, &Meaning::default(), &Mask::new(std::iter::empty()), super::WALL_MS)
+    Outcome::of_response(
+        &response,
+        &ResponseRules::default(),
+        &SecretMask::new(std::iter::empty()),
+        super::WALL_MS,
+    )
 }
 
 /// The longest time by which a request outlives its timeout, in milliseconds.

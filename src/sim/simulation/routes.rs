@@ -5,12 +5,12 @@ use embassy_time::Duration;
 use fogfun_cluster::ReplicatedInput;
 use fogfun_cluster::scheduler::io::Job;
 use fogfun_core::admin::AlarmKind;
+use fogfun_core::connector::flink_move::FunctionsLeft;
 use fogfun_core::connector::io::SocketRequest;
-use fogfun_core::connector::moving::FunctionsLeft;
 use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_engine::Delivery;
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_http::egress::Abandon;
+use fogfun_http::egress::AbortRequest;
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use fogfun_mqtt::fake_broker::{BrokerInput, BrokerOutput};
 use fogfun_mqtt::listener::io::Output;
@@ -18,7 +18,7 @@ use fogfun_worker::io::{Broadcast, ConnectorIndex, OperationNumber, ShellRequest
 
 use super::members::LeaderAction;
 use super::sabotage::Sabotage;
-use super::{BoardEvent, BoardIndex, BrokerConnection, Event, Pipe, SimBoard, Simulation};
+use super::{BoardEvent, BoardIndex, BrokerConnection, Event, PipeId, SimBoard, Simulation};
 
 impl Simulation {
     /// Schedules the delivery of an output, after all earlier outputs in the same pipe.
@@ -45,7 +45,7 @@ impl Simulation {
                 if self.boards[board.0].member.is_some() {
                     return self.send_to_member(board, ReplicatedInput::Coordinator(command));
                 }
-                let at = self.arrival(Pipe::Store(board));
+                let at = self.arrival(PipeId::Store(board));
                 self.schedule_for(board, at, BoardEvent::Store(command));
             }
             Delivery::ShellRequest(worker, shell_request) => self.run_request(board, worker, shell_request),
@@ -53,7 +53,7 @@ impl Simulation {
     }
 
     pub(super) fn send_to_worker(&mut self, board: BoardIndex, worker: WorkerIndex, input: WorkerInput) {
-        let at = self.arrival(Pipe::FromNode(board, worker));
+        let at = self.arrival(PipeId::FromNode(board, worker));
         self.schedule_for(board, at, BoardEvent::Worker { worker, input });
     }
 
@@ -94,7 +94,7 @@ impl Simulation {
                 unreachable!("no machine of the board says that")
             }
         };
-        let at = self.arrival(Pipe::Coordinator(index, from));
+        let at = self.arrival(PipeId::Coordinator(index, from));
         self.schedule_for(index, at, BoardEvent::Coordinator(input));
     }
 
@@ -117,7 +117,7 @@ impl Simulation {
                     self.boards[board.0].watch.transmitted(connector, name, protocol, &bytes);
                     self.answer_from_old_session(board, link, connector, &bytes);
                     let bytes = self.sabotage_session(link, connector, bytes);
-                    let at = self.arrival(Pipe::ToBroker(link));
+                    let at = self.arrival(PipeId::ToBroker(link));
                     let input = BrokerInput::Received { connection: link, bytes };
                     self.schedule_at(at, Event::Broker(input));
                     if self.chance(self.plan.disconnect_one_in) {
@@ -164,7 +164,7 @@ impl Simulation {
             }
             ShellRequest::Parcel { parcel, .. } if parcel.get::<FunctionsLeft>().is_some() => {}
             // The request may have reached the server, which then handles it.
-            ShellRequest::Parcel { parcel, .. } if parcel.get::<Abandon>().is_some() => {}
+            ShellRequest::Parcel { parcel, .. } if parcel.get::<AbortRequest>().is_some() => {}
             ShellRequest::Parcel { connector, parcel } => match (parcel.get::<Vec<Output>>(), parcel.get()) {
                 (Some(outputs), _) => {
                     outputs.iter().for_each(|output| self.run_listener_output(board, output.clone()))
@@ -210,13 +210,13 @@ impl Simulation {
         }
         let link = self.new_link();
         self.links.insert(link, BrokerConnection { board, connector, connection, unread: None });
-        let at = self.arrival(Pipe::ToBroker(link));
+        let at = self.arrival(PipeId::ToBroker(link));
         self.schedule_at(at, Event::Broker(BrokerInput::Accepted { connection: link }));
         let worker = self.owner(board, connector);
         let input = WorkerInput::Connector { connector, input: ConnectorInput::Connected { connection } };
         self.schedule_for(board, at, BoardEvent::Worker { worker, input });
         if self.boards.len() > 1 && self.chance(self.plan.faults.hangs_one_in) {
-            self.hang(Pipe::ToBroker(link), HANG_MAX);
+            self.hang(PipeId::ToBroker(link), HANG_MAX);
             if self.random.bool() {
                 self.unplug(board);
             }
@@ -234,7 +234,7 @@ impl Simulation {
         let input = ConnectorInput::Disconnected { connection, cause: cause.to_owned() };
         let worker = self.owner(board, connector);
         let input = WorkerInput::Connector { connector, input };
-        let at = self.arrival(Pipe::FromBroker(link));
+        let at = self.arrival(PipeId::FromBroker(link));
         self.schedule_for(board, at, BoardEvent::Worker { worker, input });
     }
 
@@ -291,11 +291,11 @@ impl Simulation {
         while let Some(output) = self.broker.poll_output() {
             match output {
                 BrokerOutput::Transmit { connection, bytes } => {
-                    let at = self.arrival(Pipe::FromBroker(connection));
+                    let at = self.arrival(PipeId::FromBroker(connection));
                     self.schedule_at(at, Event::FromBroker { link: connection, bytes });
                 }
                 BrokerOutput::Close { connection } => {
-                    let at = self.arrival(Pipe::FromBroker(connection));
+                    let at = self.arrival(PipeId::FromBroker(connection));
                     self.schedule_at(at, Event::BrokerClosed { link: connection });
                 }
             }
@@ -306,7 +306,7 @@ impl Simulation {
         for at in 0..self.clients.len() {
             while let Some(bytes) = self.clients[at].1.poll_output() {
                 let connection = self.clients[at].0;
-                let arrives = self.arrival(Pipe::ToBroker(connection));
+                let arrives = self.arrival(PipeId::ToBroker(connection));
                 self.schedule_at(arrives, Event::Broker(BrokerInput::Received { connection, bytes }));
             }
         }

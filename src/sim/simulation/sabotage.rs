@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::connector::io::Hold;
+use fogfun_core::connector::io::TimerHold;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::{FrameBuilder, read_sections};
 use fogfun_core::state::key::{HTTP_OUTBOX, Key, Kind};
 use fogfun_core::state::value::{TimerMark, decode_closed_window, decode_timer_mark};
-use fogfun_kafka::fake_broker::Mistake;
-use fogfun_store::fake::disk::Lie;
+use fogfun_kafka::fake_broker::PlantedMistake;
+use fogfun_store::fake::disk::IgnoredSyncs;
 use fogfun_worker::io::{CatchUpItem, ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
 
 use crate::web_server::Mistake as HttpMistake;
@@ -48,7 +48,7 @@ pub enum Sabotage {
     /// PUBREC counts as PUBCOMP, which frees the packet id too early.
     FreesPacketId,
     /// Syncs of this kind do nothing.
-    Skips(Lie),
+    Skips(IgnoredSyncs),
     /// Syncs do nothing during recovery.
     StartTrusts,
     /// A frame does not carry what arrived between the worker's cut and the channel's barrier.
@@ -174,7 +174,7 @@ pub enum Sabotage {
     DeletesQuestionLate,
     /// A request without an answer counts as refused, although the server may have taken it.
     CallsSilenceRejected,
-    Kafka(Mistake),
+    Kafka(PlantedMistake),
     Http(HttpMistake),
     Listener(ListenerMistake),
 }
@@ -276,8 +276,8 @@ impl Sabotage {
         ("misroutes", Self::Misroutes),
         ("barrier-overtakes", Self::BarrierOvertakes),
         ("barrier-lags", Self::BarrierLags),
-        ("never-syncs", Self::Skips(Lie::Always)),
-        ("never-syncs-directory", Self::Skips(Lie::OfDirectory)),
+        ("never-syncs", Self::Skips(IgnoredSyncs::Always)),
+        ("never-syncs-directory", Self::Skips(IgnoredSyncs::OfDirectory)),
         ("forgets-state", Self::Forgets(Kind::State)),
         ("forgets-mailbox", Self::Forgets(Kind::Mailbox)),
         ("forgets-outbox", Self::Forgets(Kind::Outbox)),
@@ -285,19 +285,19 @@ impl Sabotage {
         ("forgets-dropped", Self::Forgets(Kind::Dropped)),
         ("keeps-mailbox", Self::Keeps(Kind::Mailbox)),
         ("keeps-delayed", Self::Keeps(Kind::Delayed)),
-        ("kafka-forgets-batch", Self::Kafka(Mistake::ForgetsBatch)),
-        ("kafka-overlaps-batches", Self::Kafka(Mistake::OverlapsBatches)),
-        ("kafka-skips-read-back", Self::Kafka(Mistake::SkipsReadBack)),
-        ("kafka-restamps-repeat", Self::Kafka(Mistake::RestampsRepeat)),
-        ("kafka-keeps-producer-id", Self::Kafka(Mistake::KeepsProducerId)),
-        ("kafka-sends-wrong-time", Self::Kafka(Mistake::SendsWrongTime)),
-        ("kafka-sends-as-follower", Self::Kafka(Mistake::SendsAsFollower)),
-        ("kafka-defers-offsets", Self::Kafka(Mistake::DefersOffsets)),
-        ("kafka-starts-late", Self::Kafka(Mistake::StartsLate)),
-        ("kafka-rereads-batch", Self::Kafka(Mistake::RereadsBatch)),
-        ("kafka-reads-aborted", Self::Kafka(Mistake::ReadsAborted)),
-        ("kafka-hides-gap", Self::Kafka(Mistake::HidesGap)),
-        ("kafka-ignores-intake", Self::Kafka(Mistake::IgnoresIntake)),
+        ("kafka-forgets-batch", Self::Kafka(PlantedMistake::ForgetsBatch)),
+        ("kafka-overlaps-batches", Self::Kafka(PlantedMistake::OverlapsBatches)),
+        ("kafka-skips-read-back", Self::Kafka(PlantedMistake::SkipsReadBack)),
+        ("kafka-restamps-repeat", Self::Kafka(PlantedMistake::RestampsRepeat)),
+        ("kafka-keeps-producer-id", Self::Kafka(PlantedMistake::KeepsProducerId)),
+        ("kafka-sends-wrong-time", Self::Kafka(PlantedMistake::SendsWrongTime)),
+        ("kafka-sends-as-follower", Self::Kafka(PlantedMistake::SendsAsFollower)),
+        ("kafka-defers-offsets", Self::Kafka(PlantedMistake::DefersOffsets)),
+        ("kafka-starts-late", Self::Kafka(PlantedMistake::StartsLate)),
+        ("kafka-rereads-batch", Self::Kafka(PlantedMistake::RereadsBatch)),
+        ("kafka-reads-aborted", Self::Kafka(PlantedMistake::ReadsAborted)),
+        ("kafka-hides-gap", Self::Kafka(PlantedMistake::HidesGap)),
+        ("kafka-ignores-intake", Self::Kafka(PlantedMistake::IgnoresIntake)),
         ("question-outlives-answer", Self::DeletesQuestionLate),
         ("question-rejects-silence", Self::CallsSilenceRejected),
         ("http-renews-key", Self::Http(HttpMistake::RenewsKey)),
@@ -359,7 +359,7 @@ impl Sabotage {
                 | Self::ServesWithoutBroker
                 | Self::ServesWithoutFunctions
                 | Self::HidesDamage
-                | Self::Kafka(Mistake::SendsAsFollower)
+                | Self::Kafka(PlantedMistake::SendsAsFollower)
                 | Self::Listener(
                     ListenerMistake::AnswersFromOldSession | ListenerMistake::ServesWithoutMajority
                 )
@@ -386,24 +386,24 @@ impl Sabotage {
                 | Self::ForgetsCancellation
                 | Self::ForgetsTombstone
                 | Self::DeletesQuestionLate
-                | Self::Kafka(Mistake::ForgetsBatch | Mistake::DefersOffsets)
+                | Self::Kafka(PlantedMistake::ForgetsBatch | PlantedMistake::DefersOffsets)
         )
     }
 
     /// Which syncs do nothing during recovery.
-    pub(super) fn lie_at_start(self) -> Lie {
+    pub(super) fn lie_at_start(self) -> IgnoredSyncs {
         match self {
             Self::Skips(lie) => lie,
-            Self::StartTrusts => Lie::Always,
-            _ => Lie::Never,
+            Self::StartTrusts => IgnoredSyncs::Always,
+            _ => IgnoredSyncs::Never,
         }
     }
 
     /// Which syncs do nothing while the board runs.
-    pub(super) fn lie(self) -> Lie {
+    pub(super) fn lie(self) -> IgnoredSyncs {
         match self {
             Self::Skips(lie) => lie,
-            _ => Lie::Never,
+            _ => IgnoredSyncs::Never,
         }
     }
 }
@@ -434,7 +434,7 @@ impl SabotageState {
         let is_spared = |key: &[u8]| matches!((Key::decode(key), only), (Some(Key::Accepted { incarnation, .. }), Some(only)) if incarnation != only);
         let is_touched = |kind: Kind, key: &[u8], is_delete: bool| match sabotage {
             Sabotage::Kafka(mistake) => {
-                let of = if mistake == Mistake::ForgetsBatch { "sim/out" } else { "sim/in" };
+                let of = if mistake == PlantedMistake::ForgetsBatch { "sim/out" } else { "sim/in" };
                 kind == Kind::Accepted && Key::decode(key).and_then(|key| key.session()) == Some(of)
             }
             Sabotage::DeletesQuestionLate => {
@@ -454,7 +454,7 @@ impl SabotageState {
             Sabotage::Defers(_)
                 | Sabotage::TearsFrame
                 | Sabotage::DeletesQuestionLate
-                | Sabotage::Kafka(Mistake::DefersOffsets)
+                | Sabotage::Kafka(PlantedMistake::DefersOffsets)
         );
         let mut changes = self.deferred.remove(&worker).unwrap_or_default();
         let mut deferred = BTreeMap::new();
@@ -526,7 +526,7 @@ impl SabotageState {
 fn alter_catch_up(sabotage: Sabotage, item: &mut ChannelItem) {
     let ChannelItem::CatchUp(item) = item else { return };
     match (sabotage, &mut **item) {
-        (Sabotage::FiresBeforeRecords, CatchUpItem::Round(round)) => round.hold = Hold::After(i64::MAX),
+        (Sabotage::FiresBeforeRecords, CatchUpItem::Round(round)) => round.hold = TimerHold::After(i64::MAX),
         (Sabotage::SortsOwnTimersOnly, CatchUpItem::Report(report)) => report.first_timer_ms = None,
         (Sabotage::HoldsLiveTimers, CatchUpItem::Live(sender)) => *sender = 0,
         _ => {}

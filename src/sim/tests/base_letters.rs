@@ -15,7 +15,7 @@ use fogfun_core::value::key_group::Placement;
 use fogfun_store::Base;
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
-use fogfun_worker::NoNotes;
+use fogfun_worker::NoMonitor;
 use fogfun_worker::io::WorkerOutput;
 use fogfun_worker::io::{ShellRequest, WorkerIndex, WorkerInput};
 use fogfun_worker::{Worker, WorkerConfig, WorkerStart};
@@ -24,7 +24,7 @@ use crate::counting::counting;
 
 const ID: &str = "a";
 
-fn worker(base: &SimBase) -> Worker<SimBase, NoNotes> {
+fn worker(base: &SimBase) -> Worker<SimBase, NoMonitor> {
     let config = WorkerConfig {
         index: WorkerIndex(0),
         placement: Placement::new(1),
@@ -49,7 +49,7 @@ fn worker(base: &SimBase) -> Worker<SimBase, NoNotes> {
         suspects: Vec::new(),
         compute: fogfun_core::compute::Mode::Leader,
     };
-    Worker::new(config, base.clone(), NoNotes)
+    Worker::new(config, base.clone(), NoMonitor)
 }
 
 fn envelope_key(arrival: u64) -> Vec<u8> {
@@ -65,7 +65,7 @@ fn letter() -> Vec<u8> {
 }
 
 /// Starts a worker with messages of one address in the base and in the unfolded log.
-fn started(in_base: &[u64], in_log: &[(u64, bool)]) -> Worker<SimBase, NoNotes> {
+fn started(in_base: &[u64], in_log: &[(u64, bool)]) -> Worker<SimBase, NoMonitor> {
     let mut base = SimBase::new(&SimDisk::default());
     let held: Vec<(Vec<u8>, Vec<u8>)> =
         in_base.iter().map(|&arrival| (envelope_key(arrival), letter())).collect();
@@ -89,7 +89,7 @@ fn started(in_base: &[u64], in_log: &[(u64, bool)]) -> Worker<SimBase, NoNotes> 
     worker
 }
 
-fn status(worker: &mut Worker<SimBase, NoNotes>) -> WorkerStatus {
+fn status(worker: &mut Worker<SimBase, NoMonitor>) -> WorkerStatus {
     let input = WorkerInput::Admin { request: 1, question: AdminRequest::Status };
     worker.handle_input(Instant::from_millis(1), input);
     loop {

@@ -17,7 +17,7 @@ use fogfun_mqtt::config::Qos;
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
 use fogfun_worker::replay::{Replay, ReplayShell, Report};
-use fogfun_worker::{NoNotes, Worker, WorkerConfig};
+use fogfun_worker::{NoMonitor, Worker, WorkerConfig};
 
 use super::seeds;
 use crate::client::Client;
@@ -122,7 +122,7 @@ fn replay(journal: &[Entry], since_unix_ms: u64, application: Arc<Application>) 
         compute: Mode::Leader,
         renames: Vec::new(),
     };
-    let new_worker = || Box::new(Worker::new(config.clone(), SimBase::new(&SimDisk::default()), NoNotes));
+    let new_worker = || Box::new(Worker::new(config.clone(), SimBase::new(&SimDisk::default()), NoMonitor));
     let end = journal.iter().max_by_key(|entry| entry.runtime_us).unwrap().unix_ms;
     let shell = &mut NoShell;
     let mut replay = Replay::new(since_unix_ms, &new_worker, shell);

@@ -21,9 +21,9 @@ use fogfun_mqtt::config::Qos;
 use fogfun_mqtt::fake_broker::BrokerSettings;
 
 use self::checks::check_answer;
-use self::meddler::Meddler;
+use self::meddler::SimulatedOperator;
 use self::recovery::Recovery;
-use super::{BETWEEN_CHECKS, Case, Manner, settle};
+use super::{BETWEEN_CHECKS, Case, FaultSelection, settle};
 use crate::client::Client;
 use crate::counting::{
     CLOSES, FAILS, FAILS_ONCE, GARBAGE, MISNAMES, OVERSIZED, PANICS, counting, counting_in_one_session,
@@ -126,7 +126,7 @@ impl Scenario {
             scenario.bursts = true;
         }
         let floods = random.u8(0..8) == 0 && !case.leaves_out(Trouble::Flood);
-        if floods && case.manner == Manner::Swarm {
+        if floods && case.manner == FaultSelection::Swarm {
             scenario.flood();
             scenario.bursts |= random.bool();
         }
@@ -169,8 +169,8 @@ impl Scenario {
             scenario.goes_back = true;
         }
         match case.manner {
-            Manner::Swarm => scenario.with_sessions(case),
-            Manner::Plain(sabotage) => scenario.plain(sabotage),
+            FaultSelection::Swarm => scenario.with_sessions(case),
+            FaultSelection::Plain(sabotage) => scenario.plain(sabotage),
         }
     }
 
@@ -339,7 +339,7 @@ impl Scenario {
             }
         }
         let mut published = PublishedCounts::default();
-        let mut meddler = Meddler::new(seed);
+        let mut meddler = SimulatedOperator::new(seed);
         let mut recovery = None;
         let mut lagging = None;
         for number in 0..self.records {

@@ -18,7 +18,7 @@ use fogfun_mqtt::config::Qos;
 use fogfun_mqtt::record::MqttRecord;
 
 use super::books::{PUBLISHER, SUBSCRIBER};
-use super::{Case, Manner, settle};
+use super::{Case, FaultSelection, settle};
 use crate::client::Client;
 use crate::counting::linked;
 use crate::simulation::sabotage::Sabotage;
@@ -26,7 +26,7 @@ use crate::simulation::{Plan, Recorder, Simulation};
 use crate::swarm::Trouble;
 
 pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
-    if case.seed % 5 == 4 || matches!(case.manner, Manner::Plain(Sabotage::HoldsLiveTimers)) {
+    if case.seed % 5 == 4 || matches!(case.manner, FaultSelection::Plain(Sabotage::HoldsLiveTimers)) {
         return valves::run(case, recorder);
     }
     let mut subscriber = Client::connect("subscriber");
@@ -39,7 +39,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
         return Err("the ingress never subscribes".to_owned());
     }
     // In a cluster, runtime time may lag behind the wall clock, so timers and ticks have separate orders.
-    let mut books = Books { have_one_clock: case.boards == 1, ..Books::default() };
+    let mut books = DueTimes { have_one_clock: case.boards == 1, ..DueTimes::default() };
     for second in 0..=case.records {
         let text: &[u8] = if second < case.records { b"reading" } else { b"last" };
         for sensor in 0..SENSORS {
@@ -95,13 +95,13 @@ fn plan(case: &Case) -> Plan {
 
 /// The due times of the diary's last entries, in Unix milliseconds.
 #[derive(Default)]
-struct Books {
+struct DueTimes {
     have_one_clock: bool,
     last_tick_ms: u64,
     last_timer_ms: u64,
 }
 
-impl Books {
+impl DueTimes {
     fn receive(&mut self, simulation: &mut Simulation) -> Result<(), String> {
         for publish in simulation.client(SUBSCRIBER).take_received() {
             let text = String::from_utf8_lossy(&publish.payload);

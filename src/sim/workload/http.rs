@@ -17,7 +17,7 @@ use fogfun_mqtt::config::Qos;
 use serde_json::json;
 
 use super::books::PUBLISHER;
-use super::{Case, Manner, settle};
+use super::{Case, FaultSelection, settle};
 use crate::client::Client;
 use crate::counting::linked;
 use crate::simulation::{Recorder, Simulation};
@@ -26,7 +26,7 @@ use crate::swarm::Trouble;
 pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0x4779);
     let mut plan = case.plan(case.seed ^ 0x4779);
-    if case.manner != Manner::Swarm {
+    if case.manner != FaultSelection::Swarm {
         plan.crash_one_in = 300;
         plan.faults.endpoint_fails_one_in = 3;
     }

@@ -10,11 +10,11 @@ use embassy_time::Duration;
 use fogfun_core::admin::{AdminReply, ConnectorStatus};
 use fogfun_core::function::{Context, FunctionError, PersistedValue};
 use fogfun_core::value::{TypeName, TypedValue};
-use fogfun_kafka::fake_broker::{Log, Mistake};
+use fogfun_kafka::fake_broker::{Log, PlantedMistake};
 use fogfun_module::{Application, Module};
 
 use super::books::status;
-use super::{Case, Manner, settle};
+use super::{Case, FaultSelection, settle};
 use crate::counting::linked;
 use crate::simulation::sabotage::Sabotage;
 use crate::simulation::{Recorder, Simulation};
@@ -24,7 +24,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0x6aff);
     let mut plan = case.plan(case.seed ^ 0x6aff);
     plan.faults.kafka_fails_one_in = [0, 4, 20][usize::from(random.u8(0..3))];
-    if case.manner != Manner::Swarm {
+    if case.manner != FaultSelection::Swarm {
         plan.crash_one_in = 300;
         plan.faults.kafka_fails_one_in = 4;
         plan.limits.memory_bytes = MEMORY_BYTES_LITTLE;
@@ -34,10 +34,10 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
         plan.faults.kafka_fails_one_in = 0;
     }
     let mistake = if let Sabotage::Kafka(mistake) = case.sabotage { Some(mistake) } else { None };
-    if mistake == Some(Mistake::SendsAsFollower) {
+    if mistake == Some(PlantedMistake::SendsAsFollower) {
         plan.sabotage = Sabotage::CommitsAsFollower;
     }
-    let mut books = Books::new(Simulation::new(plan, application(MODULE), Vec::new()));
+    let mut books = Accounting::new(Simulation::new(plan, application(MODULE), Vec::new()));
     books.simulation.set_recorder(recorder);
     let kafka = books.simulation.kafka();
     kafka.mistake = mistake;
@@ -64,7 +64,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
         books.pass(Duration::from_millis(random.u64(0..600)));
     }
     books.simulation.heal();
-    let Books { mut simulation, written } = books;
+    let Accounting { mut simulation, written } = books;
     settle(&mut simulation, 0, |simulation| {
         check_results(simulation, &written)?;
         let kafka = simulation.kafka();
@@ -81,13 +81,13 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     Ok(simulation)
 }
 
-struct Books {
+struct Accounting {
     simulation: Simulation,
     /// The number of records for each key, without aborted ones.
     written: BTreeMap<String, u64>,
 }
 
-impl Books {
+impl Accounting {
     fn new(simulation: Simulation) -> Self {
         Self { simulation, written: BTreeMap::new() }
     }

@@ -15,16 +15,16 @@ use fogfun_mqtt::config::{Protocol, Qos};
 
 use super::{Case, settle};
 use crate::counting::linked;
-use crate::device::{Device, Habits};
+use crate::device::{Device, DeviceBehaviour};
 use crate::simulation::sabotage::{ListenerMistake, Sabotage};
 use crate::simulation::{Plan, Recorder, Simulation};
 use crate::swarm::Trouble;
 
-const CLEAN: Habits = Habits { is_persistent: false, ..Habits::GOOD };
-const LAMPS: [(&str, Habits, Qos); 3] = [
-    ("plain", Habits { protocol: Protocol::V311, ..CLEAN }, Qos::AtMostOnce),
+const CLEAN: DeviceBehaviour = DeviceBehaviour { is_persistent: false, ..DeviceBehaviour::GOOD };
+const LAMPS: [(&str, DeviceBehaviour, Qos); 3] = [
+    ("plain", DeviceBehaviour { protocol: Protocol::V311, ..CLEAN }, Qos::AtMostOnce),
     ("careful", CLEAN, Qos::AtLeastOnce),
-    ("persistent", Habits::GOOD, Qos::AtMostOnce),
+    ("persistent", DeviceBehaviour::GOOD, Qos::AtMostOnce),
 ];
 const GUEST: usize = LAMPS.len();
 const SWITCH: usize = GUEST + 1;

@@ -20,21 +20,25 @@ use fogfun_mqtt::codec::Publish;
 use fogfun_mqtt::config::{Protocol, Qos};
 
 use super::books::{state_of, status};
-use super::{Case, Manner, settle};
+use super::{Case, FaultSelection, settle};
 use crate::counting::linked;
-use crate::device::{Device, Habits};
+use crate::device::{Device, DeviceBehaviour};
 use crate::simulation::sabotage::{ListenerMistake, Sabotage};
 use crate::simulation::{Recorder, Simulation, below};
 use crate::swarm::Trouble;
 
-const OLD: Habits = Habits { protocol: Protocol::V311, ..Habits::GOOD };
-const PUBLISHERS: [(&str, Habits, Qos); 6] = [
-    ("rebooting", Habits { window: 2, ..OLD }, Qos::ExactlyOnce),
-    ("good", Habits::GOOD, Qos::ExactlyOnce),
-    ("always-dup", Habits { window: 1, dup: Some(true), ..OLD }, Qos::ExactlyOnce),
-    ("never-dup", Habits { dup: Some(false), reads_late: true, ..Habits::GOOD }, Qos::ExactlyOnce),
+const OLD: DeviceBehaviour = DeviceBehaviour { protocol: Protocol::V311, ..DeviceBehaviour::GOOD };
+const PUBLISHERS: [(&str, DeviceBehaviour, Qos); 6] = [
+    ("rebooting", DeviceBehaviour { window: 2, ..OLD }, Qos::ExactlyOnce),
+    ("good", DeviceBehaviour::GOOD, Qos::ExactlyOnce),
+    ("always-dup", DeviceBehaviour { window: 1, dup: Some(true), ..OLD }, Qos::ExactlyOnce),
+    (
+        "never-dup",
+        DeviceBehaviour { dup: Some(false), reads_late: true, ..DeviceBehaviour::GOOD },
+        Qos::ExactlyOnce,
+    ),
     ("plain", OLD, Qos::AtLeastOnce),
-    ("clean", Habits { is_persistent: false, ..Habits::GOOD }, Qos::ExactlyOnce),
+    ("clean", DeviceBehaviour { is_persistent: false, ..DeviceBehaviour::GOOD }, Qos::ExactlyOnce),
 ];
 const REBOOTING: usize = 0;
 /// A subscriber with a persistent session and QoS 2, which must get everything once.
@@ -47,10 +51,10 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0x1157);
     let mut plan = case.plan(case.seed ^ 0x1157);
     plan.faults.broker_restart_one_in = 0;
-    if case.manner != Manner::Swarm {
+    if case.manner != FaultSelection::Swarm {
         plan.crash_one_in = 300;
     }
-    if case.manner != Manner::Swarm && case.boards > 1 {
+    if case.manner != FaultSelection::Swarm && case.boards > 1 {
         // Another board takes over while the leader is suspended, and devices connect to both.
         plan.crash_one_in = 3_000;
         plan.faults.freezes_one_in = 200;
@@ -58,7 +62,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     if case.sabotage == Sabotage::Listener(ListenerMistake::PublishesUncommitted) {
         plan.sabotage = Sabotage::AnswersBeforeSync;
     }
-    let has_sessions = case.manner == Manner::Swarm && random.bool();
+    let has_sessions = case.manner == FaultSelection::Swarm && random.bool();
     let mut simulation = Simulation::new(plan, application(has_sessions), Vec::new());
     simulation.set_recorder(recorder);
     simulation.use_listener_as_broker();
@@ -66,11 +70,12 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
         simulation.delay_connections();
     }
     PUBLISHERS.iter().for_each(|(id, habits, _)| simulation.add_device(Device::new(id, *habits)));
-    let late = Habits { reads_late: true, ..if random.bool() { OLD } else { Habits::GOOD } };
+    let late =
+        DeviceBehaviour { reads_late: true, ..if random.bool() { OLD } else { DeviceBehaviour::GOOD } };
     simulation.add_device(Device::new("witness", late).subscribing("+/+", Qos::ExactlyOnce));
-    let glancer = Device::new("glancer", Habits { is_persistent: false, ..late });
+    let glancer = Device::new("glancer", DeviceBehaviour { is_persistent: false, ..late });
     simulation.add_device(glancer.subscribing("out/#", Qos::AtMostOnce));
-    simulation.add_device(Device::new("flooder", Habits::GOOD));
+    simulation.add_device(Device::new("flooder", DeviceBehaviour::GOOD));
     await_start(&mut simulation, has_sessions)?;
 
     let mut sent = [0_u64; PUBLISHERS.len()];

@@ -15,7 +15,7 @@ use fogfun_module::Module;
 use fogfun_mqtt::config::Qos;
 
 use super::books::{PUBLISHER, SUBSCRIBER};
-use super::{Case, Manner, settle};
+use super::{Case, FaultSelection, settle};
 use crate::client::Client;
 use crate::counting::linked;
 use crate::simulation::{Recorder, Simulation};
@@ -23,7 +23,7 @@ use crate::simulation::{Recorder, Simulation};
 pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0xa5c);
     let mut plan = case.plan(case.seed ^ 0xa5c);
-    if case.manner != Manner::Swarm {
+    if case.manner != FaultSelection::Swarm {
         plan.crash_one_in = 100;
         plan.faults.endpoint_fails_one_in = 3;
     }

@@ -1,8 +1,8 @@
 //! Checks what a crash may take from epochs that are cut late.
 //!
 //! In each round, meters send readings with QoS 0 until the budget of cuts is used up. Then comes one
-//! [`Occasion`], more readings follow, and the active board is killed. The seed draws whether the meters use
-//! the broker or the listener, and whether the function is remote.
+//! [`RoundEvent`], more readings follow, and the active board is killed. The seed draws whether the meters
+//! use the broker or the listener, and whether the function is remote.
 //!
 //! With an even seed nothing else fails. A reading may then be lost only if it came after the occasion, and
 //! within the plan's `late` before the crash. An odd seed adds all faults that it draws, which lose QoS 0 on
@@ -21,13 +21,13 @@ use super::books::{PUBLISHER, SUBSCRIBER, count_of};
 use super::{Case, settle};
 use crate::client::Client;
 use crate::counting::{ENDPOINT, linked};
-use crate::device::{Device, Habits};
+use crate::device::{Device, DeviceBehaviour};
 use crate::simulation::{Plan, Recorder, Simulation, below};
 use crate::swarm::Trouble;
 
 /// What happens amid the readings of a round. All but `Nothing` commit the readings before them.
 #[derive(Clone, Copy, Debug)]
-enum Occasion {
+enum RoundEvent {
     Nothing,
     /// A record whose text tells the [`meter`] what to do.
     Record(&'static str, Qos),
@@ -35,16 +35,16 @@ enum Occasion {
     Stop,
 }
 
-const OCCASIONS: [Occasion; 9] = [
-    Occasion::Nothing,
-    Occasion::Record("reading", Qos::ExactlyOnce),
-    Occasion::Record("report", Qos::AtMostOnce),
-    Occasion::Record("set", Qos::AtMostOnce),
-    Occasion::Record("cancel", Qos::AtMostOnce),
-    Occasion::Record("hasten", Qos::AtMostOnce),
-    Occasion::Record("replace", Qos::AtMostOnce),
-    Occasion::Command,
-    Occasion::Stop,
+const OCCASIONS: [RoundEvent; 9] = [
+    RoundEvent::Nothing,
+    RoundEvent::Record("reading", Qos::ExactlyOnce),
+    RoundEvent::Record("report", Qos::AtMostOnce),
+    RoundEvent::Record("set", Qos::AtMostOnce),
+    RoundEvent::Record("cancel", Qos::AtMostOnce),
+    RoundEvent::Record("hasten", Qos::AtMostOnce),
+    RoundEvent::Record("replace", Qos::AtMostOnce),
+    RoundEvent::Command,
+    RoundEvent::Stop,
 ];
 
 pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
@@ -108,30 +108,30 @@ impl Home {
         let endpoint = Endpoint::new(|_| Some(Box::new(meter)), vec![("count", i64::TYPENAME)]);
         let mut simulation = Simulation::new(plan(case), application, clients).with_endpoint(endpoint);
         if has_listener {
-            simulation.add_device(Device::new("publisher", Habits::GOOD));
+            simulation.add_device(Device::new("publisher", DeviceBehaviour::GOOD));
         }
         let meters = ["gas", "power", "water"].map(|id| Meter { id, published: Vec::new() });
         Self { simulation, has_listener, meters }
     }
 
     /// Returns the time until which all readings must have survived the round.
-    fn play_round(&mut self, occasion: Occasion, random: &mut fastrand::Rng) -> Instant {
+    fn play_round(&mut self, occasion: RoundEvent, random: &mut fastrand::Rng) -> Instant {
         self.publish(0, "report", Qos::AtMostOnce);
         self.read_meters(0, random.u64(40..70), random);
         self.publish(0, "reading", Qos::AtMostOnce);
         self.wait(COMMIT_TIME);
         let mut durable_until = self.simulation.now();
         match occasion {
-            Occasion::Nothing => durable_until = Instant::MIN,
-            Occasion::Record(text, qos) => self.publish(0, text, qos),
-            Occasion::Command => {
+            RoundEvent::Nothing => durable_until = Instant::MIN,
+            RoundEvent::Record(text, qos) => self.publish(0, text, qos),
+            RoundEvent::Command => {
                 for meter in &self.meters {
                     count_of(&mut self.simulation, METER, meter.id);
                 }
             }
-            Occasion::Stop => self.simulation.stop_active(),
+            RoundEvent::Stop => self.simulation.stop_active(),
         }
-        if !matches!(occasion, Occasion::Stop) {
+        if !matches!(occasion, RoundEvent::Stop) {
             self.wait(COMMIT_TIME);
             // A reading of the first meter would set its timer again, and so make up for a missing commit.
             self.read_meters(1, random.u64(0..10), random);

@@ -32,7 +32,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     }
     // With jumps, a clock that counts as synchronised is wrong.
     plan.faults.clock_jumps &= case.sabotage == Sabotage::None;
-    let mut books = Books { are_clocks_right: !plan.faults.clock_jumps, ..Books::default() };
+    let mut books = Accounting { are_clocks_right: !plan.faults.clock_jumps, ..Accounting::default() };
     let mut subscriber = Client::connect("subscriber");
     subscriber.subscribe("out/#");
     let application = linked(Module::new().function("ticks/clock", || function), MODULE);
@@ -58,13 +58,13 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
 }
 
 #[derive(Default)]
-struct Books {
+struct Accounting {
     are_clocks_right: bool,
     /// The last tick on each topic, in seconds of the day. `None` if the topic only must get the last tick.
     last: BTreeMap<String, Option<u64>>,
 }
 
-impl Books {
+impl Accounting {
     fn receive(&mut self, simulation: &mut Simulation) -> Result<(), String> {
         let now = simulation.true_wall_ms() / 1000 % 86_400;
         for publish in simulation.client(SUBSCRIBER).take_received() {

@@ -9,7 +9,7 @@ use fogfun_mqtt::codec::Publish;
 use fogfun_mqtt::config::Qos;
 
 use super::books::{PUBLISHER, SUBSCRIBER};
-use super::{Case, Manner, settle};
+use super::{Case, FaultSelection, settle};
 use crate::client::Client;
 use crate::counting::{CLOSES, check_sequences, counting, counting_by_program, mirror_of, mirrored};
 use crate::simulation::sabotage::Sabotage;
@@ -84,7 +84,7 @@ pub(super) fn programs(case: &Case, recorder: Option<Recorder>) -> Result<Simula
     let mut plan = case.plan(case.seed ^ 0x51c4);
     plan.faults.programs_sicken = true;
     // A silent replica shows best beside a sound one, under the shorter bound.
-    let shows_silence = case.manner == Manner::Plain(Sabotage::TrustsSilentReplica);
+    let shows_silence = case.manner == FaultSelection::Plain(Sabotage::TrustsSilentReplica);
     let replicas = random.u8(0..5).saturating_sub(1);
     plan.faults.replicas = if shows_silence { 2 } else { replicas.into() };
     plan.faults.hangs_block_all = random.bool();

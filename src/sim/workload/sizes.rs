@@ -29,7 +29,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
         return Err("the ingress never subscribes".to_owned());
     }
     // Under the lower limit, the first write of a large state would rightly be a dead letter.
-    let mut books = Books::default();
+    let mut books = Accounting::default();
     for number in 0..IDS {
         books.publish(&mut simulation, &format!("{LARGE}{number}"));
     }
@@ -74,13 +74,13 @@ fn simulation(case: &Case, random: &mut fastrand::Rng) -> Simulation {
 
 /// The records of each id that were published, and those whose result has arrived.
 #[derive(Default)]
-struct Books {
+struct Accounting {
     published: BTreeMap<String, u64>,
     counted: BTreeMap<String, u64>,
     violation: Option<String>,
 }
 
-impl Books {
+impl Accounting {
     fn publish(&mut self, simulation: &mut Simulation, id: &str) {
         *self.published.entry(id.to_owned()).or_default() += 1;
         simulation.client(PUBLISHER).publish(&format!("in/{id}"), b"count", Qos::ExactlyOnce, vec![]);

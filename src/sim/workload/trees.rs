@@ -5,9 +5,9 @@ use fogfun_core::admin::AdminReply;
 use fogfun_mqtt::config::Qos;
 
 use super::books::{PUBLISHER, SUBSCRIBER, count_of, status};
-use super::{Case, Manner, settle};
+use super::{Case, FaultSelection, settle};
 use crate::client::Client;
-use crate::commands::{self, Expected};
+use crate::commands::{self, ExpectedResults};
 use crate::counting::check_sequences;
 use crate::simulation::{Recorder, Simulation};
 
@@ -15,7 +15,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     let mut plan = case.plan(case.seed ^ 0x7ee);
     // A cancellation is never given up: its message must not become due, even after a clock jump.
     plan.limits.attempts_max = u32::MAX;
-    if case.manner != Manner::Swarm {
+    if case.manner != FaultSelection::Swarm {
         // Another board takes over while operations are about to begin.
         plan.faults.freezes_one_in = 200;
     }
@@ -28,7 +28,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
         return Err("the ingress never subscribes".to_owned());
     }
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0x7ee5);
-    let mut expected = Expected::default();
+    let mut expected = ExpectedResults::default();
     let mut tokens = 0;
     for _ in 0..case.records {
         let id = random.u8(0..commands::IDS);
@@ -46,7 +46,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     Ok(simulation)
 }
 
-fn check(simulation: &mut Simulation, expected: &Expected) -> Result<(), String> {
+fn check(simulation: &mut Simulation, expected: &ExpectedResults) -> Result<(), String> {
     check_sequences(simulation.client(SUBSCRIBER).received(), &expected.emitted)?;
     for (id, &count) in &expected.counts {
         let found = count_of(simulation, "tree/node", &id.to_string());

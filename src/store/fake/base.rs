@@ -6,11 +6,11 @@ use std::ops::Bound;
 use std::rc::Rc;
 
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::base::{Visit, bounds_of, group_in};
+use fogfun_core::state::base::{EntryVisitor, bounds_of, group_in};
 use fogfun_core::value::key_group::KeyGroup;
 
 use super::disk::{Fault, SimDisk};
-use crate::audit::{Audit, Damage, Tally, fails_checksum, seal, seek_checked, unseal};
+use crate::audit::{ChecksumTally, Damage, GroupChecksums, fails_checksum, seal, seek_checked, unseal};
 use crate::{Base, Mark};
 
 /// An in-memory base. Clones share their content, as the writer and its readers do.
@@ -41,7 +41,7 @@ struct Checks {
 struct Content {
     /// Values with their checksums, as they are stored on disk.
     values: BTreeMap<Vec<u8>, Vec<u8>>,
-    audit: Audit,
+    audit: GroupChecksums,
     mark: Option<Mark>,
     transactions: u64,
     keys_max: usize,
@@ -169,7 +169,7 @@ impl SimBase {
     /// Checks a group, and records any damage. Returns the bytes of its entries.
     fn check_now(&self, group: KeyGroup) -> usize {
         let content = self.content.borrow();
-        let mut tally = Tally::default();
+        let mut tally = ChecksumTally::default();
         let entries =
             content.values.range(bounds_of(group).0..).take_while(|(key, _)| group_in(key) == group);
         entries.for_each(|(key, sealed)| tally.take(key, sealed));
@@ -293,9 +293,9 @@ impl BaseRead for SimBase {
         Ok(found.is_some())
     }
 
-    fn seek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+    fn seek(&self, from: &[u8], visit: &mut EntryVisitor<'_>) -> Result<(), BaseError> {
         let content = self.content.borrow();
-        let mut entries = |visit: &mut Visit<'_>| {
+        let mut entries = |visit: &mut EntryVisitor<'_>| {
             let mut entries = content.values.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
             let _ended = entries.try_for_each(|(key, sealed)| visit(key, sealed));
             Ok(())
@@ -316,7 +316,7 @@ impl BaseRead for SimBase {
         self.checks.borrow().damage.of(group).is_err()
     }
 
-    fn peek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+    fn peek(&self, from: &[u8], visit: &mut EntryVisitor<'_>) -> Result<(), BaseError> {
         let content = self.content.borrow();
         let group = group_in(from);
         self.checks.borrow().damage.of(group)?;
@@ -346,7 +346,7 @@ mod tests {
             .unwrap();
         assert_eq!(base.violation(), None);
         let forgetful = base.copied(&SimDisk::default());
-        forgetful.content.borrow_mut().audit = Audit::default();
+        forgetful.content.borrow_mut().audit = GroupChecksums::default();
         assert!(forgetful.violation().is_some_and(|text| text.contains("without a fault")));
     }
 }

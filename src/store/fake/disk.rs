@@ -5,7 +5,7 @@
 //! decides which pending changes survive:
 //!
 //! - Each sector independently holds its durable content or the result of any one of its pending writes.
-//!   [`Garbles`](Crash::Garbles) may flip a bit of such a write, but never of synced data.
+//!   [`Garbles`](CrashMode::Garbles) may flip a bit of such a write, but never of synced data.
 //! - Each pending change of a name independently takes effect or not, along with the changes it implies.
 //! - After a failed sync, its data stays visible but is lost at the crash even if a later sync succeeds, as
 //!   on Linux.
@@ -38,7 +38,7 @@ pub struct SimFile {
 
 /// How much unsynced data survives a crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Crash {
+pub enum CrashMode {
     /// All unsynced data survives: the process was killed, but the computer keeps running.
     KillsProcess,
     /// No unsynced data survives.
@@ -61,7 +61,7 @@ pub enum Fault {
 
 /// Which syncs report success and do nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Lie {
+pub enum IgnoredSyncs {
     #[default]
     Never,
     Always,
@@ -86,7 +86,7 @@ struct Inner {
     is_crashed: bool,
     is_read_only: bool,
     space: Option<usize>,
-    lie: Lie,
+    lie: IgnoredSyncs,
     last_written: Option<usize>,
 }
 
@@ -120,7 +120,7 @@ impl SimDisk {
         self.0.borrow().syncs.clone()
     }
 
-    pub fn lie(&self, lie: Lie) {
+    pub fn lie(&self, lie: IgnoredSyncs) {
         self.0.borrow_mut().lie = lie;
     }
 
@@ -238,17 +238,17 @@ impl SimDisk {
     }
 
     /// Crashes the computer or the process, and restarts with the surviving data. Clears planned faults.
-    pub fn crash(&self, crash: Crash) {
+    pub fn crash(&self, crash: CrashMode) {
         let mut inner = self.0.borrow_mut();
         inner.boot += 1;
         inner.is_crashed = false;
         inner.faults.clear();
         inner.rotten.clear();
         match crash {
-            Crash::KillsProcess => {}
-            Crash::LosesUnsynced => inner.lose(&mut |_| 0, false),
-            Crash::Tears(seed) => inner.lose(&mut choices(seed), false),
-            Crash::Garbles(seed) => inner.lose(&mut choices(seed), true),
+            CrashMode::KillsProcess => {}
+            CrashMode::LosesUnsynced => inner.lose(&mut |_| 0, false),
+            CrashMode::Tears(seed) => inner.lose(&mut choices(seed), false),
+            CrashMode::Garbles(seed) => inner.lose(&mut choices(seed), true),
         }
     }
 
@@ -419,7 +419,7 @@ impl Disk for SimDisk {
     fn sync_directory(&mut self) -> io::Result<()> {
         self.change(None, |inner, fault| {
             inner.syncs.push(inner.operations - 1);
-            if fault.is_none() && !matches!(inner.lie, Lie::Always | Lie::OfDirectory) {
+            if fault.is_none() && !matches!(inner.lie, IgnoredSyncs::Always | IgnoredSyncs::OfDirectory) {
                 inner.durable = inner.live.clone();
                 inner.changes.clear();
             }
@@ -445,9 +445,11 @@ impl Inner {
 
     fn lies_of(&self, node: usize) -> bool {
         match self.lie {
-            Lie::Never | Lie::OfDirectory => false,
-            Lie::Always => true,
-            Lie::Of(start) => self.live.iter().any(|(name, other)| *other == node && name.starts_with(start)),
+            IgnoredSyncs::Never | IgnoredSyncs::OfDirectory => false,
+            IgnoredSyncs::Always => true,
+            IgnoredSyncs::Of(start) => {
+                self.live.iter().any(|(name, other)| *other == node && name.starts_with(start))
+            }
         }
     }
 
@@ -520,7 +522,7 @@ fn choices(seed: u64) -> impl FnMut(u64) -> u64 {
 
 /// The size of a segment's header, which precedes its entries.
 const HEADER_BYTES: usize = 4096;
-/// [`Crash::Garbles`] garbles one in this many surviving writes to a sector.
+/// [`CrashMode::Garbles`] garbles one in this many surviving writes to a sector.
 const GARBLED_ONE_IN: u64 = 4;
 
 fn fails(fault: Option<Fault>) -> io::Result<()> {

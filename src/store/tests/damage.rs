@@ -26,7 +26,7 @@ fn a_full_disk_is_a_state() {
     disk.set_space(None);
     assert!(matches!(store.handle(StoreCommand::Rewrite), StoreEvent::Appended { .. }));
     assert!(store.status().write_blocked.is_none());
-    disk.crash(Crash::LosesUnsynced);
+    disk.crash(CrashMode::LosesUnsynced);
     let (_, seen) = open(&disk, &base, 2).unwrap();
     assert_eq!(seen.recovered.epoch, Epoch(epoch + 1));
     check(&seen);
@@ -39,9 +39,9 @@ fn a_single_board_starts_on_a_full_disk_and_shows_only_what_is_durable() {
         let (disk, base, mut store) = written(3);
         disk.plan(disk.operations() + 1, fault);
         assert!(!append(&mut store, vec![frame(4)]));
-        disk.crash(Crash::KillsProcess);
+        disk.crash(CrashMode::KillsProcess);
         disk.set_space(Some(disk.used()));
-        for (start, crash) in [(2, Crash::LosesUnsynced), (3, Crash::KillsProcess)] {
+        for (start, crash) in [(2, CrashMode::LosesUnsynced), (3, CrashMode::KillsProcess)] {
             let (_, seen) = open(&disk, &base, start).unwrap();
             assert_eq!(seen.recovered.epoch, Epoch(4));
             disk.crash(crash);
@@ -51,7 +51,7 @@ fn a_single_board_starts_on_a_full_disk_and_shows_only_what_is_durable() {
         assert!(!append(&mut store, vec![frame(5)]));
         disk.set_space(None);
         assert!(matches!(store.handle(StoreCommand::Rewrite), StoreEvent::Appended { .. }));
-        disk.crash(Crash::LosesUnsynced);
+        disk.crash(CrashMode::LosesUnsynced);
         let (_, seen) = open(&disk, &base, 5).unwrap();
         assert_eq!(seen.recovered.epoch, Epoch(5));
         assert_eq!(seen.recovered.degraded, None);
@@ -149,7 +149,7 @@ fn session_records_behind_a_corruption_are_kept() {
         let (_, seen) = open(&disk, &base, entropy).unwrap();
         assert_eq!(seen.recovered.epoch, Epoch(1));
         assert_eq!(check(&seen), Some(7));
-        disk.crash(Crash::LosesUnsynced);
+        disk.crash(CrashMode::LosesUnsynced);
     }
 }
 

@@ -106,10 +106,10 @@ fn a_power_cut_during_a_stop_loses_nothing() {
         let (disk, base, mut store) = written(5);
         disk.plan(disk.operations() + operation, Fault::Crash);
         let _cut = store.close();
-        disk.crash(Crash::Tears(seed));
+        disk.crash(CrashMode::Tears(seed));
         if open(&disk, &base, 2).is_err() {
             // The stop had fewer operations, so the power failed during this start.
-            disk.crash(Crash::Tears(seed));
+            disk.crash(CrashMode::Tears(seed));
         }
         assert_eq!(start_whole(&disk, &base, 5), None);
     }

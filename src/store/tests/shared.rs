@@ -3,8 +3,8 @@
 mod ends;
 
 use super::*;
-use crate::audit::{Audit, seal};
-use crate::{Ballot, Entry, SharedLog};
+use crate::audit::{GroupChecksums, seal};
+use crate::{Ballot, Entry, ReplicatedLog};
 
 /// A model of what a cluster member expects on its disk.
 #[derive(Clone, Default, Debug)]
@@ -61,7 +61,7 @@ fn values_of_log(store: &SimStore, mut values: Values) -> Values {
 }
 
 fn digest_of(values: &Values) -> u64 {
-    let mut audit = Audit::default();
+    let mut audit = GroupChecksums::default();
     for (key, value) in values {
         let mut sealed = value.clone();
         seal(key, &mut sealed);
@@ -76,7 +76,7 @@ impl Model {
         if recovered.damaged_entries != 0 {
             return Err("a power cut is no damage".to_owned());
         }
-        let SharedLog { ballot, mark, digest, entries, lost_end, .. } = store.shared_log();
+        let ReplicatedLog { ballot, mark, digest, entries, lost_end, .. } = store.shared_log();
         if lost_end.is_some() {
             return Err("a power cut loses no synced entry".to_owned());
         }
@@ -164,9 +164,12 @@ fn a_crash_at_any_operation_leaves_what_was_answered_or_what_was_asked_for() {
     assert!(base.mark().unwrap().unwrap().entry > 20, "folds are among them");
     let mut digests = 0;
     for operation in 0..disk.operations() {
-        for crash in
-            [Crash::KillsProcess, Crash::LosesUnsynced, Crash::Tears(operation), Crash::Tears(!operation)]
-        {
+        for crash in [
+            CrashMode::KillsProcess,
+            CrashMode::LosesUnsynced,
+            CrashMode::Tears(operation),
+            CrashMode::Tears(!operation),
+        ] {
             let (disk, base) = new_disk();
             let mut model = Model::default();
             disk.plan(operation, Fault::Crash);
@@ -180,7 +183,7 @@ fn a_crash_at_any_operation_leaves_what_was_answered_or_what_was_asked_for() {
             check(&mut model, found);
             let worked = model.work(&disk, &base, 44);
             check(&mut model, worked);
-            disk.crash(Crash::Tears(operation * 3));
+            disk.crash(CrashMode::Tears(operation * 3));
             let found = model.verify(&disk, &base);
             check(&mut model, found);
             digests += model.digests;
@@ -194,7 +197,7 @@ fn a_failed_write_is_there_after_the_next_one() {
     let (disk, base) = new_disk();
     Model::default().work(&disk, &base, 24).unwrap();
     for operation in 8..disk.operations() {
-        for crash in [Crash::KillsProcess, Crash::LosesUnsynced, Crash::Tears(operation)] {
+        for crash in [CrashMode::KillsProcess, CrashMode::LosesUnsynced, CrashMode::Tears(operation)] {
             let (disk, base) = new_disk();
             let mut model = Model::default();
             disk.plan(operation, Fault::Fails(ErrorKind::Other));
@@ -212,8 +215,8 @@ fn removing_any_sync_of_a_shared_log_is_noticed() {
     let last = disk.operations();
     let is_noticed = |sync: u64| {
         (sync + 1..last + 2).any(|operation| {
-            let tears = (0..12).map(|seed| Crash::Tears(operation + seed * 1000));
-            std::iter::once(Crash::LosesUnsynced).chain(tears).any(|crash| {
+            let tears = (0..12).map(|seed| CrashMode::Tears(operation + seed * 1000));
+            std::iter::once(CrashMode::LosesUnsynced).chain(tears).any(|crash| {
                 let (disk, base) = new_disk();
                 let mut model = Model::default();
                 disk.plan(sync, Fault::SkipsSync);
@@ -305,10 +308,10 @@ fn a_log_of_a_board_alone_is_shared_as_a_whole_or_not_yet() {
         let (disk, base) = written();
         disk.plan(operation, Fault::Crash);
         share(&disk, &base);
-        disk.crash(Crash::LosesUnsynced);
+        disk.crash(CrashMode::LosesUnsynced);
         share(&disk, &base);
         let (store, recovered) = Store::open_shared(disk.clone(), base.clone(), TINY, 7).unwrap();
-        let SharedLog { mark, entries, .. } = store.shared_log();
+        let ReplicatedLog { mark, entries, .. } = store.shared_log();
         assert!(recovered.is_shared && entries.is_empty() && mark.members[..] == b"us"[..]);
         assert_eq!((base.values(), mark.epoch), (model(9), Epoch(9)));
     }

@@ -16,11 +16,11 @@ use fogfun_core::state::epoch::{Epoch, TimeStamp};
 
 use super::{PendingWrite, Store, TERM_ALONE, UnfoldedChanges};
 use crate::commit_note::CommitNote;
-use crate::fold::Changes;
+use crate::fold::PendingChanges;
 use crate::log::Log;
-use crate::manifest::{Degraded, Manifest};
-use crate::recovery::{Replay, Scan, scan};
-use crate::segment::Listing;
+use crate::manifest::{LostEpochs, Manifest};
+use crate::recovery::{ChangeVisitor, Scan, scan};
+use crate::segment::DirectoryListing;
 use crate::{
     Base, Disk, Entry, LogEntry, LogFill, Mark, OpenError, StoreCommand, StoreEvent, StoreFailure,
     StoreLimits,
@@ -42,7 +42,7 @@ pub struct Recovered {
     pub created: bool,
     /// Epochs were lost. Until the operator accepts the loss, every start uses clean sessions, because
     /// brokers may be ahead of this store.
-    pub degraded: Option<Degraded>,
+    pub degraded: Option<LostEpochs>,
     /// The number of damaged log entries that caused no loss, because the base holds their changes.
     pub damaged_entries: u64,
     pub log: LogFill,
@@ -72,13 +72,13 @@ impl<D: Disk, B: Base> Store<D, B> {
         base: B,
         limits: StoreLimits,
         entropy: u64,
-        replay: &mut Replay<'_>,
+        replay: &mut ChangeVisitor<'_>,
     ) -> Result<(Self, Recovered), OpenError> {
         let found = DirectoryContents::read(
             &mut disk,
             &base,
             entropy,
-            UnfoldedChanges::Alone(Changes::default()),
+            UnfoldedChanges::Alone(PendingChanges::default()),
             replay,
         )?;
         if !found.scan.last.members.is_empty() {
@@ -207,9 +207,9 @@ impl<D: Disk, B: Base> Store<D, B> {
         mut disk: D,
         base: B,
         limits: StoreLimits,
-        replay: &mut Replay<'_>,
+        replay: &mut ChangeVisitor<'_>,
     ) -> Result<(Self, Recovered), OpenError> {
-        let unfolded = UnfoldedChanges::Alone(Changes::default());
+        let unfolded = UnfoldedChanges::Alone(PendingChanges::default());
         let found = DirectoryContents::read(&mut disk, &base, 0, unfolded, replay)?;
         let (mut store, scan) = Self::new(disk, base, limits, 0, found);
         store.is_read_only = true;
@@ -278,7 +278,7 @@ impl<D: Disk, B: Base> Store<D, B> {
 
 /// What a start finds, before it writes anything.
 struct DirectoryContents {
-    listing: Listing,
+    listing: DirectoryListing,
     mark: Option<Mark>,
     /// The manifest, updated with any data loss that this start has found.
     manifest: Manifest,
@@ -293,9 +293,9 @@ impl DirectoryContents {
         base: &B,
         entropy: u64,
         mut unfolded: UnfoldedChanges,
-        replay: &mut Replay<'_>,
+        replay: &mut ChangeVisitor<'_>,
     ) -> Result<Self, OpenError> {
-        let listing = Listing::read(disk)?;
+        let listing = DirectoryListing::read(disk)?;
         let mark = base.mark()?;
         let is_new = listing.manifests.is_empty() && listing.logs.is_empty() && mark.is_none();
         let (mut manifest, is_manifest_whole) =
@@ -355,7 +355,7 @@ impl DirectoryContents {
 
 /// Notes a loss in `scan` if the log ends earlier than the manifest recorded at the last stop. A member also
 /// keeps the ballot of that stop, unless the log has a later one.
-fn compare_with_last_stop(scan: &mut Scan, manifest: &mut Manifest, listing: &Listing) {
+fn compare_with_last_stop(scan: &mut Scan, manifest: &mut Manifest, listing: &DirectoryListing) {
     if let Some(end) = manifest.stopped.as_ref().and_then(|stopped| stopped.lost_behind(&scan.last)) {
         scan.lost = Some(scan.lost.take().unwrap_or_else(|| end.clone()).merged(Some(end)));
         // Drop the record of the last clean stop: new entries will reuse the numbers of the lost ones, so

@@ -5,7 +5,7 @@ use fogfun_core::remote::call::CallFailure::{Broken, Hung, TimedOut, Unreachable
 use fogfun_core::remote::call::{CallKind, CallNumber};
 
 use super::{Bench, CONNECT_MS, HEAD_START_MS, TIMEOUT_MS, failed};
-use crate::{Input, Place, ProcessNumber, Role};
+use crate::{CallTarget, Input, ProcessNumber, Role};
 
 const FIRST: ProcessNumber = ProcessNumber(0);
 
@@ -342,5 +342,8 @@ fn a_replica_chooses_its_least_busy_process_and_refuses_a_call_while_none_serves
     assert!(bench.supervisor.obstacle().is_some());
     (0..2).for_each(|number| bench.tell(Input::Listens(ProcessNumber(number))));
     bench.calls(&[2, 3]);
-    assert_eq!((&bench.sent[&3].1, bench.supervisor.obstacle()), (&Place::Process(ProcessNumber(1)), None));
+    assert_eq!(
+        (&bench.sent[&3].1, bench.supervisor.obstacle()),
+        (&CallTarget::Process(ProcessNumber(1)), None)
+    );
 }

@@ -6,7 +6,7 @@ use fogfun_core::remote::call::CallOutcome;
 use fogfun_core::remote::url::{Server, Url};
 
 use super::{Bench, CONNECT_MS, TIMEOUT_MS, failed, reply};
-use crate::{Input, Peer, Place, ProbeResult, Role};
+use crate::{CallTarget, Input, ProbeResult, ReplicaUrls, Role};
 
 /// A reply that stops at its second message, which has failed or is rejected.
 const FAILED_LATER: &[u8] = b"\xc2\x3e\x05\x08\x01\x12\x01x";
@@ -39,7 +39,7 @@ impl Bench {
     }
 
     fn replica_of(&self, number: u64) -> Option<u16> {
-        let (_, Place::Replica(peer)) = self.sent.get(&number)? else { panic!("no process runs here") };
+        let (_, CallTarget::Replica(peer)) = self.sent.get(&number)? else { panic!("no process runs here") };
         Some(port_of(peer))
     }
 
@@ -60,7 +60,7 @@ impl Bench {
     }
 }
 
-fn port_of(peer: &Peer) -> u16 {
+fn port_of(peer: &ReplicaUrls) -> u16 {
     let Server::Tcp { port, .. } = peer.url.server else { panic!("{peer:?}") };
     port
 }

@@ -25,7 +25,7 @@ use crate::damage::unless_damaged;
 use crate::dead_letters::DeadLetters;
 use crate::instances::{Instance, Instances};
 use crate::journal_buffer::JournalBuffer;
-use crate::memory::Account;
+use crate::memory::MemoryAccount;
 use crate::overlay::seek_with_newer;
 use crate::storage::Storage;
 use crate::task_error::TaskError;
@@ -143,7 +143,7 @@ impl EndsAfter {
 }
 
 /// How a search continues.
-enum Go {
+enum SearchControl {
     On,
     /// Skip the rest of this table or buffer.
     ToNextState,
@@ -180,12 +180,12 @@ impl<'s, B: BaseRead> Search<'s, B> {
         let ended = self.visit_states(wanted, after, EndsAfter::Entry, &mut |key, value| {
             is_cut = entries.len() >= entries_max;
             if is_cut {
-                return Go::Stop;
+                return SearchControl::Stop;
             }
             last.clear();
             last.extend_from_slice(key);
             entries.extend(state_entry(key, value, wanted, self.now_ms));
-            Go::On
+            SearchControl::On
         })?;
         let next = if is_cut { Some(last) } else { ended };
         Ok((entries, next.map(|key| hex::encode(&key))))
@@ -203,14 +203,14 @@ impl<'s, B: BaseRead> Search<'s, B> {
         let mut found = BTreeMap::<Vec<u8>, VisitedId>::new();
         let mut until = self.visit_states(wanted, after, EndsAfter::Address, &mut |key, value| {
             let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
-                return Go::On;
+                return SearchControl::On;
             };
 
             let cursor = after_address(function_type, id);
             if !found.contains_key(&cursor) {
                 found.retain(|_, found| found.is_wanted);
                 if found.len() > ids_max {
-                    return Go::Stop;
+                    return SearchControl::Stop;
                 }
             }
 
@@ -281,14 +281,14 @@ impl<'s, B: BaseRead> Search<'s, B> {
             SearchFilter { function_type: Some(function_type.to_string()), ..SearchFilter::default() };
         let mut found = Vec::<Address>::new();
         let until = self.visit_states(&wanted, after, EndsAfter::Entry, &mut |key, _| {
-            let Some(Key::State { id, subkey, .. }) = Key::decode(key) else { return Go::On };
+            let Some(Key::State { id, subkey, .. }) = Key::decode(key) else { return SearchControl::On };
             if found.last().is_none_or(|last| last.id() != id) {
                 found.extend(Address::new(function_type.clone(), id));
             }
             match subkey {
-                _ if found.len() >= count_max => Go::Stop,
-                [] => Go::On,
-                _ => Go::ToNextState,
+                _ if found.len() >= count_max => SearchControl::Stop,
+                [] => SearchControl::On,
+                _ => SearchControl::ToNextState,
             }
         })?;
         let behind = found.last().map(|last| after_address(function_type.as_str(), last.id()));
@@ -336,7 +336,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             if let Some(Key::State { name, subkey, .. }) = Key::decode(key) {
                 states.push(StoredState { name: name.to_owned(), subkey: subkey.to_vec().into(), value });
             }
-            if bytes > bytes_max { Go::Stop } else { Go::On }
+            if bytes > bytes_max { SearchControl::Stop } else { SearchControl::On }
         });
         let is_whole = visited.is_ok() && bytes <= bytes_max && !self.storage.is_damaged(address.key_group());
         is_whole.then_some(states)
@@ -347,9 +347,9 @@ impl<'s, B: BaseRead> Search<'s, B> {
         let filter = StateFilter::of(address.function_type().to_string(), address.id().to_owned());
         let mut names = Vec::new();
         self.visit_states(&SearchFilter::of(filter), &[], EndsAfter::Entry, &mut |key, _| {
-            let Some(Key::State { name, subkey, .. }) = Key::decode(key) else { return Go::On };
+            let Some(Key::State { name, subkey, .. }) = Key::decode(key) else { return SearchControl::On };
             names.push(name.to_owned());
-            if subkey.is_empty() { Go::On } else { Go::ToNextState }
+            if subkey.is_empty() { SearchControl::On } else { SearchControl::ToNextState }
         })?;
         Ok(names)
     }
@@ -359,7 +359,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         let mut has_entries = false;
         self.visit_states(&SearchFilter::of_state(state), &[], EndsAfter::Entry, &mut |_, _| {
             has_entries = true;
-            Go::Stop
+            SearchControl::Stop
         })?;
         Ok(has_entries)
     }
@@ -377,7 +377,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         let mut is_in_program = false;
         let end = self.visit_states(&SearchFilter::default(), after, EndsAfter::Address, &mut |key, _| {
             let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
-                return Go::On;
+                return SearchControl::On;
             };
 
             let address = after_address(function_type, id);
@@ -389,7 +389,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             if is_in_program {
                 *counts.entry((function_type.to_owned(), Some(name.to_owned()))).or_default() += 1;
             }
-            if subkey.is_empty() { Go::On } else { Go::ToNextState }
+            if subkey.is_empty() { SearchControl::On } else { SearchControl::ToNextState }
         })?;
 
         let next = match end {
@@ -416,7 +416,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         let mut last = None;
         let mut go = |key: &[u8], value| {
             last = visit(key, value).is_break().then(|| key.to_vec());
-            if last.is_some() { Go::Stop } else { Go::On }
+            if last.is_some() { SearchControl::Stop } else { SearchControl::On }
         };
         Ok(self.visit_states(wanted, after, EndsAfter::Entry, &mut go)?.or(last))
     }
@@ -428,7 +428,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         wanted: &SearchFilter,
         after: &[u8],
         ends_after: EndsAfter,
-        visit: &mut dyn FnMut(&[u8], StateValue) -> Go,
+        visit: &mut dyn FnMut(&[u8], StateValue) -> SearchControl,
     ) -> Result<Option<Vec<u8>>, TaskError> {
         if wanted.id.as_ref().is_some_and(|id| id.len() > ID_BYTES_MAX) {
             return Ok(None);
@@ -494,9 +494,9 @@ impl<'s, B: BaseRead> Search<'s, B> {
                     }
 
                     match visit(key, value) {
-                        Go::On => return ControlFlow::Continue(()),
-                        Go::ToNextState => next = Some(after_state(function_type, id, name)),
-                        Go::Stop => result = Some(Ok(None)),
+                        SearchControl::On => return ControlFlow::Continue(()),
+                        SearchControl::ToNextState => next = Some(after_state(function_type, id, name)),
+                        SearchControl::Stop => result = Some(Ok(None)),
                     }
                     ControlFlow::Break(())
                 });
@@ -557,7 +557,11 @@ impl<'s, B: BaseRead> Search<'s, B> {
     }
 
     /// Answers with all entries of a state, unless they are too many for the worker's memory.
-    pub(super) fn read_state(&self, state: [&str; 3], account: &Account) -> Result<AdminReply, TaskError> {
+    pub(super) fn read_state(
+        &self,
+        state: [&str; 3],
+        account: &MemoryAccount,
+    ) -> Result<AdminReply, TaskError> {
         let name = state[2];
         let most = account.limit() / size_of::<StateEntry>();
         let entries = self.entries(state, most + 1)?;
@@ -578,18 +582,18 @@ struct VisitedId {
 }
 
 impl VisitedId {
-    fn take(&mut self, name: &str, subkey: &[u8], value: &StateValue) -> Go {
+    fn take(&mut self, name: &str, subkey: &[u8], value: &StateValue) -> SearchControl {
         match self.states.last_mut().filter(|last| last.name == name) {
             Some(last) => {
                 let entries = last.entries.get_or_insert(1);
                 *entries += 1;
-                if *entries >= COUNTED_MAX.get() { Go::ToNextState } else { Go::On }
+                if *entries >= COUNTED_MAX.get() { SearchControl::ToNextState } else { SearchControl::On }
             }
             None => {
                 let entries = (!subkey.is_empty()).then_some(1);
                 let value = AdminValue::short(&value.typename, &value.value);
                 self.states.push(IdState { name: name.to_owned(), value, entries });
-                Go::On
+                SearchControl::On
             }
         }
     }

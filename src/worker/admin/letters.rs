@@ -20,12 +20,12 @@ use crate::task_error::TaskError;
 
 /// A view for listing and grouping the stored dead letters. `application` supplies the topic patterns by
 /// which they are grouped.
-pub(super) struct Letters<'a, B> {
+pub(super) struct DeadLetterView<'a, B> {
     pub(super) storage: &'a Storage<B>,
     pub(super) application: &'a dyn Wiring,
 }
 
-impl<B: BaseRead> Letters<'_, B> {
+impl<B: BaseRead> DeadLetterView<'_, B> {
     pub(super) fn list(
         &self,
         letters: &DeadLetterFilter,

@@ -12,7 +12,7 @@ use fogfun_core::value::{Address, TypedValue};
 use crate::REPLAYED;
 use crate::dead_letters::DeadLetters;
 use crate::delayed::{DelayedMessage, TimerKey, Timers};
-use crate::instances::{Instance, Instances, Status};
+use crate::instances::{Instance, Instances, SchedulingState};
 use crate::journal_buffer::JournalBuffer;
 
 /// The most waiting messages that `why` shows for one id.
@@ -42,7 +42,7 @@ pub(super) fn why(
     IdCalls {
         last_at_ms: instance.and_then(|instance| journal.last_call_ms(instance.hash)),
         trouble: trouble(instance, letters),
-        is_calling: instance.is_some_and(|instance| instance.status() == Status::Calling),
+        is_calling: instance.is_some_and(|instance| instance.status() == SchedulingState::Calling),
         waiting: waiting.collect(),
         waiting_count: instance.map_or(0, |instance| instance.mailbox.count()),
         ..calls
@@ -100,14 +100,17 @@ pub(super) fn next_timers(
 /// Describes why an id's messages wait or have failed. `letters` is its number of dead letters.
 pub(super) fn trouble(instance: Option<&Instance>, letters: Option<u64>) -> Option<String> {
     let status = instance.and_then(|instance| match instance.status() {
-        Status::Damaged => Some("waits for the repair of damaged storage"),
-        Status::Paused => Some("waits until states are renamed or deleted"),
-        Status::WaitingForLimit { .. } => Some("waits for a limit to be raised"),
+        SchedulingState::Damaged => Some("waits for the repair of damaged storage"),
+        SchedulingState::Paused => Some("waits until states are renamed or deleted"),
+        SchedulingState::WaitingForLimit { .. } => Some("waits for a limit to be raised"),
         _ if instance.failures > 0 => Some("fails"),
-        Status::Unbound => Some("has no function"),
-        Status::WaitingForMemory => Some("waits for memory"),
-        Status::Retrying { .. } => Some("waits for a retry"),
-        Status::Idle | Status::Queued | Status::Held | Status::Calling => None,
+        SchedulingState::Unbound => Some("has no function"),
+        SchedulingState::WaitingForMemory => Some("waits for memory"),
+        SchedulingState::Retrying { .. } => Some("waits for a retry"),
+        SchedulingState::Idle
+        | SchedulingState::Queued
+        | SchedulingState::Held
+        | SchedulingState::Calling => None,
     });
     match (status, letters) {
         (Some(status), _) => Some(status.to_owned()),

@@ -1,7 +1,7 @@
 //! Opens the rounds of a catch-up, and decides how far each one releases timers and ticks.
 //!
 //! ```text
-//!  Hold::Everything            Hold::After(first due)       Hold::After(next due)
+//!  TimerHold::Everything       TimerHold::After(first due)  TimerHold::After(next due)
 //!  round, round … settled ───▶ round, round … settled ───▶ …                    ───▶ Over
 //! ```
 //! A *step* consists of the rounds with one hold. It is settled when no message is left, or when its messages
@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::io::Hold;
+use fogfun_core::connector::io::TimerHold;
 
 use crate::io::{CatchUpItem, Round, RoundReport, WorkerIndex};
 
@@ -37,7 +37,7 @@ struct Progress {
     /// The time at which the catch-up stops waiting for the records from the downtime.
     deadline: Instant,
     waits_for_records: bool,
-    hold: Hold,
+    hold: TimerHold,
     /// How many rounds of worker reports have finished since the last release of timers and ticks.
     rounds: u32,
     steps: u32,
@@ -65,7 +65,7 @@ impl Coordinator {
         self.progress = Some(Progress {
             deadline,
             waits_for_records: now < deadline,
-            hold: Hold::Everything,
+            hold: TimerHold::Everything,
             rounds: 0,
             steps: 0,
             last_due_ms: None,
@@ -141,7 +141,7 @@ impl Coordinator {
             let Some(due_ms) = progress.next_step(now, first_timer_ms, first_tick_ms) else {
                 return self.finish();
             };
-            progress.hold = Hold::After(due_ms);
+            progress.hold = TimerHold::After(due_ms);
             progress.rounds = 0;
         }
         self.open_round();

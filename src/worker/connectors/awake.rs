@@ -16,7 +16,7 @@ use embassy_time::Instant;
 use super::per_connector::PerConnector;
 use crate::io::ConnectorIndex;
 
-pub(super) struct Awake {
+pub(super) struct AwakeConnectors {
     states: PerConnector<State>,
     /// The slots that are awake, in ascending order.
     slots: Vec<ConnectorIndex>,
@@ -31,7 +31,7 @@ enum State {
     Asleep { until: Option<Instant> },
 }
 
-impl Awake {
+impl AwakeConnectors {
     pub(super) fn new(count: usize) -> Self {
         let states = PerConnector::from(vec![State::Called; count]);
         Self { slots: states.indices().collect(), states, timeouts: BTreeSet::new() }

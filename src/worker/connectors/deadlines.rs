@@ -7,11 +7,11 @@
 //! A shared outbox may be on another worker than its egress. That worker then reports the outbox's load.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::shared_session::{News, OutboxLoad};
+use fogfun_core::connector::shared_session::{OutboxLoad, SessionUpdate};
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 
-use super::{Connectors, Slot};
+use super::{ConnectorSlot, Connectors};
 use crate::WorkerConfig;
 use crate::channels::Channels;
 use crate::io::{ConnectorIndex, WorkerIndex};
@@ -39,7 +39,7 @@ impl Connectors {
         now < deadline && load.next_turn(now) > deadline.max(now + QUEUED_TIME_MIN)
     }
 
-    fn outbox_load(&self, egress: &Slot) -> Option<OutboxLoad> {
+    fn outbox_load(&self, egress: &ConnectorSlot) -> Option<OutboxLoad> {
         let owner = match egress.outbox_owner {
             Some(owner) if !egress.is_separate() => &self.slots[owner],
             _ => egress,
@@ -93,7 +93,7 @@ impl Connectors {
                 && reported != Some(load)
             {
                 self.load_reports[position].reported = Some(load);
-                self.send_news(now, egress, News::OutboxLoad { owner, load }, config, channels);
+                self.send_news(now, egress, SessionUpdate::OutboxLoad { owner, load }, config, channels);
             }
         }
     }

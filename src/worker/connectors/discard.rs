@@ -12,10 +12,10 @@ use fogfun_core::value::key_group::KeyGroup;
 
 use super::Connectors;
 use super::backlog::Backlog;
-use super::held_senders::Room;
+use super::held_senders::AllowanceLeft;
 use crate::io::ConnectorIndex;
 use crate::task_error::TaskError;
-use crate::{Notes, SESSION_TYPE, Worker};
+use crate::{InvocationMonitor, SESSION_TYPE, Worker};
 
 impl Connectors {
     /// The number of results that wait for the egress of this name on this worker.
@@ -44,7 +44,7 @@ impl Connectors {
     }
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Drops the results of an egress until the epoch is full. Returns their number.
     pub(crate) fn drop_results(&mut self, now: Instant, name: &str) -> Result<u64, TaskError> {
         if self.connectors.count_results(name) == 0 || !self.storage.check_sound(KeyGroup::of(name)) {
@@ -129,7 +129,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     let last = page.last().map(|record| record.arrival);
                     page.retain(|record| {
                         let Some(envelope) = &record.envelope else { return false };
-                        backlog.held.take(envelope.caller.as_ref(), record.arrival, Room::Half)
+                        backlog.held.take(envelope.caller.as_ref(), record.arrival, AllowanceLeft::Half)
                     });
                     backlog.end_held(last);
                     page

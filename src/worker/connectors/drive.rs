@@ -3,10 +3,10 @@
 use embassy_time::Instant;
 use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::connector::expiry::SentAt;
-use fogfun_core::connector::io::{ConnectorInput, Intake, Notice, SessionStart, SocketRequest};
+use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, IntakeState, SessionStart, SocketRequest};
 use fogfun_core::connector::{
-    AllConfigs, Connector, MessageId, Opening, Outgoing, Reason, SendError, StoredEntries,
-    UNDECODED_TYPENAME, WorkerApi,
+    AllConfigs, Connector, ConnectorStart, DeadLetterReason, MessageId, OutgoingValue, SendError,
+    StoredEntries, UNDECODED_TYPENAME, WorkerApi,
 };
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
@@ -19,16 +19,16 @@ use fogfun_core::value::request::REQUEST_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 
 use super::backlog::Backlog;
-use super::listings::Parts;
-use super::records::{LentWorker, Via};
-use super::{Connectors, Slot, StoredConnectors};
+use super::listings::ListingContext;
+use super::records::{ConnectorContext, RecordOrigin};
+use super::{ConnectorSlot, Connectors, StoredConnectors};
 use crate::channels::join;
 use crate::epochs::Epochs;
 use crate::io::{ConnectorIndex, LeftBy, ShellRequest};
 use crate::mailbox::key_of;
 use crate::memory::Share;
 use crate::storage::Storage;
-use crate::{Notes, Worker, WorkerConfig, WorkerStart};
+use crate::{InvocationMonitor, Worker, WorkerConfig, WorkerStart};
 
 /// What became of a value that was passed to a connector.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub(crate) enum ValueOutcome {
     InBacklog,
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Opens the connectors that run on this worker, and ends the sessions that the module no longer names.
     pub(crate) fn open_connectors(
         &mut self,
@@ -61,7 +61,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let group = KeyGroup::of(name);
             let seed = self.config.seed ^ u64::from(group.number());
             let memory_bytes = self.account.limit();
-            let opening = |stored, first_waiting| Opening {
+            let opening = |stored, first_waiting| ConnectorStart {
                 stored,
                 first_waiting,
                 start,
@@ -131,11 +131,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    pub(crate) fn handle_notice(&mut self, now: Instant, notice: Notice) {
-        if let Notice::Clock(reading) = notice {
+    pub(crate) fn handle_notice(&mut self, now: Instant, notice: ConnectorNotice) {
+        if let ConnectorNotice::Clock(reading) = notice {
             self.watch_clock(now, reading);
         }
-        if notice == Notice::LossAccepted {
+        if notice == ConnectorNotice::LossAccepted {
             for (key, value) in self.connectors.accept_loss() {
                 if group_of(&key).is_some_and(|group| self.storage.check_sound(group)) {
                     self.handle_left(now, LeftBy::Unnamed { key, value });
@@ -183,7 +183,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         for position in 0..self.connectors.open.len() {
             let index = self.connectors.open[position];
             let is_closed = self.connectors.is_closed_by_move(index);
-            let intake = if is_closed { Intake::Closed } else { self.account.intake() };
+            let intake = if is_closed { IntakeState::Closed } else { self.account.intake() };
             self.handle_connector_input(now, index, ConnectorInput::Intake(intake));
         }
     }
@@ -212,7 +212,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let page_bytes = self.account.share(Share::Page);
         let has_room = self.has_room_to_list();
         let Self { storage, instances, channels, outputs, .. } = self;
-        let parts = Parts { own, storage, instances, channels, outputs, page_bytes, has_room };
+        let parts = ListingContext { own, storage, instances, channels, outputs, page_bytes, has_room };
         if let Some((connector, page)) = self.connectors.listings.step(now, parts) {
             self.handle_connector_input(now, connector, ConnectorInput::Ids(page));
         }
@@ -237,7 +237,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             ));
         };
         self.connectors.check_may_answer(index)?;
-        let is_found = self.call_connector(now, index, Via::SetAside, |egress, api| egress.set_aside(api));
+        let is_found =
+            self.call_connector(now, index, RecordOrigin::SetAside, |egress, api| egress.set_aside(api));
         self.drive(now, index, |_, _| ());
         Ok(is_found.into())
     }
@@ -263,7 +264,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         index: ConnectorIndex,
         call: impl FnOnce(&mut dyn Connector, &mut dyn WorkerApi),
     ) {
-        self.call_connector(now, index, Via::Peer, |connector, api| {
+        self.call_connector(now, index, RecordOrigin::Peer, |connector, api| {
             call(connector, api);
             connector.flush(now, api);
         });
@@ -281,14 +282,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         &mut self,
         now: Instant,
         index: ConnectorIndex,
-        via: Via,
+        via: RecordOrigin,
         call: impl FnOnce(&mut dyn Connector, &mut dyn WorkerApi) -> T,
     ) -> T {
         let Some(mut connector) = self.connectors.slots[index].connector.take() else {
             unreachable!("the shell addresses a connector only where it runs")
         };
         self.connectors.awake.wake(index);
-        let result = call(&mut *connector, &mut LentWorker { worker: self, now, index, via });
+        let result = call(&mut *connector, &mut ConnectorContext { worker: self, now, index, via });
         self.connectors.slots[index].connector = Some(connector);
         result
     }
@@ -366,7 +367,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             now,
             target,
             envelope,
-            Reason::new(DeadLetterKind::NoSession, "the module has no session of this name"),
+            DeadLetterReason::new(DeadLetterKind::NoSession, "the module has no session of this name"),
             1,
         );
         ValueOutcome::Handled
@@ -397,14 +398,19 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.connectors.push_backlog(index, arrival, &envelope, &mut self.storage);
             return ValueOutcome::InBacklog;
         } else if is_ingress {
-            self.pass_to_ingress(now, index, Via::Peer, &envelope);
+            self.pass_to_ingress(now, index, RecordOrigin::Peer, &envelope);
             return ValueOutcome::Handled;
         }
 
         if envelope.value.typename == REQUEST_TYPENAME
             && let Err(reason) = self.connectors.check_request(index)
         {
-            self.dead_letter_for(now, index, envelope, Reason::new(DeadLetterKind::NotPublishable, reason));
+            self.dead_letter_for(
+                now,
+                index,
+                envelope,
+                DeadLetterReason::new(DeadLetterKind::NotPublishable, reason),
+            );
             return ValueOutcome::Handled;
         }
 
@@ -447,7 +453,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         &mut self,
         now: Instant,
         index: ConnectorIndex,
-        via: Via,
+        via: RecordOrigin,
         envelope: &Envelope,
     ) {
         let is_posted = self.connectors.slots[index].is_posted(envelope);
@@ -475,12 +481,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let is_result = !(is_posted && slot.shares_outbox());
 
         let sent = if !is_posted {
-            let value = Outgoing { envelope: &envelope, message_id: slot.ids.with(arrival), has_room };
-            self.call_connector(now, index, Via::Peer, |connector, api| {
+            let value = OutgoingValue { envelope: &envelope, message_id: slot.ids.with(arrival), has_room };
+            self.call_connector(now, index, RecordOrigin::Peer, |connector, api| {
                 connector.handle_outgoing(now, value, api)
             })
         } else if has_room {
-            self.call_connector(now, index, Via::Peer, |connector, api| {
+            self.call_connector(now, index, RecordOrigin::Peer, |connector, api| {
                 connector.handle_posted(now, &envelope, api)
             });
             Ok(())
@@ -498,7 +504,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.connectors.flush_later(index);
             }
             Err(SendError::Unfit(text)) => {
-                self.dead_letter_for(now, index, envelope, Reason::new(DeadLetterKind::NotPublishable, text));
+                self.dead_letter_for(
+                    now,
+                    index,
+                    envelope,
+                    DeadLetterReason::new(DeadLetterKind::NotPublishable, text),
+                );
             }
             Err(SendError::NoRoom { time_ms }) => {
                 if let Some(time_ms) = time_ms {
@@ -541,7 +552,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.connectors.slots[index].backlog.refused.hasten(now);
         }
         match self.connectors.find_ingress(target.id(), &envelope) {
-            Some(index) => self.pass_to_ingress(now, index, Via::Retry { time_ms }, &envelope),
+            Some(index) => self.pass_to_ingress(now, index, RecordOrigin::Retry { time_ms }, &envelope),
             None => _ = self.deliver_to_connector(now, target, envelope, None),
         }
     }
@@ -556,7 +567,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let mut ingresses = self.connectors.open.clone();
         ingresses.retain(|&index| self.connectors.slots[index].config.pattern_of(topic).is_some());
         for &index in &ingresses {
-            self.pass_to_ingress(now, index, Via::Peer, &record);
+            self.pass_to_ingress(now, index, RecordOrigin::Peer, &record);
         }
         ingresses.len() as u64
     }
@@ -589,7 +600,7 @@ impl Connectors {
         for index in self.slots.indices() {
             if let Some(connector) = &mut self.slots[index].connector {
                 self.awake.wake(index);
-                connector.handle_input(now, ConnectorInput::Notice(Notice::Frozen));
+                connector.handle_input(now, ConnectorInput::Notice(ConnectorNotice::Frozen));
             }
         }
     }
@@ -613,7 +624,7 @@ impl Connectors {
     }
 }
 
-impl Slot {
+impl ConnectorSlot {
     /// Marks the working epoch as changed because a connector gets a value. For an ingress the change is
     /// deferrable, because the ingress decides itself whether its record needs a prompt commit.
     #[inline]

@@ -6,16 +6,16 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::DeadLetterKind;
-use fogfun_core::connector::Reason;
+use fogfun_core::connector::DeadLetterReason;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::Envelope;
 
-use super::Slot;
+use super::ConnectorSlot;
 use super::backlog::MOVED_BYTES;
 use crate::io::ConnectorIndex;
-use crate::{Notes, Worker};
+use crate::{InvocationMonitor, Worker};
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Makes dead letters of the backlog's results that have waited longer than `giveUpAfter`, one page per
     /// call. The commit of that page triggers the next call.
     pub(super) fn give_up_expired(&mut self, now: Instant, index: ConnectorIndex) -> Result<(), BaseError> {
@@ -48,14 +48,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
-impl Slot {
+impl ConnectorSlot {
     pub(super) fn check_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
         self.connector.as_mut().is_some_and(|connector| connector.check_expired(now, waiting))
     }
 }
 
-pub(super) fn reason() -> Reason {
-    Reason::new(DeadLetterKind::Expired, "it waited longer than `giveUpAfter` (`give_up_after`)")
+pub(super) fn reason() -> DeadLetterReason {
+    DeadLetterReason::new(DeadLetterKind::Expired, "it waited longer than `giveUpAfter` (`give_up_after`)")
 }
 
 /// The interval between checks of a record that has not expired. It is short because the clock may jump.

@@ -14,13 +14,13 @@
 
 use embassy_time::Instant;
 use fogfun_core::connector::AllConfigs;
-use fogfun_core::connector::shared_session::{News, RESULT_TYPENAME};
+use fogfun_core::connector::shared_session::{RESULT_TYPENAME, SessionUpdate};
 use fogfun_core::state::base::BaseRead;
 
 use super::Connectors;
 use crate::io::ConnectorIndex;
 use crate::storage::Storage;
-use crate::{Notes, Worker};
+use crate::{InvocationMonitor, Worker};
 
 /// An outbox on this worker for which egresses of other sessions wait.
 pub(super) struct FormerOutbox {
@@ -30,7 +30,7 @@ pub(super) struct FormerOutbox {
     searched_length: Option<u64>,
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// At a start, closes the egresses whose earlier results may be in the outbox of another session.
     pub(super) fn await_former_outboxes(&mut self, now: Instant, module: &AllConfigs) {
         for (owner, config) in self.connectors.slots.indices().zip(module.iter()) {
@@ -79,7 +79,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.connectors.send_news(
                 now,
                 egress,
-                News::FormerOutboxSent { owner: outbox.owner },
+                SessionUpdate::FormerOutboxSent { owner: outbox.owner },
                 &self.config,
                 &mut self.channels,
             );

@@ -3,7 +3,7 @@
 use embassy_time::Instant;
 
 #[derive(Default, Debug)]
-pub(super) struct Growth {
+pub(super) struct BacklogGrowth {
     /// When the backlogs began to grow, and their bytes then.
     origin: Option<(Instant, u64)>,
     elapsed_ms: u64,
@@ -13,7 +13,7 @@ pub(super) struct Growth {
     bytes_max: u64,
 }
 
-impl Growth {
+impl BacklogGrowth {
     pub(super) fn observe(&mut self, now: Instant, bytes: u64, bytes_max: u64) {
         // Ignore small decreases, because even a growing backlog sends a page now and then.
         if bytes < self.peak - self.peak / 16 {
@@ -48,14 +48,14 @@ pub(super) struct LowWater(u64);
 
 /// The size of a backlog, or of those of an order group.
 #[derive(Clone, Copy)]
-pub(super) struct Level {
+pub(super) struct BacklogSize {
     pub(super) bytes: u64,
     pub(super) can_drain: bool,
 }
 
 impl LowWater {
     /// Returns by how many bytes the backlog has grown while it could drain.
-    pub(super) fn observe(&mut self, level: Level) -> u64 {
+    pub(super) fn observe(&mut self, level: BacklogSize) -> u64 {
         self.0 = if level.can_drain { self.0.min(level.bytes) } else { level.bytes };
         level.bytes - self.0
     }

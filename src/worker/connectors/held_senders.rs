@@ -5,9 +5,9 @@
 //!           ▲         ▲       │ ▲
 //!           a's first b's     │ the line, which is read in order
 //! ```
-//! A read of the line skips a record if its sender has used up its [`Allowance`] of the outbox, or is held
-//! back already. When half of the allowance is free again, a read begins at that sender's first record. It
-//! also serves the other held senders that it meets, so senders that recover together share their reads.
+//! A read of the line skips a record if its sender has used up its [`SenderAllowance`] of the outbox, or is
+//! held back already. When half of the allowance is free again, a read begins at that sender's first record.
+//! It also serves the other held senders that it meets, so senders that recover together share their reads.
 //!
 //! Invariants:
 //! - All records of a held sender from its first one on are in the backlog. The base may still have records
@@ -64,11 +64,11 @@ impl HeldSenders {
 
     /// Returns whether a held sender's record may move from the backlog to the outbox. If not, the sender's
     /// later records stay in the backlog too.
-    pub(super) fn take(&mut self, sender: Option<&Address>, arrival: u64, room: Room) -> bool {
+    pub(super) fn take(&mut self, sender: Option<&Address>, arrival: u64, room: AllowanceLeft) -> bool {
         let held = self.0.get_mut(&sender.cloned());
         let Some(held) = held.filter(|held| held.is_served && held.first <= arrival) else { return false };
         held.first = arrival;
-        held.is_served = room != Room::Used;
+        held.is_served = room != AllowanceLeft::Used;
         held.is_served
     }
 
@@ -84,7 +84,7 @@ impl HeldSenders {
 
 /// The part of an egress's outbox memory that the records of one sender may take.
 #[derive(Clone, Copy)]
-pub(super) enum Allowance {
+pub(super) enum SenderAllowance {
     /// The large allowance, for a sender whose records are being delivered. It lets a burst pass without
     /// being written to the backlog.
     Moving,
@@ -94,24 +94,24 @@ pub(super) enum Allowance {
 
 /// How much of its allowance of outbox memory a sender has left.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Room {
+pub(super) enum AllowanceLeft {
     Half,
     Little,
     Used,
 }
 
-impl Allowance {
+impl SenderAllowance {
     /// How much of this allowance a sender's queued records leave. A sender without records always has room,
     /// however large its next one is.
-    pub(super) fn room(self, queue: SenderQueue, share_bytes: usize) -> Room {
+    pub(super) fn room(self, queue: SenderQueue, share_bytes: usize) -> AllowanceLeft {
         let bytes_max = match self {
             Self::Moving => share_bytes / MOVING_PARTS,
             Self::Still => share_bytes / STILL_PARTS,
         };
         match queue.bytes {
-            bytes if bytes <= bytes_max / 2 => Room::Half,
-            bytes if bytes <= bytes_max => Room::Little,
-            _ => Room::Used,
+            bytes if bytes <= bytes_max / 2 => AllowanceLeft::Half,
+            bytes if bytes <= bytes_max => AllowanceLeft::Little,
+            _ => AllowanceLeft::Used,
         }
     }
 }

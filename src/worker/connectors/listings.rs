@@ -28,7 +28,7 @@ use crate::outputs::Outputs;
 use crate::storage::Storage;
 
 #[derive(Default)]
-pub(crate) struct Listings {
+pub(crate) struct IdListings {
     /// The connectors' queries for ids that this worker has yet to forward or answer.
     pending: Vec<PendingListing>,
     /// For each listing, the addresses that were returned and may not have handled the connector's message
@@ -56,7 +56,7 @@ enum Stage {
 }
 
 /// The parts of the worker that are needed to forward or answer a query for ids.
-pub(super) struct Parts<'a, B> {
+pub(super) struct ListingContext<'a, B> {
     pub(super) own: WorkerIndex,
     pub(super) storage: &'a Storage<B>,
     pub(super) instances: &'a Instances,
@@ -67,7 +67,7 @@ pub(super) struct Parts<'a, B> {
     pub(super) has_room: bool,
 }
 
-impl Listings {
+impl IdListings {
     /// Accepts a query from a connector of this worker.
     pub(super) fn ask(
         &mut self,
@@ -117,7 +117,7 @@ impl Listings {
     pub(super) fn step(
         &mut self,
         now: Instant,
-        mut parts: Parts<'_, impl BaseRead>,
+        mut parts: ListingContext<'_, impl BaseRead>,
     ) -> Option<(ConnectorIndex, IdPage)> {
         let first = self.poll_timeout().filter(|due| *due <= now)?;
         let mut pending = self.pending.remove(self.pending.iter().position(|pending| pending.due == first)?);
@@ -149,7 +149,10 @@ impl Listings {
         &mut self,
         now: Instant,
         PendingListing { connector, query, arrival, .. }: &mut PendingListing,
-        Parts { storage, instances, outputs, page_bytes, .. }: &mut Parts<'_, impl BaseRead>,
+        ListingContext { storage, instances, outputs, page_bytes, .. }: &mut ListingContext<
+            '_,
+            impl BaseRead,
+        >,
     ) -> Option<IdPage> {
         // Wait while the function type is being renamed, because the listing would miss the ids whose states
         // are stored under its other name.

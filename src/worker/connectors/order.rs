@@ -29,11 +29,11 @@ use fogfun_core::value::key_group::KeyGroup;
 
 use super::Connectors;
 use super::backlog::MOVED_BYTES;
-use super::growth::{Level, LowWater};
+use super::growth::{BacklogSize, LowWater};
 use crate::io::ConnectorIndex;
 use crate::memory::Share;
 use crate::storage::Storage;
-use crate::{Notes, SESSION_TYPE, Worker};
+use crate::{InvocationMonitor, SESSION_TYPE, Worker};
 
 #[derive(Default)]
 pub(super) struct OrderGroup {
@@ -92,12 +92,12 @@ impl OrderGroup {
     }
 
     /// Returns the bytes by which its backlogs have grown while they could drain.
-    pub(super) fn observe_backlogs(&mut self, level: Level) -> u64 {
+    pub(super) fn observe_backlogs(&mut self, level: BacklogSize) -> u64 {
         self.low_water.observe(level)
     }
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Moves a page of a group's oldest results to the shared outbox, if that has room.
     pub(super) fn refill_in_order(&mut self, now: Instant, order_index: usize) {
         let outbox_bytes = self.connectors.order_groups[order_index].outbox_bytes;

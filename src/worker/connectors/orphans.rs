@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::wording::{self, lacks_feature};
-use fogfun_core::connector::Retired;
+use fogfun_core::connector::RetiredSession;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, group_of};
 use fogfun_core::value::key_group::KeyGroup;
@@ -15,25 +15,25 @@ use super::{Connectors, StoredConnectors};
 use crate::damage::unless_damaged;
 use crate::io::{Leaving, LeftBy, ShellRequest};
 use crate::storage::Storage;
-use crate::{Notes, Worker, WorkerConfig};
+use crate::{InvocationMonitor, Worker, WorkerConfig};
 
 #[derive(Default)]
-pub(super) struct Orphan {
+pub(super) struct OrphanedConnector {
     pub(super) name: String,
-    pub(super) retired: Retired,
+    pub(super) retired: RetiredSession,
     /// Identifies each unsent result in the session's stored outbox, by the session's incarnation and the
     /// result's number.
     pub(super) outbox: Vec<(u64, u64)>,
     pub(super) backlog: Backlog,
 }
 
-impl Orphan {
+impl OrphanedConnector {
     pub(super) fn unsent(&self) -> u64 {
         self.retired.unsent + self.backlog.records()
     }
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Ends the stored sessions of connectors that the module no longer declares. Fails if their stored data
     /// forbids a start with this module.
     pub(super) fn end_unnamed(
@@ -76,13 +76,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             unsent += 1;
             ControlFlow::Continue(())
         });
-        let retired = Retired { unsent, ..Retired::default() };
-        self.end_session(now, Orphan { name: name.to_owned(), retired, ..Orphan::default() });
+        let retired = RetiredSession { unsent, ..RetiredSession::default() };
+        self.end_session(
+            now,
+            OrphanedConnector { name: name.to_owned(), retired, ..OrphanedConnector::default() },
+        );
     }
 
     /// Ends a session, unless it has unsent records. Those are sent when the module declares the session
     /// again.
-    pub(super) fn end_session(&mut self, now: Instant, orphan: Orphan) {
+    pub(super) fn end_session(&mut self, now: Instant, orphan: OrphanedConnector) {
         let name = &orphan.name;
         if let unsent @ 1.. = orphan.unsent() {
             let records = wording::count(unsent, "record");
@@ -114,7 +117,7 @@ impl Connectors {
         mut connectors: StoredConnectors,
         storage: &Storage<impl BaseRead>,
         config: &WorkerConfig,
-    ) -> Result<Vec<Orphan>, BaseError> {
+    ) -> Result<Vec<OrphanedConnector>, BaseError> {
         let groups = storage.groups(&[]);
         let slots = &self.slots;
         let is_named = |name: &str| slots.iter().any(|slot| slot.is_named(name));
@@ -133,7 +136,7 @@ impl Connectors {
                     .unwrap_or_else(|| Backlog::read_surviving(storage, address)),
                 None => Backlog::default(),
             };
-            all.push(Orphan { name, retired, outbox, backlog });
+            all.push(OrphanedConnector { name, retired, outbox, backlog });
         }
         Ok(all)
     }

@@ -4,15 +4,15 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{QueueKind, QueueStatus};
-use fogfun_core::watch::{Arrivals, Trend};
+use fogfun_core::watch::{Arrivals, QueueTrend};
 
 #[derive(Default)]
-pub(super) struct Outflow {
+pub(super) struct OutflowMonitor {
     last: Counts,
     /// Since when results have been waiting without any being delivered.
     unmoved_since: Option<Instant>,
     arrivals: Arrivals,
-    trend: Trend,
+    trend: QueueTrend,
 }
 
 /// The results of one egress at one moment.
@@ -37,9 +37,9 @@ impl Counts {
     }
 }
 
-impl Outflow {
+impl OutflowMonitor {
     pub(super) fn with_rate(interval: std::time::Duration) -> Self {
-        Self { trend: Trend::with_rate(interval), ..Self::default() }
+        Self { trend: QueueTrend::with_rate(interval), ..Self::default() }
     }
 
     /// Returns how many results have left since the last observation.
@@ -95,7 +95,7 @@ mod tests {
 
     /// Observes the counts at `second`, and returns the second since which nothing has moved.
     fn observe(
-        outflow: &mut Outflow,
+        outflow: &mut OutflowMonitor,
         second: u64,
         [entered, in_outbox, in_backlog]: [u64; 3],
     ) -> Option<u64> {
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn only_a_result_that_leaves_counts_as_movement() {
-        let mut outflow = Outflow::default();
+        let mut outflow = OutflowMonitor::default();
         assert_eq!(observe(&mut outflow, 1, [0, 0, 0]), None);
         assert_eq!(observe(&mut outflow, 2, [1, 1, 0]), Some(2));
         assert_eq!(observe(&mut outflow, 3, [5, 5, 9]), Some(2));
@@ -115,12 +115,12 @@ mod tests {
 
     #[test]
     fn a_backlog_waits_even_if_the_outbox_is_empty() {
-        assert_eq!(observe(&mut Outflow::default(), 1, [0, 0, 3]), Some(1));
+        assert_eq!(observe(&mut OutflowMonitor::default(), 1, [0, 0, 3]), Some(1));
     }
 
     #[test]
     fn only_a_long_outage_excuses_the_wait() {
-        let mut outflow = Outflow::default();
+        let mut outflow = OutflowMonitor::default();
         observe(&mut outflow, 1, [1, 1, 0]);
         outflow.on_peer_back(Instant::from_secs(20), Instant::from_secs(19));
         assert_eq!(observe(&mut outflow, 20, [1, 1, 0]), Some(1));

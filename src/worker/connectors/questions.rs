@@ -14,7 +14,7 @@ use embassy_time::Instant;
 use fogfun_core::admin::questions::{QuestionEnd, QuestionFailure, TOKEN_PREFIX};
 use fogfun_core::admin::{AlarmKind, Counter, EventText, FailedQuestions};
 use fogfun_core::connector::REPLY_TYPE;
-use fogfun_core::remote::extension::Unread;
+use fogfun_core::remote::extension::UndecodedAnswer;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::support::Feature;
@@ -30,24 +30,24 @@ use crate::delayed::Timers;
 use crate::io::ConnectorIndex;
 use crate::outputs::Outputs;
 use crate::storage::Storage;
-use crate::{Notes, OLDER_BOARD, SESSION_TYPE, Worker};
+use crate::{InvocationMonitor, OLDER_BOARD, SESSION_TYPE, Worker};
 
 /// The recent failures of questions (requests whose answer a function awaits), for `status`.
 #[derive(Default)]
-pub(super) struct Failures {
+pub(super) struct QuestionFailures {
     /// One entry per asked egress or function and cause, oldest first.
     recent: Vec<FailedQuestions>,
     /// The current outage of each egress that has one.
-    outages: BTreeMap<String, Outage>,
+    outages: BTreeMap<String, QuestionOutage>,
 }
 
 /// A series of unanswered questions, which ends when its last asker gets an answer.
-struct Outage {
+struct QuestionOutage {
     last_asker: Address,
     questions: u64,
 }
 
-impl Failures {
+impl QuestionFailures {
     /// Counts a failed question, in the entry with the same `asked` and `cause` if there is one.
     fn add(&mut self, now: Instant, asked: &str, cause: QuestionFailure, reason: &str, is_crowded: bool) {
         let earlier = self.recent.extract_if(.., |it| it.asked == asked && it.cause == cause).next();
@@ -84,7 +84,7 @@ impl Connectors {
         let outages = &mut self.failures.outages;
         if matches!(end, QuestionEnd::Unanswered | QuestionEnd::Crowded) {
             let questions = outages.get(egress).map_or(1, |outage| outage.questions + 1);
-            outages.insert(egress.to_owned(), Outage { last_asker: asker.clone(), questions });
+            outages.insert(egress.to_owned(), QuestionOutage { last_asker: asker.clone(), questions });
         } else if end == QuestionEnd::Ordinary
             && outages.get(egress).is_some_and(|it| it.last_asker == *asker)
         {
@@ -144,10 +144,10 @@ impl Connectors {
         &mut self,
         now: Instant,
         asker: &Address,
-        unread: &Unread,
+        unread: &UndecodedAnswer,
         outputs: &mut Outputs,
     ) {
-        let Unread { asked, reason, .. } = unread;
+        let UndecodedAnswer { asked, reason, .. } = unread;
         let text = format!("could not read an answer from `{asked}`, so the question failed: {reason}");
         let text = EventText::of_address(asker, &text);
         outputs.event(AlarmKind::QuestionsFailing, text);
@@ -155,7 +155,7 @@ impl Connectors {
     }
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Passes a function's question to an egress, or answers it with a rejection if the egress cannot take
     /// it. `from` is a key group of this worker.
     #[cold]

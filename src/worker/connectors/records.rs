@@ -13,19 +13,19 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use embassy_time::Instant;
 use fogfun_core::admin::questions::QuestionEnd;
 use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind, EventText};
+use fogfun_core::connector::flink_move::MoveQuery;
 use fogfun_core::connector::id::RepeatKey;
-use fogfun_core::connector::io::{IdQuery, Notice, Parcel, SocketRequest};
-use fogfun_core::connector::moving::Query;
-use fogfun_core::connector::shared_session::News;
+use fogfun_core::connector::io::{ConnectorNotice, DriverParcel, IdQuery, SocketRequest};
+use fogfun_core::connector::shared_session::SessionUpdate;
 use fogfun_core::connector::{
-    Decoded, FunctionApi, GatewayApi, KeyApi, PeerApi, PostApi, Reason, RefusedTopic, SharedApi, Taken,
-    Undecodable, WorkerApi,
+    DeadLetterReason, DecodedRecord, FunctionApi, GatewayApi, KeyApi, OfferOutcome, PeerApi, PostApi,
+    RefusedTopic, SharedApi, UndecodableReason, WorkerApi,
 };
 use fogfun_core::function::router::Downstream;
 use fogfun_core::function::{Directory, FunctionError, panic_text};
 use fogfun_core::journal::Refusal;
 use fogfun_core::limits::SizeLimits;
-use fogfun_core::state::base::Visit;
+use fogfun_core::state::base::EntryVisitor;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Key;
@@ -36,27 +36,27 @@ use fogfun_core::value::message::{Headers, IngressRecord, Message};
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::value::{Address, TypedValue};
 
-use super::moving::relayed;
-use super::{Connectors, Slot};
+use super::flink_move::relayed;
+use super::{ConnectorSlot, Connectors};
 use crate::channels::credit_of;
 use crate::deduplication::DeduplicationEntry;
 use crate::io::{Broadcast, ConnectorIndex, Leaving, LeftBy, ShellRequest, WorkerOutput};
 use crate::outputs::Outputs;
 use crate::storage::Storage;
-use crate::{Notes, Worker};
+use crate::{InvocationMonitor, Worker};
 
 /// The `WorkerApi` that the connector at `index` uses to call back into the worker, for the length of one
 /// call.
-pub(super) struct LentWorker<'a, B, N> {
+pub(super) struct ConnectorContext<'a, B, N> {
     pub(super) worker: &'a mut Worker<B, N>,
     pub(super) now: Instant,
     pub(super) index: ConnectorIndex,
-    pub(super) via: Via,
+    pub(super) via: RecordOrigin,
 }
 
 /// How the records that an ingress is handling reached it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Via {
+pub(super) enum RecordOrigin {
     Peer,
     Backlog {
         time_ms: Option<u64>,
@@ -69,9 +69,9 @@ pub(super) enum Via {
     SetAside,
 }
 
-impl Via {
+impl RecordOrigin {
     /// When the node took the record, in Unix milliseconds.
-    fn time_ms(self, notes: &impl Notes) -> Option<u64> {
+    fn time_ms(self, notes: &impl InvocationMonitor) -> Option<u64> {
         match self {
             Self::Peer | Self::SetAside => notes.wall_ms(),
             Self::Backlog { time_ms } | Self::Retry { time_ms } => time_ms.or_else(|| notes.wall_ms()),
@@ -79,15 +79,19 @@ impl Via {
     }
 }
 
-impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
-    fn accept(&mut self, record: Result<Decoded<'_>, Undecodable>, undecoded: &dyn Fn() -> Envelope) {
+impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N> {
+    fn accept(
+        &mut self,
+        record: Result<DecodedRecord<'_>, UndecodableReason>,
+        undecoded: &dyn Fn() -> Envelope,
+    ) {
         self.worker.epochs.mark_dirty(self.now);
         self.accept_at_most_once(record, undecoded);
     }
 
     fn accept_at_most_once(
         &mut self,
-        record: Result<Decoded<'_>, Undecodable>,
+        record: Result<DecodedRecord<'_>, UndecodableReason>,
         undecoded: &dyn Fn() -> Envelope,
     ) {
         let worker = &mut *self.worker;
@@ -103,15 +107,15 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
         };
 
         match via {
-            Via::Peer => worker.connectors.slots[index].count_record(now, &mut worker.outputs),
-            Via::Retry { .. } => worker.outputs.count(Counter::RecordsIn),
-            Via::Backlog { .. } | Via::SetAside => {}
+            RecordOrigin::Peer => worker.connectors.slots[index].count_record(now, &mut worker.outputs),
+            RecordOrigin::Retry { .. } => worker.outputs.count(Counter::RecordsIn),
+            RecordOrigin::Backlog { .. } | RecordOrigin::SetAside => {}
         }
         worker.epochs.mark_deferrable(now);
 
         let record = match record {
             Ok(record) => record,
-            Err(Undecodable::Ignored(kind)) => {
+            Err(UndecodableReason::Ignored(kind)) => {
                 if let Some(reason) = why_ignored(kind)
                     && worker.journal.needs_entry(now)
                 {
@@ -119,7 +123,7 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
                 }
                 return worker.outputs.count(kind);
             }
-            Err(Undecodable::Invalid(reason)) => {
+            Err(UndecodableReason::Invalid(reason)) => {
                 return worker.refuse(now, index, stamped(&worker.notes), Refusal::Undecodable, reason);
             }
         };
@@ -129,10 +133,10 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
         let slot = &worker.connectors.slots[index];
         let group = slot.home().key_group;
         let has_key = record.repeat_key.is_some();
-        let is_behind_others = !matches!(via, Via::Backlog { .. }) && !slot.backlog.is_empty();
+        let is_behind_others = !matches!(via, RecordOrigin::Backlog { .. }) && !slot.backlog.is_empty();
         if !has_key || !is_behind_others && worker.storage.check_sound(group) {
             match worker.route(now, index, via, record) {
-                Ok(Taken::Accepted) => return worker.epochs.add_dirty(ACCEPTED_BYTES),
+                Ok(OfferOutcome::Accepted) => return worker.epochs.add_dirty(ACCEPTED_BYTES),
                 Ok(_) => return,
                 Err(_) if has_key && !worker.storage.check_sound(group) => {}
                 Err(reason) => {
@@ -147,7 +151,7 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
         worker.connectors.push_backlog(index, arrival, &envelope, &mut worker.storage);
     }
 
-    fn offer(&mut self, record: Decoded<'_>) -> Taken {
+    fn offer(&mut self, record: DecodedRecord<'_>) -> OfferOutcome {
         let worker = &mut *self.worker;
         // Accept an offered record even if the epoch is full. Its sender waits for the answer, and only a few
         // senders do so at a time.
@@ -155,23 +159,23 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
         let taken = if is_open && !worker.lifecycle.is_stopping() {
             worker
                 .route(self.now, self.index, self.via, record)
-                .unwrap_or_else(|reason| Taken::Refused(reason.text))
+                .unwrap_or_else(|reason| OfferOutcome::Refused(reason.text))
         } else {
-            Taken::Refused("the node is not accepting records right now".to_owned())
+            OfferOutcome::Refused("the node is not accepting records right now".to_owned())
         };
         match taken {
-            Taken::Accepted => {
+            OfferOutcome::Accepted => {
                 worker.epochs.mark_dirty(self.now);
                 worker.connectors.slots[self.index].count_record(self.now, &mut worker.outputs);
             }
-            Taken::Refused(_) => worker.outputs.count(Counter::RecordsRefused),
-            Taken::Repeated => {}
+            OfferOutcome::Refused(_) => worker.outputs.count(Counter::RecordsRefused),
+            OfferOutcome::Repeated => {}
         }
         taken
     }
 
-    fn dead_letter(&mut self, letter: Envelope, reason: Reason) {
-        if reason.kind == DeadLetterKind::Refused && self.via != Via::SetAside {
+    fn dead_letter(&mut self, letter: Envelope, reason: DeadLetterReason) {
+        if reason.kind == DeadLetterKind::Refused && self.via != RecordOrigin::SetAside {
             self.worker.take_refused(self.now, self.index, letter, reason, None);
         } else {
             self.worker.dead_letter_for(self.now, self.index, letter, reason);
@@ -194,12 +198,12 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
         self.worker.outputs.count(counter);
     }
 
-    fn send_after_commit(&mut self, parcel: Parcel) {
+    fn send_after_commit(&mut self, parcel: DriverParcel) {
         let request = ShellRequest::Parcel { connector: self.index, parcel };
         self.worker.outputs.promise(self.worker.epochs.await_commit(self.now), request);
     }
 
-    fn send_now(&mut self, parcel: Parcel) {
+    fn send_now(&mut self, parcel: DriverParcel) {
         self.worker.outputs.request(ShellRequest::Parcel { connector: self.index, parcel });
     }
 
@@ -228,12 +232,12 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
     }
 }
 
-impl<B: BaseRead, N: Notes> SharedApi for LentWorker<'_, B, N> {
+impl<B: BaseRead, N: InvocationMonitor> SharedApi for ConnectorContext<'_, B, N> {
     fn post_at_once(&mut self, to: ConnectorIndex, value: TypedValue) {
         self.worker.post_at_once(self.now, self.index, to, value);
     }
 
-    fn tell(&mut self, to: ConnectorIndex, news: News) {
+    fn tell(&mut self, to: ConnectorIndex, news: SessionUpdate) {
         let Worker { config, connectors, channels, .. } = &mut *self.worker;
         connectors.send_news(self.now, to, news, config, channels);
     }
@@ -243,7 +247,7 @@ impl<B: BaseRead, N: Notes> SharedApi for LentWorker<'_, B, N> {
     }
 }
 
-impl<B: BaseRead, N: Notes> PeerApi for LentWorker<'_, B, N> {
+impl<B: BaseRead, N: InvocationMonitor> PeerApi for ConnectorContext<'_, B, N> {
     fn request(&mut self, request: SocketRequest) {
         self.worker.outputs.request(ShellRequest::Socket { connector: self.index, request });
     }
@@ -253,7 +257,7 @@ impl<B: BaseRead, N: Notes> PeerApi for LentWorker<'_, B, N> {
         self.worker.outputs.push(WorkerOutput::SessionEntry { connector, number, deadline, key, value });
     }
 
-    fn refuse_topic(&mut self, letter: Envelope, reason: Reason, topic: RefusedTopic<'_>) {
+    fn refuse_topic(&mut self, letter: Envelope, reason: DeadLetterReason, topic: RefusedTopic<'_>) {
         self.worker.take_refused(self.now, self.index, letter, reason, Some(topic));
     }
 
@@ -262,13 +266,13 @@ impl<B: BaseRead, N: Notes> PeerApi for LentWorker<'_, B, N> {
         self.worker.outputs.push(WorkerOutput::Broadcast(broadcast));
     }
 
-    fn leave(&mut self, formers: Parcel) {
+    fn leave(&mut self, formers: DriverParcel) {
         let of = LeftBy::Session(self.index);
         self.worker.outputs.request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
     }
 }
 
-impl<B: BaseRead, N: Notes> KeyApi for LentWorker<'_, B, N> {
+impl<B: BaseRead, N: InvocationMonitor> KeyApi for ConnectorContext<'_, B, N> {
     fn remember(&mut self, key: &Key<'_>, data: &[u8]) -> Vec<u8> {
         let mut entry = DeduplicationEntry::new(key);
         // An entry that cannot be read counts as absent, so the connector at worst sends a duplicate.
@@ -296,12 +300,12 @@ impl<B: BaseRead, N: Notes> KeyApi for LentWorker<'_, B, N> {
         }
     }
 
-    fn scan(&self, prefix: &[u8], after: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+    fn scan(&self, prefix: &[u8], after: &[u8], visit: &mut EntryVisitor<'_>) -> Result<(), BaseError> {
         self.worker.storage.scan(prefix, after, visit)
     }
 }
 
-impl<B: BaseRead, N: Notes> FunctionApi for LentWorker<'_, B, N> {
+impl<B: BaseRead, N: InvocationMonitor> FunctionApi for ConnectorContext<'_, B, N> {
     fn list_ids(&mut self, query: IdQuery) {
         let Worker { config, connectors, channels, .. } = &mut *self.worker;
         let asked = (self.index, query);
@@ -329,13 +333,13 @@ impl<B: BaseRead, N: Notes> FunctionApi for LentWorker<'_, B, N> {
     }
 }
 
-impl<B: BaseRead, N: Notes> PostApi for LentWorker<'_, B, N> {
+impl<B: BaseRead, N: InvocationMonitor> PostApi for ConnectorContext<'_, B, N> {
     fn post(&mut self, to: ConnectorIndex, value: TypedValue) {
         let from = self.worker.connectors.slots[self.index].home().key_group;
         self.worker.pass_to_connector(self.now, to, from, None, value);
     }
 
-    fn notify(&mut self, notice: Notice) {
+    fn notify(&mut self, notice: ConnectorNotice) {
         self.worker.outputs.push(WorkerOutput::Broadcast(Broadcast::Notice(notice)));
     }
 
@@ -360,8 +364,8 @@ impl<B: BaseRead, N: Notes> PostApi for LentWorker<'_, B, N> {
     }
 }
 
-impl<B: BaseRead, N: Notes> GatewayApi for LentWorker<'_, B, N> {
-    fn ask(&mut self, query: Query) {
+impl<B: BaseRead, N: InvocationMonitor> GatewayApi for ConnectorContext<'_, B, N> {
+    fn ask(&mut self, query: MoveQuery) {
         let Worker { config, connectors, channels, .. } = &mut *self.worker;
         connectors.moving.ask(self.now, query, (config.index, config.placement), channels);
     }
@@ -371,7 +375,7 @@ impl<B: BaseRead, N: Notes> GatewayApi for LentWorker<'_, B, N> {
     }
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Sends a record to all its targets or to none, unless it is a duplicate. Its deduplication key is
     /// remembered only if it is sent.
     #[inline]
@@ -379,12 +383,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         &mut self,
         now: Instant,
         index: ConnectorIndex,
-        via: Via,
-        mut record: Decoded<'_>,
-    ) -> Result<Taken, Reason> {
+        via: RecordOrigin,
+        mut record: DecodedRecord<'_>,
+    ) -> Result<OfferOutcome, DeadLetterReason> {
         let sizes = self.config.limits.sizes;
         if let Err(size) = sizes.check_argument(record.value.bytes().len()) {
-            return Err(Reason::new(DeadLetterKind::TooLong, format!("the payload has {size}")));
+            return Err(DeadLetterReason::new(DeadLetterKind::TooLong, format!("the payload has {size}")));
         }
 
         // An ingress that runs on every worker has no key group (`home`), so its deduplication entries are
@@ -398,12 +402,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Some(RepeatKey { scope, id: message_id, remembered }) = record.repeat_key.take() {
             let id = slot.home.as_ref().map_or(id, |home| home.address.id());
             let mut entry = DeduplicationEntry::new(&Key::Seen { id, scope: &scope });
-            entry.read(&self.storage).map_err(|error| Reason::new(DeadLetterKind::Storage, error))?;
+            entry
+                .read(&self.storage)
+                .map_err(|error| DeadLetterReason::new(DeadLetterKind::Storage, error))?;
             if !entry.insert(&message_id, remembered) {
                 self.remember(now, entry);
                 self.outputs.count(Counter::RecordsRepeated);
                 self.journal.note_repeat(now, record, &self.notes);
-                return Ok(Taken::Repeated);
+                return Ok(OfferOutcome::Repeated);
             }
             seen = Some(entry);
         }
@@ -437,7 +443,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
         messages.shrink_to(ROUTED_KEPT);
         self.connectors.routed = messages;
-        Ok(Taken::Accepted)
+        Ok(OfferOutcome::Accepted)
     }
 
     /// Makes a dead letter of a record that no function will get.
@@ -447,7 +453,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         index: ConnectorIndex,
         undecoded: Envelope,
         refusal: Refusal,
-        reason: Reason,
+        reason: DeadLetterReason,
     ) {
         if self.journal.needs_entry(now) {
             self.note_refusal(now, index, &undecoded, refusal, &reason.text);
@@ -478,7 +484,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         index: ConnectorIndex,
         letter: Envelope,
-        reason: Reason,
+        reason: DeadLetterReason,
     ) {
         let slot = &mut self.connectors.slots[index];
         slot.outcomes.refuse(now, 1, &reason.text);
@@ -519,21 +525,23 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
-impl Slot {
+impl ConnectorSlot {
     /// Appends the messages that the targets and routers make of a record.
     #[inline]
     fn address(
         &mut self,
-        record: Decoded<'_>,
+        record: DecodedRecord<'_>,
         directory: &dyn Directory,
         sizes: SizeLimits,
         messages: &mut Vec<Message>,
-    ) -> Result<(), Reason> {
-        let Decoded { targets, id, value, headers, reply_to, .. } = record;
+    ) -> Result<(), DeadLetterReason> {
+        let DecodedRecord { targets, id, value, headers, reply_to, .. } = record;
         for target in targets {
-            let id = id.as_deref().ok_or_else(|| Reason::new(DeadLetterKind::Id, "the record has no id"))?;
-            let target =
-                Address::new(target.clone(), id).map_err(|error| Reason::new(DeadLetterKind::Id, error))?;
+            let id = id
+                .as_deref()
+                .ok_or_else(|| DeadLetterReason::new(DeadLetterKind::Id, "the record has no id"))?;
+            let target = Address::new(target.clone(), id)
+                .map_err(|error| DeadLetterReason::new(DeadLetterKind::Id, error))?;
             messages.push(Message {
                 target,
                 caller: reply_to.clone(),
@@ -551,8 +559,9 @@ impl Slot {
             let call = || Downstream::route(&mut **router, &record, directory, sizes, messages);
             let routed = catch_unwind(AssertUnwindSafe(call))
                 .unwrap_or_else(|panic| Err(FunctionError::new(panic_text(&*panic))));
-            routed
-                .map_err(|error| Reason::new(DeadLetterKind::Router, format!("a router failed: {error}")))?;
+            routed.map_err(|error| {
+                DeadLetterReason::new(DeadLetterKind::Router, format!("a router failed: {error}"))
+            })?;
         }
         Ok(())
     }

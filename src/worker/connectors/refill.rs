@@ -11,18 +11,18 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 
 use super::backlog::BacklogRecord;
-use super::growth::Level;
-use super::held_senders::Room;
-use super::records::Via;
-use super::{Connectors, Slot, TopicHash, expired_results};
+use super::growth::BacklogSize;
+use super::held_senders::AllowanceLeft;
+use super::records::RecordOrigin;
+use super::{ConnectorSlot, Connectors, TopicHash, expired_results};
 use crate::damage::unless_damaged;
 use crate::io::ConnectorIndex;
-use crate::memory::{Share, Stage};
+use crate::memory::{Share, Watermark};
 use crate::outputs::Outputs;
 use crate::storage::Storage;
-use crate::{Notes, Worker};
+use crate::{InvocationMonitor, Worker};
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Moves a page of each backlog or order group to its outbox if there is room, and checks their bounds.
     pub(crate) fn advance_backlogs(&mut self, now: Instant) {
         self.connectors.next_read = None;
@@ -33,7 +33,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.refill_outboxes(now);
         }
         let grown_bytes = self.connectors.observe_backlogs(now, &self.storage);
-        let is_outrun = grown_bytes > self.account.stage(Stage::OpenIntake) as u64;
+        let is_outrun = grown_bytes > self.account.stage(Watermark::OpenIntake) as u64;
         let bytes = self.connectors.backlog_bytes();
         let bytes_max = self.connectors.backlog_bytes_max(self.config.limits.backlog_bytes_max);
         self.connectors.growth.observe(now, bytes, bytes_max);
@@ -141,7 +141,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 && slot.orders_by_sender
                 && let sender = envelope.caller.as_ref()
                 && (slot.backlog.held.contains(sender)
-                    || self.connectors.room_of(index, sender, outboxes_bytes) == Room::Used)
+                    || self.connectors.room_of(index, sender, outboxes_bytes) == AllowanceLeft::Used)
             {
                 self.connectors.slots[index].backlog.pass_over(sender, record.arrival);
             } else {
@@ -177,7 +177,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         match record.envelope {
             Some(envelope) if self.connectors.slots[index].takes_in(&envelope) => {
-                let via = Via::Backlog { time_ms: envelope.time_ms() };
+                let via = RecordOrigin::Backlog { time_ms: envelope.time_ms() };
                 self.pass_to_ingress(now, index, via, &envelope);
             }
             Some(envelope) if self.connectors.slots[index].check_expired(now, &envelope) => {
@@ -195,19 +195,19 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 impl Connectors {
     /// Returns the most bytes by which a backlog or an order group has grown while it could drain.
     fn observe_backlogs(&mut self, now: Instant, storage: &Storage<impl BaseRead>) -> u64 {
-        let is_sound = |slot: &Slot| !storage.is_damaged(slot.home().key_group);
+        let is_sound = |slot: &ConnectorSlot| !storage.is_damaged(slot.home().key_group);
         let mut grown = 0;
         for &index in self.awake.slots() {
             let slot = &mut self.slots[index];
             slot.observe_outflow(now);
             if slot.order_group.is_none() && !slot.backlog.is_empty() {
                 let can_drain = is_sound(slot) && !slot.overflows_to_backlog();
-                let level = Level { bytes: slot.backlog.bytes_without_refused(), can_drain };
+                let level = BacklogSize { bytes: slot.backlog.bytes_without_refused(), can_drain };
                 grown = grown.max(slot.backlog.low_water.observe(level));
             }
         }
         for (number, group) in self.order_groups.iter_mut().enumerate() {
-            let mut level = Level { bytes: 0, can_drain: true };
+            let mut level = BacklogSize { bytes: 0, can_drain: true };
             let awake = self.awake.slots().iter().map(|&index| &self.slots[index]);
             for slot in awake.filter(|slot| slot.order_group == Some(number) && is_sound(slot)) {
                 level.can_drain &= !slot.condition.is_away && !slot.condition.is_closed;
@@ -234,7 +234,7 @@ impl Connectors {
     }
 }
 
-impl Slot {
+impl ConnectorSlot {
     /// Reports that a backlog cannot be read. Damage has an alarm of its own.
     pub(super) fn report_unreadable(&self, error: BaseError, outputs: &mut Outputs) {
         if let Err(error) = unless_damaged::<()>(Err(error)) {

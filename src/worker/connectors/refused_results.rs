@@ -38,7 +38,7 @@ pub(super) struct RefusedResults {
     records: u64,
     /// The stored size of all refused results in the backlog, keys included.
     bytes: u64,
-    pass: Pass,
+    pass: RetryState,
     /// The bytes that the peer has refused in this pass of retries. They lengthen the pause before the next
     /// pass.
     refused_bytes: u64,
@@ -69,7 +69,7 @@ enum TopicState {
 }
 
 #[derive(Clone, Copy, Default, Debug)]
-enum Pass {
+enum RetryState {
     /// The next page of refused results is due to be read and retried.
     #[default]
     Reading,
@@ -84,7 +84,7 @@ enum Pass {
 }
 
 /// What the worker must do next to retry the refused results.
-pub(super) enum Step {
+pub(super) enum RetryStep {
     Read { from: u64 },
     AwaitOutbox,
     Pause { until: Instant },
@@ -124,28 +124,30 @@ impl RefusedResults {
 
     /// Decides whether to retry another page of refused results, or to wait. `entered` counts all results
     /// that have entered the outbox, and `unsent` those that are still in it.
-    pub(super) fn step(&mut self, now: Instant, entered: u64, unsent: u64) -> Step {
+    pub(super) fn step(&mut self, now: Instant, entered: u64, unsent: u64) -> RetryStep {
         match self.pass {
-            Pass::Reading => {}
-            Pass::Sent { entered: before } if unsent > entered - before => return Step::AwaitOutbox,
-            Pass::Sent { .. } => self.change_states(TopicState::Trying, TopicState::Taken),
-            Pass::Paused { until } if now < until => return Step::Pause { until },
-            Pass::Paused { .. } => {
+            RetryState::Reading => {}
+            RetryState::Sent { entered: before } if unsent > entered - before => {
+                return RetryStep::AwaitOutbox;
+            }
+            RetryState::Sent { .. } => self.change_states(TopicState::Trying, TopicState::Taken),
+            RetryState::Paused { until } if now < until => return RetryStep::Pause { until },
+            RetryState::Paused { .. } => {
                 self.refused_bytes = 0;
                 self.change_states(TopicState::Refused, TopicState::Untried);
             }
         }
-        self.pass = Pass::Reading;
+        self.pass = RetryState::Reading;
         self.forget_empty_topics();
         let due = self.topics.values().filter(|topic| topic.is_due());
         if let Some(from) = due.map(|topic| topic.first).min() {
-            return Step::Read { from };
+            return RetryStep::Read { from };
         }
         let until = now + (PAUSE_MIN + Duration::from_millis(self.refused_bytes)).min(PAUSE_MAX);
         if !self.is_empty() {
-            self.pass = Pass::Paused { until };
+            self.pass = RetryState::Paused { until };
         }
-        Step::Pause { until }
+        RetryStep::Pause { until }
     }
 
     /// Whether a held result of this topic may be retried now.
@@ -155,7 +157,7 @@ impl RefusedResults {
 
     /// Notes that a refused result has moved from the backlog to the outbox for a retry.
     pub(super) fn on_retry(&mut self, topic: TopicHash, sent: Option<SentAt>, entered: u64) {
-        self.pass = Pass::Sent { entered };
+        self.pass = RetryState::Sent { entered };
         let Some(topic) = self.topics.get_mut(&topic) else { return };
         topic.sent = sent;
         if topic.state == TopicState::Untried {
@@ -179,7 +181,7 @@ impl RefusedResults {
 
     /// Ends the pause between two passes, so that the refused results are retried at once.
     pub(super) fn hasten(&mut self, now: Instant) {
-        if let Pass::Paused { until } = &mut self.pass {
+        if let RetryState::Paused { until } = &mut self.pass {
             *until = now;
         }
     }

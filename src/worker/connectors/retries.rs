@@ -5,17 +5,17 @@ use embassy_time::Instant;
 use fogfun_core::admin::wording;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::connector::expiry::SentAt;
-use fogfun_core::connector::{ConnectorRole, Reason, RefusedTopic};
+use fogfun_core::connector::{ConnectorRole, DeadLetterReason, RefusedTopic};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::Envelope;
 
-use super::Slot;
+use super::ConnectorSlot;
 use super::backlog::MOVED_BYTES;
-use super::refused_results::{Step, TopicHash};
+use super::refused_results::{RetryStep, TopicHash};
 use crate::io::ConnectorIndex;
-use crate::{Notes, Worker};
+use crate::{InvocationMonitor, Worker};
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Handles a result that was removed from its outbox without being delivered. `topic` is set if the
     /// refusal applies to all results of that topic.
     pub(super) fn take_refused(
@@ -23,7 +23,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         index: ConnectorIndex,
         mut letter: Envelope,
-        reason: Reason,
+        reason: DeadLetterReason,
         topic: Option<RefusedTopic<'_>>,
     ) {
         let slot = &self.connectors.slots[index];
@@ -73,9 +73,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let slot = &mut self.connectors.slots[index];
         let unsent = slot.connector.as_ref().map_or(0, |egress| egress.unsent());
         let from = match slot.backlog.refused.step(now, slot.records, unsent) {
-            Step::Read { from } => from,
-            Step::AwaitOutbox => return Ok(()),
-            Step::Pause { until } => {
+            RetryStep::Read { from } => from,
+            RetryStep::AwaitOutbox => return Ok(()),
+            RetryStep::Pause { until } => {
                 self.connectors.read_again_at(until);
                 return Ok(());
             }
@@ -118,7 +118,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
-impl Slot {
+impl ConnectorSlot {
     /// If the peer has refused earlier results with this value's topic, returns the topic's hash. The value
     /// must then wait behind them.
     #[inline]

@@ -6,7 +6,7 @@
 //! its share of the outboxes instead.
 
 use embassy_time::Instant;
-use fogfun_core::connector::shared_session::News;
+use fogfun_core::connector::shared_session::SessionUpdate;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypedValue;
@@ -14,9 +14,9 @@ use fogfun_core::value::TypedValue;
 use super::Connectors;
 use crate::channels::{Channels, join};
 use crate::io::{ChannelItem, ConnectorIndex, WorkerIndex};
-use crate::{Notes, Worker, WorkerConfig};
+use crate::{InvocationMonitor, Worker, WorkerConfig};
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     pub(super) fn post_at_once(
         &mut self,
         now: Instant,
@@ -53,7 +53,7 @@ impl Connectors {
         &mut self,
         now: Instant,
         to: ConnectorIndex,
-        news: News,
+        news: SessionUpdate,
         config: &WorkerConfig,
         channels: &mut Channels,
     ) {
@@ -62,11 +62,11 @@ impl Connectors {
         }
 
         match news {
-            News::OutboxLoad { owner, load } => self.slots[owner].reported_load = Some(load),
+            SessionUpdate::OutboxLoad { owner, load } => self.slots[owner].reported_load = Some(load),
             // The connector may not have been opened, because its key group is damaged.
             _ if !self.runs_here(to) => {}
-            News::FormerOutboxSent { owner } => self.release_egress(now, to, owner),
-            News::FormerSession { .. } | News::Session(_) => {
+            SessionUpdate::FormerOutboxSent { owner } => self.release_egress(now, to, owner),
+            SessionUpdate::FormerSession { .. } | SessionUpdate::Session(_) => {
                 self.slots[to].news.push(news);
                 self.flush_later(to);
             }

@@ -7,12 +7,12 @@ use std::collections::HashMap;
 
 use embassy_time::Instant;
 use fogfun_core::value::TypeName;
-use fogfun_core::watch::Trend;
+use fogfun_core::watch::QueueTrend;
 use foldhash::fast::FixedState;
 
 #[derive(Debug, Default)]
-pub(super) struct Loads {
-    loads: Vec<Load>,
+pub(super) struct FunctionLoads {
+    loads: Vec<FunctionLoad>,
     indices: HashMap<TypeName, LoadIndex, FixedState>,
     /// The loads that have changed since the last observation.
     changed: Vec<LoadIndex>,
@@ -23,21 +23,21 @@ pub(super) struct LoadIndex(u32);
 
 /// The work that waits for one function type.
 #[derive(Debug, Default)]
-pub(super) struct Load {
+pub(super) struct FunctionLoad {
     messages: u64,
     /// The number of ids that have a message.
     pub(super) ids: usize,
-    pub(super) trend: Trend,
+    pub(super) trend: QueueTrend,
     is_changed: bool,
 }
 
-impl Loads {
+impl FunctionLoads {
     pub(super) fn index_of(&mut self, function_type: &TypeName) -> LoadIndex {
         if let Some(&index) = self.indices.get(function_type) {
             return index;
         }
         let Ok(index) = u32::try_from(self.loads.len()) else { unreachable!("the types fit into memory") };
-        self.loads.push(Load::default());
+        self.loads.push(FunctionLoad::default());
         self.indices.insert(function_type.clone(), LoadIndex(index));
         LoadIndex(index)
     }
@@ -62,7 +62,7 @@ impl Loads {
         }
     }
 
-    pub(super) fn of(&self, function_type: &TypeName) -> Option<&Load> {
+    pub(super) fn of(&self, function_type: &TypeName) -> Option<&FunctionLoad> {
         Some(&self.loads[self.indices.get(function_type)?.0 as usize])
     }
 

@@ -6,19 +6,19 @@
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypeName};
 
-use super::{InstanceIndex, Instances, Status};
+use super::{InstanceIndex, Instances, SchedulingState};
 
 #[derive(Clone, Debug)]
-pub(crate) enum Pause {
+pub(crate) enum MigrationPause {
     /// These types are paused, and each mailbox receives only the messages addressed to it.
     Apart(Vec<TypeName>),
-    Joined(Renaming, Front),
+    Joined(Renaming, EarlierMessages),
 }
 
 /// Which function types are blocked, and which messages are redirected, because of renames in `module.yaml`.
 /// This also applies while no migration runs.
 #[derive(Default, Debug)]
-pub(crate) struct Detours {
+pub(crate) struct Redirections {
     /// The types that must not run.
     pub(crate) held: Vec<TypeName>,
     /// The namespaces of rename targets that may be misspelt. No function type in them may run, because it
@@ -31,7 +31,7 @@ pub(crate) struct Detours {
     pub(crate) settled: Vec<Renaming>,
 }
 
-impl Detours {
+impl Redirections {
     fn holds(&self, function_type: &TypeName) -> bool {
         self.held.contains(function_type)
             || self.held_namespaces.iter().any(|namespace| namespace == function_type.namespace())
@@ -48,7 +48,7 @@ pub(crate) struct Renaming {
 /// While a function type is renamed, whether an id's earlier messages are in its mailbox under the old or the
 /// new type.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Front {
+pub(crate) enum EarlierMessages {
     Old,
     New,
 }
@@ -71,11 +71,11 @@ impl Renaming {
 }
 
 impl Instances {
-    pub(crate) fn pause(&mut self, pause: Pause) {
+    pub(crate) fn pause(&mut self, pause: MigrationPause) {
         self.pause = Some(pause);
     }
 
-    pub(crate) fn set_detours(&mut self, detours: Detours) {
+    pub(crate) fn set_detours(&mut self, detours: Redirections) {
         let is_any = !detours.held.is_empty() || !detours.settled.is_empty();
         self.detours = is_any.then_some(detours);
     }
@@ -83,7 +83,7 @@ impl Instances {
     /// Ends the pause, and queues the addresses that were paused.
     pub(crate) fn resume(&mut self) {
         self.pause = None;
-        let paused = self.iter().filter(|(_, instance)| instance.status == Status::Paused);
+        let paused = self.iter().filter(|(_, instance)| instance.status == SchedulingState::Paused);
         for index in paused.map(|(index, _)| index).collect::<Vec<_>>() {
             self.queue_next(index);
         }
@@ -103,7 +103,7 @@ impl Instances {
     pub(crate) fn awaits_migration(&self) -> bool {
         self.has_pause()
             || self.detours.as_ref().is_some_and(|detours| !detours.pending.is_empty())
-            || self.iter().any(|(_, instance)| instance.status == Status::Paused)
+            || self.iter().any(|(_, instance)| instance.status == SchedulingState::Paused)
     }
 
     pub(crate) fn is_paused(&self, function_type: &TypeName) -> bool {
@@ -114,8 +114,10 @@ impl Instances {
     fn is_migrating(&self, function_type: &TypeName) -> bool {
         match &self.pause {
             None => false,
-            Some(Pause::Apart(types)) => types.contains(function_type),
-            Some(Pause::Joined(Renaming { old, new }, _)) => function_type == old || function_type == new,
+            Some(MigrationPause::Apart(types)) => types.contains(function_type),
+            Some(MigrationPause::Joined(Renaming { old, new }, _)) => {
+                function_type == old || function_type == new
+            }
         }
     }
 
@@ -127,7 +129,8 @@ impl Instances {
         let is_paused = self.is_paused(&function_type);
         if is_paused {
             let instance = self.at(index);
-            instance.status = if instance.mailbox.is_empty() { Status::Idle } else { Status::Paused };
+            instance.status =
+                if instance.mailbox.is_empty() { SchedulingState::Idle } else { SchedulingState::Paused };
         }
         is_paused
     }
@@ -149,7 +152,7 @@ impl Instances {
     }
 
     fn end_of_joined(&self, target: &Address, envelope: &mut Envelope) -> Option<Address> {
-        let Some(Pause::Joined(renaming, front)) = &self.pause else { return None };
+        let Some(MigrationPause::Joined(renaming, front)) = &self.pause else { return None };
         renaming.apply_to_caller(envelope);
         if !self.is_migrating(target.function_type()) {
             return None;
@@ -157,8 +160,8 @@ impl Instances {
         let old = with_type(target, &renaming.old);
         let new = with_type(target, &renaming.new);
         let ends_with_old = match front {
-            Front::Old => self.has_messages(&old) && !self.has_messages(&new),
-            Front::New => self.has_messages(&old),
+            EarlierMessages::Old => self.has_messages(&old) && !self.has_messages(&new),
+            EarlierMessages::New => self.has_messages(&old),
         };
         Some(if ends_with_old { old } else { new })
     }

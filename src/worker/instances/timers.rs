@@ -13,7 +13,7 @@ use fogfun_core::state::value::TimerMark;
 use fogfun_core::value::message::Message;
 
 use super::pause::with_type;
-use super::{Instance, InstanceIndex, Instances, Status};
+use super::{Instance, InstanceIndex, Instances, SchedulingState};
 use crate::channels::split;
 use crate::mailbox::WaitingMessage;
 
@@ -80,7 +80,7 @@ impl Instances {
             }
             // A timer is always the first message of its batch, so only the first message can be a timer
             // whose call has started.
-            let is_in_call = is_sender || *status == Status::Calling || *called_envelopes > 0;
+            let is_in_call = is_sender || *status == SchedulingState::Calling || *called_envelopes > 0;
             let begun = if is_in_call && !mailbox.is_overtaking() { mailbox.first_arrival() } else { None };
             for arrival in mailbox.find_timers(&marks).filter(|arrival| Some(*arrival) != begun) {
                 found.0.push((index, mailbox.read(address, arrival, base)?));

@@ -7,21 +7,21 @@ use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_core::wiring::RESERVED_NAMESPACE;
 
 use super::windows;
-use crate::instances::pause::{Front, Pause, Renaming};
+use crate::instances::pause::{EarlierMessages, MigrationPause, Renaming};
 
 /// The temporary function type under which messages wait while the rename of a state rewrites some of them.
 const ASIDE: TypeName = TypeName::from_static("fogfun.rename/waiting");
 
 pub(super) struct Plan {
     pub(super) action: Action,
-    pub(super) source: Scope,
+    pub(super) source: StateScope,
     /// The new function type or state name of a rename; `None` for a count or a delete.
-    pub(super) target: Option<Scope>,
+    pub(super) target: Option<StateScope>,
 }
 
 /// One state of a function type, or all its states.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Scope {
+pub(super) struct StateScope {
     pub(super) function_type: TypeName,
     pub(super) name: Option<String>,
 }
@@ -29,10 +29,12 @@ pub(super) struct Scope {
 impl Plan {
     /// Validates a migration and builds its plan. The error is a text for the operator.
     pub(super) fn of(migration: &Migration) -> Result<Self, String> {
-        let source = Scope::new(&migration.function_type, migration.name.as_deref())?;
+        let source = StateScope::new(&migration.function_type, migration.name.as_deref())?;
         let target = match (&migration.action, &migration.name) {
-            (Action::Rename { to, .. }, Some(_)) => Some(Scope::new(&migration.function_type, Some(to))?),
-            (Action::Rename { to, .. }, None) => Some(Scope::new(to, None)?),
+            (Action::Rename { to, .. }, Some(_)) => {
+                Some(StateScope::new(&migration.function_type, Some(to))?)
+            }
+            (Action::Rename { to, .. }, None) => Some(StateScope::new(to, None)?),
             (Action::Count | Action::Delete, _) => None,
         };
         if target.as_ref() == Some(&source) {
@@ -65,20 +67,20 @@ impl Plan {
 
     /// Which function types must not run during a stage of the migration; `None` if the migration only
     /// counts.
-    pub(super) fn pause(&self, stage: Stage) -> Option<Pause> {
+    pub(super) fn pause(&self, stage: Stage) -> Option<MigrationPause> {
         if self.action == Action::Count {
             return None;
         }
         Some(match (self.mailboxes(), stage) {
-            (None, _) => Pause::Apart(vec![self.source.function_type.clone()]),
-            (Some(Renaming { old, new }), Stage::Check) => Pause::Apart(vec![old, new]),
-            (Some(renaming), Stage::Prepare) => Pause::Joined(renaming, Front::Old),
-            (Some(renaming), Stage::Move) => Pause::Joined(renaming, Front::New),
+            (None, _) => MigrationPause::Apart(vec![self.source.function_type.clone()]),
+            (Some(Renaming { old, new }), Stage::Check) => MigrationPause::Apart(vec![old, new]),
+            (Some(renaming), Stage::Prepare) => MigrationPause::Joined(renaming, EarlierMessages::Old),
+            (Some(renaming), Stage::Move) => MigrationPause::Joined(renaming, EarlierMessages::New),
         })
     }
 }
 
-impl Scope {
+impl StateScope {
     fn new(function_type: &str, name: Option<&str>) -> Result<Self, String> {
         let function_type = TypeName::parse(function_type).map_err(|error| error.to_string())?;
         if function_type.namespace() == RESERVED_NAMESPACE {

@@ -23,8 +23,8 @@ use fogfun_core::admin::{Action, Migration, NameCheck, Rename, RenameStatus};
 use fogfun_core::state::migration::FormerName;
 
 use super::plan::Plan;
-use crate::instances::pause::Detours;
-use crate::instances::{Instances, Status};
+use crate::instances::pause::Redirections;
+use crate::instances::{Instances, SchedulingState};
 
 #[derive(Default)]
 pub(super) struct Renames {
@@ -104,8 +104,8 @@ impl Renames {
         has_freed
     }
 
-    pub(super) fn detours(&self) -> Detours {
-        let mut detours = Detours::default();
+    pub(super) fn detours(&self) -> Redirections {
+        let mut detours = Redirections::default();
         for rename in self.declared().chain(self.undeclared()) {
             let Ok(plan) = Plan::of(&rename.migration()) else { continue };
             if !self.is_declared(rename) {
@@ -131,7 +131,8 @@ impl Renames {
     /// The renames that wait for their programs to confirm the new name. A program that has not answered is
     /// reported only while messages wait.
     pub(super) fn unconfirmed(&self, instances: &Instances) -> Vec<RenameStatus> {
-        let holds_messages = || instances.iter().any(|(_, instance)| instance.status() == Status::Paused);
+        let holds_messages =
+            || instances.iter().any(|(_, instance)| instance.status() == SchedulingState::Paused);
         let mut status = Vec::new();
         for (rename, name_check) in self.unconfirmed.iter().cloned() {
             if name_check == NameCheck::Failed || holds_messages() {
@@ -144,7 +145,8 @@ impl Renames {
     /// The stored renames that are missing from the module, if messages wait because of that.
     pub(super) fn missed(&self, instances: &Instances) -> Vec<RenameStatus> {
         let holds_messages = |rename: &&Rename| {
-            let mut paused = instances.iter().filter(|(_, instance)| instance.status() == Status::Paused);
+            let mut paused =
+                instances.iter().filter(|(_, instance)| instance.status() == SchedulingState::Paused);
             paused.any(|(_, instance)| instance.address.function_type().as_str() == rename.function_type)
         };
         let is_being_undone = |rename: &Rename| {

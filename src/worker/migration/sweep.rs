@@ -20,7 +20,7 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 use fogfun_core::admin::Action;
 use fogfun_core::admin::windows::is_closed_window;
-use fogfun_core::connector::moving::{IS_MOVING, Phase};
+use fogfun_core::connector::flink_move::{IS_MOVING, MovePhase};
 use fogfun_core::function::effects::{Change, Mutation, StateValue};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
@@ -30,42 +30,42 @@ use fogfun_core::state::value::TimerMark;
 use fogfun_core::value::payload::Payload;
 use fogfun_core::value::{Address, TypeName};
 
-use super::plan::{Plan, Scope};
+use super::plan::{Plan, StateScope};
 use super::tokens;
 use crate::WorkerConfig;
 use crate::admin::Search;
 use crate::channels::Channels;
 use crate::dead_letters::DeadLetters;
 use crate::delayed::{DelayedMessage, TimerKey, Timers, entry_bytes};
-use crate::downtime::Downtime;
+use crate::downtime::DowntimeAdjustment;
 use crate::epochs::Epochs;
 use crate::instances::pause::{Renaming, with_type};
-use crate::instances::{Instance, InstanceIndex, Instances, Status};
+use crate::instances::{Instance, InstanceIndex, Instances, SchedulingState};
 use crate::io::MigrationReport;
 use crate::mailbox::{WaitingMessage, key_of};
-use crate::memory::Account;
-use crate::offload::Offload;
+use crate::memory::MemoryAccount;
+use crate::offload::OffloadedCalls;
 use crate::outputs::Outputs;
-use crate::remote::Remote;
+use crate::remote::RemoteCalls;
 use crate::storage::Storage;
 use crate::task_error::TaskError;
 
 /// The parts of the worker that a step of a migration reads and changes.
-pub(crate) struct Parts<'a, B> {
+pub(crate) struct MigrationContext<'a, B> {
     pub(crate) now: Instant,
     pub(crate) config: &'a WorkerConfig,
-    pub(crate) account: &'a Account,
+    pub(crate) account: &'a MemoryAccount,
     pub(crate) storage: &'a mut Storage<B>,
     pub(crate) instances: &'a mut Instances,
     pub(crate) timers: &'a mut Timers,
     pub(crate) dead_letters: &'a mut DeadLetters,
-    pub(crate) remote: &'a mut Remote,
-    pub(crate) offload: &'a mut Offload,
-    pub(crate) downtime: Option<&'a mut Downtime>,
+    pub(crate) remote: &'a mut RemoteCalls,
+    pub(crate) offload: &'a mut OffloadedCalls,
+    pub(crate) downtime: Option<&'a mut DowntimeAdjustment>,
     pub(crate) epochs: &'a mut Epochs,
     pub(crate) channels: &'a mut Channels,
     pub(crate) outputs: &'a mut Outputs,
-    pub(crate) phase: Phase,
+    pub(crate) phase: MovePhase,
     pub(crate) is_at_rest: bool,
     /// Whether memory use is well below the level at which the worker stops accepting records.
     pub(crate) has_spare_memory: bool,
@@ -88,7 +88,7 @@ pub(super) struct Sweep {
 #[derive(Clone)]
 enum Task {
     Count,
-    ClearTargets(Scope),
+    ClearTargets(StateScope),
     ReaddressTimers,
     JoinMailboxes(Renaming),
     MoveMessages(Renaming),
@@ -106,7 +106,7 @@ pub(super) enum Step {
 
 /// Whether a migration task has another page of entries to process.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Rest {
+enum TaskProgress {
     More,
     Nothing,
 }
@@ -157,7 +157,7 @@ impl Sweep {
         self.waits_for_fold
     }
 
-    pub(super) fn step(&mut self, parts: &mut Parts<'_, impl BaseRead>) -> Step {
+    pub(super) fn step(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) -> Step {
         self.waits_for_fold = !parts.has_spare_memory && parts.epochs.folded() < self.written;
         // A delete continues even if storage is full, because it makes room.
         let is_storage_full = parts.account.is_storage_full() && self.plan.action != Action::Delete;
@@ -173,13 +173,13 @@ impl Sweep {
         if self.report.problem.is_some() && !self.report.is_done { Step::Failed } else { Step::Made }
     }
 
-    fn run_task(&mut self, parts: &mut Parts<'_, impl BaseRead>) -> Result<(), TaskError> {
-        if self.stage == Stage::Check && parts.phase != Phase::Here {
+    fn run_task(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) -> Result<(), TaskError> {
+        if self.stage == Stage::Check && parts.phase != MovePhase::Here {
             return Err(TaskError::refused(IS_MOVING));
         }
         parts.require_sound_storage()?;
         let rest = match self.tasks.front().cloned() {
-            None => Rest::Nothing,
+            None => TaskProgress::Nothing,
             Some(Task::Count) => self.count(parts)?,
             Some(Task::ClearTargets(target)) => self.clear_targets(parts, &target)?,
             Some(Task::ReaddressTimers) => self.readdress_timers(parts)?,
@@ -190,14 +190,14 @@ impl Sweep {
         };
         // A read skips a group that it finds damaged, and that group stays stopped until the next start.
         parts.require_sound_storage()?;
-        if rest == Rest::Nothing {
+        if rest == TaskProgress::Nothing {
             self.tasks.pop_front();
             self.cursor.clear();
         }
         Ok(())
     }
 
-    fn count(&mut self, parts: &Parts<'_, impl BaseRead>) -> Result<Rest, TaskError> {
+    fn count(&mut self, parts: &MigrationContext<'_, impl BaseRead>) -> Result<TaskProgress, TaskError> {
         let (page, next) = parts.read_states(&self.plan.source, &self.cursor)?;
         for entry in &page {
             if self.count_entry(entry)
@@ -230,9 +230,9 @@ impl Sweep {
     /// tables do not mix.
     fn clear_targets(
         &mut self,
-        parts: &mut Parts<'_, impl BaseRead>,
-        target: &Scope,
-    ) -> Result<Rest, TaskError> {
+        parts: &mut MigrationContext<'_, impl BaseRead>,
+        target: &StateScope,
+    ) -> Result<TaskProgress, TaskError> {
         let (page, next) = parts.read_states(target, &self.cursor)?;
         for state in page.chunk_by(|one, other| one.address == other.address && one.name == other.name) {
             if parts.has_counterpart(&state[0], &self.plan.source)? {
@@ -249,7 +249,10 @@ impl Sweep {
         Ok(self.go_on(next))
     }
 
-    fn move_states(&mut self, parts: &mut Parts<'_, impl BaseRead>) -> Result<Rest, TaskError> {
+    fn move_states(
+        &mut self,
+        parts: &mut MigrationContext<'_, impl BaseRead>,
+    ) -> Result<TaskProgress, TaskError> {
         let (page, next) = parts.read_states(&self.plan.source, &self.cursor)?;
         for entry in page {
             self.count_entry(&entry);
@@ -264,7 +267,10 @@ impl Sweep {
         Ok(self.go_on(next))
     }
 
-    fn readdress_timers(&mut self, parts: &mut Parts<'_, impl BaseRead>) -> Result<Rest, BaseError> {
+    fn readdress_timers(
+        &mut self,
+        parts: &mut MigrationContext<'_, impl BaseRead>,
+    ) -> Result<TaskProgress, BaseError> {
         let mut page = Vec::new();
         let mut room = parts.account.page_bytes();
         let mut next = None;
@@ -330,16 +336,16 @@ impl Sweep {
 
     fn join_mailboxes(
         &mut self,
-        parts: &mut Parts<'_, impl BaseRead>,
+        parts: &mut MigrationContext<'_, impl BaseRead>,
         renaming: &Renaming,
-    ) -> Result<Rest, BaseError> {
+    ) -> Result<TaskProgress, BaseError> {
         let instances = &*parts.instances;
         let moves: Vec<_> = mailboxes(instances, &renaming.new, &renaming.old)
             .filter(|(new, old)| instances.has_messages(old) || self.may_name_windows(instances, new))
             .take(MAILBOXES_MAX)
             .collect();
         let moved = self.transfer(parts, renaming, &moves)?;
-        Ok(if moved == 0 { Rest::Nothing } else { Rest::More })
+        Ok(if moved == 0 { TaskProgress::Nothing } else { TaskProgress::More })
     }
 
     /// Whether an address may have a message from the time windows whose state is being renamed: it has one
@@ -355,20 +361,20 @@ impl Sweep {
 
     fn move_messages(
         &mut self,
-        parts: &mut Parts<'_, impl BaseRead>,
+        parts: &mut MigrationContext<'_, impl BaseRead>,
         renaming: &Renaming,
-    ) -> Result<Rest, BaseError> {
+    ) -> Result<TaskProgress, BaseError> {
         let moves: Vec<_> =
             mailboxes(parts.instances, &renaming.old, &renaming.new).take(MAILBOXES_MAX).collect();
         let moved = self.transfer(parts, renaming, &moves)?;
         self.report.counts.messages += moved;
-        Ok(if moved == 0 { Rest::Nothing } else { Rest::More })
+        Ok(if moved == 0 { TaskProgress::Nothing } else { TaskProgress::More })
     }
 
     /// Moves a page of messages, from the first address of each pair to the second. Returns their number.
     fn transfer(
         &mut self,
-        parts: &mut Parts<'_, impl BaseRead>,
+        parts: &mut MigrationContext<'_, impl BaseRead>,
         renaming: &Renaming,
         moves: &[(Address, Address)],
     ) -> Result<u64, BaseError> {
@@ -410,29 +416,29 @@ impl Sweep {
 
     fn move_dead_letters(
         &mut self,
-        parts: &mut Parts<'_, impl BaseRead>,
+        parts: &mut MigrationContext<'_, impl BaseRead>,
         renaming: &Renaming,
-    ) -> Result<Rest, BaseError> {
+    ) -> Result<TaskProgress, BaseError> {
         let Renaming { old, new } = renaming;
         let mut room = parts.account.page_bytes();
         while room > 0 {
             let moved = parts.dead_letters.move_first(parts.now, old, new, parts.storage, parts.epochs);
-            let Some(bytes) = moved? else { return Ok(Rest::Nothing) };
+            let Some(bytes) = moved? else { return Ok(TaskProgress::Nothing) };
             self.report.counts.dead_letters += 1;
             self.written = parts.epochs.working();
             room = room.saturating_sub(ENTRY_BYTES + bytes);
         }
-        Ok(Rest::More)
+        Ok(TaskProgress::More)
     }
 
-    fn go_on(&mut self, next: Option<Vec<u8>>) -> Rest {
-        let Some(next) = next else { return Rest::Nothing };
+    fn go_on(&mut self, next: Option<Vec<u8>>) -> TaskProgress {
+        let Some(next) = next else { return TaskProgress::Nothing };
         self.cursor = next;
-        Rest::More
+        TaskProgress::More
     }
 }
 
-impl<B: BaseRead> Parts<'_, B> {
+impl<B: BaseRead> MigrationContext<'_, B> {
     fn require_sound_storage(&self) -> Result<(), TaskError> {
         if self.storage.groups(&[]).any(|group| self.storage.is_damaged(group)) {
             return Err(TaskError::refused("storage is damaged: run `fogfun doctor`"));
@@ -441,7 +447,11 @@ impl<B: BaseRead> Parts<'_, B> {
     }
 
     /// Returns the page of entries that follows `after`, and the cursor of the next page if there may be one.
-    fn read_states(&self, scope: &Scope, after: &[u8]) -> Result<(Vec<Entry>, Option<Vec<u8>>), TaskError> {
+    fn read_states(
+        &self,
+        scope: &StateScope,
+        after: &[u8],
+    ) -> Result<(Vec<Entry>, Option<Vec<u8>>), TaskError> {
         let mut page = Vec::new();
         let mut room = self.account.page_bytes();
         let search = Search::new(self.now, self.storage, self.instances);
@@ -459,7 +469,7 @@ impl<B: BaseRead> Parts<'_, B> {
     }
 
     /// Whether the entry's state also exists, for the same id, under the rename's other name `other`.
-    fn has_counterpart(&self, entry: &Entry, other: &Scope) -> Result<bool, TaskError> {
+    fn has_counterpart(&self, entry: &Entry, other: &StateScope) -> Result<bool, TaskError> {
         let state = [other.function_type.as_str(), entry.address.id(), other.name_for(&entry.name)];
         Search::new(self.now, self.storage, self.instances).has_entries(state)
     }
@@ -510,8 +520,10 @@ impl<B: BaseRead> Parts<'_, B> {
         self.remote.drop_batch(index, self.instances);
         self.offload.discard_response(index);
         let instance = self.instances.at(index);
-        if instance.mailbox.is_empty() && matches!(instance.status(), Status::Unbound | Status::Paused) {
-            self.instances.set_status(index, Status::Idle);
+        if instance.mailbox.is_empty()
+            && matches!(instance.status(), SchedulingState::Unbound | SchedulingState::Paused)
+        {
+            self.instances.set_status(index, SchedulingState::Idle);
         }
         Ok(Some((waiting, mark)))
     }

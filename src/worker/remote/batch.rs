@@ -12,12 +12,12 @@
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::remote::call::{CallKind, Failure};
-use fogfun_core::remote::size::Split;
+use fogfun_core::remote::size::BatchSplit;
 
 use super::history::FailureHistory;
 use super::sizes::CallSizes;
 use crate::functions::RemoteIndex;
-use crate::permits::Pace;
+use crate::permits::CallClass;
 
 /// The progress of an address's current call.
 #[derive(Debug)]
@@ -27,13 +27,13 @@ pub(super) struct Batch {
     pub(super) history: FailureHistory,
     /// If set, the next request or the one in flight is a probe: it has no messages, and only tests the
     /// endpoint.
-    pub(super) probe: Option<Probe>,
-    /// If the batch holds one of its function's permits for concurrent calls, the `Pace` under which it was
-    /// taken.
-    pub(super) permit: Option<Pace>,
+    pub(super) probe: Option<ProbePurpose>,
+    /// If the batch holds one of its function's permits for concurrent calls, the `CallClass` under which it
+    /// was taken.
+    pub(super) permit: Option<CallClass>,
     /// How many leading messages the call carries; 0 until the request is built.
     pub(super) envelopes: u32,
-    pub(super) split: Split,
+    pub(super) split: BatchSplit,
     pub(super) sizes: CallSizes,
     /// The version of the function's state declarations from which the request was built.
     pub(super) specs_version: u64,
@@ -52,7 +52,7 @@ pub(super) enum Phase {
     Waiting,
     /// The circuit breaker counts the call as in flight, but the request has not been sent yet.
     Admitted,
-    InFlight(Validity),
+    InFlight(RequestValidity),
     /// The reply has arrived, and is applied at the address's next turn. If `is_outdated`, the states have
     /// changed meanwhile, and the reply is discarded instead.
     Replied {
@@ -63,7 +63,7 @@ pub(super) enum Phase {
 
 /// Whether the request in flight still matches the address's states and messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Validity {
+pub(super) enum RequestValidity {
     Current,
     /// The operator has changed a state. A failure still counts, but a reply is discarded.
     Outdated,
@@ -82,7 +82,7 @@ pub(crate) struct ReceivedReply {
 
 /// What a probe, which is a request without messages, is meant to find out about an endpoint.
 #[derive(Debug)]
-pub(super) enum Probe {
+pub(super) enum ProbePurpose {
     /// Whether the URL is still down.
     Availability,
     /// Whether the messages or the endpoint have caused this failure.
@@ -98,7 +98,7 @@ impl Batch {
             probe: None,
             permit: None,
             envelopes: 0,
-            split: Split::default(),
+            split: BatchSplit::default(),
             sizes: CallSizes::default(),
             specs_version: 0,
             asked_at: now,
@@ -134,7 +134,7 @@ impl Batch {
     /// Notes that the address's states have changed since the request was sent.
     pub(super) fn outdate(&mut self) {
         match &mut self.phase {
-            Phase::InFlight(validity @ Validity::Current) => *validity = Validity::Outdated,
+            Phase::InFlight(validity @ RequestValidity::Current) => *validity = RequestValidity::Outdated,
             Phase::Replied { is_outdated, .. } => *is_outdated = true,
             Phase::Waiting | Phase::Admitted | Phase::InFlight(_) => {}
         }
@@ -154,7 +154,7 @@ impl Batch {
         let phase = match self.phase {
             Phase::Waiting | Phase::Replied { .. } => Phase::Waiting,
             Phase::Admitted => Phase::Admitted,
-            Phase::InFlight(_) => Phase::InFlight(Validity::Dropped),
+            Phase::InFlight(_) => Phase::InFlight(RequestValidity::Dropped),
         };
         *self =
             Self { phase, permit: self.permit, sizes: self.sizes, ..Self::new(self.function, self.began) };

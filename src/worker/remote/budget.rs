@@ -11,12 +11,12 @@
 pub(super) struct CallBudget {
     bytes: usize,
     used_bytes: usize,
-    urls: Vec<Usage>,
+    urls: Vec<CallsInFlight>,
 }
 
 /// The calls of one URL that are in flight.
 #[derive(Default)]
-struct Usage {
+struct CallsInFlight {
     calls: usize,
     bytes: usize,
     /// The size of the latest call, which predicts that of the next ones.
@@ -30,7 +30,7 @@ impl CallBudget {
 
     /// Adds a URL, whose index is the number of those before it.
     pub(super) fn add_url(&mut self) {
-        self.urls.push(Usage::default());
+        self.urls.push(CallsInFlight::default());
     }
 
     /// How many calls a URL may have in flight now, including those already in flight.

@@ -5,11 +5,11 @@
 
 use embassy_time::{Duration, Instant};
 
-use super::Remote;
+use super::RemoteCalls;
 use crate::epochs::Epochs;
 use crate::instances::Instances;
 
-impl Remote {
+impl RemoteCalls {
     /// Checks for slow calls at intervals, but only while there are calls and the epoch's commit may be
     /// deferred.
     pub(crate) fn watch_delays(&mut self, now: Instant, instances: &Instances, epochs: &mut Epochs) {

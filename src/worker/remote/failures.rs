@@ -8,20 +8,20 @@ use std::sync::Arc;
 use fogfun_core::admin::reasons::FailedCall;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::backoff::{Backoff, ticks};
-use fogfun_core::remote::blame::{self, Caller, Fault};
+use fogfun_core::remote::blame::{self, Caller, FailureCause};
 use fogfun_core::remote::call::{CallFailure, Failure};
 use fogfun_core::remote::config::{EndpointConfig, OnFailure};
 use fogfun_core::remote::outcome::AttemptResult;
 use fogfun_core::state::base::BaseRead;
 
-use super::Remote;
-use super::batch::Probe;
-use super::history::Suspicion;
+use super::RemoteCalls;
+use super::batch::ProbePurpose;
+use super::history::CrashSuspicion;
 use crate::call_context::{CallContext, NextAction};
-use crate::permits::Pace;
+use crate::permits::CallClass;
 use crate::quarantine::Hang;
 
-impl Remote {
+impl RemoteCalls {
     /// Decides what follows a failed call that had messages.
     pub(super) fn handle_failure(
         &mut self,
@@ -87,7 +87,7 @@ impl Remote {
         let batch = self.calls.batch(context.index);
         let function = &mut self.types[batch.function.0];
         if function.is_program() && batch.history.is_suspect() {
-            batch.history.suspicion = Suspicion::PrimeSuspect;
+            batch.history.suspicion = CrashSuspicion::PrimeSuspect;
             function.permits.quarantine.replaced(ticks(function.config.transport.work_time_max()));
         }
     }
@@ -100,7 +100,7 @@ impl Remote {
         let timeout = function.config.transport.work_time_max().saturating_mul(workers);
         let hang = Hang {
             is_first_of_message: batch.history.blamed_attempts == 0,
-            is_of_offender: batch.permit == Some(Pace::Offender),
+            is_of_offender: batch.permit == Some(CallClass::Offender),
             timeout: ticks(timeout),
         };
         function.permits.quarantine.hung(hang);
@@ -112,7 +112,7 @@ impl Remote {
     pub(super) fn note_reply(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
         let batch = self.calls.batch(context.index);
         let function = batch.function;
-        let is_offender = batch.permit == Some(Pace::Offender);
+        let is_offender = batch.permit == Some(CallClass::Offender);
         self.types[function.0].permits.quarantine.answered(is_offender);
     }
 
@@ -129,7 +129,7 @@ impl Remote {
             self.return_permit(context);
             self.blame(context, &failure)
         } else {
-            batch.probe = Some(Probe::CauseOf(failure));
+            batch.probe = Some(ProbePurpose::CauseOf(failure));
             context.requeue()
         }
     }
@@ -137,10 +137,10 @@ impl Remote {
     pub(super) fn handle_probe(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-        probe: Probe,
+        probe: ProbePurpose,
         result: &AttemptResult,
     ) -> NextAction {
-        let Probe::CauseOf(failure) = probe else {
+        let ProbePurpose::CauseOf(failure) = probe else {
             return match result {
                 Err(lost) if lost.kind.is_down() || lost.kind == CallFailure::Broken => {
                     self.retry_while_down(context, &lost.text)
@@ -149,11 +149,11 @@ impl Remote {
             };
         };
         match (Caller::Node.fault(failure.kind, result), result) {
-            (Fault::Endpoint, Err(lost)) => {
-                self.calls.batch(context.index).probe = Some(Probe::CauseOf(failure));
+            (FailureCause::Endpoint, Err(lost)) => {
+                self.calls.batch(context.index).probe = Some(ProbePurpose::CauseOf(failure));
                 self.retry_while_down(context, &lost.text)
             }
-            (Fault::Function, _) => self.excuse(context, &failure.text),
+            (FailureCause::Function, _) => self.excuse(context, &failure.text),
             _ => self.blame(context, &failure),
         }
     }
@@ -246,7 +246,7 @@ impl Remote {
             let instance = context.instances.at(context.index);
             instance.failures += 1;
             if failure.kind == CallFailure::Hung {
-                instance.pace = Pace::Offender;
+                instance.pace = CallClass::Offender;
             }
             self.finish_batch(context, 1);
             NextAction::GiveUp(String::from(failed))

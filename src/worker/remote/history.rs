@@ -13,7 +13,7 @@ pub(super) struct FailureHistory {
     pub(super) timed_out_since: Option<Instant>,
     /// The latest call, if a proxy has refused it.
     pub(super) refused: Option<FailedCall>,
-    pub(super) suspicion: Suspicion,
+    pub(super) suspicion: CrashSuspicion,
     /// The attempts that were blamed on the messages or on the function.
     pub(super) failed_attempts: u32,
     /// When the second failed attempt ended.
@@ -29,7 +29,7 @@ pub(super) struct FailureHistory {
 
 /// How likely it is that the first message hangs or crashes its program.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(super) enum Suspicion {
+pub(super) enum CrashSuspicion {
     #[default]
     None,
     /// A request with the message timed out, was interrupted because its program exited, or came from an
@@ -45,12 +45,12 @@ impl FailureHistory {
     }
 
     pub(super) fn is_suspect(&self) -> bool {
-        self.suspicion != Suspicion::None
+        self.suspicion != CrashSuspicion::None
     }
 
     pub(super) fn suspect(&mut self) {
-        if self.suspicion == Suspicion::None {
-            self.suspicion = Suspicion::Suspect;
+        if self.suspicion == CrashSuspicion::None {
+            self.suspicion = CrashSuspicion::Suspect;
         }
     }
 

@@ -16,7 +16,7 @@ pub(super) struct Methods {
     by_name: BTreeMap<SmolStr, Method>,
     /// For each method and id, the records that were skipped in a row, in the order in which these streaks
     /// began.
-    streaks: Vec<Streak>,
+    streaks: Vec<SkipStreak>,
     /// Pairs of a state's name and the name of an attribute in it that its Python class no longer declares.
     unused_attributes: BTreeSet<(String, String)>,
 }
@@ -47,7 +47,7 @@ impl Method {
 }
 
 /// The records of one id that a method has skipped in a row.
-struct Streak {
+struct SkipStreak {
     method: SmolStr,
     id: SmolStr,
     records: usize,
@@ -128,12 +128,17 @@ impl Methods {
         {
             self.streaks.remove(shortest);
         }
-        self.streaks.push(Streak { method: method.into(), id: id.into(), records: 1, latest: skip.clone() });
+        self.streaks.push(SkipStreak {
+            method: method.into(),
+            id: id.into(),
+            records: 1,
+            latest: skip.clone(),
+        });
     }
 
     fn skipped_ids(&self, method: &str) -> Vec<SkippedId> {
-        let is_long = |it: &&Streak| it.records >= SkippedId::RECORDS_MIN && it.method == method;
-        let skipped = |it: &Streak| SkippedId {
+        let is_long = |it: &&SkipStreak| it.records >= SkippedId::RECORDS_MIN && it.method == method;
+        let skipped = |it: &SkipStreak| SkippedId {
             id: it.id.to_string(),
             reason: it.latest.reason.to_string(),
             is_kept: it.latest.is_kept,

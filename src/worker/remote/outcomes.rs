@@ -5,14 +5,14 @@ use fogfun_core::remote::call::{CallFailure, CallKind, CallNumber, CallOutcome};
 use fogfun_core::remote::outcome::{AttemptResult, EncodedReply, judge};
 use fogfun_core::state::base::BaseRead;
 
-use super::batch::{Batch, Phase, Probe, ReceivedReply, Validity};
+use super::batch::{Batch, Phase, ProbePurpose, ReceivedReply, RequestValidity};
 use super::breaker::CallEnd;
-use super::{Remote, SLOW};
+use super::{RemoteCalls, SLOW};
 use crate::call_context::{CallContext, NextAction};
 use crate::instances::InstanceIndex;
-use crate::permits::Pace;
+use crate::permits::CallClass;
 
-impl Remote {
+impl RemoteCalls {
     /// Returns the address of a call that has ended. [`handle_outcome`](Self::handle_outcome) follows.
     pub(crate) fn end_call(&mut self, number: CallNumber) -> InstanceIndex {
         self.calls.end(number.0)
@@ -33,7 +33,7 @@ impl Remote {
         let breaker = self.update_breaker(context, &call);
         self.update_permits(context, &call);
         self.release(context.now, breaker, context.instances);
-        if call.validity == Validity::Dropped {
+        if call.validity == RequestValidity::Dropped {
             self.discard_reply(context.index, context.instances);
             return context.requeue();
         }
@@ -78,7 +78,7 @@ impl Remote {
         match (call.failure, &batch.probe) {
             // The first address to time out is the likeliest cause. It keeps its permit, so that it retries
             // first and is the one that gets quarantined if it hangs the program again.
-            (None, Some(Probe::Availability)) if batch.permit == Some(Pace::Suspect) => {}
+            (None, Some(ProbePurpose::Availability)) if batch.permit == Some(CallClass::Suspect) => {}
             // After a hang, the address keeps its permit for the probe that follows. Otherwise the next
             // suspected call could hang the program during that probe.
             (Some(CallFailure::Hung), None) => self.note_hang(context),
@@ -102,7 +102,7 @@ impl Remote {
         let batch = self.calls.batch(context.index);
         self.types[batch.function.0].reply_growth.note(&batch.sizes, body.len());
         let reply = ReceivedReply { body, unix_us, took: call.took };
-        batch.phase = Phase::Replied { reply, is_outdated: call.validity == Validity::Outdated };
+        batch.phase = Phase::Replied { reply, is_outdated: call.validity == RequestValidity::Outdated };
         context.requeue()
     }
 }
@@ -112,7 +112,7 @@ struct EndedCall {
     /// How the call has failed, or `None` if it has a reply.
     failure: Option<CallFailure>,
     kind: CallKind,
-    validity: Validity,
+    validity: RequestValidity,
     took: Duration,
 }
 
@@ -134,8 +134,8 @@ impl EndedCall {
     fn measure(&self, context: &mut CallContext<'_, impl BaseRead>) {
         let is_reply = self.failure.is_none();
         let instance = context.instances.at(context.index);
-        if instance.pace != Pace::Offender || is_reply && self.has_messages() {
-            instance.pace = if is_reply && self.took < SLOW { Pace::Quick } else { Pace::Unproven };
+        if instance.pace != CallClass::Offender || is_reply && self.has_messages() {
+            instance.pace = if is_reply && self.took < SLOW { CallClass::Quick } else { CallClass::Unproven };
         }
         if !is_reply {
             instance.called_envelopes = 0;

@@ -9,7 +9,7 @@ use fogfun_core::remote::call::{CallFailure, Failure};
 use fogfun_core::remote::extension::{Skip, Stop, StopCause, elapsed_us, skipped, skips, unread_answers};
 use fogfun_core::remote::reply::{Reply, ReplyError, apply_reply, read_result, results_by_message};
 use fogfun_core::remote::size::TimedSize;
-use fogfun_core::remote::specs::Specs;
+use fogfun_core::remote::specs::StateSpecs;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::question::ANSWER_TYPENAME;
@@ -17,7 +17,7 @@ use smol_str::SmolStr;
 
 use super::batch::{Batch, Phase, ReceivedReply};
 use super::methods::SkippedRecord;
-use super::{Remote, RemoteType, SLOW};
+use super::{RemoteCalls, RemoteType, SLOW};
 use crate::call_context::{ApplyError, CallContext, NextAction};
 use crate::instances::{InstanceIndex, Instances};
 use crate::journal_buffer::NextCall;
@@ -45,7 +45,7 @@ impl HandledMessages {
     }
 }
 
-impl Remote {
+impl RemoteCalls {
     /// Decodes a reply into effects, and returns the messages that they consume. If the reply declares
     /// missing states instead, registers them and queues the address again. A value whose type differs from
     /// the declared one may come from a new version of the function, which must then declare its states
@@ -329,7 +329,7 @@ fn failure_of(error: &ReplyError) -> FunctionError {
 fn effects_by_message(
     context: &mut CallContext<'_, impl BaseRead>,
     body: &[u8],
-    specs: &Specs,
+    specs: &StateSpecs,
     handled: u32,
 ) -> Option<Vec<Effects>> {
     if handled < 2 {

@@ -4,15 +4,15 @@ use bytes::Bytes;
 use embassy_time::Instant;
 use fogfun_core::function::effects::{StateAccess, StateValue};
 use fogfun_core::remote::extension::StateLimits;
-use fogfun_core::remote::request::{Recipient, encode_request, encode_request_for, invocation_bytes};
-use fogfun_core::remote::specs::Specs;
+use fogfun_core::remote::request::{RecipientKind, encode_request, encode_request_for, invocation_bytes};
+use fogfun_core::remote::specs::StateSpecs;
 use fogfun_core::state::base::{BaseError, BaseRead};
 
 use super::sizes::state_bytes;
-use super::{Remote, RemoteType};
+use super::{RemoteCalls, RemoteType};
 use crate::call_context::CallContext;
 use crate::instances::Instance;
-use crate::permits::Pace;
+use crate::permits::CallClass;
 
 /// Why a request cannot be built.
 pub(super) enum NoRequest {
@@ -21,7 +21,7 @@ pub(super) enum NoRequest {
     Unread(BaseError),
 }
 
-impl Remote {
+impl RemoteCalls {
     /// Encodes the request with an address's states and first messages. It always carries the first message,
     /// which the caller has loaded, even if the states alone reach the size limit.
     pub(super) fn request(
@@ -48,15 +48,15 @@ impl Remote {
         }
 
         let Instance { address, mailbox, timed_size, .. } = context.instances.at(context.index);
-        let recipient = Recipient::of(config);
-        if recipient == Recipient::Program {
+        let recipient = RecipientKind::of(config);
+        if recipient == RecipientKind::Program {
             let value_bytes = context.config.limits.sizes.value_bytes;
             extension.set_limits(StateLimits { value_bytes, states_bytes: limit });
         }
 
         if batch.envelopes == 0 {
             let most = size.now().min(timed_size.now()).min(batch.split.now().unwrap_or(u32::MAX));
-            let most = if batch.permit == Some(Pace::Offender) { 1 } else { most };
+            let most = if batch.permit == Some(CallClass::Offender) { 1 } else { most };
             let sizes = mailbox.batch().map(|waiting| invocation_bytes(recipient, &waiting.envelope));
             let bytes_max = config.batch.bytes_max.min(limit.saturating_sub(states_bytes));
             let is_alone = mailbox.count() == 1;
@@ -76,7 +76,7 @@ impl Remote {
 /// Returns the value that each declared state had at the time `at`.
 fn read_states(
     context: &mut CallContext<'_, impl BaseRead>,
-    specs: &Specs,
+    specs: &StateSpecs,
     at: Instant,
 ) -> Result<Vec<Option<StateValue>>, NoRequest> {
     let Instance { address, states, .. } = context.instances.at(context.index);

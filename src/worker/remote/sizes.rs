@@ -8,7 +8,7 @@
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::{Change, Effects, StateAccess, StateValue};
 use fogfun_core::remote::config::EndpointConfig;
-use fogfun_core::remote::specs::Specs;
+use fogfun_core::remote::specs::StateSpecs;
 use fogfun_core::state::base::BaseRead;
 
 use crate::call_context::CallContext;
@@ -90,7 +90,7 @@ impl CallSizes {
         &self,
         context: &mut CallContext<'_, impl BaseRead>,
         config: &EndpointConfig,
-        specs: &Specs,
+        specs: &StateSpecs,
         effects: &Effects,
     ) -> Result<(), FunctionError> {
         let sizes = context.config.limits.sizes;

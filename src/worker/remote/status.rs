@@ -5,11 +5,11 @@ use fogfun_core::admin::{EndpointStatus, FailingFunction, MethodStatus};
 use fogfun_core::remote::url::Server;
 
 use super::batch::Batch;
-use super::{Remote, UrlBreaker};
+use super::{RemoteCalls, UrlBreaker};
 use crate::instances::{InstanceIndex, Instances};
 use crate::io::QUICK_CALL;
 
-impl Remote {
+impl RemoteCalls {
     pub(crate) fn status(&self, instances: &Instances) -> Vec<EndpointStatus> {
         let of = |(index, url): (usize, &UrlBreaker)| {
             let functions =

@@ -8,11 +8,11 @@ use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::program::ProcessIndex;
 
 use super::batch::Batch;
-use super::{Remote, RemoteType, StateDiscovery};
+use super::{RemoteCalls, RemoteType, StateDiscovery};
 use crate::instances::Instances;
 use crate::outputs::Outputs;
 
-impl Remote {
+impl RemoteCalls {
     /// Releases the held addresses whose wait is over.
     pub(crate) fn handle_timeout(&mut self, now: Instant, instances: &mut Instances) {
         (0..self.breakers.len()).for_each(|breaker| self.release(now, breaker, instances));

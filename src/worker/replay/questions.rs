@@ -12,10 +12,10 @@ use fogfun_core::value::question::{Question, RawAnswer};
 use crate::SESSION_TYPE;
 
 #[derive(Default)]
-pub(super) struct Questions(Vec<Pair>);
+pub(super) struct Questions(Vec<QuestionPair>);
 
 /// A recorded question and its twin in the replay. At least one of them exists.
-struct Pair {
+struct QuestionPair {
     asker: Address,
     egress: Address,
     text: String,
@@ -47,13 +47,20 @@ impl Questions {
         asker: &Address,
         egress: Address,
         question: &Question,
-        has_room: fn(&Pair) -> bool,
-    ) -> &mut Pair {
+        has_room: fn(&QuestionPair) -> bool,
+    ) -> &mut QuestionPair {
         let text = question.text();
-        let fits = |it: &Pair| has_room(it) && it.asker == *asker && it.egress == egress && it.text == text;
+        let fits =
+            |it: &QuestionPair| has_room(it) && it.asker == *asker && it.egress == egress && it.text == text;
         let position = self.0.iter().position(fits).unwrap_or(self.0.len());
         if position == self.0.len() {
-            self.0.push(Pair { asker: asker.clone(), egress, text, recorded_ticket: None, new: None });
+            self.0.push(QuestionPair {
+                asker: asker.clone(),
+                egress,
+                text,
+                recorded_ticket: None,
+                new: None,
+            });
         }
         &mut self.0[position]
     }
@@ -62,7 +69,7 @@ impl Questions {
     /// changes: it gets the new question's ticket, or is dropped.
     pub(super) fn translate(&mut self, asker: &Address, message: Envelope) -> Option<Envelope> {
         let Some(answer) = RawAnswer::of(&message.value) else { return Some(message) };
-        let is_answered = |pair: &Pair| {
+        let is_answered = |pair: &QuestionPair| {
             pair.asker == *asker
                 && message.caller.as_ref() == Some(&pair.egress)
                 && pair.recorded_ticket.as_ref() == Some(&answer.ticket)
@@ -74,7 +81,7 @@ impl Questions {
 
     /// The earliest timeout among the new code's questions that have no recorded counterpart.
     pub(super) fn first_due_ms(&self) -> Option<u64> {
-        self.0.iter().filter_map(Pair::due_ms).min()
+        self.0.iter().filter_map(QuestionPair::due_ms).min()
     }
 
     /// Removes the earliest question without a recorded counterpart, if it times out by `until_ms`. Returns
@@ -82,7 +89,7 @@ impl Questions {
     pub(super) fn pop_due(&mut self, until_ms: u64) -> Option<(u64, Address, Envelope)> {
         let first_ms = self.first_due_ms().filter(|due_ms| *due_ms <= until_ms)?;
         let position = self.0.iter().position(|pair| pair.due_ms() == Some(first_ms))?;
-        let Pair { asker, egress, new, .. } = self.0.remove(position);
+        let QuestionPair { asker, egress, new, .. } = self.0.remove(position);
         let answer = new?.0.answer().unknown("the timeout has passed, because a replay sends no request");
         Some((first_ms, asker, Envelope { caller: Some(egress), value: answer.to_value(), headers: None }))
     }
@@ -92,7 +99,7 @@ impl Questions {
     }
 }
 
-impl Pair {
+impl QuestionPair {
     fn due_ms(&self) -> Option<u64> {
         match self {
             Self { recorded_ticket: None, new: Some((_, due_ms)), .. } => Some(*due_ms),

@@ -23,21 +23,21 @@ pub struct Report {
     /// states.
     pub calls_left_out: u64,
     pub same_results: u64,
-    pub results: Listed<DifferentResult>,
-    pub states: Listed<DifferentState>,
+    pub results: TruncatedList<DifferentResult>,
+    pub states: TruncatedList<DifferentState>,
     /// The gaps in the journal, each with the Unix milliseconds of its beginning.
-    pub gaps: Listed<(u64, Gap)>,
+    pub gaps: TruncatedList<(u64, Gap)>,
     /// The addresses that the journal left out for some time, because their calls were too many or too large.
-    pub busy: Listed<Address>,
+    pub busy: TruncatedList<Address>,
     /// The reasons for which only the new code has skipped records.
-    pub skipped: Listed<String>,
+    pub skipped: TruncatedList<String>,
     /// The addresses that the new code called although the journal has no snapshot of their states. They
     /// began with no state.
-    pub unknown: Listed<Address>,
+    pub unknown: TruncatedList<Address>,
 }
 
 /// The first items of a list, and the total number of items.
-pub struct Listed<T> {
+pub struct TruncatedList<T> {
     pub first: Vec<T>,
     pub count: u64,
 }
@@ -212,7 +212,7 @@ fn long_numbers(json: &[u8]) -> impl Iterator<Item = &[u8]> {
     json.split(|byte| !byte.is_ascii_digit()).filter(|digits| digits.len() >= i64::MAX.ilog10() as usize)
 }
 
-impl Listed<Address> {
+impl TruncatedList<Address> {
     pub(super) fn push_once(&mut self, address: &Address) {
         if !self.first.contains(address) {
             self.push(address.clone());
@@ -220,7 +220,7 @@ impl Listed<Address> {
     }
 }
 
-impl<T> Listed<T> {
+impl<T> TruncatedList<T> {
     pub(super) fn push(&mut self, item: T) {
         self.count += 1;
         if self.first.len() < LISTED_MAX {
@@ -229,7 +229,7 @@ impl<T> Listed<T> {
     }
 }
 
-impl<T> Default for Listed<T> {
+impl<T> Default for TruncatedList<T> {
     fn default() -> Self {
         Self { first: Vec::new(), count: 0 }
     }

@@ -36,7 +36,7 @@ struct Route {
 }
 
 /// What the new code has in place of a recorded message.
-pub(super) enum Turn {
+pub(super) enum ReplayedMessage {
     Taken(Envelope),
     Unused,
 }
@@ -64,7 +64,7 @@ impl Routes {
         sender: &Address,
         target: &Address,
         value: &TypedValue,
-    ) -> Option<Turn> {
+    ) -> Option<ReplayedMessage> {
         let ends = RouteEnds::of(sender, target, value);
         let route = self.by_ends.get_mut(&ends)?;
         let position = route.recorded.iter().position(|recorded| recorded == value)?;
@@ -77,7 +77,7 @@ impl Routes {
         if route.recorded.is_empty() && route.new.is_empty() {
             self.by_ends.remove(&ends);
         }
-        Some(new.map_or(Turn::Unused, |value| Turn::Taken(envelope(sender, value))))
+        Some(new.map_or(ReplayedMessage::Unused, |value| ReplayedMessage::Taken(envelope(sender, value))))
     }
 
     /// Removes a new message that has no recorded counterpart, and returns it with its target.

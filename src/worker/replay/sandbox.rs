@@ -22,16 +22,16 @@ use crate::admin::Search;
 use crate::channels::join;
 use crate::delayed::{DelayedMessage, TimerKey};
 use crate::epochs::Epochs;
-use crate::instances::{InstanceIndex, Status};
+use crate::instances::{InstanceIndex, SchedulingState};
 use crate::io::{ShellRequest, WorkerOutput};
-use crate::{Notes, Worker};
+use crate::{InvocationMonitor, Worker};
 
 pub(super) struct Sandbox<B, N> {
     worker: Box<Worker<B, N>>,
     now: Instant,
 }
 
-impl<B: BaseRead, N: Notes> Sandbox<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Sandbox<B, N> {
     pub(super) fn new(mut worker: Box<Worker<B, N>>) -> Self {
         worker.epochs = Epochs::after(Epoch(0), worker.config.limits.epoch_bytes);
         worker.journal.start();
@@ -134,11 +134,13 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
         let mut entries = Vec::new();
         while let Some(index) = self.worker.instances.find(target) {
             match self.worker.instances.at(index).status() {
-                Status::Idle => break,
-                Status::Queued => _ = self.worker.run(self.now, 1),
-                Status::Retrying { .. } => self.give_up(index, "the call failed"),
-                Status::WaitingForLimit { .. } => self.give_up(index, "a value exceeds the limits on sizes"),
-                Status::Unbound => self.give_up(index, "the application has no such function"),
+                SchedulingState::Idle => break,
+                SchedulingState::Queued => _ = self.worker.run(self.now, 1),
+                SchedulingState::Retrying { .. } => self.give_up(index, "the call failed"),
+                SchedulingState::WaitingForLimit { .. } => {
+                    self.give_up(index, "a value exceeds the limits on sizes")
+                }
+                SchedulingState::Unbound => self.give_up(index, "the application has no such function"),
                 _ => return Err(ReplayError::Stuck { address: target.to_string() }),
             }
             self.drain(target, shell, &mut entries)?;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, Notice};
+use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, ConnectorNotice};
 use fogfun_core::state::key::Key;
 use fogfun_core::value::TypeName;
 use fogfun_mqtt::codec::{self, Packet, Publish};
-use fogfun_mqtt::config::{Entity, Protocol, Qos};
+use fogfun_mqtt::config::{DiscoveryEntity, Protocol, Qos};
 
 use super::bench::*;
 use crate::io::{Broadcast, ConnectorIndex, WorkerInput};
@@ -46,14 +46,18 @@ fn a_topic_is_announced_again_when_the_status_of_the_node_has_moved() {
     let mut bench = Bench::new(1, limits(), module(|context, text| context.egress(&OUT, text.to_owned())));
     bench.show_in_home_assistant("°C");
     assert_eq!(put(&mut bench, "x"), (1, 2));
-    bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(Notice::PlainMetrics)));
+    bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::PlainMetrics)));
     assert_eq!(put(&mut bench, "x"), (1, 2));
-    bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(Notice::PlainMetrics)));
+    bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::PlainMetrics)));
     assert_eq!(put(&mut bench, "x"), (0, 1), "it has moved already");
 }
 
-fn sensor(suffix: Option<&str>) -> Entity {
-    Entity { component: "sensor".to_owned(), suffix: suffix.map(str::to_owned), ..Entity::default() }
+fn sensor(suffix: Option<&str>) -> DiscoveryEntity {
+    DiscoveryEntity {
+        component: "sensor".to_owned(),
+        suffix: suffix.map(str::to_owned),
+        ..DiscoveryEntity::default()
+    }
 }
 
 #[test]
@@ -71,7 +75,7 @@ fn each_entity_of_a_topic_is_announced_once() {
 #[test]
 fn an_entity_is_announced_again_when_no_other_egress_overwrites_it_any_more() {
     let mut bench = Bench::new(1, limits(), module(|context, text| context.egress(&OUT, text.to_owned())));
-    bench.show_entities(vec![Entity { is_contested: true, ..sensor(None) }]);
+    bench.show_entities(vec![DiscoveryEntity { is_contested: true, ..sensor(None) }]);
     assert_eq!(put(&mut bench, "x"), (1, 2));
     bench.show_entities(vec![sensor(None)]);
     assert_eq!(put(&mut bench, "x"), (1, 2));
@@ -160,7 +164,10 @@ fn entities_that_the_settings_no_longer_have_are_withdrawn_and_left_out_of_round
     let mut bench = with_topics(0);
     bench.show_entities(vec![sensor(None), sensor(Some("peak")), sensor(Some("mean"))]);
     assert_eq!(put(&mut bench, "x"), (3, 4));
-    bench.show_entities(vec![sensor(Some("peak")), Entity { component: "text".to_owned(), ..sensor(None) }]);
+    bench.show_entities(vec![
+        sensor(Some("peak")),
+        DiscoveryEntity { component: "text".to_owned(), ..sensor(None) },
+    ]);
     assert_eq!(pages(&mut bench, Bench::connect_egress), [2, 0]);
     assert_eq!(pages(&mut bench, birth), [3, 0], "Home Assistant may have missed the withdrawals");
     assert_eq!(pages(&mut bench, birth), [1, 0]);

@@ -11,7 +11,7 @@ use fogfun_core::compute::Mode;
 use fogfun_core::compute::helper::Helper;
 use fogfun_core::compute::message::Outcome;
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_core::connector::io::{Parcel, SocketRequest};
+use fogfun_core::connector::io::{DriverParcel, SocketRequest};
 use fogfun_core::fake::endpoint::wire;
 use fogfun_core::function::{Context, FunctionError, StatefulFunction};
 use fogfun_core::limits::{SizeLimits, WorkerLimits};
@@ -29,14 +29,14 @@ use fogfun_http::config::HttpConfig;
 use fogfun_http::connector::{Take, TakenRecord};
 use fogfun_module::{Application, Module, Specification};
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput, ReceivedPublish, SessionStart};
-use fogfun_mqtt::config::{EgressConfig, Entity, Format, Qos, Role, TopicTemplate};
+use fogfun_mqtt::config::{DiscoveryEntity, EgressConfig, Format, Qos, Role, TopicTemplate};
 use fogfun_mqtt::connector::records;
 use fogfun_store::Base;
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
 use prost::Message as _;
 
-use crate::NoNotes;
+use crate::NoMonitor;
 use crate::io::{
     Broadcast, ChannelItem, ConnectorIndex, OperationNumber, ShellRequest, WorkerIndex, WorkerInput,
     WorkerOutput,
@@ -52,7 +52,7 @@ pub(super) struct Bench {
     pub(super) now: Instant,
     /// The seed of the next start.
     pub(super) seed: u64,
-    pub(super) workers: Vec<Worker<SimBase, NoNotes>>,
+    pub(super) workers: Vec<Worker<SimBase, NoMonitor>>,
     pub(super) events: Vec<(&'static str, String)>,
     pub(super) fold_wanted: bool,
     /// The number of entries that sessions have appended to the log.
@@ -197,19 +197,19 @@ impl Bench {
 
     /// Restarts with an egress whose topics are Home Assistant entities.
     pub(super) fn show_in_home_assistant(&mut self, unit: &str) {
-        self.show_entities(vec![Entity {
+        self.show_entities(vec![DiscoveryEntity {
             component: "sensor".to_owned(),
             discovery: [("unit_of_measurement".to_owned(), unit.into())].into_iter().collect(),
             availability_topic: Some("$fogfun/kitchen/status".to_owned()),
-            ..Entity::default()
+            ..DiscoveryEntity::default()
         }]);
     }
 
-    pub(super) fn show_entities(&mut self, entities: Vec<Entity>) {
+    pub(super) fn show_entities(&mut self, entities: Vec<DiscoveryEntity>) {
         self.show_entities_on("out/{caller.id}", entities);
     }
 
-    pub(super) fn show_entities_on(&mut self, topic: &str, entities: Vec<Entity>) {
+    pub(super) fn show_entities_on(&mut self, topic: &str, entities: Vec<DiscoveryEntity>) {
         let workers = self.workers.len();
         self.workers.clear();
         let sessions = &mut Arc::get_mut(&mut self.application).unwrap().specification.at_brokers;
@@ -239,7 +239,7 @@ impl Bench {
                 compute: self.compute,
                 renames: self.application.renames(),
             };
-            let mut worker = Worker::new(config, self.base.clone(), NoNotes);
+            let mut worker = Worker::new(config, self.base.clone(), NoMonitor);
             if self.is_shared {
                 worker.expect_short_fold();
                 worker.await_same_module();
@@ -331,7 +331,10 @@ impl Bench {
         let request = self.requests;
         let worker = self.owner(&record.target);
         let connector = self.application.of_kind::<HttpConfig>()[1].0;
-        self.tell(worker, WorkerInput::Parcel { connector, parcel: Parcel::new(Take { request, record }) });
+        self.tell(
+            worker,
+            WorkerInput::Parcel { connector, parcel: DriverParcel::new(Take { request, record }) },
+        );
         request
     }
 

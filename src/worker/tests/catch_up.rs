@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::connector::io::{ClockSource, Notice, WallClock};
+use fogfun_core::connector::io::{ClockSource, ConnectorNotice, WallClock};
 use fogfun_core::function::{Context, FunctionError, PersistedValue};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::remote::call::{CallFailure, CallOutcome};
@@ -86,7 +86,7 @@ impl Rig {
 
     fn show_clock(&mut self, source: ClockSource) {
         let reading = WallClock { at: self.bench.now, unix_ms: self.wall_ms, source };
-        self.broadcast(Broadcast::Notice(Notice::Clock(reading)));
+        self.broadcast(Broadcast::Notice(ConnectorNotice::Clock(reading)));
     }
 
     /// Finishes all work, and starts again after a downtime.

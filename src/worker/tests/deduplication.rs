@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use fogfun_core::connector::Taken;
+use fogfun_core::connector::OfferOutcome;
 use fogfun_core::state::key::Key;
-use fogfun_http::connector::{Committed, TakenRecord};
+use fogfun_http::connector::{CommitNotice, TakenRecord};
 
 use super::bench::*;
 use crate::io::{ConnectorIndex, ShellRequest};
@@ -22,7 +22,7 @@ fn post(bench: &mut Bench, id: &str, key: &str) -> bool {
     bench.take(TakenRecord { target, value: "1".into(), headers: None, idempotency, reply_to: None });
     bench.live();
     let [ShellRequest::Parcel { parcel, .. }] = &bench.heard_over_http()[..] else { panic!("no answer") };
-    matches!(parcel.get(), Some(Committed::Taken { taken: Taken::Repeated, .. }))
+    matches!(parcel.get(), Some(CommitNotice::Taken { taken: OfferOutcome::Repeated, .. }))
 }
 
 /// Lets days pass and the sweep finish. Returns the numbers of stored scopes and announcements.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterFilter};
-use fogfun_core::connector::io::{ClockSource, Notice, WallClock};
+use fogfun_core::connector::io::{ClockSource, ConnectorNotice, WallClock};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
 use fogfun_core::wiring::Wiring;
@@ -62,7 +62,7 @@ fn wait(bench: &mut Bench, time: Duration) {
 
 fn show_clock(bench: &mut Bench, unix_ms: u64) {
     let clock = WallClock { at: bench.now, unix_ms, source: ClockSource::Synchronised };
-    bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(Notice::Clock(clock))));
+    bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::Clock(clock))));
 }
 
 /// Returns the numbers of results that wait, of those in the outbox among them, and of dead letters.

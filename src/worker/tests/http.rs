@@ -1,9 +1,9 @@
 //! Answers over HTTP, none of which leaves before it is durable.
 
-use fogfun_core::connector::{REPLY_TYPE, Taken};
+use fogfun_core::connector::{OfferOutcome, REPLY_TYPE};
 use fogfun_core::value::Address;
 use fogfun_http::config::PLAYGROUND_EGRESS;
-use fogfun_http::connector::{Committed, TakenRecord};
+use fogfun_http::connector::{CommitNotice, TakenRecord};
 
 use super::bench::*;
 use crate::io::ShellRequest;
@@ -38,8 +38,8 @@ fn keyed(id: &str, key: &str, remembered: u16) -> TakenRecord {
 fn heard(bench: &mut Bench) -> Vec<String> {
     let words = |output| match output {
         ShellRequest::Parcel { parcel, .. } => match parcel.get().unwrap() {
-            Committed::Taken { request, taken } => format!("taken {request} {taken:?}"),
-            Committed::Fetchable(value) => format!("fetchable {}", value.get::<String>().unwrap()),
+            CommitNotice::Taken { request, taken } => format!("taken {request} {taken:?}"),
+            CommitNotice::Fetchable(value) => format!("fetchable {}", value.get::<String>().unwrap()),
         },
         ShellRequest::Replied { waiter, value } => {
             format!("replied {waiter} {}", value.get::<String>().unwrap())
@@ -50,11 +50,11 @@ fn heard(bench: &mut Bench) -> Vec<String> {
 }
 
 fn accepted(request: u64) -> String {
-    format!("taken {request} {:?}", Taken::Accepted)
+    format!("taken {request} {:?}", OfferOutcome::Accepted)
 }
 
 fn repeated(request: u64) -> String {
-    format!("taken {request} {:?}", Taken::Repeated)
+    format!("taken {request} {:?}", OfferOutcome::Repeated)
 }
 
 #[test]

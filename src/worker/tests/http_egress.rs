@@ -8,11 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use fogfun_advice::judgement::judge;
 use fogfun_core::admin::{AdminReply, AdminRequest, ConnectorStatus, DeadLetterFilter, Status};
-use fogfun_core::connector::io::{ClockSource, Notice, Parcel, WallClock};
+use fogfun_core::connector::io::{ClockSource, ConnectorNotice, DriverParcel, WallClock};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
 use fogfun_core::value::TypeName;
-use fogfun_http::egress::{Answered, Cause, EgressConfig, Mask, Meaning, Outcome, REQUESTS_MAX, Request};
+use fogfun_http::egress::{
+    Answered, EgressConfig, FailureCause, Outcome, REQUESTS_MAX, Request, ResponseRules, SecretMask,
+};
 use fogfun_module::{Module, Specification};
 use hyper::Response;
 use serde_json::json;
@@ -71,7 +73,7 @@ impl Rig {
 
     fn show_clock(&mut self, unix_ms: u64) {
         let clock = WallClock { at: self.bench.now, unix_ms, source: ClockSource::Synchronised };
-        self.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(Notice::Clock(clock))));
+        self.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::Clock(clock))));
     }
 
     /// Has each id send its text, without a commit.
@@ -108,7 +110,8 @@ impl Rig {
 
     /// Ends a request, and returns the requests that start then.
     fn end(&mut self, request: &Request, outcome: Outcome) -> Vec<Request> {
-        let parcel = Parcel::new(Answered { number: request.number, outcome, reply: None, see_other: None });
+        let parcel =
+            DriverParcel::new(Answered { number: request.number, outcome, reply: None, see_other: None });
         self.bench.tell(0, WorkerInput::Parcel { connector: self.connector, parcel });
         self.requests()
     }
@@ -201,13 +204,13 @@ fn status(status: u16) -> Outcome {
 fn answer(head: hyper::http::response::Builder, body: &'static str) -> Outcome {
     Outcome::of_response(
         &head.body(Bytes::from(body)).unwrap(),
-        &Meaning::default(),
-        &Mask::new(std::iter::empty()),
+        &ResponseRules::default(),
+        &SecretMask::new(std::iter::empty()),
         0,
     )
 }
 
-fn failed(cause: Cause) -> Outcome {
+fn failed(cause: FailureCause) -> Outcome {
     Outcome::failed(cause, "no way".to_owned())
 }
 
@@ -397,7 +400,7 @@ fn many_senders_do_not_flood_a_server_that_is_away() {
     let ids: Vec<_> = (0..200).map(|id| id.to_string()).collect();
     let open = rig.commit(&ids.iter().map(|id| (id.as_str(), "x")).collect::<Vec<_>>());
     assert_eq!(open.len(), REQUESTS_MAX);
-    assert!(rig.serve(open, 60, |_| failed(Cause::Unreachable)).len() < REQUESTS_MAX + 12);
+    assert!(rig.serve(open, 60, |_| failed(FailureCause::Unreachable)).len() < REQUESTS_MAX + 12);
     assert_eq!(rig.alarms(), ["peer-away test/web cannot reach http://web: no way"]);
     assert_eq!(rig.serve(Vec::new(), 11, |_| status(200)).len(), 200);
     assert_eq!(rig.alarms(), [""; 0]);
@@ -472,7 +475,7 @@ fn a_timeout_raises_its_alarm_at_once() {
     let mut rig = Rig::new(PER_ID);
     let open = rig.commit(&[("a", "1")]);
     rig.wait(30_000);
-    rig.end(&open[0], failed(Cause::Unanswered));
+    rig.end(&open[0], failed(FailureCause::Unanswered));
     assert!(rig.alarms()[0].starts_with("http-failing"));
 }
 
@@ -481,7 +484,7 @@ fn a_conflict_is_final_unless_an_earlier_attempt_may_still_run() {
     let mut rig = Rig::new(PER_ID);
     let first = rig.commit(&[("a", "1"), ("b", "2")]);
     rig.end(&first[0], status(409));
-    rig.end(&first[1], failed(Cause::Unanswered));
+    rig.end(&first[1], failed(FailureCause::Unanswered));
     rig.serve(Vec::new(), 20, |_| status(409));
     assert_eq!(rig.dead_letters().len(), 1);
     rig.serve(Vec::new(), 120, |_| status(409));
@@ -496,7 +499,7 @@ fn a_sender_that_hangs_or_fails_with_many_results_holds_up_no_other() {
     let open = rig.commit(&[("good", "during the hang")]);
     assert_eq!(bodies(&open), ["during the hang"]);
     rig.end(&open[0], status(200));
-    rig.end(&hanging[0], failed(Cause::Unanswered));
+    rig.end(&hanging[0], failed(FailureCause::Unanswered));
     for round in 1..4 {
         rig.flood("stuck", 2_000 * round..2_000 * (round + 1));
         rig.flood("good", 0..300);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use embassy_time::Instant;
 use fogfun_core::connector::{
-    Connector, ConnectorConfig, ConnectorRole, Opening, Outgoing, SendError, WorkerApi,
+    Connector, ConnectorConfig, ConnectorRole, ConnectorStart, OutgoingValue, SendError, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -51,7 +51,7 @@ impl ConnectorConfig for Probe {
         "attic:9".to_owned()
     }
 
-    fn open(self: Arc<Self>, now: Instant, _: Opening<'_>) -> Box<dyn Connector> {
+    fn open(self: Arc<Self>, now: Instant, _: ConnectorStart<'_>) -> Box<dyn Connector> {
         let due = now + embassy_time::Duration::from_secs(self.hours * 3_600);
         Box::new(Self { due: Some(due), ..Self::clone(&self) })
     }
@@ -75,7 +75,7 @@ impl Connector for Probe {
     fn handle_outgoing(
         &mut self,
         _: Instant,
-        _: Outgoing<'_>,
+        _: OutgoingValue<'_>,
         _: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         Ok(())

@@ -16,7 +16,7 @@ use fogfun_store::fake::disk::SimDisk;
 
 use super::bench::*;
 use crate::replay::{Replay, ReplayError, ReplayShell, Report, Side};
-use crate::{NoNotes, Worker, WorkerConfig};
+use crate::{NoMonitor, Worker, WorkerConfig};
 
 const COUNT: PersistedValue<i64> = PersistedValue::new("count");
 const TABLE: PersistedTable<i64, i64> = PersistedTable::new("table");
@@ -104,7 +104,7 @@ fn replay_since(since_ms: u64, bench: &mut Bench, code: Module) -> Result<Report
         compute: Mode::Leader,
         renames: Vec::new(),
     };
-    let new_worker = || Box::new(Worker::new(config.clone(), SimBase::new(&SimDisk::default()), NoNotes));
+    let new_worker = || Box::new(Worker::new(config.clone(), SimBase::new(&SimDisk::default()), NoMonitor));
     let entries = Entry::decode_all(&std::mem::take(&mut bench.journal)).unwrap();
     let mut replay = Replay::new(since_ms, &new_worker, &mut bench.journal);
     entries.into_iter().try_for_each(|entry| replay.push(entry))?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fogfun_core::admin::{QueueKind, Status};
 use fogfun_core::connector::io::{ConnectorInput, SocketRequest};
 use fogfun_core::limits::WorkerLimits;
-use fogfun_kafka::fake_broker::{Caller, Kafka, PORT};
+use fogfun_kafka::fake_broker::{Caller, FakeKafka, PORT};
 
 use super::bench::*;
 use super::symptoms::{NONE, after, alarms, status_of};
@@ -27,7 +27,7 @@ const HANDLED: usize = 200;
 
 struct Rig {
     bench: Bench,
-    kafka: Kafka,
+    kafka: FakeKafka,
     /// The broker of each connection.
     brokers: BTreeMap<u64, i32>,
 }
@@ -36,7 +36,7 @@ impl Rig {
     fn new(backlog: usize) -> Self {
         let limits = WorkerLimits { memory_bytes: 64 << 20, epoch_bytes: 16 << 20, ..limits() };
         let bench = Bench::of(1, limits, linked_with(module(|_, _| Ok(())), INGRESS));
-        let mut rig = Self { bench, kafka: Kafka::default(), brokers: BTreeMap::new() };
+        let mut rig = Self { bench, kafka: FakeKafka::default(), brokers: BTreeMap::new() };
         rig.write(backlog);
         rig
     }

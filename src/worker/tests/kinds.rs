@@ -6,10 +6,11 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_advice::judgement::judge;
 use fogfun_core::admin::Status;
-use fogfun_core::connector::io::Parcel;
-use fogfun_core::connector::ledger::Ledger;
+use fogfun_core::connector::durable_queue::DurableQueue;
+use fogfun_core::connector::io::DriverParcel;
 use fogfun_core::connector::{
-    Condition, Connector, ConnectorConfig, ConnectorRole, Decoded, Opening, Outgoing, SendError, WorkerApi,
+    Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, DecodedRecord,
+    OutgoingValue, SendError, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -43,8 +44,8 @@ impl ConnectorConfig for Settings {
         "attic:9".to_owned()
     }
 
-    fn open(self: Arc<Self>, _: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
-        let mut outbox = Ledger::new(Direction::Out, 0);
+    fn open(self: Arc<Self>, _: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
+        let mut outbox = DurableQueue::new(Direction::Out, 0);
         opening.stored.iter().for_each(|_| outbox.push_recovered(()));
         Box::new(Pipe { direction: self.1, outbox })
     }
@@ -53,18 +54,18 @@ impl ConnectorConfig for Settings {
 /// A parcel is a record for the ingress, and the news that its peer has got everything for the egress.
 struct Pipe {
     direction: Direction,
-    outbox: Ledger<()>,
+    outbox: DurableQueue<()>,
 }
 
 impl Connector for Pipe {
-    fn handle_parcel(&mut self, _: &Parcel, worker: &mut dyn WorkerApi) {
+    fn handle_parcel(&mut self, _: &DriverParcel, worker: &mut dyn WorkerApi) {
         if self.direction == Direction::Out {
             self.outbox.delete((self.outbox.first()..self.outbox.next()).map(|number| (0, number)));
             return self.outbox.remove_while(|()| true);
         }
         let targets = &[TypeName::from_static("test/a")];
         let id = Some("x".into());
-        worker.offer(Decoded {
+        worker.offer(DecodedRecord {
             targets,
             id,
             value: "hi".into(),
@@ -77,7 +78,7 @@ impl Connector for Pipe {
     fn handle_outgoing(
         &mut self,
         _: Instant,
-        _: Outgoing<'_>,
+        _: OutgoingValue<'_>,
         _: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         self.outbox.push(());
@@ -88,9 +89,9 @@ impl Connector for Pipe {
         self.outbox.cut(epoch, (TO_PIPE.as_str(), 0), frame, |()| Some(|value: &mut Vec<u8>| value.push(7)));
     }
 
-    fn condition(&self) -> Condition {
+    fn condition(&self) -> ConnectorCondition {
         let is_dirty = self.outbox.is_dirty() || self.outbox.has_deletes();
-        Condition { is_dirty, is_away: self.unsent() > 0, ..Condition::default() }
+        ConnectorCondition { is_dirty, is_away: self.unsent() > 0, ..ConnectorCondition::default() }
     }
 
     fn unsent(&self) -> u64 {
@@ -120,7 +121,7 @@ fn status_knows_since_when_the_results_of_any_kind_have_not_moved() {
     let egress = bench.restart_with_kind(forwarding(), Settings(TO_PIPE, Direction::Out));
     let mut unmoved_since_after = |connector| {
         bench.now += Duration::from_secs(1);
-        bench.tell(0, WorkerInput::Parcel { connector, parcel: Parcel::new(()) });
+        bench.tell(0, WorkerInput::Parcel { connector, parcel: DriverParcel::new(()) });
         bench.settle();
         bench.commit();
         bench.status(0).connectors.iter().find_map(|connector| connector.unmoved_since_ms)
@@ -137,7 +138,7 @@ fn status_counts_and_watches_a_kind_that_does_nothing_for_it() {
     let ingress = bench.restart_with_kind(forwarding(), Settings(FROM_PIPE, Direction::In));
     let egress = bench.restart_with_kind(forwarding(), Settings(TO_PIPE, Direction::Out));
     let pass = |bench: &mut Bench, connector| {
-        bench.tell(0, WorkerInput::Parcel { connector, parcel: Parcel::new(()) });
+        bench.tell(0, WorkerInput::Parcel { connector, parcel: DriverParcel::new(()) });
         bench.settle();
         bench.commit();
     };

@@ -26,11 +26,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::admin::ListenerStatus;
-use fogfun_core::connector::io::{ConnectionNumber, ConnectorIndex, Parcel};
+use fogfun_core::connector::io::{ConnectionNumber, ConnectorIndex, DriverParcel};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_module::{Application, Specification};
 use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::{Input, Output, Reached};
+use fogfun_mqtt::listener::io::{FirstContact, Input, Output};
 use packets::*;
 
 use super::bench::{Bench, Ear, OUT, limits, module};
@@ -133,7 +133,7 @@ impl Rig {
 
     fn input(&mut self, input: Input) {
         let connector = ConnectorIndex(self.bench.application.connectors().len() - 1);
-        self.bench.tell(0, WorkerInput::Parcel { connector, parcel: Parcel::new(vec![input]) });
+        self.bench.tell(0, WorkerInput::Parcel { connector, parcel: DriverParcel::new(vec![input]) });
         self.route();
     }
 
@@ -197,11 +197,11 @@ impl Rig {
     }
 
     fn open(&mut self) -> usize {
-        self.open_since(Reached::At(self.bench.now))
+        self.open_since(FirstContact::At(self.bench.now))
     }
 
     /// Opens a connection that has reached a board earlier.
-    fn open_since(&mut self, reached: Reached) -> usize {
+    fn open_since(&mut self, reached: FirstContact) -> usize {
         let number = self.sockets.len();
         let peer = ([10, 0, 0, u8::try_from(number % 256).unwrap()], 1_000).into();
         self.sockets.push(Socket::default());

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::connector::io::{ClockSource, Notice, SessionStart, WallClock};
+use fogfun_core::connector::io::{ClockSource, ConnectorNotice, SessionStart, WallClock};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
 use fogfun_core::support::{Feature, Features};
@@ -264,7 +264,7 @@ fn waiting_for_the_clock() -> Linked {
     let mut plant = start(&yaml(DEFAULT).replace("out/valve", "out/valve, giveUpAfter: 1 h"));
     let clock =
         WallClock { at: plant.bench.now, unix_ms: 1_800_000_000_000, source: ClockSource::Synchronised };
-    plant.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(Notice::Clock(clock))));
+    plant.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::Clock(clock))));
     plant.cut();
     send(&mut plant, 0..3, |number| ["pump", "valve", "pump"][number]);
     plant.restart(1);

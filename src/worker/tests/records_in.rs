@@ -1,9 +1,9 @@
 //! Which records reach their functions.
 
 use fogfun_core::admin::{AdminRequest, DeadLetterFilter};
-use fogfun_core::connector::Taken;
+use fogfun_core::connector::OfferOutcome;
 use fogfun_core::{Downstream, FunctionError, IngressRecord, Router};
-use fogfun_http::connector::{Committed, TakenRecord};
+use fogfun_http::connector::{CommitNotice, TakenRecord};
 use fogfun_mqtt::client::session::ReceivedPublish;
 use fogfun_mqtt::config::Qos;
 
@@ -132,11 +132,11 @@ fn a_posted_record_passes_the_routers_and_is_refused_whole_if_one_fails() {
         bench.take(TakenRecord { target, value: "1".into(), headers: None, idempotency, reply_to: None });
         bench.live();
         let [ShellRequest::Parcel { parcel, .. }] = &bench.heard_over_http()[..] else { panic!("no answer") };
-        let Some(Committed::Taken { taken, .. }) = parcel.get() else { panic!("{parcel:?}") };
+        let Some(CommitNotice::Taken { taken, .. }) = parcel.get() else { panic!("{parcel:?}") };
         taken.clone()
     };
-    assert_eq!(post(), Taken::Refused("a router failed: not yet".to_owned()));
+    assert_eq!(post(), OfferOutcome::Refused("a router failed: not yet".to_owned()));
     flag.tell();
-    assert_eq!([post(), post()], [Taken::Accepted, Taken::Repeated]);
+    assert_eq!([post(), post()], [OfferOutcome::Accepted, OfferOutcome::Repeated]);
     assert_eq!(ear.take(), ["a 1", "copy 1"]);
 }

@@ -5,7 +5,7 @@ use fogfun_core::limits::{SizeLimits, WorkerLimits};
 use fogfun_core::support::Support;
 
 use super::bench::*;
-use crate::instances::Status;
+use crate::instances::SchedulingState;
 use crate::io::{Broadcast, WorkerInput};
 
 const TEXT: PersistedValue<String> = PersistedValue::new("text");
@@ -80,7 +80,7 @@ fn under_a_lower_limit_a_larger_message_waits_with_those_behind_it() {
     assert_eq!((status.messages_waiting, status.dead_letters), (2, 0));
     assert!(status.too_large[0].reason.starts_with("its next message has 1000004 bytes"));
     let instance = bench.workers[0].instances.get(&address("test/a", "x")).unwrap();
-    assert!(matches!(instance.status(), Status::WaitingForLimit { .. }));
+    assert!(matches!(instance.status(), SchedulingState::WaitingForLimit { .. }));
 }
 
 #[test]

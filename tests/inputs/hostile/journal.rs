@@ -15,7 +15,7 @@ use fogfun::store::fake::base::SimBase;
 use fogfun::store::fake::disk::SimDisk;
 use fogfun::value::key_group::{Placement, WorkerIndex};
 use fogfun::worker::replay::{Replay, ReplayShell};
-use fogfun::worker::{NoNotes, Worker, WorkerConfig};
+use fogfun::worker::{NoMonitor, Worker, WorkerConfig};
 use fogfun::{Context, FunctionError, Module, PersistedValue, TypeName, TypedValue};
 
 const METER: TypeName = TypeName::from_static("home/meter");
@@ -79,7 +79,7 @@ fn replay(recording: &Recording) {
         compute: Mode::Leader,
         renames: Vec::new(),
     };
-    let new_worker = || Box::new(Worker::new(config.clone(), SimBase::new(&SimDisk::default()), NoNotes));
+    let new_worker = || Box::new(Worker::new(config.clone(), SimBase::new(&SimDisk::default()), NoMonitor));
     let shell = &mut NoShell;
     let span = recording.span_of_entries();
     let mut replay = Replay::new(*span.start(), &new_worker, shell);

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun::TypedValue;
-use fogfun::connector::io::{ConnectionNumber, ConnectorIndex, Notice, Parcel, SessionStart};
+use fogfun::connector::io::{ConnectionNumber, ConnectorIndex, ConnectorNotice, DriverParcel, SessionStart};
 use fogfun::connector::{
-    Connector, ConnectorConfig as _, Decoded, FunctionApi, GatewayApi, KeyApi, Opening, PeerApi, PostApi,
-    Reason, SharedApi, Taken, Undecodable, WorkerApi,
+    Connector, ConnectorConfig as _, ConnectorStart, DeadLetterReason, DecodedRecord, FunctionApi,
+    GatewayApi, KeyApi, OfferOutcome, PeerApi, PostApi, SharedApi, UndecodableReason, WorkerApi,
 };
 use fogfun::mqtt::listener::ListenerConfig;
-use fogfun::mqtt::listener::io::{Input, Output, Reached};
+use fogfun::mqtt::listener::io::{FirstContact, Input, Output};
 use fogfun::state::base::BaseError;
 use fogfun::state::{epoch::Epoch, key::Key, value::Envelope};
 use fogfun_core::admin::{AlarmKind, Counter};
@@ -45,7 +45,7 @@ pub fn run(data: &[u8]) {
             opened += 1;
             let connection = ConnectionNumber(opened);
             let peer = ([10, 0, 0, 1], 1).into();
-            worker.inputs.push(Input::Opened { connection, peer, reached: Reached::At(now) });
+            worker.inputs.push(Input::Opened { connection, peer, reached: FirstContact::At(now) });
             connection
         });
         worker.inputs.push(Input::Received { connection, bytes: Bytes::copy_from_slice(bytes) });
@@ -63,7 +63,7 @@ impl Worker {
     fn start(&mut self, now: Instant) -> Box<dyn Connector> {
         let stored = Vec::new();
         let start = SessionStart::Resume;
-        let opening = Opening {
+        let opening = ConnectorStart {
             stored,
             first_waiting: None,
             start,
@@ -83,28 +83,28 @@ impl Worker {
 
     fn serve(&mut self, now: Instant, listener: &mut dyn Connector) {
         while !self.inputs.is_empty() {
-            listener.handle_parcel(&Parcel::new(std::mem::take(&mut self.inputs)), self);
+            listener.handle_parcel(&DriverParcel::new(std::mem::take(&mut self.inputs)), self);
             listener.flush(now, self);
         }
     }
 }
 
 impl WorkerApi for Worker {
-    fn accept(&mut self, _: Result<Decoded<'_>, Undecodable>, _: &dyn Fn() -> Envelope) {}
+    fn accept(&mut self, _: Result<DecodedRecord<'_>, UndecodableReason>, _: &dyn Fn() -> Envelope) {}
 
-    fn offer(&mut self, _: Decoded<'_>) -> Taken {
-        Taken::Accepted
+    fn offer(&mut self, _: DecodedRecord<'_>) -> OfferOutcome {
+        OfferOutcome::Accepted
     }
 
-    fn dead_letter(&mut self, _: Envelope, _: Reason) {}
+    fn dead_letter(&mut self, _: Envelope, _: DeadLetterReason) {}
 
     fn event(&mut self, _: AlarmKind, _: &str) {}
 
     fn count(&mut self, _: Counter) {}
 
-    fn send_after_commit(&mut self, _: Parcel) {}
+    fn send_after_commit(&mut self, _: DriverParcel) {}
 
-    fn send_now(&mut self, parcel: Parcel) {
+    fn send_now(&mut self, parcel: DriverParcel) {
         for output in parcel.get::<Vec<Output>>().unwrap() {
             self.inputs.extend(match *output {
                 Output::Admit { connection, .. } => {
@@ -174,7 +174,7 @@ impl KeyApi for Worker {
 impl PostApi for Worker {
     fn post(&mut self, _: ConnectorIndex, _: TypedValue) {}
 
-    fn notify(&mut self, _: Notice) {}
+    fn notify(&mut self, _: ConnectorNotice) {}
 
     fn commit(&mut self) {}
 

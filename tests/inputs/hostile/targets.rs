@@ -18,13 +18,13 @@ use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun::admin::{AdminReply, AdminRequest};
 use fogfun::cluster::founding::MemberList;
-use fogfun::cluster::peer_info::{PeerInfo, Table};
+use fogfun::cluster::peer_info::{GossipTable, PeerInfo};
 use fogfun::cluster::{BoardId, Members, Message};
 use fogfun::flink::parcel::Parcel;
-use fogfun::flink::serve::{Exchange, Next};
+use fogfun::flink::serve::{Exchange, ServerAction};
 use fogfun::function::testing::Harness;
-use fogfun::host::node::snapshot::Incoming;
-use fogfun::kafka::batch::{Fetched, seal};
+use fogfun::host::node::snapshot::IncomingSnapshot;
+use fogfun::kafka::batch::{FetchedRecords, seal};
 use fogfun::module::{Application, BoardProfile, Specification};
 use fogfun::mqtt::client::session::{
     ConnectionNumber, ConnectorInput, MessageId, OutboxRecord, RecoveredSession, Session, SessionOutput,
@@ -36,7 +36,7 @@ use fogfun::remote::frames::ReplyReader;
 use fogfun::remote::reply::{Reply, apply_reply, read_result, results_by_message};
 use fogfun::remote::request::encode_request;
 use fogfun::remote::server::Request;
-use fogfun::remote::specs::{Spec, Specs, UNSET};
+use fogfun::remote::specs::{StateSpec, StateSpecs, UNSET};
 use fogfun::state::base::BaseError;
 use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::FrameBuilder;
@@ -93,7 +93,7 @@ pub fn kafka_batch(data: &[u8]) {
         (batch, rest) = rest.split_at_mut(length);
         seal(batch);
     }
-    let mut fetched = Fetched::new(batches.into(), vec![(7, 0)]);
+    let mut fetched = FetchedRecords::new(batches.into(), vec![(7, 0)]);
     let mut next = 1;
     let mut last = 0;
     while let Ok(Some(record)) = fetched.read(&mut next, 256 * 1024) {
@@ -136,7 +136,7 @@ spec: {name: home, address: 'kafka:9092', functions: 'http://functions:8000'}";
         bodies.iter().map(|body| &**body).chain([data]).filter_map(|body| Request::decode(body).ok())
     {
         let next = Exchange::new(&endpoint, request, 1_000).advance(&mut endpoint, Instant::MIN, None);
-        assert!(matches!(next, Next::Reply(_) | Next::Wait(_)), "{next:?}");
+        assert!(matches!(next, ServerAction::Reply(_) | ServerAction::Wait(_)), "{next:?}");
     }
 }
 
@@ -392,12 +392,12 @@ pub fn admin(data: &[u8]) {
 
 /// Parses a remote function's reply. If the reply lists missing states, declares them and parses it again.
 pub fn remote_reply(data: &[u8]) {
-    let declared = ["seen", "count"].map(|name| Spec {
+    let declared = ["seen", "count"].map(|name| StateSpec {
         name: name.into(),
         typename: UNSET.into(),
         expiration: Expiration::None,
     });
-    let mut specs = Specs::default();
+    let mut specs = StateSpecs::default();
     let registered = specs.register(declared.to_vec());
     assert_eq!(registered.ok(), Some(2));
     let function = TypeName::from_static("example/greeter");
@@ -437,7 +437,7 @@ pub fn program_replies(data: &[u8]) {
 /// A remote function with a fixed reply.
 struct Answered {
     body: Vec<u8>,
-    specs: Specs,
+    specs: StateSpecs,
 }
 
 impl StatefulFunction for Answered {
@@ -487,7 +487,7 @@ pub fn board(data: &[u8]) {
         1 => {
             let own = BoardId(1);
             let mut now = Instant::from_secs(100);
-            let mut table = Table::new(now, own, 5, PeerInfo::default());
+            let mut table = GossipTable::new(now, own, 5, PeerInfo::default());
             let _ = table.handle_gossip(rest);
             let peer_info = PeerInfo { hears: [2, 3].map(BoardId).into(), ..PeerInfo::default() };
             for _ in 0..12 {
@@ -495,7 +495,10 @@ pub fn board(data: &[u8]) {
                 table.handle_timeout(now, peer_info.clone(), &Members::of([own]));
             }
             while let Some((_, said)) = table.poll_output() {
-                assert_eq!(Table::new(now, BoardId(2), 5, PeerInfo::default()).handle_gossip(&said), Ok(()));
+                assert_eq!(
+                    GossipTable::new(now, BoardId(2), 5, PeerInfo::default()).handle_gossip(&said),
+                    Ok(())
+                );
             }
         }
         _ => {
@@ -514,7 +517,7 @@ pub fn snapshot(data: &[u8]) {
     if mode % 2 == 1 {
         make_right(&mut file);
     }
-    if let Ok(incoming) = Incoming::open(&mut &file[..]) {
+    if let Ok(incoming) = IncomingSnapshot::open(&mut &file[..]) {
         let _ = incoming.read(&mut |_, _| Ok(()));
     }
 }

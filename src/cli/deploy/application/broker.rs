@@ -2,7 +2,7 @@
 
 use fogfun_module::Specification;
 
-use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::settings::Settings;
 
 /// A placeholder for the address of the stack's Mosquitto while the module is parsed.
@@ -17,7 +17,7 @@ pub(crate) fn address(
     settings: &Settings,
     name: &str,
     before: Option<&str>,
-    boards: &[Facts],
+    boards: &[BoardFacts],
 ) -> Option<String> {
     let with_data = boards.iter().find(|board| board.has_broker(name));
     if let Some(address) = before {

@@ -11,7 +11,7 @@ use std::time::SystemTime;
 use super::cross;
 use super::release::{ARCHITECTURES, Architecture, BuiltBinary};
 use crate::cli::cargo;
-use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::console::Console;
 use crate::cli::deploy::tree::entries;
 use crate::loading::module_file::has_application;
@@ -21,7 +21,7 @@ const CACHE_SIGNATURE: &str = "Signature: 8a477f597d28d172789f06886806bc55\n";
 
 /// Finds or builds the application's binary for each architecture among `boards`. The list is empty if the
 /// application has no Cargo package.
-pub(crate) fn programs(console: &Console, boards: &[Facts]) -> Result<Vec<BuiltBinary>, String> {
+pub(crate) fn programs(console: &Console, boards: &[BoardFacts]) -> Result<Vec<BuiltBinary>, String> {
     let mut programs = Vec::new();
     let Some(name) = cargo::binary_name(Path::new("")) else { return Ok(programs) };
     if name == "fogfun" && Path::new("cross/release").exists() && !has_application(Path::new("")) {

@@ -27,12 +27,12 @@ use std::process::Command;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::outline::{Outline, name_of};
+use super::outline::{ModuleSummary, name_of};
 use super::release::Files;
-use super::values::{self, DEVICES_PASSWORD, Values};
+use super::values::{self, DEVICES_PASSWORD, StoredSettings};
 use super::{Application, Origin};
 use crate::cli::Failure;
-use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::settings::Settings;
 use crate::cli::deploy::settings::env_file::VARIABLES_FILE;
 use crate::cli::deploy::settings::site::{SETTINGS_FILE, SITES, Site};
@@ -50,7 +50,7 @@ pub(crate) struct Bundle {
     /// The digest of the Docker Swarm stack's definition.
     pub(crate) stack: Option<String>,
     /// The settings that the boards store for later runs of `deploy`.
-    pub(crate) values: Values,
+    pub(crate) values: StoredSettings,
     /// The paths of the application folder's files, including the secret ones.
     folder: BTreeSet<String>,
     /// The files that list users. They are left out of the digest that is the application's version.
@@ -65,17 +65,17 @@ impl Bundle {
     pub(crate) fn pack(
         settings: &Settings,
         application: &Application,
-        kept: &Values,
+        kept: &StoredSettings,
         files: &Files,
-        boards: &[Facts],
+        boards: &[BoardFacts],
     ) -> Result<Self, Failure> {
-        let values = Values {
+        let values = StoredSettings {
             variables: application.variables.clone(),
             snapshots: application.snapshots.clone(),
             broker: application.mosquitto.clone(),
             peers: application.peers.clone(),
             has_replicas: application.has_replicas,
-            ..Values::default()
+            ..StoredSettings::default()
         };
         let directory = TemporaryDirectory::guarded()?;
         let mut bundle = Self {
@@ -153,7 +153,7 @@ impl Bundle {
         &self,
         site: &Site,
         application: &Application,
-        kept: &Values,
+        kept: &StoredSettings,
     ) -> Result<Option<String>, Failure> {
         copy::application(&application.folder, &self.path(""), None)?;
         let app = self.path("app");
@@ -178,7 +178,7 @@ impl Bundle {
 
     /// Removes the folders of all sites from the copy. Fails if another folder in `sites` contains a secret
     /// file: it may be a site that is not set up yet, and every board would get its secret.
-    fn leave_out_sites(&self, outline: &Outline) -> Result<(), String> {
+    fn leave_out_sites(&self, outline: &ModuleSummary) -> Result<(), String> {
         let names = Site::names();
         if names.is_empty() {
             return Ok(());
@@ -219,7 +219,7 @@ impl Bundle {
 
     /// Adds the secret `name` to the bundle, and returns its value: the one that a board already has, or else
     /// `new`.
-    pub(crate) fn add_secret(&self, name: &str, new: &str, boards: &[Facts]) -> io::Result<String> {
+    pub(crate) fn add_secret(&self, name: &str, new: &str, boards: &[BoardFacts]) -> io::Result<String> {
         let secret = boards.iter().find_map(|board| board.secret(name)).unwrap_or(new);
         self.write(name, &format!("{secret}\n"))?;
         Ok(secret.to_owned())

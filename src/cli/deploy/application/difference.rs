@@ -4,12 +4,12 @@ use std::fmt;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Difference {
-    pub(crate) effect: Effect,
-    pub(crate) subject: Subject,
+    pub(crate) effect: ChangeEffect,
+    pub(crate) subject: ChangeSubject,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub(crate) enum ChangeEffect {
     Add,
     Change,
     /// The setting or user is missing from the application's folder, but stays on the boards.
@@ -18,7 +18,7 @@ pub(crate) enum Effect {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Subject {
+pub(crate) enum ChangeSubject {
     /// A variable, a secret file or an option.
     Setting(String),
     Users {
@@ -29,13 +29,13 @@ pub(crate) enum Subject {
     Topic(String),
 }
 
-impl Effect {
-    pub(crate) fn on(self, subject: Subject) -> Difference {
+impl ChangeEffect {
+    pub(crate) fn on(self, subject: ChangeSubject) -> Difference {
         Difference { effect: self, subject }
     }
 
     pub(crate) fn on_setting(self, text: impl Into<String>) -> Difference {
-        self.on(Subject::Setting(text.into()))
+        self.on(ChangeSubject::Setting(text.into()))
     }
 }
 
@@ -43,15 +43,15 @@ impl fmt::Display for Difference {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let subject = &self.subject;
         match self.effect {
-            Effect::Add => write!(formatter, "add     {subject}"),
-            Effect::Change => write!(formatter, "change  {subject}"),
-            Effect::Keep => write!(formatter, "keep    {subject} (only on the boards)"),
-            Effect::Remove => write!(formatter, "remove  {subject}"),
+            ChangeEffect::Add => write!(formatter, "add     {subject}"),
+            ChangeEffect::Change => write!(formatter, "change  {subject}"),
+            ChangeEffect::Keep => write!(formatter, "keep    {subject} (only on the boards)"),
+            ChangeEffect::Remove => write!(formatter, "remove  {subject}"),
         }
     }
 }
 
-impl fmt::Display for Subject {
+impl fmt::Display for ChangeSubject {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Setting(text) => formatter.write_str(text),

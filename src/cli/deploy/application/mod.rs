@@ -22,13 +22,13 @@ use fogfun_module::Specification;
 use fogfun_module::users::Users;
 
 use self::broker::{OF_STACK, lacks_login, with_login};
-use self::difference::{Difference, Effect};
-use self::outline::{CREDENTIALS, Outline};
+use self::difference::{ChangeEffect, Difference};
+use self::outline::{CREDENTIALS, ModuleSummary};
 use self::sdk::{PROTOBUF, Sdk};
 use self::users::{UserList, UserLists};
-use self::values::{REMOVED_BROKER, Values};
-use super::Mode;
-use super::board::facts::{Facts, newest};
+use self::values::{REMOVED_BROKER, StoredSettings};
+use super::BackendChoice;
+use super::board::facts::{BoardFacts, newest};
 use super::settings::env_file::{VARIABLES_FILE, Variables, is_portable};
 use super::settings::membership::Membership;
 use super::settings::{Settings, name_from};
@@ -67,7 +67,7 @@ pub(crate) struct Application {
     pub(crate) has_replicas: bool,
     /// The topics, logins and files that module.yaml uses. For a version fetched from a board, only a Swarm's
     /// secret files are listed.
-    pub(crate) outline: Outline,
+    pub(crate) outline: ModuleSummary,
     /// The lists of users to deploy: those on the boards, plus the folder's new users and passwords.
     pub(crate) user_lists: UserLists,
     pub(crate) changes_of_users: Vec<Difference>,
@@ -106,8 +106,8 @@ impl Application {
     pub(crate) fn load(
         settings: &Settings,
         own: Variables,
-        kept: &Values,
-        boards: &[Facts],
+        kept: &StoredSettings,
+        boards: &[BoardFacts],
     ) -> Result<Self, Failure> {
         let mut application = Self {
             folder: PathBuf::from("."),
@@ -152,7 +152,7 @@ impl Application {
             application.add_login(&source, &text, boards)?;
         }
 
-        application.outline = Outline::of(application.parse(&file, &text, boards)?);
+        application.outline = ModuleSummary::of(application.parse(&file, &text, boards)?);
         application.merge_users(settings, kept, boards)?;
         application.read_files(module, settings, kept)?;
 
@@ -186,7 +186,7 @@ impl Application {
 
     /// Sets `FOGFUN_REMOVED_BROKER` if the stack no longer has a Mosquitto. Without it, the node would keep
     /// trying to connect to that broker to delete its sessions.
-    pub(crate) fn note_removed_broker(&mut self, before: &Values) {
+    pub(crate) fn note_removed_broker(&mut self, before: &StoredSettings) {
         if let Some(address) = &before.former_broker
             && self.mosquitto.is_none()
             && self.variables.get("BROKER") != Some(address)
@@ -197,7 +197,7 @@ impl Application {
 
     /// Imports `app.py`, and collects warnings about how it and the Rust objects affect the data on the
     /// boards.
-    fn import(&mut self, source: &ModuleFile, boards: &[Facts]) -> Result<Review, Failure> {
+    fn import(&mut self, source: &ModuleFile, boards: &[BoardFacts]) -> Result<Review, Failure> {
         let data = TemporaryDirectory::guarded()?;
         if let Some(declarations) = newest(boards).and_then(|board| board.deployed.declarations.as_ref()) {
             keep_declarations(&data.path, declarations)?;
@@ -210,14 +210,14 @@ impl Application {
 
     /// Returns the variables that `app.py` sees on the boards, except those such as `PATH` that are specific
     /// to a machine.
-    fn environment(&self, boards: &[Facts]) -> Vec<(String, String)> {
+    fn environment(&self, boards: &[BoardFacts]) -> Vec<(String, String)> {
         let of_boards = boards.iter().rev().flat_map(|board| board.variables.clone());
         of_boards.chain(self.variables.clone()).filter(|(name, _)| is_portable(name)).collect()
     }
 
     /// Returns the value that a variable will have on the boards. It looks in `deploy.env`, and then in the
     /// boards' `/etc/default/fogfun`. Within a file, the last assignment wins.
-    pub(crate) fn variable(&self, name: &str, boards: &[Facts]) -> Option<String> {
+    pub(crate) fn variable(&self, name: &str, boards: &[BoardFacts]) -> Option<String> {
         let mut of_boards = boards.iter().flat_map(|board| board.variables.iter().rev());
         let of_board = of_boards.find(|(known, _)| known == name).map(|(_, value)| value);
         let found = self.variables.get(name).or(self.derived.get(name)).or(of_board);
@@ -227,8 +227,8 @@ impl Application {
 
     /// Copies a variable to all boards if the module uses it and only some boards define it. A container
     /// inherits nothing from its board, so it gets all of the boards' variables, including `TZ`.
-    pub(crate) fn share_variables(&mut self, text: &str, mode: Mode, boards: &[Facts]) {
-        let has = |board: &Facts, name: &str| board.variables.iter().any(|(known, _)| known == name);
+    pub(crate) fn share_variables(&mut self, text: &str, mode: BackendChoice, boards: &[BoardFacts]) {
+        let has = |board: &BoardFacts, name: &str| board.variables.iter().any(|(known, _)| known == name);
         // Boards that already run the application come first, because a new board may not have its time zone
         // set yet.
         let (old, new): (Vec<_>, Vec<_>) = boards.iter().partition(|board| board.has_application());
@@ -241,7 +241,7 @@ impl Application {
         }
     }
 
-    fn parse(&self, file: &str, text: &str, boards: &[Facts]) -> Result<Specification, String> {
+    fn parse(&self, file: &str, text: &str, boards: &[BoardFacts]) -> Result<Specification, String> {
         let module = Specification::parse(file, text, &|name| self.variable(name, boards));
         module.map_err(|errors| {
             format!("{errors}\nThe boards get their variables from lines NAME=value in {VARIABLES_FILE}.")
@@ -270,7 +270,7 @@ impl Application {
         }
     }
 
-    fn add_login(&mut self, source: &ModuleFile, whole: &str, boards: &[Facts]) -> Result<(), Failure> {
+    fn add_login(&mut self, source: &ModuleFile, whole: &str, boards: &[BoardFacts]) -> Result<(), Failure> {
         let file = &source.name;
         if !self.parse(file, &with_login(whole), boards).is_ok_and(|module| !lacks_login(&module)) {
             let remedy = "add `user: fogfun` and `passwordFile: broker-password` beside each `address` with `${BROKER}`, \
@@ -285,7 +285,12 @@ impl Application {
         Ok(())
     }
 
-    fn merge_users(&mut self, settings: &Settings, kept: &Values, boards: &[Facts]) -> Result<(), String> {
+    fn merge_users(
+        &mut self,
+        settings: &Settings,
+        kept: &StoredSettings,
+        boards: &[BoardFacts],
+    ) -> Result<(), String> {
         let of_page = settings.mode.properties().page_users.map(str::to_owned);
         for name in self.outline.users_file.clone().into_iter().chain(of_page) {
             let of_boards =
@@ -294,8 +299,8 @@ impl Application {
                 if kept.files.contains_key(&name) { None } else { read_users(&settings.site.find(&name))? };
             match (&of_boards, &of_folder) {
                 (None, None) => continue,
-                (None, Some(_)) => self.changes_of_users.push(Effect::Add.on_setting(&name)),
-                (Some(_), None) => self.changes_of_users.push(Effect::Keep.on_setting(&name)),
+                (None, Some(_)) => self.changes_of_users.push(ChangeEffect::Add.on_setting(&name)),
+                (Some(_), None) => self.changes_of_users.push(ChangeEffect::Keep.on_setting(&name)),
                 (Some(old), Some(own)) => self.changes_of_users.extend(old.differences(&name, own)),
             }
             self.user_lists.insert(name, of_boards.unwrap_or_default().with(&of_folder.unwrap_or_default()));
@@ -308,7 +313,7 @@ impl Application {
         &mut self,
         module: Specification,
         settings: &Settings,
-        kept: &Values,
+        kept: &StoredSettings,
     ) -> Result<(), Failure> {
         let module = module.with_files(&|path| {
             let name = outline::name_of(path);

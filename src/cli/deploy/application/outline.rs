@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 use fogfun_module::{App, OwnDocuments, Specification};
 
 use super::values;
-use crate::cli::deploy::Mode;
-use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::BackendChoice;
+use crate::cli::deploy::board::facts::BoardFacts;
 use crate::loading::module_file::OBJECTS_MARK;
 
 /// The directory in which systemd offers the service its credentials.
 pub(crate) const CREDENTIALS: (&str, &str) = ("CREDENTIALS_DIRECTORY", "/run/credentials/fogfun.service");
 
 #[derive(Default)]
-pub(crate) struct Outline {
+pub(crate) struct ModuleSummary {
     /// The MQTT topic filters to which the module subscribes.
     pub(crate) topics: BTreeSet<String>,
     /// The user name with which the module logs in at each named broker, keyed by the broker's name.
@@ -27,7 +27,7 @@ pub(crate) struct Outline {
     pub(crate) users_file: Option<String>,
 }
 
-impl Outline {
+impl ModuleSummary {
     pub(crate) fn of(module: Specification) -> Self {
         let subscriptions = module.mqtt().flat_map(|session| session.subscriptions());
         let topics = subscriptions.map(|subscription| subscription.pattern.filter.clone()).collect();
@@ -45,7 +45,7 @@ impl Outline {
     }
 
     /// Returns the outline of the version that a board runs. It is empty if that module cannot be read here.
-    pub(crate) fn running(mode: Mode, board: &Facts) -> Self {
+    pub(crate) fn running(mode: BackendChoice, board: &BoardFacts) -> Self {
         let deployed = &board.deployed;
         let wiring = deployed.wiring.as_deref().unwrap_or_default();
         let text = deployed.module.clone().unwrap_or_else(|| App::document("app.py"));

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::Application;
-use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::settings::Settings;
 use crate::cli::deploy::tree::entries;
 
@@ -49,13 +49,13 @@ pub(crate) struct Files {
 pub(crate) struct BuiltBinary {
     pub(crate) path: PathBuf,
     pub(crate) architecture: &'static str,
-    /// The time and commit of the build, in the format of [`Facts::build`].
+    /// The time and commit of the build, in the format of [`BoardFacts::build`].
     pub(crate) build: Option<String>,
 }
 
 impl Files {
     /// Returns the newest FogFun for a board, if the board has none or an older one.
-    pub(crate) fn upgrade_for(&self, board: &Facts) -> Option<&BuiltBinary> {
+    pub(crate) fn upgrade_for(&self, board: &BoardFacts) -> Option<&BuiltBinary> {
         let fitting = self.fogfun.iter().filter(|file| board.has_architecture(file.architecture));
         let newest = fitting.max_by_key(|file| &file.build)?;
         let is_needed = newest.build > board.build || newest.build == board.build && !board.has("fogfun");
@@ -63,11 +63,11 @@ impl Files {
     }
 
     /// Whether a board has FogFun's package or image, or is about to get it.
-    pub(crate) fn is_release_used(&self, boards: &[Facts]) -> bool {
+    pub(crate) fn is_release_used(&self, boards: &[BoardFacts]) -> bool {
         boards.iter().any(|board| board.has("fogfun") || self.upgrade_for(board).is_some())
     }
 
-    pub(crate) fn program_for(&self, board: &Facts) -> Option<&BuiltBinary> {
+    pub(crate) fn program_for(&self, board: &BoardFacts) -> Option<&BuiltBinary> {
         self.programs.iter().find(|file| board.has_architecture(file.architecture))
     }
 }

@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use fogfun_host::programs::interpreter::virtual_environment;
 
-use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::tree::files_in;
 
 /// The Debian package of protobuf. Debian has no package of the SDK.
@@ -22,7 +22,7 @@ const PRINT_PATHS: &str =
 pub(crate) struct Sdk(Vec<(&'static str, PathBuf)>);
 
 impl Sdk {
-    pub(crate) fn find(boards: &[Facts]) -> Option<Self> {
+    pub(crate) fn find(boards: &[BoardFacts]) -> Option<Self> {
         let python = virtual_environment().unwrap_or_default().join("python3");
         // The application's folder must not be on Python's path.
         let output = Command::new(python).args(["-B", "-c", PRINT_PATHS]).current_dir("/").output().ok()?;

@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::difference::{Difference, Effect, Subject};
-use crate::cli::deploy::board::facts::Facts;
+use super::difference::{ChangeEffect, ChangeSubject, Difference};
+use crate::cli::deploy::board::facts::BoardFacts;
 
 const HISTORY: &str = "# deploy: ";
 
@@ -34,14 +34,14 @@ impl UserList {
     }
 
     /// Returns the newest list with this name that a board has.
-    pub(crate) fn of_boards(name: &str, boards: &[Facts]) -> Option<Self> {
+    pub(crate) fn of_boards(name: &str, boards: &[BoardFacts]) -> Option<Self> {
         let lists = boards.iter().filter_map(|board| Some((Self::of_board(name, board)?, board)));
         let newest =
             lists.max_by_key(|(list, board)| (list.changes(), board.deployed.serial, board.node.role));
         newest.map(|(list, _)| list)
     }
 
-    pub(crate) fn of_board(name: &str, board: &Facts) -> Option<Self> {
+    pub(crate) fn of_board(name: &str, board: &BoardFacts) -> Option<Self> {
         board.deployed.files.get(name).map(|bytes| Self::parse(bytes))
     }
 
@@ -93,17 +93,17 @@ impl UserList {
         let before = self.users();
         let of_folder = folder.users();
         let effect_on = |name: &str, line: &str| match before.get(name) {
-            None => Some(Effect::Add),
-            Some(old) if *old != line => Some(Effect::Change),
-            Some(_) => (of_folder.get(name) != Some(&line)).then_some(Effect::Keep),
+            None => Some(ChangeEffect::Add),
+            Some(old) if *old != line => Some(ChangeEffect::Change),
+            Some(_) => (of_folder.get(name) != Some(&line)).then_some(ChangeEffect::Keep),
         };
         let mut differences = Vec::new();
-        for effect in [Effect::Add, Effect::Change, Effect::Keep] {
+        for effect in [ChangeEffect::Add, ChangeEffect::Change, ChangeEffect::Keep] {
             let users =
                 merged.users().into_iter().filter(|(name, line)| effect_on(name, line) == Some(effect));
             let names: Vec<String> = users.map(|(name, _)| name.to_owned()).collect();
             if !names.is_empty() {
-                differences.push(effect.on(Subject::Users { list: list.to_owned(), names }));
+                differences.push(effect.on(ChangeSubject::Users { list: list.to_owned(), names }));
             }
         }
         differences

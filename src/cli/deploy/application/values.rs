@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::difference::{Difference, Effect};
-use crate::cli::deploy::Mode;
-use crate::cli::deploy::board::facts::{Facts, newest};
+use super::difference::{ChangeEffect, Difference};
+use crate::cli::deploy::BackendChoice;
+use crate::cli::deploy::board::facts::{BoardFacts, newest};
 use crate::cli::deploy::settings::env_file::{VARIABLES_FILE, Variables};
 use crate::cli::deploy::settings::{REPLICAS, SNAPSHOTS, Settings};
 
@@ -23,7 +23,7 @@ pub(crate) const REMOVED_BROKER: &str = "FOGFUN_REMOVED_BROKER";
 const DERIVED: &str = "# Derived from the boards:\n";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Values {
+pub(crate) struct StoredSettings {
     pub(crate) variables: Variables,
     /// The secret files, by their paths in the folder.
     pub(crate) files: BTreeMap<String, Vec<u8>>,
@@ -39,9 +39,9 @@ pub(crate) struct Values {
     pub(crate) has_replicas: bool,
 }
 
-impl Values {
+impl StoredSettings {
     /// Returns the settings of the newest version on the boards.
-    pub(crate) fn remembered(mode: Mode, boards: &[Facts]) -> Result<Self, String> {
+    pub(crate) fn remembered(mode: BackendChoice, boards: &[BoardFacts]) -> Result<Self, String> {
         let Some(board) = newest(boards) else { return Ok(Self::default()) };
         let deployed = &board.deployed;
         let text = deployed.variables.as_deref().unwrap_or_default();
@@ -67,9 +67,9 @@ impl Values {
     /// Reads the user's variables, and the broker's address, from the file `variables` of a bundle.
     pub(crate) fn of_variables(
         text: &str,
-        mode: Mode,
+        mode: BackendChoice,
         has_mosquitto: bool,
-        boards: &[Facts],
+        boards: &[BoardFacts],
     ) -> Result<Self, String> {
         let backend = mode.backend();
         let mut values = Self::default();
@@ -121,21 +121,21 @@ impl Values {
         changes.extend(changes_of(&self.files, &after.files, &kept.files));
         let at = |place| format!("{SNAPSHOTS}: {place}");
         changes.extend(match (&self.snapshots, &after.snapshots) {
-            (_, Some(place)) if kept.snapshots.is_some() => Some(Effect::Keep.on_setting(at(place))),
-            (None, Some(place)) => Some(Effect::Add.on_setting(at(place))),
-            (Some(place), None) => Some(Effect::Remove.on_setting(at(place))),
+            (_, Some(place)) if kept.snapshots.is_some() => Some(ChangeEffect::Keep.on_setting(at(place))),
+            (None, Some(place)) => Some(ChangeEffect::Add.on_setting(at(place))),
+            (Some(place), None) => Some(ChangeEffect::Remove.on_setting(at(place))),
             (old, new) => difference(SNAPSHOTS, old.as_deref(), new.as_deref()),
         });
         changes.extend(match (self.has_replicas, after.has_replicas) {
-            _ if kept.has_replicas => Some(Effect::Keep.on_setting(REPLICAS)),
-            (false, true) => Some(Effect::Add.on_setting(REPLICAS)),
-            (true, false) => Some(Effect::Remove.on_setting(REPLICAS)),
+            _ if kept.has_replicas => Some(ChangeEffect::Keep.on_setting(REPLICAS)),
+            (false, true) => Some(ChangeEffect::Add.on_setting(REPLICAS)),
+            (true, false) => Some(ChangeEffect::Remove.on_setting(REPLICAS)),
             _ => None,
         });
         changes.extend(difference("boards", self.peers.as_deref(), after.peers.as_deref()));
         changes.extend(match (&self.broker, &after.broker) {
             (Some(address), None) => {
-                Some(Effect::Remove.on_setting(format!("the stack's Mosquitto at {address}")))
+                Some(ChangeEffect::Remove.on_setting(format!("the stack's Mosquitto at {address}")))
             }
             (old, new) => difference("broker", old.as_deref(), new.as_deref()),
         });
@@ -149,10 +149,10 @@ fn changes_of<V: PartialEq>(
     kept: &BTreeMap<String, V>,
 ) -> Vec<Difference> {
     let effect_on = |name: &String| match (before.get(name), after.get(name)) {
-        (None, _) => Some(Effect::Add),
-        (_, None) => Some(Effect::Remove),
-        (old, new) if old != new => Some(Effect::Change),
-        _ => kept.contains_key(name).then_some(Effect::Keep),
+        (None, _) => Some(ChangeEffect::Add),
+        (_, None) => Some(ChangeEffect::Remove),
+        (old, new) if old != new => Some(ChangeEffect::Change),
+        _ => kept.contains_key(name).then_some(ChangeEffect::Keep),
     };
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
     names.into_iter().filter_map(|name| Some(effect_on(name)?.on_setting(name))).collect()
@@ -160,11 +160,11 @@ fn changes_of<V: PartialEq>(
 
 fn difference(name: &str, before: Option<&str>, after: Option<&str>) -> Option<Difference> {
     let (before, after) = before.zip(after)?;
-    (before != after).then(|| Effect::Change.on_setting(format!("{name}: {before} -> {after}")))
+    (before != after).then(|| ChangeEffect::Change.on_setting(format!("{name}: {before} -> {after}")))
 }
 
 /// Returns the file `variables` of a bundle, in the syntax of systemd or of Docker.
-pub(crate) fn encode(own: &Variables, derived: &Variables, mode: Mode) -> String {
+pub(crate) fn encode(own: &Variables, derived: &Variables, mode: BackendChoice) -> String {
     let line = |(name, value): (&String, &String)| mode.backend().encode_variable(name, value);
     own.iter().map(line).chain([DERIVED.to_owned()]).chain(derived.iter().map(line)).collect()
 }

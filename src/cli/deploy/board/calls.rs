@@ -6,16 +6,16 @@
 
 use fogfun_core::admin::wording::shell_quoted;
 
-use super::facts::Runner;
-use crate::cli::deploy::Mode;
-use crate::cli::deploy::versions::{Retirement, Slot, Staging};
+use super::facts::RunsOn;
+use crate::cli::deploy::BackendChoice;
+use crate::cli::deploy::versions::{BackSlotAction, StagingPlan, VersionSlot};
 use crate::cli::deploy::watch::Baseline;
 
 const SURVEY: &str = include_str!("survey.sh");
 const STEPS: &str = include_str!("steps.sh");
 const ON: &str = include_str!("on.sh");
 
-pub(crate) enum Call<'c> {
+pub(crate) enum ScriptCall<'c> {
     /// Prints only the facts about the board's node, such as its status.
     Probe,
     /// Prints all facts. `hosts` are the names of all boards.
@@ -33,7 +33,7 @@ pub(crate) enum Call<'c> {
     Token,
     PrintStack,
     /// Prints an archive of a version that the board keeps.
-    Pack(Slot),
+    Pack(VersionSlot),
     /// Prints the facts of `place.rs` about a path. It answers even if the path's file system hangs.
     Place {
         path: &'c str,
@@ -55,7 +55,7 @@ pub(crate) enum Call<'c> {
     /// Runs a `fogfun` command on the board. The command appends `--on LOGIN` to the commands that it
     /// suggests.
     Fogfun {
-        runner: &'c Runner,
+        runner: &'c RunsOn,
         login: &'c str,
         words: &'c [&'c str],
     },
@@ -94,7 +94,7 @@ pub(crate) enum Change<'c> {
         /// The failures and load of the last working version, against which the new one is judged. The board
         /// stores it until [`Change::Accept`].
         baseline: &'c Baseline,
-        staging: &'c Staging,
+        staging: &'c StagingPlan,
     },
     /// Restores the snapshot at `path`, or else the one on standard input. The board stores `label`, so that
     /// a repeated `deploy` recognises that the state came from this snapshot.
@@ -102,10 +102,10 @@ pub(crate) enum Change<'c> {
         label: &'c str,
         path: Option<&'c str>,
     },
-    Broker(Slot),
+    Broker(VersionSlot),
     /// Deploys the stack. The script reads the key for a new cluster from standard input.
     Stack {
-        slot: Slot,
+        slot: VersionSlot,
         /// Whether the Swarm may undo an update that fails.
         may_return: bool,
     },
@@ -118,15 +118,15 @@ pub(crate) enum Change<'c> {
     },
     /// Rolls back to the version from before this run of `deploy`.
     Revert,
-    Finish(&'c Retirement),
+    Finish(&'c BackSlotAction),
     /// Records that the running version works, so that a later `--back` may return to it.
     Accept(&'c Baseline),
 }
 
-impl Call<'_> {
+impl ScriptCall<'_> {
     /// Returns the Bash script for this call. Without a `mode`, it omits the functions for systemd or Swarm.
     /// `login` is how the user names the board.
-    pub(crate) fn script(&self, mode: Option<Mode>, login: &str) -> String {
+    pub(crate) fn script(&self, mode: Option<BackendChoice>, login: &str) -> String {
         let line = match self {
             Self::Probe => line_of(&["probe"]),
             Self::Survey { hosts } => line_with(&["survey"], hosts),
@@ -143,8 +143,8 @@ impl Call<'_> {
             Self::Change(change) => format!("step {}", change.line()),
             Self::Fogfun { runner, login, words } => {
                 let (function, place) = match runner {
-                    Runner::Service { program } => ("in_service", program),
-                    Runner::Container { id } => ("in_container", id),
+                    RunsOn::Service { program } => ("in_service", program),
+                    RunsOn::Container { id } => ("in_container", id),
                 };
                 return format!("{ON}{}", line_with(&[function, place, login], words));
             }
@@ -170,7 +170,7 @@ impl Change<'_> {
             Self::DropMount(path) => line_of(&["drop_mount", path]),
             Self::Stage { snapshots, is_new_place, baseline, staging } => {
                 let age = if is_new_place { "new" } else { "known" };
-                let program = staging.program.map_or("", Slot::name);
+                let program = staging.program.map_or("", VersionSlot::name);
                 let current = if staging.saves_current { "save" } else { "leave" };
                 let words =
                     ["stage", snapshots.unwrap_or_default(), age, program, current, &baseline.encode()];
@@ -189,10 +189,10 @@ impl Change<'_> {
             ]),
             Self::Revert => line_of(&["revert"]),
             Self::Finish(retirement) => match retirement {
-                Retirement::Unchanged => line_of(&["finish", "leave"]),
-                Retirement::Replaced { successor } => line_of(&["finish", "replace", successor]),
-                Retirement::Relinked { successor } => line_of(&["finish", "relink", successor]),
-                Retirement::Emptied => line_of(&["finish", "empty"]),
+                BackSlotAction::Unchanged => line_of(&["finish", "leave"]),
+                BackSlotAction::Replaced { successor } => line_of(&["finish", "replace", successor]),
+                BackSlotAction::Relinked { successor } => line_of(&["finish", "relink", successor]),
+                BackSlotAction::Emptied => line_of(&["finish", "empty"]),
             },
             Self::Accept(baseline) => line_of(&["accept", &baseline.encode()]),
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_advice::probes::{NotReady, Observation, readiness};
+use fogfun_advice::probes::{NotReady, StatusOutcome, readiness};
 use fogfun_core::admin::{ConnectorStatus, ProgramState, Status};
 
 use super::mounts::name_in_folder;
@@ -15,7 +15,7 @@ use crate::cli::deploy::watch::Baseline;
 /// What `deploy` has found out about one board. A field is `None` if the board does not have that thing, or
 /// it could not be read.
 #[derive(Default)]
-pub(crate) struct Facts {
+pub(crate) struct BoardFacts {
     /// The board's SSH destination as the user wrote it, such as `pi@attic`.
     pub(crate) login: String,
     /// The host name to which ssh connects.
@@ -49,7 +49,7 @@ pub(crate) struct Facts {
     pub(crate) build: Option<String>,
     /// Whether FogFun's build is older than commit `0b7a19d`, which is too old for `deploy`.
     pub(crate) is_ancient: bool,
-    pub(crate) runner: Option<Runner>,
+    pub(crate) runner: Option<RunsOn>,
     /// Why the Swarm runs no container here.
     pub(crate) stack_error: Option<String>,
     /// Whether FogFun runs as a service here although a Swarm is wanted, or the reverse.
@@ -74,12 +74,12 @@ pub(crate) struct Facts {
     /// version may have overwritten.
     pub(crate) lacks_own_variables: bool,
     pub(crate) deployed: DeployHistory,
-    pub(crate) node: Node,
+    pub(crate) node: NodeFacts,
     pub(crate) swarm: SwarmFacts,
 }
 
 /// Where a board's FogFun runs.
-pub(crate) enum Runner {
+pub(crate) enum RunsOn {
     Service { program: String },
     Container { id: String },
 }
@@ -136,7 +136,7 @@ pub(crate) struct Machine {
 
 /// What a rollout needs from a node's status.
 #[derive(Default)]
-pub(crate) struct Node {
+pub(crate) struct NodeFacts {
     pub(crate) role: Role,
     /// Why the running node is not ready.
     pub(crate) obstacle: Option<String>,
@@ -167,7 +167,7 @@ pub(crate) enum Role {
 /// A function program that was started this many times and accepts no calls counts as broken (chosen).
 const STARTS_MAX: u64 = 4;
 
-impl Facts {
+impl BoardFacts {
     pub(crate) fn parse(login: &str, answer: &str) -> Self {
         let mut facts = Self { login: login.to_owned(), host: login.to_owned(), ..Self::default() };
         facts.note(answer);
@@ -211,8 +211,8 @@ impl Facts {
         match key {
             "build" => self.build = Some(value.to_owned()),
             "ancient" => self.is_ancient = true,
-            "program" => self.runner = Some(Runner::Service { program: value.to_owned() }),
-            "container" => self.runner = Some(Runner::Container { id: value.to_owned() }),
+            "program" => self.runner = Some(RunsOn::Service { program: value.to_owned() }),
+            "container" => self.runner = Some(RunsOn::Container { id: value.to_owned() }),
             "stack-error" => self.stack_error = Some(value.to_owned()),
             "other-mode" => self.has_other_mode = true,
             "data" => self.has_data = true,
@@ -224,7 +224,7 @@ impl Facts {
             "restored" => self.restored = Some(value.to_owned()),
             "lost-packages" => self.has_lost_packages = true,
             "lacks-own-variables" => self.lacks_own_variables = true,
-            "status" => self.node = Status::decode(value).map(Node::of).unwrap_or_default(),
+            "status" => self.node = Status::decode(value).map(NodeFacts::of).unwrap_or_default(),
             "starting" if self.node.obstacle.is_none() => {
                 self.node.obstacle = Some("the container has not passed its health check".to_owned());
             }
@@ -324,12 +324,12 @@ impl SwarmFacts {
 }
 
 impl Machine {
-    pub(crate) fn is(&self, board: &Facts) -> bool {
+    pub(crate) fn is(&self, board: &BoardFacts) -> bool {
         board.swarm.id.as_ref() == Some(&self.id)
     }
 }
 
-impl Node {
+impl NodeFacts {
     pub(crate) fn of(status: Status) -> Self {
         let idle = status.node.programs.iter().find(|program| program.state != ProgramState::Serving);
         let mut node = Self {
@@ -347,7 +347,7 @@ impl Node {
             node.active.clone_from(&cluster.serves);
         }
         let is_active = status.node.serving;
-        let readiness = readiness(&Observation::Answered(Box::new(status)));
+        let readiness = readiness(&StatusOutcome::Answered(Box::new(status)));
         node.role = match readiness {
             _ if is_active => Role::Active,
             Ok(_) | Err(NotReady::ProgramNeverServed(_)) => Role::Standby,
@@ -362,12 +362,13 @@ impl Node {
     }
 }
 
-pub(crate) fn active(boards: &[Facts]) -> Option<&Facts> {
+pub(crate) fn active(boards: &[BoardFacts]) -> Option<&BoardFacts> {
     boards.iter().find(|board| board.node.role == Role::Active)
 }
 
 /// Returns the board that has the latest settings. Another one may have missed a deployment.
-pub(crate) fn newest(boards: &[Facts]) -> Option<&Facts> {
-    let rank = |board: &&Facts| (board.deployed.serial, board.deployed.variables.is_some(), board.node.role);
+pub(crate) fn newest(boards: &[BoardFacts]) -> Option<&BoardFacts> {
+    let rank =
+        |board: &&BoardFacts| (board.deployed.serial, board.deployed.variables.is_some(), board.node.role);
     boards.iter().filter(|board| board.has_application()).max_by_key(rank)
 }

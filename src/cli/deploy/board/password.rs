@@ -39,13 +39,13 @@ impl Passwords {
 }
 
 /// The response of sudo to one password.
-pub(crate) struct Dialogue {
+pub(crate) struct SudoResponse {
     /// The id of sudo's process, if that waits for another password.
     pub(crate) asks_again: Option<u32>,
     pub(crate) last_line: String,
 }
 
-impl Dialogue {
+impl SudoResponse {
     /// Reads sudo's standard error until it closes, or until `prompt` appears a second time, which means a
     /// wrong password. The first line has `prompt` and sudo's process id.
     pub(crate) fn read(errors: &mut impl Read, prompt: &str) -> io::Result<Self> {

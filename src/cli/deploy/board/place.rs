@@ -4,13 +4,13 @@ use std::path::Path;
 
 use fogfun_core::admin::wording::shell_quoted;
 
-use super::calls::Call;
-use super::facts::Facts;
+use super::calls::ScriptCall;
+use super::facts::BoardFacts;
 use super::ssh::{Ssh, SshError, pasteable};
 
-pub(crate) struct Place {
+pub(crate) struct SnapshotPath {
     pub(crate) path: String,
-    pub(crate) condition: Condition,
+    pub(crate) condition: PathState,
     /// The mount point at or above the path. `None` on the root file system.
     pub(crate) mount: Option<String>,
     /// Whether `/etc/fstab` has a mount point at or above the path, other than the root.
@@ -22,24 +22,24 @@ pub(crate) struct Place {
 }
 
 #[derive(PartialEq, Eq)]
-pub(crate) enum Condition {
+pub(crate) enum PathState {
     Exists,
     Missing,
     /// Its file system returns this error, or does not answer.
     Failed(String),
 }
 
-impl Place {
-    pub(crate) fn survey(ssh: &Ssh, board: &Facts, path: &str) -> Result<Self, SshError> {
-        Ok(Self::parse(board, path, &ssh.ask(&board.login, &Call::Place { path })?))
+impl SnapshotPath {
+    pub(crate) fn survey(ssh: &Ssh, board: &BoardFacts, path: &str) -> Result<Self, SshError> {
+        Ok(Self::parse(board, path, &ssh.ask(&board.login, &ScriptCall::Place { path })?))
     }
 
-    pub(crate) fn parse(board: &Facts, path: &str, answer: &str) -> Self {
+    pub(crate) fn parse(board: &BoardFacts, path: &str, answer: &str) -> Self {
         let fact = |key: &str| answer.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
         let condition = match (fact("failure"), fact("exists")) {
-            (Some(why), _) => Condition::Failed(why.to_owned()),
-            (None, Some(_)) => Condition::Exists,
-            (None, None) => Condition::Missing,
+            (Some(why), _) => PathState::Failed(why.to_owned()),
+            (None, Some(_)) => PathState::Exists,
+            (None, None) => PathState::Missing,
         };
         let real = Path::new(fact("real-path").unwrap_or(path));
         let above = board.mounts.iter().filter(|mount| real.starts_with(mount));
@@ -56,17 +56,17 @@ impl Place {
 
     /// Whether the directory is missing, and would be created on the board's own disk.
     pub(crate) fn lacks_share(&self) -> bool {
-        self.condition == Condition::Missing && self.mount.is_none()
+        self.condition == PathState::Missing && self.mount.is_none()
     }
 
     /// Returns the sentence that reports a failure.
-    pub(crate) fn failure(&self, board: &Facts) -> Option<String> {
-        let Condition::Failed(why) = &self.condition else { return None };
+    pub(crate) fn failure(&self, board: &BoardFacts) -> Option<String> {
+        let PathState::Failed(why) = &self.condition else { return None };
         Some(format!("{} cannot reach {}: {why}.", board.login, self.path))
     }
 
     /// Returns the command that unmounts the share, even if it hangs.
-    pub(crate) fn unmount_command(&self, board: &Facts) -> String {
+    pub(crate) fn unmount_command(&self, board: &BoardFacts) -> String {
         let mount = self.mount.as_deref().unwrap_or(named_directory(&self.path));
         pasteable(&board.login, &format!("sudo umount -cfl {}", shell_quoted(mount)))
     }

@@ -18,10 +18,10 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::wording::shell_quoted;
 
-use super::calls::Call;
-use super::frame::{Frame, Progress};
-use super::password::{self, Dialogue, Passwords};
-use crate::cli::deploy::Mode;
+use super::calls::ScriptCall;
+use super::frame::{ReadProgress, ScriptOutputReader};
+use super::password::{self, Passwords, SudoResponse};
+use crate::cli::deploy::BackendChoice;
 use crate::cli::deploy::console::Console;
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::{Exit, Failure, print_error};
@@ -30,7 +30,7 @@ use crate::cli::{Exit, Failure, print_error};
 /// marker around the output. `SUDO` is replaced by the sudo command line.
 const AS_USER: &str = r#"[ "$(id -u)" = 0 ] && exec bash -c "$0" "$1" "$SSH_CONNECTION"; command -v sudo >/dev/null || exit 78; SUDO bash -c "$0" "$1" "$SSH_CONNECTION" || exit 77"#;
 /// The command that runs as root. It skips a password that sudo left unread on standard input, reads the
-/// script from there, and runs it between the two markers of a [`Frame`].
+/// script from there, and runs it between the two markers of a [`ScriptOutputReader`].
 const AS_ROOT: &str = r#"until [ "$line" = "$0" ]; do read -r line || exit; done; IFS= read -r -d "" script || exit; echo "$0"; (connection=$1; eval "$script"); echo "$0 $?""#;
 /// With `-k`, sudo reads the password each time, and remembers nothing.
 const SUDO_WITH_PASSWORD: &str = r#"sudo -S -k -p """#;
@@ -60,7 +60,7 @@ pub(crate) struct Ssh {
     /// Shows the output of the deployment's steps.
     pub(crate) console: Console,
     /// Selects the scripts for systemd or for Swarm. It is `None` for `--on`, which needs neither.
-    mode: Option<Mode>,
+    mode: Option<BackendChoice>,
     sockets: TemporaryDirectory,
     /// The boards that may have a connection. A board's index here is the name of its control socket.
     logins: Mutex<Vec<String>>,
@@ -69,7 +69,7 @@ pub(crate) struct Ssh {
 
 /// The standard input of a script on a board.
 #[derive(Clone, Copy)]
-pub(crate) enum Input<'i> {
+pub(crate) enum ScriptStdin<'i> {
     None,
     Text(&'i str),
     File(&'i Path),
@@ -79,7 +79,7 @@ pub(crate) enum Input<'i> {
 
 /// Where the standard error of a script on a board goes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Errors {
+pub(crate) enum StderrTarget {
     Shown,
     Returned,
 }
@@ -123,7 +123,7 @@ pub(crate) enum SshError {
 
 impl Ssh {
     pub(crate) fn new(
-        mode: Option<Mode>,
+        mode: Option<BackendChoice>,
         console: Console,
         passwords: Arc<Passwords>,
     ) -> Result<Self, String> {
@@ -132,26 +132,32 @@ impl Ssh {
     }
 
     /// Runs the script for `call` on the board over SSH, and returns its output.
-    pub(crate) fn ask(&self, login: &str, call: &Call<'_>) -> Result<String, SshError> {
+    pub(crate) fn ask(&self, login: &str, call: &ScriptCall<'_>) -> Result<String, SshError> {
         Ok(String::from_utf8_lossy(&self.fetch(login, call)?).into_owned())
     }
 
-    pub(crate) fn fetch(&self, login: &str, call: &Call<'_>) -> Result<Vec<u8>, SshError> {
+    pub(crate) fn fetch(&self, login: &str, call: &ScriptCall<'_>) -> Result<Vec<u8>, SshError> {
         let mut bytes = Vec::new();
         let mut keep = |output: &mut dyn Read| output.read_to_end(&mut bytes).map(drop);
-        self.call(login, call, Input::None, Errors::Returned, &mut keep)?.require_success(login)?;
+        self.call(login, call, ScriptStdin::None, StderrTarget::Returned, &mut keep)?
+            .require_success(login)?;
         Ok(bytes)
     }
 
     /// Runs the script for `call` on the board, and shows its output below the line that names the step.
-    pub(crate) fn step(&self, login: &str, call: &Call<'_>, input: Input<'_>) -> Result<(), SshError> {
+    pub(crate) fn step(
+        &self,
+        login: &str,
+        call: &ScriptCall<'_>,
+        input: ScriptStdin<'_>,
+    ) -> Result<(), SshError> {
         let mut show = |output: &mut dyn Read| {
             for line in BufReader::new(output).split(b'\n') {
                 self.console.say(&format!("    {}", String::from_utf8_lossy(&line?)));
             }
             Ok(())
         };
-        self.call(login, call, input, Errors::Returned, &mut show)?.require_success(login)
+        self.call(login, call, input, StderrTarget::Returned, &mut show)?.require_success(login)
     }
 
     /// Runs the script for `call` on the board, and lets `take` read its output. If sudo needs a password,
@@ -159,9 +165,9 @@ impl Ssh {
     pub(crate) fn call(
         &self,
         login: &str,
-        call: &Call<'_>,
-        input: Input<'_>,
-        errors: Errors,
+        call: &ScriptCall<'_>,
+        input: ScriptStdin<'_>,
+        errors: StderrTarget,
         take: &mut dyn FnMut(&mut dyn Read) -> io::Result<()>,
     ) -> Result<ScriptExit, SshError> {
         let script = call.script(self.mode, login);
@@ -176,12 +182,17 @@ impl Ssh {
 
     /// Runs the script for `call` on the board, attached to this process's terminal, and returns its exit
     /// code. An earlier call must have obtained the sudo password.
-    pub(crate) fn call_on_terminal(&self, login: &str, call: &Call<'_>) -> Result<Option<i32>, SshError> {
+    pub(crate) fn call_on_terminal(
+        &self,
+        login: &str,
+        call: &ScriptCall<'_>,
+    ) -> Result<Option<i32>, SshError> {
         let mut pipe = String::new();
         let mut feeder = None;
         if let Some(password) = self.passwords.of(login) {
             pipe = format!("/tmp/{}", new_mark());
-            let mut child = self.start(login, &[THROUGH_PIPE, &pipe], line(&password), Errors::Shown)?;
+            let mut child =
+                self.start(login, &[THROUGH_PIPE, &pipe], line(&password), StderrTarget::Shown)?;
             // Waits until the board has created the pipe for the password. Without it, sudo prompts by
             // itself.
             let lines = child.stdout.as_mut().map(|output| BufReader::new(output).split(b'\n'));
@@ -201,8 +212,8 @@ impl Ssh {
         &self,
         login: &str,
         script: &str,
-        input: Input<'_>,
-        errors: Errors,
+        input: ScriptStdin<'_>,
+        errors: StderrTarget,
         take: &mut dyn FnMut(&mut dyn Read) -> io::Result<()>,
     ) -> Result<ScriptExit, SshError> {
         let mark = new_mark();
@@ -213,7 +224,7 @@ impl Ssh {
         let mut child = self.start(login, &[&as_user, AS_ROOT, &mark], head.chain(input.open()?), errors)?;
         let errors = child.stderr.take().map(|pipe| thread::Builder::new().spawn(|| text_of(pipe)));
         let output = child.stdout.take().ok_or(io::Error::from(ErrorKind::BrokenPipe))?;
-        let mut frame = Frame::new(output, &mark);
+        let mut frame = ScriptOutputReader::new(output, &mark);
         let progress = take(&mut frame).and_then(|()| frame.finish());
         if progress.is_err() {
             let _has_ended = child.kill();
@@ -222,16 +233,16 @@ impl Ssh {
         let why = errors.transpose()?.and_then(|reader| reader.join().ok()).unwrap_or_default();
         let login = login.to_owned();
         match (progress?, status.code()) {
-            (Progress::Ended { code }, _) => Ok(ScriptExit { code, errors: why }),
-            (Progress::Begun, _) if why.is_empty() => {
+            (ReadProgress::Ended { code }, _) => Ok(ScriptExit { code, errors: why }),
+            (ReadProgress::Begun, _) if why.is_empty() => {
                 Err(SshError::NoConnection { login, why: "the answer was cut off".to_owned() })
             }
-            (Progress::Begun, _) | (_, Some(NO_CONNECTION) | None) => {
+            (ReadProgress::Begun, _) | (_, Some(NO_CONNECTION) | None) => {
                 Err(SshError::NoConnection { login, why })
             }
-            (Progress::NotBegun, Some(SUDO_REFUSES)) => Err(SshError::Refused { login, why }),
-            (Progress::NotBegun, Some(NO_SUDO)) => Err(SshError::NoSudo { login }),
-            (Progress::NotBegun, Some(_)) => Err(SshError::NoShell { login, why }),
+            (ReadProgress::NotBegun, Some(SUDO_REFUSES)) => Err(SshError::Refused { login, why }),
+            (ReadProgress::NotBegun, Some(NO_SUDO)) => Err(SshError::NoSudo { login }),
+            (ReadProgress::NotBegun, Some(_)) => Err(SshError::NoShell { login, why }),
         }
     }
 
@@ -267,12 +278,12 @@ impl Ssh {
         let prompt = new_mark();
         let (keep_open, end) = mpsc::channel();
         let input = line(&password).chain(LateEnd(end));
-        let mut child = self.start(login, &[TRY_PASSWORD, &prompt], input, Errors::Returned)?;
+        let mut child = self.start(login, &[TRY_PASSWORD, &prompt], input, StderrTarget::Returned)?;
         let errors = child.stderr.as_mut().ok_or(io::Error::from(ErrorKind::BrokenPipe))?;
-        let dialogue = Dialogue::read(errors, &prompt)?;
+        let dialogue = SudoResponse::read(errors, &prompt)?;
         if let Some(process) = dialogue.asks_again {
             let kill = [r#"kill -KILL "$0""#, &process.to_string()];
-            self.start(login, &kill, io::empty(), Errors::Returned)?.wait_with_output()?;
+            self.start(login, &kill, io::empty(), StderrTarget::Returned)?.wait_with_output()?;
         }
         drop(keep_open);
         let why = dialogue.last_line;
@@ -294,11 +305,11 @@ impl Ssh {
         login: &str,
         words: &[&str],
         mut input: impl Read + Send + 'static,
-        errors: Errors,
+        errors: StderrTarget,
     ) -> Result<Child, SshError> {
         let mut command = self.command(login, "-T");
         command.arg(for_any_shell(words)).stdin(Stdio::piped()).stdout(Stdio::piped());
-        command.stderr(if errors == Errors::Shown { Stdio::inherit() } else { Stdio::piped() });
+        command.stderr(if errors == StderrTarget::Shown { Stdio::inherit() } else { Stdio::piped() });
         let mut child = command.spawn().map_err(SshError::NoClient)?;
         if let Some(mut pipe) = child.stdin.take() {
             thread::Builder::new()
@@ -339,7 +350,7 @@ impl Drop for Ssh {
     }
 }
 
-impl Input<'_> {
+impl ScriptStdin<'_> {
     fn open(self) -> io::Result<Box<dyn Read + Send>> {
         Ok(match self {
             Self::None => Box::new(io::empty()),

@@ -3,18 +3,19 @@
 use std::io::{self, IsTerminal};
 use std::process::Command;
 
-use super::{Session, exit_of};
+use super::{BoardConnections, exit_of};
 use crate::cli::arguments::Logs;
-use crate::cli::deploy::board::calls::Call;
-use crate::cli::deploy::board::ssh::Input;
+use crate::cli::deploy::board::calls::ScriptCall;
+use crate::cli::deploy::board::ssh::ScriptStdin;
 use crate::cli::{Exit, Failure};
 
 pub(in crate::cli) fn logs(arguments: &Logs) -> Result<Exit, Failure> {
-    let call = Call::Logs { lines: arguments.lines, follows: arguments.follow || io::stdout().is_terminal() };
+    let call =
+        ScriptCall::Logs { lines: arguments.lines, follows: arguments.follow || io::stdout().is_terminal() };
     let Some(board) = &arguments.on else {
         let status = Command::new("bash").args(["-c", &call.script(None, "")]).status();
         return Ok(exit_of(status.map_err(|error| format!("cannot run bash: {error}"))?.code()));
     };
-    let (session, board) = Session::open(board)?;
-    session.show(&board.login, &call, Input::None)
+    let (session, board) = BoardConnections::open(board)?;
+    session.show(&board.login, &call, ScriptStdin::None)
 }

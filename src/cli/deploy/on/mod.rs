@@ -11,10 +11,10 @@ use fogfun_core::admin::wording::shell_quoted;
 use fogfun_process::clock::wall_ms;
 
 use self::address::Address;
-use super::board::calls::Call;
-use super::board::facts::{Facts, Role};
-use super::board::place::Place;
-use super::board::ssh::{Errors, Input, Ssh, SshError, is_named};
+use super::board::calls::ScriptCall;
+use super::board::facts::{BoardFacts, Role};
+use super::board::place::SnapshotPath;
+use super::board::ssh::{ScriptStdin, Ssh, SshError, StderrTarget, is_named};
 use super::console::Console;
 use crate::cli::arguments::{ClusterCommand, Command, STANDARD_STREAM, SnapshotCommand, StateCommand};
 use crate::cli::data::{OF_SERVICE, uses_data};
@@ -34,8 +34,8 @@ pub(in crate::cli) fn split<'w>(words: &[&'w str]) -> Option<(&'w str, Vec<&'w s
 /// Runs `words` on `board`. `command` is their parsed form.
 pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<Exit, Failure> {
     let asks_node = uses_data(&mut command);
-    let target = Target::of(&command)?;
-    if !asks_node && !matches!(target, Target::Files | Target::Place) {
+    let target = TargetBoards::of(&command)?;
+    if !asks_node && !matches!(target, TargetBoards::Files | TargetBoards::Place) {
         return Err(Failure::usage(
             "--on is for commands that query a node, such as status, why, state and dlq",
         ));
@@ -47,33 +47,33 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
         None => words,
     };
 
-    let (session, board) = Session::open(board)?;
-    let run = |board: &Facts| session.run(board, &words, input_of(&command));
+    let (session, board) = BoardConnections::open(board)?;
+    let run = |board: &BoardFacts| session.run(board, &words, input_of(&command));
     match target {
-        Target::Named | Target::Files => run(&board),
-        Target::Place => {
+        TargetBoards::Named | TargetBoards::Files => run(&board),
+        TargetBoards::Place => {
             let missing =
                 || format!("{} writes no periodic snapshots: name a directory to list", board.login);
             let place = board.deployed.snapshots.as_deref().ok_or_else(missing)?;
             if place.starts_with('/')
-                && let Some(failure) = Place::survey(&session.ssh, &board, place)?.failure(&board)
+                && let Some(failure) = SnapshotPath::survey(&session.ssh, &board, place)?.failure(&board)
             {
                 return Err(failure.into());
             }
-            session.run(&board, &with(&words, &[place]), Input::None)
+            session.run(&board, &with(&words, &[place]), ScriptStdin::None)
         }
-        Target::Advice => session.advise(&board, &words),
-        Target::Status => {
+        TargetBoards::Advice => session.advise(&board, &words),
+        TargetBoards::Status => {
             let exit = session.advise(&board, &words)?;
             // Only the active board knows of failing messages, so its status is shown too.
             let Ok(Some(active)) = session.active_beside(&board) else { return Ok(exit) };
             let of_active = show_status(&session.ssh, &active)?;
             Ok(if exit == Exit::Done { of_active } else { exit })
         }
-        Target::Active => run(&session.active_or(board)?),
-        Target::LatestCalls => session.find_latest_calls(&session.active_or(board)?, &words),
-        Target::Journals => session.search_journals(&board, &words),
-        Target::OneJournal => {
+        TargetBoards::Active => run(&session.active_or(board)?),
+        TargetBoards::LatestCalls => session.find_latest_calls(&session.active_or(board)?, &words),
+        TargetBoards::Journals => session.search_journals(&board, &words),
+        TargetBoards::OneJournal => {
             session.name_other_journals(&board);
             run(&board)
         }
@@ -82,11 +82,16 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
 
 /// Runs a command on exactly this board, even if it is a standby, and writes its standard output to `to`.
 pub(in crate::cli) fn output(board: &str, words: &[&str], to: &mut dyn Write) -> Result<(), Failure> {
-    let (session, board) = Session::open(board)?;
+    let (session, board) = BoardConnections::open(board)?;
     let words = with_data_of_service(words);
     let mut copy = |output: &mut dyn Read| io::copy(output, to).map(drop);
-    let ended =
-        session.ssh.call(&board.login, &at(&board, &words)?, Input::None, Errors::Shown, &mut copy)?;
+    let ended = session.ssh.call(
+        &board.login,
+        &at(&board, &words)?,
+        ScriptStdin::None,
+        StderrTarget::Shown,
+        &mut copy,
+    )?;
     match exit_of(Some(ended.code)) {
         Exit::Done => Ok(()),
         exit => Err(Failure(exit, format!("`fogfun {}` failed on {}", words[0], board.login))),
@@ -95,7 +100,7 @@ pub(in crate::cli) fn output(board: &str, words: &[&str], to: &mut dyn Write) ->
 
 /// Which boards get a command.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Target {
+pub(crate) enum TargetBoards {
     /// The board that the user names.
     Named,
     /// The named board, for a command whose output suggests further commands.
@@ -115,7 +120,7 @@ pub(crate) enum Target {
     OneJournal,
 }
 
-impl Target {
+impl TargetBoards {
     pub(crate) fn of(command: &Command) -> Result<Self, Failure> {
         Ok(match command {
             Command::Why(why) if why.erase => Self::Named,
@@ -164,29 +169,29 @@ fn with_file_as_input<'w>(mut words: Vec<&'w str>, file: &str) -> Result<Vec<&'w
 
 /// Chooses the remote command's input. Only commands that need standard input get it, so that the others can
 /// run inside a shell loop that reads it.
-fn input_of(command: &Command) -> Input<'_> {
+fn input_of(command: &Command) -> ScriptStdin<'_> {
     if let Some(file) = imported_file(command) {
-        return if file == STANDARD_STREAM { Input::Own } else { Input::File(file.as_ref()) };
+        return if file == STANDARD_STREAM { ScriptStdin::Own } else { ScriptStdin::File(file.as_ref()) };
     }
     match command {
-        Command::Passwd(_) => Input::Own,
+        Command::Passwd(_) => ScriptStdin::Own,
         Command::Snapshot(snapshot) => match &snapshot.command {
-            SnapshotCommand::Inspect(inspect) if inspect.file == STANDARD_STREAM => Input::Own,
-            _ => Input::None,
+            SnapshotCommand::Inspect(inspect) if inspect.file == STANDARD_STREAM => ScriptStdin::Own,
+            _ => ScriptStdin::None,
         },
-        _ => Input::None,
+        _ => ScriptStdin::None,
     }
 }
 
 /// The connections of one command, and the boards of `deploy.conf`.
-pub(crate) struct Session {
+pub(crate) struct BoardConnections {
     ssh: Ssh,
     known: Vec<String>,
 }
 
-impl Session {
+impl BoardConnections {
     /// Connects to the board or site that `--on` names, and returns the session and that board's facts.
-    pub(crate) fn open(board: &str) -> Result<(Self, Facts), Failure> {
+    pub(crate) fn open(board: &str) -> Result<(Self, BoardFacts), Failure> {
         let Address { logins, settings, is_known } = address::resolve(board)?;
         let ssh = Ssh::new(None, Console::Output, Arc::default())?;
         let mut answer = probe(&ssh, &logins[0]);
@@ -199,16 +204,21 @@ impl Session {
         Ok((Self { ssh, known }, answer.map_err(SshError::into_failure)?))
     }
 
-    pub(crate) fn show(&self, login: &str, call: &Call<'_>, input: Input<'_>) -> Result<Exit, Failure> {
+    pub(crate) fn show(
+        &self,
+        login: &str,
+        call: &ScriptCall<'_>,
+        input: ScriptStdin<'_>,
+    ) -> Result<Exit, Failure> {
         show(&self.ssh, login, call, input)
     }
 
-    fn run(&self, board: &Facts, words: &[&str], input: Input<'_>) -> Result<Exit, Failure> {
+    fn run(&self, board: &BoardFacts, words: &[&str], input: ScriptStdin<'_>) -> Result<Exit, Failure> {
         self.show(&board.login, &at(board, words)?, input)
     }
 
-    fn advise(&self, board: &Facts, words: &[&str]) -> Result<Exit, Failure> {
-        let exit = self.run(board, words, Input::None)?;
+    fn advise(&self, board: &BoardFacts, words: &[&str]) -> Result<Exit, Failure> {
+        let exit = self.run(board, words, ScriptStdin::None)?;
         // A FogFun that is too old to have `logs` also ignores `FOGFUN_ON`, so it omits `--on` from the
         // commands that it suggests.
         if self.ssh.ask(&board.login, &at(board, &["logs", "--help"])?).is_err() {
@@ -222,8 +232,8 @@ impl Session {
 
     /// Runs `fogfun why` on the active board, and on the others if it finds no call there. After an update or
     /// a failover, the latest calls are in the journal of a board that is now a standby.
-    fn find_latest_calls(&self, active: &Facts, words: &[&str]) -> Result<Exit, Failure> {
-        let exit = self.run(active, words, Input::None)?;
+    fn find_latest_calls(&self, active: &BoardFacts, words: &[&str]) -> Result<Exit, Failure> {
+        let exit = self.run(active, words, ScriptStdin::None)?;
         if exit != Exit::NotFound {
             return Ok(exit);
         }
@@ -232,13 +242,13 @@ impl Session {
         Ok(self.ask_others(active, &with(words, &["--until", &now]), exit))
     }
 
-    fn search_journals(&self, named: &Facts, words: &[&str]) -> Result<Exit, Failure> {
+    fn search_journals(&self, named: &BoardFacts, words: &[&str]) -> Result<Exit, Failure> {
         if self.others(named).next().is_some() {
             print(&format!("On {}:", named.login));
         } else {
             self.name_other_journals(named);
         }
-        match self.run(named, words, Input::None)? {
+        match self.run(named, words, ScriptStdin::None)? {
             Exit::Usage => Ok(Exit::Usage),
             exit => Ok(self.ask_others(named, words, exit)),
         }
@@ -246,11 +256,11 @@ impl Session {
 
     /// Runs the command on the other boards. Returns [`Exit::Done`] if it succeeds on any of them, and else
     /// `exit`, the result of the board that was `asked`.
-    fn ask_others(&self, asked: &Facts, words: &[&str], mut exit: Exit) -> Exit {
+    fn ask_others(&self, asked: &BoardFacts, words: &[&str], mut exit: Exit) -> Exit {
         for login in self.others(asked) {
             print(&format!("\nOn {login}:"));
             let board = probe(&self.ssh, login).map_err(Failure::from);
-            match board.and_then(|board| self.run(&board, words, Input::None)) {
+            match board.and_then(|board| self.run(&board, words, ScriptStdin::None)) {
                 Ok(Exit::Done) => exit = Exit::Done,
                 Ok(_) => {}
                 Err(Failure(_, why)) => print_error(&format!("Its journal was not searched. {why}")),
@@ -259,7 +269,7 @@ impl Session {
         exit
     }
 
-    fn name_other_journals(&self, board: &Facts) {
+    fn name_other_journals(&self, board: &BoardFacts) {
         let cluster = board.node.status.as_ref().and_then(|status| status.node.cluster.as_ref());
         let members = cluster.iter().flat_map(|cluster| &cluster.boards).map(|member| member.name.as_str());
         let others: Vec<&str> = members.filter(|name| *name != THIS_BOARD).collect();
@@ -272,12 +282,12 @@ impl Session {
     }
 
     /// Returns the other boards in `deploy.conf`, or nothing if that file does not list `board`.
-    fn others(&self, board: &Facts) -> impl Iterator<Item = &String> {
+    fn others(&self, board: &BoardFacts) -> impl Iterator<Item = &String> {
         let is_known = self.known.contains(&board.login);
         self.known.iter().filter(move |login| is_known && **login != board.login)
     }
 
-    fn active_or(&self, board: Facts) -> Result<Facts, SshError> {
+    fn active_or(&self, board: BoardFacts) -> Result<BoardFacts, SshError> {
         if let Some(active) = self.active_beside(&board)? {
             print_error(&format!("Asking {}, which is active.", active.login));
             return Ok(active);
@@ -293,13 +303,13 @@ impl Session {
 
     /// Finds the active board of the cluster to which `board` belongs: among the boards in `deploy.conf`, or
     /// else by the host name that `board` reports. Returns `None` if `board` itself is active.
-    fn active_beside(&self, board: &Facts) -> Result<Option<Facts>, SshError> {
+    fn active_beside(&self, board: &BoardFacts) -> Result<Option<BoardFacts>, SshError> {
         if board.node.role == Role::Active {
             return Ok(None);
         }
         let name = board.node.active.as_deref().unwrap_or_default();
         // A stopped node cannot report its cluster, so any active board counts as a match then.
-        let is_it = |other: &Facts| {
+        let is_it = |other: &BoardFacts| {
             other.node.role == Role::Active
                 && (board.node.cluster.is_none() || other.node.cluster == board.node.cluster)
         };
@@ -323,22 +333,24 @@ impl Session {
     }
 }
 
-pub(crate) fn probe(ssh: &Ssh, login: &str) -> Result<Facts, SshError> {
-    Ok(Facts::parse(login, &ssh.ask(login, &Call::Probe)?))
+pub(crate) fn probe(ssh: &Ssh, login: &str) -> Result<BoardFacts, SshError> {
+    Ok(BoardFacts::parse(login, &ssh.ask(login, &ScriptCall::Probe)?))
 }
 
-pub(crate) fn show_status(ssh: &Ssh, board: &Facts) -> Result<Exit, Failure> {
+pub(crate) fn show_status(ssh: &Ssh, board: &BoardFacts) -> Result<Exit, Failure> {
     let heading = format!("\n$ fogfun status --on {}", board.login);
     let words = with_data_of_service(&["status"]);
     let call = at(board, &words)?;
     if ssh.console == Console::Output {
         print(&heading);
-        return show(ssh, &board.login, &call, Input::None);
+        return show(ssh, &board.login, &call, ScriptStdin::None);
     }
     // With several sites, the status is buffered and printed only if it shows a problem.
     let mut bytes = Vec::new();
     let mut keep = |output: &mut dyn Read| output.read_to_end(&mut bytes).map(drop);
-    let exit = exit_of(Some(ssh.call(&board.login, &call, Input::None, Errors::Returned, &mut keep)?.code));
+    let exit = exit_of(Some(
+        ssh.call(&board.login, &call, ScriptStdin::None, StderrTarget::Returned, &mut keep)?.code,
+    ));
     if exit != Exit::Done {
         ssh.console.say(&format!("{heading}\n{}", String::from_utf8_lossy(&bytes)));
     }
@@ -346,13 +358,13 @@ pub(crate) fn show_status(ssh: &Ssh, board: &Facts) -> Result<Exit, Failure> {
 }
 
 /// Returns the call that runs a command of a board's FogFun.
-pub(crate) fn at<'c>(board: &'c Facts, words: &'c [&'c str]) -> Result<Call<'c>, String> {
+pub(crate) fn at<'c>(board: &'c BoardFacts, words: &'c [&'c str]) -> Result<ScriptCall<'c>, String> {
     let login = &board.login;
     let runner = board.runner.as_ref().ok_or_else(|| why_no_node(board))?;
-    Ok(Call::Fogfun { runner, login, words })
+    Ok(ScriptCall::Fogfun { runner, login, words })
 }
 
-fn why_no_node(board: &Facts) -> String {
+fn why_no_node(board: &BoardFacts) -> String {
     let login = &board.login;
     let mut text = match &board.stack_error {
         Some(error) => format!("{login} has no running container. The Swarm says: {error}"),
@@ -370,7 +382,7 @@ fn why_no_node(board: &Facts) -> String {
 }
 
 /// Runs `call` on the board, passes its output to this process's output, and returns its exit code.
-fn show(ssh: &Ssh, login: &str, call: &Call<'_>, input: Input<'_>) -> Result<Exit, Failure> {
+fn show(ssh: &Ssh, login: &str, call: &ScriptCall<'_>, input: ScriptStdin<'_>) -> Result<Exit, Failure> {
     if io::stdin().is_terminal() && io::stdout().is_terminal() {
         return Ok(exit_of(ssh.call_on_terminal(login, call)?));
     }
@@ -378,7 +390,7 @@ fn show(ssh: &Ssh, login: &str, call: &Call<'_>, input: Input<'_>) -> Result<Exi
         io::copy(output, &mut io::stdout())?;
         io::stdout().flush()
     };
-    match ssh.call(login, call, input, Errors::Shown, &mut pass_on) {
+    match ssh.call(login, call, input, StderrTarget::Shown, &mut pass_on) {
         // A reader such as `head` has closed the pipe.
         Err(SshError::Io(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(Exit::Failed),
         ended => Ok(exit_of(Some(ended?.code))),

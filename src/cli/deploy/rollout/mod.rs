@@ -11,20 +11,20 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::wording::duration;
 
-use self::plan::{Action, Goal, Step};
+use self::plan::{Action, RolloutGoal, Step};
 use super::application::bundle::Bundle;
 use super::application::release::Files;
 use super::application::{Application, Origin};
-use super::board::calls::{Call, Change};
-use super::board::facts::{Facts, Role, active};
-use super::board::ssh::{Input, Ssh, SshError};
+use super::board::calls::{Change, ScriptCall};
+use super::board::facts::{BoardFacts, Role, active};
+use super::board::ssh::{ScriptStdin, Ssh, SshError};
 use super::console::Console;
 use super::on::{at, probe, with_data_of_service};
 use super::restore::{self, Snapshot};
 use super::settings::Settings;
-use super::shares::Shares;
+use super::shares::SnapshotShares;
 use super::side_by_side::side_by_side;
-use super::versions::{IncomingVersion, Slot, Versions};
+use super::versions::{IncomingVersion, VersionSlot, Versions};
 use super::watch::Baseline;
 
 /// Chosen: more than a small board needs to replay its log and to start a program with large imports.
@@ -40,17 +40,17 @@ pub(crate) struct Rollout<'r> {
     pub(crate) settings: &'r Settings,
     pub(crate) application: &'r Application,
     /// What was found out about each board before the first step.
-    pub(crate) boards: &'r [Facts],
+    pub(crate) boards: &'r [BoardFacts],
     pub(crate) files: &'r Files,
     pub(crate) bundle: &'r Bundle,
-    pub(crate) goal: &'r Goal,
-    pub(crate) shares: &'r Shares<'r>,
+    pub(crate) goal: &'r RolloutGoal,
+    pub(crate) shares: &'r SnapshotShares<'r>,
     pub(crate) snapshot: Option<&'r Snapshot>,
     pub(crate) baseline: &'r Baseline,
 }
 
 /// Why a step or a run has not succeeded.
-pub(crate) enum Halt {
+pub(crate) enum HaltReason {
     /// The step failed, possibly because of the new version, so `deploy` tries to roll back.
     Failed(String),
     /// `deploy` stops without a rollback, which would fail too, as when a connection or a majority is
@@ -58,7 +58,7 @@ pub(crate) enum Halt {
     Paused(String),
 }
 
-impl From<SshError> for Halt {
+impl From<SshError> for HaltReason {
     fn from(error: SshError) -> Self {
         match error {
             SshError::Failed { .. } => Self::Failed(error.to_string()),
@@ -68,19 +68,19 @@ impl From<SshError> for Halt {
 }
 
 impl Rollout<'_> {
-    pub(crate) fn run(&self, steps: &[Step]) -> Result<(), Halt> {
+    pub(crate) fn run(&self, steps: &[Step]) -> Result<(), HaltReason> {
         for step in steps {
             match self.take(step) {
                 Ok(()) => {}
-                Err(Halt::Paused(why)) => return Err(Halt::Paused(format!("{why}\n{AGAIN}"))),
+                Err(HaltReason::Paused(why)) => return Err(HaltReason::Paused(format!("{why}\n{AGAIN}"))),
                 // A failed clean-up causes no rollback, because all boards run the same version by now.
-                Err(Halt::Failed(why)) if matches!(step.action, Action::Finish | Action::DropMount) => {
-                    return Err(Halt::Paused(format!("{why}\n{AGAIN}")));
+                Err(HaltReason::Failed(why)) if matches!(step.action, Action::Finish | Action::DropMount) => {
+                    return Err(HaltReason::Paused(format!("{why}\n{AGAIN}")));
                 }
-                Err(Halt::Failed(why)) => {
+                Err(HaltReason::Failed(why)) => {
                     self.ssh.console.warn(&why);
                     let way_back = plan::way_back(step.action, self.settings, self.goal, self.boards);
-                    return Err(Halt::Failed(self.go_back(&way_back)));
+                    return Err(HaltReason::Failed(self.go_back(&way_back)));
                 }
             }
         }
@@ -96,19 +96,19 @@ impl Rollout<'_> {
                  board that already ran it keeps it, because the old binary may not read the new data. The \
                  other boards are unchanged."
             }
-            Ok(()) if !self.boards.iter().all(Facts::has_application) => {
+            Ok(()) if !self.boards.iter().all(BoardFacts::has_application) => {
                 "The new version failed. Only the boards that had an older version were rolled back to it; \
                  the others have none to return to."
             }
             Ok(()) => "The new version failed, and the boards run the old application.",
-            Err(Halt::Failed(why) | Halt::Paused(why)) => {
+            Err(HaltReason::Failed(why) | HaltReason::Paused(why)) => {
                 &format!("{why}\nNot all boards have returned to the old application.")
             }
         };
         format!("\n{outcome} Fix the error above, and run the same command again.")
     }
 
-    fn take(&self, step: &Step) -> Result<(), Halt> {
+    fn take(&self, step: &Step) -> Result<(), HaltReason> {
         if matches!(step.action, Action::Stage) && self.settings.mode.properties().stages_side_by_side {
             return self.stage_side_by_side(&step.boards);
         }
@@ -125,12 +125,12 @@ impl Rollout<'_> {
         Ok(())
     }
 
-    fn stage_side_by_side(&self, boards: &[usize]) -> Result<(), Halt> {
+    fn stage_side_by_side(&self, boards: &[usize]) -> Result<(), HaltReason> {
         let outcomes = side_by_side(boards, |&at| self.act(Action::Stage, at));
         outcomes.into_iter().collect()
     }
 
-    fn act(&self, action: Action, at: usize) -> Result<(), Halt> {
+    fn act(&self, action: Action, at: usize) -> Result<(), HaltReason> {
         let board = &self.boards[at];
         self.ssh.console.say(&action.describe(board, self.files));
         let _progress = show_progress(self.ssh.console.clone());
@@ -138,7 +138,7 @@ impl Rollout<'_> {
         match action {
             Action::Upgrade => self.upgrade(at),
             Action::Users => self.goal.user_lists.iter().try_for_each(|(name, list)| {
-                self.send(board, Change::Users(name), Input::Text(&list.text()))
+                self.send(board, Change::Users(name), ScriptStdin::Text(&list.text()))
             }),
             Action::CreatePlace => self.change(board, Change::CreatePlace(snapshots.unwrap_or_default())),
             Action::Stage => self.stage(board, snapshots),
@@ -159,7 +159,7 @@ impl Rollout<'_> {
         }
     }
 
-    fn stage(&self, board: &Facts, snapshots: Option<&str>) -> Result<(), Halt> {
+    fn stage(&self, board: &BoardFacts, snapshots: Option<&str>) -> Result<(), HaltReason> {
         let origin = &self.application.origin;
         let staging = self.versions(board)?.staging(&IncomingVersion {
             digest: &self.bundle.version,
@@ -170,39 +170,43 @@ impl Rollout<'_> {
         });
         let is_new_place = self.shares.is_set_up_by(board, self.settings);
         let stage = Change::Stage { snapshots, is_new_place, baseline: self.baseline, staging: &staging };
-        self.send(board, stage, Input::File(&self.bundle.archive()))
+        self.send(board, stage, ScriptStdin::File(&self.bundle.archive()))
     }
 
-    pub(crate) fn may_return(&self, board: &Facts) -> Result<bool, SshError> {
+    pub(crate) fn may_return(&self, board: &BoardFacts) -> Result<bool, SshError> {
         let may_start_staged = self.settings.mode.properties().may_start_staged;
-        let started: &[Slot] = if may_start_staged { &[Slot::Current, Slot::New] } else { &[Slot::Current] };
+        let started: &[VersionSlot] = if may_start_staged {
+            &[VersionSlot::Current, VersionSlot::New]
+        } else {
+            &[VersionSlot::Current]
+        };
         Ok(self.versions(board)?.may_return(started))
     }
 
     /// Queries the board's versions again, because earlier steps have changed them.
-    pub(crate) fn versions(&self, board: &Facts) -> Result<Versions, SshError> {
-        let answer = self.ssh.ask(&board.login, &Call::Versions)?;
-        Ok(Facts::parse(&board.login, &answer).deployed.versions)
+    pub(crate) fn versions(&self, board: &BoardFacts) -> Result<Versions, SshError> {
+        let answer = self.ssh.ask(&board.login, &ScriptCall::Versions)?;
+        Ok(BoardFacts::parse(&board.login, &answer).deployed.versions)
     }
 
-    fn upgrade(&self, at: usize) -> Result<(), Halt> {
+    fn upgrade(&self, at: usize) -> Result<(), HaltReason> {
         let board = &self.boards[at];
         let Some(file) = self.files.upgrade_for(board) else { return Ok(()) };
         let was_ready = self.await_majority_without(at)?[at].node.is_ready();
-        self.send(board, Change::Upgrade, Input::File(&file.path))?;
+        self.send(board, Change::Upgrade, ScriptStdin::File(&file.path))?;
         if was_ready { self.await_ready(board) } else { Ok(()) }
     }
 
-    fn restore(&self, board: &Facts) -> Result<(), Halt> {
+    fn restore(&self, board: &BoardFacts) -> Result<(), HaltReason> {
         let label = self.settings.restore.as_deref().unwrap_or_default();
         match self.snapshot {
             Some(Snapshot::Here(path)) => {
-                self.send(board, Change::Restore { label, path: None }, Input::File(path))
+                self.send(board, Change::Restore { label, path: None }, ScriptStdin::File(path))
             }
             Some(Snapshot::There(path)) => {
-                let description = self.ssh.ask(&board.login, &Call::Inspect { path })?;
+                let description = self.ssh.ask(&board.login, &ScriptCall::Inspect { path })?;
                 self.ssh.console.say(&description);
-                restore::require_own(&description, self.application).map_err(Halt::Failed)?;
+                restore::require_own(&description, self.application).map_err(HaltReason::Failed)?;
                 self.change(board, Change::Restore { label, path: Some(path) })
             }
             None => Ok(()),
@@ -210,7 +214,7 @@ impl Rollout<'_> {
     }
 
     /// Applies a change that restarts the board's node, once the other boards have a majority without it.
-    fn restart(&self, at: usize, change: Change<'_>) -> Result<(), Halt> {
+    fn restart(&self, at: usize, change: Change<'_>) -> Result<(), HaltReason> {
         let board = &self.boards[at];
         let before = self.await_majority_without(at)?;
         self.change(board, change)?;
@@ -227,7 +231,7 @@ impl Rollout<'_> {
 
     /// Makes the cluster replace a lost member now. An older FogFun refuses that, so this then waits for
     /// `--replace-after`.
-    fn replace(&self, position: usize) -> Result<(), Halt> {
+    fn replace(&self, position: usize) -> Result<(), HaltReason> {
         let begin = Instant::now();
         let mut delay = None;
         while begin.elapsed() < READY_TIME_MAX + delay.unwrap_or_default() {
@@ -253,14 +257,14 @@ impl Rollout<'_> {
 
     /// Asks the active board to replace the lost member at once. If that fails, returns the time until the
     /// cluster does it automatically.
-    fn hasten_replacement(&self, active: &Facts) -> Result<Option<Duration>, Halt> {
+    fn hasten_replacement(&self, active: &BoardFacts) -> Result<Option<Duration>, HaltReason> {
         let cluster = active.node.status.as_ref().and_then(|status| status.node.cluster.as_ref());
         let Some((cluster, replacement)) = cluster.and_then(|it| Some((it, it.replacement.as_ref()?))) else {
             return Ok(None);
         };
         if let Some(lost) = plan::member_to_replace(&cluster.away, self.settings, self.boards) {
             let words = with_data_of_service(&["cluster", "remove", "--", lost]);
-            match self.ssh.ask(&active.login, &at(active, &words).map_err(Halt::Paused)?) {
+            match self.ssh.ask(&active.login, &at(active, &words).map_err(HaltReason::Paused)?) {
                 Ok(_) => return Ok(None),
                 Err(SshError::Failed { .. }) => {}
                 Err(error) => return Err(error.into()),
@@ -275,7 +279,7 @@ impl Rollout<'_> {
 
     /// Waits until the other boards have a majority without the board `at`, and returns the current facts of
     /// all boards.
-    pub(crate) fn await_majority_without(&self, at: usize) -> Result<Vec<Facts>, Halt> {
+    pub(crate) fn await_majority_without(&self, at: usize) -> Result<Vec<BoardFacts>, HaltReason> {
         let begin = Instant::now();
         while begin.elapsed() < MAJORITY_TIME_MAX {
             let boards = self.probe_all()?;
@@ -285,12 +289,12 @@ impl Rollout<'_> {
             thread::sleep(POLL_INTERVAL);
         }
         let login = &self.boards[at].login;
-        Err(Halt::Paused(format!(
+        Err(HaltReason::Paused(format!(
             "{login} was not stopped, because the others would have no majority. To see why:\n    fogfun cluster status --on {login}"
         )))
     }
 
-    fn await_ready(&self, board: &Facts) -> Result<(), Halt> {
+    fn await_ready(&self, board: &BoardFacts) -> Result<(), HaltReason> {
         let begin = Instant::now();
         loop {
             let board = probe(self.ssh, &board.login)?;
@@ -305,36 +309,45 @@ impl Rollout<'_> {
     }
 
     /// Prints the end of the board's log, and returns the error for a board that is not ready.
-    fn not_ready(&self, board: &Facts) -> Halt {
-        let _has_no_log = self.ssh.step(&board.login, &Call::LastWords, Input::None);
+    fn not_ready(&self, board: &BoardFacts) -> HaltReason {
+        let _has_no_log = self.ssh.step(&board.login, &ScriptCall::LastWords, ScriptStdin::None);
         let node = &board.node;
         let obstacle = node.obstacle.as_deref().unwrap_or("its node is not running");
         let why = format!("{} is not ready: {obstacle}.", board.login);
         // If the board only waits for the cluster or for its copy of the data, the new version is not the
         // cause.
-        if node.role == Role::Waiting && !node.is_failing { Halt::Paused(why) } else { Halt::Failed(why) }
+        if node.role == Role::Waiting && !node.is_failing {
+            HaltReason::Paused(why)
+        } else {
+            HaltReason::Failed(why)
+        }
     }
 
     /// Records on all boards that their version works. The `active` board's current function failures are
     /// added to the baseline, so that they fail no later update.
-    pub(crate) fn accept(&self, active: &Facts) -> Result<(), SshError> {
+    pub(crate) fn accept(&self, active: &BoardFacts) -> Result<(), SshError> {
         let mut baseline = self.baseline.clone();
         if let Some(status) = &active.node.status {
             baseline = baseline.excusing(status);
         }
-        let accept = Call::Change(Change::Accept(&baseline));
-        self.boards.iter().try_for_each(|board| self.ssh.step(&board.login, &accept, Input::None))
+        let accept = ScriptCall::Change(Change::Accept(&baseline));
+        self.boards.iter().try_for_each(|board| self.ssh.step(&board.login, &accept, ScriptStdin::None))
     }
 
-    pub(crate) fn change(&self, board: &Facts, change: Change<'_>) -> Result<(), Halt> {
-        self.send(board, change, Input::None)
+    pub(crate) fn change(&self, board: &BoardFacts, change: Change<'_>) -> Result<(), HaltReason> {
+        self.send(board, change, ScriptStdin::None)
     }
 
-    pub(crate) fn send(&self, board: &Facts, change: Change<'_>, input: Input<'_>) -> Result<(), Halt> {
-        Ok(self.ssh.step(&board.login, &Call::Change(change), input)?)
+    pub(crate) fn send(
+        &self,
+        board: &BoardFacts,
+        change: Change<'_>,
+        input: ScriptStdin<'_>,
+    ) -> Result<(), HaltReason> {
+        Ok(self.ssh.step(&board.login, &ScriptCall::Change(change), input)?)
     }
 
-    pub(crate) fn probe_all(&self) -> Result<Vec<Facts>, SshError> {
+    pub(crate) fn probe_all(&self) -> Result<Vec<BoardFacts>, SshError> {
         self.boards.iter().map(|board| probe(self.ssh, &board.login)).collect()
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::plan::Step;
 use super::{POLL_INTERVAL, Rollout};
 use crate::cli::deploy::application::Origin;
-use crate::cli::deploy::board::facts::{Facts, Role, active, newest};
+use crate::cli::deploy::board::facts::{BoardFacts, Role, active, newest};
 use crate::cli::deploy::board::ssh::{Ssh, SshError};
 use crate::cli::deploy::on::probe;
 use crate::cli::deploy::watch::{self, Baseline, Verdict, WATCH_TIME};
@@ -18,7 +18,7 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(15);
 const POLLS_WITH_CALLS_MIN: usize = 3;
 
 /// Returns the last working version's failures and load: as stored on the boards, or measured now if it runs.
-pub(crate) fn baseline(ssh: &Ssh, boards: &[Facts], steps: &[Step]) -> Result<Baseline, SshError> {
+pub(crate) fn baseline(ssh: &Ssh, boards: &[BoardFacts], steps: &[Step]) -> Result<Baseline, SshError> {
     if let Some(kept) = newest(boards).and_then(|board| board.deployed.unproven.as_ref()) {
         return Ok(kept.clone());
     }
@@ -51,7 +51,7 @@ fn is_busy(ssh: &Ssh, login: &str, mut calls: u64) -> Result<bool, SshError> {
 
 /// Waits until a board is active and its ingresses and egresses are connected, or until a timeout. Returns
 /// that board.
-pub(crate) fn await_connection(rollout: &Rollout<'_>) -> Result<Facts, SshError> {
+pub(crate) fn await_connection(rollout: &Rollout<'_>) -> Result<BoardFacts, SshError> {
     let begin = Instant::now();
     loop {
         let board = rollout.probe_all()?.into_iter().max_by_key(|board| board.node.role).unwrap_or_default();
@@ -64,7 +64,7 @@ pub(crate) fn await_connection(rollout: &Rollout<'_>) -> Result<Facts, SshError>
 
 /// Polls the active `board` until it is clear whether the new version works, and returns that verdict.
 /// `board` is updated with each poll.
-pub(crate) fn verdict(rollout: &Rollout<'_>, board: &mut Facts) -> Result<Verdict, SshError> {
+pub(crate) fn verdict(rollout: &Rollout<'_>, board: &mut BoardFacts) -> Result<Verdict, SshError> {
     let mut baseline = rollout.baseline.clone();
     // A version restored by `--back` is known to work, so a lack of calls does not count against it.
     baseline.is_busy &= rollout.application.origin == Origin::Folder;

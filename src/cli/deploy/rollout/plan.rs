@@ -15,13 +15,13 @@ use crate::cli::deploy::BackendAction;
 use crate::cli::deploy::application::Application;
 use crate::cli::deploy::application::release::Files;
 use crate::cli::deploy::application::users::{UserList, UserLists};
-use crate::cli::deploy::board::facts::{Facts, Node, Role, active, newest};
+use crate::cli::deploy::board::facts::{BoardFacts, NodeFacts, Role, active, newest};
 use crate::cli::deploy::settings::Settings;
-use crate::cli::deploy::shares::Shares;
+use crate::cli::deploy::shares::SnapshotShares;
 
 /// What the boards are to run.
 #[derive(Default)]
-pub(crate) struct Goal {
+pub(crate) struct RolloutGoal {
     /// The digest of the bundle, which identifies the version.
     pub(crate) version: String,
     pub(crate) stack: Option<String>,
@@ -60,7 +60,7 @@ pub(crate) enum Action {
 
 /// The places in a plan at which a back end may add steps.
 #[derive(Clone, Copy)]
-pub(crate) enum Phase {
+pub(crate) enum BackendHook {
     /// Before all other steps.
     First,
     /// Before the new boards start that replace lost members.
@@ -71,13 +71,13 @@ pub(crate) enum Phase {
     Rollback,
 }
 
-impl Goal {
+impl RolloutGoal {
     pub(crate) fn new(
         version: String,
         stack: Option<String>,
         settings: &Settings,
         application: &Application,
-        boards: &[Facts],
+        boards: &[BoardFacts],
     ) -> Self {
         let newest = newest(boards);
         let serial = newest.map(|board| board.deployed.serial);
@@ -99,29 +99,34 @@ impl Goal {
         goal
     }
 
-    pub(crate) fn snapshots_of<'g>(&'g self, board: &'g Facts) -> Option<&'g str> {
+    pub(crate) fn snapshots_of<'g>(&'g self, board: &'g BoardFacts) -> Option<&'g str> {
         let keeps_own = board.has_application() && self.latest_serial == Some(board.deployed.serial);
         if keeps_own { board.deployed.snapshots.as_deref() } else { self.snapshots.as_deref() }
     }
 
-    fn is_on(&self, board: &Facts) -> bool {
+    fn is_on(&self, board: &BoardFacts) -> bool {
         board.version.as_ref() == Some(&self.version)
             && board.deployed.snapshots.as_deref() == self.snapshots_of(board)
             && (self.peers.is_none() || self.peers == board.deployed.peers)
     }
 
-    fn has_users(&self, board: &Facts) -> bool {
+    fn has_users(&self, board: &BoardFacts) -> bool {
         self.user_lists
             .iter()
             .all(|(name, list)| UserList::of_board(name, board).unwrap_or_default() == *list)
     }
 }
 
-pub(crate) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[Facts]) -> Vec<Step> {
+pub(crate) fn steps(
+    settings: &Settings,
+    goal: &RolloutGoal,
+    files: &Files,
+    boards: &[BoardFacts],
+) -> Vec<Step> {
     let backend = settings.mode.backend();
     let properties = backend.properties();
-    let plan = Plan::new(settings, goal, boards);
-    let mut steps = backend.steps(Phase::First, &plan);
+    let plan = PlanInputs::new(settings, goal, boards);
+    let mut steps = backend.steps(BackendHook::First, &plan);
 
     let version = &boards[0].version;
     let is_settled = boards.iter().all(|board| board.version == *version && board.node.is_ready());
@@ -131,19 +136,19 @@ pub(crate) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[F
         steps.extend(plan.step(Action::Finish, |_, board| board.is_unfinished));
     }
     if properties.reloads_users {
-        let lacks_users = |_, board: &Facts| !board.deployed.folder.is_empty() && !goal.has_users(board);
+        let lacks_users = |_, board: &BoardFacts| !board.deployed.folder.is_empty() && !goal.has_users(board);
         steps.extend(plan.step(Action::Users, lacks_users));
     }
 
-    let is_old = |board: &Facts| files.upgrade_for(board).is_some();
+    let is_old = |board: &BoardFacts| files.upgrade_for(board).is_some();
     steps.extend(plan.step(Action::Upgrade, |at, board| plan.is_new(at) && is_old(board)));
     steps.extend(plan.step(Action::Stage, |at, _| plan.is_new(at)));
-    steps.extend(backend.steps(Phase::Newcomers, &plan));
+    steps.extend(backend.steps(BackendHook::Newcomers, &plan));
     steps.extend(plan.step(Action::Switch, |at, board| plan.is_new(at) && plan.needs_switch(board)));
     steps.extend(plan.step(Action::Replace, |at, _| plan.is_new(at)));
 
     steps.extend(plan.step(Action::Upgrade, |at, board| !plan.is_new(at) && is_old(board)));
-    let mut switches = backend.steps(Phase::Members, &plan);
+    let mut switches = backend.steps(BackendHook::Members, &plan);
     switches.extend(plan.step(Action::Switch, |at, board| !plan.is_new(at) && plan.needs_switch(board)));
     let has_work = !switches.is_empty();
     if has_work {
@@ -163,7 +168,11 @@ pub(crate) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[F
 
 /// Adds the steps after which the nodes can write snapshots again. A restart for a dead mount comes last,
 /// because one for a new version makes it unnecessary.
-pub(crate) fn with_shares(others: Vec<Step>, plan: &Plan<'_>, shares: &Shares<'_>) -> Vec<Step> {
+pub(crate) fn with_shares(
+    others: Vec<Step>,
+    plan: &PlanInputs<'_>,
+    shares: &SnapshotShares<'_>,
+) -> Vec<Step> {
     let mut steps = Vec::new();
     steps.extend(plan.step(Action::CreatePlace, |_, board| shares.is_created_again_by(board, plan.settings)));
     steps.extend(others);
@@ -172,20 +181,24 @@ pub(crate) fn with_shares(others: Vec<Step>, plan: &Plan<'_>, shares: &Shares<'_
 }
 
 /// The inputs from which the steps are planned.
-pub(crate) struct Plan<'p> {
+pub(crate) struct PlanInputs<'p> {
     pub(crate) settings: &'p Settings,
-    pub(crate) goal: &'p Goal,
-    pub(crate) boards: &'p [Facts],
+    pub(crate) goal: &'p RolloutGoal,
+    pub(crate) boards: &'p [BoardFacts],
     newcomers: Vec<usize>,
 }
 
-impl<'p> Plan<'p> {
-    pub(crate) fn new(settings: &'p Settings, goal: &'p Goal, boards: &'p [Facts]) -> Self {
+impl<'p> PlanInputs<'p> {
+    pub(crate) fn new(settings: &'p Settings, goal: &'p RolloutGoal, boards: &'p [BoardFacts]) -> Self {
         Self { settings, goal, boards, newcomers: newcomers(settings, boards) }
     }
 
     /// Returns a step for the boards that need the action, if there are any.
-    pub(crate) fn step(&self, action: Action, is_needed: impl Fn(usize, &Facts) -> bool) -> Option<Step> {
+    pub(crate) fn step(
+        &self,
+        action: Action,
+        is_needed: impl Fn(usize, &BoardFacts) -> bool,
+    ) -> Option<Step> {
         let mut pending: Vec<usize> =
             (0..self.boards.len()).filter(|&at| is_needed(at, &self.boards[at])).collect();
         let boards: Vec<usize> = std::iter::from_fn(|| take_next(&mut pending, self.boards)).collect();
@@ -199,7 +212,7 @@ impl<'p> Plan<'p> {
 
     /// Whether the version must be installed and started on this board. That may be needed even if the board
     /// has it already, as after an upgrade of the board's Python.
-    fn needs_switch(&self, board: &Facts) -> bool {
+    fn needs_switch(&self, board: &BoardFacts) -> bool {
         !self.goal.is_on(board)
             || board.node.role == Role::Stopped
             || board.node.has_idle_program
@@ -210,11 +223,11 @@ impl<'p> Plan<'p> {
 }
 
 /// Returns the boards without state that take the places of lost members.
-pub(crate) fn newcomers(settings: &Settings, boards: &[Facts]) -> Vec<usize> {
+pub(crate) fn newcomers(settings: &Settings, boards: &[BoardFacts]) -> Vec<usize> {
     if active(boards).is_none_or(|active| lost_members(&active.node, settings, boards) == 0) {
         return Vec::new();
     }
-    let is_new = |board: &Facts| match board.node.role {
+    let is_new = |board: &BoardFacts| match board.node.role {
         Role::Stopped => !board.has_state(&settings.name),
         _ => board.node.voters == 0,
     };
@@ -223,8 +236,9 @@ pub(crate) fn newcomers(settings: &Settings, boards: &[Facts]) -> Vec<usize> {
 
 /// Counts the cluster members that the active `node` cannot reach, minus the boards that are only stopped or
 /// skipped by `--without`.
-pub(crate) fn lost_members(node: &Node, settings: &Settings, boards: &[Facts]) -> usize {
-    let is_stopped = |board: &&Facts| board.node.role == Role::Stopped && board.has_state(&settings.name);
+pub(crate) fn lost_members(node: &NodeFacts, settings: &Settings, boards: &[BoardFacts]) -> usize {
+    let is_stopped =
+        |board: &&BoardFacts| board.node.role == Role::Stopped && board.has_state(&settings.name);
     let may_return = settings.absent.len() + boards.iter().filter(is_stopped).count();
     node.voters.saturating_sub(node.reached + may_return)
 }
@@ -235,42 +249,49 @@ pub(crate) fn lost_members(node: &Node, settings: &Settings, boards: &[Facts]) -
 pub(crate) fn member_to_replace<'a>(
     away: &'a [String],
     settings: &Settings,
-    boards: &[Facts],
+    boards: &[BoardFacts],
 ) -> Option<&'a String> {
     let newcomers = newcomers(settings, boards);
     let board_of = |name: &str| boards.iter().position(|board| board.is_called(name));
     let namesake = away.iter().find(|name| board_of(name).is_some_and(|at| newcomers.contains(&at)));
-    let has_stopped = |board: &Facts| board.node.role == Role::Stopped && board.has_state(&settings.name);
+    let has_stopped =
+        |board: &BoardFacts| board.node.role == Role::Stopped && board.has_state(&settings.name);
     let is_each_known = settings.absent.is_empty() && !boards.iter().any(has_stopped);
     namesake.or_else(|| away.iter().find(|name| is_each_known && board_of(name).is_none()))
 }
 
 /// Returns the steps that lead back to the old application. They also undo what an earlier run has begun.
-pub(crate) fn way_back(failed: Action, settings: &Settings, goal: &Goal, boards: &[Facts]) -> Vec<Step> {
+pub(crate) fn way_back(
+    failed: Action,
+    settings: &Settings,
+    goal: &RolloutGoal,
+    boards: &[BoardFacts],
+) -> Vec<Step> {
     let has_switched = match failed {
         Action::Stage => boards.iter().any(|board| board.is_unfinished && board.version != boards[0].version),
         Action::Switch | Action::Await => true,
         Action::OfBackend(action) => action.needs_rollback(),
         _ => false,
     };
-    if !has_switched || !boards.iter().any(Facts::has_application) {
+    if !has_switched || !boards.iter().any(BoardFacts::has_application) {
         return Vec::new();
     }
-    let mut steps = settings.mode.backend().steps(Phase::Rollback, &Plan::new(settings, goal, boards));
+    let mut steps =
+        settings.mode.backend().steps(BackendHook::Rollback, &PlanInputs::new(settings, goal, boards));
     steps.push(Step { action: Action::Revert, boards: (0..boards.len()).collect() });
     steps
 }
 
 /// Removes and returns the board of `pending` to restart next: stopped ones first, and the active one last.
-pub(crate) fn take_next(pending: &mut Vec<usize>, boards: &[Facts]) -> Option<usize> {
-    let rank = |node: &Node| (node.role, node.is_ready());
+pub(crate) fn take_next(pending: &mut Vec<usize>, boards: &[BoardFacts]) -> Option<usize> {
+    let rank = |node: &NodeFacts| (node.role, node.is_ready());
     let next = (0..pending.len()).min_by_key(|&at| rank(&boards[pending[at]].node))?;
     Some(pending.remove(next))
 }
 
 /// Whether the other boards keep a majority while this one is stopped, or the cluster has no majority anyway.
 /// If `--without` leaves too few boards for that, it is enough that all other boards are ready.
-pub(crate) fn may_stop(board: usize, settings: &Settings, boards: &[Facts]) -> bool {
+pub(crate) fn may_stop(board: usize, settings: &Settings, boards: &[BoardFacts]) -> bool {
     let node = &boards[board].node;
     let majority = node.voters / 2 + 1;
     let needed = if settings.absent.is_empty() { majority } else { majority.min(boards.len() - 1) };
@@ -290,7 +311,7 @@ impl Step {
 }
 
 impl Action {
-    pub(crate) fn describe(self, board: &Facts, files: &Files) -> String {
+    pub(crate) fn describe(self, board: &BoardFacts, files: &Files) -> String {
         let text = match self {
             Self::Upgrade => {
                 let build = files.upgrade_for(board).and_then(|file| file.build.as_deref());

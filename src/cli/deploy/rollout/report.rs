@@ -6,14 +6,14 @@ use super::Rollout;
 use super::observation;
 use super::plan::{self, Step};
 use crate::cli::deploy::application::Origin;
-use crate::cli::deploy::application::difference::{Difference, Effect, Subject};
-use crate::cli::deploy::application::values::{DEVICES_PASSWORD, Values};
+use crate::cli::deploy::application::difference::{ChangeEffect, ChangeSubject, Difference};
+use crate::cli::deploy::application::values::{DEVICES_PASSWORD, StoredSettings};
 use crate::cli::deploy::back;
-use crate::cli::deploy::board::facts::{Facts, newest};
+use crate::cli::deploy::board::facts::{BoardFacts, newest};
 use crate::cli::deploy::board::ssh::pasteable;
 use crate::cli::deploy::on::show_status;
 use crate::cli::deploy::settings::Settings;
-use crate::cli::deploy::versions::Binary;
+use crate::cli::deploy::versions::BinaryComparison;
 use crate::cli::deploy::watch::{self, NewFailure, SILENCE_TIME_MAX, Verdict};
 use crate::cli::{Exit, Failure};
 
@@ -26,9 +26,9 @@ pub(crate) fn of_differences(differences: &[Difference]) -> Vec<String> {
         texts.push("Changes:".to_owned());
         texts.extend(differences.iter().map(|difference| format!("    {difference}")));
     }
-    for kept in differences.iter().filter(|difference| difference.effect == Effect::Keep) {
+    for kept in differences.iter().filter(|difference| difference.effect == ChangeEffect::Keep) {
         let remedy = match &kept.subject {
-            Subject::Users { list, .. } => {
+            ChangeSubject::Users { list, .. } => {
                 format!(
                     "`fogfun passwd --file {} --delete NAME --on BOARD` removes a user.",
                     shell_quoted(list)
@@ -45,7 +45,11 @@ pub(crate) fn of_differences(differences: &[Difference]) -> Vec<String> {
 
 /// Returns notes to print before the boards change: an `--unset` without effect, a moved broker, and the
 /// consequences of `--without`.
-pub(crate) fn announcements(settings: &Settings, before: &Values, after: &Values) -> Vec<String> {
+pub(crate) fn announcements(
+    settings: &Settings,
+    before: &StoredSettings,
+    after: &StoredSettings,
+) -> Vec<String> {
     let mut texts = Vec::new();
     for name in settings.unset.iter().filter(|name| !before.has(name)) {
         let names: Vec<&str> =
@@ -69,7 +73,7 @@ pub(crate) fn announcements(settings: &Settings, before: &Values, after: &Values
 }
 
 /// Returns a note if the run replaces a version that did not work, which `--back` will therefore skip.
-pub(crate) fn unproven(goal: &plan::Goal, boards: &[Facts]) -> Option<String> {
+pub(crate) fn unproven(goal: &plan::RolloutGoal, boards: &[BoardFacts]) -> Option<String> {
     let board = newest(boards)?;
     let is_replaced = board.version.as_ref() != Some(&goal.version);
     (is_replaced && board.deployed.unproven.is_some())
@@ -77,7 +81,7 @@ pub(crate) fn unproven(goal: &plan::Goal, boards: &[Facts]) -> Option<String> {
 }
 
 /// Returns a note if boards that this folder was deployed to before have no state any more.
-pub(crate) fn empty_start(written: &Settings, settings: &Settings, boards: &[Facts]) -> Option<String> {
+pub(crate) fn empty_start(written: &Settings, settings: &Settings, boards: &[BoardFacts]) -> Option<String> {
     let is_empty = settings.restore.is_none() && !boards.iter().any(|board| board.has_state(&settings.name));
     (is_empty && !written.name.is_empty()).then(|| {
         "No board has state, so the application begins empty. To start from a snapshot, add --restore FILE."
@@ -167,7 +171,7 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Fa
     Ok(if board.node.is_connected { exit } else { Exit::Degraded })
 }
 
-fn describe(verdict: &Verdict, board: &Facts) -> String {
+fn describe(verdict: &Verdict, board: &BoardFacts) -> String {
     let login = &board.login;
     match verdict {
         Verdict::Works => String::new(),
@@ -187,7 +191,7 @@ fn describe(verdict: &Verdict, board: &Facts) -> String {
     }
 }
 
-fn describe_failures(failures: &[NewFailure], board: &Facts) -> String {
+fn describe_failures(failures: &[NewFailure], board: &BoardFacts) -> String {
     let tracebacks = board.node.status.as_deref().map(watch::tracebacks).unwrap_or_default();
     let mut lines: Vec<String> = tracebacks.iter().map(|line| format!("    {line}")).collect();
     for NewFailure { function_type, cause } in failures {
@@ -202,9 +206,9 @@ fn remedies(rollout: &Rollout<'_>) -> String {
     let deploy = rollout.settings.site.command();
     let mut text =
         format!("Fix that, and run `{deploy}` again. If the new version is not the cause, add --accept.");
-    let has_working_version = |board: &Facts| {
+    let has_working_version = |board: &BoardFacts| {
         let candidates = rollout.versions(board).unwrap_or_default().candidates();
-        candidates.iter().any(|candidate| candidate.binary != Binary::Other)
+        candidates.iter().any(|candidate| candidate.binary != BinaryComparison::Other)
     };
     if rollout.application.origin == Origin::Folder && rollout.boards.iter().any(has_working_version) {
         text += &format!("\nTo return to the last working version:\n    {deploy} --back");

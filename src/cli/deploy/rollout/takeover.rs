@@ -14,7 +14,7 @@ use fogfun_advice::judgement::THIS_BOARD;
 use super::plan::may_stop;
 use super::{POLL_INTERVAL, Rollout};
 use crate::cli::deploy::application::Origin;
-use crate::cli::deploy::board::facts::{Facts, Role};
+use crate::cli::deploy::board::facts::{BoardFacts, Role};
 use crate::cli::deploy::on::{at, with_data_of_service};
 use crate::cli::deploy::settings::Settings;
 
@@ -48,7 +48,10 @@ pub(crate) fn during<T>(rollout: &Rollout<'_>, step: impl FnOnce() -> T) -> T {
 
 /// Returns the active board and its successor. A node restarts when it has handed over, so the other boards
 /// must be a majority.
-pub(crate) fn choose<'b>(settings: &Settings, boards: &'b [Facts]) -> Option<(&'b Facts, &'b Facts)> {
+pub(crate) fn choose<'b>(
+    settings: &Settings,
+    boards: &'b [BoardFacts],
+) -> Option<(&'b BoardFacts, &'b BoardFacts)> {
     let active = boards.iter().position(|board| board.node.role == Role::Active)?;
     if boards[active].runs_staged || !may_stop(active, settings, boards) {
         return None;
@@ -59,8 +62,8 @@ pub(crate) fn choose<'b>(settings: &Settings, boards: &'b [Facts]) -> Option<(&'
 
 /// Returns what the `active` board calls the `other`. Host names may be equal, but all boards list the
 /// members in the same order.
-fn name_at<'b>(active: &'b Facts, other: &'b Facts) -> Option<&'b str> {
-    let members = |board: &'b Facts| Some(&board.node.status.as_ref()?.node.cluster.as_ref()?.boards);
+fn name_at<'b>(active: &'b BoardFacts, other: &'b BoardFacts) -> Option<&'b str> {
+    let members = |board: &'b BoardFacts| Some(&board.node.status.as_ref()?.node.cluster.as_ref()?.boards);
     let position = members(other)?.iter().position(|member| member.name == THIS_BOARD)?;
     Some(&members(active)?.get(position)?.name)
 }

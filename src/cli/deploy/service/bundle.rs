@@ -6,14 +6,14 @@ use fogfun_host::cluster::key::ClusterKey;
 
 use crate::cli::deploy::application::Application;
 use crate::cli::deploy::application::bundle::Bundle;
-use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::settings::Settings;
 
 pub(super) fn pack(
     bundle: &mut Bundle,
     settings: &Settings,
     application: &Application,
-    boards: &[Facts],
+    boards: &[BoardFacts],
 ) -> io::Result<()> {
     bundle.unversioned = application.user_lists.keys().map(|name| bundle.path("app").join(name)).collect();
     bundle.version = bundle.digest_of_version(&settings.name, application)?;

@@ -12,27 +12,27 @@ use std::path::Path;
 
 use super::application::Application;
 use super::application::bundle::Bundle;
-use super::application::outline::Outline;
+use super::application::outline::ModuleSummary;
 use super::application::release::{Architecture, Files};
 use super::application::sdk::{PROTOBUF, Sdk};
-use super::application::values::Values;
+use super::application::values::StoredSettings;
 use super::back::PackedVersion;
-use super::board::calls::Call;
-use super::board::facts::Facts;
+use super::board::calls::ScriptCall;
+use super::board::facts::BoardFacts;
 use super::board::ssh::{Ssh, SshError};
 use super::checks::Checks;
-use super::rollout::plan::{Phase, Plan, Step};
+use super::rollout::plan::{BackendHook, PlanInputs, Step};
 use super::settings::Settings;
 use super::settings::env_file::{self, Variables};
-use super::{Backend, Mode, Properties};
+use super::{Backend, BackendChoice, BackendProperties};
 use crate::cli::Failure;
 use crate::cli::arguments::Deploy;
 
 pub(super) struct Service;
 
 impl Backend for Service {
-    fn properties(&self) -> &'static Properties {
-        &Properties {
+    fn properties(&self) -> &'static BackendProperties {
+        &BackendProperties {
             script: concat!(include_str!("survey.sh"), include_str!("steps.sh")),
             offers_broker: false,
             page_users: None,
@@ -58,17 +58,17 @@ impl Backend for Service {
 
     /// Fetches the secret files of the running version. That takes a second call, because the module says
     /// which files are secret.
-    fn complete_survey(&self, ssh: &Ssh, board: &mut Facts) -> Result<(), SshError> {
-        let outline = Outline::running(Mode::Service, board);
+    fn complete_survey(&self, ssh: &Ssh, board: &mut BoardFacts) -> Result<(), SshError> {
+        let outline = ModuleSummary::running(BackendChoice::Service, board);
         let names: Vec<String> =
             board.deployed.folder.iter().filter(|it| outline.is_secret(it)).cloned().collect();
         if !names.is_empty() {
-            board.note(&ssh.ask(&board.login, &Call::Files { names: &names })?);
+            board.note(&ssh.ask(&board.login, &ScriptCall::Files { names: &names })?);
         }
         Ok(())
     }
 
-    fn refusal(&self, boards: &[Facts]) -> Option<String> {
+    fn refusal(&self, boards: &[BoardFacts]) -> Option<String> {
         let board = boards.iter().find(|board| board.has_other_mode)?;
         Some(format!("{} runs FogFun in a Swarm. Add --swarm.", board.login))
     }
@@ -89,8 +89,8 @@ impl Backend for Service {
         &self,
         application: &mut Application,
         settings: &Settings,
-        before: &Values,
-        boards: &[Facts],
+        before: &StoredSettings,
+        boards: &[BoardFacts],
     ) {
         application.peers = peers::peers(settings, before.peers.as_deref(), boards);
         if application.system_packages.contains(&PROTOBUF) {
@@ -104,8 +104,8 @@ impl Backend for Service {
         _: &PackedVersion,
         _: &mut Application,
         _: &Settings,
-        _: &Values,
-        _: &[Facts],
+        _: &StoredSettings,
+        _: &[BoardFacts],
     ) -> io::Result<()> {
         Ok(())
     }
@@ -135,17 +135,17 @@ impl Backend for Service {
         settings: &Settings,
         application: &Application,
         _: &Files,
-        boards: &[Facts],
+        boards: &[BoardFacts],
     ) -> Result<(), Failure> {
         Ok(bundle::pack(bundle, settings, application, boards)?)
     }
 
-    fn steps(&self, _: Phase, _: &Plan<'_>) -> Vec<Step> {
+    fn steps(&self, _: BackendHook, _: &PlanInputs<'_>) -> Vec<Step> {
         Vec::new()
     }
 
     /// A service starts even if its snapshot directory is missing.
-    fn warning_of_place(&self, _: &str, _: &Facts) -> Option<String> {
+    fn warning_of_place(&self, _: &str, _: &BoardFacts) -> Option<String> {
         None
     }
 }

@@ -21,7 +21,7 @@ pub(crate) type Variables = BTreeMap<String, String>;
 
 /// A syntax error in `deploy.env` or `deploy.conf`. The messages never quote the line, which may be secret.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Mistake {
+pub(crate) enum SyntaxError {
     #[error("expected NAME=value")]
     NoAssignment,
     #[error("the value has no closing quote")]
@@ -41,7 +41,7 @@ pub(crate) fn read(path: &Path) -> Result<Variables, String> {
 }
 
 /// Parses `NAME=value` lines. An error has the number of the line on which the faulty assignment begins.
-pub(crate) fn parse(text: &str) -> Result<Variables, (usize, Mistake)> {
+pub(crate) fn parse(text: &str) -> Result<Variables, (usize, SyntaxError)> {
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     let mut variables = Variables::new();
     let mut rest = text.trim_start();
@@ -69,15 +69,15 @@ pub(crate) fn written(value: &str) -> String {
 }
 
 /// Parses the `NAME=value` at the start of `text`, and returns the name, the value and the remaining lines.
-fn assignment(text: &str) -> Result<(&str, String, &str), Mistake> {
+fn assignment(text: &str) -> Result<(&str, String, &str), SyntaxError> {
     let (left, right) = text.split_once('=').filter(|(left, _)| !left.contains('\n')).unwrap_or_default();
     let name = match left.split_whitespace().collect::<Vec<_>>()[..] {
         [name] | ["export", name] if is_name(name) => name,
-        _ => return Err(Mistake::NoAssignment),
+        _ => return Err(SyntaxError::NoAssignment),
     };
     let start = right.trim_start_matches([' ', '\t']);
     let (value, after) = if let Some(inside) = start.strip_prefix('\'') {
-        let (value, after) = inside.split_once('\'').ok_or(Mistake::Unclosed)?;
+        let (value, after) = inside.split_once('\'').ok_or(SyntaxError::Unclosed)?;
         (value.to_owned(), after)
     } else if let Some(inside) = start.strip_prefix('"') {
         unescape(inside)?
@@ -88,17 +88,21 @@ fn assignment(text: &str) -> Result<(&str, String, &str), Mistake> {
     };
     let (tail, rest) = first_line(after);
     let tail = tail.trim_start();
-    if tail.is_empty() || tail.starts_with('#') { Ok((name, value, rest)) } else { Err(Mistake::AfterQuote) }
+    if tail.is_empty() || tail.starts_with('#') {
+        Ok((name, value, rest))
+    } else {
+        Err(SyntaxError::AfterQuote)
+    }
 }
 
 /// Returns the value before the closing double quote, and the text after that.
-fn unescape(text: &str) -> Result<(String, &str), Mistake> {
+fn unescape(text: &str) -> Result<(String, &str), SyntaxError> {
     let mut value = String::new();
     let mut letters = text.chars();
     loop {
-        match letters.next().ok_or(Mistake::Unclosed)? {
+        match letters.next().ok_or(SyntaxError::Unclosed)? {
             '"' => return Ok((value, letters.as_str())),
-            '\\' => match letters.next().ok_or(Mistake::Unclosed)? {
+            '\\' => match letters.next().ok_or(SyntaxError::Unclosed)? {
                 'n' => value.push('\n'),
                 letter @ ('"' | '\\' | '$') => value.push(letter),
                 letter => value.extend(['\\', letter]),
@@ -147,10 +151,10 @@ mod tests {
     #[test]
     fn a_mistake_is_named_with_its_line() {
         for (line, mistake) in [
-            ("TOKEN\nB=1", Mistake::NoAssignment),
-            ("set B=1", Mistake::NoAssignment),
-            ("B=\"open\nC=1", Mistake::Unclosed),
-            ("B='it's'", Mistake::AfterQuote),
+            ("TOKEN\nB=1", SyntaxError::NoAssignment),
+            ("set B=1", SyntaxError::NoAssignment),
+            ("B=\"open\nC=1", SyntaxError::Unclosed),
+            ("B='it's'", SyntaxError::AfterQuote),
         ] {
             assert_eq!(parse(&format!("A='1\n2'\n{line}")), Err((3, mistake)));
         }

@@ -10,7 +10,7 @@ use fogfun_core::admin::wording::shell_quoted;
 
 use self::env_file::is_name;
 use self::site::{SETTINGS_FILE, Site};
-use super::Mode;
+use super::BackendChoice;
 use crate::cli::arguments::Deploy;
 
 /// The name of the snapshot setting, both in `deploy.conf` and after `--unset`.
@@ -24,7 +24,7 @@ pub(crate) struct Settings {
     /// Identifies the application on the boards, and names its Docker stack. Empty before the first `deploy`.
     pub(crate) name: String,
     pub(crate) boards: Vec<String>,
-    pub(crate) mode: Mode,
+    pub(crate) mode: BackendChoice,
     pub(crate) release: Option<String>,
     /// The folder with FogFun's packages from the top-level `deploy.conf`. It applies to each site that sets
     /// no `release` itself.
@@ -62,8 +62,8 @@ impl Settings {
             match (key.as_str(), value.as_str()) {
                 ("name", _) => settings.name = value,
                 ("boards", _) => settings.boards = value.split_whitespace().map(str::to_owned).collect(),
-                ("swarm", "true") => settings.mode = Mode::Swarm,
-                ("swarm", "false" | "") => settings.mode = Mode::Service,
+                ("swarm", "true") => settings.mode = BackendChoice::Swarm,
+                ("swarm", "false" | "") => settings.mode = BackendChoice::Service,
                 ("release", _) => settings.release = Some(value),
                 (SNAPSHOTS, _) => settings.snapshots = Some(value),
                 (REPLICAS, "true" | "false" | "") => settings.has_replicas = value == "true",
@@ -98,7 +98,7 @@ impl Settings {
         }
 
         if arguments.swarm {
-            self.mode = Mode::Swarm;
+            self.mode = BackendChoice::Swarm;
         }
         self.unset.clone_from(&arguments.unset);
         if self.unsets_snapshots() {
@@ -154,7 +154,7 @@ impl Settings {
     pub(crate) fn write(&self) -> Result<(), String> {
         let name = &self.name;
         let boards = self.boards.join(" ");
-        let is_swarm = self.mode == Mode::Swarm;
+        let is_swarm = self.mode == BackendChoice::Swarm;
         let release = env_file::written(self.release.as_deref().unwrap_or_default());
         let snapshots = self.snapshots.as_deref().unwrap_or_default();
         let mut text = format!(

@@ -4,13 +4,13 @@ use fogfun_host::cluster::key::ClusterKey;
 
 use super::machines::{lost_machines, manager};
 use crate::cli::deploy::BackendAction;
-use crate::cli::deploy::board::calls::{Call, Change};
-use crate::cli::deploy::board::facts::{Facts, Role};
-use crate::cli::deploy::board::place::{Condition, Place};
-use crate::cli::deploy::board::ssh::Input;
-use crate::cli::deploy::rollout::plan::{Action, Phase, Plan, Step};
-use crate::cli::deploy::rollout::{Halt, Rollout, takeover};
-use crate::cli::deploy::versions::Slot;
+use crate::cli::deploy::board::calls::{Change, ScriptCall};
+use crate::cli::deploy::board::facts::{BoardFacts, Role};
+use crate::cli::deploy::board::place::{PathState, SnapshotPath};
+use crate::cli::deploy::board::ssh::ScriptStdin;
+use crate::cli::deploy::rollout::plan::{Action, BackendHook, PlanInputs, Step};
+use crate::cli::deploy::rollout::{HaltReason, Rollout, takeover};
+use crate::cli::deploy::versions::VersionSlot;
 
 enum SwarmAction {
     RemoveMachines,
@@ -21,19 +21,19 @@ enum SwarmAction {
     RevertStack,
 }
 
-pub(super) fn steps(phase: Phase, plan: &Plan<'_>) -> Vec<Step> {
+pub(super) fn steps(phase: BackendHook, plan: &PlanInputs<'_>) -> Vec<Step> {
     let has_stack = plan.boards.iter().any(|board| board.swarm.stack == plan.goal.stack);
     match phase {
-        Phase::First => formation(plan),
-        Phase::Newcomers => missing_broker(plan, |at| plan.is_new(at)),
-        Phase::Members if has_stack => missing_broker(plan, |at| !plan.is_new(at)),
-        Phase::Members => whole_stack(plan, &SwarmAction::Stack),
-        Phase::Rollback => whole_stack(plan, &SwarmAction::RevertStack),
+        BackendHook::First => formation(plan),
+        BackendHook::Newcomers => missing_broker(plan, |at| plan.is_new(at)),
+        BackendHook::Members if has_stack => missing_broker(plan, |at| !plan.is_new(at)),
+        BackendHook::Members => whole_stack(plan, &SwarmAction::Stack),
+        BackendHook::Rollback => whole_stack(plan, &SwarmAction::RevertStack),
     }
 }
 
 /// Returns the steps that make the boards one Swarm.
-fn formation(plan: &Plan<'_>) -> Vec<Step> {
+fn formation(plan: &PlanInputs<'_>) -> Vec<Step> {
     let manager = manager(plan.boards);
     let has_lost = !lost_machines(plan.settings, plan.boards).is_empty();
     let steps = [
@@ -50,15 +50,15 @@ fn formation(plan: &Plan<'_>) -> Vec<Step> {
 
 /// Returns the step that starts Mosquitto, if the board chosen for it has no Mosquitto yet and `is_meant`
 /// accepts that board's index.
-fn missing_broker(plan: &Plan<'_>, is_meant: impl Fn(usize) -> bool) -> Vec<Step> {
-    let lacks_broker = |at, board: &Facts| {
+fn missing_broker(plan: &PlanInputs<'_>, is_meant: impl Fn(usize) -> bool) -> Vec<Step> {
+    let lacks_broker = |at, board: &BoardFacts| {
         is_meant(at) && plan.goal.broker == Some(at) && !board.has_broker(&plan.settings.name)
     };
     plan.step(Action::OfBackend(&SwarmAction::Broker), lacks_broker).into_iter().collect()
 }
 
 /// Returns the step that deploys the new or the old stack, which includes Mosquitto.
-fn whole_stack(plan: &Plan<'_>, action: &'static SwarmAction) -> Vec<Step> {
+fn whole_stack(plan: &PlanInputs<'_>, action: &'static SwarmAction) -> Vec<Step> {
     let first = plan.goal.broker.unwrap_or(manager(plan.boards));
     vec![Step { action: Action::OfBackend(action), boards: vec![first] }]
 }
@@ -83,29 +83,29 @@ impl BackendAction for SwarmAction {
         matches!(self, Self::Broker | Self::Stack)
     }
 
-    fn run(&self, rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt> {
+    fn run(&self, rollout: &Rollout<'_>, board: &BoardFacts) -> Result<(), HaltReason> {
         match self {
             Self::RemoveMachines => rollout
                 .change(board, Change::RemoveMachines(&lost_machines(rollout.settings, rollout.boards))),
             Self::Init => rollout.change(board, Change::InitSwarm { address: board.address() }),
             Self::Join => join(rollout, board),
-            Self::Broker => rollout.change(board, Change::Broker(Slot::New)),
+            Self::Broker => rollout.change(board, Change::Broker(VersionSlot::New)),
             Self::Stack => {
                 await_spare_board(rollout)?;
-                deploy_stack(rollout, board, Slot::New)
+                deploy_stack(rollout, board, VersionSlot::New)
             }
-            Self::RevertStack => deploy_stack(rollout, board, Slot::Previous),
+            Self::RevertStack => deploy_stack(rollout, board, VersionSlot::Previous),
         }
     }
 }
 
 /// Docker decides in which order the nodes restart, so a majority must remain without any one board. But a
 /// node that a dead share keeps from starting returns only with the stack that drops that share.
-fn await_spare_board(rollout: &Rollout<'_>) -> Result<(), Halt> {
+fn await_spare_board(rollout: &Rollout<'_>) -> Result<(), HaltReason> {
     for board in rollout.probe_all()?.iter().filter(|board| board.node.role == Role::Stopped) {
         let Some(old) = board.deployed.snapshots.as_deref() else { continue };
         let is_dropped = old.starts_with('/') && Some(old) != rollout.goal.snapshots_of(board);
-        if is_dropped && Place::survey(rollout.ssh, board, old)?.condition != Condition::Exists {
+        if is_dropped && SnapshotPath::survey(rollout.ssh, board, old)?.condition != PathState::Exists {
             let note =
                 format!("    {} runs no node, so the application may pause during this step.", board.login);
             rollout.ssh.console.say(&note);
@@ -118,29 +118,29 @@ fn await_spare_board(rollout: &Rollout<'_>) -> Result<(), Halt> {
     Ok(())
 }
 
-fn join(rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt> {
+fn join(rollout: &Rollout<'_>, board: &BoardFacts) -> Result<(), HaltReason> {
     let manager = &rollout.boards[manager(rollout.boards)];
-    let token = rollout.ssh.ask(&manager.login, &Call::Token)?;
+    let token = rollout.ssh.ask(&manager.login, &ScriptCall::Token)?;
     let join = Change::Join { address: board.address(), manager: manager.address() };
-    rollout.send(board, join, Input::Text(&token))
+    rollout.send(board, join, ScriptStdin::Text(&token))
 }
 
 /// Deploys the Swarm stack in `slot`, from the active board if possible, because the board that deploys the
 /// stack is updated last.
-fn deploy_stack(rollout: &Rollout<'_>, first: &Facts, slot: Slot) -> Result<(), Halt> {
+fn deploy_stack(rollout: &Rollout<'_>, first: &BoardFacts, slot: VersionSlot) -> Result<(), HaltReason> {
     let is_broker_present = rollout.goal.broker.is_some() || rollout.settings.absent.is_empty();
-    if is_broker_present && (slot == Slot::New || rollout.may_return(first)?) {
+    if is_broker_present && (slot == VersionSlot::New || rollout.may_return(first)?) {
         rollout.change(first, Change::Broker(slot))?;
     }
     let active = rollout.probe_all()?.iter().position(|board| board.node.role == Role::Active);
-    let is_able = |board: &&Facts| board.swarm.is_manager() && board.has_application();
+    let is_able = |board: &&BoardFacts| board.swarm.is_manager() && board.has_application();
     let board = active.map(|at| &rollout.boards[at]).filter(is_able).unwrap_or(first);
     let may_return = rollout.may_return(board)?;
-    let key = ClusterKey::random().map_err(|error| Halt::Paused(format!("/dev/urandom: {error}")))?;
+    let key = ClusterKey::random().map_err(|error| HaltReason::Paused(format!("/dev/urandom: {error}")))?;
     let key = format!("{}\n", key.text());
-    let deploy = || rollout.send(board, Change::Stack { slot, may_return }, Input::Text(&key));
+    let deploy = || rollout.send(board, Change::Stack { slot, may_return }, ScriptStdin::Text(&key));
     match slot {
-        Slot::New => takeover::during(rollout, deploy),
+        VersionSlot::New => takeover::during(rollout, deploy),
         _ if may_return => deploy(),
         _ => Ok(()),
     }

@@ -12,9 +12,9 @@ use crate::cli::deploy::application::Application;
 use crate::cli::deploy::application::broker;
 use crate::cli::deploy::application::bundle::{Bundle, MARK};
 use crate::cli::deploy::application::release::Files;
-use crate::cli::deploy::application::values::{ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, Values};
+use crate::cli::deploy::application::values::{ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, StoredSettings};
 use crate::cli::deploy::back::PackedVersion;
-use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::board::mounts::{PAGE_USERS, name_in_folder, target_of};
 use crate::cli::deploy::settings::Settings;
 
@@ -29,7 +29,7 @@ pub(super) fn pack(
     settings: &Settings,
     application: &Application,
     files: &Files,
-    boards: &[Facts],
+    boards: &[BoardFacts],
 ) -> Result<(), Failure> {
     // The node's random MQTT password also salts the digests of the secrets, so that a weak password cannot
     // be guessed from a digest.
@@ -120,7 +120,7 @@ fn add_mosquitto(
     bundle: &mut Bundle,
     application: &Application,
     password: &str,
-    boards: &[Facts],
+    boards: &[BoardFacts],
 ) -> Result<(), Failure> {
     fs::create_dir(bundle.path("mosquitto"))?;
     for (_, file, text) in stack::MOSQUITTO_CONFIGS {
@@ -150,8 +150,8 @@ pub(super) fn unpack(
     packed: &PackedVersion,
     application: &mut Application,
     settings: &Settings,
-    before: &Values,
-    boards: &[Facts],
+    before: &StoredSettings,
+    boards: &[BoardFacts],
 ) -> io::Result<()> {
     application.has_replicas = packed.path(stack::REPLICA_SECRET).exists();
     application.outline.files = return_secrets(packed)?;

@@ -7,7 +7,7 @@ use fogfun_core::admin::wording::shell_quoted;
 use super::machines::manager;
 use super::stack;
 use crate::cli::deploy::application::Origin;
-use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::board::ssh::pasteable;
 use crate::cli::deploy::checks::{Checks, ReleaseAdvice, SET_ASIDE};
 
@@ -49,7 +49,7 @@ fn image(checks: &mut Checks<'_>) {
     });
 }
 
-fn installation(checks: &mut Checks<'_>, board: &Facts) {
+fn installation(checks: &mut Checks<'_>, board: &BoardFacts) {
     let name = &checks.application.name;
     if board.swarm.is_by_hand && board.names.contains(name) {
         let text = "runs a stack that was deployed by hand. Remove it first; its state and its key are kept:";
@@ -100,7 +100,7 @@ fn restore(checks: &mut Checks<'_>) {
 }
 
 /// Warns if a Swarm's containers need a directory that does not exist while its network share is unmounted.
-pub(crate) fn warning_of_share(place: &str, board: &Facts) -> Option<String> {
+pub(crate) fn warning_of_share(place: &str, board: &BoardFacts) -> Option<String> {
     let bound = stack::bound_directory(place)?;
     let above = board.mounts.iter().filter(|mount| Path::new(bound).starts_with(mount));
     let mount = above.max_by_key(|mount| mount.len()).filter(|mount| *mount != bound)?;

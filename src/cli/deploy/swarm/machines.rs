@@ -1,15 +1,15 @@
 //! Finds the manager and the lost machines of a Swarm. It is pure.
 
-use crate::cli::deploy::board::facts::{Facts, Machine};
+use crate::cli::deploy::board::facts::{BoardFacts, Machine};
 use crate::cli::deploy::settings::Settings;
 
 /// Returns the position of the Swarm's first manager, or of the board that will become the manager.
-pub(crate) fn manager(boards: &[Facts]) -> usize {
+pub(crate) fn manager(boards: &[BoardFacts]) -> usize {
     boards.iter().position(|board| board.swarm.is_manager()).unwrap_or(0)
 }
 
 /// Returns the machines of the Swarm that are down, and that one of the boards has replaced.
-pub(crate) fn lost_machines(settings: &Settings, boards: &[Facts]) -> Vec<String> {
+pub(crate) fn lost_machines(settings: &Settings, boards: &[BoardFacts]) -> Vec<String> {
     let has_new_board = settings.absent.is_empty() && boards.iter().any(|board| board.swarm.id.is_none());
     let is_lost = |machine: &&Machine| {
         !machine.is_up

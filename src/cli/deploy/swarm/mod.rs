@@ -18,24 +18,24 @@ use serde_json::Value;
 use super::application::Application;
 use super::application::bundle::Bundle;
 use super::application::release::{Architecture, Files};
-use super::application::values::Values;
+use super::application::values::StoredSettings;
 use super::back::PackedVersion;
-use super::board::facts::Facts;
+use super::board::facts::BoardFacts;
 use super::board::mounts::PAGE_USERS;
 use super::board::ssh::{Ssh, SshError};
 use super::checks::Checks;
-use super::rollout::plan::{Phase, Plan, Step};
+use super::rollout::plan::{BackendHook, PlanInputs, Step};
 use super::settings::Settings;
 use super::settings::env_file::{VARIABLES_FILE, Variables};
-use super::{Backend, Properties};
+use super::{Backend, BackendProperties};
 use crate::cli::Failure;
 use crate::cli::arguments::Deploy;
 
 pub(super) struct Swarm;
 
 impl Backend for Swarm {
-    fn properties(&self) -> &'static Properties {
-        &Properties {
+    fn properties(&self) -> &'static BackendProperties {
+        &BackendProperties {
             script: concat!(include_str!("survey.sh"), include_str!("steps.sh")),
             offers_broker: true,
             page_users: Some(PAGE_USERS),
@@ -55,11 +55,11 @@ impl Backend for Swarm {
     }
 
     /// The first survey has the secret files too, because the bundle lists them.
-    fn complete_survey(&self, _: &Ssh, _: &mut Facts) -> Result<(), SshError> {
+    fn complete_survey(&self, _: &Ssh, _: &mut BoardFacts) -> Result<(), SshError> {
         Ok(())
     }
 
-    fn refusal(&self, _: &[Facts]) -> Option<String> {
+    fn refusal(&self, _: &[BoardFacts]) -> Option<String> {
         None
     }
 
@@ -83,15 +83,15 @@ impl Backend for Swarm {
     }
 
     /// The nodes find their peers by the Swarm's DNS, and their image has the SDK.
-    fn complete(&self, _: &mut Application, _: &Settings, _: &Values, _: &[Facts]) {}
+    fn complete(&self, _: &mut Application, _: &Settings, _: &StoredSettings, _: &[BoardFacts]) {}
 
     fn unpack(
         &self,
         packed: &PackedVersion,
         application: &mut Application,
         settings: &Settings,
-        before: &Values,
-        boards: &[Facts],
+        before: &StoredSettings,
+        boards: &[BoardFacts],
     ) -> io::Result<()> {
         bundle::unpack(packed, application, settings, before, boards)
     }
@@ -110,16 +110,16 @@ impl Backend for Swarm {
         settings: &Settings,
         application: &Application,
         files: &Files,
-        boards: &[Facts],
+        boards: &[BoardFacts],
     ) -> Result<(), Failure> {
         bundle::pack(bundle, settings, application, files, boards)
     }
 
-    fn steps(&self, phase: Phase, plan: &Plan<'_>) -> Vec<Step> {
+    fn steps(&self, phase: BackendHook, plan: &PlanInputs<'_>) -> Vec<Step> {
         actions::steps(phase, plan)
     }
 
-    fn warning_of_place(&self, place: &str, board: &Facts) -> Option<String> {
+    fn warning_of_place(&self, place: &str, board: &BoardFacts) -> Option<String> {
         checks::warning_of_share(place, board)
     }
 }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use fogfun_document::error::{Report, Source};
+use fogfun_document::error::{ErrorCollector, Source};
 use fogfun_document::yaml::{self, Yaml};
 use serde_json::{Value, json};
 
@@ -253,7 +253,7 @@ fn literal(text: &str) -> String {
 
 /// Reads a stack in JSON, or in the YAML of an earlier `deploy`.
 pub(crate) fn read(text: &str) -> Option<Yaml> {
-    yaml::read(text, None, &mut Report::new(Arc::new(Source::new("stack.yaml", text)))).pop()
+    yaml::read(text, None, &mut ErrorCollector::new(Arc::new(Source::new("stack.yaml", text)))).pop()
 }
 
 /// Returns the ports that the module needs, from the stack of an earlier `deploy`.

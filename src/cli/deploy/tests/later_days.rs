@@ -7,12 +7,12 @@ use fogfun_core::admin::Status;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cli::deploy::application::outline::Outline;
+use crate::cli::deploy::application::outline::ModuleSummary;
 use crate::cli::deploy::application::users::UserList;
-use crate::cli::deploy::application::values::{self, Values};
+use crate::cli::deploy::application::values::{self, StoredSettings};
 use crate::cli::deploy::back;
 use crate::cli::deploy::board::mounts;
-use crate::cli::deploy::on::Target;
+use crate::cli::deploy::on::TargetBoards;
 use crate::cli::deploy::restore;
 use crate::cli::deploy::rollout::takeover;
 use crate::cli::deploy::service::peers;
@@ -31,7 +31,7 @@ fn with_variables(text: &str) -> String {
 }
 
 /// The cluster of a, b and c, in which a has a new card, and b is active.
-fn with_new_card(old: &str) -> Vec<Facts> {
+fn with_new_card(old: &str) -> Vec<BoardFacts> {
     let mut all = cluster(["", old, old]);
     all[0] = boards(&["hostname a"]).remove(0);
     all[1].node.role = Role::Active;
@@ -42,15 +42,15 @@ fn with_new_card(old: &str) -> Vec<Facts> {
 #[test]
 fn an_unknown_fact_is_no_obstacle() {
     let board =
-        Facts::parse("a", &format!("{FRESH};free-kib ?").replace("free-kib 9", "9").replace(';', "\n"));
+        BoardFacts::parse("a", &format!("{FRESH};free-kib ?").replace("free-kib 9", "9").replace(';', "\n"));
     assert_eq!(board.free_mib, None);
-    assert_eq!(problems(Mode::Service, &home(), &[board]), "");
+    assert_eq!(problems(BackendChoice::Service, &home(), &[board]), "");
 }
 
 #[test]
 fn dockers_command_is_named_where_it_is_a_package() {
     let facts = ["lacks-docker-cli yes", "has docker.io;lacks-docker-cli yes", ""];
-    let text = problems(Mode::Swarm, &home(), &boards(&facts));
+    let text = problems(BackendChoice::Swarm, &home(), &boards(&facts));
     assert!(
         text.contains("a is missing docker.io, docker-cli. b is missing docker-cli. c is missing docker.io."),
         "{text}"
@@ -59,11 +59,11 @@ fn dockers_command_is_named_where_it_is_a_package() {
 
 #[test]
 fn the_users_variables_come_back_from_a_board_as_they_were_sent() {
-    for mode in [Mode::Service, Mode::Swarm] {
+    for mode in [BackendChoice::Service, BackendChoice::Swarm] {
         let own = variables(&[("A", r#"a\n "b" #c $d"#), ("TZ", "UTC"), ("EMPTY", "")]);
         let text = values::encode(&own, &variables(&[("BROKER", "10.0.0.1")]), mode);
         let board = boards(&[&format!("{};variable TZ=UTC;mosquitto yes", with_variables(&text))]);
-        let remembered = Values::remembered(mode, &board).unwrap();
+        let remembered = StoredSettings::remembered(mode, &board).unwrap();
         assert_eq!((remembered.variables, remembered.broker.as_deref()), (own, Some("10.0.0.1")));
     }
 }
@@ -71,7 +71,7 @@ fn the_users_variables_come_back_from_a_board_as_they_were_sent() {
 #[test]
 fn what_an_earlier_deploy_has_derived_is_not_the_users() {
     let facts = format!("{};variable TZ=UTC;mosquitto yes", with_variables("A=1\nBROKER=b\nTZ=UTC\n"));
-    let remembered = Values::remembered(Mode::Swarm, &boards(&[&facts])).unwrap();
+    let remembered = StoredSettings::remembered(BackendChoice::Swarm, &boards(&[&facts])).unwrap();
     assert_eq!(remembered.variables, variables(&[("A", "1")]));
 }
 
@@ -80,15 +80,21 @@ fn a_board_that_has_missed_a_deployment_does_not_bring_a_setting_back() {
     let old = format!("{};serial 4;snapshots /old", with_variables("GONE=1"));
     let new = format!("{};serial 5", with_variables("A=1"));
     let boards = cluster([&old, &new, &new]);
-    let remembered = Values::remembered(Mode::Service, &boards).unwrap();
+    let remembered = StoredSettings::remembered(BackendChoice::Service, &boards).unwrap();
     assert_eq!((remembered.variables, remembered.snapshots), (variables(&[("A", "1")]), None));
-    let goal = Goal::new("old".to_owned(), None, &settings(Mode::Service, &boards), &home(), &boards);
+    let goal = RolloutGoal::new(
+        "old".to_owned(),
+        None,
+        &settings(BackendChoice::Service, &boards),
+        &home(),
+        &boards,
+    );
     assert_eq!((goal.serial, goal.snapshots_of(&boards[0])), (5, None));
 }
 
 #[test]
 fn only_unset_removes_a_setting_and_no_value_is_shown() {
-    let before = Values {
+    let before = StoredSettings {
         variables: variables(&[
             ("KEPT", "secret"),
             ("GONE", "secret"),
@@ -97,7 +103,7 @@ fn only_unset_removes_a_setting_and_no_value_is_shown() {
         ]),
         files: [("page-users".to_owned(), b"secret".to_vec())].into(),
         snapshots: Some("/mnt/home".to_owned()),
-        ..Values::default()
+        ..StoredSettings::default()
     };
     let own = variables(&[("NEW", "other secret"), ("SAME", "secret"), ("ADDED", "secret")]);
     let settings = Settings { unset: vec!["GONE".to_owned()], ..Settings::default() };
@@ -124,7 +130,7 @@ fn a_file_of_a_board_never_leads_out_of_the_folder() {
 #[test]
 fn the_broker_keeps_its_address_while_a_board_may_have_it() {
     let boards = with_new_card("other-address vpn");
-    let all = settings(Mode::Swarm, &boards);
+    let all = settings(BackendChoice::Swarm, &boards);
     let broker = |settings, before| broker::address(settings, "home", before, &boards[..]).unwrap();
     assert_eq!(
         [Some("a"), Some("vpn"), Some("gone"), None].map(|it| broker(&all, it)),
@@ -133,7 +139,7 @@ fn the_broker_keeps_its_address_while_a_board_may_have_it() {
     let without = Settings { absent: vec!["d".to_owned()], ..all.clone() };
     assert_eq!(broker(&without, Some("d")), "d");
 
-    let at = |address: &str| Values { broker: Some(address.to_owned()), ..Values::default() };
+    let at = |address: &str| StoredSettings { broker: Some(address.to_owned()), ..StoredSettings::default() };
     let texts = report::announcements(&all, &at("gone"), &at("a")).join("\n");
     assert!(texts.contains("The broker moves from gone to a"), "{texts}");
 }
@@ -141,19 +147,24 @@ fn the_broker_keeps_its_address_while_a_board_may_have_it() {
 #[test]
 fn peers_stay_if_another_computer_has_other_names_for_the_boards() {
     let boards = cluster(["hostname x", "hostname y", "hostname z"]);
-    let peers = |before| peers::peers(&settings(Mode::Service, &boards), before, &boards).unwrap();
+    let peers = |before| peers::peers(&settings(BackendChoice::Service, &boards), before, &boards).unwrap();
     assert_eq!([Some("z,y,x"), Some("x,y,lost"), None].map(peers), ["z,y,x", "a,b,c", "a,b,c"]);
 }
 
 #[test]
 fn a_new_card_takes_its_place_before_another_board_stops() {
     assert_eq!(
-        plan(Mode::Service, &with_new_card("build 1")),
+        plan(BackendChoice::Service, &with_new_card("build 1")),
         "install a, prepare a, start a, replace a, install cb, prepare cb, start cb, wait acb, clean acb"
     );
     let boards = with_new_card("version new;stack new;node 2;machine Down 1 a;machine Ready 2 b");
-    let settings = settings(Mode::Swarm, &boards);
-    let steps = plan::steps(&settings, &Goal { broker: Some(0), ..goal(Mode::Swarm) }, &files(), &boards);
+    let settings = settings(BackendChoice::Swarm, &boards);
+    let steps = plan::steps(
+        &settings,
+        &RolloutGoal { broker: Some(0), ..goal(BackendChoice::Swarm) },
+        &files(),
+        &boards,
+    );
     assert_eq!(
         outline(&steps, &boards),
         "remove b, join a, install a, prepare a, start a, start a, replace a, wait acb, clean acb"
@@ -165,7 +176,7 @@ fn a_new_card_takes_its_place_before_another_board_stops() {
 #[test]
 fn a_board_that_may_return_is_never_replaced() {
     let boards = with_new_card("node 2;machine Down 4 shed");
-    let all = settings(Mode::Swarm, &boards);
+    let all = settings(BackendChoice::Swarm, &boards);
     let without = Settings { absent: vec!["d".to_owned()], ..all.clone() };
     let lost = |settings, away: &[&str]| {
         let away: Vec<String> = away.iter().map(|name| (*name).to_owned()).collect();
@@ -181,19 +192,19 @@ fn a_board_that_may_return_is_never_replaced() {
 fn the_same_version_is_installed_again_where_it_does_not_serve() {
     let mut boards = cluster(["version new", "version new;lost-packages yes", "version new"]);
     boards[2].node.has_idle_program = true;
-    assert_eq!(plan(Mode::Service, &boards), "prepare bca, start bc, wait bca, clean bca");
+    assert_eq!(plan(BackendChoice::Service, &boards), "prepare bca, start bc, wait bca, clean bca");
 }
 
 #[test]
 fn without_a_dead_board_the_others_stop_one_by_one() {
     let mut boards = cluster([""; 3]);
-    let settings = Settings { absent: vec!["c".to_owned()], ..settings(Mode::Service, &boards) };
+    let settings = Settings { absent: vec!["c".to_owned()], ..settings(BackendChoice::Service, &boards) };
     boards.pop();
     assert_eq!(checks::run(&settings, &home(), &files(), &boards).problems, [""; 0]);
     assert!(plan::may_stop(0, &settings, &boards));
     boards[1].node.role = Role::Waiting;
     assert!(!plan::may_stop(0, &settings, &boards));
-    let none = Values::default();
+    let none = StoredSettings::default();
     let text = report::announcements(&settings, &none, &none).concat();
     assert!(text.contains("will pause") && text.contains("A rename of states waits"), "{text}");
 }
@@ -209,13 +220,16 @@ fn a_restore_comes_before_any_start_and_refuses_state() {
             problems.contains("has state"),
         )
     };
-    assert!(restore(Mode::Service, &[""; 3]).0.contains("prepare abc, restore a, start abc"));
-    assert!(restore(Mode::Swarm, &[""; 3]).0.contains("prepare abc, restore a, deploy a"));
-    assert!(restore(Mode::Service, &["", "data yes", ""]).1);
-    assert!(restore(Mode::Swarm, &["", "", "volume home_data"]).1);
-    assert!(restore(Mode::Service, &["data yes;restored other"]).1);
-    assert!(restore(Mode::Service, &["restored file"]).0.contains("restore a"), "the state was set aside");
-    let (steps, is_refused) = restore(Mode::Service, &["data yes;restored file"]);
+    assert!(restore(BackendChoice::Service, &[""; 3]).0.contains("prepare abc, restore a, start abc"));
+    assert!(restore(BackendChoice::Swarm, &[""; 3]).0.contains("prepare abc, restore a, deploy a"));
+    assert!(restore(BackendChoice::Service, &["", "data yes", ""]).1);
+    assert!(restore(BackendChoice::Swarm, &["", "", "volume home_data"]).1);
+    assert!(restore(BackendChoice::Service, &["data yes;restored other"]).1);
+    assert!(
+        restore(BackendChoice::Service, &["restored file"]).0.contains("restore a"),
+        "the state was set aside"
+    );
+    let (steps, is_refused) = restore(BackendChoice::Service, &["data yes;restored file"]);
     assert!(!is_refused && !steps.contains("restore"), "{steps}");
 }
 
@@ -241,8 +255,9 @@ fn back_leads_to_the_version_before_the_latest() {
 
 #[test]
 fn the_first_ready_board_with_the_earlier_version_takes_over_while_a_majority_remains() {
-    let successor = |boards: &[Facts]| {
-        takeover::choose(&settings(Mode::Swarm, boards), boards).map(|(_, board)| board.login.clone())
+    let successor = |boards: &[BoardFacts]| {
+        takeover::choose(&settings(BackendChoice::Swarm, boards), boards)
+            .map(|(_, board)| board.login.clone())
     };
     let good = "runs-staged yes";
     assert_eq!(successor(&cluster(["", "", good])).unwrap(), "c");
@@ -372,7 +387,7 @@ fn a_snapshot_must_share_a_name_with_the_application() {
 #[test]
 fn a_version_with_the_variables_of_an_earlier_deploy_is_installed_again() {
     let boards = cluster(["version new", "version new;lacks-own-variables yes", "version new"]);
-    assert_eq!(plan(Mode::Service, &boards), "prepare bca, start b, wait bca, clean bca");
+    assert_eq!(plan(BackendChoice::Service, &boards), "prepare bca, start b, wait bca, clean bca");
 }
 
 #[test]
@@ -380,7 +395,7 @@ fn the_running_module_says_which_files_are_secret() {
     let module = "kind: fogfun.mqtt.v1/listener\nspec: {usersFile: ./devices.txt}\n---\n\
                   kind: fogfun.http.v1/egress\nspec: {id: a/out, format: text, url: 'http://h/{file:${KEY}}'}\n";
     let facts = format!("{};module {}", with_variables("KEY=token"), BASE64_STANDARD.encode(module));
-    let outline = Outline::running(Mode::Service, &boards(&[&facts])[0]);
+    let outline = ModuleSummary::running(BackendChoice::Service, &boards(&[&facts])[0]);
     assert_eq!(outline.users_file.as_deref(), Some("devices.txt"));
     let names = ["token", "devices.txt", "north.password", "prices.csv"];
     assert_eq!(names.map(|name| outline.is_secret(name)), [true, true, true, false]);
@@ -395,8 +410,8 @@ fn a_board_that_has_missed_a_user_gets_the_newest_list_without_a_restart() {
     };
     let boards = cluster([&with(&old), &with(&new), &with(&new)]);
     assert_eq!(UserList::of_boards("users", &boards).unwrap(), new);
-    let goal = Goal { user_lists: [("users".to_owned(), new)].into(), ..goal(Mode::Service) };
-    let steps = plan::steps(&settings(Mode::Service, &boards), &goal, &files(), &boards);
+    let goal = RolloutGoal { user_lists: [("users".to_owned(), new)].into(), ..goal(BackendChoice::Service) };
+    let steps = plan::steps(&settings(BackendChoice::Service, &boards), &goal, &files(), &boards);
     assert_eq!(outline(&steps, &boards), "update a");
 }
 
@@ -404,10 +419,11 @@ fn a_board_that_has_missed_a_user_gets_the_newest_list_without_a_restart() {
 fn the_nodes_learn_for_good_that_the_stack_has_lost_its_broker() {
     let mut derived = variables(&[("BROKER", "10.0.0.1")]);
     for has_mosquitto in [true, false] {
-        let text = values::encode(&Variables::new(), &derived, Mode::Swarm);
+        let text = values::encode(&Variables::new(), &derived, BackendChoice::Swarm);
         let mut application = home();
-        application
-            .note_removed_broker(&Values::of_variables(&text, Mode::Swarm, has_mosquitto, &[]).unwrap());
+        application.note_removed_broker(
+            &StoredSettings::of_variables(&text, BackendChoice::Swarm, has_mosquitto, &[]).unwrap(),
+        );
         derived = application.derived;
         assert_eq!(derived, variables(&[(values::REMOVED_BROKER, "10.0.0.1")]));
     }
@@ -416,24 +432,29 @@ fn the_nodes_learn_for_good_that_the_stack_has_lost_its_broker() {
 #[test]
 fn mosquitto_may_take_the_port_of_the_listener_but_of_no_other_program() {
     let application = Application { mosquitto: Some("a".to_owned()), ..home() };
-    let is_refused = |facts| problems(Mode::Swarm, &application, &cluster([facts; 3])).contains("port 1883");
+    let is_refused =
+        |facts| problems(BackendChoice::Swarm, &application, &cluster([facts; 3])).contains("port 1883");
     assert_eq!(["port 1883", "port 1883;own-port 1883"].map(is_refused), [true, false]);
 }
 
 #[test]
 fn the_parsed_command_decides_which_boards_are_asked() {
     for (line, target) in [
-        ("why --find --erase", Target::Journals),
-        ("why --erase", Target::Named),
-        ("why -- --since", Target::LatestCalls),
-        ("why --since 3h --json", Target::OneJournal),
-        ("status --data d", Target::Status),
-        ("status --json", Target::Named),
-        ("snapshot list", Target::Place),
-        ("cluster add", Target::Active),
+        ("why --find --erase", TargetBoards::Journals),
+        ("why --erase", TargetBoards::Named),
+        ("why -- --since", TargetBoards::LatestCalls),
+        ("why --since 3h --json", TargetBoards::OneJournal),
+        ("status --data d", TargetBoards::Status),
+        ("status --json", TargetBoards::Named),
+        ("snapshot list", TargetBoards::Place),
+        ("cluster add", TargetBoards::Active),
     ] {
         let words: Vec<&str> = line.split(' ').collect();
-        assert_eq!(Target::of(&help::parse("fogfun", &words).unwrap().command).unwrap(), target, "{line}");
+        assert_eq!(
+            TargetBoards::of(&help::parse("fogfun", &words).unwrap().command).unwrap(),
+            target,
+            "{line}"
+        );
     }
 }
 
@@ -442,7 +463,7 @@ fn a_variable_may_replace_neither_the_options_of_deploy_nor_hours_by_millisecond
     let is_refused = |options: &str, snapshots: Option<&str>| {
         let variables = variables(&[("FOGFUN_OPTIONS", options)]);
         let application = Application { variables, snapshots: snapshots.map(str::to_owned), ..home() };
-        problems(Mode::Service, &application, &boards(&[""])).contains("would replace")
+        problems(BackendChoice::Service, &application, &boards(&[""])).contains("would replace")
     };
     assert!(is_refused("--keep 48", Some("/mnt/home")));
     assert!(!is_refused("--keep 48", None) && !is_refused("--snapshots /mnt/home", Some("/mnt/home")));
@@ -457,7 +478,8 @@ fn a_variable_may_replace_neither_the_options_of_deploy_nor_hours_by_millisecond
 #[test]
 fn the_commands_on_a_board_get_the_secret_of_a_bucket_as_the_service_does() {
     let secret = r#"it's "a" \ $ecret="#;
-    let file = Mode::Service.backend().encode_variable("AWS_SECRET", secret) + "AWS_A='a\"'\nAWS_B=b\n";
+    let file =
+        BackendChoice::Service.backend().encode_variable("AWS_SECRET", secret) + "AWS_A='a\"'\nAWS_B=b\n";
     let script = r#"export_bucket_keys <(echo "$0"); printf '%s|' "$AWS_SECRET" "$AWS_A" "$AWS_B""#;
     let script = [include_str!("../board/on.sh"), script].concat();
     let output = Command::new("bash").args(["-c", &script, &file]).output().unwrap();
@@ -476,8 +498,8 @@ fn a_site_restores_no_directory_that_has_snapshots_of_several_nodes() {
 
 #[test]
 fn a_board_with_another_system_is_reported_once() {
-    for mode in [Mode::Service, Mode::Swarm] {
-        let text = problems(mode, &home(), &[Facts::parse("a", "")]);
+    for mode in [BackendChoice::Service, BackendChoice::Swarm] {
+        let text = problems(mode, &home(), &[BoardFacts::parse("a", "")]);
         assert_eq!(text.matches("needs Raspberry Pi OS").count(), 1, "{text}");
     }
 }

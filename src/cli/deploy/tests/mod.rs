@@ -10,16 +10,16 @@ use std::process::Command;
 use fogfun_document::yaml::{self, Yaml};
 use fogfun_module::Specification;
 
-use super::Mode;
+use super::BackendChoice;
 use super::application::broker::{self, with_login};
 use super::application::release::{BuiltBinary, Files};
 use super::application::{Application, warning_of_missing_code};
 use super::board::calls;
-use super::board::facts::{Facts, Node, Role};
+use super::board::facts::{BoardFacts, NodeFacts, Role};
 use super::board::mounts::PAGE_USERS_TARGET;
 use super::checks;
 use super::on;
-use super::rollout::plan::{self, Action, Goal, Step};
+use super::rollout::plan::{self, Action, RolloutGoal, Step};
 use super::rollout::report;
 use super::settings::Settings;
 use super::swarm::checks::warning_of_share;
@@ -29,22 +29,23 @@ const FRESH: &str = "architecture arm64;free-kib 9000000;has systemd;has adduser
 const MEMBER: &str = "has fogfun;build 2;data yes;boards 3;name home;version old;secret cluster-key=one";
 
 /// Boards named a, b and c, each with these facts besides those of a fresh system.
-fn boards(facts: &[&str]) -> Vec<Facts> {
-    let board =
-        |(name, facts)| Facts::parse(name, &format!("address {name};{FRESH};{facts}").replace(';', "\n"));
+fn boards(facts: &[&str]) -> Vec<BoardFacts> {
+    let board = |(name, facts)| {
+        BoardFacts::parse(name, &format!("address {name};{FRESH};{facts}").replace(';', "\n"))
+    };
     ["a", "b", "c"].into_iter().zip(facts).map(board).collect()
 }
 
 /// A sound cluster in which a is active.
-fn cluster(facts: [&str; 3]) -> Vec<Facts> {
+fn cluster(facts: [&str; 3]) -> Vec<BoardFacts> {
     let mut boards = boards(&facts.map(|facts| format!("{MEMBER};{facts}")).each_ref().map(String::as_str));
     for (board, role) in boards.iter_mut().zip([Role::Active, Role::Standby, Role::Standby]) {
-        board.node = Node { role, cluster: Some(1), voters: 3, reached: 3, ..Node::default() };
+        board.node = NodeFacts { role, cluster: Some(1), voters: 3, reached: 3, ..NodeFacts::default() };
     }
     boards
 }
 
-fn settings(mode: Mode, boards: &[Facts]) -> Settings {
+fn settings(mode: BackendChoice, boards: &[BoardFacts]) -> Settings {
     let boards = boards.iter().map(|board| board.login.clone()).collect();
     Settings { name: "home".to_owned(), boards, mode, ..Settings::default() }
 }
@@ -60,24 +61,24 @@ fn home() -> Application {
     Application { name: "home".to_owned(), system_packages: vec!["python3"], ..Application::default() }
 }
 
-fn problems(mode: Mode, application: &Application, boards: &[Facts]) -> String {
+fn problems(mode: BackendChoice, application: &Application, boards: &[BoardFacts]) -> String {
     checks::run(&settings(mode, boards), application, &files(), boards).problems.join("\n")
 }
 
-fn steps(mode: Mode, boards: &[Facts]) -> Vec<Step> {
+fn steps(mode: BackendChoice, boards: &[BoardFacts]) -> Vec<Step> {
     plan::steps(&settings(mode, boards), &goal(mode), &files(), boards)
 }
 
-fn goal(mode: Mode) -> Goal {
-    Goal {
+fn goal(mode: BackendChoice) -> RolloutGoal {
+    RolloutGoal {
         version: "new".to_owned(),
-        stack: (mode == Mode::Swarm).then(|| "new".to_owned()),
-        ..Goal::default()
+        stack: (mode == BackendChoice::Swarm).then(|| "new".to_owned()),
+        ..RolloutGoal::default()
     }
 }
 
 /// Gives the first word of each step, and its boards.
-fn outline(steps: &[Step], boards: &[Facts]) -> String {
+fn outline(steps: &[Step], boards: &[BoardFacts]) -> String {
     let line = |step: &Step| {
         let names: String = step.boards.iter().map(|&at| boards[at].login.as_str()).collect();
         format!("{} {names}", step.action.describe(&boards[0], &files()).split(' ').nth(1).unwrap())
@@ -85,20 +86,23 @@ fn outline(steps: &[Step], boards: &[Facts]) -> String {
     steps.iter().map(line).collect::<Vec<_>>().join(", ")
 }
 
-fn plan(mode: Mode, boards: &[Facts]) -> String {
+fn plan(mode: BackendChoice, boards: &[BoardFacts]) -> String {
     outline(&steps(mode, boards), boards)
 }
 
 #[test]
 fn older_boards_are_upgraded_first_and_the_active_board_is_last() {
     let boards = cluster(["build 1", "build 3", "build 1"]);
-    assert_eq!(plan(Mode::Service, &boards), "install ca, prepare bca, start bca, wait bca, clean bca");
+    assert_eq!(
+        plan(BackendChoice::Service, &boards),
+        "install ca, prepare bca, start bca, wait bca, clean bca"
+    );
 }
 
 #[test]
 fn a_second_run_takes_only_the_steps_that_are_left() {
     let switched = "version new;unfinished yes";
-    let plan = |facts| plan(Mode::Service, &cluster(facts));
+    let plan = |facts| plan(BackendChoice::Service, &cluster(facts));
     assert_eq!(
         plan(["unfinished yes", switched, "unfinished yes"]),
         "prepare bca, start ca, wait bca, clean bca"
@@ -110,20 +114,21 @@ fn a_second_run_takes_only_the_steps_that_are_left() {
 
 #[test]
 fn a_half_installed_package_is_installed_again() {
-    assert!(plan(Mode::Service, &boards(&["build 2"])).starts_with("install a"));
+    assert!(plan(BackendChoice::Service, &boards(&["build 2"])).starts_with("install a"));
 }
 
 #[test]
 fn a_swarm_is_formed_once_and_new_code_leaves_its_stack_alone() {
     assert!(
-        plan(Mode::Swarm, &boards(&[""; 3]))
+        plan(BackendChoice::Swarm, &boards(&[""; 3]))
             .starts_with("create a, join bc, install abc, prepare abc, deploy a")
     );
     assert!(
-        plan(Mode::Swarm, &boards(&["", "node 2;machine Ready 2 b", ""])).starts_with("join ac, install")
+        plan(BackendChoice::Swarm, &boards(&["", "node 2;machine Ready 2 b", ""]))
+            .starts_with("join ac, install")
     );
     assert_eq!(
-        plan(Mode::Swarm, &cluster(["node 1;stack new"; 3])),
+        plan(BackendChoice::Swarm, &cluster(["node 1;stack new"; 3])),
         "prepare bca, start bca, wait bca, clean bca"
     );
 }
@@ -131,16 +136,17 @@ fn a_swarm_is_formed_once_and_new_code_leaves_its_stack_alone() {
 #[test]
 fn the_way_back_takes_all_boards_and_never_undoes_an_upgrade() {
     let boards = cluster(["node 1;build 1", "node 2;version new", "node 3"]);
-    let settings = settings(Mode::Swarm, &boards);
-    let after = |failed| outline(&plan::way_back(failed, &settings, &goal(Mode::Swarm), &boards), &boards);
+    let settings = settings(BackendChoice::Swarm, &boards);
+    let after =
+        |failed| outline(&plan::way_back(failed, &settings, &goal(BackendChoice::Swarm), &boards), &boards);
     assert_eq!([Action::Upgrade, Action::Stage, Action::Switch].map(after), ["", "", "return a, return abc"]);
 }
 
 #[test]
 fn a_board_stops_only_if_the_others_keep_a_majority() {
     let mut boards = cluster([""; 3]);
-    let settings = settings(Mode::Service, &boards);
-    let may_stop = |boards: &[Facts]| [0, 1, 2].map(|at| plan::may_stop(at, &settings, boards));
+    let settings = settings(BackendChoice::Service, &boards);
+    let may_stop = |boards: &[BoardFacts]| [0, 1, 2].map(|at| plan::may_stop(at, &settings, boards));
     assert_eq!(may_stop(&boards), [true; 3]);
     boards[2].node.role = Role::Waiting;
     assert_eq!(may_stop(&boards), [false, false, true]);
@@ -152,7 +158,7 @@ fn a_board_stops_only_if_the_others_keep_a_majority() {
 fn all_that_is_missing_is_listed_at_once() {
     let application = Application { local_broker: Some(1883), system_packages: vec!["npm"], ..home() };
     let text = problems(
-        Mode::Service,
+        BackendChoice::Service,
         &application,
         &boards(&["free-kib 5200", "architecture armhf", "ancient yes"]),
     );
@@ -172,7 +178,8 @@ fn a_swarm_needs_no_image_for_an_application_that_is_all_in_rust() {
     let needs_image = |application: Application, facts| {
         let boards = boards(&["", facts, ""]);
         let problems =
-            checks::run(&settings(Mode::Swarm, &boards), &application, &Files::default(), &boards).problems;
+            checks::run(&settings(BackendChoice::Swarm, &boards), &application, &Files::default(), &boards)
+                .problems;
         problems.concat().contains("No current image")
     };
     let rust = || Application { package: Some("home".to_owned()), ..home() };
@@ -185,7 +192,7 @@ fn a_swarm_needs_no_image_for_an_application_that_is_all_in_rust() {
 
 #[test]
 fn boards_that_do_not_belong_together_are_refused() {
-    let of_service = |boards: &[Facts]| problems(Mode::Service, &home(), boards);
+    let of_service = |boards: &[BoardFacts]| problems(BackendChoice::Service, &home(), boards);
     assert_eq!(of_service(&cluster([""; 3])), "");
     assert_eq!(of_service(&boards(&["data yes;name home", "", ""])), "");
     for (facts, expected) in [
@@ -200,7 +207,7 @@ fn boards_that_do_not_belong_together_are_refused() {
         assert!(of_service(&boards(facts)).contains(expected), "{expected}");
     }
     let text = problems(
-        Mode::Swarm,
+        BackendChoice::Swarm,
         &home(),
         &boards(&["node 1;machine Ready 1 a;machine Ready 4 shed", "node 2", ""]),
     );
@@ -212,7 +219,7 @@ fn a_swarm_binds_the_directory_that_stays_without_its_share() {
     let places = ["/mnt/backup/home", "/backup/home", "/var/lib/home", "/home", "s3://bucket/a"];
     let bound = [Some("/mnt/backup"), Some("/backup"), Some("/var/lib/home"), Some("/home"), None];
     assert_eq!(places.map(stack::bound_directory), bound);
-    let board = Facts::parse("a", "mount /mnt\nmount /mnt/backup");
+    let board = BoardFacts::parse("a", "mount /mnt\nmount /mnt/backup");
     assert_eq!(warning_of_share("/mnt/backup/home", &board), None);
     let warning = warning_of_share("/mnt/backup/pis/home", &board).unwrap();
     assert!(warning.contains("write --snapshots /mnt/backup."), "{warning}");
@@ -222,7 +229,7 @@ fn a_swarm_binds_the_directory_that_stays_without_its_share() {
 #[test]
 fn the_advice_of_a_released_board_is_adapted_to_deploy() {
     let adapt = |function: &str, text: &str| {
-        let script = calls::Call::Probe.script(Some(Mode::Service), "a");
+        let script = calls::ScriptCall::Probe.script(Some(BackendChoice::Service), "a");
         let (functions, _) = script.rsplit_once('\n').unwrap();
         let script = format!("{functions}\n{function} <<<\"$0\"");
         String::from_utf8(Command::new("bash").args(["-c", &script, text]).output().unwrap().stdout).unwrap()
@@ -254,7 +261,7 @@ fn stack_with(broker: Option<&str>, targets: &[&str]) -> Stack {
 #[test]
 fn both_stacks_are_fitted_to_the_application() {
     for broker in [None, Some("b")] {
-        let settings = settings(Mode::Swarm, &boards(&[""; 3]));
+        let settings = settings(BackendChoice::Swarm, &boards(&[""; 3]));
         let application =
             Application { snapshots: Some("/mnt/home".to_owned()), ports: vec![8090], ..home() };
         let stack = stack_with(broker, &[PAGE_USERS_TARGET]).whole(&settings, &application);
@@ -301,7 +308,7 @@ fn the_stack_has_the_settings_of_the_shipped_one() {
     };
     let image = format!("${{MOSQUITTO_IMAGE:-{}}}", stack::IMAGE_OF_MOSQUITTO);
     let shipped = include_str!("../../../../cross/stack.yaml").replace(&image, stack::IMAGE_OF_MOSQUITTO);
-    let built = stack_with(Some("b"), &[]).whole(&settings(Mode::Swarm, &boards(&[""; 3])), &home());
+    let built = stack_with(Some("b"), &[]).whole(&settings(BackendChoice::Swarm, &boards(&[""; 3])), &home());
     assert_eq!(settings_in(&built.to_string()), settings_in(&shipped));
 }
 
@@ -310,7 +317,8 @@ fn replicas_have_the_image_and_the_secrets_of_the_node_but_not_its_key() {
     for broker in [None, Some("b")] {
         let application = Application { has_replicas: true, ..home() };
         let stack = stack_with(broker, &[PAGE_USERS_TARGET, stack::REPLICA_SECRET_TARGET]);
-        let services = &stack.whole(&settings(Mode::Swarm, &boards(&[""; 3])), &application)["services"];
+        let services =
+            &stack.whole(&settings(BackendChoice::Swarm, &boards(&[""; 3])), &application)["services"];
         assert!(services["fogfun"].to_string().contains(r#""--replicas","http://tasks.functions:8000""#));
         assert_eq!(services["functions"]["image"], services["fogfun"]["image"]);
         let secrets = services["functions"]["secrets"].as_array().unwrap();
@@ -351,7 +359,7 @@ fn on_is_an_option_unless_it_is_a_value() {
     assert_eq!((board, words.join(" ").as_str()), ("attic", "call a/b c add -5 6"));
     let mut call = crate::cli::help::parse("fogfun", &on::with_data_of_service(&words)).unwrap().command;
     assert!(crate::cli::data::uses_data(&mut call));
-    assert_eq!(on::Target::of(&call).unwrap(), on::Target::Active);
+    assert_eq!(on::TargetBoards::of(&call).unwrap(), on::TargetBoards::Active);
 }
 
 #[test]

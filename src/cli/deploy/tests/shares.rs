@@ -1,8 +1,8 @@
 //! Tests what `deploy` decides about a snapshot directory whose share is missing or dead.
 
 use super::*;
-use crate::cli::deploy::board::place::Place;
-use crate::cli::deploy::shares::Shares;
+use crate::cli::deploy::board::place::SnapshotPath;
+use crate::cli::deploy::shares::SnapshotShares;
 
 const PATH: &str = "/mnt/backup/home";
 const MOUNTED: &str = "mount /mnt/backup";
@@ -11,12 +11,12 @@ const EXISTS: &str = "exists yes";
 const DEAD: &str = "failure Host is down";
 const BLOCKING: &str = "failure Host is down\nblocks-start yes";
 
-fn shares<'b>(boards: &'b [Facts], answers: &[&str]) -> Shares<'b> {
-    Shares(
+fn shares<'b>(boards: &'b [BoardFacts], answers: &[&str]) -> SnapshotShares<'b> {
+    SnapshotShares(
         boards
             .iter()
             .zip(answers)
-            .map(|(board, answer)| (board, Place::parse(board, PATH, answer)))
+            .map(|(board, answer)| (board, SnapshotPath::parse(board, PATH, answer)))
             .collect(),
     )
 }
@@ -90,7 +90,7 @@ fn snapshots_that_reach_no_share_get_a_warning() {
 
 #[test]
 fn the_sandbox_of_a_service_opens_further_only_for_a_network_share() {
-    let script = calls::Call::Probe.script(Some(Mode::Service), "a");
+    let script = calls::ScriptCall::Probe.script(Some(BackendChoice::Service), "a");
     let (functions, _) = script.rsplit_once('\n').unwrap();
     let script = format!("{functions}\ncontent() {{ echo \"$0\"; }}; writable_path {PATH}");
     for (mounts, expected) in [

@@ -4,10 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::cli::deploy::Mode;
-use crate::cli::deploy::board::calls::Call;
-use crate::cli::deploy::board::facts::Facts;
-use crate::cli::deploy::versions::{Binary, IncomingVersion, Retirement, Slot, Staging, Versions};
+use crate::cli::deploy::BackendChoice;
+use crate::cli::deploy::board::calls::ScriptCall;
+use crate::cli::deploy::board::facts::BoardFacts;
+use crate::cli::deploy::versions::{
+    BackSlotAction, BinaryComparison, IncomingVersion, StagingPlan, VersionSlot, Versions,
+};
 
 /// Each part is a slot with a digest and further pairs of key and value, or `unproven` with a digest.
 pub(super) fn facts(parts: &str) -> String {
@@ -26,7 +28,7 @@ pub(super) fn facts(parts: &str) -> String {
 }
 
 fn versions(parts: &str) -> Versions {
-    Facts::parse("a", &facts(parts).replace(';', "\n")).deployed.versions
+    BoardFacts::parse("a", &facts(parts).replace(';', "\n")).deployed.versions
 }
 
 fn candidates(parts: &str) -> Vec<String> {
@@ -48,7 +50,7 @@ fn a_new_version_is_unproven_unless_it_has_worked_before() {
 
 #[test]
 fn a_second_run_keeps_the_version_from_before_the_first() {
-    let expected = Staging { program: None, saves_current: false, unproven: vec!["three".to_owned()] };
+    let expected = StagingPlan { program: None, saves_current: false, unproven: vec!["three".to_owned()] };
     assert_eq!(versions("previous one, current two").staging(&incoming("three")), expected);
     assert!(versions("back one, current two").staging(&incoming("three")).saves_current);
 }
@@ -57,9 +59,12 @@ fn a_second_run_keeps_the_version_from_before_the_first() {
 fn a_version_from_a_board_gets_the_program_that_is_kept_for_it() {
     let program =
         |parts| versions(parts).staging(&IncomingVersion { lacks_program: true, ..incoming("one") }).program;
-    assert_eq!(program("back one rust=yes, previous two rust=yes, current two rust=yes"), Some(Slot::Back));
-    assert_eq!(program("current two rust=yes, new one rust=yes"), Some(Slot::New));
-    assert_eq!(program("back zero rust=yes, current two rust=yes"), Some(Slot::Current));
+    assert_eq!(
+        program("back one rust=yes, previous two rust=yes, current two rust=yes"),
+        Some(VersionSlot::Back)
+    );
+    assert_eq!(program("current two rust=yes, new one rust=yes"), Some(VersionSlot::New));
+    assert_eq!(program("back zero rust=yes, current two rust=yes"), Some(VersionSlot::Current));
     assert_eq!(program("back one, current two"), None);
 }
 
@@ -67,12 +72,12 @@ fn a_version_from_a_board_gets_the_program_that_is_kept_for_it() {
 fn only_a_version_that_has_worked_is_kept_for_back() {
     let successor = || "three".to_owned();
     let retirement = |rest| versions(&format!("back one successor=two, current three, {rest}")).retirement();
-    assert_eq!(retirement("previous two"), Retirement::Replaced { successor: successor() });
-    assert_eq!(retirement("previous two, unproven two"), Retirement::Relinked { successor: successor() });
-    assert_eq!(retirement("previous by-hand, unproven by-hand"), Retirement::Unchanged);
-    assert_eq!(retirement("previous three"), Retirement::Unchanged, "the update has returned");
-    assert_eq!(retirement("previous two, new three returning=yes"), Retirement::Emptied);
-    assert_eq!(retirement("new three"), Retirement::Unchanged, "the step was cut off after its rename");
+    assert_eq!(retirement("previous two"), BackSlotAction::Replaced { successor: successor() });
+    assert_eq!(retirement("previous two, unproven two"), BackSlotAction::Relinked { successor: successor() });
+    assert_eq!(retirement("previous by-hand, unproven by-hand"), BackSlotAction::Unchanged);
+    assert_eq!(retirement("previous three"), BackSlotAction::Unchanged, "the update has returned");
+    assert_eq!(retirement("previous two, new three returning=yes"), BackSlotAction::Emptied);
+    assert_eq!(retirement("new three"), BackSlotAction::Unchanged, "the step was cut off after its rename");
 }
 
 #[test]
@@ -89,23 +94,26 @@ fn programs_are_compatible_only_if_both_name_the_same_formats() {
     let binary = |old: &str, new: &str| {
         versions(&format!("back one successor=two{old}, current two{new}")).candidates()[0].binary
     };
-    assert_eq!(binary("", " checksum=1"), Binary::Same);
-    assert_eq!(binary(" rust=yes checksum=1", " rust=yes checksum=1"), Binary::Same);
+    assert_eq!(binary("", " checksum=1"), BinaryComparison::Same);
+    assert_eq!(binary(" rust=yes checksum=1", " rust=yes checksum=1"), BinaryComparison::Same);
     assert_eq!(
         binary(" rust=yes checksum=1 formats=6", " rust=yes checksum=2 formats=6"),
-        Binary::Compatible
+        BinaryComparison::Compatible
     );
-    assert_eq!(binary(" rust=yes checksum=1 formats=6", " rust=yes checksum=2 formats=7"), Binary::Other);
-    assert_eq!(binary(" rust=yes checksum=1", " rust=yes checksum=2"), Binary::Other);
-    assert_eq!(binary("", " rust=yes checksum=2 formats=6"), Binary::Other);
+    assert_eq!(
+        binary(" rust=yes checksum=1 formats=6", " rust=yes checksum=2 formats=7"),
+        BinaryComparison::Other
+    );
+    assert_eq!(binary(" rust=yes checksum=1", " rust=yes checksum=2"), BinaryComparison::Other);
+    assert_eq!(binary("", " rust=yes checksum=2 formats=6"), BinaryComparison::Other);
 }
 
 #[test]
 fn a_staged_program_prevents_the_return_only_where_it_may_have_run() {
     let staged = versions("previous one, current one, new two rust=yes checksum=2");
-    assert!(staged.may_return(&[Slot::Current]));
-    assert!(!staged.may_return(&[Slot::Current, Slot::New]));
-    assert!(!versions("current one").may_return(&[Slot::Current]));
+    assert!(staged.may_return(&[VersionSlot::Current]));
+    assert!(!staged.may_return(&[VersionSlot::Current, VersionSlot::New]));
+    assert!(!versions("current one").may_return(&[VersionSlot::Current]));
 }
 
 #[test]
@@ -120,15 +128,15 @@ fn a_board_returns_only_to_a_program_with_the_fogfun_that_it_runs() {
         printf '#!/bin/sh\n%s' "$0" >current/fogfun
         chmod +x {previous,current}/fogfun
     "#;
-    for mode in [Mode::Service, Mode::Swarm] {
-        let script = Call::Versions.script(Some(mode), "a");
+    for mode in [BackendChoice::Service, BackendChoice::Swarm] {
+        let script = ScriptCall::Versions.script(Some(mode), "a");
         let (functions, call) = script.rsplit_once('\n').unwrap();
         let script = format!("{functions}{board}{call}");
         let may_return = |[old, new]: [&str; 2]| {
             let home = tempfile::tempdir().unwrap();
             let output = Command::new("bash").args(["-c", &script, new, old]).current_dir(&home).output();
-            let facts = Facts::parse("a", &String::from_utf8(output.unwrap().stdout).unwrap());
-            facts.deployed.versions.may_return(&[Slot::Current])
+            let facts = BoardFacts::parse("a", &String::from_utf8(output.unwrap().stdout).unwrap());
+            facts.deployed.versions.may_return(&[VersionSlot::Current])
         };
         let known = "echo fogfun 0.1.1 features 6";
         assert!(may_return(["exit 2", "exit 2"]));
@@ -140,7 +148,7 @@ fn a_board_returns_only_to_a_program_with_the_fogfun_that_it_runs() {
 
 /// Runs commands of the service's script in `home`, which stands for the board's directory of versions.
 fn run_steps(home: &Path, commands: &str) {
-    let script = Call::Versions.script(Some(Mode::Service), "a");
+    let script = ScriptCall::Versions.script(Some(BackendChoice::Service), "a");
     let (functions, _) = script.rsplit_once('\n').unwrap();
     let script = format!("{functions}\nset -euo pipefail\nhome=$PWD\n{commands}");
     let output = Command::new("bash").args(["-c", &script]).current_dir(home).output().unwrap();

@@ -34,8 +34,8 @@ impl Default for FrameWriter<'_> {
 impl<'a> FrameWriter<'a> {
     /// Adds a call. `request` is a `ToFunction` as [`request`](crate::remote::request) encodes it.
     pub fn call(&mut self, number: u64, unix_seconds: f64, request: &'a [u8]) {
-        let batch = Fields::of(request).bytes(100);
-        let mut batch = Fields::of(batch);
+        let batch = FieldReader::of(request).bytes(100);
+        let mut batch = FieldReader::of(batch);
         self.number(number);
         self.out.extend_from_slice(&[MARK, BINFLOAT]);
         self.out.extend_from_slice(&unix_seconds.to_be_bytes());
@@ -71,7 +71,7 @@ impl<'a> FrameWriter<'a> {
     }
 
     fn state(&mut self, encoded: &'a [u8]) {
-        let mut state = Fields::of(encoded);
+        let mut state = FieldReader::of(encoded);
         self.shared(BINUNICODE, state.bytes(1));
         match state.take(2) {
             Some(value) => self.value(value),
@@ -80,7 +80,7 @@ impl<'a> FrameWriter<'a> {
     }
 
     fn message(&mut self, encoded: &'a [u8]) {
-        let mut invocation = Fields::of(encoded);
+        let mut invocation = FieldReader::of(encoded);
         match invocation.take(1) {
             Some(caller) => self.address(caller),
             None => self.out.push(NONE),
@@ -91,7 +91,7 @@ impl<'a> FrameWriter<'a> {
     }
 
     fn address(&mut self, encoded: &'a [u8]) {
-        let mut address = Fields::of(encoded);
+        let mut address = FieldReader::of(encoded);
         self.shared(BINUNICODE, address.bytes(1));
         self.shared(BINUNICODE, address.bytes(2));
         self.sized(BINUNICODE, address.bytes(3));
@@ -99,7 +99,7 @@ impl<'a> FrameWriter<'a> {
     }
 
     fn value(&mut self, encoded: &'a [u8]) {
-        let mut value = Fields::of(encoded);
+        let mut value = FieldReader::of(encoded);
         self.out.push(MARK);
         self.shared(BINUNICODE, value.bytes(1));
         self.out.push(if value.take(2).is_some() { NEWTRUE } else { NEWFALSE });
@@ -143,13 +143,13 @@ impl<'a> FrameWriter<'a> {
 
 /// Reads the fields of a canonical protobuf message, which has them in ascending order and omits default
 /// values.
-struct Fields<'a> {
+struct FieldReader<'a> {
     /// The number and the bytes of the next field. A boolean has no bytes.
     next: Option<(u32, &'a [u8])>,
     rest: Reader<'a>,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> FieldReader<'a> {
     fn of(message: &'a [u8]) -> Self {
         let mut fields = Self { next: None, rest: Reader::new(message) };
         fields.advance();

@@ -5,20 +5,20 @@
 //! vote twice. So the board that starts later stays out.
 //!
 //! A board checks for such a clone before it joins. During the check it sets a flag in its handshakes, and
-//! gets no link. The check misses a board that does not answer, so [`Twins`] also examines every later
+//! gets no link. The check misses a board that does not answer, so [`TwinDetector`] also examines every later
 //! handshake.
 //!
-//! [`Twins`]: fogfun_cluster::twins::Twins
+//! [`TwinDetector`]: fogfun_cluster::twins::TwinDetector
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use fogfun_cluster::twins::Admission;
+use fogfun_cluster::twins::ConnectionDecision;
 use fogfun_core::admin::AlarmKind;
 use fogfun_process::clock;
 
-use super::{Contact, HANDSHAKE_TIME_MAX, KNOWN_MAX, LinkEvent, Links, Origin, Stage};
+use super::{HANDSHAKE_TIME_MAX, HandshakeStage, KNOWN_MAX, LinkEvent, Links, Origin, PeerConnection};
 use crate::cluster::handshake::Handshake;
 
 /// Why a board must not run with its data directory: another board or cluster uses a copy of the same data.
@@ -92,26 +92,26 @@ impl Links {
         self.refused.remove(&at);
         self.note_in_check(at, other);
         match admission {
-            Admission::Link => {}
-            Admission::NoLink => self.forget(number),
-            Admission::AwaitDecision => {
+            ConnectionDecision::Link => {}
+            ConnectionDecision::NoLink => self.forget(number),
+            ConnectionDecision::AwaitDecision => {
                 self.await_decision(now, at);
                 self.forget(number);
             }
-            Admission::Refuse => self.refuse(now, number, at, other),
-            Admission::Yield => {
+            ConnectionDecision::Refuse => self.refuse(now, number, at, other),
+            ConnectionDecision::Yield => {
                 self.stay_out(at, other);
                 self.forget(number);
             }
         }
         self.close_links_of_twins(now);
-        admission == Admission::Link
+        admission == ConnectionDecision::Link
     }
 
     fn is_checked(&self) -> bool {
         let Some(CloneCheck { conflict, undecided, .. }) = &self.clone_check else { return true };
-        let is_asked = |contact: &Contact| {
-            matches!((contact.stage, contact.origin), (Stage::Handshake(_), Origin::Dialled(_)))
+        let is_asked = |contact: &PeerConnection| {
+            matches!((contact.stage, contact.origin), (HandshakeStage::Handshake(_), Origin::Dialled(_)))
         };
         conflict.is_some()
             || undecided.as_ref().is_none_or(|undecided| self.has_left(undecided.address))
@@ -156,7 +156,7 @@ impl Links {
     fn refuse(&mut self, now: Instant, number: u64, at: SocketAddr, other: &Handshake) {
         let handshake = self.handshake();
         let Some(contact) = self.connections.get_mut(&number) else { return };
-        contact.stage = Stage::AwaitsClose(now + HANDSHAKE_TIME_MAX.get());
+        contact.stage = HandshakeStage::AwaitsClose(now + HANDSHAKE_TIME_MAX.get());
         match (other.age_us, contact.origin) {
             (Some(_), Origin::Dialled(_)) => contact.connection.push(handshake),
             // This board may have sent its handshake before it barred the duplicate board. After the close,

@@ -175,7 +175,8 @@ fn a_board_that_dns_omits_is_found_at_its_last_address() {
     let [mut first, second] = pair();
     let port = second.port();
     drop(second);
-    first.links.peers = vec![Peer::parse(&format!("127.0.0.1:{}", first.port()), Instant::now()).unwrap()];
+    first.links.peers =
+        vec![PeerAddress::parse(&format!("127.0.0.1:{}", first.port()), Instant::now()).unwrap()];
     let mut boards = [first, Board::start(2, 777, port, &[])];
     turn_until("a new link", &mut boards, |boards| boards[1].linked() == [1]);
 }
@@ -279,7 +280,7 @@ fn a_clone_that_has_missed_the_original_at_its_start_is_shut_out_when_they_meet(
         assert_eq!(clone.links.check_for_clones(None, Duration::from_millis(100)), None);
         if !clone_dials {
             let address = format!("127.0.0.1:{}", clone.port());
-            original.links.peers.push(Peer::parse(&address, Instant::now()).unwrap());
+            original.links.peers.push(PeerAddress::parse(&address, Instant::now()).unwrap());
         }
         let mut boards = [original, clone];
         turn_until("a verdict", &mut boards, |boards| boards.iter().any(Board::is_shut_out));

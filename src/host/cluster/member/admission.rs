@@ -5,9 +5,9 @@ use fogfun_cluster::peer_info::{Admission, ReplacementInfo};
 use fogfun_core::admin::status::Replacement;
 
 use super::now;
-use super::view::View;
+use super::view::StatusView;
 
-impl View<'_> {
+impl StatusView<'_> {
     /// Returns the leader's plan for boards that ask to join: whether the cluster is full, and which lost
     /// board is replaced next. `None` unless this board leads and another one asks to join.
     pub(super) fn own_admission(&self) -> Option<Admission> {

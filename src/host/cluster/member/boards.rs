@@ -10,7 +10,7 @@ use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_process::clock::wall_ms;
 use fogfun_process::platform::platform;
 
-use super::view::View;
+use super::view::StatusView;
 use super::{Names, now};
 use crate::cluster::links::Links;
 
@@ -31,12 +31,12 @@ pub(super) fn change(
             recovered
         }
         AdminRequest::RemoveBoards { names } => {
-            match View::new(member, links, known).voters_without(&names) {
+            match StatusView::new(member, links, known).voters_without(&names) {
                 Ok(wanted) => member.set_voters(now(), wanted),
                 Err(text) => return AdminReply::Error { text },
             }
         }
-        AdminRequest::HandOver { name } => match View::new(member, links, known).other_voter(&name) {
+        AdminRequest::HandOver { name } => match StatusView::new(member, links, known).other_voter(&name) {
             Ok(Some(board)) => member.hand_over(now(), board).map(|()| 1),
             Ok(None) => Ok(0),
             Err(text) => return AdminReply::Error { text },
@@ -45,7 +45,7 @@ pub(super) fn change(
     };
     match changed {
         Ok(count) => AdminReply::Done { count: count as u64 },
-        Err(refusal) => AdminReply::Error { text: View::new(member, links, known).explain(&refusal) },
+        Err(refusal) => AdminReply::Error { text: StatusView::new(member, links, known).explain(&refusal) },
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) fn check_for_life(
     known: &Names,
     watch: &LifeWatch,
 ) -> Result<(), String> {
-    watch.check(member).map_err(|refusal| View::new(member, links, known).explain(&refusal))?;
+    watch.check(member).map_err(|refusal| StatusView::new(member, links, known).explain(&refusal))?;
     match links.stalled_peer() {
         Some(name) => Err(format!(
             "{name} accepts connections but does not answer, so it may be hung and not lost: restart it, or \
@@ -67,7 +67,7 @@ pub(super) fn check_for_life(
     }
 }
 
-impl View<'_> {
+impl StatusView<'_> {
     fn voters_without(&self, names: &[String]) -> Result<BTreeSet<BoardId>, String> {
         let mut voters =
             self.member.members_to_change().map_err(|refusal| self.explain(&refusal))?.voters.clone();

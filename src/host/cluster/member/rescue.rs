@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fogfun_cluster::peer_info::{Fault, PeerInfo, Table};
+use fogfun_cluster::peer_info::{Fault, GossipTable, PeerInfo};
 use fogfun_cluster::repair::source_for_lost_base;
 use fogfun_cluster::{BoardId, Frame};
 use fogfun_core::admin::FaultKind;
@@ -84,7 +84,7 @@ pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> R
     let needed = about.folded;
     let row =
         PeerInfo { obstacles: Some(vec![Fault::new(FaultKind::Damaged, "the base is unreadable")]), ..about };
-    let mut table = Table::new(now(), BoardId(links.board()), 0, row);
+    let mut table = GossipTable::new(now(), BoardId(links.board()), 0, row);
     let mut members = BTreeSet::new();
 
     let begin = Instant::now();

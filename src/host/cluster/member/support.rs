@@ -11,7 +11,7 @@ use fogfun_core::limits::SizeLimits;
 use fogfun_core::support::{Feature, Features, Support};
 use fogfun_process::detach;
 
-use crate::cluster::outside;
+use crate::cluster::exclusion_markers;
 
 pub struct LastSupport {
     support: Support,
@@ -49,8 +49,8 @@ impl LastSupport {
 }
 
 fn save(data: &Path, Support { features, sizes }: Support) {
-    outside::note(&data.join(FEATURES_FILE), &features.0.to_string());
-    outside::note(&data.join(MEMORY_FILE), &sizes.memory_bytes().to_string());
+    exclusion_markers::note(&data.join(FEATURES_FILE), &features.0.to_string());
+    exclusion_markers::note(&data.join(MEMORY_FILE), &sizes.memory_bytes().to_string());
 }
 
 const FEATURES_FILE: &str = "older-board";

@@ -3,7 +3,7 @@ use std::time::Instant as WallInstant;
 
 use fogfun_cluster::checkpoint::Checkpoint;
 use fogfun_cluster::peer_info::PeerInfo;
-use fogfun_cluster::repair::Repairs;
+use fogfun_cluster::repair::RepairHistory;
 use fogfun_cluster::{Folded, MemberSettings, MemberStart, Position, RaftStart, ReplicatedInput, membership};
 use fogfun_core::state::epoch::{Epoch, TimeStamp};
 use fogfun_store::{Ballot, Entry, LogEntry, LogFill, StoreCommand, StoreEvent};
@@ -28,7 +28,7 @@ struct Board {
     id: u64,
     port: u16,
     disk: Arc<Mutex<Disk>>,
-    inbox: Arc<Inbox<Order>>,
+    inbox: Arc<Inbox<MemberCommand>>,
     outputs: Arc<Mutex<Vec<MemberOutput>>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -42,17 +42,15 @@ impl Board {
         let port = links.port();
         let Disk { folded, ballot, entries, checkpoint, repaired_ms, data } = disk.lock().unwrap().clone();
         let raft = RaftStart { id: BoardId(id), ballot, folded, entries, lost_end: None, seed: id };
-        let inbox = Arc::<Inbox<Order>>::default();
+        let inbox = Arc::<Inbox<MemberCommand>>::default();
         let outputs = Arc::<Mutex<Vec<MemberOutput>>>::default();
         let own_disk = Arc::clone(&disk);
         let own_inbox = Arc::clone(&inbox);
         let own_outputs = Arc::clone(&outputs);
         let emit = move |event| match event {
-            Report::Member(MemberOutput::Replicated(ReplicatedOutput::Store(StoreCommand::Write {
-                follows,
-                entries,
-                ballot,
-            }))) => {
+            MemberReport::Member(MemberOutput::Replicated(ReplicatedOutput::Store(
+                StoreCommand::Write { follows, entries, ballot },
+            ))) => {
                 let mut disk = own_disk.lock().unwrap();
                 disk.entries.truncate(usize::try_from(follows).unwrap());
                 disk.entries.extend(entries);
@@ -60,15 +58,15 @@ impl Board {
                 let synced = disk.entries.len() as u64;
                 own_inbox.input(ReplicatedInput::Store(StoreEvent::Appended { synced, log: LogFill::Room }));
             }
-            Report::Member(MemberOutput::Replicated(ReplicatedOutput::Store(StoreCommand::FoldUpTo {
-                ..
-            }))) => {
+            MemberReport::Member(MemberOutput::Replicated(ReplicatedOutput::Store(
+                StoreCommand::FoldUpTo { .. },
+            ))) => {
                 let epoch = Epoch(0);
                 let log = LogFill::Room;
                 let folded = StoreEvent::Folded { epoch, complete: true, log, damage: None, digest: None };
                 own_inbox.input(ReplicatedInput::Store(folded));
             }
-            Report::Member(output) => own_outputs.lock().unwrap().push(output),
+            MemberReport::Member(output) => own_outputs.lock().unwrap().push(output),
             _ => {}
         };
         let checkpoint_every = Ticks::from_secs(600);
@@ -92,7 +90,7 @@ impl Board {
                     at_seconds: 0,
                     served: Vec::new(),
                 },
-                repairs: Repairs::default(),
+                repairs: RepairHistory::default(),
                 failure: None,
                 takeovers: 0,
                 about: PeerInfo { repaired_ms, ..PeerInfo::default() },
@@ -101,7 +99,7 @@ impl Board {
             },
         );
         let empty = tempfile::tempdir().unwrap();
-        let wiring = Wiring {
+        let wiring = MemberWiring {
             inbox: Arc::clone(&inbox),
             emit: Box::new(emit),
             replace: Box::new(|_| {}),
@@ -126,13 +124,13 @@ impl Board {
 
     /// Closes the board's sockets and drops its memory, as SIGKILL would.
     fn kill(&mut self) {
-        self.inbox.push(Order::Status(Box::new(|_| std::panic::resume_unwind(Box::new("killed")))));
+        self.inbox.push(MemberCommand::Status(Box::new(|_| std::panic::resume_unwind(Box::new("killed")))));
         self.thread.take().unwrap().join().unwrap_err();
     }
 
     fn status(&self) -> ClusterStatus {
         let (answer, answered) = std::sync::mpsc::channel();
-        self.inbox.push(Order::Status(Box::new(move |status| answer.send(status).unwrap())));
+        self.inbox.push(MemberCommand::Status(Box::new(move |status| answer.send(status).unwrap())));
         answered.recv_timeout(PATIENCE).unwrap()
     }
 
@@ -267,7 +265,7 @@ fn a_board_says_that_it_waits_while_the_others_hang_with_open_links() {
     let closed = gate.lock().unwrap();
     for board in &boards[1..] {
         let gate = Arc::clone(&gate);
-        board.inbox.push(Order::Status(Box::new(move |_| drop(gate.lock()))));
+        board.inbox.push(MemberCommand::Status(Box::new(move |_| drop(gate.lock()))));
     }
     wait_until("its reason", || boards[0].status().waits.is_some());
     drop(closed);

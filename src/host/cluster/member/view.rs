@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use fogfun_cluster::checkpoint::AgreedCheckpoint;
 use fogfun_cluster::members::MEMBERS_MAX;
-use fogfun_cluster::membership::{Newcomer, Stage};
-use fogfun_cluster::peer_info::{Fault, PeerInfo, Table};
+use fogfun_cluster::membership::{MembershipStage, Newcomer};
+use fogfun_cluster::peer_info::{Fault, GossipTable, PeerInfo};
 use fogfun_cluster::{BoardId, Member, MemberStatus, Members, Membership};
 use fogfun_core::admin::backups::BackupStatus;
 use fogfun_core::admin::reasons::Exclusion;
@@ -23,15 +23,15 @@ use crate::compute::status_of;
 
 /// A read-only view of this board's cluster state, which builds the texts for `status` and the log, with
 /// board names in place of ids.
-pub(super) struct View<'m> {
+pub(super) struct StatusView<'m> {
     pub(super) member: &'m Member,
     membership: &'m Membership,
-    table: &'m Table,
+    table: &'m GossipTable,
     links: &'m Links,
     names: &'m Names,
 }
 
-impl<'m> View<'m> {
+impl<'m> StatusView<'m> {
     pub(super) fn new(member: &'m Member, links: &'m Links, names: &'m Names) -> Self {
         Self { member, membership: member.membership(), table: member.table(), links, names }
     }
@@ -44,7 +44,7 @@ impl<'m> View<'m> {
     /// Says which board is active, or why none is, and which boards are unreachable.
     pub(super) fn state(&self) -> String {
         let member = match self.membership.stage() {
-            Stage::Founding(Newcomer { founding, .. }) => {
+            MembershipStage::Founding(Newcomer { founding, .. }) => {
                 let here = if founding.may_join() { "this board is waiting" } else { "no board is active" };
                 return format!(
                     "{here}: {}{}",
@@ -52,9 +52,9 @@ impl<'m> View<'m> {
                     unreachable_suffix(&self.links.not_reached())
                 );
             }
-            Stage::Member(member) => member.status(),
-            Stage::Waiting(waiting) => return format!("this board is waiting: {}", waiting.why),
-            Stage::LeftBehind { why } => return format!("this board is not in the cluster: {why}"),
+            MembershipStage::Member(member) => member.status(),
+            MembershipStage::Waiting(waiting) => return format!("this board is waiting: {}", waiting.why),
+            MembershipStage::LeftBehind { why } => return format!("this board is not in the cluster: {why}"),
         };
 
         let serves = match member.leader {
@@ -89,21 +89,23 @@ impl<'m> View<'m> {
 
     pub(super) fn status(&self, set_aside: &[PathBuf]) -> ClusterStatus {
         let own = match self.membership.stage() {
-            Stage::Founding(Newcomer { founding, .. }) => ClusterStatus {
+            MembershipStage::Founding(Newcomer { founding, .. }) => ClusterStatus {
                 waits: Some(founding.waits_for(self.admission().as_ref())),
                 spare: founding.waits_as_spare(self.admission().as_ref()),
                 joins: founding.can_be_admitted(self.admission().as_ref()),
                 away: self.links.not_reached(),
                 ..ClusterStatus::default()
             },
-            Stage::Member(member) => self.of_member(&member.status(), member.runtime_ms(super::now())),
-            Stage::Waiting(waiting) => ClusterStatus {
+            MembershipStage::Member(member) => {
+                self.of_member(&member.status(), member.runtime_ms(super::now()))
+            }
+            MembershipStage::Waiting(waiting) => ClusterStatus {
                 outside: Some(waiting.why.clone()),
                 brings: true,
                 number: Some(waiting.cluster),
                 ..ClusterStatus::default()
             },
-            Stage::LeftBehind { why } => {
+            MembershipStage::LeftBehind { why } => {
                 ClusterStatus { outside: Some(why.clone()), ..ClusterStatus::default() }
             }
         };
@@ -254,7 +256,8 @@ impl<'m> View<'m> {
     /// Returns the twins (duplicates of another board) that are barred from the cluster, as seen by this
     /// board or by a connected board. Empty if this board is outside the cluster.
     fn twins(&self) -> Vec<TwinStatus> {
-        if matches!(self.membership.stage(), Stage::Waiting(_) | Stage::LeftBehind { .. }) {
+        if matches!(self.membership.stage(), MembershipStage::Waiting(_) | MembershipStage::LeftBehind { .. })
+        {
             return Vec::new();
         }
         let mut twins = self.twins_in_reach();
@@ -400,7 +403,9 @@ impl<'m> View<'m> {
     /// While a new cluster is being founded, describes the peers whose `--boards` differs from this board's.
     /// Returns `None` if the cluster exists already, because the numbers may differ while boards join it.
     fn of_other_number(&self) -> Option<String> {
-        let Stage::Founding(Newcomer { founding, .. }) = self.membership.stage() else { return None };
+        let MembershipStage::Founding(Newcomer { founding, .. }) = self.membership.stage() else {
+            return None;
+        };
         if founding.may_join() {
             return None;
         }

@@ -20,18 +20,18 @@ use fogfun_core::admin::status::ShutOut;
 use fogfun_core::connector::io::ConnectionNumber;
 use fogfun_mqtt::listener::io::{Input, Output};
 
-pub(super) struct Admissions {
+pub(super) struct ConnectMonitor {
     /// Since when the listener has been waiting to accept its first connection. `None` once it accepts
     /// connections.
     closed_since: Option<Instant>,
     /// The open connections whose CONNECT has not been answered yet. `connectionsMax` bounds their number.
-    unanswered: BTreeMap<ConnectionNumber, Stage>,
+    unanswered: BTreeMap<ConnectionNumber, ConnectStage>,
     /// When a CONNECT was last answered.
     answered_at: Instant,
-    failures: Option<Failures>,
+    failures: Option<ConnectFailures>,
 }
 
-enum Stage {
+enum ConnectStage {
     Opened,
     /// The client's complete CONNECT arrived at `since`, and waits for an answer.
     Waits {
@@ -40,14 +40,14 @@ enum Stage {
 }
 
 /// A run of connections that ended without an answer to their CONNECT. Any answered CONNECT ends the run.
-struct Failures {
+struct ConnectFailures {
     first: Instant,
     last: Instant,
     /// Why the node refused the last of these connections; `None` if the client gave up.
     refusal: Option<String>,
 }
 
-impl Admissions {
+impl ConnectMonitor {
     pub(super) fn new(now: Instant) -> Self {
         Self { closed_since: Some(now), unanswered: BTreeMap::new(), answered_at: now, failures: None }
     }
@@ -55,7 +55,7 @@ impl Admissions {
     pub(super) fn on_input(&mut self, now: Instant, input: &Input) {
         match input {
             Input::Opened { connection, .. } => {
-                self.unanswered.insert(*connection, Stage::Opened);
+                self.unanswered.insert(*connection, ConnectStage::Opened);
             }
             Input::Closed { connection } | Input::Interrupted { connection } => {
                 let stage = self.unanswered.remove(connection);
@@ -75,11 +75,11 @@ impl Admissions {
             Output::Ready => self.closed_since = None,
             Output::Admit { connection, .. } => {
                 if let Some(stage) = self.unanswered.get_mut(connection) {
-                    *stage = Stage::Waits { since: now };
+                    *stage = ConnectStage::Waits { since: now };
                 }
             }
             Output::Transmit { connection, .. } => {
-                if let Some(Stage::Waits { .. }) = self.unanswered.remove(connection) {
+                if let Some(ConnectStage::Waits { .. }) = self.unanswered.remove(connection) {
                     self.answered_at = now;
                     self.failures = None;
                 }
@@ -98,7 +98,7 @@ impl Admissions {
 
     /// The connections whose CONNECT is not complete. The oldest come first.
     pub(super) fn incomplete(&self) -> impl Iterator<Item = ConnectionNumber> {
-        let opened = self.unanswered.iter().filter(|(_, stage)| matches!(stage, Stage::Opened));
+        let opened = self.unanswered.iter().filter(|(_, stage)| matches!(stage, ConnectStage::Opened));
         opened.map(|(connection, _)| *connection)
     }
 
@@ -119,18 +119,18 @@ impl Admissions {
 
     /// If a complete CONNECT has waited too long while no other CONNECT was answered, returns when that wait
     /// began.
-    fn overdue_since(&self, now: Instant, stage: &Stage) -> Option<Instant> {
-        let Stage::Waits { since } = *stage else { return None };
+    fn overdue_since(&self, now: Instant, stage: &ConnectStage) -> Option<Instant> {
+        let ConnectStage::Waits { since } = *stage else { return None };
         let since = since.max(self.answered_at);
         (now >= since + ANSWER_TIME_MAX).then_some(since)
     }
 
     fn note_failure(&mut self, since: Instant, now: Instant, refusal: Option<String>) {
         let first = self.recent_failures(now).map_or(since, |failures| failures.first.min(since));
-        self.failures = Some(Failures { first, last: now, refusal });
+        self.failures = Some(ConnectFailures { first, last: now, refusal });
     }
 
-    fn recent_failures(&self, now: Instant) -> Option<&Failures> {
+    fn recent_failures(&self, now: Instant) -> Option<&ConnectFailures> {
         self.failures.as_ref().filter(|failures| now < failures.last + FAILURES_KEPT)
     }
 }
@@ -152,14 +152,14 @@ mod tests {
 
     /// A watch whose times are seconds since its start.
     struct Watch {
-        admissions: Admissions,
+        admissions: ConnectMonitor,
         start: Instant,
     }
 
     impl Watch {
         fn closed() -> Self {
             let start = Instant::now();
-            Self { admissions: Admissions::new(start), start }
+            Self { admissions: ConnectMonitor::new(start), start }
         }
 
         fn ready() -> Self {
@@ -173,7 +173,7 @@ mod tests {
         }
 
         fn open(&mut self, number: u64) {
-            self.admissions.unanswered.insert(ConnectionNumber(number), Stage::Opened);
+            self.admissions.unanswered.insert(ConnectionNumber(number), ConnectStage::Opened);
         }
 
         fn ask_to_admit(&mut self, second: u64, number: u64) {

@@ -19,13 +19,13 @@ use crate::users;
 
 /// The inode, size and time of a file, by which a change is detected, even if the path is a symbolic link.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Version([u64; 4]);
+pub(super) struct FileVersion([u64; 4]);
 
-pub(super) fn version_of(path: &Path) -> Result<Version, String> {
+pub(super) fn version_of(path: &Path) -> Result<FileVersion, String> {
     let found = std::fs::metadata(path).map_err(|error| format!("{}: {error}", path.display()))?;
     let changed_s = found.ctime().cast_unsigned();
     let changed_ns = found.ctime_nsec().cast_unsigned();
-    Ok(Version([found.ino(), found.size(), changed_s, changed_ns]))
+    Ok(FileVersion([found.ino(), found.size(), changed_s, changed_ns]))
 }
 
 /// Returns the input that tells the listener about an error in one of its files, or, for `None`, that the
@@ -56,7 +56,7 @@ pub(super) fn read_access_list(path: &Path, config: &ListenerConfig) -> Result<A
 /// Some files that belong together, and the versions in which they were last read.
 pub(super) struct WatchedFiles {
     paths: Vec<PathBuf>,
-    versions: Vec<Option<Version>>,
+    versions: Vec<Option<FileVersion>>,
 }
 
 impl WatchedFiles {
@@ -91,7 +91,7 @@ impl WatchedFiles {
     }
 }
 
-fn versions_of(paths: &[PathBuf]) -> Vec<Option<Version>> {
+fn versions_of(paths: &[PathBuf]) -> Vec<Option<FileVersion>> {
     paths.iter().map(|path| version_of(path).ok()).collect()
 }
 

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::connector::io::{ConnectionNumber, Parcel};
+use fogfun_core::connector::io::{ConnectionNumber, DriverParcel};
 use fogfun_disk::files;
 use fogfun_module::users::{AdmittedUsers, Users};
 use fogfun_mqtt::listener::io::Login;
@@ -25,18 +25,18 @@ use fogfun_worker::io::ConnectorIndex;
 use ring::hmac;
 
 use super::admitted;
-use super::files::{Version, trouble, version_of};
+use super::files::{FileVersion, trouble, version_of};
 use crate::event::Event;
 use crate::users;
 
 /// The handle to the thread that checks the passwords of MQTT clients. Dropping it ends the thread.
-pub(super) struct Logins {
-    checks: Arc<Inbox<Check>>,
+pub(super) struct LoginThread {
+    checks: Arc<Inbox<PasswordCheck>>,
     key: hmac::Key,
     admitted: Arc<Mutex<AdmittedUsers>>,
 }
 
-struct Check {
+struct PasswordCheck {
     connection: ConnectionNumber,
     address: IpAddr,
     socket: Weak<()>,
@@ -44,7 +44,7 @@ struct Check {
     hash: Vec<u8>,
 }
 
-impl Logins {
+impl LoginThread {
     /// Starts the thread that checks passwords against `file`. If a login finds the file changed, the thread
     /// calls `on_read` with the new users before it answers that login.
     pub(super) fn start(
@@ -53,7 +53,7 @@ impl Logins {
         connector: ConnectorIndex,
         main: Arc<Inbox<Event>>,
     ) -> Result<Self, String> {
-        let mut checker = Checker { file, ..Checker::default() };
+        let mut checker = PasswordChecker { file, ..PasswordChecker::default() };
         checker.refresh()?;
         let key = files::random::<32>().map_err(|error| format!("/dev/urandom: {error}"))?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, &key);
@@ -71,7 +71,7 @@ impl Logins {
                 }
                 if std::mem::replace(&mut is_unread, error.is_some()) || is_unread {
                     let input = trouble(AlarmKind::UsersUnread, error);
-                    main.push(Event::Confirm { connector, parcel: Parcel::new(vec![input]) });
+                    main.push(Event::Confirm { connector, parcel: DriverParcel::new(vec![input]) });
                 }
                 let checked = checker.check_next(Instant::now());
                 checked
@@ -100,25 +100,25 @@ impl Logins {
         // A zero byte separates user name and password unambiguously, because a user name cannot contain
         // U+0000.
         let hash = hmac::sign(&self.key, &[login.user.as_bytes(), b"\0", &login.password].concat());
-        self.checks.push(Check { connection, address, socket, login, hash: hash.as_ref().to_vec() });
+        self.checks.push(PasswordCheck { connection, address, socket, login, hash: hash.as_ref().to_vec() });
     }
 }
 
-impl Drop for Logins {
+impl Drop for LoginThread {
     fn drop(&mut self) {
         self.checks.close();
     }
 }
 
 #[derive(Default)]
-struct Checker {
+struct PasswordChecker {
     file: PathBuf,
     /// The version (inode, size and time) of the users file when it was last read.
-    version: Option<Version>,
+    version: Option<FileVersion>,
     users: Users,
     admitted: Arc<Mutex<AdmittedUsers>>,
     /// The logins that wait to be checked, oldest first.
-    checks: VecDeque<Check>,
+    checks: VecDeque<PasswordCheck>,
     /// The hashes of correct logins: at most one for each user.
     correct: Vec<Vec<u8>>,
     /// The hashes of wrong logins, the oldest first.
@@ -127,7 +127,7 @@ struct Checker {
     wrong: Vec<(IpAddr, Instant)>,
 }
 
-impl Checker {
+impl PasswordChecker {
     /// Reads the file if it has changed. After an error the users stay as they were.
     fn refresh(&mut self) -> Result<(), String> {
         let version = Some(version_of(&self.file)?);
@@ -149,20 +149,21 @@ impl Checker {
         }
 
         self.wrong.retain(|(_, at)| now < *at + SUSPICION);
-        let wrong_at = |check: &Check| self.wrong.iter().rfind(|it| it.0 == check.address).map(|it| it.1);
+        let wrong_at =
+            |check: &PasswordCheck| self.wrong.iter().rfind(|it| it.0 == check.address).map(|it| it.1);
         // No check is preferred for an address that recently sent a wrong password. If a cached correct
         // password could jump the queue, a client could test all its queued guesses at once.
-        let is_quick = |check: &Check| {
+        let is_quick = |check: &PasswordCheck| {
             wrong_at(check).is_none()
                 && (self.correct.contains(&check.hash) || self.users.is_quick(&check.login.user))
         };
-        let has_waited = |check: &Check| wrong_at(check).is_some_and(|at| now >= at + DELAY);
+        let has_waited = |check: &PasswordCheck| wrong_at(check).is_some_and(|at| now >= at + DELAY);
         let checks = || self.checks.iter();
         let next = checks()
             .rposition(is_quick)
             .or_else(|| checks().position(has_waited))
             .or_else(|| checks().rposition(|check| wrong_at(check).is_none()))?;
-        let Check { connection, address, login, hash, .. } = self.checks.remove(next)?;
+        let PasswordCheck { connection, address, login, hash, .. } = self.checks.remove(next)?;
 
         if self.correct.contains(&hash) {
             return Some((connection, true));
@@ -197,31 +198,37 @@ const REFUSED_MAX: usize = 64;
 
 #[cfg(test)]
 mod tests {
-    use fogfun_module::users::Strength;
+    use fogfun_module::users::PasswordStrength;
 
     use super::*;
 
     /// Has the user `slow` with a chosen password, and `quick` with a random one. Both passwords are `right`.
-    fn checker() -> Checker {
-        let mut checker = Checker::default();
-        for (name, strength) in [("slow", Strength::Chosen), ("quick", Strength::Random)] {
+    fn checker() -> PasswordChecker {
+        let mut checker = PasswordChecker::default();
+        for (name, strength) in [("slow", PasswordStrength::Chosen), ("quick", PasswordStrength::Random)] {
             checker.users.set(name, "right", strength, [0; 16]).unwrap();
         }
         checker
     }
 
     /// Queues a check from the address 10.0.0.`host`, and returns what keeps its connection open.
-    fn ask(checker: &mut Checker, number: u64, host: u8, user: &str, password: &str) -> Arc<()> {
+    fn ask(checker: &mut PasswordChecker, number: u64, host: u8, user: &str, password: &str) -> Arc<()> {
         let socket = Arc::new(());
         let hash = format!("{user} {password}").into_bytes();
         let login = Login { user: user.to_owned(), password: password.into() };
         let connection = ConnectionNumber(number);
         let address = [10, 0, 0, host].into();
-        checker.checks.push_back(Check { connection, address, socket: Arc::downgrade(&socket), login, hash });
+        checker.checks.push_back(PasswordCheck {
+            connection,
+            address,
+            socket: Arc::downgrade(&socket),
+            login,
+            hash,
+        });
         socket
     }
 
-    fn checked(checker: &mut Checker, now: Instant) -> Vec<(u64, bool)> {
+    fn checked(checker: &mut PasswordChecker, now: Instant) -> Vec<(u64, bool)> {
         std::iter::from_fn(|| checker.check_next(now)).map(|(it, is_right)| (it.0, is_right)).collect()
     }
 

@@ -27,20 +27,20 @@ use std::sync::Arc;
 use std::task::Context;
 use std::time::Instant;
 
-use admissions::Admissions;
+use admissions::ConnectMonitor;
 use bytes::Bytes;
 use files::{WatchedFiles, read_access_list, read_users, trouble};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::status::HostStatus;
-use fogfun_core::connector::io::{ConnectionNumber, Parcel};
+use fogfun_core::connector::io::{ConnectionNumber, DriverParcel};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::users::Users;
 use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::{Input, Output, Reached};
+use fogfun_mqtt::listener::io::{FirstContact, Input, Output};
 use fogfun_process::clock::Clock;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::ConnectorIndex;
-use logins::Logins;
+use logins::LoginThread;
 use ports::{AcceptedConnection, Transport};
 pub use ports::{Ports, files_needed, lack_of_files, remedy, remedy_for_tls, remedy_for_web_socket};
 use relay::{ProxyLine, Relay};
@@ -49,10 +49,10 @@ use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use rustls::ServerConfig;
 use smol::{Async, LocalExecutor, Task};
-use socket::{Framing, Report, Socket, Source};
+use socket::{Framing, PeerKind, Socket, WriteReport};
 pub use tls::{CertificateError, server_config};
 use tls::{End, HUNG_UP, Tls};
-use transfers::Transfers;
+use transfers::LargeWrites;
 
 use super::age;
 use super::driver::{ConnectorDriver, DriverStart};
@@ -79,7 +79,7 @@ pub fn start(
         ports,
         epoll: None,
         logins: None,
-        admissions: Admissions::new(Instant::now()),
+        admissions: ConnectMonitor::new(Instant::now()),
         connections_max: config.connections_max,
         config,
         slots: Vec::new(),
@@ -87,7 +87,7 @@ pub fn start(
         opened: 0,
         lingering: VecDeque::new(),
         touched: Vec::new(),
-        transfers: Transfers::default(),
+        transfers: LargeWrites::default(),
         // A single board tells the listener at once that no board runs an older version. In a cluster, that
         // list comes later from the member thread.
         inputs: if relay.is_some() { Vec::new() } else { vec![Input::OlderBoards(Vec::new())] },
@@ -116,8 +116,8 @@ struct ListenerSockets {
     /// In a cluster: knows which boards may forward their clients' connections to this board.
     relay: Option<Arc<Relay>>,
     epoll: Option<Rc<Async<OwnedFd>>>,
-    logins: Option<Logins>,
-    admissions: Admissions,
+    logins: Option<LoginThread>,
+    admissions: ConnectMonitor,
     connections_max: usize,
     /// The client sockets. The lowest `SLOT_BITS` bits of a connection's number are its index here.
     slots: Vec<Option<Socket>>,
@@ -128,7 +128,7 @@ struct ListenerSockets {
     lingering: VecDeque<ConnectionNumber>,
     /// The sockets that [`flush`](ConnectorDriver::flush) must visit.
     touched: Vec<ConnectionNumber>,
-    transfers: Transfers,
+    transfers: LargeWrites,
     inputs: Vec<Input>,
     events: Vec<epoll::Event>,
     /// The one read buffer. It holds no data between calls.
@@ -183,7 +183,7 @@ impl ConnectorDriver for ListenerSockets {
         self.transfers.poll_due(context) || self.is_readable || self.may_accept || !self.inputs.is_empty()
     }
 
-    fn receive(&mut self) -> Option<(ConnectorIndex, Parcel)> {
+    fn receive(&mut self) -> Option<(ConnectorIndex, DriverParcel)> {
         if std::mem::take(&mut self.is_readable) {
             self.read_all();
         }
@@ -198,10 +198,11 @@ impl ConnectorDriver for ListenerSockets {
             let now = Instant::now();
             self.inputs.iter().for_each(|input| self.admissions.on_input(now, input));
         }
-        (!self.inputs.is_empty()).then(|| (self.connector, Parcel::new(std::mem::take(&mut self.inputs))))
+        (!self.inputs.is_empty())
+            .then(|| (self.connector, DriverParcel::new(std::mem::take(&mut self.inputs))))
     }
 
-    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &Parcel) {
+    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &DriverParcel) {
         let now = Instant::now();
         for output in parcel.get::<Vec<Output>>().into_iter().flatten() {
             self.admissions.on_output(now, output);
@@ -240,11 +241,11 @@ impl ConnectorDriver for ListenerSockets {
                 Ok(_) if socket.is_closing() && socket.unwritten_bytes() > LINGERING_BYTES_MAX => {
                     self.remove(connection)
                 }
-                Ok(Some(Report::Congested)) => {
+                Ok(Some(WriteReport::Congested)) => {
                     self.transfers.watch(connection);
                     self.inputs.push(Input::Congested { connection })
                 }
-                Ok(Some(Report::Drained)) => self.inputs.push(Input::Drained { connection }),
+                Ok(Some(WriteReport::Drained)) => self.inputs.push(Input::Drained { connection }),
                 Ok(None) => {}
                 Err(_) => self.remove(connection),
             }
@@ -267,8 +268,8 @@ impl ConnectorDriver for ListenerSockets {
 }
 
 impl ListenerSockets {
-    /// Starts the [`Logins`], which admit a new user at once and report the errors of the users file. Logins
-    /// and sites (nodes that connect as clients) are revoked only after the file has stopped changing,
+    /// Starts the [`LoginThread`], which admits a new user at once and reports the errors of the users file.
+    /// Logins and sites (nodes that connect as clients) are revoked only after the file has stopped changing,
     /// because valid users may be missing from a half-written file.
     fn watch_users(&mut self) -> Result<(), String> {
         let Some(path) = self.config.users_file.clone() else { return Ok(()) };
@@ -280,7 +281,7 @@ impl ListenerSockets {
                 tell(Input::SomeUsers(users.names().into()));
             }
         };
-        let logins = Logins::start(path.clone(), on_read, self.connector, Arc::clone(&self.inbox))?;
+        let logins = LoginThread::start(path.clone(), on_read, self.connector, Arc::clone(&self.inbox))?;
         if has_sites {
             self.inputs.push(Input::Users(read_users(&path)?.names().into()));
         }
@@ -399,10 +400,10 @@ impl ListenerSockets {
     fn on_passed(&mut self, connection: ConnectionNumber, passed: &ProxyLine) {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
         socket.peer = passed.peer;
-        socket.source = if passed.waited.is_some() { Source::Follower } else { Source::OlderFollower };
-        let reached = passed.waited.map_or(Reached::Before(socket.established_at), |waited| {
+        socket.source = if passed.waited.is_some() { PeerKind::Follower } else { PeerKind::OlderFollower };
+        let reached = passed.waited.map_or(FirstContact::Before(socket.established_at), |waited| {
             let reached_at = socket.established_at.checked_sub(waited);
-            Reached::At(reached_at.unwrap_or(embassy_time::Instant::MIN))
+            FirstContact::At(reached_at.unwrap_or(embassy_time::Instant::MIN))
         });
         self.inputs.push(Input::Opened { connection, peer: passed.peer, reached });
         // The TLS port accepts no unencrypted client, even from a follower that still has a plain port.
@@ -553,7 +554,7 @@ impl ListenerSockets {
             Some(slot) => self.slots[slot] = socket,
             None => self.slots.push(socket),
         }
-        self.inputs.push(Input::Opened { connection, peer, reached: Reached::At(established_at) });
+        self.inputs.push(Input::Opened { connection, peer, reached: FirstContact::At(established_at) });
         if transport == Transport::Tls {
             self.inputs.push(Input::Encrypted { connection });
         }
@@ -605,13 +606,16 @@ fn slot_of(connection: ConnectionNumber) -> usize {
 
 /// An input for the listener that does not come from its sockets.
 pub fn input_event(connector: ConnectorIndex, input: Input) -> Event {
-    Event::Parcel { connector, group: KeyGroup::FIRST, parcel: Parcel::new(vec![input]) }
+    Event::Parcel { connector, group: KeyGroup::FIRST, parcel: DriverParcel::new(vec![input]) }
 }
 
 /// Builds the event with the result of a password check. The listener gets it only after this board's
 /// leadership is confirmed, because a deposed leader must not tell a client whether its session is present.
 fn admitted(connector: ConnectorIndex, connection: ConnectionNumber, is_login_right: bool) -> Event {
-    Event::Confirm { connector, parcel: Parcel::new(vec![Input::Admitted { connection, is_login_right }]) }
+    Event::Confirm {
+        connector,
+        parcel: DriverParcel::new(vec![Input::Admitted { connection, is_login_right }]),
+    }
 }
 
 /// The number of low bits of a connection's number that index `slots`. It suffices for the highest

@@ -39,7 +39,7 @@ use smol::{Async, LocalExecutor};
 use super::ports::{self, AcceptedConnection, Ports, Transport};
 use crate::cluster::routes::{ListenerRoutes, Route};
 use crate::connections::age::established_at;
-use crate::connections::relaying::{DIAL_TIME_MAX, LEADERLESS_TIME_MAX, Waits, carry, dial, read};
+use crate::connections::relaying::{DIAL_TIME_MAX, LEADERLESS_TIME_MAX, RelayTimeouts, carry, dial, read};
 use crate::connections::timeout::timeout;
 use crate::event::Event;
 
@@ -181,7 +181,7 @@ impl Relay {
                     }
 
                     if !displaced.is_closed() {
-                        passing.spawn(Slot::take(self).serve(accepted, route, displaced)).detach();
+                        passing.spawn(ForwardingGuard::take(self).serve(accepted, route, displaced)).detach();
                     }
                 }
                 Some(Err(error)) if error.kind() == ErrorKind::ConnectionAborted => {}
@@ -213,9 +213,9 @@ impl Relay {
 }
 
 /// Counts one connection as being forwarded, until its task ends or is dropped.
-struct Slot(Arc<Relay>);
+struct ForwardingGuard(Arc<Relay>);
 
-impl Slot {
+impl ForwardingGuard {
     fn take(relay: &Arc<Relay>) -> Self {
         relay.passed.fetch_add(1, Ordering::Relaxed);
         Self(Arc::clone(relay))
@@ -235,7 +235,7 @@ impl Slot {
     }
 }
 
-impl Drop for Slot {
+impl Drop for ForwardingGuard {
     fn drop(&mut self) {
         self.0.passed.fetch_sub(1, Ordering::Relaxed);
     }
@@ -288,7 +288,7 @@ async fn pass(
     line.extend(first);
     // Set no time limits here: the leader itself recognises a connection that its client has since replaced,
     // and disconnects clients that do not read.
-    carry(line, &client, &leader, Waits::default()).await
+    carry(line, &client, &leader, RelayTimeouts::default()).await
 }
 
 /// Builds the PROXY line that precedes a forwarded connection: version 1 of HAProxy's protocol, followed by

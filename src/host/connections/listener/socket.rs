@@ -18,12 +18,12 @@ use rustix::event::epoll::{self, EventData, EventFlags};
 use super::ports::Transport;
 use super::tls::Tls;
 use crate::connections::stream::consume;
-use crate::connections::transfer::Transfer;
+use crate::connections::transfer::TransferSample;
 
 pub(super) struct Socket {
     pub(super) connection: ConnectionNumber,
     pub(super) peer: SocketAddr,
-    pub(super) source: Source,
+    pub(super) source: PeerKind,
     /// When the TCP handshake completed, on the node's monotonic clock.
     pub(super) established_at: embassy_time::Instant,
     pub(super) is_read: bool,
@@ -49,7 +49,7 @@ pub(super) struct Socket {
 
 /// What is at the other end of a socket.
 #[derive(Clone, Copy)]
-pub(super) enum Source {
+pub(super) enum PeerKind {
     Client,
     /// A follower that forwards a client. It closes the connection normally if its client closed, and
     /// otherwise resets it.
@@ -68,7 +68,7 @@ pub(super) enum Framing {
 }
 
 /// What must be reported to the listener after a write.
-pub(super) enum Report {
+pub(super) enum WriteReport {
     Congested,
     Drained,
 }
@@ -88,7 +88,7 @@ impl Socket {
         Ok(Self {
             connection,
             peer,
-            source: Source::Client,
+            source: PeerKind::Client,
             established_at,
             is_read: true,
             reports_drain: false,
@@ -138,7 +138,7 @@ impl Socket {
     }
 
     /// Writes as much as the socket accepts, and updates the epoll.
-    pub(super) fn flush(&mut self, epoll: &OwnedFd) -> io::Result<Option<Report>> {
+    pub(super) fn flush(&mut self, epoll: &OwnedFd) -> io::Result<Option<WriteReport>> {
         self.is_touched = false;
         let mut is_written = self.write();
         if let Framing::WebSocket(server) = &mut self.framing
@@ -169,8 +169,8 @@ impl Socket {
         }
 
         Ok(match (is_written, std::mem::replace(&mut self.reports_drain, !is_written)) {
-            (true, true) => Some(Report::Drained),
-            (false, false) => Some(Report::Congested),
+            (true, true) => Some(WriteReport::Drained),
+            (false, false) => Some(WriteReport::Congested),
             _ => None,
         })
     }
@@ -179,8 +179,8 @@ impl Socket {
         self.unwritten.iter().map(Bytes::len).sum()
     }
 
-    pub(super) fn transfer(&self) -> Transfer {
-        Transfer::of(&self.stream, self.unwritten_bytes())
+    pub(super) fn transfer(&self) -> TransferSample {
+        TransferSample::of(&self.stream, self.unwritten_bytes())
     }
 
     /// Whether a flush has something to write.
@@ -215,9 +215,9 @@ impl Socket {
     /// alive.
     pub(super) fn may_be_ended_by_follower(&self) -> bool {
         match self.source {
-            Source::Client => false,
-            Source::Follower => self.is_broken,
-            Source::OlderFollower => true,
+            PeerKind::Client => false,
+            PeerKind::Follower => self.is_broken,
+            PeerKind::OlderFollower => true,
         }
     }
 

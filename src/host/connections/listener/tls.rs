@@ -26,11 +26,11 @@ pub(super) enum Tls {
         config: Arc<ServerConfig>,
         received: Vec<u8>,
     },
-    Begun(Box<Encryption>),
+    Begun(Box<TlsSession>),
 }
 
 /// The TLS of a connection whose ClientHello has arrived.
-pub(super) struct Encryption {
+pub(super) struct TlsSession {
     connection: ServerConnection,
     /// The unwritten part of the answer to the ClientHello. It precedes all that `connection` has to write.
     first_flight: Vec<u8>,
@@ -62,7 +62,7 @@ impl Tls {
         };
         received.extend_from_slice(encrypted);
         let Some(limit) = framing::requested_limit(received) else { return Plaintext::default() };
-        match Encryption::begin(config, limit, received) {
+        match TlsSession::begin(config, limit, received) {
             Ok((encryption, decrypted)) => {
                 *self = Self::Begun(Box::new(encryption));
                 decrypted
@@ -103,7 +103,7 @@ impl Tls {
     }
 }
 
-impl Encryption {
+impl TlsSession {
     /// Creates the TLS connection, and answers the ClientHello in `hello`. No TLS record of this connection
     /// will contain more than `limit` bytes.
     fn begin(config: &ServerConfig, limit: usize, hello: &[u8]) -> io::Result<(Self, Plaintext)> {

@@ -11,18 +11,18 @@ use std::task::Context;
 use fogfun_core::connector::io::ConnectionNumber;
 use smol::Timer;
 
-use crate::connections::transfer::{SAMPLE_INTERVAL, Transfer};
+use crate::connections::transfer::{SAMPLE_INTERVAL, TransferSample};
 
 #[derive(Default)]
-pub(super) struct Transfers {
+pub(super) struct LargeWrites {
     /// For each watched socket, the counts of queued and acknowledged bytes at the last sample.
-    samples: BTreeMap<ConnectionNumber, Transfer>,
+    samples: BTreeMap<ConnectionNumber, TransferSample>,
     /// `None` while no socket is watched.
     timer: Option<Timer>,
     is_due: bool,
 }
 
-impl Transfers {
+impl LargeWrites {
     pub(super) fn watch(&mut self, connection: ConnectionNumber) {
         self.samples.entry(connection).or_default();
     }
@@ -40,7 +40,7 @@ impl Transfers {
     /// arriving slowly. `sample` returns `None` for a socket that is closed.
     pub(super) fn take_moved(
         &mut self,
-        mut sample: impl FnMut(ConnectionNumber) -> Option<Transfer>,
+        mut sample: impl FnMut(ConnectionNumber) -> Option<TransferSample>,
     ) -> Vec<ConnectionNumber> {
         let mut moved = Vec::new();
         if std::mem::take(&mut self.is_due) {

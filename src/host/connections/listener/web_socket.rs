@@ -6,7 +6,7 @@
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::ConnectionNumber;
 use fogfun_mqtt::listener::io::Input;
-use fogfun_mqtt::web_socket::{End, Received};
+use fogfun_mqtt::web_socket::{CloseReason, Received};
 
 use super::socket::Socket;
 use super::{ListenerSockets, socket_of};
@@ -24,7 +24,7 @@ impl ListenerSockets {
         if !mqtt.is_empty() {
             self.inputs.push(Input::Received { connection, bytes: mqtt.into() });
         }
-        if let Some(End::Invalid(what)) = end {
+        if let Some(CloseReason::Invalid(what)) = end {
             let text = format!("a client at {} sent {what}", socket.peer.ip());
             self.inputs.push(Input::Trouble { kind: AlarmKind::ClientRefused, text });
         }

@@ -23,7 +23,7 @@ use smol::Timer;
 use crate::connections::reactor::Reactor;
 use crate::connections::stream::Stream;
 use crate::connections::timeout::timeout;
-use crate::connections::transfer::{SAMPLE_INTERVAL, Transfer, is_window_closed};
+use crate::connections::transfer::{SAMPLE_INTERVAL, TransferSample, is_window_closed};
 use crate::connections::{dial, tls};
 
 /// The timeout for name resolution, TCP and TLS together. A shorter one fails on slow links; a longer one
@@ -327,14 +327,14 @@ async fn write(connection: &Connection, stream: &Stream) -> io::Error {
 
 /// Calls `on_moved` for each interval in which bytes have crossed a slow link. Never returns.
 async fn sample(connection: &Connection, stream: &Stream, on_moved: impl Fn()) -> io::Error {
-    let mut earlier = Transfer::default();
+    let mut earlier = TransferSample::default();
     loop {
         if earlier.is_complete() {
             connection.sample_wanted.wait().await;
         }
         Timer::after(SAMPLE_INTERVAL).await;
         connection.unsampled_bytes.set(0);
-        let transfer = Transfer::of(stream, connection.outgoing_bytes());
+        let transfer = TransferSample::of(stream, connection.outgoing_bytes());
         if connection.has_fragment.take() || transfer.is_moving_slowly(earlier) {
             on_moved();
         }

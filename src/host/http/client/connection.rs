@@ -15,7 +15,7 @@ use smol::Task;
 
 use super::failure;
 use super::socket::{Socket, Traffic};
-use super::{Route, Shared, TLS_FILES_AGE_MAX};
+use super::{ConnectionSettings, Shared, TLS_FILES_AGE_MAX};
 use crate::connections::{dial, tls};
 
 /// An HTTP connection. Dropping it closes the socket.
@@ -41,7 +41,11 @@ impl Connection {
     }
 }
 
-pub(super) async fn open(shared: &Shared, route: &Route, url: &Url) -> Result<Connection, Failure> {
+pub(super) async fn open(
+    shared: &Shared,
+    route: &ConnectionSettings,
+    url: &Url,
+) -> Result<Connection, Failure> {
     let tls = async { if url.tls { tls_config(route).await.map(Some) } else { Ok(None) } };
     let opened = dial::open(&url.server, tls, route.transport.connect).await;
     let stream = opened.map_err(|error| failure::unreachable(&error))?;
@@ -77,7 +81,7 @@ pub(super) async fn handshake(
 }
 
 /// Returns the route's TLS configuration, which is cached for [`TLS_FILES_AGE_MAX`].
-async fn tls_config(route: &Route) -> io::Result<Arc<ClientConfig>> {
+async fn tls_config(route: &ConnectionSettings) -> io::Result<Arc<ClientConfig>> {
     let known = route.tls.borrow().clone();
     if let Some((read, config)) = known
         && read.elapsed() < TLS_FILES_AGE_MAX

@@ -12,7 +12,7 @@ use fogfun_core::remote::call::{Call, CallFailure, CallOutcome, Failure};
 use fogfun_core::remote::config::Transport;
 use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::url::Url;
-use fogfun_http::client::{Headers, Partial, Tap, redirect};
+use fogfun_http::client::{Headers, PartialBody, WireObserver, redirect};
 use hyper::Response;
 use hyper::body::{Body, Incoming};
 use hyper::header::CONTENT_TYPE;
@@ -20,9 +20,9 @@ use smol::Timer;
 
 use super::connection::{self, Connection};
 use super::failure;
-use super::pool::{Origin, Slot};
+use super::pool::{ConnectionPermit, PoolKey};
 use super::socket::Traffic;
-use super::{MakeRequest, Route, Shared, WholeBody};
+use super::{ConnectionSettings, MakeRequest, Shared, WholeBody};
 use crate::connections::timeout::timeout;
 
 pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> Result<CallOutcome, Failure> {
@@ -46,7 +46,7 @@ pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> Result<CallOutc
 
 pub(super) async fn send(
     shared: &Rc<Shared>,
-    route: &Route,
+    route: &ConnectionSettings,
     url: &Url,
     request: MakeRequest<'_>,
     deadline: Instant,
@@ -76,7 +76,7 @@ pub(super) async fn send(
 /// Sends a request, and returns the whole response. It follows no redirect, and the caller limits its time.
 pub(super) async fn fetch(
     shared: &Rc<Shared>,
-    route: &Route,
+    route: &ConnectionSettings,
     url: &Url,
     request: MakeRequest<'_>,
     bytes_max: usize,
@@ -90,7 +90,7 @@ pub(super) async fn fetch(
 
 struct Exchange<'a> {
     shared: &'a Rc<Shared>,
-    route: &'a Route,
+    route: &'a ConnectionSettings,
     /// Whether the call has a connection. Without one, a timeout is `Unreachable` instead of `TimedOut`.
     is_connected: Cell<bool>,
     was_sent: Cell<bool>,
@@ -100,13 +100,13 @@ struct Exchange<'a> {
 }
 
 /// A connection with a request in flight.
-struct Lease {
-    slot: Slot,
+struct LeasedConnection {
+    slot: ConnectionPermit,
     connection: Connection,
 }
 
 impl<'a> Exchange<'a> {
-    fn new(shared: &'a Rc<Shared>, route: &'a Route) -> Self {
+    fn new(shared: &'a Rc<Shared>, route: &'a ConnectionSettings) -> Self {
         Self {
             shared,
             route,
@@ -165,9 +165,13 @@ impl<'a> Exchange<'a> {
     }
 
     /// Sends the request, on an idle connection if there is one, and awaits the head of the response.
-    async fn ask(&self, url: &Url, request: MakeRequest<'_>) -> Result<(Response<Incoming>, Lease), Failure> {
+    async fn ask(
+        &self,
+        url: &Url,
+        request: MakeRequest<'_>,
+    ) -> Result<(Response<Incoming>, LeasedConnection), Failure> {
         let calls = &self.shared.calls;
-        let origin = Origin::new(self.route.index, url);
+        let origin = PoolKey::new(self.route.index, url);
         let slot = self.shared.pool.enter(origin, usize::from(self.transport().pool_size));
         calls.borrow_mut().calls_beyond_the_pool += u64::from(slot.is_beyond);
         if let Some(mut connection) = slot.reuse(Instant::now()) {
@@ -175,7 +179,7 @@ impl<'a> Exchange<'a> {
             calls.borrow_mut().connections_reused += 1;
             let received = connection.traffic.received();
             match self.send(&mut connection, request).await {
-                Ok(response) => return Ok((response, Lease { slot, connection })),
+                Ok(response) => return Ok((response, LeasedConnection { slot, connection })),
                 Err(failure) => {
                     let was_closed =
                         failure.kind == CallFailure::Broken && connection.traffic.received() == received;
@@ -190,7 +194,7 @@ impl<'a> Exchange<'a> {
         let mut connection = connection::open(self.shared, self.route, url).await?;
         self.is_connected.set(true);
         let response = self.send(&mut connection, request).await?;
-        Ok((response, Lease { slot, connection }))
+        Ok((response, LeasedConnection { slot, connection }))
     }
 
     async fn send(
@@ -205,7 +209,7 @@ impl<'a> Exchange<'a> {
         unless_quiet(self.transport(), &traffic, async {
             connection.ready().await?;
             if let Some(names) = &self.route.header_names {
-                traffic.tap.replace(Some(Tap::new(Arc::clone(names))));
+                traffic.tap.replace(Some(WireObserver::new(Arc::clone(names))));
                 self.tapped.set(Some(Rc::clone(&traffic)));
             }
             connection.sender.send_request(request).await.map_err(failure::of_hyper)
@@ -217,7 +221,7 @@ impl<'a> Exchange<'a> {
         &self,
         call: &Call,
         response: Response<Incoming>,
-        lease: Lease,
+        lease: LeasedConnection,
     ) -> Result<CallOutcome, Failure> {
         let bytes_max = call.reply_bytes_max.unwrap_or(self.transport().payload_bytes_max);
         let (head, body) = self.read_whole(response, &lease, bytes_max).await?.into_parts();
@@ -238,18 +242,18 @@ impl<'a> Exchange<'a> {
     async fn read_whole(
         &self,
         response: Response<Incoming>,
-        lease: &Lease,
+        lease: &LeasedConnection,
         bytes_max: usize,
     ) -> Result<Response<Bytes>, Failure> {
         let (head, mut incoming) = response.into_parts();
-        let body = Partial::new(&head.headers, incoming.size_hint().lower(), bytes_max)?;
+        let body = PartialBody::new(&head.headers, incoming.size_hint().lower(), bytes_max)?;
         let read = read(&mut incoming, body);
         let body = unless_quiet(self.transport(), &lease.connection.traffic, read).await?;
         Ok(Response::from_parts(head, body))
     }
 
-    fn keep(&self, lease: Lease) {
-        let Lease { slot, connection } = lease;
+    fn keep(&self, lease: LeasedConnection) {
+        let LeasedConnection { slot, connection } = lease;
         let now = Instant::now();
         let since = if self.route.renews_connections { connection.opened_at } else { now };
         let expiry = since + connection.ttl;
@@ -260,7 +264,7 @@ impl<'a> Exchange<'a> {
     }
 }
 
-pub(super) async fn read(incoming: &mut Incoming, mut body: Partial) -> Result<Bytes, Failure> {
+pub(super) async fn read(incoming: &mut Incoming, mut body: PartialBody) -> Result<Bytes, Failure> {
     while let Some(frame) = poll_fn(|context| Pin::new(&mut *incoming).poll_frame(context)).await {
         // Ignore trailers.
         if let Ok(data) = frame.map_err(failure::of_hyper)?.into_data() {

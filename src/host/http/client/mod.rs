@@ -41,7 +41,7 @@ use fogfun_core::value::credentials::TlsFiles;
 use fogfun_engine::Delivery;
 use fogfun_http::FullBody;
 use fogfun_http::client::{Headers, InvalidHeader};
-use fogfun_module::{Declared, EndpointSecrets as _, Specification};
+use fogfun_module::{DeclaredSettings, EndpointSecrets as _, Specification};
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::{WorkerIndex, WorkerInput};
 use hyper::{Request, Response};
@@ -52,7 +52,7 @@ pub(crate) use self::once::{RequestError, ask_once};
 use self::pool::Pool;
 use self::replicas::ReplicaRoute;
 pub(crate) use self::replicas::by_address;
-pub(crate) use self::socket::{READ_BYTES, Scratch, Socket};
+pub(crate) use self::socket::{READ_BYTES, ScratchBuffer, Socket};
 use crate::event::Event;
 
 /// TLS files are reread after this time, to pick up a renewed certificate. Reading them takes a board
@@ -131,7 +131,7 @@ impl HttpClient {
     /// `payload_bytes_max`.
     pub(crate) async fn send(
         &self,
-        route: &Route,
+        route: &ConnectionSettings,
         url: &Url,
         request: MakeRequest<'_>,
         deadline: Instant,
@@ -164,7 +164,7 @@ struct Shared {
     executor: Weak<LocalExecutor<'static>>,
     inbox: Arc<Inbox<Event>>,
     pool: Rc<Pool>,
-    scratch: socket::Scratch,
+    scratch: socket::ScratchBuffer,
     counters: Rc<Counters>,
     /// The counters of calls since the start of the node.
     calls: RefCell<HttpStatus>,
@@ -204,7 +204,7 @@ pub(crate) struct WholeBody;
 type MakeRequest<'a> = &'a dyn Fn() -> Result<Request<FullBody>, Failure>;
 
 /// The settings with which the connections of an endpoint or an egress are opened and kept.
-pub(crate) struct Route {
+pub(crate) struct ConnectionSettings {
     /// Identifies the route in the connection pool. Routes share no connections, because they may have
     /// different certificates.
     index: EndpointIndex,
@@ -221,7 +221,7 @@ pub(crate) struct Route {
     renews_connections: bool,
 }
 
-impl Route {
+impl ConnectionSettings {
     pub(crate) fn of_egress(transport: Transport, header_names: Arc<[String]>) -> Self {
         Self { header_names: Some(header_names), ..Self::new(EndpointIndex(0), transport) }
     }
@@ -239,10 +239,10 @@ impl Route {
 }
 
 struct Endpoint {
-    route: Route,
+    route: ConnectionSettings,
     /// The headers of every request except `host` and `content-length`, or the reason why they are invalid.
     headers: RefCell<Rc<Result<Headers, InvalidHeader>>>,
-    secrets: Option<Declared<EndpointConfig>>,
+    secrets: Option<DeclaredSettings<EndpointConfig>>,
     config: Arc<EndpointConfig>,
     /// When the secrets were read.
     read_at: Cell<Instant>,
@@ -250,9 +250,9 @@ struct Endpoint {
 
 impl Endpoint {
     fn new((index, config): (usize, Arc<EndpointConfig>)) -> Self {
-        let route = Route::new(EndpointIndex(index), config.transport.clone());
+        let route = ConnectionSettings::new(EndpointIndex(index), config.transport.clone());
         Self {
-            route: Route { renews_connections: !config.is_program(), ..route },
+            route: ConnectionSettings { renews_connections: !config.is_program(), ..route },
             headers: RefCell::new(Rc::new(Headers::new(&config.transport))),
             secrets: None,
             config,

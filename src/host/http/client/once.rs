@@ -10,7 +10,7 @@ use fogfun_core::remote::call::Failure;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_http::FullBody;
-use fogfun_http::client::Partial;
+use fogfun_http::client::PartialBody;
 use hyper::body::Body;
 use hyper::client::conn::http1::Builder;
 use hyper::{Request, Response};
@@ -42,7 +42,7 @@ pub(crate) fn ask_once(
         let answered = async {
             let (head, mut incoming) =
                 sender.send_request(request).await.map_err(failure::of_hyper)?.into_parts();
-            let body = Partial::new(&head.headers, incoming.size_hint().lower(), bytes_max)?;
+            let body = PartialBody::new(&head.headers, incoming.size_hint().lower(), bytes_max)?;
             Ok(Response::from_parts(head, exchange::read(&mut incoming, body).await?))
         };
         smol::future::or(driven, answered).await

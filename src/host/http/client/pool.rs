@@ -12,13 +12,13 @@ use super::connection::Connection;
 
 /// A connection's server, and the endpoint whose credentials it uses.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Origin {
+pub(super) struct PoolKey {
     endpoint: EndpointIndex,
     tls: bool,
     server: Server,
 }
 
-impl Origin {
+impl PoolKey {
     pub(super) fn new(endpoint: EndpointIndex, url: &Url) -> Self {
         Self { endpoint, tls: url.tls, server: url.server.clone() }
     }
@@ -26,7 +26,7 @@ impl Origin {
 
 /// The idle connections, and the number of those in use.
 pub(super) struct Pool {
-    origins: RefCell<BTreeMap<Origin, Connections>>,
+    origins: RefCell<BTreeMap<PoolKey, Connections>>,
     /// The most idle connections for all origins together.
     idle_max: u64,
 }
@@ -39,9 +39,9 @@ struct Connections {
 }
 
 /// A permit for one connection, held during a request.
-pub(super) struct Slot {
+pub(super) struct ConnectionPermit {
     pool: Rc<Pool>,
-    origin: Origin,
+    origin: PoolKey,
     connections_max: usize,
     /// Whether this connection is in excess of the endpoint's `pool_size`.
     pub(super) is_beyond: bool,
@@ -54,12 +54,12 @@ impl Pool {
         Self { origins: RefCell::default(), idle_max: open_files_max / 4 }
     }
 
-    pub(super) fn enter(self: &Rc<Self>, origin: Origin, connections_max: usize) -> Slot {
+    pub(super) fn enter(self: &Rc<Self>, origin: PoolKey, connections_max: usize) -> ConnectionPermit {
         let mut origins = self.origins.borrow_mut();
         let connections = origins.entry(origin.clone()).or_default();
         connections.under_way += 1;
         let is_beyond = connections.under_way > connections_max;
-        Slot { pool: Rc::clone(self), origin, connections_max, is_beyond }
+        ConnectionPermit { pool: Rc::clone(self), origin, connections_max, is_beyond }
     }
 
     pub(super) fn close_idle(&self) {
@@ -85,7 +85,7 @@ impl Connections {
     }
 }
 
-impl Slot {
+impl ConnectionPermit {
     /// Takes an idle connection that is not known to be closed.
     pub(super) fn reuse(&self, now: Instant) -> Option<Connection> {
         let mut origins = self.pool.origins.borrow_mut();
@@ -111,7 +111,7 @@ impl Slot {
     }
 }
 
-impl Drop for Slot {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let mut origins = self.pool.origins.borrow_mut();
         if let Some(connections) = origins.get_mut(&self.origin) {

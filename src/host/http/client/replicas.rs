@@ -9,15 +9,15 @@ use fogfun_core::remote::config::Transport;
 use fogfun_core::remote::url::{Server, Url};
 use fogfun_http::replicas::{ReplicaSettings, wire};
 use fogfun_module::Specification;
-use fogfun_supervisor::{Peer, ProbeResult};
+use fogfun_supervisor::{ProbeResult, ReplicaUrls};
 
-use super::{HttpClient, Route, exchange};
+use super::{ConnectionSettings, HttpClient, exchange};
 use crate::connections::dial;
 use crate::connections::timeout::timeout;
 
 pub(super) struct ReplicaRoute {
     settings: Arc<ReplicaSettings>,
-    route: Route,
+    route: ConnectionSettings,
 }
 
 impl ReplicaRoute {
@@ -35,16 +35,16 @@ impl ReplicaRoute {
             pool_ttl: IDLE_TIME_MAX,
             ..module.endpoints[first].transport.clone()
         };
-        Some(Self { settings, route: Route::new(EndpointIndex(first), transport) })
+        Some(Self { settings, route: ConnectionSettings::new(EndpointIndex(first), transport) })
     }
 }
 
 impl HttpClient {
-    pub(crate) async fn call_replica(&self, peer: &Peer, call: &Call) -> Result<CallOutcome, Failure> {
+    pub(crate) async fn call_replica(&self, peer: &ReplicaUrls, call: &Call) -> Result<CallOutcome, Failure> {
         self.ask_replica(peer, Some(call), self.reply_bytes_max(call).max(TEXT_BYTES_MAX)).await
     }
 
-    pub(crate) async fn probe_replica(&self, peer: &Peer) -> ProbeResult {
+    pub(crate) async fn probe_replica(&self, peer: &ReplicaUrls) -> ProbeResult {
         match timeout(PROBE_TIME_MAX, self.ask_replica(peer, None, TEXT_BYTES_MAX)).await {
             Some(Ok(CallOutcome::Answered { .. })) => ProbeResult::Passed,
             Some(Ok(CallOutcome::Failed { text, .. })) => ProbeResult::Refused(text),
@@ -56,7 +56,7 @@ impl HttpClient {
     /// Sends a function call to a `fogfun replica` server, or a health probe if there is no call.
     async fn ask_replica(
         &self,
-        peer: &Peer,
+        peer: &ReplicaUrls,
         call: Option<&Call>,
         bytes_max: usize,
     ) -> Result<CallOutcome, Failure> {

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use fogfun_http::client::Tap;
+use fogfun_http::client::WireObserver;
 use fogfun_http::server::{HEAD_TOO_LARGE, HEAD_TOO_LARGE_BARE};
 use hyper::rt::ReadBufCursor;
 use rustix::net::sockopt::set_socket_linger;
@@ -20,11 +20,11 @@ use crate::connections::stream::Stream;
 pub(crate) const READ_BYTES: usize = 16 * 1024;
 
 /// The read buffer that all connections share. It holds no data across an await.
-pub(crate) type Scratch = Rc<RefCell<Vec<u8>>>;
+pub(crate) type ScratchBuffer = Rc<RefCell<Vec<u8>>>;
 
 pub(crate) struct Socket {
     stream: Stream,
-    scratch: Scratch,
+    scratch: ScratchBuffer,
     counters: Rc<Counters>,
     traffic: Rc<Traffic>,
     /// Whether a close discards the bytes that the kernel has not delivered.
@@ -40,8 +40,9 @@ pub(crate) struct Traffic {
     is_blocked: Cell<bool>,
     /// Whether a request has begun, and no byte has come since.
     is_unanswered: Cell<bool>,
-    /// During an egress's request: the `Tap` that sees the raw bytes of the request and the response.
-    pub(super) tap: RefCell<Option<Tap>>,
+    /// During an egress's request: the `WireObserver` that sees the raw bytes of the request and the
+    /// response.
+    pub(super) tap: RefCell<Option<WireObserver>>,
 }
 
 impl Traffic {
@@ -75,7 +76,7 @@ impl Traffic {
 }
 
 impl Socket {
-    pub(crate) fn new(stream: Stream, scratch: Scratch, counters: Rc<Counters>) -> Self {
+    pub(crate) fn new(stream: Stream, scratch: ScratchBuffer, counters: Rc<Counters>) -> Self {
         Counters::add(&counters.opened, 1);
         let traffic = Traffic {
             received: Cell::new(0),

@@ -5,15 +5,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fogfun_core::connector::Taken;
-use fogfun_core::connector::io::Parcel;
+use fogfun_core::connector::OfferOutcome;
+use fogfun_core::connector::io::DriverParcel;
 use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME};
 use fogfun_core::limits::{MEMORY_SETTING, SizeLimits};
 use fogfun_core::value::{TypedValue, suggest};
 use fogfun_http::FullBody;
 use fogfun_http::config::{HttpConfig, HttpIngress, HttpRole};
 use fogfun_http::connector::{Take, TakenRecord};
-use fogfun_http::server::body::Partial;
+use fogfun_http::server::body::PartialBody;
 use fogfun_http::server::request::{self, Refusal, RequestHead};
 use fogfun_http::server::{REQUESTS_MAX, answer};
 use hyper::body::Incoming;
@@ -25,7 +25,7 @@ use crate::connections::timeout::timeout;
 use crate::event::Event;
 
 pub(super) enum Answer {
-    Taken(Taken),
+    Taken(OfferOutcome),
     Replied(TypedValue),
 }
 
@@ -38,7 +38,7 @@ pub(super) struct UnderWay {
     is_replied: bool,
     /// Keeps the body's bytes counted against the server's memory limit until the worker has taken the
     /// record.
-    body: Option<Partial>,
+    body: Option<PartialBody>,
 }
 
 pub(super) async fn answer(
@@ -61,7 +61,7 @@ pub(super) async fn answer(
     })
 }
 
-pub(super) fn taken(shared: &Shared, request: u64, taken: Taken) {
+pub(super) fn taken(shared: &Shared, request: u64, taken: OfferOutcome) {
     let mut under_way = shared.under_way.borrow_mut();
     let Some(entry) = under_way.get_mut(&request) else { return };
     entry.is_taken = true;
@@ -110,7 +110,7 @@ async fn read_body(
     shared: &Shared,
     ingress: &HttpIngress,
     request: &mut Request<Incoming>,
-) -> Result<Partial, Refusal> {
+) -> Result<PartialBody, Refusal> {
     let value_bytes = shared.sizes.value_bytes;
     let (bytes_max, setting) = match ingress.payload_bytes_max {
         Some(own) if own < value_bytes => (own, "`payloadBytesMax`"),
@@ -145,15 +145,17 @@ async fn take(
 
     let mut counters = shared.counters.borrow_mut();
     match outcome {
-        Answer::Taken(Taken::Accepted) => {
+        Answer::Taken(OfferOutcome::Accepted) => {
             counters.accepted += 1;
             Ok(answer::accepted(ingress.dialect, wait))
         }
-        Answer::Taken(Taken::Repeated) => {
+        Answer::Taken(OfferOutcome::Repeated) => {
             counters.repeated += 1;
             Ok(answer::repeated())
         }
-        Answer::Taken(Taken::Refused(text)) => Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text)),
+        Answer::Taken(OfferOutcome::Refused(text)) => {
+            Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text))
+        }
         Answer::Replied(value) if value.typename == FAILURE_TYPENAME => {
             counters.replied += 1;
             // Do not send the reason: it quotes the program's code, and this port has no authentication.
@@ -176,7 +178,7 @@ fn hand_over(
     shared: &Rc<Shared>,
     port: &HttpConfig,
     asked: RequestHead,
-    mut body: Partial,
+    mut body: PartialBody,
 ) -> Result<(WaitingClient, Receiver<Answer>), Refusal> {
     let unavailable = |text: &str| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text);
     let RequestHead { target, body: body_type, headers, idempotency, wait } = asked;
@@ -199,7 +201,7 @@ fn hand_over(
     };
     let group = target.key_group();
     let record = TakenRecord { target, value, headers: headers.map(Arc::new), idempotency, reply_to };
-    let parcel = Parcel::new(Take { request, record });
+    let parcel = DriverParcel::new(Take { request, record });
     shared.inbox.push(Event::Parcel { connector, group, parcel });
     Ok((WaitingClient { shared: Rc::clone(shared), request }, answers))
 }
@@ -227,13 +229,13 @@ async fn outcome(
         };
         let left = until.saturating_duration_since(Instant::now());
         match timeout(left, smol::future::or(came, stop)).await.flatten() {
-            Some(Answer::Taken(Taken::Accepted)) if wait.is_some() => is_accepted = true,
+            Some(Answer::Taken(OfferOutcome::Accepted)) if wait.is_some() => is_accepted = true,
             Some(answer) => return answer,
-            None if is_accepted => return Answer::Taken(Taken::Accepted),
+            None if is_accepted => return Answer::Taken(OfferOutcome::Accepted),
             None => {
                 let text = "the record was not stored in time, but may still be stored: send it again with \
                     the same `idempotency-key`";
-                return Answer::Taken(Taken::Refused(text.to_owned()));
+                return Answer::Taken(OfferOutcome::Refused(text.to_owned()));
             }
         }
     }

@@ -28,11 +28,11 @@ use std::sync::Arc;
 use fogfun_core::admin::status::{HostStatus, HttpServerStatus};
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::connector::REPLY_TYPE;
-use fogfun_core::connector::io::Parcel;
+use fogfun_core::connector::io::DriverParcel;
 use fogfun_core::limits::{SizeLimits, VALUE_BYTES_DEFAULT};
 use fogfun_core::value::{Address, TypedValue};
 use fogfun_http::config::{HttpConfig, HttpRole};
-use fogfun_http::connector::Committed;
+use fogfun_http::connector::CommitNotice;
 use fogfun_http::server::queues::Queues;
 use fogfun_http::server::{BODY_BYTES_MAX, CONNECTIONS_MAX};
 use fogfun_module::Application;
@@ -149,12 +149,12 @@ impl ConnectorDriver for HttpPorts {
         Ok(())
     }
 
-    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &Parcel) {
+    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &DriverParcel) {
         match parcel.get() {
-            Some(Committed::Taken { request, taken }) => {
+            Some(CommitNotice::Taken { request, taken }) => {
                 exchange::taken(&self.shared, *request, taken.clone())
             }
-            Some(Committed::Fetchable(value)) => {
+            Some(CommitNotice::Fetchable(value)) => {
                 if let Err(why) = self.shared.queues.borrow_mut().push(value) {
                     let text = EventText::new("fetchable", &why.to_string());
                     self.shared.inbox.push(Event::Alarm { kind: AlarmKind::FetchableDropped, text });

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::status::HttpRelayStatus;
-use fogfun_http::server::{CONNECTIONS_MAX, Times, answer};
+use fogfun_http::server::{CONNECTIONS_MAX, Timeouts, answer};
 use fogfun_process::inbox::Inbox;
 use rustix::net::sockopt;
 use smol::channel::{Receiver, Sender};
@@ -38,7 +38,9 @@ use super::refusals::Refusals;
 use crate::cluster::routes::{HttpRoute, Route};
 use crate::connections::accept::serve_clients;
 use crate::connections::age::time_since_last_receive;
-use crate::connections::relaying::{LEADERLESS_TIME_MAX, SEND_BUFFER_BYTES, Waits, carry, dial, read};
+use crate::connections::relaying::{
+    LEADERLESS_TIME_MAX, RelayTimeouts, SEND_BUFFER_BYTES, carry, dial, read,
+};
 use crate::connections::timeout::timeout;
 use crate::event::Event;
 
@@ -47,11 +49,11 @@ pub(crate) struct HttpRelay {
     ports: Vec<Rc<Port>>,
     /// The newest routes that the member thread has sent.
     routes: (Sender<Vec<HttpRoute>>, Receiver<Vec<HttpRoute>>),
-    account: Rc<Account>,
+    account: Rc<RelayCounters>,
 }
 
 /// The counters that all ports share.
-struct Account {
+struct RelayCounters {
     /// The weak count is the number of connected clients.
     clients: Rc<()>,
     passed: Cell<u64>,
@@ -62,16 +64,16 @@ struct Account {
 struct Port {
     name: String,
     listen: SocketAddr,
-    account: Rc<Account>,
+    account: Rc<RelayCounters>,
     route: Cell<HttpRoute>,
     leaderless_since: Cell<Option<Instant>>,
-    term: RefCell<Option<Term>>,
+    term: RefCell<Option<LeaderRoute>>,
     socket: RefCell<Socket>,
 }
 
 /// The route to the current leader, along which connections are forwarded. Dropping this closes those
 /// connections.
-struct Term {
+struct LeaderRoute {
     route: Route,
     /// A channel that carries nothing. Forwarded connections end when it closes.
     end: (Sender<Infallible>, Receiver<Infallible>),
@@ -89,7 +91,7 @@ enum Socket {
 impl HttpRelay {
     /// `ports` has the name and the address of each port.
     pub(crate) fn new(ports: Vec<(String, SocketAddr)>, main: Arc<Inbox<Event>>) -> Self {
-        let account = Rc::new(Account {
+        let account = Rc::new(RelayCounters {
             clients: Rc::default(),
             passed: Cell::new(0),
             not_passed: Cell::new(0),
@@ -183,7 +185,7 @@ impl Port {
         match self.route.get() {
             HttpRoute::To(route) => {
                 if self.term.borrow().as_ref().is_none_or(|term| term.route != route) {
-                    self.term.replace(Some(Term { route, end: smol::channel::bounded(1) }));
+                    self.term.replace(Some(LeaderRoute { route, end: smol::channel::bounded(1) }));
                 }
             }
             HttpRoute::NoLeader => {
@@ -241,7 +243,7 @@ impl Port {
     async fn serve(self: Rc<Self>, client: Async<TcpStream>) {
         let _late_at_worst = client.get_ref().set_nodelay(true);
         let _larger_at_worst = sockopt::set_socket_send_buffer_size(client.get_ref(), SEND_BUFFER_BYTES);
-        let Some(Some(first)) = timeout(Times::default().head, read(&client)).await else { return };
+        let Some(Some(first)) = timeout(Timeouts::default().head, read(&client)).await else { return };
         let Err(why) = self.pass(first, &client).await else { return };
         self.refuse(client.get_ref(), &why);
         // Closing a socket with unread bytes resets it, and the client might then miss the answer.
@@ -271,7 +273,7 @@ impl Port {
             let _closed = end.recv().await;
             Ok(())
         };
-        let waits = Waits { read_max: Some(WAIT_MAX), write_max: Some(Times::default().write) };
+        let waits = RelayTimeouts { read_max: Some(WAIT_MAX), write_max: Some(Timeouts::default().write) };
         if let Err(error) = or(ended, carry(first, client, &leader, waits)).await {
             self.report(&format!("this standby closed a client's connection: {error}"));
         }

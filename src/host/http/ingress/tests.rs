@@ -8,10 +8,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::connector::Taken;
+use fogfun_core::connector::OfferOutcome;
 use fogfun_core::function::testing::Nothing;
 use fogfun_http::connector::{Take, TakenRecord};
-use fogfun_http::server::{HEAD_BYTES_MAX, Times};
+use fogfun_http::server::{HEAD_BYTES_MAX, Timeouts};
 use fogfun_module::{Module, Specification};
 use smol::Timer;
 
@@ -32,7 +32,7 @@ spec: {id: test/webhooks, port: 3, allowGet: true, payloadBytesMax: 4000}
 const LONG: Duration = Duration::from_secs(30);
 const SHORT: Duration = Duration::from_millis(100);
 
-const PATIENT: Times = Times { head: LONG, body: LONG, write: LONG, commit: LONG };
+const PATIENT: Timeouts = Timeouts { head: LONG, body: LONG, write: LONG, commit: LONG };
 
 /// A server, its inbox, and where it listens.
 struct Rig {
@@ -44,7 +44,7 @@ struct Rig {
 }
 
 impl Rig {
-    fn new(times: Times) -> Self {
+    fn new(times: Timeouts) -> Self {
         let specification = Specification::parse("module.yaml", YAML, &|_| None);
         let module = Module::new().function("test/fridge", || Nothing);
         let linked = specification.and_then(|specification| Application::link(module, specification));
@@ -155,7 +155,7 @@ fn a_record_is_accepted_when_its_worker_says_so_and_not_before() {
     rig.run_until(|rig| rig.count("requests_under_way") == 1);
     assert!(client.came.try_recv().is_err(), "the worker has not answered yet");
     assert_eq!(rig.count("body_bytes_under_way"), 2);
-    exchange::taken(&rig.server.shared, request, Taken::Accepted);
+    exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
     rig.hears(&mut client, "HTTP/1.1 202 Accepted\r\n");
     assert!(client.heard.ends_with("\r\n\r\n{\"status\":\"accepted\"}\n"), "{}", client.heard);
     assert_eq!((rig.count("accepted"), rig.count("requests_under_way")), (1, 0));
@@ -173,7 +173,7 @@ fn a_webhook_arrives_as_json_and_counts_at_that_size() {
         let (request, record) = rig.next_taken();
         assert_eq!(record.value, TypedValue::new("application/json", json.as_bytes()));
         assert_eq!(rig.count("body_bytes_under_way"), json.len() as u64);
-        exchange::taken(&rig.server.shared, request, Taken::Accepted);
+        exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
         rig.hears(&mut client, "202 Accepted");
     }
     let mut client = rig.client(2, post(PATH, FORM, &format!("a={}", "%01".repeat(1000))));
@@ -189,10 +189,10 @@ fn repeats_and_refusals_are_reported() {
     let mut client = rig.client(0, [request.as_str(), &request].concat());
     let (first, record) = rig.next_taken();
     assert_eq!(record.idempotency, Some((b"k".to_vec(), 32)));
-    exchange::taken(&rig.server.shared, first, Taken::Repeated);
+    exchange::taken(&rig.server.shared, first, OfferOutcome::Repeated);
     rig.hears(&mut client, "{\"status\":\"repeated\"}");
     let (second, _) = rig.next_taken();
-    exchange::taken(&rig.server.shared, second, Taken::Refused("the account is full".into()));
+    exchange::taken(&rig.server.shared, second, OfferOutcome::Refused("the account is full".into()));
     rig.hears(&mut client, "503 Service Unavailable");
     rig.hears(&mut client, "the account is full");
     assert!(client.heard.contains("retry-after: 1\r\n"), "{}", client.heard);
@@ -211,9 +211,9 @@ fn a_waiting_client_gets_the_reply() {
             // The replying worker learns of the commit before the accepting worker does.
             rig.server.handle_reply(waiter.id(), &"hello".into());
             rig.hears(&mut client, "HTTP/1.1 200 OK\r\n");
-            exchange::taken(&rig.server.shared, request, Taken::Accepted);
+            exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
         } else {
-            exchange::taken(&rig.server.shared, request, Taken::Accepted);
+            exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
             rig.run_until(|rig| rig.count("requests_under_way") == 1);
             rig.server.handle_reply(waiter.id(), &"hello".into());
             rig.hears(&mut client, "HTTP/1.1 200 OK\r\n");
@@ -234,7 +234,7 @@ fn a_waiting_client_gets_202_if_no_reply_comes() {
     let mut rig = Rig::new(PATIENT);
     let mut client = rig.client(0, post(PATH, &WAIT.replace("20", "1"), "hi"));
     let (request, _) = rig.next_taken();
-    exchange::taken(&rig.server.shared, request, Taken::Accepted);
+    exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
     rig.hears(&mut client, "HTTP/1.1 202 Accepted\r\n");
     assert!(client.heard.contains("preference-applied: wait=1\r\n"), "{}", client.heard);
     assert_eq!(rig.count("requests_under_way"), 0);
@@ -242,13 +242,13 @@ fn a_waiting_client_gets_202_if_no_reply_comes() {
 
 #[test]
 fn a_request_times_out_if_the_store_stalls() {
-    let mut rig = Rig::new(Times { commit: SHORT, ..PATIENT });
+    let mut rig = Rig::new(Timeouts { commit: SHORT, ..PATIENT });
     let mut client = rig.client(0, post(PATH, TEXT, "hi"));
     let (request, _) = rig.next_taken();
     rig.hears(&mut client, "503 Service Unavailable");
     rig.hears(&mut client, "idempotency-key");
     assert_eq!(rig.count("requests_under_way"), 1, "its worker still owes an answer");
-    exchange::taken(&rig.server.shared, request, Taken::Accepted);
+    exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
     assert_eq!((rig.count("requests_under_way"), rig.count("answers_unheard")), (0, 1));
 }
 
@@ -259,7 +259,7 @@ fn a_client_that_goes_away_leaves_nothing_behind() {
     (&stream).write_all(post(PATH, WAIT, "hi").as_bytes()).unwrap();
     let (request, record) = rig.next_taken();
     drop(stream);
-    exchange::taken(&rig.server.shared, request, Taken::Accepted);
+    exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
     rig.server.handle_reply(record.reply_to.unwrap().id(), &"hello".into());
     rig.run_until(|rig| rig.count("connections_open") == 0);
     assert_eq!((rig.count("requests_under_way"), rig.count("body_bytes_under_way")), (0, 0));
@@ -280,7 +280,7 @@ fn a_complete_request_counts_although_its_client_has_closed() {
     half_closed.shutdown(std::net::Shutdown::Write).unwrap();
     for _ in 0..2 {
         let (request, _) = rig.next_taken();
-        exchange::taken(&rig.server.shared, request, Taken::Accepted);
+        exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
     }
     rig.run_until(|rig| rig.count("connections_open") == 0);
     assert_eq!((rig.count("accepted"), rig.count("refused")), (2, 1));
@@ -302,7 +302,7 @@ fn a_body_beyond_the_bound_is_refused() {
     let mut client = rig.client(0, post(PATH, TEXT, &"x".repeat(4000)));
     let (request, record) = rig.next_taken();
     assert_eq!(record.value.get::<String>().unwrap().len(), 4000);
-    exchange::taken(&rig.server.shared, request, Taken::Accepted);
+    exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
     rig.hears(&mut client, "202 Accepted");
     assert_eq!(rig.count("refused"), 2);
 }
@@ -331,21 +331,21 @@ fn bodies_under_way_are_bounded() {
     rig.hears(&mut third, "503 Service Unavailable");
     rig.hears(&mut third, "too many bodies");
     for request in taken {
-        exchange::taken(&rig.server.shared, request, Taken::Accepted);
+        exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
     }
     for client in &mut clients {
         rig.hears(client, "202 Accepted");
     }
     let mut fourth = rig.client(0, post(PATH, TEXT, &body));
     let (request, _) = rig.next_taken();
-    exchange::taken(&rig.server.shared, request, Taken::Accepted);
+    exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
     rig.hears(&mut fourth, "202 Accepted");
     assert_eq!(rig.count("unavailable"), 1);
 }
 
 #[test]
 fn connections_are_bounded_and_idle_ones_end() {
-    let mut rig = Rig::new(Times { head: Duration::from_secs(2), ..PATIENT });
+    let mut rig = Rig::new(Timeouts { head: Duration::from_secs(2), ..PATIENT });
     let idle: Vec<Client> = (0..CONNECTIONS_MAX.get()).map(|_| rig.client(0, "")).collect();
     rig.run_until(|rig| rig.count("connections_open") == CONNECTIONS_MAX.get() as u64);
     let mut beyond = rig.client(0, "");
@@ -366,7 +366,7 @@ fn clients_with_keep_alive_leave_a_connection_for_the_others() {
     for _ in 0..2 * CONNECTIONS_MAX.get() {
         let mut client = rig.client(0, post(PATH, TEXT, "hi"));
         let (request, _) = rig.next_taken();
-        exchange::taken(&rig.server.shared, request, Taken::Accepted);
+        exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
         rig.hears(&mut client, "\"accepted\"");
         if client.heard.contains("connection: close") {
             rig.sees_the_end(&mut client);
@@ -379,7 +379,7 @@ fn clients_with_keep_alive_leave_a_connection_for_the_others() {
 
 #[test]
 fn a_slow_loris_ends_at_the_head_and_at_the_body() {
-    let mut rig = Rig::new(Times { head: SHORT, body: SHORT, ..PATIENT });
+    let mut rig = Rig::new(Timeouts { head: SHORT, body: SHORT, ..PATIENT });
     let mut at_the_head = rig.client(0, "POST /test/fridge/1 HTTP/1.1\r\nhost:");
     rig.sees_the_end(&mut at_the_head);
     let begun = format!("POST {PATH} HTTP/1.1\r\nhost: x\r\ncontent-length: 10\r\n{TEXT}\r\nx");
@@ -391,13 +391,13 @@ fn a_slow_loris_ends_at_the_head_and_at_the_body() {
 
 #[test]
 fn a_client_that_takes_no_answer_is_closed() {
-    let mut rig = Rig::new(Times { write: SHORT, ..PATIENT });
+    let mut rig = Rig::new(Timeouts { write: SHORT, ..PATIENT });
     let stream = TcpStream::connect(("127.0.0.1", rig.ports[0])).unwrap();
     rustix::net::sockopt::set_socket_recv_buffer_size(&stream, 4096).unwrap();
     let text = "x".repeat(8 << 20);
     (&stream).write_all(post(PATH, WAIT, "hi").as_bytes()).unwrap();
     let (request, record) = rig.next_taken();
-    exchange::taken(&rig.server.shared, request, Taken::Accepted);
+    exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
     rig.server.handle_reply(record.reply_to.unwrap().id(), &text.as_str().into());
     rig.run_until(|rig| rig.count("connections_open") == 0);
     assert_eq!(rig.count("connections_closed_for_not_reading"), 1);
@@ -470,7 +470,7 @@ fn a_stop_answers_what_is_under_way_and_closes_the_rest() {
     let mut reading = rig.client(0, begun);
     let mut waiting = rig.client(0, post(PATH, WAIT, "hi"));
     let (accepted, _) = rig.next_taken();
-    exchange::taken(&rig.server.shared, accepted, Taken::Accepted);
+    exchange::taken(&rig.server.shared, accepted, OfferOutcome::Accepted);
     let mut uncommitted = rig.client(0, post(PATH, TEXT, "hi"));
     let (request, _) = rig.next_taken();
     rig.run_until(|rig| rig.count("connections_open") == 4 && rig.count("body_bytes_under_way") == 3);
@@ -481,7 +481,7 @@ fn a_stop_answers_what_is_under_way_and_closes_the_rest() {
         rig.sees_the_end(client);
     }
     assert!(rig.server.delays_stop() && idle.heard.is_empty());
-    exchange::taken(&rig.server.shared, request, Taken::Accepted);
+    exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
     rig.hears(&mut uncommitted, "202 Accepted");
     rig.sees_the_end(&mut uncommitted);
     rig.run_until(|rig| !rig.server.delays_stop());

@@ -23,18 +23,18 @@ use fogfun_process::inbox::Inbox;
 use fogfun_worker::Suspect;
 use fogfun_worker::io::Broadcast;
 
-use super::{Board, Lead};
+use super::{BoardContext, LeaderStart};
+use crate::cluster::member::MemberCommand;
 use crate::cluster::member::MemberInbox;
-use crate::cluster::member::Order;
-use crate::compute::Compute;
+use crate::compute::ComputeHandle;
 use crate::connections::listener::relay::Relay;
 use crate::connections::timeout::timeout;
 use crate::connections::tls::expiry::CertificateWatch;
-use crate::event::{Event, Paths};
+use crate::event::{Event, Inboxes};
 use crate::http::ingress::relay::HttpRelay;
 use crate::node::recover;
 use crate::node::shell::common_status;
-use crate::node::snapshot::{self, Source};
+use crate::node::snapshot::{self, SnapshotSource};
 use crate::node::start::Services;
 use crate::node::threads::StoreJob;
 use crate::node::watchdog::Watchdog;
@@ -44,13 +44,13 @@ use crate::programs::Programs;
 
 /// Thread 0 of a follower, which answers admin requests until this board is elected.
 pub(super) struct Follower {
-    paths: Paths,
+    paths: Inboxes,
     watchdog: Arc<Watchdog>,
-    orders: Arc<Inbox<Order>>,
-    snapshots: Source,
+    orders: Arc<Inbox<MemberCommand>>,
+    snapshots: SnapshotSource,
     /// The history of the function calls that this board made while it was active.
     journal: Journal,
-    compute: Option<Compute>,
+    compute: Option<ComputeHandle>,
     about: HostStatus,
     certificates: CertificateWatch,
     application: Arc<Application>,
@@ -60,7 +60,12 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    pub(super) fn new(board: &Board, services: &Services, snapshots: Source, about: HostStatus) -> Self {
+    pub(super) fn new(
+        board: &BoardContext,
+        services: &Services,
+        snapshots: SnapshotSource,
+        about: HostStatus,
+    ) -> Self {
         let journal = services.journal.clone();
         journal.keep();
         Self {
@@ -81,7 +86,7 @@ impl Follower {
 
     /// Answers admin requests until this board is elected leader. Returns `None` if the process should stop
     /// instead.
-    pub(super) async fn wait_for_lead(self) -> Result<Option<Lead>, String> {
+    pub(super) async fn wait_for_lead(self) -> Result<Option<LeaderStart>, String> {
         let mut events = VecDeque::new();
         let mut alarms = Alarms::default();
         let mut support = Support { features: Features::NONE, sizes: SizeLimits::DEFAULT };
@@ -100,7 +105,7 @@ impl Follower {
                         // Put the remaining events back into the inbox, so that this board handles them as
                         // the leader.
                         events.drain(..).for_each(|event| self.paths.main.push(event));
-                        return Ok(Some(Lead { up_to, handoff, suspects, support, is_takeover }));
+                        return Ok(Some(LeaderStart { up_to, handoff, suspects, support, is_takeover }));
                     }
                     Event::Member(MemberOutput::Failed { text }) => return Err(text),
                     Event::Alarm { kind, text } if alarms.count_event(Instant::now(), kind, &text) => {
@@ -143,7 +148,7 @@ impl Follower {
             None => snapshots.send(to),
             Some(text) => snapshot::refuse(&to, text),
         };
-        self.orders.push(Order::Status(Box::new(asked)));
+        self.orders.push(MemberCommand::Status(Box::new(asked)));
     }
 
     fn answer(&self, question: AdminRequest, answer: smol::channel::Sender<AdminAnswer>) {
@@ -157,7 +162,7 @@ impl Follower {
             return self.journal.complete(question, AdminReply::Why(Box::default()), None, answer);
         }
         if question.is_of_boards() {
-            return self.orders.push(Order::Boards { question, answer: admin::replier(answer) });
+            return self.orders.push(MemberCommand::Boards { question, answer: admin::replier(answer) });
         }
 
         let mut node = common_status(&self.about, &self.snapshots, self.compute.as_ref());
@@ -179,7 +184,7 @@ impl Follower {
             // A client that went away needs no answer.
             let _gone = answer.try_send(reply);
         };
-        self.orders.push(Order::Status(Box::new(asked)));
+        self.orders.push(MemberCommand::Status(Box::new(asked)));
     }
 
     /// Handles `doctor --accept`, which accepts a loss of data. Refuses if this board is going to copy the
@@ -195,7 +200,7 @@ impl Follower {
                 .to_owned();
             admin::replier(answer)(AdminReply::Error { text });
         };
-        self.orders.push(Order::Status(Box::new(asked)));
+        self.orders.push(MemberCommand::Status(Box::new(asked)));
     }
 }
 

@@ -12,20 +12,20 @@ use fogfun_core::backoff::ticks;
 use fogfun_disk::base::{DATA, LmdbBase, LmdbReader};
 use fogfun_disk::files::{FileDisk, PathError};
 use fogfun_process::clock::wall_ms;
-use fogfun_process::notify::Supervisor;
+use fogfun_process::notify::ServiceManager;
 use fogfun_store::coverage::LogCoverage;
 use fogfun_store::part::truncate_contradicted;
 use fogfun_store::{Base, Recovered, Store};
 
 use super::ClusterOptions;
 use crate::cluster::copy;
+use crate::cluster::exclusion_markers::{self, LEFT_BEHIND, TWIN};
 use crate::cluster::links::{Links, StateConflict};
 use crate::cluster::member::rescue::fetch_base;
-use crate::cluster::outside::{self, LEFT_BEHIND, TWIN};
 use crate::connections::listener::Ports;
 use crate::node::aside;
 use crate::node::error::RunError;
-use crate::node::start::{self, Start, entropy};
+use crate::node::start::{self, StartOptions, entropy};
 
 pub(super) struct BoardResources {
     /// The listener's ports, if the module has the listener.
@@ -33,12 +33,12 @@ pub(super) struct BoardResources {
     pub(super) store: Store<FileDisk, LmdbBase>,
     pub(super) recovered: Recovered,
     pub(super) reader: LmdbReader,
-    pub(super) standing: Standing,
+    pub(super) standing: OpenedMember,
 }
 
 /// This board's links to its peers, its Raft state, and whether it may take part in the cluster, as
 /// determined at startup.
-pub(super) struct Standing {
+pub(super) struct OpenedMember {
     pub(super) links: Links,
     pub(super) found: MemberStart,
     /// Why the board must not serve, if so.
@@ -48,9 +48,9 @@ pub(super) struct Standing {
 }
 
 pub(super) fn open(
-    start: &Start,
+    start: &StartOptions,
     others: &ClusterOptions,
-    supervisor: &Supervisor,
+    supervisor: &ServiceManager,
 ) -> Result<BoardResources, RunError> {
     let listener = start.application.listener.as_deref();
     let early = listener.and_then(|listener| Ports::bind(listener).ok());
@@ -76,16 +76,16 @@ pub(super) fn open(
     let is_twin = left_behind.is_some() && start.data.join(TWIN).exists();
     found.checkpoint_every = ticks(others.compare_every);
 
-    let standing = Standing { links, found, left_behind, is_twin };
+    let standing = OpenedMember { links, found, left_behind, is_twin };
     Ok(BoardResources { ports, store, recovered, reader, standing })
 }
 
 /// Opens the store. If that fails because the log is lost or the LMDB base is damaged, repairs the directory,
 /// usually with a copy of another board's base, and tries again.
 fn open_store(
-    start: &Start,
+    start: &StartOptions,
     others: &ClusterOptions,
-    supervisor: &Supervisor,
+    supervisor: &ServiceManager,
 ) -> Result<(Store<FileDisk, LmdbBase>, Recovered, LmdbReader), RunError> {
     let why = match start::open_shared(&start.board, &start.data) {
         Ok(opened) => return Ok(opened),
@@ -109,9 +109,9 @@ fn open_store(
 /// Prepares a directory that has lost its log, and failed to open with the error `why`. It would have opened
 /// if it still had both its identity and a base with the member list, so one of these is missing too.
 fn replace_lost_log(
-    start: &Start,
+    start: &StartOptions,
     others: &ClusterOptions,
-    supervisor: &Supervisor,
+    supervisor: &ServiceManager,
     why: RunError,
 ) -> Result<(), RunError> {
     let mut locked = FileDisk::open(&start.data.join("log"))?;
@@ -135,9 +135,9 @@ fn replace_lost_log(
 /// Copies the LMDB base from a board whose cluster has this board as a voter. The copy is installed when the
 /// data directory is next opened.
 fn fetch_copy(
-    start: &Start,
+    start: &StartOptions,
     others: &ClusterOptions,
-    supervisor: &Supervisor,
+    supervisor: &ServiceManager,
     locked: &mut FileDisk,
 ) -> Result<(), RunError> {
     let own = BoardId(fogfun_store::identity(locked).map_err(RunError::Log)?);
@@ -182,11 +182,11 @@ fn open_links(
         );
         left_behind = match links.check_for_clones(brings, wait_max) {
             Some(StateConflict::Twin { why }) => {
-                outside::note_twin(data, &why);
+                exclusion_markers::note_twin(data, &why);
                 Some(Exclusion::MayHaveOwnData(why))
             }
             Some(StateConflict::Cluster { why }) => {
-                outside::note(&behind, &why);
+                exclusion_markers::note(&behind, &why);
                 Some(Exclusion::MayHaveOwnData(why))
             }
             None => None,

@@ -4,49 +4,49 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 
-use fogfun_cluster::{MemberInput, MemberOutput, RaftEvent, ReplicatedOutput, Restart};
+use fogfun_cluster::{MemberInput, MemberOutput, RaftEvent, ReplicatedOutput, RestartReason};
 use fogfun_engine::Delivery;
 use fogfun_process::inbox::Inbox;
-use fogfun_process::notify::Supervisor;
+use fogfun_process::notify::ServiceManager;
 use fogfun_worker::io::Broadcast;
 
-use super::Board;
+use super::BoardContext;
 use crate::clock_file;
 use crate::cluster::copy::{CopyJob, REPAIRED};
+use crate::cluster::exclusion_markers::{self, GIVES_WAY, LEFT_BEHIND, TWIN};
 use crate::cluster::member::MemberInbox;
-use crate::cluster::member::{Order, Report};
-use crate::cluster::outside::{self, GIVES_WAY, LEFT_BEHIND, TWIN};
+use crate::cluster::member::{MemberCommand, MemberReport};
 use crate::cluster::routes::HttpRoute;
-use crate::compute::Compute;
+use crate::compute::ComputeHandle;
 use crate::connections::listener::relay::Relay;
+use crate::crash_markers::CrashMarkerFile;
 use crate::event::Event;
 use crate::node::aside;
 use crate::node::prober::Prober;
 use crate::node::start::Services;
 use crate::node::threads::StoreJob;
 use crate::node::wall_clock::WallClockReader;
-use crate::notes::NotesFile;
 
 pub(super) struct ReportRouter {
     data: PathBuf,
     main: Arc<Inbox<Event>>,
-    orders: Arc<Inbox<Order>>,
+    orders: Arc<Inbox<MemberCommand>>,
     store_jobs: Arc<Inbox<StoreJob>>,
     /// The thread that copies LMDB bases between boards lives as long as this sender.
     copy_jobs: Sender<CopyJob>,
-    compute: Option<Compute>,
+    compute: Option<ComputeHandle>,
     relay: Arc<Relay>,
     set_http_routes: Box<dyn Fn(Vec<HttpRoute>) + Send>,
     prober: Arc<Prober>,
-    notes: Arc<NotesFile>,
-    supervisor: Supervisor,
-    clock_file: clock_file::Follower,
+    notes: Arc<CrashMarkerFile>,
+    supervisor: ServiceManager,
+    clock_file: clock_file::ClockFileUpdater,
     /// Set if the module has schedules that follow the wall clock.
     wall_clock: Option<Mutex<WallClockReader>>,
 }
 
 impl ReportRouter {
-    pub(super) fn new(board: &Board, services: &Services, copy_jobs: Sender<CopyJob>) -> Self {
+    pub(super) fn new(board: &BoardContext, services: &Services, copy_jobs: Sender<CopyJob>) -> Self {
         let wall_clock = || Mutex::new(WallClockReader::new(Some(&board.data)));
         Self {
             data: board.data.clone(),
@@ -60,30 +60,32 @@ impl ReportRouter {
             prober: Prober::new(&board.application),
             notes: Arc::clone(&services.notes),
             supervisor: services.supervisor.clone(),
-            clock_file: clock_file::Follower::new(&board.data),
+            clock_file: clock_file::ClockFileUpdater::new(&board.data),
             wall_clock: board.application.follows_clock().then(wall_clock),
         }
     }
 
-    pub(super) fn route(&self, report: Report) {
+    pub(super) fn route(&self, report: MemberReport) {
         match report {
-            Report::Member(output) => self.route_output(output),
-            Report::Deposed => self.main.push(Event::Member(MemberOutput::Restart(Restart::Deposed))),
-            Report::Copy(job) => drop(self.copy_jobs.send(job)),
-            Report::Compute(input) => {
+            MemberReport::Member(output) => self.route_output(output),
+            MemberReport::Deposed => {
+                self.main.push(Event::Member(MemberOutput::Restart(RestartReason::Deposed)))
+            }
+            MemberReport::Copy(job) => drop(self.copy_jobs.send(job)),
+            MemberReport::Compute(input) => {
                 if let Some(compute) = &self.compute {
                     compute.push(input);
                 }
             }
-            Report::Alarm { kind, text } => self.main.push(Event::Alarm { kind, text: text.into() }),
-            Report::Routes(routes) => {
+            MemberReport::Alarm { kind, text } => self.main.push(Event::Alarm { kind, text: text.into() }),
+            MemberReport::Routes(routes) => {
                 (self.set_http_routes)(routes.http);
                 self.relay.set_routes(routes.listener);
             }
-            Report::Support(support) => {
+            MemberReport::Support(support) => {
                 self.main.push(Event::Deliver(Delivery::EveryWorker(Broadcast::Support(support))))
             }
-            Report::Summary(text) => {
+            MemberReport::Summary(text) => {
                 log::info!("{text}");
                 self.supervisor.status(&text);
             }
@@ -131,20 +133,20 @@ impl ReportRouter {
 
 /// Writes or removes the marker files that tell the next start why this board restarted, and what to do with
 /// its data.
-fn note_restart(data: &Path, restart: Restart) {
+fn note_restart(data: &Path, restart: RestartReason) {
     match restart {
-        Restart::Deposed | Restart::Copied(None) => {}
-        Restart::Copied(Some(it)) => {
-            outside::note(&data.join(REPAIRED), &format!("{} {}", it.at_ms, it.in_a_row))
+        RestartReason::Deposed | RestartReason::Copied(None) => {}
+        RestartReason::Copied(Some(it)) => {
+            exclusion_markers::note(&data.join(REPAIRED), &format!("{} {}", it.at_ms, it.in_a_row))
         }
-        Restart::LeftBehind(why) => outside::note(&data.join(LEFT_BEHIND), &why),
-        Restart::GivesWay(why) => outside::note(&data.join(GIVES_WAY), &why),
-        Restart::ShutOut(why) => outside::note_twin(data, &why),
-        Restart::Recheck => {
+        RestartReason::LeftBehind(why) => exclusion_markers::note(&data.join(LEFT_BEHIND), &why),
+        RestartReason::GivesWay(why) => exclusion_markers::note(&data.join(GIVES_WAY), &why),
+        RestartReason::ShutOut(why) => exclusion_markers::note_twin(data, &why),
+        RestartReason::Recheck => {
             for marker in [TWIN, LEFT_BEHIND] {
                 let _may_be_missing = std::fs::remove_file(data.join(marker));
             }
         }
-        Restart::GivesUp { entries } => aside::mark(data, entries),
+        RestartReason::GivesUp { entries } => aside::mark(data, entries),
     }
 }

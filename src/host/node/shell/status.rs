@@ -6,17 +6,17 @@ use std::sync::PoisonError;
 use embassy_time::Instant;
 use fogfun_core::admin::status::{ClusterStatus, HostStatus, StoreSummary};
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, Status, WorkerStatus};
-use fogfun_core::connector::io::Notice;
+use fogfun_core::connector::io::ConnectorNotice;
 use fogfun_core::value::key_group::Placement;
 use fogfun_engine::Delivery;
 use fogfun_store::StoreStatus;
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 
-use super::{PendingAction, Question, Shell};
-use crate::cluster::member::Order;
-use crate::compute::Compute;
+use super::{PendingAction, PendingAdminRequest, Shell};
+use crate::cluster::member::MemberCommand;
+use crate::compute::ComputeHandle;
 use crate::event::Event;
-use crate::node::snapshot::Source;
+use crate::node::snapshot::SnapshotSource;
 use crate::node::threads::StoreJob;
 use crate::operator::admin;
 
@@ -35,7 +35,7 @@ impl Shell {
         cluster: Option<ClusterStatus>,
     ) {
         if question == AdminRequest::AcceptDegraded {
-            self.deliver(now, Delivery::EveryWorker(Broadcast::Notice(Notice::LossAccepted)));
+            self.deliver(now, Delivery::EveryWorker(Broadcast::Notice(ConnectorNotice::LossAccepted)));
             self.store.jobs.push(StoreJob::AcceptDegraded { answer });
             return;
         }
@@ -43,12 +43,14 @@ impl Shell {
             && cluster.is_none()
         {
             if question.is_of_boards() {
-                return member.orders.push(Order::Boards { question, answer: admin::replier(answer) });
+                return member
+                    .orders
+                    .push(MemberCommand::Boards { question, answer: admin::replier(answer) });
             }
             if question == AdminRequest::Status {
                 let main = self.inbox();
                 let asked = move |cluster| main.push(Event::Status { cluster: Box::new(cluster), answer });
-                return member.orders.push(Order::Status(Box::new(asked)));
+                return member.orders.push(MemberCommand::Status(Box::new(asked)));
             }
             if question.only_reads() {
                 return self.confirm(now, None, PendingAction::Question { question, answer });
@@ -78,7 +80,7 @@ impl Shell {
         let answers = BTreeMap::new();
         self.questions.insert(
             request,
-            Question { question, answers, answers_due, answer, cluster, commit_failure: None },
+            PendingAdminRequest { question, answers, answers_due, answer, cluster, commit_failure: None },
         );
     }
 
@@ -88,7 +90,7 @@ impl Shell {
         let Some(failure) = self.engine.coordinator.write_blocked().map(str::to_owned) else { return };
         let placement = Placement::new(self.worker_count());
         let mut hurried = Vec::new();
-        for (&request, Question { question, commit_failure, .. }) in &mut self.questions {
+        for (&request, PendingAdminRequest { question, commit_failure, .. }) in &mut self.questions {
             if commit_failure.is_none() && question.may_show_uncommitted() {
                 *commit_failure = Some(failure.clone());
                 hurried.extend(question.workers(placement).into_iter().map(|worker| (worker, request)));
@@ -109,7 +111,7 @@ impl Shell {
             return;
         }
 
-        let Some(Question { question, answers, answer, cluster, commit_failure, .. }) =
+        let Some(PendingAdminRequest { question, answers, answer, cluster, commit_failure, .. }) =
             self.questions.remove(&request)
         else {
             return;
@@ -165,7 +167,11 @@ impl Shell {
 }
 
 /// The part of the status that an active board and a standby have in common.
-pub(crate) fn common_status(about: &HostStatus, source: &Source, compute: Option<&Compute>) -> HostStatus {
+pub(crate) fn common_status(
+    about: &HostStatus,
+    source: &SnapshotSource,
+    compute: Option<&ComputeHandle>,
+) -> HostStatus {
     let counted_ms = u64::try_from(source.store.opened.elapsed().as_millis()).unwrap_or(u64::MAX);
     let store = source
         .store
@@ -175,7 +181,7 @@ pub(crate) fn common_status(about: &HostStatus, source: &Source, compute: Option
         .as_ref()
         .map(|status| summary(status, counted_ms));
     let degraded = store.as_ref().and_then(|store| store.degraded.clone());
-    let compute = compute.map(Compute::status);
+    let compute = compute.map(ComputeHandle::status);
     HostStatus { store, degraded, compute, snapshots: source.kept.status(), ..about.clone() }
 }
 

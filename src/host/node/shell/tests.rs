@@ -13,7 +13,7 @@ use fogfun_mqtt::fake_broker::{self, BrokerInput, BrokerOutput, BrokerSettings};
 
 use super::*;
 use crate::node::snapshot_status::SnapshotStatus;
-use crate::node::start::{Purpose, Start, ask_at_rest, assemble};
+use crate::node::start::{StartOptions, StartPurpose, ask_at_rest, assemble};
 
 pub(crate) fn session(
     port: u16,
@@ -52,10 +52,10 @@ fn ingress(worker: usize, port: u16) -> String {
     )
 }
 
-fn start(data: &Path, yaml: &str) -> Start {
+fn start(data: &Path, yaml: &str) -> StartOptions {
     let specification = Specification::parse("module.yaml", yaml, &|_| None).unwrap();
     let module = Module::new().function("test/a", || Nothing);
-    Start {
+    StartOptions {
         application: Arc::new(Application::link(module, specification).unwrap()),
         board: fogfun_module::BoardProfile::default().with_workers(2).unwrap(),
         data: data.to_owned(),
@@ -105,7 +105,7 @@ fn sessions_of_both_threads_connect_and_a_stop_closes_them() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let yaml = [ingress(0, port), ingress(1, port)].join("---\n");
-    let (shell, _) = assemble(start(data.path(), &yaml), Purpose::Serve, None).unwrap();
+    let (shell, _) = assemble(start(data.path(), &yaml), StartPurpose::Serve, None).unwrap();
     let main = shell.inbox();
     // A worker's functions never change threads, so the shell runs on this one.
     let path = data.path().to_owned();
@@ -131,7 +131,7 @@ fn at_rest_no_socket_is_opened_and_a_question_is_answered() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let yaml = ingress(0, listener.local_addr().unwrap().port());
-    let (shell, _) = assemble(start(data.path(), &yaml), Purpose::Change, None).unwrap();
+    let (shell, _) = assemble(start(data.path(), &yaml), StartPurpose::Change, None).unwrap();
     shell.inbox().push(Event::Stop);
     shell.run().unwrap();
     let board = fogfun_module::BoardProfile::default().with_workers(2).unwrap();

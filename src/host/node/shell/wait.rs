@@ -13,16 +13,16 @@ use fogfun_process::clock;
 use super::Shell;
 use crate::connections::reactor::Reactor;
 use crate::connections::timeout::{KeptTimer, between};
-use crate::operator::ready::Attempt;
+use crate::operator::ready::FirstConnect;
 
 /// How long socket input may stay unread after an append to the log has begun. Chosen: longer than a sync on
 /// an SSD. A sync on an SD card takes much longer, and the thread invokes functions meanwhile.
 const INPUT_DEFERRED_MAX: Ticks = Ticks::from_millis(1);
 
 impl Shell {
-    /// Waits for the event loop's next iteration. With `Work::Runnable` it only lets the executor's tasks
-    /// run.
-    pub(super) async fn wait(&mut self, work: Work, reactor: Option<&Reactor>, timer: &mut KeptTimer) {
+    /// Waits for the event loop's next iteration. With `WorkState::Runnable` it only lets the executor's
+    /// tasks run.
+    pub(super) async fn wait(&mut self, work: WorkState, reactor: Option<&Reactor>, timer: &mut KeptTimer) {
         let timeout = self.next_timeout();
         let mut has_yielded = false;
         poll_fn(|context| {
@@ -32,7 +32,7 @@ impl Shell {
                 is_readable |= driver.poll_readable(context, reactor);
             }
 
-            let has_work = is_readable || work == Work::Runnable;
+            let has_work = is_readable || work == WorkState::Runnable;
             if !std::mem::replace(&mut has_yielded, true) && has_work {
                 context.waker().wake_by_ref();
                 return Poll::Pending;
@@ -73,14 +73,14 @@ impl Shell {
         let reading = self.wall_clock.as_ref().map(|reader| reader.due);
         let timeouts =
             [self.engine.poll_timeout(), self.alarms.poll_timeout(), proof, reading, self.stop_deadline];
-        let attempts = self.attempts.iter().flatten().map(Attempt::poll_timeout);
+        let attempts = self.attempts.iter().flatten().map(FirstConnect::poll_timeout);
         timeouts.into_iter().chain(attempts).flatten().min()
     }
 }
 
 /// Whether an iteration of the event loop has left runnable invocations for the next one.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Work {
+pub(super) enum WorkState {
     Runnable,
     Done,
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use fogfun_advice::metrics;
 use fogfun_core::connector::io::ConnectorIndex;
-use fogfun_mqtt::client::metrics::{Published, prefix, status_topic};
+use fogfun_mqtt::client::metrics::{PublishedMetrics, prefix, status_topic};
 use fogfun_mqtt::config::{MetricsConfig, MetricsRoot};
 use fogfun_mqtt::listener::io::Input;
 use fogfun_process::inbox::Inbox;
@@ -33,7 +33,7 @@ pub(super) fn publish(
     inbox.push(input_event(listener, Input::Metrics(vec![online])));
     let inbox = Arc::clone(inbox);
     let task = async move {
-        let mut published = Published::default();
+        let mut published = PublishedMetrics::default();
         while let Some((status, board)) = super::measured(&inbox).await {
             let values = metrics::values(&status, &board);
             if let Some(event) = left_out(values.len()) {

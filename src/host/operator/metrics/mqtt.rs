@@ -25,12 +25,12 @@ use std::time::{Duration, Instant};
 
 use fogfun_advice::metrics;
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::backoff::Decorrelated;
-use fogfun_core::connector::io::Notice;
+use fogfun_core::backoff::DecorrelatedBackoff;
+use fogfun_core::connector::io::ConnectorNotice;
 use fogfun_engine::Delivery;
-use fogfun_module::Declared;
+use fogfun_module::DeclaredSettings;
 use fogfun_mqtt::client::metrics::{
-    Published, RootChoice, VALUES_MAX, connect, is_node_name, prefix, status_topic,
+    PublishedMetrics, RootChoice, VALUES_MAX, connect, is_node_name, prefix, status_topic,
 };
 use fogfun_mqtt::client::reconnect::RECONNECT;
 use fogfun_mqtt::codec::{Packet, Publish, Will};
@@ -51,9 +51,9 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// Publishes until the executor is dropped. Fails if the node's name is not a valid topic level, or if a
 /// session has the same client id at the same broker.
 pub(super) fn publish(
-    declared: &Declared<MetricsConfig>,
+    declared: &DeclaredSettings<MetricsConfig>,
     data: &Path,
-    sessions: &[Declared<SessionConfig>],
+    sessions: &[DeclaredSettings<SessionConfig>],
     seed: u64,
     executor: &Rc<LocalExecutor<'static>>,
     inbox: &Arc<Inbox<Event>>,
@@ -99,12 +99,12 @@ pub(super) fn left_out(values: usize) -> Option<Event> {
 }
 
 struct Publisher {
-    config: Declared<MetricsConfig>,
+    config: DeclaredSettings<MetricsConfig>,
     node: String,
     data: PathBuf,
     inbox: Arc<Inbox<Event>>,
     choice: RootChoice,
-    backoff: Decorrelated,
+    backoff: DecorrelatedBackoff,
     /// The earliest time at which the metrics are read again.
     read_due: Instant,
 }
@@ -128,7 +128,7 @@ impl From<ClientError> for Failure {
 
 impl Publisher {
     fn new(
-        config: &Declared<MetricsConfig>,
+        config: &DeclaredSettings<MetricsConfig>,
         node: String,
         data: &Path,
         seed: u64,
@@ -187,7 +187,9 @@ impl Publisher {
                 kind: AlarmKind::MetricsDisconnected,
                 text: format!("{}: {error}", self.data.display()),
             })?;
-            self.inbox.push(Event::Deliver(Delivery::EveryWorker(Broadcast::Notice(Notice::PlainMetrics))));
+            self.inbox.push(Event::Deliver(Delivery::EveryWorker(Broadcast::Notice(
+                ConnectorNotice::PlainMetrics,
+            ))));
         }
         Ok(())
     }
@@ -199,7 +201,7 @@ impl Publisher {
     ) -> Result<(), ClientError> {
         let topic = self.status_topic();
         let prefix = self.prefix();
-        let mut published = Published::default();
+        let mut published = PublishedMetrics::default();
         let (mut client, qos) = self.connect(Some(Will { topic: &topic, payload: b"offline" })).await?;
         client.send(&[retained(topic.clone(), "online".to_owned(), qos)]).await?;
         loop {

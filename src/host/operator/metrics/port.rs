@@ -15,7 +15,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use fogfun_advice::metrics;
-use fogfun_advice::probes::{self, Observation};
+use fogfun_advice::probes::{self, StatusOutcome};
 use fogfun_core::admin::{AdminAnswer, AdminRequest, Status};
 use fogfun_http::server::answer;
 use fogfun_process::inbox::Inbox;
@@ -139,25 +139,25 @@ impl Routes {
 
     async fn metrics(&self) -> Response<ResponseBody> {
         let page = match self.observe(METRICS_TIME_MAX).await {
-            Observation::Starting => return line(StatusCode::SERVICE_UNAVAILABLE, "the node is starting"),
-            Observation::Answered(status) => metrics::page(&status, &smol::unblock(sensors::read).await),
-            Observation::Silent(_) => {
+            StatusOutcome::Starting => return line(StatusCode::SERVICE_UNAVAILABLE, "the node is starting"),
+            StatusOutcome::Answered(status) => metrics::page(&status, &smol::unblock(sensors::read).await),
+            StatusOutcome::Silent(_) => {
                 return line(StatusCode::SERVICE_UNAVAILABLE, "the node does not answer");
             }
-            Observation::Stopping => metrics::page(&Status::default(), &metrics::HostSensors::default()),
+            StatusOutcome::Stopping => metrics::page(&Status::default(), &metrics::HostSensors::default()),
         };
         answer::whole(StatusCode::OK, Some(METRICS_TYPE), page.into()).map(ResponseBody::Whole)
     }
 
-    async fn observe(&self, wait_max: Duration) -> Observation {
-        let Some(inbox) = self.inbox.get() else { return Observation::Starting };
+    async fn observe(&self, wait_max: Duration) -> StatusOutcome {
+        let Some(inbox) = self.inbox.get() else { return StatusOutcome::Starting };
         if inbox.is_closed() {
-            return Observation::Stopping;
+            return StatusOutcome::Stopping;
         }
         match timeout(wait_max, self.ask(inbox)).await {
-            Some(Some(AdminAnswer::Status(status))) => Observation::Answered(status),
-            Some(_) => Observation::Stopping,
-            None => Observation::Silent(self.asked_at.get().elapsed()),
+            Some(Some(AdminAnswer::Status(status))) => StatusOutcome::Answered(status),
+            Some(_) => StatusOutcome::Stopping,
+            None => StatusOutcome::Silent(self.asked_at.get().elapsed()),
         }
     }
 

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use flate2::read::GzDecoder;
 use fogfun_advice::sites;
 use fogfun_core::admin::objects::Declarations;
-use fogfun_core::admin::{AdminReply, AdminRequest, CallQuery, IdEntry, Lacks, StateFilter, TimerEntry};
+use fogfun_core::admin::{
+    AdminReply, AdminRequest, CallQuery, IdEntry, IncompleteReasons, StateFilter, TimerEntry,
+};
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_http::server::answer::whole;
 use fogfun_http::server::request::Refusal;
@@ -121,7 +123,7 @@ impl Shared {
     /// Answers one admin request. A search continues until it finds a match or times out. An id that equals
     /// the search text is looked up directly, so it is found however many ids there are.
     async fn answered(&self, mut question: AdminRequest) -> Result<Value, Refusal> {
-        let mut lacks = Lacks::default();
+        let mut lacks = IncompleteReasons::default();
         let exact = match &question {
             AdminRequest::IdList { ids, after: None, entries_max } => {
                 self.exact_ids(ids, ids.text.as_deref(), *entries_max).await
@@ -164,7 +166,7 @@ impl Shared {
         let exact = self.exact_ids(&query.ids, query.text(), query.entries_max).await;
 
         let mut matches = 0;
-        let mut lacks = Lacks::default();
+        let mut lacks = IncompleteReasons::default();
         let mut after = query.after.clone();
         let until = Instant::now() + SORT_TIME_MAX;
         let question =
@@ -221,7 +223,7 @@ impl Shared {
         &self,
         function_type: &str,
         id: &str,
-        lacks: &mut Lacks,
+        lacks: &mut IncompleteReasons,
     ) -> Result<(Vec<TimerEntry>, Option<String>), Refusal> {
         let mut found = Vec::new();
         let mut after = None;
@@ -255,7 +257,7 @@ impl Shared {
             AdminRequest::Why { function_type: Some(function_type.clone()), id: Some(id.clone()), query };
         // Timers are stored in the key group of their sender, so a damaged group can hide some of this id's
         // timers. `lacks` records that.
-        let mut lacks = Lacks::default();
+        let mut lacks = IncompleteReasons::default();
         let (timers, timers_next) = self.timers(&function_type, &id, &mut lacks).await?;
         match (self.ask(list).await?, self.ask(why).await?) {
             (AdminReply::State { entries, next }, AdminReply::Why(calls)) => {
@@ -279,7 +281,7 @@ fn exists(entry: &IdEntry, declared: &Declarations) -> bool {
     !has_fields || !entry.states.is_empty() || entry.trouble.is_some()
 }
 
-fn with_lacks(mut answer: Value, lacks: &Lacks) -> Value {
+fn with_lacks(mut answer: Value, lacks: &IncompleteReasons) -> Value {
     if let Some(text) = lacks.text().or_else(|| lacks.commit_warning()) {
         answer["lacks"] = text.into();
     }

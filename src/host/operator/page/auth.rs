@@ -150,7 +150,7 @@ mod tests {
     use std::path::Path;
 
     use base64::prelude::{BASE64_STANDARD, Engine};
-    use fogfun_module::users::Strength;
+    use fogfun_module::users::PasswordStrength;
     use smol::block_on;
     use smol::future::poll_once;
 
@@ -159,7 +159,7 @@ mod tests {
     use crate::users::{USERS_FILE, users_file};
 
     fn set_user(data: &Path, name: &str, password: &str) -> Result<(), users::UsersError> {
-        users::set(&users_file(data).unwrap(), name, password, Strength::Chosen)
+        users::set(&users_file(data).unwrap(), name, password, PasswordStrength::Chosen)
     }
 
     #[test]

@@ -24,14 +24,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, Lacks, Status};
+use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, IncompleteReasons, Status};
 use fogfun_http::server::request::Refusal;
 use fogfun_module::Application;
 use fogfun_process::clock::{self, Clock};
 use fogfun_process::inbox::Inbox;
 use fogfun_process::platform::platform;
 use fogfun_web::columns::Units;
-use fogfun_web::flow::{FlowBox, Flows, declared_flows, first_message, places, topics};
+use fogfun_web::flow::{FlowBox, MessageCounts, declared_flows, first_message, places, topics};
 use fogfun_web::now::{self, History, HostFacts, SAMPLE_MS};
 use hyper::StatusCode;
 use serde_json::Value;
@@ -72,7 +72,7 @@ struct Shared {
     token: String,
     authenticator: auth::Authenticator,
     places: Vec<FlowBox>,
-    declared_flows: Flows,
+    declared_flows: MessageCounts,
     id_counter: id_counts::IdCounter,
     function_types: Vec<String>,
     first_message: Option<String>,
@@ -159,14 +159,18 @@ async fn sample(shared: Rc<Shared>, commits: Receiver<()>) {
 impl Shared {
     /// Sends an admin request to the node. Fails if the reply is incomplete because stored data is damaged.
     async fn ask(&self, question: AdminRequest) -> Result<AdminReply, Refusal> {
-        let mut lacks = Lacks::default();
+        let mut lacks = IncompleteReasons::default();
         let reply = self.ask_for_part(question, &mut lacks).await?;
         if lacks.text().is_some() { Err(damaged(&lacks)) } else { Ok(reply) }
     }
 
     /// Sends an admin request, and returns the part of the reply that comes from undamaged storage. Records
     /// in `lacks` what is missing.
-    async fn ask_for_part(&self, question: AdminRequest, lacks: &mut Lacks) -> Result<AdminReply, Refusal> {
+    async fn ask_for_part(
+        &self,
+        question: AdminRequest,
+        lacks: &mut IncompleteReasons,
+    ) -> Result<AdminReply, Refusal> {
         match self.request(question).await? {
             AdminAnswer::Reply(reply) => lacks.take(reply).ok_or_else(|| damaged(lacks)),
             AdminAnswer::Uncommitted(reply, why) => {
@@ -218,7 +222,7 @@ impl Shared {
     }
 }
 
-fn damaged(lacks: &Lacks) -> Refusal {
+fn damaged(lacks: &IncompleteReasons) -> Refusal {
     Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, lacks.text().unwrap_or_default())
 }
 

@@ -215,8 +215,10 @@ fn only_aws_has_an_endpoint_for_each_region() {
         let answer = Response::builder().status(301).header("x-amz-bucket-region", region);
         answer.body(Bytes::new()).unwrap()
     };
-    let site =
-        |endpoint: &str| Site { endpoint: Url::parse(endpoint).unwrap(), region: "us-east-1".to_owned() };
+    let site = |endpoint: &str| S3Endpoint {
+        endpoint: Url::parse(endpoint).unwrap(),
+        region: "us-east-1".to_owned(),
+    };
     let corrected = |endpoint: &str, region: &str| {
         site(endpoint).corrected(&answer(region)).map(|site| (site.endpoint.host_header(), site.region))
     };

@@ -2,13 +2,13 @@
 
 use std::ops::RangeInclusive;
 
-use fogfun_document::error::Report;
-use fogfun_document::fields::{self, Fields};
+use fogfun_document::error::ErrorCollector;
+use fogfun_document::fields::{self, MappingReader};
 use fogfun_document::yaml::{Value, Yaml};
 
-use crate::egress::{Field, Meaning, Statuses};
+use crate::egress::{Field, ResponseRules, Statuses};
 
-pub(super) fn meaning(spec: &mut Fields<'_>, report: &mut Report) -> Meaning {
+pub(super) fn meaning(spec: &mut MappingReader<'_>, report: &mut ErrorCollector) -> ResponseRules {
     let mut meaning = spec.optional("delivered").and_then(|node| delivered(node, report)).unwrap_or_default();
     if let Some(node) = spec.optional("refused") {
         meaning.refused = statuses(node, report);
@@ -31,22 +31,22 @@ pub(super) fn meaning(spec: &mut Fields<'_>, report: &mut Report) -> Meaning {
     meaning
 }
 
-fn delivered(node: &Yaml, report: &mut Report) -> Option<Meaning> {
+fn delivered(node: &Yaml, report: &mut ErrorCollector) -> Option<ResponseRules> {
     if !matches!(node.value, Value::Mapping(_)) {
-        return Some(Meaning { delivered: Some(statuses(node, report)), ..Meaning::default() });
+        return Some(ResponseRules { delivered: Some(statuses(node, report)), ..ResponseRules::default() });
     }
-    let mut fields = Fields::of(node, "`delivered`", report)?;
+    let mut fields = MappingReader::of(node, "`delivered`", report)?;
     let delivered =
         fields.optional("status").map_or_else(|| Statuses(vec![SUCCESS]), |it| statuses(it, report));
     let name = fields.required("field", "ok").and_then(|node| fields::text(node, report));
     let equals = fields.optional("equals").and_then(|node| fields::text(node, report)).unwrap_or("true");
     fields.finish(report);
     let field = Field { pointer: format!("/{}", name?.trim_start_matches('/')), equals: equals.to_owned() };
-    Some(Meaning { delivered: Some(delivered), field: Some(field), ..Meaning::default() })
+    Some(ResponseRules { delivered: Some(delivered), field: Some(field), ..ResponseRules::default() })
 }
 
 /// Reads one status or a list of them.
-fn statuses(node: &Yaml, report: &mut Report) -> Statuses {
+fn statuses(node: &Yaml, report: &mut ErrorCollector) -> Statuses {
     let items = match &node.value {
         Value::Sequence(items) if !items.is_empty() => items,
         _ => std::slice::from_ref(node),

@@ -5,15 +5,15 @@
 //!
 //! Source: the integrations `mqtt`, `sensor` and `binary_sensor` of Home Assistant 2026.12.
 
-use fogfun_mqtt::config::Entity;
+use fogfun_mqtt::config::DiscoveryEntity;
 
 use crate::suggest;
 
 /// A callback for a warning. It receives the discovery key at fault, a message and a remedy.
-type Warn<'a> = dyn FnMut(&str, String, String) + 'a;
+type WarnFn<'a> = dyn FnMut(&str, String, String) + 'a;
 
 /// Warns of each setting for which Home Assistant would drop the entity or the setting.
-pub(super) fn check(entity: &Entity, warn: &mut Warn<'_>) {
+pub(super) fn check(entity: &DiscoveryEntity, warn: &mut WarnFn<'_>) {
     let component = entity.component.as_str();
     if !has(COMPONENTS, component) {
         return check_word("component", component, &words(COMPONENTS), warn);
@@ -53,7 +53,7 @@ pub(super) fn check(entity: &Entity, warn: &mut Warn<'_>) {
 }
 
 /// Warns of keys that Home Assistant refuses only together with others, or no longer has.
-fn check_combinations(entity: &Entity, warn: &mut Warn<'_>) {
+fn check_combinations(entity: &DiscoveryEntity, warn: &mut WarnFn<'_>) {
     let text = |key: &str| entity.discovery.get(key).and_then(|value| value.as_str()).unwrap_or_default();
     let is = |components| has(components, &entity.component);
     let class = text("device_class");
@@ -84,7 +84,7 @@ fn check_combinations(entity: &Entity, warn: &mut Warn<'_>) {
     }
 }
 
-fn check_word(key: &str, word: &str, known: &[&str], warn: &mut Warn<'_>) {
+fn check_word(key: &str, word: &str, known: &[&str], warn: &mut WarnFn<'_>) {
     if !known.contains(&word) {
         let what = key.replace('_', " ");
         let message = format!("Home Assistant does not create an entity with the {what} `{word}`");
@@ -92,7 +92,7 @@ fn check_word(key: &str, word: &str, known: &[&str], warn: &mut Warn<'_>) {
     }
 }
 
-fn check_unit(class: &str, unit: &str, warn: &mut Warn<'_>) {
+fn check_unit(class: &str, unit: &str, warn: &mut WarnFn<'_>) {
     let Some((_, units)) = SENSOR_UNITS.iter().find(|(classes, _)| has(classes, class)) else { return };
     // Home Assistant also accepts an older spelling of `var`, and the micro sign for the Greek letter, except
     // for a current.

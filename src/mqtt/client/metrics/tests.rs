@@ -1,13 +1,13 @@
 use super::*;
 
-fn update(published: &mut Published, values: &[(&str, f64)]) -> Vec<String> {
+fn update(published: &mut PublishedMetrics, values: &[(&str, f64)]) -> Vec<String> {
     let values = values.iter().map(|(name, value)| ((*name).to_owned(), *value)).collect();
     published.update(values).iter().map(|(name, payload)| format!("{name}={payload}")).collect()
 }
 
 #[test]
 fn a_value_is_published_once_and_again_when_it_changes() {
-    let mut published = Published::default();
+    let mut published = PublishedMetrics::default();
     assert_eq!(update(&mut published, &[("a", 1.0), ("b", 0.5)]), ["a=1", "b=0.5"]);
     assert_eq!(update(&mut published, &[("a", 2.0), ("b", 0.5)]), ["a=2"]);
     assert!(update(&mut published, &[("a", 2.0), ("b", 0.5)]).is_empty());
@@ -15,7 +15,7 @@ fn a_value_is_published_once_and_again_when_it_changes() {
 
 #[test]
 fn a_value_that_is_gone_is_cleared_once() {
-    let mut published = Published::default();
+    let mut published = PublishedMetrics::default();
     update(&mut published, &[("a", 1.0), ("b", 1.0)]);
     assert_eq!(update(&mut published, &[("b", 1.0)]), ["a="]);
     assert!(update(&mut published, &[("b", 1.0)]).is_empty());

@@ -11,7 +11,7 @@
 //! | over 3.1.1, disconnects at every QoS 2 PUBLISH and never answered one (AWS IoT, Azure IoT Hub) | QoS 1 |
 //! | ignores a QoS 2 PUBLISH of a shared session whose egresses no longer ask for QoS 2 (AWS IoT) | QoS 1 |
 
-use super::Peer;
+use super::BrokerLimits;
 use crate::codec::RECEIVE_MAXIMUM_V311;
 use crate::config::{Protocol, Qos};
 
@@ -33,8 +33,12 @@ impl Default for LearnedLimits {
 
 impl LearnedLimits {
     /// Returns the announced limits, lowered to the inferred ones.
-    pub(super) fn limit(&self, peer: &Peer) -> Peer {
-        Peer { window: peer.window.min(self.window), qos_max: peer.qos_max.min(self.qos_max), ..*peer }
+    pub(super) fn limit(&self, peer: &BrokerLimits) -> BrokerLimits {
+        BrokerLimits {
+            window: peer.window.min(self.window),
+            qos_max: peer.qos_max.min(self.qos_max),
+            ..*peer
+        }
     }
 
     /// Handles the reason code of a DISCONNECT. Returns whether it revealed a new limit.

@@ -15,7 +15,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::Backoff;
 
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct PublishPacer {
     /// The minimum time between two PUBLISHes. `spaced_until` is the earliest time for the next one.
     spacing: Duration,
     spaced_until: Instant,
@@ -36,7 +36,7 @@ enum Quota {
     Trying { number: u64, pause: Duration },
 }
 
-impl Pace {
+impl PublishPacer {
     pub(super) fn new(spacing: Duration) -> Self {
         Self {
             spacing,

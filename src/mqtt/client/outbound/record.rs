@@ -5,14 +5,19 @@ use fogfun_core::connector::MessageId;
 use fogfun_core::limits::TOPIC_BYTES_MAX;
 use fogfun_core::value::payload::{allocation_bytes, text_heap_bytes};
 
-use super::super::wire::Wire;
-use super::Peer;
+use super::super::wire::OutputBuffer;
+use super::BrokerLimits;
 use crate::codec::{PublishRef, publish_bytes};
 use crate::config::{Protocol, Qos};
 use crate::publish::{CORRELATION_DATA, OutboxRecord, RESPONSE_TOPIC};
 
 #[inline]
-pub(super) fn packet_of<'a>(record: &'a OutboxRecord, qos: Qos, id: u16, peer: &Peer) -> PublishRef<'a> {
+pub(super) fn packet_of<'a>(
+    record: &'a OutboxRecord,
+    qos: Qos,
+    id: u16,
+    peer: &BrokerLimits,
+) -> PublishRef<'a> {
     let is_reserved = |(name, _): &&(String, String)| name == RESPONSE_TOPIC || name == CORRELATION_DATA;
     // The response topic and correlation data are stored before the user properties.
     let properties = record.published_properties();
@@ -38,7 +43,7 @@ pub(super) fn packet_of<'a>(record: &'a OutboxRecord, qos: Qos, id: u16, peer: &
 pub(super) fn unfit(
     record: &OutboxRecord,
     packet: &PublishRef<'_>,
-    peer: &Peer,
+    peer: &BrokerLimits,
     protocol: Protocol,
 ) -> Option<String> {
     let longest = record.text_bytes_max();
@@ -50,7 +55,12 @@ pub(super) fn unfit(
         .then(|| format!("the packet has {bytes} bytes; the broker's limit is {}", peer.packet_bytes_max))
 }
 
-pub(super) fn publish(record: &OutboxRecord, packet: &PublishRef<'_>, peer: &Peer, wire: &mut Wire) {
+pub(super) fn publish(
+    record: &OutboxRecord,
+    packet: &PublishRef<'_>,
+    peer: &BrokerLimits,
+    wire: &mut OutputBuffer,
+) {
     if record.retain && !peer.retain_available {
         wire.event(
             AlarmKind::RetainUnavailable,

@@ -13,7 +13,7 @@
 
 /// Tracks which outgoing records may be making the broker close the connection. It is kept only in memory.
 #[derive(Debug, Default)]
-pub(super) struct Suspects {
+pub(super) struct SuspectRecords {
     /// Consecutive connections that ended with records in flight and none acknowledged.
     breaks: u32,
     /// The outbox entries below this number may be causing disconnects, so they are sent one at a time.
@@ -35,7 +35,7 @@ pub(super) enum Verdict {
     Guilty(u64),
 }
 
-impl Suspects {
+impl SuspectRecords {
     pub(super) fn contains(&self, number: u64) -> bool {
         number < self.end
     }

@@ -3,7 +3,7 @@
 use fogfun_core::admin::AlarmKind;
 use ring::digest::{SHA256, digest};
 
-use super::identity::Cause;
+use super::identity::NewSessionCause;
 use super::*;
 use crate::client::reason::{
     CONNECT_UNANSWERED, QUOTA_EXCEEDED, RATE_TOO_HIGH, describe_connack, may_be_in_use,
@@ -134,7 +134,7 @@ impl Session {
 
     /// Starts over with a new broker session (an incarnation): drops the old handshakes, and requeues unsent
     /// records.
-    fn begin_incarnation(&mut self, now: Instant, session_present: bool, cause: Cause) {
+    fn begin_incarnation(&mut self, now: Instant, session_present: bool, cause: NewSessionCause) {
         let old = self.identity.incarnation();
         // Log the old session's progress first. Otherwise a crash before the commit that renumbers the
         // unfinished records would make finished ones look unfinished.
@@ -350,13 +350,13 @@ pub(super) fn run_id_of(seed: u64) -> String {
     hex::encode(&digest(&SHA256, &seed.to_be_bytes()).as_ref()[..8])
 }
 
-pub(super) fn peer_of(config: &SessionConfig, ack: Option<&ConnAck>) -> Peer {
+pub(super) fn peer_of(config: &SessionConfig, ack: Option<&ConnAck>) -> BrokerLimits {
     let announced = match config.broker.protocol {
         Protocol::V5 => ack.and_then(|ack| ack.receive_maximum).unwrap_or(u16::MAX),
         Protocol::V311 => RECEIVE_MAXIMUM_V311,
     };
     let packet_bytes_max = ack.and_then(|ack| ack.packet_bytes_max);
-    Peer {
+    BrokerLimits {
         window: u64::from(announced.max(1)).min(WINDOW_MAX),
         packet_bytes_max: packet_bytes_max
             .and_then(|bytes| usize::try_from(bytes).ok())

@@ -13,7 +13,7 @@ use fogfun_core::state::value::encode;
 
 use crate::client::location::Location;
 use crate::client::stored_values::{ConfirmedSubscription, RecoveredSession, SessionValue};
-use crate::client::wire::Wire;
+use crate::client::wire::OutputBuffer;
 use crate::config::SessionConfig;
 
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub(super) struct Identity {
 
 /// Why the client starts over with a new broker session.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Cause {
+pub(super) enum NewSessionCause {
     /// The broker has lost the session.
     Forgotten,
     /// module.yaml changed the session's broker or client id, or omitted the session for a while, or the
@@ -114,16 +114,16 @@ impl Identity {
         now: Instant,
         session_present: bool,
         is_egress: bool,
-    ) -> Option<Cause> {
+    ) -> Option<NewSessionCause> {
         let SessionValue { incarnation, is_outdated, is_left, .. } = self.value;
         let is_moved = self.value.location.as_ref().is_some_and(|known| !known.is_same(&self.location));
         self.note_location(now, session_present);
         let cause = if is_left || is_moved && !session_present {
-            Cause::Reconfigured
+            NewSessionCause::Reconfigured
         } else if self.was_absent || !(session_present || is_outdated && is_egress) {
-            Cause::Forgotten
+            NewSessionCause::Forgotten
         } else {
-            Cause::Outdated
+            NewSessionCause::Outdated
         };
         (!session_present || incarnation == 0 || is_outdated).then_some(cause)
     }
@@ -174,7 +174,7 @@ impl Identity {
         id: &str,
         held: &[ConfirmedSubscription],
         reuses_ids: bool,
-        wire: &mut Wire,
+        wire: &mut OutputBuffer,
     ) {
         if self.value.incarnation > 0 {
             self.stale.push((self.value.incarnation, None));
@@ -219,7 +219,7 @@ impl Identity {
         id: &str,
         held: &[ConfirmedSubscription],
         reuses_ids: bool,
-        wire: &mut Wire,
+        wire: &mut OutputBuffer,
     ) -> u64 {
         self.value.held = held.to_vec();
         self.value.reuses_ids = reuses_ids;
@@ -233,7 +233,7 @@ impl Identity {
         self.stale.iter_mut().for_each(|(_, cut)| *cut = cut.or(Some(epoch)));
     }
 
-    pub(super) fn on_committed(&mut self, now: Instant, id: &str, epoch: Epoch, wire: &mut Wire) {
+    pub(super) fn on_committed(&mut self, now: Instant, id: &str, epoch: Epoch, wire: &mut OutputBuffer) {
         for (incarnation, _) in self.stale.extract_if(.., |(_, cut)| cut.is_some_and(|cut| cut <= epoch)) {
             for direction in [Direction::In, Direction::Out] {
                 wire.record(now + STALE_SYNC, &Key::Progress { id, incarnation, direction }, Vec::new());

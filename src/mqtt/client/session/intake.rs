@@ -27,13 +27,13 @@ impl Session {
 
         // An egress never buffers a PUBLISH, since it passes none to a function. A full buffer would stop it
         // from reading the broker's acknowledgements, which the overloaded worker may be waiting for.
-        let waits = !self.config.is_egress() && (self.intake != Intake::Open || !self.held.is_empty());
+        let waits = !self.config.is_egress() && (self.intake != IntakeState::Open || !self.held.is_empty());
         if !waits || self.inbound.is_repeat(&incoming.publish, &self.wire) {
             self.take_publish(now, incoming, topic);
         } else if self.overflow.reads_on() && incoming.publish.qos != Qos::AtMostOnce {
-            self.overflow = Overflow::Skipped;
+            self.overflow = InboundOverflow::Skipped;
         } else if self.overflow.reads_on()
-            || self.intake == Intake::Closed && self.held.is_surplus(&incoming.publish)
+            || self.intake == IntakeState::Closed && self.held.is_surplus(&incoming.publish)
         {
             self.wire.event(
                 AlarmKind::Qos0Dropped,
@@ -85,15 +85,15 @@ impl Session {
         });
     }
 
-    pub(super) fn on_intake(&mut self, now: Instant, intake: Intake) {
+    pub(super) fn on_intake(&mut self, now: Instant, intake: IntakeState) {
         self.intake = intake;
-        if intake != Intake::Open {
+        if intake != IntakeState::Open {
             return;
         }
         // If records were skipped during the overload, reconnect so that the broker resends them. It resends
         // the buffered ones too, so they are not accepted now: this connection would close before they could
         // be acknowledged.
-        if std::mem::take(&mut self.overflow) == Overflow::Skipped {
+        if std::mem::take(&mut self.overflow) == InboundOverflow::Skipped {
             self.disconnect(0);
             return self.connect(now);
         }
@@ -106,7 +106,7 @@ impl Session {
     /// Returns whether buffered PUBLISHes can be passed to the worker now. They are passed in batches, so
     /// that the worker can stop accepting records as soon as an epoch is full.
     pub(super) fn releases_held(&self) -> bool {
-        self.intake == Intake::Open && !self.held.is_empty()
+        self.intake == IntakeState::Open && !self.held.is_empty()
     }
 
     pub(super) fn release_held(&mut self, now: Instant) {
@@ -126,7 +126,7 @@ impl Session {
     /// Drops the received PUBLISHes that the worker has not accepted. The broker resends them, except with
     /// QoS 0.
     pub(super) fn drop_held(&mut self) {
-        self.overflow = Overflow::None;
+        self.overflow = InboundOverflow::None;
         let dropped = self.held.clear();
         if dropped > 0 {
             self.wire.event(

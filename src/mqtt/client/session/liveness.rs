@@ -43,7 +43,7 @@ pub(super) enum MissingAnswer {
 
 /// Whether the session reads its socket. If it does not, an answer may be waiting there.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Socket {
+pub(super) enum ReadState {
     Read,
     Unread,
 }
@@ -138,10 +138,10 @@ impl Liveness {
     }
 
     /// Watches the oldest packet to which the broker owes an answer.
-    pub(super) fn watch(&mut self, now: Instant, oldest: Option<UnansweredPacket>, socket: Socket) {
+    pub(super) fn watch(&mut self, now: Instant, oldest: Option<UnansweredPacket>, socket: ReadState) {
         match socket {
-            Socket::Read => self.overdue.observe(now, oldest),
-            Socket::Unread => self.overdue.observe(now, None),
+            ReadState::Read => self.overdue.observe(now, oldest),
+            ReadState::Unread => self.overdue.observe(now, None),
         }
     }
 
@@ -168,13 +168,13 @@ impl Liveness {
     }
 
     /// When to repeat a PINGREQ, or to end the connection.
-    pub(super) fn poll_timeout(&self, socket: Socket) -> Option<Instant> {
+    pub(super) fn poll_timeout(&self, socket: ReadState) -> Option<Instant> {
         let due = [self.repeat_at(), self.ping_lost_at(socket), self.overdue.lost_at()];
         due.into_iter().flatten().min()
     }
 
     /// Returns which answer of the broker has timed out, if any. The caller then closes the connection.
-    pub(super) fn handle_timeout(&mut self, now: Instant, socket: Socket) -> Option<MissingAnswer> {
+    pub(super) fn handle_timeout(&mut self, now: Instant, socket: ReadState) -> Option<MissingAnswer> {
         if self.ping_lost_at(socket).is_some_and(|at| at <= now) {
             self.ping_losses = self.ping_losses.saturating_add(1);
             Some(MissingAnswer::PingResponse)
@@ -195,8 +195,8 @@ impl Liveness {
     }
 
     /// Since when the broker of a ready session has owed an answer, and no bytes have moved.
-    pub(super) fn silent_since(&self, socket: Socket) -> Option<Instant> {
-        if self.away_since.is_none() && socket == Socket::Read { self.silent_since } else { None }
+    pub(super) fn silent_since(&self, socket: ReadState) -> Option<Instant> {
+        if self.away_since.is_none() && socket == ReadState::Read { self.silent_since } else { None }
     }
 
     pub(super) fn moved_at(&self) -> Option<Instant> {
@@ -214,8 +214,8 @@ impl Liveness {
 
     /// When the unanswered PINGREQ, if there is one, times out. The timeout doubles with each connection in a
     /// row that was lost this way, because a proxy may buffer a large record and forward it slowly.
-    fn ping_lost_at(&self, socket: Socket) -> Option<Instant> {
-        if socket == Socket::Unread {
+    fn ping_lost_at(&self, socket: ReadState) -> Option<Instant> {
+        if socket == ReadState::Unread {
             return None;
         }
         let wait = self.interval.max(PING_ANSWER_MIN) * (1 << self.ping_losses.min(DOUBLINGS_MAX));

@@ -7,7 +7,7 @@
 use embassy_time::{Duration, Instant};
 
 #[derive(Debug, Default, Clone, Copy, PartialEq)]
-pub(super) enum Overflow {
+pub(super) enum InboundOverflow {
     #[default]
     None,
     /// The socket is not read, although outgoing results wait for the broker's acknowledgements.
@@ -20,7 +20,7 @@ pub(super) enum Overflow {
     Skipped,
 }
 
-impl Overflow {
+impl InboundOverflow {
     pub(super) fn observe(&mut self, now: Instant, is_blocked: bool) {
         match self {
             Self::None if is_blocked => *self = Self::Blocked { since: now },

@@ -5,19 +5,19 @@
 
 use fogfun_core::admin::{AlarmKind, LostSession};
 
-use super::identity::Cause;
+use super::identity::NewSessionCause;
 use super::*;
 use crate::config::{Format, Retained, Subscription};
 
 /// Tracks the period in which records may be missing because the broker lost the session.
 #[derive(Debug, Default)]
-pub(super) struct Losses {
+pub(super) struct LossPeriod {
     /// When the broker last sent anything within the session.
     heard_at: Option<Instant>,
     last: Option<LostSession>,
 }
 
-impl Losses {
+impl LossPeriod {
     pub(super) fn on_heard(&mut self, now: Instant) {
         self.heard_at = Some(now);
     }
@@ -50,25 +50,31 @@ fn relies_on_queue(subscription: &Subscription) -> bool {
 impl Session {
     /// Reports why a new broker session began, and what may be lost or repeated. `unfinished` is the number
     /// of outgoing records that are sent a second time.
-    pub(super) fn report_renewal(&mut self, now: Instant, cause: Cause, unfinished: usize) {
-        if matches!(cause, Cause::Forgotten) && self.config.subscriptions().iter().any(relies_on_queue) {
+    pub(super) fn report_renewal(&mut self, now: Instant, cause: NewSessionCause, unfinished: usize) {
+        if matches!(cause, NewSessionCause::Forgotten)
+            && self.config.subscriptions().iter().any(relies_on_queue)
+        {
             self.losses.on_lost(now);
         }
 
         let is_ingress = !self.config.subscriptions().is_empty();
         let what = match cause {
-            Cause::Forgotten => "the broker no longer has the session",
-            Cause::Reconfigured if is_ingress => "started a new session because module.yaml changed",
-            Cause::Reconfigured => {
+            NewSessionCause::Forgotten => "the broker no longer has the session",
+            NewSessionCause::Reconfigured if is_ingress => {
+                "started a new session because module.yaml changed"
+            }
+            NewSessionCause::Reconfigured => {
                 "started a new session because module.yaml changed or results were dropped"
             }
-            Cause::Outdated => "started a new session because the node continues from an older state",
+            NewSessionCause::Outdated => {
+                "started a new session because the node continues from an older state"
+            }
         };
 
         let resent = format!("unconfirmed records ({unfinished}) are resent and may arrive twice");
         let effect = match (cause, is_ingress, unfinished) {
-            (Cause::Outdated, true, _) => "queued records are kept, but some may count twice",
-            (Cause::Reconfigured, true, _) => {
+            (NewSessionCause::Outdated, true, _) => "queued records are kept, but some may count twice",
+            (NewSessionCause::Reconfigured, true, _) => {
                 "any records that were queued for the old session are lost, unless it is a declared session \
                  at a hub"
             }
@@ -78,7 +84,7 @@ impl Session {
         };
         let effect = if is_ingress && unfinished > 0 { &format!("{effect}; {resent}") } else { effect };
 
-        if matches!(cause, Cause::Forgotten) && (is_ingress || unfinished > 0) {
+        if matches!(cause, NewSessionCause::Forgotten) && (is_ingress || unfinished > 0) {
             let advice = "Check `sessionExpiry` and the broker's persistence";
             self.wire.error(AlarmKind::SessionLost, format!("{what}; {effect}. {advice}"));
         } else {

@@ -9,7 +9,7 @@
 //! outdated, so the session starts freeing them again.
 
 use super::super::outbound::{PACKET_IDS, packet_id};
-use super::super::wire::Wire;
+use super::super::wire::OutputBuffer;
 use crate::codec::Packet;
 
 #[derive(Debug, Default)]
@@ -24,13 +24,13 @@ pub(super) struct StaleIds {
 impl StaleIds {
     /// Resumes sending PUBRELs on a new connection, from the first packet id that the broker has not
     /// answered.
-    pub(super) fn connected(&mut self, wire: &mut Wire) {
+    pub(super) fn connected(&mut self, wire: &mut OutputBuffer) {
         self.unanswered += 1;
         self.sent = self.answered;
         self.send_batch(wire);
     }
 
-    pub(super) fn on_pubcomp(&mut self, wire: &mut Wire) {
+    pub(super) fn on_pubcomp(&mut self, wire: &mut OutputBuffer) {
         self.unanswered = 0;
         self.answered += 1;
         if self.answered == self.sent {
@@ -48,7 +48,7 @@ impl StaleIds {
         self.unanswered >= UNANSWERED_MAX
     }
 
-    fn send_batch(&mut self, wire: &mut Wire) {
+    fn send_batch(&mut self, wire: &mut OutputBuffer) {
         let end = PACKET_IDS.min(self.sent + BATCH);
         for number in self.sent..end {
             wire.send(&Packet::PubRel { id: packet_id(number), reason: 0 });

@@ -17,10 +17,11 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
-use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, Parcel, SocketRequest};
-use fogfun_core::connector::shared_session::{Amount, News, OutboxLoad, SessionView};
+use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, DriverParcel, SocketRequest};
+use fogfun_core::connector::shared_session::{Amount, OutboxLoad, SessionUpdate, SessionView};
 use fogfun_core::connector::{
-    Condition, Connector, MemoryUse, Opening, Outgoing, Retired, SendError, WorkerApi,
+    Connector, ConnectorCondition, ConnectorStart, MemoryUse, OutgoingValue, RetiredSession, SendError,
+    WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -34,8 +35,8 @@ use super::sessions_of;
 use crate::client::session::RecoveredSession;
 use crate::config::SessionConfig;
 use crate::connector::former_sessions::CurrentSessions;
-use crate::connector::post::{Post, bytes_of};
-use crate::connector::results::{Results, room, topic_of};
+use crate::connector::post::{SessionMessage, bytes_of};
+use crate::connector::results::{ResultPreparer, room, topic_of};
 use crate::connector::{MqttConnector, records};
 use crate::publish::OutboxRecord;
 
@@ -43,7 +44,7 @@ pub(in crate::connector) struct Member {
     config: Arc<SessionConfig>,
     own: ConnectorIndex,
     owner: ConnectorIndex,
-    results: Results,
+    results: ResultPreparer,
     phase: Phase,
     view: SessionView,
     /// The number and size of the results that this egress has passed to the session's owner since the node
@@ -76,7 +77,7 @@ enum Phase {
     Joining {
         outbox: Vec<OutboxRecord>,
         stale: Vec<(u64, u64)>,
-        retired: Box<Retired>,
+        retired: Box<RetiredSession>,
     },
     Joined,
     /// The connector's stored data is damaged. All it does is tell the session's owner not to wait for it.
@@ -89,16 +90,16 @@ impl Member {
     pub(in crate::connector) fn open(
         config: Arc<SessionConfig>,
         now: Instant,
-        mut opening: Opening<'_>,
+        mut opening: ConnectorStart<'_>,
     ) -> Self {
         let recovered = RecoveredSession::of(std::mem::take(&mut opening.stored));
         let of_other_kind = recovered.of_other_kind;
-        let results = Results::new(now, &config, 0, opening.module);
+        let results = ResultPreparer::new(now, &config, 0, opening.module);
         let phase = Phase::of(&config, now, recovered, &opening);
         Self { results, phase, of_other_kind, now, ..Self::damaged(config, &opening) }
     }
 
-    pub(in crate::connector) fn damaged(config: Arc<SessionConfig>, opening: &Opening<'_>) -> Self {
+    pub(in crate::connector) fn damaged(config: Arc<SessionConfig>, opening: &ConnectorStart<'_>) -> Self {
         let index_of = |name: Option<&TypeName>| {
             let found = sessions_of(opening.module).find(|(_, other)| Some(&other.name) == name);
             let Some((index, _)) = found else {
@@ -110,7 +111,7 @@ impl Member {
             own: index_of(Some(&config.name)),
             owner: index_of(config.owner()),
             config,
-            results: Results::default(),
+            results: ResultPreparer::default(),
             phase: Phase::Damaged { is_told: false },
             view: SessionView::default(),
             posted: Amount::default(),
@@ -127,7 +128,7 @@ impl Member {
     /// Takes the next step from the connector's former separate session to the shared one, and tells the
     /// shared session's owner whether it may connect.
     fn join(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
-        let news = |is_finished| News::FormerSession { of: self.own, is_finished };
+        let news = |is_finished| SessionUpdate::FormerSession { of: self.own, is_finished };
         if self.is_separate()
             && !self.config.stays_separate(worker.shared().features())
             && let Phase::Separate(mut former) = std::mem::replace(&mut self.phase, Phase::Joined)
@@ -155,7 +156,7 @@ impl Member {
             Phase::Joining { outbox, stale, retired } => {
                 worker.shared().tell(self.owner, news(true));
                 let outbox = std::mem::take(outbox);
-                let Retired { marked, farewell, .. } = std::mem::take(&mut **retired);
+                let RetiredSession { marked, farewell, .. } = std::mem::take(&mut **retired);
                 self.stale = std::mem::take(stale);
                 self.phase = Phase::Joined;
                 outbox.into_iter().for_each(|record| self.post(record, worker));
@@ -174,7 +175,7 @@ impl Member {
         &mut self,
         now: Instant,
         marked: Option<Vec<u8>>,
-        farewell: Option<(Parcel, Vec<u8>)>,
+        farewell: Option<(DriverParcel, Vec<u8>)>,
         worker: &mut dyn WorkerApi,
     ) {
         if let Some(marked) = marked {
@@ -193,7 +194,7 @@ impl Member {
             record = record.of_egress(self.config.name.as_str());
             self.posted.add(bytes_of(&record));
         }
-        worker.shared().post_at_once(self.owner, Post::Result(record).into_value());
+        worker.shared().post_at_once(self.owner, SessionMessage::Result(record).into_value());
     }
 
     /// This egress's results that are on their way to the shared session, or wait in its outbox.
@@ -224,11 +225,11 @@ impl Member {
         }
     }
 
-    fn results(&self) -> &Results {
+    fn results(&self) -> &ResultPreparer {
         if let Phase::Separate(own) = &self.phase { &own.results } else { &self.results }
     }
 
-    fn results_mut(&mut self) -> &mut Results {
+    fn results_mut(&mut self) -> &mut ResultPreparer {
         if let Phase::Separate(own) = &mut self.phase { &mut own.results } else { &mut self.results }
     }
 
@@ -238,19 +239,24 @@ impl Member {
 }
 
 impl Phase {
-    fn of(config: &SessionConfig, now: Instant, recovered: RecoveredSession, opening: &Opening<'_>) -> Self {
+    fn of(
+        config: &SessionConfig,
+        now: Instant,
+        recovered: RecoveredSession,
+        opening: &ConnectorStart<'_>,
+    ) -> Self {
         if config.stays_separate(opening.features) {
             let client_id = config.client_id_of(opening.identity);
             let own = SessionConfig { client_id, shared: None, ..config.clone() };
             return Self::Separate(Box::new(MqttConnector::new(own, now, recovered, opening)));
         }
-        let mut retired = Retired::default();
+        let mut retired = RetiredSession::default();
         if config.is_egress() && recovered.may_have_sent() {
             let client_id = recovered.client_id().unwrap_or(&config.client_id).to_owned();
             let mut own = SessionConfig { client_id, shared: None, ..config.clone() };
             own.client_id = own.client_id_of(opening.identity);
             let mut former = MqttConnector::new(own, now, recovered, opening);
-            former.results = Results::default();
+            former.results = ResultPreparer::default();
             return Self::Finishing { former: Box::new(former), is_told: false };
         }
         if !config.is_egress() && recovered.incarnation() > 0 {
@@ -275,8 +281,8 @@ impl Connector for Member {
         }
     }
 
-    fn handle_news(&mut self, _: Instant, news: News, _: &mut dyn WorkerApi) {
-        let News::Session(view) = news else { return };
+    fn handle_news(&mut self, _: Instant, news: SessionUpdate, _: &mut dyn WorkerApi) {
+        let SessionUpdate::Session(view) = news else { return };
         self.view = view;
         // The session owner's counts include results that were sent to it before the node restarted. Raise
         // this egress's counts to match, so that the difference is never negative.
@@ -341,7 +347,7 @@ impl Connector for Member {
     fn handle_outgoing(
         &mut self,
         now: Instant,
-        value: Outgoing<'_>,
+        value: OutgoingValue<'_>,
         worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         if let Phase::Separate(own) = &mut self.phase {
@@ -353,13 +359,13 @@ impl Connector for Member {
     }
 
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {
-        match Post::of(posted) {
-            Some(Post::Result(record)) => self.post(record, worker),
-            Some(Post::Received { .. }) if self.config.is_egress() => {
+        match SessionMessage::of(posted) {
+            Some(SessionMessage::Result(record)) => self.post(record, worker),
+            Some(SessionMessage::Received { .. }) if self.config.is_egress() => {
                 self.results_mut().on_birth(now, worker)
             }
             post => {
-                if let Some(Post::Received { publish, .. }) = &post {
+                if let Some(SessionMessage::Received { publish, .. }) = &post {
                     self.received_by_qos[publish.qos as usize] += 1;
                 }
                 records::take_posted(&self.config, posted, post, worker);
@@ -380,16 +386,16 @@ impl Connector for Member {
         }
     }
 
-    fn condition(&self) -> Condition {
+    fn condition(&self) -> ConnectorCondition {
         if let Phase::Separate(own) = &self.phase {
             return own.condition();
         }
         if let Some(former) = self.former() {
-            return Condition { is_away: true, is_closed: true, ..former.condition() };
+            return ConnectorCondition { is_away: true, is_closed: true, ..former.condition() };
         }
         let is_joined = matches!(self.phase, Phase::Joined);
         let may_post = self.view.is_ready && self.results.held_until(self.now).is_none();
-        Condition {
+        ConnectorCondition {
             // The outbox's memory is counted by the worker of the session's owner, so `all` is 0 here.
             bytes: MemoryUse { all: 0, held: 0, outbox: self.outbox_bytes() },
             is_dirty: !self.stale.is_empty(),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use embassy_time::Instant;
 use fogfun_core::admin::ConnectorStatus;
 use fogfun_core::connector::io::{ConnectorIndex, SocketRequest};
-use fogfun_core::connector::shared_session::{News, SessionView};
+use fogfun_core::connector::shared_session::{SessionUpdate, SessionView};
 use fogfun_core::connector::{ConnectorConfig, WorkerApi};
 use fogfun_core::support::Feature;
 use foldhash::fast::FixedState;
@@ -18,14 +18,14 @@ use smol_str::SmolStr;
 use super::sessions_of;
 use crate::client::session::{RefusalScope, Session};
 use crate::config::{
-    Format, IdSource, Qos, Retained, Role, SessionConfig, Sharing, Subscription, TopicPattern,
+    Format, IdSource, Qos, Retained, Role, SessionConfig, SessionSharing, Subscription, TopicPattern,
 };
-use crate::connector::post::{Post, bytes_of};
+use crate::connector::post::{SessionMessage, bytes_of};
 use crate::home_assistant::{birth_topics, is_birth};
 use crate::publish::{OutboxRecord, ReceivedPublish};
 
 pub(in crate::connector) struct Members {
-    sharing: Sharing,
+    sharing: SessionSharing,
     members: Vec<Member>,
     /// The indices in `members` of the ingresses, and of the egresses by their names.
     ingresses: Vec<usize>,
@@ -86,8 +86,8 @@ impl Members {
         let (egresses, ingresses): (Vec<_>, _) =
             (0..members.len()).partition(|&it| members[it].config.is_egress());
         let awaited = match sharing {
-            Sharing::OneSession => egresses.iter().map(|&it| members[it].index).collect(),
-            Sharing::Outbox => Vec::new(),
+            SessionSharing::OneSession => egresses.iter().map(|&it| members[it].index).collect(),
+            SessionSharing::Outbox => Vec::new(),
         };
         Some(Box::new(Self {
             sharing,
@@ -155,9 +155,9 @@ impl Members {
     pub(in crate::connector) fn may_connect(&mut self, worker: &mut dyn WorkerApi) -> bool {
         let features = worker.shared().features();
         let is_wanted = match self.sharing {
-            Sharing::OneSession => features.has(Feature::SharedSessions),
-            Sharing::Outbox if !self.outbox.is_empty() => true,
-            Sharing::Outbox => features.has(Feature::SharedOutboxes) && !self.members.is_empty(),
+            SessionSharing::OneSession => features.has(Feature::SharedSessions),
+            SessionSharing::Outbox if !self.outbox.is_empty() => true,
+            SessionSharing::Outbox => features.has(Feature::SharedOutboxes) && !self.members.is_empty(),
         };
         if !is_wanted && !self.is_held_back {
             // Report the broker as unreachable, so that the node becomes ready without waiting for this
@@ -170,14 +170,14 @@ impl Members {
 
     /// Whether this is a shared outbox without results, whose egresses all have other sessions.
     pub(in crate::connector) fn is_unused(&self) -> bool {
-        self.sharing == Sharing::Outbox
+        self.sharing == SessionSharing::Outbox
             && self.outbox.is_empty()
             && (self.is_held_back || self.members.is_empty())
     }
 
     /// Whether this is a shared outbox that no egress of the module uses.
     pub(in crate::connector) fn is_deserted(&self) -> bool {
-        self.sharing == Sharing::Outbox && self.members.is_empty()
+        self.sharing == SessionSharing::Outbox && self.members.is_empty()
     }
 
     /// Counts a result that enters the outbox.
@@ -208,7 +208,7 @@ impl Members {
         if is_status && is_birth(&publish) {
             for egress in self.members.iter().filter(|it| it.birth_topics().contains(publish.topic.as_str()))
             {
-                let birth = Post::Received { publish: publish.clone(), oversize };
+                let birth = SessionMessage::Received { publish: publish.clone(), oversize };
                 worker.shared().post_at_once(egress.index, birth.into_value());
             }
         }
@@ -226,7 +226,7 @@ impl Members {
             if publish.qos != Qos::AtMostOnce {
                 worker.posts().commit();
             }
-            worker.posts().post(ingress.index, Post::Received { publish, oversize }.into_value());
+            worker.posts().post(ingress.index, SessionMessage::Received { publish, oversize }.into_value());
         }
         None
     }
@@ -240,7 +240,7 @@ impl Members {
         worker: &mut dyn WorkerApi,
     ) -> Option<OutboxRecord> {
         let Some(position) = self.position_of(&record) else { return Some(record) };
-        let refused = Post::Refused { record, reason: reason.to_owned(), scope };
+        let refused = SessionMessage::Refused { record, reason: reason.to_owned(), scope };
         worker.shared().post_at_once(self.members[position].index, refused.into_value());
         None
     }
@@ -271,7 +271,7 @@ impl Members {
             *view =
                 SessionView { taken: view.taken, unsent: view.unsent, finished: view.finished, ..connection };
             if std::mem::replace(told, *view) != *view {
-                worker.shared().tell(*index, News::Session(*view));
+                worker.shared().tell(*index, SessionUpdate::Session(*view));
             }
         }
     }

@@ -12,20 +12,20 @@ use fogfun_core::admin::AlarmKind;
 use smol_str::SmolStr;
 
 use super::Hub;
-use super::runs::Succession;
+use super::runs::RunRelation;
 use crate::codec::cursor::code;
 use crate::listener::config::ListenerConfig;
 use crate::listener::context::{ListenerContext, quoted_excerpt};
 use crate::listener::sessions::session::Session;
 use crate::listener::sessions::table::Sessions;
-use crate::listener::wire::handshakes::Arrival;
+use crate::listener::wire::handshakes::CompletedConnect;
 
 impl Hub {
     /// Returns the reason code with which to refuse a connection, if any. It may also clear the client id of
     /// an accepted connection, which then gets an assigned id.
     pub(crate) fn check_arrival(
         &self,
-        arrival: &mut Arrival,
+        arrival: &mut CompletedConnect,
         sessions: &Sessions,
         context: &mut ListenerContext<'_>,
     ) -> Option<u8> {
@@ -41,15 +41,15 @@ impl Hub {
     pub(crate) fn on_admitted(
         &mut self,
         session: &mut Session,
-        arrival: &Arrival,
+        arrival: &CompletedConnect,
         context: &mut ListenerContext<'_>,
     ) {
         let Some(site) = self.sites.get_mut(&session.id) else { return };
         let address = arrival.peer.ip();
         match site.on_connected(context.now, arrival.connect.run_id, address) {
-            Succession::Continues => return,
-            Succession::Unknown => {}
-            Succession::ReturnsAfter(other) => {
+            RunRelation::Continues => return,
+            RunRelation::Unknown => {}
+            RunRelation::ReturnsAfter(other) => {
                 let name = session.name();
                 let text = format!("a second board at {other} has used the session of {name} at {address}");
                 context.worker.event(AlarmKind::SiteRunsTwice, &text);
@@ -61,7 +61,7 @@ impl Hub {
     /// Returns the reason code for a connection that must not have the declared session of its client id.
     fn refusal_of(
         &self,
-        arrival: &Arrival,
+        arrival: &CompletedConnect,
         sessions: &Sessions,
         context: &mut ListenerContext<'_>,
     ) -> Option<u8> {
@@ -106,7 +106,7 @@ impl Hub {
 /// Whether this connection only wants to discard a session that belongs to another or a removed site, as a
 /// renamed site or a copied SD card does. It gets a throwaway session, since after a refusal it would retry
 /// for a day.
-fn would_end_other_site(arrival: &Arrival, sessions: &Sessions, config: &ListenerConfig) -> bool {
+fn would_end_other_site(arrival: &CompletedConnect, sessions: &Sessions, config: &ListenerConfig) -> bool {
     let connect = &arrival.connect;
     let Some(login) = &connect.login else { return false };
     let is_site = config.sites.as_ref().is_some_and(|pattern| pattern.includes(&login.user));

@@ -29,13 +29,13 @@ use crate::listener::sessions::connection::Connection;
 use crate::listener::sessions::queue::UNUSED_ID;
 use crate::listener::sessions::session::Session;
 use crate::listener::sessions::table::Sessions;
-use crate::listener::wire::handshakes::{Arrival, Handshakes, ReplacedConnection, client_name};
+use crate::listener::wire::handshakes::{CompletedConnect, Handshakes, ReplacedConnection, client_name};
 use crate::listener::wire::writer::{Answer, turn_away};
 
 /// If the client id of `arrival` belongs to a connected site, sends that site a PUBREL to test whether it is
 /// alive. Returns until when the new connection must wait for the answer.
 pub(crate) fn send(
-    arrival: &Arrival,
+    arrival: &CompletedConnect,
     sessions: &mut Sessions,
     context: &mut ListenerContext<'_>,
 ) -> Option<Instant> {
@@ -49,7 +49,7 @@ pub(crate) fn send(
 /// probe may only be delayed by a slow link. Returns when that socket is to be closed.
 pub(crate) fn await_late_answer(
     now: Instant,
-    arrival: &Arrival,
+    arrival: &CompletedConnect,
     sessions: &mut Sessions,
     handshakes: &mut Handshakes,
 ) -> Option<Instant> {
@@ -69,7 +69,7 @@ pub(crate) fn await_late_answer(
 
 /// Cancels the liveness probe of a site whose connection has just closed. Returns the new connection that was
 /// waiting for the probe's answer, if there is one.
-pub(crate) fn cancel(session: &Session, handshakes: &mut Handshakes) -> Option<Arrival> {
+pub(crate) fn cancel(session: &Session, handshakes: &mut Handshakes) -> Option<CompletedConnect> {
     if session.is_site() { handshakes.take_held(&session.id) } else { None }
 }
 

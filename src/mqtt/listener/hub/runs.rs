@@ -10,11 +10,11 @@ use crate::listener::wire::connect::RunId;
 
 /// The run id and IP address of each recent process that connected as this site, oldest first.
 #[derive(Default)]
-pub(super) struct Runs(Vec<(Option<RunId>, IpAddr)>);
+pub(super) struct SiteRuns(Vec<(Option<RunId>, IpAddr)>);
 
 /// How a connecting process of a site (a run) relates to the earlier ones that used the site's session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Succession {
+pub(super) enum RunRelation {
     /// This process of the site also made the previous connection.
     Continues,
     /// The process has not connected before, or this or the previous connection sent no run id.
@@ -24,9 +24,9 @@ pub(super) enum Succession {
     ReturnsAfter(IpAddr),
 }
 
-impl Runs {
-    pub(super) fn on_connected(&mut self, run_id: Option<RunId>, address: IpAddr) -> Succession {
-        let succession = run_id.map_or(Succession::Unknown, |run_id| self.succession_of(run_id));
+impl SiteRuns {
+    pub(super) fn on_connected(&mut self, run_id: Option<RunId>, address: IpAddr) -> RunRelation {
+        let succession = run_id.map_or(RunRelation::Unknown, |run_id| self.succession_of(run_id));
         self.0.retain(|(known, _)| *known != run_id);
         if self.0.len() == RUNS_MAX {
             self.0.remove(0);
@@ -35,17 +35,17 @@ impl Runs {
         succession
     }
 
-    fn succession_of(&self, run_id: RunId) -> Succession {
+    fn succession_of(&self, run_id: RunId) -> RunRelation {
         let Some(at) = self.0.iter().position(|(known, _)| *known == Some(run_id)) else {
-            return Succession::Unknown;
+            return RunRelation::Unknown;
         };
         let later = &self.0[at + 1..];
         // Only a later connection with a run id proves a second board. One without may come from the site
         // itself, when it checks its session at a former address of this hub.
         match later.iter().rfind(|(other, _)| other.is_some()) {
-            Some(&(_, address)) => Succession::ReturnsAfter(address),
-            None if later.is_empty() => Succession::Continues,
-            None => Succession::Unknown,
+            Some(&(_, address)) => RunRelation::ReturnsAfter(address),
+            None if later.is_empty() => RunRelation::Continues,
+            None => RunRelation::Unknown,
         }
     }
 }

@@ -5,14 +5,14 @@ use std::net::IpAddr;
 use embassy_time::Instant;
 use fogfun_core::admin::{RivalStatus, SiteReport};
 
-use super::runs::{Runs, Succession};
+use super::runs::{RunRelation, SiteRuns};
 use crate::listener::wire::connect::RunId;
 
 #[derive(Default)]
 pub(super) struct Site {
     report: LastReport,
     second_board: Option<RivalStatus>,
-    runs: Runs,
+    runs: SiteRuns,
 }
 
 /// The newest report of the site's present or last connection.
@@ -35,10 +35,10 @@ impl Site {
         now: Instant,
         run_id: Option<RunId>,
         address: IpAddr,
-    ) -> Succession {
+    ) -> RunRelation {
         self.report = LastReport::None;
         let succession = self.runs.on_connected(run_id, address);
-        if let Succession::ReturnsAfter(other) = succession {
+        if let RunRelation::ReturnsAfter(other) = succession {
             self.on_taken(now, other, address);
         }
         // Note a takeover if a second board that claims this site, and was refused earlier, has now

@@ -18,7 +18,7 @@ use super::topic_hash::TopicHash;
 
 /// Creates [`SharedRecord`] values and keeps the total of their memory. Clones of a pool share that total.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pool(Rc<Totals>);
+pub(crate) struct RecordPool(Rc<Totals>);
 
 #[derive(Debug, Default)]
 struct Totals {
@@ -40,10 +40,10 @@ pub(crate) struct SharedRecord {
     pub(crate) expires_at_ms: Option<u64>,
     /// The record's key in [`Totals::loaded`], if it is there.
     loaded_as: Option<u128>,
-    pool: Pool,
+    pool: RecordPool,
 }
 
-impl Pool {
+impl RecordPool {
     /// Wraps a record so that several queues can share it, and counts its memory. `parts` must be decoded
     /// from `record`.
     pub(crate) fn share(&self, record: &Record, parts: &Parts<'_>) -> Rc<SharedRecord> {

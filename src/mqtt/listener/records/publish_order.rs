@@ -14,10 +14,10 @@ use crate::config::Qos;
 
 /// The arrival order of the PUBLISHes that wait in clients' connections and have reached no subscriber yet.
 #[derive(Debug, Default)]
-pub(crate) struct HeldRecords(Rc<Places>);
+pub(crate) struct HeldRecords(Rc<RecordPositions>);
 
 #[derive(Debug, Default)]
-struct Places {
+struct RecordPositions {
     keys: RefCell<BTreeSet<Key>>,
     next: Cell<u64>,
     /// How many of the waiting records have QoS 0.
@@ -35,18 +35,18 @@ struct Key {
 
 /// A record's position among the [`HeldRecords`]. Dropping this value removes the record from them.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct RecordPosition {
     key: Key,
-    all: Rc<Places>,
+    all: Rc<RecordPositions>,
 }
 
 impl HeldRecords {
-    pub(crate) fn insert(&self, topic: TopicHash, qos: Qos) -> Box<Place> {
+    pub(crate) fn insert(&self, topic: TopicHash, qos: Qos) -> Box<RecordPosition> {
         let position = self.0.next.replace(self.0.next.get() + 1);
         let key = Key { topic, is_qos_0: qos == Qos::AtMostOnce, position };
         self.0.keys.borrow_mut().insert(key);
         self.0.with_qos_0.update(|count| count + usize::from(key.is_qos_0));
-        Box::new(Place { key, all: Rc::clone(&self.0) })
+        Box::new(RecordPosition { key, all: Rc::clone(&self.0) })
     }
 
     /// Whether a record with QoS 0 may have been unblocked since the last call.
@@ -56,7 +56,7 @@ impl HeldRecords {
 
     /// Whether a record must wait for an earlier one of its topic, which it does if either has QoS 0. `place`
     /// is its position among the waiting records, or `None` if it has just arrived.
-    pub(crate) fn delay(&self, topic: TopicHash, qos: Qos, place: Option<&Place>) -> bool {
+    pub(crate) fn delay(&self, topic: TopicHash, qos: Qos, place: Option<&RecordPosition>) -> bool {
         let keys = self.0.keys.borrow();
         if keys.is_empty() {
             return false;
@@ -70,7 +70,7 @@ impl HeldRecords {
     }
 }
 
-impl Drop for Place {
+impl Drop for RecordPosition {
     fn drop(&mut self) {
         self.all.keys.borrow_mut().remove(&self.key);
         self.all.with_qos_0.update(|count| count - usize::from(self.key.is_qos_0));
@@ -81,4 +81,4 @@ impl Drop for Place {
 }
 
 /// The approximate memory needed to track one waiting record's position in the arrival order.
-pub(crate) const PLACE_BYTES: usize = size_of::<Place>() + size_of::<Key>();
+pub(crate) const PLACE_BYTES: usize = size_of::<RecordPosition>() + size_of::<Key>();

@@ -56,7 +56,7 @@ pub(crate) struct Parts<'a> {
 
 /// Why a record is sent to another connector.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Purpose {
+pub(crate) enum ForwardReason {
     Published,
     /// The record is a retained value, delivered because the ingress has a new filter that matches it.
     Retained,
@@ -127,24 +127,24 @@ impl Record {
     }
 
     /// Returns the record that another connector has posted. Returns `None` for a value that a function sent.
-    pub(crate) fn of_message(envelope: &Envelope) -> Option<(Self, Purpose)> {
+    pub(crate) fn of_message(envelope: &Envelope) -> Option<(Self, ForwardReason)> {
         let purpose = match envelope.value.typename.as_str() {
             _ if envelope.caller.is_some() => return None,
-            PUBLISHED => Purpose::Published,
-            RETAINED => Purpose::Retained,
-            MOVED => Purpose::Moved,
-            AWAITED => Purpose::Awaited,
+            PUBLISHED => ForwardReason::Published,
+            RETAINED => ForwardReason::Retained,
+            MOVED => ForwardReason::Moved,
+            AWAITED => ForwardReason::Awaited,
             _ => return None,
         };
         Some((Self(envelope.value.value.clone()?), purpose))
     }
 
-    pub(crate) fn into_message(self, purpose: Purpose) -> TypedValue {
+    pub(crate) fn into_message(self, purpose: ForwardReason) -> TypedValue {
         let name = match purpose {
-            Purpose::Published => PUBLISHED,
-            Purpose::Retained => RETAINED,
-            Purpose::Moved => MOVED,
-            Purpose::Awaited => AWAITED,
+            ForwardReason::Published => PUBLISHED,
+            ForwardReason::Retained => RETAINED,
+            ForwardReason::Moved => MOVED,
+            ForwardReason::Awaited => AWAITED,
         };
         TypedValue::new(smol_str::SmolStr::new_static(name), self.0)
     }
@@ -168,13 +168,13 @@ impl Record {
     }
 
     /// Converts this record, decoded as `parts`, into the form in which an ingress receives it.
-    pub(crate) fn received(&self, parts: &Parts<'_>, purpose: Purpose) -> ReceivedPublish {
+    pub(crate) fn received(&self, parts: &Parts<'_>, purpose: ForwardReason) -> ReceivedPublish {
         let mut publish = ReceivedPublish {
             topic: parts.topic.into(),
             payload: self.slice(parts.payload),
             qos: parts.qos(),
-            retain: purpose == Purpose::Retained,
-            is_queued: purpose == Purpose::Published && parts.is_queued == Some(true),
+            retain: purpose == ForwardReason::Retained,
+            is_queued: purpose == ForwardReason::Published && parts.is_queued == Some(true),
             user_properties: Vec::new(),
             response_topic: None,
             correlation_data: None,

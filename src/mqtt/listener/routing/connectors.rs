@@ -16,7 +16,7 @@ use fogfun_core::state::value::to_cbor;
 use crate::config::{Retained, Role, SessionConfig, Subscription};
 use crate::home_assistant::{BIRTH, birth_topics};
 use crate::listener::context::ListenerContext;
-use crate::listener::records::record::{Parts, Purpose, Record};
+use crate::listener::records::record::{ForwardReason, Parts, Record};
 use crate::listener::retained;
 use crate::listener::storage_format::{DISPATCHER, StoredFilter, filter_key, roster_prefix, session_prefix};
 use crate::routes;
@@ -28,12 +28,12 @@ pub(crate) struct SubscribedConnectors {
     births: Vec<(String, ConnectorIndex)>,
     /// The ingresses whose workers currently accept no records.
     closed: Vec<ConnectorIndex>,
-    readings: Vec<Reading>,
+    readings: Vec<IngressRetainedCursor>,
     has_egress: bool,
 }
 
 /// A new topic filter of an ingress, and how far the matching retained values have been delivered to it.
-struct Reading {
+struct IngressRetainedCursor {
     ingress: ConnectorIndex,
     key: Vec<u8>,
     filter: String,
@@ -82,7 +82,13 @@ impl SubscribedConnectors {
                     stored.iter().position(|(other, _)| *other == key).map(|at| stored.swap_remove(at));
                 if let Some(after) = known.map_or(Some(Vec::new()), |(_, after)| after) {
                     let identifier = subscription.identifier;
-                    self.readings.push(Reading { ingress: *ingress, key, filter, identifier, after });
+                    self.readings.push(IngressRetainedCursor {
+                        ingress: *ingress,
+                        key,
+                        filter,
+                        identifier,
+                        after,
+                    });
                 }
             }
         }
@@ -106,7 +112,7 @@ impl SubscribedConnectors {
             let Some(page) = page.filter(|page| is_open || page.records.is_empty()) else { return false };
             for value in page.records {
                 let record = value.record().for_subscription(reading.identifier);
-                context.worker.post(reading.ingress, record.into_message(Purpose::Retained));
+                context.worker.post(reading.ingress, record.into_message(ForwardReason::Retained));
             }
             let retained_after = page.after.as_deref().map(Into::into);
             let value =
@@ -126,7 +132,7 @@ impl SubscribedConnectors {
     pub(crate) fn pass(&self, record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> bool {
         let mut is_taken = false;
         for to in self.matching(parts) {
-            context.worker.post(to, record.clone().into_message(Purpose::Published));
+            context.worker.post(to, record.clone().into_message(ForwardReason::Published));
             is_taken = true;
         }
         is_taken

@@ -22,11 +22,11 @@ use fogfun_core::state::value::to_cbor;
 use super::connectors::SubscribedConnectors;
 use super::missed_results::MissedResults;
 use super::reception::{is_received, reception_of};
-use super::roster::Roster;
+use super::roster::SubscriberRoster;
 use crate::codec::cursor::code;
 use crate::listener::access::Action;
 use crate::listener::context::{ListenerContext, ListenerState, quoted_excerpt};
-use crate::listener::filter_tree::{FilterTree, Options};
+use crate::listener::filter_tree::{FilterTree, SubscriptionOptions};
 use crate::listener::records::record::{Parts, Record};
 use crate::listener::records::topic_hash::{TopicHash, WaitingTopics};
 use crate::listener::retained;
@@ -40,7 +40,7 @@ use crate::topic::check_topic_name;
 pub(crate) struct Dispatcher {
     pub(crate) tree: FilterTree,
     pub(crate) connectors: SubscribedConnectors,
-    pub(crate) roster: Roster,
+    pub(crate) roster: SubscriberRoster,
     pub(crate) missed: MissedResults,
     waiting: VecDeque<WaitingRecord>,
     waiting_bytes: usize,
@@ -49,7 +49,7 @@ pub(crate) struct Dispatcher {
     /// one.
     fresh_bytes: usize,
     /// A scratch buffer for the subscriptions that match a record, reused to save an allocation.
-    found: Vec<(u64, Options)>,
+    found: Vec<(u64, SubscriptionOptions)>,
 }
 
 /// A stored record that some sessions have not got yet.
@@ -62,12 +62,12 @@ struct WaitingRecord {
 
 /// The receivers of a record.
 struct Receivers {
-    subscriptions: Vec<(u64, Options)>,
+    subscriptions: Vec<(u64, SubscriptionOptions)>,
     /// Whether an ingress or an egress receives the record.
     is_taken: bool,
 }
 
-enum Spread {
+enum FanOutProgress {
     /// All receivers have the record. The value is the reason code for its publisher.
     Done(u8),
     /// Storage has no room for more copies now. Holds the number of the last session that received one.
@@ -100,8 +100,8 @@ impl Dispatcher {
         let mut served = None;
         if self.waiting.is_empty() {
             match self.spread(&record, None, sessions, context) {
-                Spread::Done(reason) => return reason,
-                Spread::Until(last) => served = Some(last),
+                FanOutProgress::Done(reason) => return reason,
+                FanOutProgress::Until(last) => served = Some(last),
             }
         }
         self.postpone(record, served, context);
@@ -186,7 +186,9 @@ impl Dispatcher {
     /// Continues delivering the postponed records, in order, while storage has room.
     pub(crate) fn resume(&mut self, sessions: &mut Sessions, context: &mut ListenerContext<'_>) {
         while let Some(mut waiting) = self.waiting.pop_front_if(|_| context.has_room()) {
-            if let Spread::Until(last) = self.spread(&waiting.record, waiting.served, sessions, context) {
+            if let FanOutProgress::Until(last) =
+                self.spread(&waiting.record, waiting.served, sessions, context)
+            {
                 waiting.served = Some(last);
                 waiting.store(context);
                 return self.waiting.push_front(waiting);
@@ -235,16 +237,16 @@ impl Dispatcher {
         served: Option<u64>,
         sessions: &mut Sessions,
         context: &mut ListenerContext<'_>,
-    ) -> Spread {
+    ) -> FanOutProgress {
         let parts = record.parts();
         let mut is_taken = served.is_some();
         if served.is_none() {
             if let Some(reason) = refusal_of(&parts, context) {
-                return Spread::Done(reason);
+                return FanOutProgress::Done(reason);
             }
             is_taken = self.connectors.pass(record, &parts, context);
             if !keep(record, &parts, context) {
-                return Spread::Done(code::SUCCESS);
+                return FanOutProgress::Done(code::SUCCESS);
             }
         }
         let found = Receivers { subscriptions: self.find(&parts), is_taken };
@@ -252,7 +254,7 @@ impl Dispatcher {
     }
 
     /// Returns the subscriptions that match a record, in the order of their sessions.
-    fn find(&mut self, parts: &Parts<'_>) -> Vec<(u64, Options)> {
+    fn find(&mut self, parts: &Parts<'_>) -> Vec<(u64, SubscriptionOptions)> {
         let mut found = std::mem::take(&mut self.found);
         self.tree.find(parts.topic, &mut found);
         found.sort_unstable_by_key(|(session_number, _)| *session_number);
@@ -269,7 +271,7 @@ impl Dispatcher {
         served: Option<u64>,
         sessions: &mut Sessions,
         context: &mut ListenerContext<'_>,
-    ) -> Spread {
+    ) -> FanOutProgress {
         let is_kept = served.is_none() && self.keep_for_return(record, parts, context);
         if parts.origin.is_none() && !is_taken {
             let reception = reception_of(parts, &subscriptions, sessions, context.state);
@@ -286,12 +288,12 @@ impl Dispatcher {
         let spread = if !subscriptions.is_empty() {
             self.copy(record, parts, &subscriptions, served, sessions, context)
         } else if is_taken || parts.retain {
-            Spread::Done(code::SUCCESS)
+            FanOutProgress::Done(code::SUCCESS)
         } else {
             if parts.origin.is_some() {
                 context.state.count_unrouted(parts.topic);
             }
-            Spread::Done(code::NO_SUBSCRIBERS)
+            FanOutProgress::Done(code::NO_SUBSCRIBERS)
         };
         subscriptions.clear();
         self.found = subscriptions;
@@ -326,11 +328,11 @@ impl Dispatcher {
         &mut self,
         record: &Record,
         parts: &Parts<'_>,
-        found: &[(u64, Options)],
+        found: &[(u64, SubscriptionOptions)],
         served: Option<u64>,
         sessions: &mut Sessions,
         context: &mut ListenerContext<'_>,
-    ) -> Spread {
+    ) -> FanOutProgress {
         let awaited = awaited_by_copies(parts, found, sessions, context);
         let record = context.state.pool.share(record, parts);
         let mut last = None;
@@ -381,8 +383,8 @@ impl Dispatcher {
         drop(record);
         sessions.shed(context);
         match last {
-            Some(last) if is_full => Spread::Until(last),
-            _ => Spread::Done(code::SUCCESS),
+            Some(last) if is_full => FanOutProgress::Until(last),
+            _ => FanOutProgress::Done(code::SUCCESS),
         }
     }
 }
@@ -390,14 +392,14 @@ impl Dispatcher {
 /// Returns the epoch that must be committed before the record's copies may be sent to subscribers.
 fn awaited_by_copies(
     parts: &Parts<'_>,
-    found: &[(u64, Options)],
+    found: &[(u64, SubscriptionOptions)],
     sessions: &Sessions,
     context: &mut ListenerContext<'_>,
 ) -> Epoch {
     if parts.is_relayed() {
         return Epoch::default();
     }
-    let is_stored = |(session_number, options): &(u64, Options)| {
+    let is_stored = |(session_number, options): &(u64, SubscriptionOptions)| {
         sessions.get(*session_number).is_some_and(|it| it.queue.stores(parts.qos().min(options.qos())))
     };
     if found.iter().any(is_stored) {

@@ -24,7 +24,7 @@ use std::rc::Rc;
 use fogfun_core::state::epoch::Epoch;
 use smol_str::SmolStr;
 
-use super::reception::Reception;
+use super::reception::ResultReception;
 use crate::config::Qos;
 use crate::listener::access::Action;
 use crate::listener::config::PACKET_BYTES_DEFAULT;
@@ -53,12 +53,12 @@ struct KeptResult {
     awaited: Epoch,
     /// Whether a subscriber has received the result. It is counted only when the result leaves the buffer,
     /// because a reconnecting client may still receive it.
-    reception: Reception,
+    reception: ResultReception,
 }
 
 /// Selects which of the buffered results must be added to a client's queue.
 #[derive(Clone, Copy)]
-pub(crate) enum Lack<'a> {
+pub(crate) enum MissedSelection<'a> {
     /// The results that match these newly subscribed filters, and none of the client's earlier filters.
     Filters(&'a [SmolStr]),
     /// The results with QoS 0, which a persistent session has discarded with its connection.
@@ -114,7 +114,7 @@ impl MissedResults {
                 number,
                 record,
                 awaited: context.awaited(),
-                reception: Reception::Heard,
+                reception: ResultReception::Heard,
             });
         }
         before + 1 - self.results.len()
@@ -122,7 +122,7 @@ impl MissedResults {
 
     /// Notes whether a subscriber received the result that was just buffered, to be counted when it leaves
     /// the buffer. Returns false if that result did not fit into the buffer.
-    pub(super) fn defer_count(&mut self, topic: &str, reception: Reception) -> bool {
+    pub(super) fn defer_count(&mut self, topic: &str, reception: ResultReception) -> bool {
         let Some(last) = self.results.back_mut().filter(|it| it.record.topic() == topic.as_bytes()) else {
             return false;
         };
@@ -150,12 +150,12 @@ impl MissedResults {
     pub(crate) fn deliver(
         &mut self,
         first: u64,
-        lack: Lack<'_>,
+        lack: MissedSelection<'_>,
         session: &mut Session,
         context: &mut ListenerContext<'_>,
     ) {
         for kept in self.results.iter_mut().filter(|kept| kept.number >= first) {
-            if matches!(lack, Lack::Filters(added) if !kept.matches_any(added)) {
+            if matches!(lack, MissedSelection::Filters(added) if !kept.matches_any(added)) {
                 continue;
             }
 
@@ -164,7 +164,7 @@ impl MissedResults {
             let mut identifiers = Vec::new();
             let mut is_new = true;
             for (filter, options) in session.filters.matching(parts.topic) {
-                is_new &= matches!(lack, Lack::Filters(added) if added.contains(filter));
+                is_new &= matches!(lack, MissedSelection::Filters(added) if added.contains(filter));
                 granted = granted.max(Some(options.qos()));
                 add_identifier(*options, &mut identifiers);
             }
@@ -172,11 +172,11 @@ impl MissedResults {
 
             let mut qos = parts.qos().min(granted);
             let is_lacking = match lack {
-                Lack::Filters(_) => is_new,
+                MissedSelection::Filters(_) => is_new,
                 // The stored queue may hold a later record of this topic, which the result must not follow. A
                 // QoS 0 subscription is safe, because nothing is stored for it.
-                Lack::Unstored if session.queue.stored_bytes() > 0 => granted == Qos::AtMostOnce,
-                Lack::Unstored => qos == Qos::AtMostOnce,
+                MissedSelection::Unstored if session.queue.stored_bytes() > 0 => granted == Qos::AtMostOnce,
+                MissedSelection::Unstored => qos == Qos::AtMostOnce,
             };
             let is_allowed = context.state.allows(session.identity(), Action::Read, parts.topic);
             if !is_lacking || !is_allowed {
@@ -189,7 +189,8 @@ impl MissedResults {
                 qos = Qos::AtMostOnce;
             }
             let is_heard = granted >= parts.qos().min(Qos::AtLeastOnce);
-            kept.reception = kept.reception.max(if is_heard { Reception::Heard } else { Reception::Unheard });
+            kept.reception =
+                kept.reception.max(if is_heard { ResultReception::Heard } else { ResultReception::Unheard });
             let delivery = Delivery { record: Rc::clone(&kept.record), qos, retain: false, identifiers };
             session.deliver(delivery, &parts, kept.awaited, context);
         }
@@ -200,7 +201,7 @@ impl MissedResults {
     pub(crate) fn awaited_topic(&self) -> Option<&str> {
         self.results
             .iter()
-            .find(|kept| kept.reception == Reception::Lost)
+            .find(|kept| kept.reception == ResultReception::Lost)
             .map(|kept| kept.record.parts().topic)
     }
 
@@ -250,7 +251,7 @@ impl KeptResult {
     /// nothing.
     fn count_reception(&mut self, context: &mut ListenerContext<'_>) {
         self.reception.count(self.record.parts().topic, context);
-        self.reception = Reception::Heard;
+        self.reception = ResultReception::Heard;
     }
 }
 

@@ -8,7 +8,7 @@ use fogfun_core::admin::{AlarmKind, LostResult};
 use crate::config::Qos;
 use crate::listener::access::Action;
 use crate::listener::context::{ListenerContext, ListenerState, quoted_excerpt};
-use crate::listener::filter_tree::Options;
+use crate::listener::filter_tree::SubscriptionOptions;
 use crate::listener::records::record::Parts;
 use crate::listener::sessions::session::Session;
 use crate::listener::sessions::table::Sessions;
@@ -16,7 +16,7 @@ use crate::listener::sessions::table::Sessions;
 /// Whether subscribers received a result that no ingress subscribes to. The variants are ordered from worst
 /// to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Reception {
+pub(crate) enum ResultReception {
     /// The result has QoS 1 or 2, and reached no client although this listener is a hub that sends to sites.
     Lost,
     /// No subscriber received the result, or only QoS 0 subscribers, which may be just debugging tools.
@@ -25,7 +25,7 @@ pub(crate) enum Reception {
     Heard,
 }
 
-impl Reception {
+impl ResultReception {
     pub(crate) fn count(self, topic: &str, context: &mut ListenerContext<'_>) {
         if self == Self::Heard {
             return;
@@ -48,28 +48,28 @@ impl Reception {
 
 pub(super) fn reception_of(
     result: &Parts<'_>,
-    found: &[(u64, Options)],
+    found: &[(u64, SubscriptionOptions)],
     sessions: &Sessions,
     state: &ListenerState,
-) -> Reception {
+) -> ResultReception {
     let sends_to_sites = state.config.sites.as_ref().is_some_and(|sites| sites.topics().next().is_some());
     // Retaining the result does not help a site that is already subscribed: it never asks for the retained
     // value.
     let has_site = || found.iter().any(|(number, _)| sessions.get(*number).is_some_and(Session::is_site));
     let must_arrive = sends_to_sites && result.qos() != Qos::AtMostOnce && (!result.retain || has_site());
     if must_arrive && !is_received(result.topic, found, sessions, state) {
-        Reception::Lost
+        ResultReception::Lost
     } else if result.retain || is_heard(result.qos(), found) {
-        Reception::Heard
+        ResultReception::Heard
     } else {
-        Reception::Unheard
+        ResultReception::Unheard
     }
 }
 
 /// Whether one of these subscribers may read the topic, and is connected or has a queue.
 pub(crate) fn is_received(
     topic: &str,
-    found: &[(u64, Options)],
+    found: &[(u64, SubscriptionOptions)],
     sessions: &Sessions,
     state: &ListenerState,
 ) -> bool {
@@ -83,7 +83,7 @@ pub(crate) fn is_received(
 
 /// Whether a result with this QoS reaches a subscriber. A QoS 0 subscriber may be just a debugging tool, so
 /// it counts only if the result has QoS 0 too.
-pub(crate) fn is_heard(qos: Qos, found: &[(u64, Options)]) -> bool {
+pub(crate) fn is_heard(qos: Qos, found: &[(u64, SubscriptionOptions)]) -> bool {
     found.iter().any(|(_, options)| qos.min(Qos::AtLeastOnce) <= options.qos())
 }
 

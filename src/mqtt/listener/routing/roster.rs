@@ -22,9 +22,9 @@ use crate::listener::sessions::session::Session;
 use crate::listener::storage_format::{StoredFilter, number_of, roster_key, roster_prefix};
 
 #[derive(Default)]
-pub(crate) struct Roster {
+pub(crate) struct SubscriberRoster {
     /// The state of each subscriber, by the hash of its client id and user.
-    clients: BTreeMap<u64, Presence>,
+    clients: BTreeMap<u64, SubscriberPresence>,
     /// The most clients in the list. It is 0 if no egress publishes at the listener, or if storage is
     /// damaged.
     clients_max: usize,
@@ -36,31 +36,31 @@ pub(crate) struct Roster {
 }
 
 #[derive(Clone, Copy)]
-enum Presence {
+enum SubscriberPresence {
     /// A node restart or a standby's shutdown disconnected the client, which has not subscribed since.
-    Expected(Gap),
+    Expected(ResultGap),
     /// The client has reconnected and subscribed. Filters that it adds in time still get the results that it
     /// missed.
-    Returned(Gap),
+    Returned(ResultGap),
     Connected,
 }
 
 /// The results that a client has missed.
 #[derive(Clone, Copy)]
-struct Gap {
+struct ResultGap {
     /// The number of the first result that the client missed.
     first: u64,
     /// The deadline after which the client no longer gets its missed results.
     until: Instant,
 }
 
-impl Roster {
+impl SubscriberRoster {
     /// Reads the stored list of subscribers, and expects all of them to reconnect. `clients_max` limits its
     /// size.
     pub(crate) fn recover(&mut self, clients_max: usize, context: &mut ListenerContext<'_>) -> Option<()> {
         self.clients_max = clients_max;
         context.scan(&roster_prefix(), &[], &mut |key, _| {
-            self.clients.insert(number_of(key), Presence::Expected(SINCE_START));
+            self.clients.insert(number_of(key), SubscriberPresence::Expected(SINCE_START));
             ControlFlow::Continue(())
         })
     }
@@ -68,7 +68,7 @@ impl Roster {
     /// Expects a client to reconnect that is not in the stored list, but is known to have been connected
     /// before.
     pub(crate) fn inherit(&mut self, session: &Session) {
-        self.set(session, Presence::Expected(SINCE_START));
+        self.set(session, SubscriberPresence::Expected(SINCE_START));
     }
 
     /// Starts the minute in which the subscribers from before the restart can reconnect and get their missed
@@ -76,26 +76,27 @@ impl Roster {
     pub(crate) fn begin_wait(&mut self, now: Instant) {
         let until = now + RETURN_TIME;
         for presence in self.clients.values_mut() {
-            *presence = Presence::Expected(Gap { until, ..SINCE_START });
+            *presence = SubscriberPresence::Expected(ResultGap { until, ..SINCE_START });
         }
         self.expire_at = Some(until);
     }
 
     pub(crate) fn on_subscribed(&mut self, session: &Session) {
-        let presence = self.gap_of(session).map_or(Presence::Connected, Presence::Returned);
+        let presence =
+            self.gap_of(session).map_or(SubscriberPresence::Connected, SubscriberPresence::Returned);
         self.set(session, presence);
     }
 
     /// Stops delivering to a connected client the results that it missed while disconnected.
     pub(crate) fn owe_nothing(&mut self, session: &Session) {
-        self.set(session, Presence::Connected);
+        self.set(session, SubscriberPresence::Connected);
     }
 
     /// Gives a subscriber whose connection was interrupted a minute to reconnect and get the results from
     /// `first` on.
     pub(crate) fn on_interrupted(&mut self, now: Instant, session: &Session, first: u64) {
         let until = now + RETURN_TIME;
-        self.set(session, Presence::Expected(Gap { first, until }));
+        self.set(session, SubscriberPresence::Expected(ResultGap { first, until }));
         self.expire_at.get_or_insert(until);
     }
 
@@ -111,10 +112,10 @@ impl Roster {
         if self.expire_at.is_none_or(|due| due > now) {
             return false;
         }
-        self.remove_all(|it| matches!(it, Presence::Expected(gap) if gap.until <= now));
+        self.remove_all(|it| matches!(it, SubscriberPresence::Expected(gap) if gap.until <= now));
         for presence in self.clients.values_mut() {
             if presence.gap().is_some_and(|gap| gap.until <= now) {
-                *presence = Presence::Connected;
+                *presence = SubscriberPresence::Connected;
             }
         }
         self.expire_at = self.gaps().map(|gap| gap.until).min();
@@ -162,7 +163,7 @@ impl Roster {
 
     /// The number of subscribers that have not reconnected and subscribed since an outage.
     pub(crate) fn expected(&self) -> usize {
-        self.clients.values().filter(|it| matches!(it, Presence::Expected(_))).count()
+        self.clients.values().filter(|it| matches!(it, SubscriberPresence::Expected(_))).count()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -170,18 +171,21 @@ impl Roster {
     }
 
     pub(crate) fn is_subscribed(&self, session: &Session) -> bool {
-        matches!(self.clients.get(&hash_of(session)), Some(Presence::Returned(_) | Presence::Connected))
+        matches!(
+            self.clients.get(&hash_of(session)),
+            Some(SubscriberPresence::Returned(_) | SubscriberPresence::Connected)
+        )
     }
 
-    fn gap_of(&self, session: &Session) -> Option<Gap> {
+    fn gap_of(&self, session: &Session) -> Option<ResultGap> {
         self.clients.get(&hash_of(session))?.gap()
     }
 
-    fn gaps(&self) -> impl Iterator<Item = Gap> {
+    fn gaps(&self) -> impl Iterator<Item = ResultGap> {
         self.clients.values().filter_map(|presence| presence.gap())
     }
 
-    fn set(&mut self, session: &Session, presence: Presence) {
+    fn set(&mut self, session: &Session, presence: SubscriberPresence) {
         let hash = hash_of(session);
         if let Some(listed) = self.clients.get_mut(&hash) {
             *listed = presence;
@@ -190,7 +194,7 @@ impl Roster {
         // If the list is full, evict a client that has not reconnected. Restarts in quick succession may have
         // filled it with client ids that never return.
         if self.clients.len() >= self.clients_max {
-            let is_absent = |it: &Presence| matches!(it, Presence::Expected(_));
+            let is_absent = |it: &SubscriberPresence| matches!(it, SubscriberPresence::Expected(_));
             let Some((&absent, _)) = self.clients.iter().find(|(_, it)| is_absent(it)) else { return };
             self.remove(absent);
         }
@@ -198,7 +202,7 @@ impl Roster {
         self.note_change(hash);
     }
 
-    fn remove_all(&mut self, is_gone: impl Fn(Presence) -> bool) {
+    fn remove_all(&mut self, is_gone: impl Fn(SubscriberPresence) -> bool) {
         let removed: Vec<_> = self.clients.extract_if(.., |_, it| is_gone(*it)).collect();
         for (hash, _) in removed {
             self.note_change(hash);
@@ -225,8 +229,8 @@ impl Roster {
     }
 }
 
-impl Presence {
-    fn gap(self) -> Option<Gap> {
+impl SubscriberPresence {
+    fn gap(self) -> Option<ResultGap> {
         match self {
             Self::Expected(gap) | Self::Returned(gap) => Some(gap),
             Self::Connected => None,
@@ -243,4 +247,4 @@ fn hash_of(session: &Session) -> u64 {
 const RETURN_TIME: Duration = Duration::from_secs(60);
 /// What a client that was connected before the node's start has missed: all results. Its deadline is set once
 /// the listener accepts connections.
-const SINCE_START: Gap = Gap { first: 0, until: Instant::MAX };
+const SINCE_START: ResultGap = ResultGap { first: 0, until: Instant::MAX };

@@ -20,7 +20,7 @@ use crate::listener::records::will::Will;
 use crate::listener::sessions::session::{SESSION_BYTES, SMALL_SESSION_BYTES, Session, granted_expiry_s};
 use crate::listener::storage_format::StoredSession;
 use crate::listener::wire::connect::Connect;
-use crate::listener::wire::handshakes::{Arrival, BRAKE};
+use crate::listener::wire::handshakes::{BRAKE, CompletedConnect};
 use crate::listener::wire::outdated_connections::{CLOSE_AWAITED, ConnectionOrder, only_qos_0};
 use crate::listener::wire::writer::turn_away;
 
@@ -28,7 +28,7 @@ impl Server {
     /// Accepts or refuses a connection whose login is valid. Delays it instead if its client may have
     /// abandoned it, if the site that has its session is being tested for liveness, or if its client id is
     /// taken over repeatedly.
-    pub(super) fn on_arrival(&mut self, mut arrival: Arrival, context: &mut ListenerContext<'_>) {
+    pub(super) fn on_arrival(&mut self, mut arrival: CompletedConnect, context: &mut ListenerContext<'_>) {
         if let Some(reason) = self.hub.check_arrival(&mut arrival, &self.sessions, context) {
             return turn_away(arrival.connection, arrival.connect.version, reason, &mut context.state.wire);
         }
@@ -59,12 +59,16 @@ impl Server {
     }
 
     /// Delays a connection's admission until the first check of timeouts at or after `until`.
-    pub(super) fn hold(&mut self, until: Instant, arrival: Arrival) {
+    pub(super) fn hold(&mut self, until: Instant, arrival: CompletedConnect) {
         self.handshakes.hold(until, arrival);
         advance(&mut self.sweep_at, until);
     }
 
-    pub(super) fn admit_unless_outdated(&mut self, arrival: Arrival, context: &mut ListenerContext<'_>) {
+    pub(super) fn admit_unless_outdated(
+        &mut self,
+        arrival: CompletedConnect,
+        context: &mut ListenerContext<'_>,
+    ) {
         match self.order_of(&arrival, context.now) {
             ConnectionOrder::Older => self.dismiss(arrival, ConnectionOrder::Older, context),
             ConnectionOrder::Unknown if arrival.is_ended => {
@@ -74,7 +78,7 @@ impl Server {
         }
     }
 
-    fn order_of(&self, arrival: &Arrival, now: Instant) -> ConnectionOrder {
+    fn order_of(&self, arrival: &CompletedConnect, now: Instant) -> ConnectionOrder {
         let id = &arrival.connect.client_id;
         if let Some(session) = self.sessions.with_id(id) {
             return ConnectionOrder::of(arrival.reached, session.reached_at, now);
@@ -86,7 +90,12 @@ impl Server {
 
     /// Closes, without CONNACK, a connection that the network delayed and its client has abandoned. Only its
     /// QoS 0 records are published, since the client resends the others.
-    fn dismiss(&mut self, arrival: Arrival, order: ConnectionOrder, context: &mut ListenerContext<'_>) {
+    fn dismiss(
+        &mut self,
+        arrival: CompletedConnect,
+        order: ConnectionOrder,
+        context: &mut ListenerContext<'_>,
+    ) {
         let id = quoted_excerpt(&arrival.connect.client_id);
         let address = arrival.peer.ip();
         let text = format!(
@@ -101,7 +110,7 @@ impl Server {
     }
 
     /// Gives a connection its session: the one that the client has, or a new one [3.1.4-3, 3.1.2-4 to -6].
-    fn admit(&mut self, arrival: Arrival, context: &mut ListenerContext<'_>) {
+    fn admit(&mut self, arrival: CompletedConnect, context: &mut ListenerContext<'_>) {
         if let Some(closes_at) =
             probe::await_late_answer(context.now, &arrival, &mut self.sessions, &mut self.handshakes)
         {

@@ -4,13 +4,13 @@
 //! record with QoS 0 is first *relayed* to its subscribers, even while the workers are overloaded.
 
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::connector::io::{ConnectorIndex, Notice};
+use fogfun_core::connector::io::{ConnectorIndex, ConnectorNotice};
 
 use super::Server;
 use crate::codec::cursor::code;
 use crate::listener::context::{ListenerContext, quoted_excerpt};
 use crate::listener::hub;
-use crate::listener::records::record::{Purpose, Record};
+use crate::listener::records::record::{ForwardReason, Record};
 use crate::listener::routing::reception::is_heard;
 use crate::listener::wire::reader::Publish;
 
@@ -135,10 +135,10 @@ impl Server {
     pub(in crate::listener) fn take_result(
         &mut self,
         record: Record,
-        purpose: Purpose,
+        purpose: ForwardReason,
         context: &mut ListenerContext<'_>,
     ) {
-        if purpose == Purpose::Awaited {
+        if purpose == ForwardReason::Awaited {
             self.awaited.push(record);
             return self.release_egresses(context);
         }
@@ -149,10 +149,10 @@ impl Server {
         }
         let unheard = context.state.status.unheard;
         self.publish(record, context);
-        if purpose == Purpose::Moved {
+        if purpose == ForwardReason::Moved {
             self.dispatcher.missed.count_last(context);
         }
-        if purpose == Purpose::Moved && context.state.status.unheard > unheard {
+        if purpose == ForwardReason::Moved && context.state.status.unheard > unheard {
             context.state.status.dropped += 1;
             let topic = quoted_excerpt(&context.state.status.unheard_topic);
             let text = format!(
@@ -173,7 +173,7 @@ impl Server {
             if let Some(of) = parts.origin.and_then(|it| it.try_into().ok())
                 && is_heard
             {
-                context.worker.notify(Notice::Intake { of: ConnectorIndex(of), is_closed: false });
+                context.worker.notify(ConnectorNotice::Intake { of: ConnectorIndex(of), is_closed: false });
             }
             !is_heard
         });

@@ -4,7 +4,7 @@ use smol_str::SmolStr;
 
 use super::{Server, is_live};
 use crate::listener::context::ListenerContext;
-use crate::listener::routing::missed_results::Lack;
+use crate::listener::routing::missed_results::MissedSelection;
 
 impl Server {
     /// Reads the stored list of the subscribers that were connected before the restart. Call it after the
@@ -37,7 +37,7 @@ impl Server {
         }
         self.dispatcher.roster.on_subscribed(session);
         if let Some(first) = self.dispatcher.roster.first_owed_to(session) {
-            self.dispatcher.missed.deliver(first, Lack::Filters(added), session, context);
+            self.dispatcher.missed.deliver(first, MissedSelection::Filters(added), session, context);
         }
     }
 
@@ -49,7 +49,7 @@ impl Server {
             && !self.dispatcher.roster.is_subscribed(session)
             && let Some(first) = self.dispatcher.roster.first_owed_to(session)
         {
-            self.dispatcher.missed.deliver(first, Lack::Unstored, session, context);
+            self.dispatcher.missed.deliver(first, MissedSelection::Unstored, session, context);
         }
     }
 

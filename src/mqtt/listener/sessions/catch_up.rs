@@ -16,7 +16,7 @@
 use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::io::Hold;
+use fogfun_core::connector::io::TimerHold;
 
 use super::session::Session;
 use super::table::Sessions;
@@ -85,9 +85,9 @@ enum Activity {
 }
 
 impl CatchUp {
-    pub(crate) fn on_hold(&mut self, hold: Hold) {
+    pub(crate) fn on_hold(&mut self, hold: TimerHold) {
         self.stage = match (hold, self.stage) {
-            (Hold::Everything, _) => Stage::Beginning,
+            (TimerHold::Everything, _) => Stage::Beginning,
             (_, Stage::Over) => Stage::Over,
             _ => Stage::Ending,
         };

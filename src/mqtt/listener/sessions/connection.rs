@@ -29,7 +29,7 @@ use crate::listener::config::{ListenerConfig, STALL_MIN, TLS_BYTES, silence_max}
 use crate::listener::context::ListenerContext;
 use crate::listener::io::Output;
 use crate::listener::records::topic_hash::TopicHash;
-use crate::listener::wire::handshakes::Arrival;
+use crate::listener::wire::handshakes::CompletedConnect;
 use crate::listener::wire::reader::{Packet, Publish, Reader};
 use crate::listener::wire::writer::Writer;
 
@@ -49,8 +49,8 @@ pub(crate) struct Connection {
     connack: Option<(Epoch, Vec<u8>)>,
     pub(crate) reader: Reader,
     waiting: WaitingPublishes,
-    progress: Progress,
-    reading: Reading,
+    progress: PublishProgress,
+    reading: ReadState,
     /// Whether the socket is closed. The bytes received from it are still handled.
     is_ended: bool,
     pub(crate) silence_max: Option<Duration>,
@@ -66,7 +66,7 @@ pub(crate) struct Connection {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Reading {
+enum ReadState {
     On,
     /// The socket is not read, because the listener cannot process more packets of this client now.
     Paused,
@@ -76,7 +76,7 @@ enum Reading {
 
 /// Whether the waiting PUBLISHes are making progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Progress {
+enum PublishProgress {
     /// A PUBLISH was last passed on at this time, or the first one began to wait.
     At(Instant),
     Stuck,
@@ -87,12 +87,13 @@ impl Connection {
     /// sent once its epoch is committed.
     pub(crate) fn new(
         now: Instant,
-        arrival: Arrival,
+        arrival: CompletedConnect,
         origin: u64,
         connack: (Epoch, Vec<u8>),
         config: &ListenerConfig,
     ) -> Self {
-        let Arrival { connection, peer, connect, bytes, is_encrypted, is_paused, is_ended, .. } = arrival;
+        let CompletedConnect { connection, peer, connect, bytes, is_encrypted, is_paused, is_ended, .. } =
+            arrival;
         Self {
             peer,
             writer: Writer::new(connection, &connect),
@@ -105,8 +106,8 @@ impl Connection {
             connack: Some(connack),
             reader: Reader::new(connect.version, origin, config.packet_bytes_max, bytes),
             waiting: WaitingPublishes::default(),
-            progress: Progress::At(now),
-            reading: if is_paused { Reading::Paused } else { Reading::On },
+            progress: PublishProgress::At(now),
+            reading: if is_paused { ReadState::Paused } else { ReadState::On },
             is_ended,
             silence_max: silence_max(connect.keep_alive_s),
             heard_at: now,
@@ -151,12 +152,12 @@ impl Connection {
 
     /// Returns the next packet that may be handled.
     pub(crate) fn next(&mut self, now: Instant, bounds: WaitingBounds) -> Result<Option<Packet>, Refusal> {
-        if self.wanted_reading(bounds) == Reading::On { self.reader.next(now) } else { Ok(None) }
+        if self.wanted_reading(bounds) == ReadState::On { self.reader.next(now) } else { Ok(None) }
     }
 
     pub(crate) fn push_waiting(&mut self, now: Instant, publish: Publish) {
-        if self.waiting.is_empty() && self.progress != Progress::Stuck {
-            self.progress = Progress::At(now);
+        if self.waiting.is_empty() && self.progress != PublishProgress::Stuck {
+            self.progress = PublishProgress::At(now);
         }
         self.waiting.push_back(publish);
     }
@@ -168,7 +169,7 @@ impl Connection {
             context.resume_soon();
             return None;
         }
-        self.progress = Progress::At(context.now);
+        self.progress = PublishProgress::At(context.now);
         self.waiting.pop_front()
     }
 
@@ -201,7 +202,7 @@ impl Connection {
     /// When the connection will count as stuck, unless one of its waiting PUBLISHes is accepted before then.
     pub(super) fn stuck_at(&self) -> Option<Instant> {
         match self.progress {
-            Progress::At(time) if self.has_waiting() => Some(time + STALL_MIN),
+            PublishProgress::At(time) if self.has_waiting() => Some(time + STALL_MIN),
             _ => None,
         }
     }
@@ -211,9 +212,9 @@ impl Connection {
     /// dropped.
     pub(super) fn unblock(&mut self, bounds: WaitingBounds, context: &mut ListenerContext<'_>) -> u64 {
         if self.stuck_at().is_some_and(|at| at <= context.now) {
-            self.progress = Progress::Stuck;
+            self.progress = PublishProgress::Stuck;
         }
-        if self.progress != Progress::Stuck || !self.has_waiting() {
+        if self.progress != PublishProgress::Stuck || !self.has_waiting() {
             return 0;
         }
         // The client has sent DISCONNECT, so close the socket. Its records can wait without it.
@@ -273,22 +274,22 @@ impl Connection {
         self.waiting.finish(&context.state.held);
         let wanted = self.wanted_reading(bounds);
         let before = std::mem::replace(&mut self.reading, wanted);
-        if (before == Reading::On) != (wanted == Reading::On) {
+        if (before == ReadState::On) != (wanted == ReadState::On) {
             let connection = self.writer.connection;
-            let is_wanted = wanted == Reading::On;
+            let is_wanted = wanted == ReadState::On;
             context.state.wire.push(Output::Read { connection, is_wanted });
         }
-        if before == Reading::Paused {
+        if before == ReadState::Paused {
             self.excuse(context.now);
             self.grace_until = self.grace_end(context.now);
         }
-        let is_held = wanted == Reading::Paused && self.has_waiting();
+        let is_held = wanted == ReadState::Paused && self.has_waiting();
         self.held_since = is_held.then(|| self.held_since.unwrap_or(context.now));
     }
 
     /// When the client's keep-alive expires or, if the socket is closed, when its time to reconnect ends.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        if self.reading == Reading::Paused {
+        if self.reading == ReadState::Paused {
             return None;
         }
         if self.is_ended && self.heard_at < self.grace_until {
@@ -331,7 +332,7 @@ impl Connection {
     pub(crate) fn is_over(&self, now: Instant, bounds: WaitingBounds) -> bool {
         self.is_ended
             && self.waiting.is_empty()
-            && self.wanted_reading(bounds) == Reading::On
+            && self.wanted_reading(bounds) == ReadState::On
             && !self.may_return(now)
     }
 
@@ -352,7 +353,7 @@ impl Connection {
     /// The bytes of a large packet that is incomplete.
     pub(crate) fn large_bytes(&self) -> usize {
         let bytes = self.reader.unread_bytes();
-        if bytes > SMALL_BYTES_MAX && self.reading == Reading::On { bytes } else { 0 }
+        if bytes > SMALL_BYTES_MAX && self.reading == ReadState::On { bytes } else { 0 }
     }
 
     /// The memory of large packets, whether they are incomplete or wait.
@@ -376,23 +377,23 @@ impl Connection {
     }
 
     fn waiting_bytes_max(&self, bounds: WaitingBounds) -> usize {
-        let holds_up_qos_0 = self.uses_qos_0 && self.progress == Progress::Stuck;
+        let holds_up_qos_0 = self.uses_qos_0 && self.progress == PublishProgress::Stuck;
         if holds_up_qos_0 { bounds.with_qos_0 } else { bounds.usual }
     }
 
-    fn wanted_reading(&self, bounds: WaitingBounds) -> Reading {
+    fn wanted_reading(&self, bounds: WaitingBounds) -> ReadState {
         let bytes_max = self.waiting_bytes_max(bounds);
         // A DISCONNECT must not overtake the records before it.
         let is_full = self.waiting.bytes() > bytes_max
             || self.has_waiting() && self.reader.peek() == Some(kind::DISCONNECT);
         if self.connack.is_some() || is_full || self.is_throttled {
-            Reading::Paused
+            ReadState::Paused
         } else if self.writer.answer_bytes() <= ANSWERS_PER_WAITING * bounds.usual {
-            Reading::On
+            ReadState::On
         } else if self.writer.has_answers() {
-            Reading::Paused
+            ReadState::Paused
         } else {
-            Reading::Choked
+            ReadState::Choked
         }
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Delivery {
 
 /// Whether a record is sent for the first time, or is resent and so gets the DUP flag.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Repeat {
+pub(crate) enum SendAttempt {
     First,
     Again,
 }
@@ -34,11 +34,12 @@ impl Delivery {
     pub(crate) fn send(
         &self,
         id: Option<u16>,
-        repeat: Repeat,
+        repeat: SendAttempt,
         writer: &mut Writer,
         context: &mut ListenerContext<'_>,
     ) -> bool {
-        let flags = u8::from(repeat == Repeat::Again) << 3 | (self.qos as u8) << 1 | u8::from(self.retain);
+        let flags =
+            u8::from(repeat == SendAttempt::Again) << 3 | (self.qos as u8) << 1 | u8::from(self.retain);
         let is_sent = writer.publish(
             &self.record,
             &SubscriberFields { flags, id, identifiers: &self.identifiers },

@@ -18,7 +18,7 @@ use crate::codec::cursor::code;
 use crate::codec::fields::{property, put_variable};
 use crate::listener::access::{Action, Identity};
 use crate::listener::context::ListenerContext;
-use crate::listener::filter_tree::{FilterTree, Options, filter_bytes, is_filter, matches};
+use crate::listener::filter_tree::{FilterTree, SubscriptionOptions, filter_bytes, is_filter, matches};
 use crate::listener::records::pool::SharedRecord;
 use crate::listener::records::topic_hash::TopicHash;
 use crate::listener::retained::{self, COST_MAX};
@@ -29,9 +29,9 @@ use crate::listener::storage_format::{StoredFilter, filter_key, retained_key};
 pub(crate) struct Filters {
     session_number: u64,
     is_persistent: bool,
-    all: SmallMap<SmolStr, Options>,
+    all: SmallMap<SmolStr, SubscriptionOptions>,
     /// The filters whose retained values are still being delivered, each with its progress.
-    readings: VecDeque<Reading>,
+    readings: VecDeque<RetainedCursor>,
     /// The new filters whose SUBACK waits for the commit of `unconfirmed_until`.
     unconfirmed: Vec<SmolStr>,
     unconfirmed_until: Epoch,
@@ -39,7 +39,7 @@ pub(crate) struct Filters {
 }
 
 #[derive(Debug)]
-struct Reading {
+struct RetainedCursor {
     filter: SmolStr,
     /// The key after which the unread values begin.
     after: Vec<u8>,
@@ -59,7 +59,7 @@ pub(crate) struct Subscriber<'a> {
 
 /// Why the delivery of retained values to a subscriber has stopped for now.
 #[derive(PartialEq, Eq)]
-pub(crate) enum Pause {
+pub(crate) enum PauseReason {
     /// The client's queue is long enough for now, or all retained values are delivered.
     Done,
     /// The delivery had to yield to other work, or lacked memory or storage. A retry is already scheduled.
@@ -73,18 +73,22 @@ impl Filters {
 
     pub(crate) fn recover(&mut self, stored: StoredFilter<'_>, tree: &mut FilterTree) {
         let filter = SmolStr::from(stored.filter);
-        self.add(filter.clone(), Options { bits: stored.options, identifier: stored.identifier }, tree);
+        self.add(
+            filter.clone(),
+            SubscriptionOptions { bits: stored.options, identifier: stored.identifier },
+            tree,
+        );
         if let Some(after) = stored.retained_after {
             let sent_ahead = stored.sent_ahead.unwrap_or_default();
             self.memory_bytes += size_of_val(sent_ahead.as_slice());
-            self.readings.push_back(Reading { filter, after: after.to_vec(), sent_ahead });
+            self.readings.push_back(RetainedCursor { filter, after: after.to_vec(), sent_ahead });
         }
     }
 
     /// Adds or replaces a filter, and returns its reason code. `room` is the memory left for new ones.
     pub(super) fn subscribe(
         &mut self,
-        (filter, options): (SmolStr, Options),
+        (filter, options): (SmolStr, SubscriptionOptions),
         room: &mut usize,
         tree: &mut FilterTree,
         context: &mut ListenerContext<'_>,
@@ -102,7 +106,7 @@ impl Filters {
             if !is_new {
                 self.end_reading_of(&filter);
             }
-            self.readings.push_back(Reading {
+            self.readings.push_back(RetainedCursor {
                 filter: filter.clone(),
                 after: Vec::new(),
                 sent_ahead: Vec::new(),
@@ -122,7 +126,7 @@ impl Filters {
     /// its options are kept, except that QoS 0 is raised to 1.
     pub(crate) fn declare(&mut self, filter: &str, tree: &mut FilterTree, context: &mut ListenerContext<'_>) {
         let known = self.all.get(filter).copied();
-        let options = known.map_or(Options::OF_DECLARED, Options::queueing);
+        let options = known.map_or(SubscriptionOptions::OF_DECLARED, SubscriptionOptions::queueing);
         if known != Some(options) {
             self.add(filter.into(), options, tree);
             self.store(filter, self.readings.iter().find(|reading| reading.filter == filter), context);
@@ -166,20 +170,20 @@ impl Filters {
         &mut self,
         subscriber: &mut Subscriber<'_>,
         context: &mut ListenerContext<'_>,
-    ) -> Pause {
+    ) -> PauseReason {
         let mut cost = 0;
         while let Some(reading) = self.readings.front()
             && subscriber.queue.is_short()
         {
             if cost >= COST_MAX {
                 context.resume_soon();
-                return Pause::Retry;
+                return PauseReason::Retry;
             } else if self.is_persistent && !context.has_room() || !context.may_read_page() {
-                return Pause::Retry;
+                return PauseReason::Retry;
             }
 
             let Some(page) = retained::read_page(&reading.filter, &reading.after, context) else {
-                return Pause::Retry;
+                return PauseReason::Retry;
             };
             cost += page.cost;
 
@@ -205,7 +209,7 @@ impl Filters {
         if self.readings.is_empty() {
             self.readings.shrink_to_fit();
         }
-        Pause::Done
+        PauseReason::Done
     }
 
     /// Queues a topic's retained value now, ahead of a newer record, for each filter that has not got it yet.
@@ -247,7 +251,7 @@ impl Filters {
         has_given_up
     }
 
-    pub(crate) fn matching(&self, topic: &str) -> impl Iterator<Item = (&SmolStr, &Options)> {
+    pub(crate) fn matching(&self, topic: &str) -> impl Iterator<Item = (&SmolStr, &SubscriptionOptions)> {
         self.all.iter().filter(move |(filter, _)| matches(filter, topic))
     }
 
@@ -291,7 +295,7 @@ impl Filters {
         subscriber.queue.push(delivery, subscriber.is_connected.then_some(awaited), context);
     }
 
-    fn add(&mut self, filter: SmolStr, options: Options, tree: &mut FilterTree) {
+    fn add(&mut self, filter: SmolStr, options: SubscriptionOptions, tree: &mut FilterTree) {
         let bytes = filter_bytes(&filter);
         tree.insert(&filter, self.session_number, options);
         if self.all.insert(filter, options).is_none() {
@@ -318,13 +322,13 @@ impl Filters {
         }
     }
 
-    fn remove_reading(&mut self, at: usize) -> Option<Reading> {
+    fn remove_reading(&mut self, at: usize) -> Option<RetainedCursor> {
         let reading = self.readings.remove(at)?;
         self.memory_bytes -= size_of_val(reading.sent_ahead.as_slice());
         Some(reading)
     }
 
-    fn store(&self, filter: &str, reading: Option<&Reading>, context: &mut ListenerContext<'_>) {
+    fn store(&self, filter: &str, reading: Option<&RetainedCursor>, context: &mut ListenerContext<'_>) {
         if !self.is_persistent {
             return;
         }
@@ -341,7 +345,7 @@ impl Filters {
 }
 
 /// Appends the subscription's identifier as a property, if it has one [3.3.4-3].
-pub(crate) fn add_identifier(options: Options, properties: &mut Vec<u8>) {
+pub(crate) fn add_identifier(options: SubscriptionOptions, properties: &mut Vec<u8>) {
     if options.identifier != 0 {
         properties.push(property::SUBSCRIPTION_ID);
         put_variable(properties, options.identifier as usize);

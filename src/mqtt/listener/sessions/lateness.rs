@@ -5,7 +5,7 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{QueueKind, QueueStatus};
-use fogfun_core::watch::{Arrivals, Trend};
+use fogfun_core::watch::{Arrivals, QueueTrend};
 
 use super::queue::Queue;
 use crate::listener::context::quoted_excerpt;
@@ -15,7 +15,7 @@ use crate::listener::context::quoted_excerpt;
 #[derive(Debug, Default)]
 pub(crate) struct Lateness {
     arrivals: Arrivals,
-    trend: Trend,
+    trend: QueueTrend,
 }
 
 impl Lateness {

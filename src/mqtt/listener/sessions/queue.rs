@@ -23,7 +23,7 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Kind;
 use fogfun_core::state::value::to_cbor;
 
-use super::delivery::{Delivery, Repeat};
+use super::delivery::{Delivery, SendAttempt};
 use super::unnumbered_records::UnnumberedRecords;
 use crate::codec::cursor::{Version, code};
 use crate::codec::fields::kind;
@@ -43,7 +43,7 @@ pub(crate) struct Queue {
     /// The topics of the numbered records that are not sent yet, including those that are only on storage.
     topics: WaitingTopics,
     unnumbered: UnnumberedRecords,
-    flights: VecDeque<Flight>,
+    flights: VecDeque<InFlightPublish>,
     next: u64,
     /// The lowest number that the current connection has not sent.
     unsent: u64,
@@ -79,7 +79,7 @@ struct Entry {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Flight {
+struct InFlightPublish {
     number: u64,
     /// The acknowledgement that is expected next from the client: PUBACK, PUBREC or PUBCOMP.
     expects: u8,
@@ -163,7 +163,7 @@ impl Queue {
                 self.send_entry(&entry, writer, context)
             } else if let Some(delivery) = self.unnumbered.pop(context.state.committed) {
                 !delivery.record.is_expired(context.now)
-                    && delivery.send(None, Repeat::First, writer, context)
+                    && delivery.send(None, SendAttempt::First, writer, context)
             } else {
                 break;
             };
@@ -192,7 +192,7 @@ impl Queue {
         // Free a window slot only before MQTT 5. An MQTT 5 client sets its own Receive Maximum, which the
         // listener must not exceed.
         let needs_window = writer.version != Version::V5 && self.flights.len() >= writer.window;
-        let is_in_the_way = |flight: &mut Flight| {
+        let is_in_the_way = |flight: &mut InFlightPublish| {
             let holds_id = flight.number < acknowledged && needed >= flight.number + PACKET_IDS;
             let is_long_skipped =
                 flight.expects == kind::PUBACK && acknowledged >= flight.number + LATER_ACKS_MIN;
@@ -356,7 +356,7 @@ impl Queue {
     /// The memory of the queue without its records, which are shared.
     pub(super) fn own_bytes(&self) -> usize {
         self.entries.capacity() * size_of::<Entry>()
-            + self.flights.capacity() * size_of::<Flight>()
+            + self.flights.capacity() * size_of::<InFlightPublish>()
             + self.topics.memory_bytes()
             + self.unnumbered.own_bytes()
     }
@@ -439,19 +439,19 @@ impl Queue {
                 return true;
             }
             writer.answer(Epoch::default(), Answer::new(kind::PUBREL, id_of(number), code::SUCCESS), context);
-            self.pass(number, Some(Flight { number, expects: kind::PUBCOMP, stored_bytes }));
+            self.pass(number, Some(InFlightPublish { number, expects: kind::PUBCOMP, stored_bytes }));
             return true;
         };
 
         let id = (delivery.qos != Qos::AtMostOnce).then(|| id_of(number));
         let is_dup = id.is_some() && number < self.dup_below;
         let was_in_flight = id.is_some() && number < self.droppable;
-        let repeat = if is_dup { Repeat::Again } else { Repeat::First };
+        let repeat = if is_dup { SendAttempt::Again } else { SendAttempt::First };
         let is_sent = (was_in_flight || !delivery.record.is_expired(context.now))
             && delivery.send(id, repeat, writer, context);
 
         let expects = if delivery.qos == Qos::ExactlyOnce { kind::PUBREC } else { kind::PUBACK };
-        let flight = Flight { number, expects, stored_bytes };
+        let flight = InFlightPublish { number, expects, stored_bytes };
         let flight = match id {
             None => None,
             Some(_) if is_sent => Some(flight),
@@ -467,7 +467,7 @@ impl Queue {
 
     /// Marks record `number` as sent or skipped on this connection. `flight` is the acknowledgement to
     /// expect, if any.
-    fn pass(&mut self, number: u64, flight: Option<Flight>) {
+    fn pass(&mut self, number: u64, flight: Option<InFlightPublish>) {
         self.flights.extend(flight);
         self.unsent = number + 1;
         self.dup_below = self.dup_below.max(self.unsent);
@@ -477,16 +477,16 @@ impl Queue {
     /// Sends PUBREL for an in-flight record, and returns its new state, in which it awaits PUBCOMP.
     fn release(
         &mut self,
-        mut flight: Flight,
+        mut flight: InFlightPublish,
         writer: &mut Writer,
         context: &mut ListenerContext<'_>,
-    ) -> Flight {
+    ) -> InFlightPublish {
         if flight.expects == kind::PUBREC {
             flight.stored_bytes = self.empty(flight.number, flight.stored_bytes, context);
         }
         let awaited = self.stored_as.map_or(Epoch::default(), |_| context.awaited());
         writer.answer(awaited, Answer::new(kind::PUBREL, id_of(flight.number), code::SUCCESS), context);
-        Flight { expects: kind::PUBCOMP, ..flight }
+        InFlightPublish { expects: kind::PUBCOMP, ..flight }
     }
 
     /// Replaces a stored record by a stub that only says that its PUBREL is pending. Returns the stub's size.

@@ -29,9 +29,9 @@ use crate::listener::declarations::DeclaredSession;
 use crate::listener::records::record::Record;
 use crate::listener::records::will::Will;
 use crate::listener::storage_format::{StoredDeclaration, StoredSession, client_key};
-use crate::listener::wire::handshakes::Arrival;
+use crate::listener::wire::handshakes::CompletedConnect;
 use crate::listener::wire::reader::Publish;
-use crate::listener::wire::writer::Welcome;
+use crate::listener::wire::writer::ConnAckFields;
 
 #[derive(Debug)]
 pub(crate) struct Session {
@@ -88,7 +88,7 @@ pub(crate) struct Session {
 
 /// The limits that currently apply to a client, given the listener's load and free memory.
 #[derive(Clone, Copy)]
-pub(crate) struct Allowance {
+pub(crate) struct ClientLimits {
     /// Whether the listener can route published records now. The worker must accept input too.
     pub(crate) may_publish: bool,
     pub(crate) waiting: WaitingBounds,
@@ -97,7 +97,7 @@ pub(crate) struct Allowance {
 }
 
 /// What the server must do next for a client, after its session has handled one packet.
-pub(crate) enum Step {
+pub(crate) enum NextStep {
     /// The client has nothing more for now.
     Done,
     Again,
@@ -155,7 +155,7 @@ impl Session {
     /// `None` means that the session is resumed, so the CONNACK is sent at once and says "session present".
     pub(crate) fn attach(
         &mut self,
-        mut arrival: Arrival,
+        mut arrival: CompletedConnect,
         awaited: Option<Epoch>,
         context: &mut ListenerContext<'_>,
     ) {
@@ -168,7 +168,7 @@ impl Session {
         let config = &context.state.config;
         let is_site = self.is_site();
         let is_declared = self.declared.is_some();
-        let welcome = Welcome {
+        let welcome = ConnAckFields {
             is_present,
             client_id: &self.id,
             expiry_s,

@@ -21,7 +21,7 @@ use super::writer::turn_away;
 use crate::codec::cursor::{Refusal, Version, code};
 use crate::listener::config::{ListenerConfig, STALL_MIN, TlsConfig};
 use crate::listener::context::{ListenerContext, quoted_excerpt};
-use crate::listener::io::{Output, Reached};
+use crate::listener::io::{FirstContact, Output};
 
 #[derive(Default)]
 pub(crate) struct Handshakes(BTreeMap<ConnectionNumber, Stage>);
@@ -29,7 +29,7 @@ pub(crate) struct Handshakes(BTreeMap<ConnectionNumber, Stage>);
 enum Stage {
     Incomplete {
         peer: SocketAddr,
-        reached: Reached,
+        reached: FirstContact,
         is_encrypted: bool,
         foreign_origin: Option<String>,
         bytes: Vec<u8>,
@@ -38,17 +38,17 @@ enum Stage {
     /// The CONNECT is complete, and the I/O layer is checking the login and that this board is the leader. If
     /// `held_until` is set, that check is done and the connection is being delayed.
     Complete {
-        arrival: Box<Arrival>,
+        arrival: Box<CompletedConnect>,
         held_until: Option<Instant>,
     },
     Replaced(ReplacedConnection),
 }
 
 /// A connection whose CONNECT is complete, with everything needed to attach it to a session.
-pub(crate) struct Arrival {
+pub(crate) struct CompletedConnect {
     pub(crate) connection: ConnectionNumber,
     pub(crate) peer: SocketAddr,
-    pub(crate) reached: Reached,
+    pub(crate) reached: FirstContact,
     pub(crate) connect: Connect,
     /// The bytes that the client has sent after its CONNECT.
     pub(crate) bytes: Vec<u8>,
@@ -57,7 +57,7 @@ pub(crate) struct Arrival {
     pub(crate) is_ended: bool,
 }
 
-impl Arrival {
+impl CompletedConnect {
     /// Whether the client may have abandoned this connection: it is closed, or has waited a second for its
     /// CONNACK.
     pub(crate) fn may_be_given_up(&self, now: Instant) -> bool {
@@ -81,7 +81,7 @@ impl Handshakes {
         now: Instant,
         connection: ConnectionNumber,
         peer: SocketAddr,
-        reached: Reached,
+        reached: FirstContact,
     ) {
         let stage = Stage::Incomplete {
             peer,
@@ -156,7 +156,7 @@ impl Handshakes {
 
         context.state.wire.push(Output::Admit { connection, login: connect.login.clone() });
         let bytes = bytes[length..].to_vec();
-        let arrival = Arrival {
+        let arrival = CompletedConnect {
             connection,
             peer,
             reached,
@@ -194,7 +194,7 @@ impl Handshakes {
         connection: ConnectionNumber,
         is_login_right: bool,
         context: &mut ListenerContext<'_>,
-    ) -> Option<Arrival> {
+    ) -> Option<CompletedConnect> {
         let Stage::Complete { arrival, .. } = self.0.remove(&connection)? else { return None };
         if is_login_right {
             return Some(*arrival);
@@ -211,13 +211,13 @@ impl Handshakes {
 
     /// Delays an authenticated connection by 2 s, so that two devices with one client id displace each other
     /// slowly.
-    pub(crate) fn brake(&mut self, now: Instant, arrival: Arrival) {
+    pub(crate) fn brake(&mut self, now: Instant, arrival: CompletedConnect) {
         self.hold(now + BRAKE, arrival);
     }
 
     /// Delays an authenticated connection until `until`. [`handle_timeout`](Self::handle_timeout) then
     /// returns it.
-    pub(crate) fn hold(&mut self, until: Instant, arrival: Arrival) {
+    pub(crate) fn hold(&mut self, until: Instant, arrival: CompletedConnect) {
         let connection = arrival.connection;
         self.0.insert(connection, Stage::Complete { arrival: Box::new(arrival), held_until: Some(until) });
     }
@@ -234,7 +234,7 @@ impl Handshakes {
     }
 
     /// Removes a connection with this client id that is [held](Self::hold).
-    pub(crate) fn take_held(&mut self, client_id: &str) -> Option<Arrival> {
+    pub(crate) fn take_held(&mut self, client_id: &str) -> Option<CompletedConnect> {
         let connection = self.0.values().find_map(|stage| match stage {
             Stage::Complete { arrival, held_until: Some(_) } if arrival.connect.client_id == client_id => {
                 Some(arrival.connection)
@@ -265,7 +265,7 @@ impl Handshakes {
     }
 
     /// Closes the connections whose CONNECT timed out, and returns the next connection whose delay has ended.
-    pub(crate) fn handle_timeout(&mut self, context: &mut ListenerContext<'_>) -> Option<Arrival> {
+    pub(crate) fn handle_timeout(&mut self, context: &mut ListenerContext<'_>) -> Option<CompletedConnect> {
         loop {
             let is_due = |stage: &Stage| stage.due().is_some_and(|due| due <= context.now);
             match self.0.iter().find(|(_, stage)| is_due(stage))? {

@@ -14,8 +14,8 @@ use crate::codec::cursor::{Cursor, Header, Refusal, TRUNCATED, Version, code, is
 use crate::codec::fields::{kind, property};
 use crate::codec::reader::{FORBIDDEN_PUBLISH_FLAGS, FilterFields, PublishStart, read_filters};
 use crate::config::Qos;
-use crate::listener::filter_tree::Options;
-use crate::listener::records::publish_order::{HeldRecords, Place};
+use crate::listener::filter_tree::SubscriptionOptions;
+use crate::listener::records::publish_order::{HeldRecords, RecordPosition};
 use crate::listener::records::record::{Parts, Record, expiry_ms};
 use crate::listener::records::topic_hash::TopicHash;
 
@@ -46,11 +46,11 @@ pub(crate) enum Packet {
     },
     Subscribe {
         id: u16,
-        filters: Vec<(SmolStr, Options)>,
+        filters: Vec<(SmolStr, SubscriptionOptions)>,
     },
     Unsubscribe {
         id: u16,
-        filters: Vec<(SmolStr, Options)>,
+        filters: Vec<(SmolStr, SubscriptionOptions)>,
     },
     Ping,
     Disconnect {
@@ -70,7 +70,7 @@ pub(crate) struct Publish {
     pub(crate) is_relayed: bool,
     /// The record's position in the arrival order of all connections. It is set only if the record has had to
     /// wait.
-    pub(crate) place: Option<Box<Place>>,
+    pub(crate) place: Option<Box<RecordPosition>>,
     pub(crate) topic: TopicHash,
     /// The hash of topic and payload; 0 with QoS 0.
     pub(crate) hash: u64,
@@ -303,13 +303,17 @@ impl Reader {
     }
 
     /// Reads the rest of a SUBSCRIBE, or of an UNSUBSCRIBE, which has no options.
-    fn filters(&self, first: u8, body: &mut Cursor<'_>) -> Result<Vec<(SmolStr, Options)>, Refusal> {
+    fn filters(
+        &self,
+        first: u8,
+        body: &mut Cursor<'_>,
+    ) -> Result<Vec<(SmolStr, SubscriptionOptions)>, Refusal> {
         let mut filters = Vec::new();
         read_filters(first, body, self.version, &mut |FilterFields { filter, bits, identifier }| {
             if filters.len() >= FILTERS_MAX {
                 return refuse(code::TOO_LARGE, "more than 8,192 filters in one packet");
             }
-            filters.push((filter.into(), Options { bits, identifier }));
+            filters.push((filter.into(), SubscriptionOptions { bits, identifier }));
             Ok(())
         })?;
         Ok(filters)

@@ -19,7 +19,7 @@ use crate::codec::cursor::{Version, code};
 use crate::codec::fields::{PublishLayout, kind, property, put_binary, put_variable};
 use crate::codec::{DECLARED_PROPERTY, REPORT_PROPERTY, REPORT_TOPIC};
 use crate::listener::config::ListenerConfig;
-use crate::listener::context::{ListenerContext, Wire};
+use crate::listener::context::{ListenerContext, SocketOutputs};
 use crate::listener::io::Output;
 use crate::listener::records::pool::SharedRecord;
 use crate::listener::records::record::SHARED_BYTES_MIN;
@@ -46,11 +46,11 @@ pub(crate) struct Writer {
     in_socket: Option<(Rc<SharedRecord>, usize)>,
     /// Set while the socket may be full, until the I/O layer reports with `Drained` that the socket has
     /// accepted all bytes.
-    draining: Option<Drain>,
+    draining: Option<DrainWait>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Drain {
+struct DrainWait {
     since: Instant,
     /// The bytes of the acknowledgements that were passed to the I/O layer while waiting for the socket to
     /// drain.
@@ -181,7 +181,7 @@ impl Writer {
     }
 
     pub(crate) fn on_congested(&mut self, now: Instant) {
-        self.draining.get_or_insert(Drain { since: now, answer_bytes: 0 });
+        self.draining.get_or_insert(DrainWait { since: now, answer_bytes: 0 });
     }
 
     pub(crate) fn on_drained(&mut self) {
@@ -236,7 +236,7 @@ impl Writer {
     }
 
     /// Closes the connection. An MQTT 5 client first gets a DISCONNECT with the reason, if there is one.
-    pub(crate) fn close(&self, reason: Option<u8>, wire: &mut Wire) {
+    pub(crate) fn close(&self, reason: Option<u8>, wire: &mut SocketOutputs) {
         // Send no DISCONNECT at a shutdown. Mosquitto sends none either, and `mosquitto_sub` 2.0.11 exits if
         // it gets one.
         let reason = reason.filter(|reason| *reason != code::SHUTTING_DOWN);
@@ -251,7 +251,7 @@ impl Writer {
     }
 
     /// Appends a part of a record. Returns how many bytes are shared with the record instead of copied.
-    fn put_part(&self, record: &SharedRecord, part: &[u8], wire: &mut Wire) -> usize {
+    fn put_part(&self, record: &SharedRecord, part: &[u8], wire: &mut SocketOutputs) -> usize {
         if part.len() < SHARED_BYTES_MIN {
             wire.to(self.connection).extend_from_slice(part);
             return 0;
@@ -260,7 +260,7 @@ impl Writer {
         part.len()
     }
 
-    fn write_answer(&mut self, answer: &Answer, wire: &mut Wire) {
+    fn write_answer(&mut self, answer: &Answer, wire: &mut SocketOutputs) {
         let out = wire.to(self.connection);
         let is_v5 = self.version == Version::V5;
         let before = out.len();
@@ -291,7 +291,7 @@ impl Writer {
 }
 
 /// What the listener grants a client that it accepts.
-pub(crate) struct Welcome<'a> {
+pub(crate) struct ConnAckFields<'a> {
     pub(crate) is_present: bool,
     pub(crate) client_id: &'a str,
     pub(crate) expiry_s: u32,
@@ -300,7 +300,7 @@ pub(crate) struct Welcome<'a> {
     pub(crate) config: &'a ListenerConfig,
 }
 
-impl Welcome<'_> {
+impl ConnAckFields<'_> {
     /// Encodes the CONNACK that answers `connect`.
     pub(crate) fn connack(&self, connect: &Connect) -> Vec<u8> {
         // The Session Present flag stays 0 under MQTT 3.1, where that bit is reserved.
@@ -342,7 +342,12 @@ impl Welcome<'_> {
 }
 
 /// Refuses a CONNECT, with a CONNACK if the version has a code for the reason, and closes the connection.
-pub(crate) fn turn_away(connection: ConnectionNumber, version: Version, reason: u8, wire: &mut Wire) {
+pub(crate) fn turn_away(
+    connection: ConnectionNumber,
+    version: Version,
+    reason: u8,
+    wire: &mut SocketOutputs,
+) {
     let older = match reason {
         code::UNSUPPORTED_VERSION => Some(1),
         code::CLIENT_ID_INVALID => Some(2),

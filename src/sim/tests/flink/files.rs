@@ -1,7 +1,7 @@
 //! The files for Flink.
 
 use fogfun_core::wiring::Wiring;
-use fogfun_flink::files::{MODULE, Serving, files, offset_in};
+use fogfun_flink::files::{MODULE, ServeSettings, files, offset_in};
 
 use super::*;
 
@@ -12,7 +12,7 @@ fn written(application: &Application) -> Vec<(&'static str, String)> {
 fn written_for(application: &Application, url: &str) -> Vec<(&'static str, String)> {
     let read = |_: &std::path::Path| Ok("a \"secret\"\n".to_owned());
     let serving =
-        Serving { url, program: "/bin/fogfun".as_ref(), module: Some("/it's/module.yaml".as_ref()) };
+        ServeSettings { url, program: "/bin/fogfun".as_ref(), module: Some("/it's/module.yaml".as_ref()) };
     files(&application.deployment().unwrap(), &serving, -7, &read).unwrap()
 }
 
@@ -104,5 +104,5 @@ fn the_document_is_checked() {
         let errors = Specification::parse("module.yaml", &format!("{KAFKA}{yaml}"), &|_| None).unwrap_err();
         assert!(errors.to_string().contains(expected), "{errors}");
     }
-    assert_eq!(application("").egress(&fogfun_core::connector::moving::GATEWAY), None);
+    assert_eq!(application("").egress(&fogfun_core::connector::flink_move::GATEWAY), None);
 }

@@ -15,8 +15,8 @@ use fogfun_core::value::protobuf::{Field, Reader};
 use fogfun_core::value::topic_records::KafkaRecord;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use fogfun_flink::parcel::Parcel;
-use fogfun_flink::serve::{Endpoint, Exchange, Next};
-use fogfun_flink::{DOOR, Edge};
+use fogfun_flink::serve::{Endpoint, Exchange, ServerAction};
+use fogfun_flink::{DOOR, RecordPath};
 use fogfun_module::Application;
 
 pub(super) struct Job {
@@ -149,13 +149,13 @@ impl Job {
         exchange.set_wall_ms(1_767_225_600_000 + self.now_ms);
         loop {
             match exchange.advance(&mut self.endpoint, Instant::from_millis(self.now_ms), outcome.take()) {
-                Next::Call(call) if call.body.windows(4).any(|word| word == b"hang") => {
+                ServerAction::Call(call) if call.body.windows(4).any(|word| word == b"hang") => {
                     outcome = Some(CallOutcome::Failed {
                         failure: CallFailure::TimedOut,
                         text: "no answer".into(),
                     });
                 }
-                Next::Call(call) => {
+                ServerAction::Call(call) => {
                     let down =
                         CallOutcome::Failed { failure: CallFailure::Unreachable, text: "it is down".into() };
                     let far = if self.now_ms >= self.down_until_ms { self.far.as_mut() } else { None };
@@ -164,9 +164,9 @@ impl Job {
                         self.down_until_ms = self.now_ms + self.restart_ms;
                     }
                 }
-                Next::Wait(_) => self.now_ms += self.step_ms,
-                Next::Reply(reply) => return Some(reply),
-                Next::Unavailable(why) => {
+                ServerAction::Wait(_) => self.now_ms += self.step_ms,
+                ServerAction::Reply(reply) => return Some(reply),
+                ServerAction::Unavailable(why) => {
                     self.refusals.push(why);
                     return None;
                 }
@@ -198,7 +198,7 @@ impl Job {
         for egress in fields(result, 4) {
             let name = format!("{}/{}", text(egress, 1), text(egress, 2));
             let deployment = self.application.deployment().unwrap();
-            let is_of_module = matches!(deployment.edge, Edge::Kafka(_)) && name == "test/out";
+            let is_of_module = matches!(deployment.edge, RecordPath::Kafka(_)) && name == "test/out";
             assert!(is_of_module || name == format!("fogfun/{}", self.own_topic), "{name} is no egress");
             let record = KafkaRecord::decode(value(egress, 3).value).unwrap();
             let key = String::from_utf8(record.key.to_vec()).unwrap();

@@ -6,7 +6,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{
     AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter, FlinkStatus, WorkerStatus,
 };
-use fogfun_core::connector::moving::GATEWAY;
+use fogfun_core::connector::flink_move::GATEWAY;
 use fogfun_core::fake::endpoint::Endpoint;
 use fogfun_flink::files::{NAMESPACES, tag_of};
 use fogfun_flink::order;

@@ -2,7 +2,7 @@
 
 use embassy_time::Instant;
 use fogfun_core::connector::REPLY_TYPE;
-use fogfun_core::connector::moving::FAILED;
+use fogfun_core::connector::flink_move::FAILED;
 use fogfun_core::remote::request::encode_request;
 use fogfun_core::remote::server::Request;
 use fogfun_core::state::value::{Envelope, decode_dead_letter, decode_unsent};

@@ -9,13 +9,13 @@ use super::{IDS, SUBSCRIBER, state_of};
 use crate::simulation::Simulation;
 
 /// The operator, and the changes that the node has acknowledged.
-pub(super) struct Meddler {
+pub(super) struct SimulatedOperator {
     random: fastrand::Rng,
     /// The last value that was acknowledged, by id.
     set: BTreeMap<String, i64>,
 }
 
-impl Meddler {
+impl SimulatedOperator {
     pub(super) fn new(seed: u64) -> Self {
         Self { random: fastrand::Rng::with_seed(seed ^ 0xadd), set: BTreeMap::new() }
     }

@@ -6,15 +6,15 @@ use super::*;
 use crate::swarm;
 
 /// A board with a worker of 1 MiB, whose module has these replacements.
-fn calm(replaced: &[(&str, &str)]) -> Books {
+fn calm(replaced: &[(&str, &str)]) -> Accounting {
     let mut plan = swarm::plan(1, &Trouble::ALL.into());
     plan.limits.memory_bytes = 1 << 20;
     plan.delay_max = Duration::from_micros(500);
     let yaml = replaced.iter().fold(MODULE.to_owned(), |yaml, (old, new)| yaml.replace(old, new));
-    Books::new(Simulation::new(plan, application(&yaml), Vec::new()))
+    Accounting::new(Simulation::new(plan, application(&yaml), Vec::new()))
 }
 
-impl Books {
+impl Accounting {
     fn count(&mut self, partition: usize, key: &str, records: usize) {
         self.write(partition, &vec![key.to_owned(); records], None);
     }
@@ -99,7 +99,7 @@ fn a_topic_that_is_created_later_is_read_whole_and_stops_no_other() {
 
 #[test]
 fn timers_wait_after_a_start_until_each_partition_is_read_to_its_end() {
-    let waits_for_kafka = |books: &mut Books| {
+    let waits_for_kafka = |books: &mut Accounting| {
         books.pass(Duration::from_millis(10));
         status(&mut books.simulation).into_iter().any(|reply| match reply {
             AdminReply::Status(status) => status.timers_wait_for.is_some_and(|text| text.contains("Kafka")),

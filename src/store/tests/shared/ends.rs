@@ -76,9 +76,9 @@ fn a_member_starts_on_a_full_disk_and_writes_once_there_is_room() {
     disk.set_space(None);
     assert!(matches!(store.handle(StoreCommand::Rewrite), StoreEvent::Appended { synced: 8, .. }));
     drop(store);
-    disk.crash(Crash::LosesUnsynced);
+    disk.crash(CrashMode::LosesUnsynced);
     let log = open_shared(&disk, &base).unwrap().shared_log();
-    assert_eq!(log, SharedLog { write_blocked: None, ..blocked });
+    assert_eq!(log, ReplicatedLog { write_blocked: None, ..blocked });
 }
 
 #[test]

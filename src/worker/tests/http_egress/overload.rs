@@ -29,7 +29,7 @@ fn fates(requests_max: usize, answer_ms: fn(u64) -> u64) -> Fates {
             if due_ms <= now_ms {
                 started.extend(rig.reply(&request, 200, "paid"));
             } else {
-                started.extend(rig.end(&request, failed(Cause::Unanswered)));
+                started.extend(rig.end(&request, failed(FailureCause::Unanswered)));
             }
         }
         if step < 600 {

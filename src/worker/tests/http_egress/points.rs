@@ -38,7 +38,7 @@ fn a_server_that_refuses_empty_batches_still_gets_past_a_bad_point() {
 fn points_that_wait_on_storage_keep_the_time_at_which_they_were_sent() {
     let mut rig = Rig::with(WorkerLimits { memory_bytes: 256 * 1024, ..limits() }, INFLUX);
     let open = rig.commit(&[("a", &point(0))]);
-    rig.end(&open[0], failed(Cause::Unreachable));
+    rig.end(&open[0], failed(FailureCause::Unreachable));
     for value in 1..500 {
         rig.commit(&[("a", &point(value))]);
     }

@@ -8,7 +8,7 @@ use fogfun_core::support::{Feature, Features};
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::question::Question;
 use fogfun_core::value::{Address, HttpRequest, TypedValue};
-use fogfun_http::egress::{Abandon, Reply};
+use fogfun_http::egress::{AbortRequest, Reply};
 
 use super::*;
 use crate::channels::join;
@@ -79,7 +79,7 @@ impl Rig {
         let reply = Some(Reply::of(&Response::builder().status(code).body(body.into()).unwrap()));
         let outcome = answer(Response::builder().status(code), body);
         let see_other = see_other.map(|path| Secret(path.to_owned()));
-        let parcel = Parcel::new(Answered { number: request.number, outcome, reply, see_other });
+        let parcel = DriverParcel::new(Answered { number: request.number, outcome, reply, see_other });
         let worker = self.bench.owner(&address("test/a", WEB.as_str()));
         self.bench.tell(worker, WorkerInput::Parcel { connector: self.connector, parcel });
         self.requests()
@@ -136,7 +136,7 @@ fn q3_the_timeout_ends_the_retries_through_a_restart_and_leaves_no_dead_letter()
     rig.wait(TIMEOUT_MS - 1);
     rig.bench.restart(1);
     let again = rig.requests();
-    rig.end(&again[0], failed(Cause::Unreachable));
+    rig.end(&again[0], failed(FailureCause::Unreachable));
     assert_eq!(rig.heard("a"), [""; 0]);
     assert_eq!(rig.wait(1), []);
     assert_eq!(rig.heard("a"), ["1 unknown: the timeout has passed, because no way"]);
@@ -152,7 +152,7 @@ fn q4_a_question_in_flight_fails_only_when_the_shell_has_ended_its_request() {
     assert_eq!(first[0].question_ends.unwrap().duration_since(rig.bench.now).as_secs(), TIMEOUT_MS / 1000);
     assert_eq!(rig.wait(TIMEOUT_MS), []);
     assert_eq!(rig.heard("a"), ["hasty rejected: the timeout has passed"]);
-    let mut next = rig.end(&first[0], failed(Cause::Unanswered));
+    let mut next = rig.end(&first[0], failed(FailureCause::Unanswered));
     next.extend(rig.wait(1_000));
     assert_eq!(bodies(&next), ["plain"]);
     assert_eq!(rig.heard("a")[1..], ["1 unknown: the timeout has passed, because no way"]);
@@ -179,7 +179,7 @@ fn q5_a_refusal_is_a_rejection_only_if_no_earlier_attempt_can_have_counted() {
         assert_eq!(fate(&|_, _| (), code), "", "{code} is tried again");
     }
     assert_eq!(fate(&|rig, first| drop(rig.reply(first, 429, "")), 402), "1 rejected");
-    assert_eq!(fate(&|rig, first| drop(rig.end(first, failed(Cause::Unanswered))), 402), "1 unknown");
+    assert_eq!(fate(&|rig, first| drop(rig.end(first, failed(FailureCause::Unanswered))), 402), "1 unknown");
     assert_eq!(fate(&|rig, _| rig.bench.restart(1), 402), "1 unknown");
 }
 
@@ -218,7 +218,7 @@ fn q7_a_clock_that_was_read_after_the_turn_began_ends_the_question_before_its_re
     rig.bench.restart(1);
     let at = rig.bench.now + embassy_time::Duration::from_millis(1);
     let clock = WallClock { at, unix_ms: NOON_MS + 2 * TIMEOUT_MS, source: ClockSource::Synchronised };
-    rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(Notice::Clock(clock))));
+    rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::Clock(clock))));
     assert_eq!(rig.requests(), []);
 }
 
@@ -242,7 +242,7 @@ fn q7_only_older_questions_and_results_wait_for_the_clock() {
     rig.commit(&[("a", "old")]);
     rig.bench.restart(1);
     let guess = WallClock { at: rig.bench.now, unix_ms: NOON_MS, source: ClockSource::Guess };
-    rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(Notice::Clock(guess))));
+    rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::Clock(guess))));
     assert_eq!(bodies(&rig.commit(&[("b", "plain"), ("c", "new")])), ["new"]);
     rig.show_clock(NOON_MS + 1);
     assert_eq!(bodies(&rig.requests()), ["old", "plain"]);
@@ -255,7 +255,9 @@ fn q8_the_request_of_a_question_that_the_operator_drops_is_abandoned() {
     let function_type = crate::SESSION_TYPE.to_string();
     rig.bench.ask_all(AdminRequest::MessageDrop { function_type, id: Some(WEB.to_string()) });
     let abandoned = |request| match request {
-        ShellRequest::Parcel { parcel, .. } => parcel.get::<Abandon>().map(|Abandon(number)| *number),
+        ShellRequest::Parcel { parcel, .. } => {
+            parcel.get::<AbortRequest>().map(|AbortRequest(number)| *number)
+        }
         _ => None,
     };
     let abandoned: Vec<_> = rig.bench.heard_over_http().into_iter().filter_map(abandoned).collect();
@@ -374,9 +376,11 @@ fn no_attempt_of_a_question_comes_before_retry_after() {
 
 #[test]
 fn a_question_that_has_only_been_refused_or_has_never_left_is_rejected_at_its_timeout() {
-    for (outcome, fate) in
-        [(failed(Cause::Unreachable), "1 rejected"), (status(401), "1 rejected"), (status(503), "1 unknown")]
-    {
+    for (outcome, fate) in [
+        (failed(FailureCause::Unreachable), "1 rejected"),
+        (status(401), "1 rejected"),
+        (status(503), "1 unknown"),
+    ] {
         let mut rig = rig();
         let first = rig.commit(&[("a", "1")]);
         rig.end(&first[0], outcome);

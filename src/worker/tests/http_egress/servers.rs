@@ -94,7 +94,7 @@ fn run(&Row { server, ids, timeout, seconds }: &Row, spec: &str, text: &str) -> 
             in_vain += u64::from(code != Some(200));
             started.extend(match code {
                 Some(code) => rig.reply(&request, code, "done"),
-                None => rig.end(&request, failed(Cause::Unanswered)),
+                None => rig.end(&request, failed(FailureCause::Unanswered)),
             });
             if server.is_polled() && !request.is_question() {
                 started.extend(rig.commit(&[(request.caller.as_ref().unwrap().id(), text)]));

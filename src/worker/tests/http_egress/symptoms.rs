@@ -91,7 +91,9 @@ fn questions_that_time_out_while_others_are_answered_get_the_advice_to_send_fewe
         rig.wait(1_000);
         requests[..answered].iter().for_each(|request| drop(rig.reply(request, 200, "7")));
         rig.wait(3_000);
-        requests[answered..].iter().for_each(|request| drop(rig.end(request, failed(Cause::Unanswered))));
+        requests[answered..]
+            .iter()
+            .for_each(|request| drop(rig.end(request, failed(FailureCause::Unanswered))));
         rig.wait(2_000);
         let problems = judge(&status_of(&mut rig.bench), 0).problems;
         assert_eq!(
@@ -109,7 +111,7 @@ fn the_failed_polls_of_a_device_are_forgotten_when_that_device_answers_again() {
         for _ in 0..20 {
             let poll = rig.commit(&[("inverter", "hasty")]);
             rig.wait(4_000);
-            rig.end(&poll[0], failed(Cause::Unanswered));
+            rig.end(&poll[0], failed(FailureCause::Unanswered));
             rig.wait(26_000);
         }
         assert_eq!(alarms(&status_of(&mut rig.bench)), ["questions-failing"]);
@@ -126,7 +128,7 @@ fn a_device_that_answers_one_poll_in_four_stays_reported() {
         for _ in 0..3 {
             let poll = rig.commit(&[("inverter", "hasty")]);
             rig.wait(4_000);
-            rig.end(&poll[0], failed(Cause::Unanswered));
+            rig.end(&poll[0], failed(FailureCause::Unanswered));
             rig.wait(26_000);
         }
         let poll = rig.commit(&[("inverter", "hasty")]);

@@ -15,7 +15,7 @@ fn fates(keys: &str, code: u16, body: &'static str) -> (u64, usize, u64) {
 fn told(keys: &str, code: u16, body: &'static str) -> Outcome {
     let response = Response::builder().status(code).header("location", "/done").body(body.into()).unwrap();
     let meaning = config(&format!("{SHARED}, {keys}")).meaning;
-    Outcome::of_response(&response, &meaning, &Mask::new(std::iter::empty()), 0)
+    Outcome::of_response(&response, &meaning, &SecretMask::new(std::iter::empty()), 0)
 }
 
 fn expiring() -> Rig {
@@ -96,7 +96,7 @@ fn h15_a_result_keeps_its_age_in_the_backlog_and_through_a_restart() {
     rig.bench.restart(1);
     rig.show_clock(NOON_MS);
     let first = rig.requests();
-    rig.end(&first[0], failed(Cause::Unreachable));
+    rig.end(&first[0], failed(FailureCause::Unreachable));
     assert_eq!(bodies(&rig.serve_all_but("", 10)), ["200"]);
     assert_eq!(
         rig.dead_letters()[0],
@@ -123,7 +123,7 @@ fn a_result_in_flight_expires_only_if_its_request_fails() {
     let open = rig.commit(&[("a", "1"), ("a", "2"), ("b", "3")]);
     rig.wait(HOUR_MS);
     assert_eq!(rig.end(&open[0], status(200)), []);
-    rig.end(&open[1], failed(Cause::Unreachable));
+    rig.end(&open[1], failed(FailureCause::Unreachable));
     assert_eq!((rig.status().published, rig.dead_letters().len()), (1, 2));
     assert!(rig.status().is_connected(), "nothing waits for the server");
 }

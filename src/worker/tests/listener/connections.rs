@@ -10,8 +10,10 @@ fn a_busy_node_admits_a_client_once_its_login_is_checked() {
     let client = rig.open();
     // The shell takes a minute to check the login.
     let received = Input::Received { connection: ConnectionNumber(0), bytes: clean("a").encode().into() };
-    rig.bench
-        .tell(0, WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: Parcel::new(vec![received]) });
+    rig.bench.tell(
+        0,
+        WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: DriverParcel::new(vec![received]) },
+    );
     rig.bench.heard_over_http();
     rig.wait(60_000);
     assert_eq!(rig.heard(client), NOTHING, "no CONNACK says what a deposed leader believes");
@@ -202,12 +204,13 @@ fn packets_behind_connect_count_even_if_the_client_is_gone() {
     let peer = ([10, 0, 0, 1], 1).into();
     let bytes = [clean("").encode(), publish(0, 0, "in/a", "bye"), DISCONNECT.to_vec()].concat().into();
     let inputs = vec![
-        Input::Opened { connection, peer, reached: Reached::At(rig.bench.now) },
+        Input::Opened { connection, peer, reached: FirstContact::At(rig.bench.now) },
         Input::Received { connection, bytes },
         Input::Closed { connection },
     ];
     rig.sockets.push(Socket::default());
-    rig.bench.tell(0, WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: Parcel::new(inputs) });
+    rig.bench
+        .tell(0, WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: DriverParcel::new(inputs) });
     rig.route();
     rig.live();
     assert_eq!((rig.ear.take(), rig.status().connected), (vec!["a bye".to_owned()], 0));
@@ -220,7 +223,8 @@ fn packets_of_a_client_that_leaves_before_its_password_is_checked_are_reported()
     let hello = Hello { login: Some(("ada", "right")), ..clean("hasty") };
     let bytes = [hello.encode(), publish(0, 0, "in/a", "bye")].concat().into();
     let inputs = vec![Input::Received { connection, bytes }, Input::Closed { connection }];
-    rig.bench.tell(0, WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: Parcel::new(inputs) });
+    rig.bench
+        .tell(0, WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: DriverParcel::new(inputs) });
     rig.route();
     rig.live();
     assert_eq!(rig.ear.take(), NOTHING);

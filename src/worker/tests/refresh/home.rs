@@ -1,4 +1,4 @@
-//! A node with a class of meters, its broker, and the shell of its [`Refresh`].
+//! A node with a class of meters, its broker, and the shell of its [`FieldRefresh`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::value::key_group::Placement;
 use fogfun_module::{Application, Module, REVIEW_MARK};
 use fogfun_mqtt::fake_broker::BrokerSettings;
-use fogfun_objects::refresh::{Input, Output, Refresh, Request, Response, RetainedValues};
+use fogfun_objects::refresh::{FieldRefresh, Input, Output, Request, Response, RetainedValues};
 use fogfun_objects::{App, State, function};
 
 use crate::io::ConnectorIndex;
@@ -18,7 +18,7 @@ use crate::tests::linked::{Linked, application};
 
 pub(super) struct Home {
     pub(super) linked: Linked,
-    pub(super) refresh: Refresh,
+    pub(super) refresh: FieldRefresh,
     pub(super) classes: BTreeMap<String, Class>,
     /// The payload of each topic that the broker retains.
     pub(super) retained: BTreeMap<String, String>,
@@ -99,7 +99,7 @@ impl Home {
         let (application, classes) = link(app, broker_keys);
         let bench = Bench::of(1, limits(), application);
         let mut home = Self {
-            refresh: Refresh::new(bench.now, &bench.application).unwrap(),
+            refresh: FieldRefresh::new(bench.now, &bench.application).unwrap(),
             linked: Linked::at(BrokerSettings::default(), bench),
             classes,
             retained: BTreeMap::new(),
@@ -119,7 +119,7 @@ impl Home {
     pub(super) fn restart(&mut self, app: App, workers: usize) {
         (self.linked.bench.application, self.classes) = link(app, self.broker_keys);
         self.linked.restart(workers);
-        self.refresh = Refresh::new(self.linked.bench.now, &self.linked.bench.application).unwrap();
+        self.refresh = FieldRefresh::new(self.linked.bench.now, &self.linked.bench.application).unwrap();
         self.reads = 0;
         self.on_connected();
         while self.step() {}

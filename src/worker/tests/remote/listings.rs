@@ -1,7 +1,7 @@
 //! A schedule's tick for all ids: the list moves at the speed of the function, and passes over damage.
 
 use fogfun_core::admin::{AdminReply, AdminRequest};
-use fogfun_core::connector::io::{ClockSource, Notice, WallClock};
+use fogfun_core::connector::io::{ClockSource, ConnectorNotice, WallClock};
 use fogfun_core::state::key::group_of;
 use fogfun_core::support::{Feature, Features};
 use fogfun_core::value::Value;
@@ -50,7 +50,7 @@ fn schedule(bench: &mut Bench, target: &str, keys: &str) {
 }
 
 fn set_clock(bench: &mut Bench, unix_ms: u64) {
-    let clock = Notice::Clock(WallClock { at: bench.now, unix_ms, source: ClockSource::Guess });
+    let clock = ConnectorNotice::Clock(WallClock { at: bench.now, unix_ms, source: ClockSource::Guess });
     (0..bench.workers.len()).for_each(|at| bench.tell(at, WorkerInput::Broadcast(Broadcast::Notice(clock))));
 }
 

@@ -100,7 +100,7 @@ impl World {
         self.inbox.take(&mut events);
         let line = |event| match event {
             Event::Alarm { kind, text } => format!("{kind}: {text}"),
-            Event::Deliver(Delivery::EveryWorker(Broadcast::Notice(Notice::PlainMetrics))) => {
+            Event::Deliver(Delivery::EveryWorker(Broadcast::Notice(ConnectorNotice::PlainMetrics))) => {
                 "plain".to_owned()
             }
             _ => panic!("another event"),

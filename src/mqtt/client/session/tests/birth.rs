@@ -2,7 +2,7 @@
 
 use super::bench::*;
 use super::*;
-use crate::config::Entity;
+use crate::config::DiscoveryEntity;
 
 const STATUS: &str = "homeassistant/status";
 
@@ -10,7 +10,9 @@ const STATUS: &str = "homeassistant/status";
 fn announcer(protocol: Protocol, prefix: Option<&str>) -> Bench {
     let mut config = egress(protocol, Qos::AtLeastOnce);
     let Role::Egress(egress) = &mut config.role else { unreachable!() };
-    egress.home_assistant.push(Entity { prefix: prefix.map(str::to_owned), ..Entity::default() });
+    egress
+        .home_assistant
+        .push(DiscoveryEntity { prefix: prefix.map(str::to_owned), ..DiscoveryEntity::default() });
     let mut bench = Bench::new(config);
     bench.connack(false);
     if protocol == Protocol::V311 {
@@ -46,7 +48,7 @@ fn an_egress_without_entities_ends_the_subscription() {
 fn a_closed_intake_holds_no_birth_message_and_each_is_acknowledged_after_the_commit() {
     let mut bench = announcer(Protocol::V5, None);
     bench.receive(&Packet::SubAck { id: 65_535, reasons: vec![1] });
-    bench.input(ConnectorInput::Intake(Intake::Closed));
+    bench.input(ConnectorInput::Intake(IntakeState::Closed));
     bench.said();
     (1..=100)
         .for_each(|id| bench.receive(&Packet::Publish(publish(id, Qos::AtLeastOnce, false, STATUS, "x"))));

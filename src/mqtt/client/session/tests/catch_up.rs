@@ -5,7 +5,7 @@ use super::*;
 
 fn catching_up() -> Bench {
     let mut bench = Bench::new(ingress(Protocol::V5, Qos::AtLeastOnce, &["in/+"]));
-    bench.input(ConnectorInput::Notice(Notice::Hold(Hold::Everything)));
+    bench.input(ConnectorInput::Notice(ConnectorNotice::Hold(TimerHold::Everything)));
     bench.ready(false);
     bench
 }
@@ -77,7 +77,7 @@ fn silence_without_an_answer_is_no_end() {
 #[test]
 fn records_that_wait_for_the_intake_are_no_end() {
     let mut bench = catching_up();
-    bench.input(ConnectorInput::Intake(Intake::Closed));
+    bench.input(ConnectorInput::Intake(IntakeState::Closed));
     bench.publish_in(1, Qos::AtLeastOnce, false, "x");
     for _ in 0..20 {
         answer_probe(&mut bench, 0..0);
@@ -88,7 +88,7 @@ fn records_that_wait_for_the_intake_are_no_end() {
 #[test]
 fn the_probes_end_with_the_hold() {
     let mut bench = catching_up();
-    bench.input(ConnectorInput::Notice(Notice::Hold(Hold::Nothing)));
+    bench.input(ConnectorInput::Notice(ConnectorNotice::Hold(TimerHold::Nothing)));
     bench.now += Duration::from_millis(300);
     bench.catch_up();
     assert_eq!(bench.said(), []);
@@ -138,7 +138,7 @@ fn after_a_freeze_records_are_queued_until_the_end() {
     let mut bench = Bench::new(ingress(Protocol::V5, Qos::AtLeastOnce, &["in/+"]));
     bench.session.mark_queued_records();
     bench.ready(false);
-    bench.input(ConnectorInput::Notice(Notice::Frozen));
+    bench.input(ConnectorInput::Notice(ConnectorNotice::Frozen));
     for _ in 0..4 {
         assert!(bench.session.catch_up.is_in_queue());
         answer_probe(&mut bench, 0..0);

@@ -8,7 +8,7 @@ fn a_closed_intake_holds_publishes_and_handles_the_rest() {
     let mut bench = listener();
     bench.publish_in(1, Qos::ExactlyOnce, false, "x");
     bench.commit();
-    bench.input(ConnectorInput::Intake(Intake::Closed));
+    bench.input(ConnectorInput::Intake(IntakeState::Closed));
     bench.publish_in(2, Qos::ExactlyOnce, false, "y");
     bench.receive(&Packet::PubRel { id: 1, reason: 0 });
     bench.sync();
@@ -18,21 +18,21 @@ fn a_closed_intake_holds_publishes_and_handles_the_rest() {
         bench.publish_in(0, Qos::AtMostOnce, false, "z");
     }
     assert!(bench.events.contains(&"qos-0-dropped"));
-    bench.input(ConnectorInput::Intake(Intake::Open));
+    bench.input(ConnectorInput::Intake(IntakeState::Open));
     assert_eq!(bench.published.len(), 1 + 10);
 }
 
 #[test]
 fn a_paused_intake_drops_nothing() {
     let mut bench = listener();
-    bench.input(ConnectorInput::Intake(Intake::Paused));
+    bench.input(ConnectorInput::Intake(IntakeState::Paused));
     for _ in 0..20 {
         bench.publish_in(0, Qos::AtMostOnce, false, "z");
     }
     assert_eq!((bench.published.len(), bench.session.wants_bytes()), (0, false));
     // This was already in transit when reading stopped. Receive Maximum does not limit QoS 0.
     bench.publish_in(1, Qos::ExactlyOnce, false, "x");
-    bench.input(ConnectorInput::Intake(Intake::Open));
+    bench.input(ConnectorInput::Intake(IntakeState::Open));
     assert_eq!((bench.published.len(), bench.session.wants_bytes()), (21, true));
     assert!(bench.events.is_empty());
 }
@@ -45,7 +45,7 @@ fn dropped_qos_0_records_are_reported() {
     ];
     for forget in forget {
         let mut bench = listener();
-        bench.input(ConnectorInput::Intake(Intake::Paused));
+        bench.input(ConnectorInput::Intake(IntakeState::Paused));
         bench.publish_in(1, Qos::ExactlyOnce, false, "x");
         bench.publish_in(0, Qos::AtMostOnce, false, "z");
         forget(&mut bench);
@@ -59,13 +59,13 @@ fn an_answer_that_was_not_read_while_the_intake_was_paused_is_waited_for() {
     while bench.session.poll_timeout().is_some() && !bench.sent.contains(&Packet::PingReq) {
         bench.timeout();
     }
-    bench.input(ConnectorInput::Intake(Intake::Paused));
+    bench.input(ConnectorInput::Intake(IntakeState::Paused));
     for _ in 0..20 {
         bench.publish_in(0, Qos::AtMostOnce, false, "z");
     }
     assert!(!bench.session.wants_bytes());
     bench.now += Duration::from_secs(3600);
-    bench.input(ConnectorInput::Intake(Intake::Open));
+    bench.input(ConnectorInput::Intake(IntakeState::Open));
     bench.session.handle_timeout(bench.now);
     bench.receive(&Packet::PingResp);
     assert!(!bench.closed);
@@ -75,13 +75,13 @@ fn an_answer_that_was_not_read_while_the_intake_was_paused_is_waited_for() {
 fn a_3_1_1_broker_beyond_the_window_is_not_read() {
     let mut bench = Bench::new(ingress(Protocol::V311, Qos::ExactlyOnce, &["in/+"]));
     bench.ready(false);
-    bench.input(ConnectorInput::Intake(Intake::Closed));
+    bench.input(ConnectorInput::Intake(IntakeState::Closed));
     for id in 1..=25 {
         assert_eq!(bench.session.wants_bytes(), id <= 20);
         bench.publish_in(id, Qos::AtLeastOnce, false, "x");
     }
     assert!(!bench.closed);
-    bench.input(ConnectorInput::Intake(Intake::Open));
+    bench.input(ConnectorInput::Intake(IntakeState::Open));
     assert_eq!((bench.published.len(), bench.session.wants_bytes()), (25, true));
 }
 
@@ -98,20 +98,20 @@ fn a_backlog_far_beyond_our_receive_maximum_is_taken() {
 #[test]
 fn a_backlog_far_beyond_our_receive_maximum_is_not_read_while_the_intake_is_closed() {
     let mut bench = listener();
-    bench.input(ConnectorInput::Intake(Intake::Closed));
+    bench.input(ConnectorInput::Intake(IntakeState::Closed));
     for id in 1..=25 {
         assert_eq!(bench.session.wants_bytes(), id <= 20);
         bench.publish_in(id, Qos::ExactlyOnce, false, "x");
     }
     assert!(!bench.closed);
-    bench.input(ConnectorInput::Intake(Intake::Open));
+    bench.input(ConnectorInput::Intake(IntakeState::Open));
     assert_eq!((bench.published.len(), bench.session.wants_bytes()), (25, true));
 }
 
 #[test]
 fn large_records_wait_in_the_broker_once_the_reserve_is_used() {
     let mut bench = listener();
-    bench.input(ConnectorInput::Intake(Intake::Closed));
+    bench.input(ConnectorInput::Intake(IntakeState::Closed));
     // The reserve is 10 × 16 KiB, so the second record exceeds it.
     let payload: &str = "x".repeat(90_000).leak();
     for id in 1..=2 {
@@ -122,7 +122,7 @@ fn large_records_wait_in_the_broker_once_the_reserve_is_used() {
     // This was already in transit when reading stopped.
     bench.publish_in(3, Qos::ExactlyOnce, false, payload);
     for _ in 1..=3 {
-        bench.input(ConnectorInput::Intake(Intake::Open));
+        bench.input(ConnectorInput::Intake(IntakeState::Open));
     }
     assert_eq!((bench.published.len(), bench.closed, bench.session.wants_bytes()), (3, false, true));
     assert!(bench.oversized.is_empty());
@@ -162,7 +162,7 @@ fn a_record_that_is_too_large_is_skipped_and_the_next_one_comes() {
 #[test]
 fn a_record_that_is_too_large_is_not_taken_before_the_intake_opens_nor_before_its_end() {
     let mut bench = listener();
-    bench.input(ConnectorInput::Intake(Intake::Closed));
+    bench.input(ConnectorInput::Intake(IntakeState::Closed));
     let large =
         Publish { payload: vec![b'x'; 200_000].into(), ..publish(1, Qos::ExactlyOnce, false, "in/x", "") };
     let mut bytes = BytesMut::new();
@@ -174,7 +174,7 @@ fn a_record_that_is_too_large_is_not_taken_before_the_intake_opens_nor_before_it
     let connection = bench.connection;
     bench.input(ConnectorInput::Received { connection, bytes: bytes.freeze() });
     assert_eq!(bench.oversized, []);
-    bench.input(ConnectorInput::Intake(Intake::Open));
+    bench.input(ConnectorInput::Intake(IntakeState::Open));
     assert_eq!(bench.oversized.len(), 1);
 }
 
@@ -197,7 +197,7 @@ fn what_is_held_counts_with_what_it_takes() {
         Publish { response_topic: Some("x".repeat(9_000)), ..plain },
     ] {
         let mut bench = listener();
-        bench.input(ConnectorInput::Intake(Intake::Closed));
+        bench.input(ConnectorInput::Intake(IntakeState::Closed));
         let before = bench.session.memory_bytes();
         let taken = allocation_counter::measure(|| {
             for id in 1..=10 {
@@ -208,7 +208,7 @@ fn what_is_held_counts_with_what_it_takes() {
         // Allow for the overhead of each allocation and the spare capacity of queues.
         let taken = taken.bytes_current + 16 * taken.count_current - 4_096;
         assert!(taken <= counted, "{taken} bytes are taken, {counted} are counted");
-        bench.input(ConnectorInput::Intake(Intake::Open));
+        bench.input(ConnectorInput::Intake(IntakeState::Open));
         bench.catch_up();
         assert_eq!(bench.session.held_bytes(), 0);
     }
@@ -217,19 +217,19 @@ fn what_is_held_counts_with_what_it_takes() {
 #[test]
 fn what_is_held_is_released_in_parts_that_the_worker_can_stop() {
     let mut bench = listener();
-    bench.input(ConnectorInput::Intake(Intake::Paused));
+    bench.input(ConnectorInput::Intake(IntakeState::Paused));
     let large =
         Publish { payload: vec![0; 20_000].into(), ..publish(0, Qos::AtLeastOnce, false, "in/x", "") };
     for id in 1..=10 {
         bench.receive(&Packet::Publish(Publish { id, ..large.clone() }));
     }
-    bench.input(ConnectorInput::Intake(Intake::Open));
+    bench.input(ConnectorInput::Intake(IntakeState::Open));
     assert_eq!(bench.published.len(), 4);
     // The epoch is full.
-    bench.input(ConnectorInput::Intake(Intake::Paused));
+    bench.input(ConnectorInput::Intake(IntakeState::Paused));
     bench.catch_up();
     assert_eq!(bench.published.len(), 4);
-    bench.input(ConnectorInput::Intake(Intake::Open));
+    bench.input(ConnectorInput::Intake(IntakeState::Open));
     bench.catch_up();
     assert_eq!((bench.published.len(), bench.session.held_bytes()), (10, 0));
 }

@@ -6,7 +6,7 @@ use fogfun_core::connector::shared_session::ResultSource;
 use super::bench::*;
 use super::*;
 use crate::codec::{MESSAGE_ID_PROPERTY, Publish};
-use crate::config::{SharedSession, Sharing};
+use crate::config::{SessionSharing, SharedSession};
 
 /// Records 1 to `count` with the same content, all of them finished.
 fn listener_that_finished(count: u16) -> Bench {
@@ -263,7 +263,7 @@ fn a_new_card_frees_its_packet_ids_unless_the_hub_declares_its_session() {
         let config = ingress(Protocol::V5, Qos::ExactlyOnce, &["in/+"]);
         let shared = SharedSession {
             owner: config.name.clone(),
-            sharing: Sharing::OneSession,
+            sharing: SessionSharing::OneSession,
             source: ResultSource::Output,
             spacing: Default::default(),
             has_qos_2: true,

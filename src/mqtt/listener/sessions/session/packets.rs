@@ -11,13 +11,13 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::state::epoch::Epoch;
 use smol_str::SmolStr;
 
-use super::{Allowance, SMALL_SESSION_BYTES, Session, Step};
+use super::{ClientLimits, NextStep, SMALL_SESSION_BYTES, Session};
 use crate::codec::cursor::{Refusal, Version, code, refuse};
 use crate::codec::fields::kind;
 use crate::config::Qos;
 use crate::listener::access::Action;
 use crate::listener::context::{ListenerContext, quoted_excerpt};
-use crate::listener::filter_tree::{FilterTree, Options};
+use crate::listener::filter_tree::{FilterTree, SubscriptionOptions};
 use crate::listener::records::record::Record;
 use crate::listener::sessions::interrupted_records::Fingerprint;
 use crate::listener::sessions::queue::UNUSED_ID;
@@ -29,11 +29,11 @@ impl Session {
     /// next packet.
     pub(in crate::listener) fn step(
         &mut self,
-        allowance: Allowance,
+        allowance: ClientLimits,
         tree: &mut FilterTree,
         context: &mut ListenerContext<'_>,
-    ) -> Result<Step, Refusal> {
-        let Some(connection) = self.connection.as_deref_mut() else { return Ok(Step::Done) };
+    ) -> Result<NextStep, Refusal> {
+        let Some(connection) = self.connection.as_deref_mut() else { return Ok(NextStep::Done) };
         let has_quota = connection.writer.unanswered() < context.state.config.receive_maximum.into();
         if connection.has_waiting()
             && allowance.may_publish
@@ -47,7 +47,7 @@ impl Session {
         let dropped = connection.unblock(allowance.waiting, context);
         if dropped > 0 {
             self.note_unpassed(dropped, "the node is not accepting records", context);
-            return Ok(Step::Again);
+            return Ok(NextStep::Again);
         }
         if connection.is_throttled {
             match context.state.retained.congested_until(context.now) {
@@ -57,13 +57,13 @@ impl Session {
         }
 
         match connection.next(context.now, allowance.waiting)? {
-            None if connection.is_over(context.now, allowance.waiting) => return Ok(Step::Left),
-            None => return Ok(Step::Done),
+            None if connection.is_over(context.now, allowance.waiting) => return Ok(NextStep::Left),
+            None => return Ok(NextStep::Done),
             Some(Packet::Publish(publish)) => {
                 if publish.qos == Qos::AtMostOnce {
                     connection.uses_qos_0 = true;
                     if !connection.holds(publish.topic) {
-                        return Ok(Step::Relay(publish));
+                        return Ok(NextStep::Relay(publish));
                     }
                 }
                 // Ignore a repeat of a record that is not acknowledged yet, since one PUBACK answers both.
@@ -91,25 +91,25 @@ impl Session {
                     context,
                 );
             }
-            Some(Packet::Ack { kind: kind::PUBCOMP, id: UNUSED_ID, .. }) => return Ok(Step::Alive),
+            Some(Packet::Ack { kind: kind::PUBCOMP, id: UNUSED_ID, .. }) => return Ok(NextStep::Alive),
             Some(Packet::Ack { kind, id, reason }) => {
                 self.queue.on_ack(kind, id, reason, &mut connection.writer, context)
             }
             Some(Packet::Subscribe { id, filters }) => {
-                return Ok(Step::Subscribed(self.subscribe(id, filters, allowance.room, tree, context)));
+                return Ok(NextStep::Subscribed(self.subscribe(id, filters, allowance.room, tree, context)));
             }
             Some(Packet::Unsubscribe { id, filters }) => {
-                return Ok(Step::Unsubscribed(self.on_unsubscribe(id, &filters, tree, context)));
+                return Ok(NextStep::Unsubscribed(self.on_unsubscribe(id, &filters, tree, context)));
             }
             Some(Packet::Ping) => {
                 connection.writer.answer(Epoch::default(), Answer::new(kind::PINGRESP, 0, 0), context)
             }
             Some(Packet::Disconnect { reason, expiry_s }) => {
                 self.on_disconnect(reason, expiry_s, context)?;
-                return Ok(Step::Left);
+                return Ok(NextStep::Left);
             }
         }
-        Ok(Step::Again)
+        Ok(NextStep::Again)
     }
 
     /// Checks that the access list lets the client publish to the record's topic, and to its response topic,
@@ -175,9 +175,13 @@ impl Session {
         );
     }
 
-    fn on_publish(&mut self, publish: Publish, context: &mut ListenerContext<'_>) -> Result<Step, Refusal> {
+    fn on_publish(
+        &mut self,
+        publish: Publish,
+        context: &mut ListenerContext<'_>,
+    ) -> Result<NextStep, Refusal> {
         if publish.qos != Qos::ExactlyOnce {
-            return Ok(Step::Publish(publish));
+            return Ok(NextStep::Publish(publish));
         }
         self.uses_qos_2 = true;
         let fingerprint = if self.declared.is_some() { Fingerprint::of(&publish) } else { None };
@@ -185,7 +189,7 @@ impl Session {
             context.state.status.repeats += 1;
             context.state.status.repeats_without_dup += u64::from(!publish.is_dup);
             self.acknowledge(&publish, code::SUCCESS, context);
-            return Ok(Step::Again);
+            return Ok(NextStep::Again);
         }
         // Do not enforce the Receive Maximum on a resumed session. It may resend more records than that, and
         // would do so again after every reconnect.
@@ -198,7 +202,7 @@ impl Session {
                 "more unfinished QoS 2 records than the Receive Maximum allows",
             );
         }
-        Ok(Step::Publish(publish))
+        Ok(NextStep::Publish(publish))
     }
 
     /// Handles DISCONNECT, which may change the session expiry. A normal disconnect discards the will.
@@ -224,13 +228,13 @@ impl Session {
     fn subscribe(
         &mut self,
         id: u16,
-        filters: Vec<(SmolStr, Options)>,
+        filters: Vec<(SmolStr, SubscriptionOptions)>,
         mut room: usize,
         tree: &mut FilterTree,
         context: &mut ListenerContext<'_>,
     ) -> Vec<SmolStr> {
         let of_bridge = if self.connection.as_ref().is_some_and(|connection| connection.is_bridge) {
-            Options::OF_BRIDGE
+            SubscriptionOptions::OF_BRIDGE
         } else {
             0
         };
@@ -242,7 +246,7 @@ impl Session {
         let mut added = Vec::new();
         for (filter, options) in filters {
             let is_new = !self.filters.contains(&filter);
-            let options = Options { bits: options.bits | of_bridge, ..options };
+            let options = SubscriptionOptions { bits: options.bits | of_bridge, ..options };
             let options = if self.declares(&filter) { options.queueing() } else { options };
             let options = self.declared.as_ref().map_or(options, |it| options.at_most(it.qos_max));
 
@@ -274,7 +278,7 @@ impl Session {
     fn on_unsubscribe(
         &mut self,
         id: u16,
-        filters: &[(SmolStr, Options)],
+        filters: &[(SmolStr, SubscriptionOptions)],
         tree: &mut FilterTree,
         context: &mut ListenerContext<'_>,
     ) -> Vec<SmolStr> {

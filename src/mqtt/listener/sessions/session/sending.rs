@@ -3,7 +3,7 @@
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::state::epoch::Epoch;
 
-use super::{Allowance, Session};
+use super::{ClientLimits, Session};
 use crate::config::Qos;
 use crate::listener::access::Identity;
 use crate::listener::config::ListenerConfig;
@@ -11,7 +11,7 @@ use crate::listener::context::ListenerContext;
 use crate::listener::records::record::Parts;
 use crate::listener::sessions::connection::Connection;
 use crate::listener::sessions::delivery::Delivery;
-use crate::listener::sessions::filters::{Filters, Pause, Subscriber};
+use crate::listener::sessions::filters::{Filters, PauseReason, Subscriber};
 
 impl Session {
     /// Queues a record, to be sent once the epoch `awaited` is committed. Drops the oldest records if the
@@ -87,7 +87,7 @@ impl Session {
 
     /// Called after the client's packets are handled: sends the queued records and retained values that are
     /// ready.
-    pub(in crate::listener) fn finish(&mut self, allowance: Allowance, context: &mut ListenerContext<'_>) {
+    pub(in crate::listener) fn finish(&mut self, allowance: ClientLimits, context: &mut ListenerContext<'_>) {
         if self.owes_will {
             self.store(context);
         }
@@ -95,7 +95,7 @@ impl Session {
         if self.filters.is_reading() && self.connection.as_deref().is_some_and(Connection::is_open) {
             let pause = self.read_retained(context);
             self.send(context);
-            if pause == Pause::Done && self.wants_retained() {
+            if pause == PauseReason::Done && self.wants_retained() {
                 context.resume_soon();
             }
         }
@@ -129,7 +129,7 @@ impl Session {
         }
     }
 
-    pub(super) fn read_retained(&mut self, context: &mut ListenerContext<'_>) -> Pause {
+    pub(super) fn read_retained(&mut self, context: &mut ListenerContext<'_>) -> PauseReason {
         let (filters, mut subscriber) = self.as_subscriber();
         filters.read_retained(&mut subscriber, context)
     }

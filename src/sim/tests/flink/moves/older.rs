@@ -1,6 +1,6 @@
 //! Data and versions that are older than a move.
 
-use fogfun_core::connector::moving::FENCE_KEY;
+use fogfun_core::connector::flink_move::FENCE_KEY;
 use fogfun_core::state::key::{Key, address_of};
 use fogfun_flink::order;
 

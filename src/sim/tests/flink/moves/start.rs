@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 use fogfun_core::compute::Mode;
+use fogfun_core::connector::flink_move::{MovePhase, NO_GATEWAY, PHASE_KEY};
 use fogfun_core::connector::io::SessionStart;
-use fogfun_core::connector::moving::{NO_GATEWAY, PHASE_KEY, Phase};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_module::Application;
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
-use fogfun_worker::NoNotes;
+use fogfun_worker::NoMonitor;
 use fogfun_worker::{Worker, WorkerConfig, WorkerStart};
 
 use super::FOR_ALL_IDS;
@@ -39,8 +39,8 @@ fn start_moved(application: Arc<Application>) -> String {
         suspects: Vec::new(),
         compute: Mode::Leader,
     };
-    let mut worker = Worker::new(config, SimBase::new(&SimDisk::default()), NoNotes);
-    worker.replay(&PHASE_KEY.to_vec(), Some(&[Phase::Away as u8])).unwrap();
+    let mut worker = Worker::new(config, SimBase::new(&SimDisk::default()), NoMonitor);
+    worker.replay(&PHASE_KEY.to_vec(), Some(&[MovePhase::Away as u8])).unwrap();
     let start = WorkerStart {
         epoch: Epoch(1),
         identity: 1,

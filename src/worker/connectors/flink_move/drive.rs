@@ -2,8 +2,8 @@
 //! the gateway, and the messages to and from functions that have moved to Flink.
 
 use embassy_time::Instant;
-use fogfun_core::connector::io::{ConnectorIndex, Parcel};
-use fogfun_core::connector::moving::{Census, HAS_MOVED, NO_GATEWAY, Phase, Query, Report};
+use fogfun_core::connector::flink_move::{Census, HAS_MOVED, MovePhase, MoveQuery, MoveReport, NO_GATEWAY};
+use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::SESSION_TYPE;
 use fogfun_core::value::TypeName;
@@ -15,17 +15,17 @@ use crate::channels::{credit_of, join, split};
 use crate::connectors::Connectors;
 use crate::instances::{Instance, InstanceIndex};
 use crate::io::{ChannelItem, MoveItem};
-use crate::{Notes, Worker, WorkerConfig};
+use crate::{InvocationMonitor, Worker, WorkerConfig};
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Handles the next queued item of a move to Flink: answers a query of the gateway, or passes a worker's
     /// report on to the gateway.
     pub(crate) fn advance_move(&mut self, now: Instant) {
         let Some((from, item)) = self.connectors.moving.pop() else { return };
         let report = match item {
             MoveItem::Report(report) => report,
-            MoveItem::Query(Query::Census(_)) => self.census(now),
-            MoveItem::Query(Query::States(after)) => {
+            MoveItem::Query(MoveQuery::Census(_)) => self.census(now),
+            MoveItem::Query(MoveQuery::States(after)) => {
                 read_page(now, &self.storage, &self.instances, &after, self.account.page_bytes())
             }
         };
@@ -33,13 +33,15 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if !self.connectors.open.contains(&gateway) {
             self.channels.pass(from, ChannelItem::Move(Box::new(MoveItem::Report(report))));
         } else if let Some(report) = self.connectors.moving.gather(now, self.config.index, report) {
-            self.drive(now, gateway, |connector, api| connector.handle_parcel(&Parcel::new(report), api));
+            self.drive(now, gateway, |connector, api| {
+                connector.handle_parcel(&DriverParcel::new(report), api)
+            });
         }
     }
 
     /// Applies the current phase of the move to Flink, and counts what this worker has yet to run or to hand
     /// over. Reports an obstacle instead if the move cannot proceed.
-    fn census(&mut self, now: Instant) -> Report {
+    fn census(&mut self, now: Instant) -> MoveReport {
         if self.connectors.moving.take_change() {
             self.tell_intake(now);
         }
@@ -48,13 +50,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.downtime = None;
             self.fire_timers(now);
         } else if let Some(text) = damage(&self.storage) {
-            return Report::Obstacle(text);
+            return MoveReport::Obstacle(text);
         } else if self.instances.awaits_migration() {
-            return Report::Obstacle(
+            return MoveReport::Obstacle(
                 "states are being renamed or deleted: wait until that is finished".to_owned(),
             );
-        } else if let Some(text) = (phase == Phase::Here).then(|| unbound(&self.instances)).flatten() {
-            return Report::Obstacle(text);
+        } else if let Some(text) = (phase == MovePhase::Here).then(|| unbound(&self.instances)).flatten() {
+            return MoveReport::Obstacle(text);
         }
         let slots = &self.connectors.slots;
         let unsent = self.channels.unsent_count() as u64;
@@ -63,7 +65,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let backlog = self.connectors.moving.gateway().map_or(0, |gateway| slots[gateway].backlog.records());
         let undelivered = self.timers.count() as u64 + unsent + backlog;
         let (sent, received) = self.channels.traffic();
-        Report::Census(Census { waiting, undelivered, sent, received })
+        MoveReport::Census(Census { waiting, undelivered, sent, received })
     }
 
     /// Passes an address's first message to the gateway, because its function has moved to Flink.
@@ -109,7 +111,7 @@ impl Connectors {
     /// Refuses to start if the module cannot continue from the stored phase of the move.
     pub(crate) fn check_phase(&self, config: &WorkerConfig) -> Result<(), BaseError> {
         let phase = self.phase();
-        if phase != Phase::Here && self.moving.gateway().is_none() {
+        if phase != MovePhase::Here && self.moving.gateway().is_none() {
             return Err(BaseError::Conflict(NO_GATEWAY.to_owned()));
         }
         match config.application.why_not_on_flink() {

@@ -11,7 +11,7 @@ use fogfun_mqtt::listener::LostQueue;
 use fogfun_store::Base;
 use fogfun_store::part::Part;
 
-pub struct Setback {
+pub struct RestoreImpact {
     pub lost: Vec<LostQueue>,
     /// The number of unsent results in the snapshot, for any egress. They may repeat, because the node may
     /// have sent them after the snapshot was made.
@@ -21,7 +21,7 @@ pub struct Setback {
     of_site: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-impl Setback {
+impl RestoreImpact {
     /// Finds the lost queues and repeated results in a restored database. Call it before
     /// [`renew`](crate::renew), which ends the sessions.
     pub fn read(reader: &impl BaseRead) -> Result<Self, BaseError> {

@@ -1,4 +1,4 @@
-//! A worker's part in [a move](fogfun_core::connector::moving) to Flink: its phase, the queries of the
+//! A worker's part in [a move](fogfun_core::connector::flink_move) to Flink: its phase, the queries of the
 //! gateway, and the stand-in for functions that have moved.
 //!
 //! All code for a move to Flink is here and in `drive`. The other parts only read the phase: it closes the
@@ -12,10 +12,11 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
 use embassy_time::Instant;
-use fogfun_core::connector::io::ConnectorIndex;
-use fogfun_core::connector::moving::{
-    Census, FAILED, GATEWAY, OPERATION, PHASE_KEY, Phase, Query, RELAYED, Report, TIMER, is_phase_key,
+use fogfun_core::connector::flink_move::{
+    Census, FAILED, GATEWAY, MovePhase, MoveQuery, MoveReport, OPERATION, PHASE_KEY, RELAYED, TIMER,
+    is_phase_key,
 };
+use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_core::function::Directory;
 use fogfun_core::function::effects::{Effects, OperationEffect};
 use fogfun_core::state::base::BaseRead;
@@ -29,9 +30,9 @@ use fogfun_core::value::{Address, TypedValue};
 
 use crate::admin::Search;
 use crate::channels::{Channels, split};
-use crate::damage::Peek;
+use crate::damage::UncheckedReader;
 use crate::delayed::{DelayedMessage, TimerKey};
-use crate::instances::{Instances, Status};
+use crate::instances::{Instances, SchedulingState};
 use crate::invocation_outcome::InvocationOutcome;
 use crate::io::{ChannelItem, MoveItem};
 use crate::storage::Storage;
@@ -41,7 +42,7 @@ mod drive;
 #[derive(Default)]
 pub(crate) struct MoveState {
     gateway: Option<ConnectorIndex>,
-    phase: Phase,
+    phase: MovePhase,
     /// Whether the replayed log contains the phase of the move to Flink, so that the copy in the LMDB base is
     /// outdated.
     is_replayed: bool,
@@ -53,7 +54,7 @@ pub(crate) struct MoveState {
     due: Option<Instant>,
     /// While the gateway counts all workers' remaining work (a census): the number of reports still missing,
     /// and the sum of those received.
-    gathering: Option<(usize, Report)>,
+    gathering: Option<(usize, MoveReport)>,
 }
 
 impl MoveState {
@@ -66,7 +67,7 @@ impl MoveState {
     }
 
     #[inline]
-    pub(crate) fn phase(&self) -> Phase {
+    pub(crate) fn phase(&self) -> MovePhase {
         self.phase
     }
 
@@ -74,7 +75,7 @@ impl MoveState {
     /// not only the key's owner.
     pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>) {
         if is_phase_key(key) {
-            self.phase = Phase::decode(value.unwrap_or_default());
+            self.phase = MovePhase::decode(value.unwrap_or_default());
             self.is_replayed = true;
         }
     }
@@ -90,12 +91,12 @@ impl MoveState {
         let read = if self.gateway.is_some() {
             base.get(&key, &mut value)
         } else {
-            Peek(base).get(&key, &mut value)
+            UncheckedReader(base).get(&key, &mut value)
         };
         self.phase = match read {
-            Ok(true) => Phase::decode(&value),
-            Err(_) if self.gateway.is_some() => Phase::Resting,
-            _ => Phase::Here,
+            Ok(true) => MovePhase::decode(&value),
+            Err(_) if self.gateway.is_some() => MovePhase::Resting,
+            _ => MovePhase::Here,
         };
     }
 
@@ -110,17 +111,17 @@ impl MoveState {
     pub(super) fn ask(
         &mut self,
         now: Instant,
-        query: Query,
+        query: MoveQuery,
         (own, placement): (WorkerIndex, Placement),
         channels: &mut Channels,
     ) {
         let mut asked: Vec<_> = placement.workers().filter(|worker| *worker != own).collect();
         match &query {
-            Query::Census(phase) => {
+            MoveQuery::Census(phase) => {
                 self.phase = *phase;
-                self.gathering = Some((placement.worker_count(), Report::Census(Census::default())));
+                self.gathering = Some((placement.worker_count(), MoveReport::Census(Census::default())));
             }
-            Query::States(after) => {
+            MoveQuery::States(after) => {
                 let owner = group_of(after).map_or(WorkerIndex(0), |group| placement.owner(group));
                 asked.retain(|worker| *worker == owner);
             }
@@ -136,7 +137,7 @@ impl MoveState {
     /// Queues a query or report about the move to Flink. A new phase in it applies at once, because the
     /// messages that follow may depend on it.
     pub(crate) fn receive(&mut self, now: Instant, from: WorkerIndex, item: MoveItem) {
-        if let MoveItem::Query(Query::Census(phase)) = item {
+        if let MoveItem::Query(MoveQuery::Census(phase)) = item {
             self.phase = phase;
         }
         self.inbox.push_back((from, item));
@@ -163,21 +164,21 @@ impl MoveState {
 
     /// Adds one worker's report to the answer for the Flink gateway. Returns that answer once every worker
     /// that was asked has reported.
-    fn gather(&mut self, now: Instant, own: WorkerIndex, report: Report) -> Option<Report> {
+    fn gather(&mut self, now: Instant, own: WorkerIndex, report: MoveReport) -> Option<MoveReport> {
         let Some((awaited, all)) = &mut self.gathering else { return Some(report) };
         match (all, report) {
-            (Report::Census(sum), Report::Census(one)) => {
+            (MoveReport::Census(sum), MoveReport::Census(one)) => {
                 sum.waiting += one.waiting;
                 sum.undelivered += one.undelivered;
                 sum.sent += one.sent;
                 sum.received += one.received;
             }
-            (_, Report::Census(_)) => {}
+            (_, MoveReport::Census(_)) => {}
             (all, obstacle) => *all = obstacle,
         }
         *awaited -= 1;
         if *awaited == 1 {
-            self.receive(now, own, MoveItem::Query(Query::Census(self.phase)));
+            self.receive(now, own, MoveItem::Query(MoveQuery::Census(self.phase)));
         }
         self.gathering.take_if(|(awaited, _)| *awaited == 0).map(|(_, all)| all)
     }
@@ -190,7 +191,7 @@ fn read_page(
     instances: &Instances,
     after: &[u8],
     mut room: usize,
-) -> Report {
+) -> MoveReport {
     let mut entries = Vec::new();
     let end = Search::new(now, storage, instances).visit_some(after, &mut |key, value| {
         room = room.saturating_sub(key.len() + value.value.len());
@@ -199,10 +200,10 @@ fn read_page(
     });
     let following = storage.groups(after).last().and_then(|last| KeyGroup::from_number(last.number() + 1));
     match (damage(storage), end) {
-        (Some(text), _) => Report::Obstacle(text),
-        (None, Err(error)) => Report::Obstacle(error.to_string()),
+        (Some(text), _) => MoveReport::Obstacle(text),
+        (None, Err(error)) => MoveReport::Obstacle(error.to_string()),
         (None, Ok(end)) => {
-            Report::States(entries, end.or_else(|| Some(kind_prefix(following?, Kind::State).to_vec())))
+            MoveReport::States(entries, end.or_else(|| Some(kind_prefix(following?, Kind::State).to_vec())))
         }
     }
 }
@@ -215,7 +216,8 @@ fn damage(storage: &Storage<impl BaseRead>) -> Option<String> {
 /// Reports messages for a function that is not in the module. They are never handled, so the node would never
 /// become idle.
 fn unbound(instances: &Instances) -> Option<String> {
-    let (_, instance) = instances.iter().find(|(_, instance)| instance.status() == Status::Unbound)?;
+    let (_, instance) =
+        instances.iter().find(|(_, instance)| instance.status() == SchedulingState::Unbound)?;
     let name = instance.address.function_type();
     Some(format!("messages wait for {name}, which is not in the module: run `fogfun messages drop {name}`"))
 }

@@ -27,7 +27,7 @@ use fogfun_core::limits::WORKERS_MAX;
 use fogfun_disk::files::{allocate, private};
 use fogfun_process::clock::{Clock, monotonic_micros};
 use fogfun_worker::io::WorkerIndex;
-use fogfun_worker::{Notes, Suspect};
+use fogfun_worker::{InvocationMonitor, Suspect};
 
 /// The most suspects: messages that were being handled when the process crashed. A new suspect replaces the
 /// one with the fewest crashes.
@@ -41,13 +41,13 @@ const WORDS: usize = SUSPECTS_AT + SUSPECT_WORDS * SUSPECTS_MAX;
 
 /// The mapped file, shared by the workers and the watchdog.
 #[derive(Debug)]
-pub struct NotesFile {
+pub struct CrashMarkerFile {
     words: &'static [AtomicU64; WORDS],
     /// The names of function types, by worker and by that worker's number for them. They are not in the file.
     names: Mutex<BTreeMap<(usize, usize), String>>,
 }
 
-impl NotesFile {
+impl CrashMarkerFile {
     /// Maps the file, and counts a crash for each message that the last process was handling when it ended.
     /// Call once per process: the mapping is never released.
     pub fn open(directory: &Path) -> io::Result<Arc<Self>> {
@@ -96,8 +96,8 @@ impl NotesFile {
         (0..SUSPECTS_MAX).for_each(|place| self.suspect_words(place)[0].store(0, Ordering::Relaxed));
     }
 
-    pub fn of(self: &Arc<Self>, worker: WorkerIndex) -> WorkerNotes {
-        WorkerNotes {
+    pub fn of(self: &Arc<Self>, worker: WorkerIndex) -> WorkerMonitor {
+        WorkerMonitor {
             clock: None,
             file: Arc::clone(self),
             worker: worker.0,
@@ -170,9 +170,9 @@ impl NotesFile {
 /// One worker's handle for recording its running invocation in the mapped file. That takes four stores and no
 /// system call.
 #[derive(Debug)]
-pub struct WorkerNotes {
+pub struct WorkerMonitor {
     clock: Option<Clock>,
-    file: Arc<NotesFile>,
+    file: Arc<CrashMarkerFile>,
     worker: usize,
     /// For each function number, whether its name is already registered in the shared `names`.
     is_named: Vec<bool>,
@@ -184,13 +184,13 @@ pub struct WorkerNotes {
     cut: Vec<(u64, u64)>,
 }
 
-impl WorkerNotes {
+impl WorkerMonitor {
     pub fn with_clock(self, clock: Clock) -> Self {
         Self { clock: Some(clock), ..self }
     }
 }
 
-impl Notes for WorkerNotes {
+impl InvocationMonitor for WorkerMonitor {
     fn begin(&mut self, address_hash: u64, message_hash: u64) {
         let [sequence, address, message] = self.file.slot(self.worker);
         address.store(address_hash, Ordering::Relaxed);
@@ -266,14 +266,14 @@ mod tests {
     fn three_unclean_ends_are_poison_until_a_commit_consumes_it() {
         let directory = tempfile::tempdir().unwrap();
         for ends in 0..3 {
-            let file = NotesFile::open(directory.path()).unwrap();
+            let file = CrashMarkerFile::open(directory.path()).unwrap();
             assert!(poison(&file).is_empty(), "after {ends}");
             let mut innocent = file.of(WorkerIndex(0));
             innocent.begin(1, 1);
             innocent.end();
             file.of(WorkerIndex(1)).begin(7, 9);
         }
-        let file = NotesFile::open(directory.path()).unwrap();
+        let file = CrashMarkerFile::open(directory.path()).unwrap();
         assert_eq!(poison(&file), [(7, 9)]);
         let mut notes = file.of(WorkerIndex(2));
         notes.begin(7, 9);
@@ -291,7 +291,7 @@ mod tests {
         assert!(file.suspects().is_empty());
     }
 
-    fn poison(file: &NotesFile) -> Vec<(u64, u64)> {
+    fn poison(file: &CrashMarkerFile) -> Vec<(u64, u64)> {
         let suspects = file.suspects().into_iter().filter(|suspect| suspect.ends >= UNCLEAN_ENDS_MAX);
         suspects.map(|suspect| (suspect.address_hash, suspect.message_hash)).collect()
     }
@@ -299,7 +299,7 @@ mod tests {
     #[test]
     fn a_process_that_is_replaced_dies_on_nothing() {
         let directory = tempfile::tempdir().unwrap();
-        let open = || NotesFile::open(directory.path()).unwrap();
+        let open = || CrashMarkerFile::open(directory.path()).unwrap();
         open().of(WorkerIndex(0)).begin(7, 9);
         let mut file = open();
         for _ in 0..UNCLEAN_ENDS_MAX {
@@ -316,7 +316,7 @@ mod tests {
     #[test]
     fn room_for_a_suspect_is_made_by_the_least_suspicious() {
         let directory = tempfile::tempdir().unwrap();
-        let file = NotesFile::open(directory.path()).unwrap();
+        let file = CrashMarkerFile::open(directory.path()).unwrap();
         (0..3).for_each(|_| file.suspect(7, 9));
         (100..100 + 2 * SUSPECTS_MAX as u64).for_each(|address| file.suspect(address, 0));
         assert_eq!(poison(&file), [(7, 9)]);

@@ -14,12 +14,12 @@ use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_process::{AbortOnPanic, spawn_thread};
 
-use super::pages::Source;
+use super::pages::PageSource;
 use super::{LmdbReader, Shared};
 
 /// The handle of the background thread that checks the database for damage. Dropping it stops the thread.
 #[derive(Debug)]
-pub struct Patrol {
+pub struct Scrubber {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
@@ -27,14 +27,14 @@ pub struct Patrol {
 impl LmdbReader {
     /// Starts the background thread that checks the database for damage. From now on, any thread that finds
     /// damage calls `on_damage`.
-    pub fn patrol(&self, on_damage: impl Fn() + Send + Sync + 'static) -> io::Result<Patrol> {
+    pub fn patrol(&self, on_damage: impl Fn() + Send + Sync + 'static) -> io::Result<Scrubber> {
         let on_damage = self.shared.checks.on_damage.get_or_init(|| Box::new(on_damage));
         if !self.shared.checks.damage().is_empty() {
             on_damage();
         }
         let shared = Arc::clone(&self.shared);
         let thread = spawn_thread("audit", move || run(&shared))?;
-        Ok(Patrol { shared: Arc::clone(&self.shared), thread: Some(thread) })
+        Ok(Scrubber { shared: Arc::clone(&self.shared), thread: Some(thread) })
     }
 
     /// Requests a new damage check of every key group: soon, and at the latest before the group's next read.
@@ -46,11 +46,11 @@ impl LmdbReader {
 
     /// Checks every key group for damage now, even one that was checked recently, and records what it finds.
     pub fn check_all(&self) {
-        KeyGroup::all().for_each(|group| _ = self.shared.check(group, Source::Cache));
+        KeyGroup::all().for_each(|group| _ = self.shared.check(group, PageSource::Cache));
     }
 }
 
-impl Drop for Patrol {
+impl Drop for Scrubber {
     fn drop(&mut self) {
         self.shared.passes.close();
         let _aborts_on_panic = self.thread.take().map(JoinHandle::join);
@@ -64,7 +64,7 @@ fn run(shared: &Shared) {
     let mut worked = Duration::ZERO;
     for group in std::iter::repeat_with(KeyGroup::all).flatten() {
         let begun = Instant::now();
-        shared.check(group, if urgent > 0 { Source::Cache } else { Source::Storage });
+        shared.check(group, if urgent > 0 { PageSource::Cache } else { PageSource::Storage });
         worked += begun.elapsed();
         urgent = urgent.saturating_sub(1);
         if urgent == 0 {

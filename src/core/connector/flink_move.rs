@@ -2,12 +2,13 @@
 //! another engine, and which then carries all messages to and from its functions.
 //!
 //! ```text
-//! gateway ── Query ──▶ workers ── Report ──▶ gateway        the move: phases, counts, pages of state
+//! gateway ─ MoveQuery ─▶ workers ─ MoveReport ─▶ gateway    the move: phases, counts, pages of state
 //! workers ── RELAYED, TIMER ──▶ gateway                     messages and timers for the functions
 //! gateway ── results, replies, OPERATION, FAILED ──▶ workers
 //! ```
-//! The gateway stores the [`Phase`], and each worker reads it when the node starts. A change of phase reaches
-//! the other workers over their channels, so none acts on it in an earlier epoch than the one that stores it.
+//! The gateway stores the [`MovePhase`], and each worker reads it when the node starts. A change of phase
+//! reaches the other workers over their channels, so none acts on it in an earlier epoch than the one that
+//! stores it.
 
 use crate::admin::AdminRequest;
 use crate::state::key::Key;
@@ -18,8 +19,8 @@ use crate::value::TypeName;
 pub const GATEWAY: TypeName = TypeName::from_static(NAME);
 const NAME: &str = "fogfun/flink";
 
-/// The key under which the gateway stores the [`Phase`] of the move to Flink, in the value's first byte. If
-/// the key is missing, the phase is `Here`.
+/// The key under which the gateway stores the [`MovePhase`] of the move to Flink, in the value's first byte.
+/// If the key is missing, the phase is `Here`.
 pub const PHASE_KEY: Key<'static> = Key::Accepted { id: NAME, incarnation: u64::MAX, number: u64::MAX };
 
 /// A key that is stored once a move to Flink has begun, to keep older versions of FogFun from running the
@@ -37,7 +38,7 @@ pub fn is_phase_key(key: &[u8]) -> bool {
 /// and timers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[repr(u8)]
-pub enum Phase {
+pub enum MovePhase {
     #[default]
     Here = 0,
     /// The node drains before the move: ingresses are closed and timers are held back, but waiting messages
@@ -49,7 +50,7 @@ pub enum Phase {
     Away = 3,
 }
 
-impl Phase {
+impl MovePhase {
     /// Reads the value of [`PHASE_KEY`]. An unknown phase from a later version keeps the ingresses closed.
     pub fn decode(value: &[u8]) -> Self {
         match value.first() {
@@ -98,16 +99,16 @@ impl Phase {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Query {
+pub enum MoveQuery {
     /// Every worker enters this phase of the move, and then reports how many messages and timers it still
     /// has.
-    Census(Phase),
+    Census(MovePhase),
     /// Asks for the state entries after this key. The empty key asks for the first page.
     States(Vec<u8>),
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Report {
+pub enum MoveReport {
     Census(Census),
     /// A page of unexpired state entries with their keys, and the key for the next query, which is `None`
     /// after the last page.

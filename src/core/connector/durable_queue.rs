@@ -20,7 +20,7 @@ use crate::state::frame::FrameBuilder;
 use crate::state::key::{Direction, Key};
 
 #[derive(Debug)]
-pub struct Ledger<T> {
+pub struct DurableQueue<T> {
     direction: Direction,
     /// Index `i` holds entry number `first + i`.
     entries: VecDeque<T>,
@@ -34,13 +34,13 @@ pub struct Ledger<T> {
     /// this count at the end of the last epoch.
     passed: u64,
     passed_cut: u64,
-    cuts: VecDeque<Cut>,
+    cuts: VecDeque<QueueCut>,
     /// The stored entries that the next epoch's frame deletes, each as session incarnation and entry number.
     deleted: Vec<(u64, u64)>,
 }
 
 #[derive(Debug)]
-struct Cut {
+struct QueueCut {
     epoch: Epoch,
     entries: u64,
     passed: u64,
@@ -48,13 +48,13 @@ struct Cut {
 
 /// What a commit has made durable.
 #[derive(Debug)]
-pub struct Committed {
+pub struct CommittedProgress {
     pub entries: Range<u64>,
     /// The running total, up to this commit, of the records that waited for a commit without being stored.
     pub passed: u64,
 }
 
-impl<T> Ledger<T> {
+impl<T> DurableQueue<T> {
     /// Creates an empty ledger whose next entry gets the number `first`.
     pub fn new(direction: Direction, first: u64) -> Self {
         Self {
@@ -125,7 +125,7 @@ impl<T> Ledger<T> {
         let new = self.cut..self.next();
         self.cut = new.end;
         self.passed_cut = self.passed;
-        self.cuts.push_back(Cut { epoch, entries: self.cut, passed: self.passed });
+        self.cuts.push_back(QueueCut { epoch, entries: self.cut, passed: self.passed });
         let ledger: &'a Self = self;
         for number in new {
             if let Some(encode) = ledger.entry(number).and_then(&encoder) {
@@ -136,11 +136,11 @@ impl<T> Ledger<T> {
 
     /// Takes the oldest epoch that was waiting for its commit, if it is `epoch` or earlier. Returns which
     /// records that commit has made durable.
-    pub fn pop_committed(&mut self, epoch: Epoch) -> Option<Committed> {
+    pub fn pop_committed(&mut self, epoch: Epoch) -> Option<CommittedProgress> {
         let cut = self.cuts.pop_front_if(|cut| cut.epoch <= epoch)?;
         let from = self.committed.max(self.first);
         self.committed = self.committed.max(cut.entries);
-        Some(Committed { entries: from..cut.entries, passed: cut.passed })
+        Some(CommittedProgress { entries: from..cut.entries, passed: cut.passed })
     }
 
     /// Removes the first entry if it is durable, and returns it with its number. Its stored copy stays until
