@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 use fogfun::{Address, Context, FunctionError, Module, PersistedValue, TypeName, TypedValue};
 use rig::module_yaml::ModuleYaml;
 use rig::mosquitto::{Mosquitto, Tuning};
-use rig::node::{Node, PATIENCE};
+use rig::node::{Node, WAIT_MAX};
 use rig::wire::{Qos, Version};
 use support::load::Load;
 use support::relay::of_process;
@@ -103,7 +103,7 @@ impl Bench {
         let arguments = ["--board", "rpi3bplus", "--page", "127.0.0.1:0"];
         let mut node = Node::new(&std::env::current_exe().unwrap(), &module.text(), &arguments);
         node.start();
-        rig::wait_until("the node is subscribed", PATIENCE, || {
+        rig::wait_until("the node is subscribed", WAIT_MAX, || {
             broker.has_subscription("counting-in", "in/+")
         });
         Self { node, load: Load::connect(port, qos), ids: 0 }

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 const POINT: &str =
     r#"{"measurement":"climate","tags":{"room":"kitchen"},"fields":{"celsius":20.5,"humidity":48}}"#;
-const PATIENCE: Duration = Duration::from_secs(600);
+const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// Orders whose records are under way at once. Each goes to an id of its own.
 const ORDERS_AHEAD: usize = 32;
@@ -277,7 +277,7 @@ fn read_message(stream: &mut BufReader<TcpStream>) -> Option<Vec<u8>> {
 }
 
 fn wait_for<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_MAX;
     loop {
         if let Some(result) = attempt() {
             return result;

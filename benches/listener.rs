@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use rig::connection::Connection;
 use rig::mosquitto::Tuning;
-use rig::node::PATIENCE;
+use rig::node::WAIT_MAX;
 use rig::wire::{self, Publish, Qos, Received, Version};
 use rumqttc::mqttbytes::{QoS, v4};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -46,7 +46,7 @@ const BATCH: u64 = 250;
 /// How much longer a sync takes on a slow SD card.
 const SLOW_SYNC: Duration = Duration::from_millis(20);
 /// How long a Tasmota waits for CONNACK before it connects again.
-const DEVICE_PATIENCE: Duration = Duration::from_secs(4);
+const DEVICE_TIMEOUT: Duration = Duration::from_secs(4);
 
 fn main() {
     echo::run_if_asked();
@@ -344,7 +344,7 @@ fn return_after_power_cut(users: &Path, logins: &[v4::Login], count: u32) -> Dur
                     if let Ok(connection) = connect_device(port, number, Some(login.clone())) {
                         return (Instant::now(), connection);
                     }
-                    assert!(start.elapsed() < 4 * PATIENCE, "a client is kept out");
+                    assert!(start.elapsed() < 4 * WAIT_MAX, "a client is kept out");
                     std::thread::sleep(Duration::from_millis(50));
                 }
             })
@@ -366,7 +366,7 @@ fn connect_device(port: u16, number: u32, login: Option<v4::Login>) -> std::io::
     let mut answer = [0; 4];
     connect.write(&mut packet).unwrap();
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-    stream.set_read_timeout(Some(DEVICE_PATIENCE))?;
+    stream.set_read_timeout(Some(DEVICE_TIMEOUT))?;
     stream.write_all(&packet)?;
     stream.read_exact(&mut answer)?;
     assert_eq!(answer, [0x20, 2, 0, 0], "the server refuses a client");

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use fogfun::{Context, FunctionError, Module, Node, NodeError, PersistedValue, TypedValue};
 use support::mosquitto::free_port;
-use support::node::PATIENCE;
+use support::node::WAIT_MAX;
 use support::{scratch, wait_until};
 
 const COUNT: PersistedValue<i64> = PersistedValue::new("count");
@@ -44,7 +44,7 @@ fn nodes_start_and_stop_inside_a_program() {
         drop(dropped);
         assert_eq!((open_files("fogfun-embedded-"), open_files("socket:")), (0, sockets));
     }
-    wait_until("all threads of the nodes have ended", PATIENCE, || {
+    wait_until("all threads of the nodes have ended", WAIT_MAX, || {
         let name = |task: fs::DirEntry| fs::read_to_string(task.path().join("comm")).unwrap_or_default();
         let mut names = fs::read_dir("/proc/self/task").unwrap().flatten().map(name);
         !names.any(|name| ["fogfun", "worker-1", "store", "journal", "watchdog"].contains(&name.trim()))

@@ -31,7 +31,7 @@ static CLEAN_ENVIRONMENT: unsafe extern "C" fn() = support::environment::clean;
 fn each_record_counts_once_through_kills() {
     let port = free_port();
     let mut node = Node::new(&node::example("counting"), &at_listener(port), &[]);
-    node.set_patience(HANG);
+    node.set_wait_max(HANG);
     node.start();
     let present = Subscriber::start(port, Version::Mqtt5, "present", "out/#", Qos::ExactlyOnce);
     let absent = || Subscriber::start(port, Version::Mqtt311, "absent", "out/#", Qos::ExactlyOnce);

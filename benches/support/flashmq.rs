@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use crate::rig::connection::Connection;
 use crate::rig::mosquitto::free_port;
-use crate::rig::node::PATIENCE;
+use crate::rig::node::WAIT_MAX;
 use crate::rig::wire::Version;
 use crate::rig::{scratch, wait_until};
 
@@ -43,7 +43,7 @@ listen {{
         let process = Command::new(binary).arg("--config-file").arg(file).stdout(Stdio::null()).spawn();
         let broker = Self { port, process: process.expect("FLASHMQ names a program"), _directory: directory };
         let serves = || Connection::session(port, Version::Mqtt5, "first", true, 1).is_ok();
-        wait_until("FlashMQ serves", PATIENCE, serves);
+        wait_until("FlashMQ serves", WAIT_MAX, serves);
         Some(broker)
     }
 

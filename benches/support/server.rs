@@ -6,7 +6,7 @@ use super::flashmq::FlashMq;
 use super::relay::{cpu_of, of_process};
 use crate::rig::connection::Connection;
 use crate::rig::mosquitto::{Mosquitto, Tuning, free_port};
-use crate::rig::node::{self, Node, PATIENCE};
+use crate::rig::node::{self, Node, WAIT_MAX};
 use crate::rig::wait_until;
 use crate::rig::wire::Version;
 
@@ -45,7 +45,7 @@ impl Server {
         }
         node.start();
         let serves = || Connection::session(port, Version::Mqtt5, "first", true, 1).is_ok();
-        wait_until("the listener serves", PATIENCE, serves);
+        wait_until("the listener serves", WAIT_MAX, serves);
         Self::Listener { node, port }
     }
 

@@ -30,33 +30,30 @@ pub(super) struct ReplyCaveats {
 }
 
 /// Returns the reply as a line of JSON, and whether a running node or the data directory answered.
-pub(super) fn line_and_source(
-    data: &Path,
-    question: &AdminRequest,
-) -> Result<(String, ReplySource), Failure> {
-    if let Some(line) = running(data, question)? {
+pub(super) fn line_and_source(data: &Path, request: &AdminRequest) -> Result<(String, ReplySource), Failure> {
+    if let Some(line) = running(data, request)? {
         return Ok((line, ReplySource::Running));
     }
     let was_locked = admin::is_locked(data);
-    match at_rest(data, question) {
+    match at_rest(data, request) {
         // A node has just started and locked the directory.
         Err(failure) if !was_locked && admin::is_locked(data) => {
-            Ok((running(data, question)?.ok_or(failure)?, ReplySource::Running))
+            Ok((running(data, request)?.ok_or(failure)?, ReplySource::Running))
         }
         answer => answer.map(|(line, is_degraded)| (line, ReplySource::AtRest { is_degraded })),
     }
 }
 
 /// Asks the running node; `None` if no node runs.
-pub(super) fn running(data: &Path, question: &AdminRequest) -> Result<Option<String>, Failure> {
-    let answer = admin::once_started(data, || match admin::ask(data, question) {
+pub(super) fn running(data: &Path, request: &AdminRequest) -> Result<Option<String>, Failure> {
+    let answer = admin::once_started(data, || match admin::ask(data, request) {
         // A node that re-executes itself drops its connections, so a read-only request is sent once more.
-        Err(error) if question.only_reads() && ENDED.contains(&error.kind()) => admin::ask(data, question),
+        Err(error) if request.only_reads() && ENDED.contains(&error.kind()) => admin::ask(data, request),
         answer => answer,
     });
     answer.map_err(|error| {
         let is_late = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
-        match (is_late && *question != AdminRequest::Status).then(|| commit_failure(data)).flatten() {
+        match (is_late && *request != AdminRequest::Status).then(|| commit_failure(data)).flatten() {
             Some(why) => format!(
                 "writes to storage fail ({why}); the command takes effect if the node can write again before \
                  it stops: see `fogfun status`"
@@ -88,8 +85,8 @@ fn describe(error: &std::io::Error) -> String {
 }
 
 /// Answers from the data directory of a stopped node.
-fn at_rest(data: &Path, question: &AdminRequest) -> Result<(String, bool), Failure> {
-    let answer = start::ask_at_rest(BoardProfile::default(), data, question.clone());
+fn at_rest(data: &Path, request: &AdminRequest) -> Result<(String, bool), Failure> {
+    let answer = start::ask_at_rest(BoardProfile::default(), data, request.clone());
     answer.map_err(|error| match under_way(data) {
         Some(upgrade) => format!("the node is starting: {upgrade} ({error})").into(),
         None if repair::is_damaged(data) => Failure(Exit::Degraded, error.to_string()),
@@ -98,9 +95,9 @@ fn at_rest(data: &Path, question: &AdminRequest) -> Result<(String, bool), Failu
 }
 
 /// Returns the decoded reply. An error, or a reply that leaves out damaged data, becomes a failure.
-pub(super) fn reply(data: &Path, question: &AdminRequest) -> Result<AdminReply, Failure> {
+pub(super) fn reply(data: &Path, request: &AdminRequest) -> Result<AdminReply, Failure> {
     let mut lacks = ReplyCaveats::default();
-    let reply = part(data, question, &mut lacks)?;
+    let reply = part(data, request, &mut lacks)?;
     whole(&ReplyCaveats { is_degraded: false, ..lacks }, reply)
 }
 
@@ -108,11 +105,11 @@ pub(super) fn reply(data: &Path, question: &AdminRequest) -> Result<AdminReply, 
 /// whose storage has lost data.
 pub(super) fn shown(
     data: &Path,
-    question: &AdminRequest,
+    request: &AdminRequest,
     show: impl FnOnce(AdminReply) -> Result<Exit, Failure>,
 ) -> Result<Exit, Failure> {
     let mut lacks = ReplyCaveats::default();
-    let reply = part(data, question, &mut lacks)?;
+    let reply = part(data, request, &mut lacks)?;
     let shown = if lacks.groups.text().is_none() { show(reply) } else { Ok(Exit::Degraded) };
     whole(&lacks, shown)?
 }
@@ -121,18 +118,18 @@ pub(super) fn shown(
 /// `lacks`. The caller shows that part, and then calls [`whole`] to report the damage.
 pub(super) fn part(
     data: &Path,
-    question: &AdminRequest,
+    request: &AdminRequest,
     lacks: &mut ReplyCaveats,
 ) -> Result<AdminReply, Failure> {
-    let (line, source) = line_and_source(data, question)?;
+    let (line, source) = line_and_source(data, request)?;
     lacks.is_degraded |= source == ReplySource::AtRest { is_degraded: true };
-    decode_reply(&line, question, lacks)
+    decode_reply(&line, request, lacks)
 }
 
 /// Decodes a reply, and notes in `lacks` what it leaves out. An error of the node becomes a failure.
 pub(super) fn decode_reply(
     line: &str,
-    question: &AdminRequest,
+    request: &AdminRequest,
     lacks: &mut ReplyCaveats,
 ) -> Result<AdminReply, Failure> {
     if lacks.groups.commit_failure.is_none() {
@@ -142,7 +139,7 @@ pub(super) fn decode_reply(
         }
     }
     match AdminReply::decode(line.as_bytes()).map(|reply| lacks.groups.take(reply)) {
-        Ok(Some(AdminReply::Error { text })) => Err(refusal(question, text)),
+        Ok(Some(AdminReply::Error { text })) => Err(refusal(request, text)),
         Ok(Some(reply)) => Ok(reply),
         Ok(None) => Err(Failure(Exit::Degraded, lacks.groups.text().unwrap_or_default())),
         Err(error) => Err(Failure(Exit::Failed, format!("cannot read the node's reply: {error}"))),
@@ -150,8 +147,8 @@ pub(super) fn decode_reply(
 }
 
 /// Explains a node's error. A node from before the journal rejects requests about the journal as invalid.
-pub(super) fn refusal(question: &AdminRequest, text: String) -> Failure {
-    if question.is_of_journal() && is_invalid_request(&text) {
+pub(super) fn refusal(request: &AdminRequest, text: String) -> Failure {
+    if request.is_of_journal() && is_invalid_request(&text) {
         return "the running node is an older version, which has no journal of function calls: update and \
                 restart it"
             .to_owned()
@@ -166,10 +163,10 @@ pub(super) fn refusal(question: &AdminRequest, text: String) -> Failure {
 }
 
 /// Sends a request about the call journal's files. Returns whether an active node has carried it out.
-pub(super) fn journal_job(data: &Path, question: &AdminRequest) -> Result<bool, Failure> {
-    let line = running(data, question)?.unwrap_or_default();
+pub(super) fn journal_job(data: &Path, request: &AdminRequest) -> Result<bool, Failure> {
+    let line = running(data, request)?.unwrap_or_default();
     match AdminReply::decode(line.as_bytes()) {
-        Ok(AdminReply::Error { text }) if is_invalid_request(&text) => Err(refusal(question, text)),
+        Ok(AdminReply::Error { text }) if is_invalid_request(&text) => Err(refusal(request, text)),
         reply => Ok(matches!(reply, Ok(AdminReply::Done { .. }))),
     }
 }
@@ -204,8 +201,8 @@ pub(super) fn list(reply: &AdminReply) -> String {
 }
 
 /// Returns the count of an [`AdminReply::Done`].
-pub(super) fn count(data: &Path, question: &AdminRequest) -> Result<u64, Failure> {
-    match reply(data, question)? {
+pub(super) fn count(data: &Path, request: &AdminRequest) -> Result<u64, Failure> {
+    match reply(data, request)? {
         AdminReply::Done { count } => Ok(count),
         _ => Err(unexpected()),
     }
@@ -213,14 +210,9 @@ pub(super) fn count(data: &Path, question: &AdminRequest) -> Result<u64, Failure
 
 /// Repeats a request that affects a limited number of items each time, and adds that number to `done`. Stops
 /// when `done` reaches `total`, or a request affects nothing.
-pub(super) fn repeat(
-    data: &Path,
-    question: &AdminRequest,
-    total: u64,
-    done: &mut u64,
-) -> Result<(), Failure> {
+pub(super) fn repeat(data: &Path, request: &AdminRequest, total: u64, done: &mut u64) -> Result<(), Failure> {
     while *done < total
-        && let more @ 1.. = count(data, question)?
+        && let more @ 1.. = count(data, request)?
     {
         *done += more;
     }
@@ -228,8 +220,8 @@ pub(super) fn repeat(
 }
 
 /// Sends the request, and prints `word` with the number of affected items. Fails with "not found" for zero.
-pub(super) fn done(data: &Path, question: &AdminRequest, word: &str) -> Result<Exit, Failure> {
-    match count(data, question)? {
+pub(super) fn done(data: &Path, request: &AdminRequest, word: &str) -> Result<Exit, Failure> {
+    match count(data, request)? {
         0 => Err(Failure(Exit::NotFound, "not found".to_owned())),
         count => {
             super::print(&format!("{word}: {count}"));

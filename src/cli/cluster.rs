@@ -75,13 +75,13 @@ fn remove(arguments: &ClusterRemove) -> Result<Exit, Failure> {
         return Err(risk.into());
     }
 
-    let question = AdminRequest::RemoveBoards { names: arguments.names.clone() };
+    let request = AdminRequest::RemoveBoards { names: arguments.names.clone() };
     if let [lost] = &arguments.names[..] {
-        ask::count(&arguments.data, &question)?;
+        ask::count(&arguments.data, &request)?;
         print(&format!("The waiting board will replace {lost} once it has a copy of the data."));
         return Ok(Exit::Done);
     }
-    ask::done(&arguments.data, &question, "boards leaving")
+    ask::done(&arguments.data, &request, "boards leaving")
 }
 
 /// The warning before `recover`.

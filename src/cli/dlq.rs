@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter};
-use fogfun_core::state::key::SESSION_TYPE;
+use fogfun_core::state::key::CONNECTOR_TYPE;
 
 use super::arguments::{DlqAdd, DlqCommand, DlqDrop, DlqList, DlqRetry, DlqShow};
 use super::{Exit, Failure, ask, decode, print};
@@ -25,9 +25,9 @@ pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {
 
 fn list_letters(list: DlqList) -> Result<Exit, Failure> {
     let letters = filter(None, list.function_type, list.id, list.reason);
-    let question = AdminRequest::DeadLetterList { letters, after: list.after, entries_max: list.max };
+    let request = AdminRequest::DeadLetterList { letters, after: list.after, entries_max: list.max };
     let mut lacks = ask::ReplyCaveats::default();
-    let (letters, next) = listed(ask::part(&list.data, &question, &mut lacks)?)?;
+    let (letters, next) = listed(ask::part(&list.data, &request, &mut lacks)?)?;
     if list.json {
         print(&ask::list(&AdminReply::DeadLetters { letters, next }));
         return ask::whole(&lacks, Exit::Done);
@@ -42,9 +42,9 @@ fn list_letters(list: DlqList) -> Result<Exit, Failure> {
 
 fn show_letter(show: DlqShow) -> Result<Exit, Failure> {
     let letters = DeadLetterFilter::of_key(show.key);
-    let question = AdminRequest::DeadLetterList { letters, after: None, entries_max: 1 };
+    let request = AdminRequest::DeadLetterList { letters, after: None, entries_max: 1 };
     let mut lacks = ask::ReplyCaveats::default();
-    let (letters, next) = listed(ask::part(&show.data, &question, &mut lacks)?)?;
+    let (letters, next) = listed(ask::part(&show.data, &request, &mut lacks)?)?;
     let Some(letter) = letters.first() else {
         ask::whole(&lacks, ())?;
         return Err(Failure(Exit::NotFound, "not found".to_owned()));
@@ -110,12 +110,12 @@ fn add_letters(DlqAdd { name, data }: DlqAdd) -> Result<Exit, Failure> {
 /// Turns a function's failing messages into dead letters. It polls, because an id's next message qualifies
 /// only after it has failed too. It stops at `count_max`, because bad messages may keep arriving.
 fn add_messages(data: &Path, function_type: &str, count_max: u64) -> Result<Exit, Failure> {
-    let question = AdminRequest::MessageSetAside { function_type: function_type.to_owned() };
+    let request = AdminRequest::MessageSetAside { function_type: function_type.to_owned() };
     let mut count = 0;
     let mut last_found = Instant::now();
     let mut outcome = Ok(Exit::Done);
     while outcome.is_ok() && count < count_max && last_found.elapsed() < FAILURE_AWAITED {
-        match ask::count(data, &question) {
+        match ask::count(data, &request) {
             Ok(0) => std::thread::sleep(Duration::from_millis(20)),
             Ok(more) => {
                 count += more;
@@ -183,7 +183,7 @@ fn listed(reply: AdminReply) -> Result<(Vec<DeadLetterEntry>, Option<String>), F
 
 fn row(letter: &DeadLetterEntry) -> Vec<String> {
     // An undeliverable result is stored under its egress's id, so the row shows its sender to tell it apart.
-    let sender = if letter.function_type == SESSION_TYPE.as_str() { letter.caller.as_ref() } else { None };
+    let sender = if letter.function_type == CONNECTOR_TYPE.as_str() { letter.caller.as_ref() } else { None };
     vec![
         letter.key.clone(),
         letter.function_type.clone(),

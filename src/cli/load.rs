@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use argh::FromArgs;
-use fogfun_cluster::raft::TURN;
+use fogfun_cluster::raft::DISK_TURN_TIME;
 use fogfun_core::admin::CertificateStatus;
 use fogfun_core::connector::ConnectorRole;
 use fogfun_disk::base::is_of_first_version;
@@ -164,7 +164,7 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
     let replace_after = seconds("--replace-after", arguments.replace_after, 1)?;
     // To compare their data, the boards compact their logs one after another. The interval must let all of
     // them finish, or they would report different log entries.
-    let turns = TURN.as_secs() * boards as u64;
+    let turns = DISK_TURN_TIME.as_secs() * boards as u64;
     let compare_every = seconds("--compare-every", arguments.compare_every, turns)?;
     let replace = if arguments.exit_when_deposed { end_process } else { replace_process };
 

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use fogfun_advice::sites;
 use fogfun_core::admin::AdminRequest;
-use fogfun_core::state::key::SESSION_TYPE;
+use fogfun_core::state::key::CONNECTOR_TYPE;
 
 use super::arguments::{MessagesCommand, MessagesDrop};
 use super::{Exit, Failure, ask, print, print_error, status};
@@ -36,7 +36,7 @@ fn drop_messages(arguments: MessagesDrop) -> Result<Exit, Failure> {
         let is_for_one_id = id.is_some();
         // No function has messages, so tries an egress. Its results wait under the type `fogfun/session`,
         // with the egress's name as the id.
-        function_type = SESSION_TYPE.to_string();
+        function_type = CONNECTOR_TYPE.to_string();
         id = Some(name.clone());
         waiting = count(&function_type, &id)?;
         if waiting > 0 && is_for_one_id {
@@ -49,16 +49,16 @@ fn drop_messages(arguments: MessagesDrop) -> Result<Exit, Failure> {
     }
 
     if !yes {
-        let what = if function_type == SESSION_TYPE.as_str() { "results" } else { "messages" };
+        let what = if function_type == CONNECTOR_TYPE.as_str() { "results" } else { "messages" };
         print_waiting(what, waiting);
         return Ok(Exit::Done);
     }
 
-    let question = AdminRequest::MessageDrop { function_type, id };
+    let request = AdminRequest::MessageDrop { function_type, id };
     let mut dropped = 0;
     // Each request drops as many messages as fit into one commit. New ones may keep arriving, so the loop
     // stops at the number that was counted first.
-    if let Err(Failure(exit, text)) = ask::repeat(&data, &question, waiting, &mut dropped) {
+    if let Err(Failure(exit, text)) = ask::repeat(&data, &request, waiting, &mut dropped) {
         let text = if dropped == 0 { text } else { format!("{text} (dropped so far: {dropped})") };
         return Err(Failure(exit, text));
     }

@@ -137,8 +137,8 @@ fn waiting_for(data: &Path, function_type: &str) -> Result<Option<String>, Failu
     // Timers are counted first, so a timer that fires in between is counted as a message.
     let mut lacks = ask::ReplyCaveats::default();
     let page = timers::read(data, Some(function_type), None, None, COUNTED_TIMERS_MAX, &mut lacks)?;
-    let question = AdminRequest::MessageCount { function_type: function_type.to_owned(), id: None };
-    let messages = ask::count(data, &question)?;
+    let request = AdminRequest::MessageCount { function_type: function_type.to_owned(), id: None };
+    let messages = ask::count(data, &request)?;
     if page.timers.is_empty() && messages == 0 {
         return Ok(None);
     }

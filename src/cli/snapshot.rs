@@ -38,13 +38,13 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
         }
         SnapshotCommand::Inspect(arguments) => return read(&arguments.file, inspect),
         SnapshotCommand::Restore(arguments) => {
-            let RestoreOutcome { lacks, has_moved, setback } =
+            let RestoreOutcome { lacks, has_moved, impact } =
                 read(&arguments.file, |input, file| Ok(snapshots::restore(input, file, &arguments.data)?))?;
 
             if !is_step_of_deploy() {
                 print(&format!("{} has the state of the snapshot: start the node", arguments.data.display()));
             }
-            print_setback(&setback, &arguments.data);
+            print_impact(&impact, &arguments.data);
             if has_moved {
                 let go_on = with_data("fogfun flink move --yes", &arguments.data);
                 print(&format!(
@@ -64,17 +64,17 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn print_setback(setback: &RestoreImpact, data: &Path) {
+fn print_impact(impact: &RestoreImpact, data: &Path) {
     print("all records that the node received or queued after this snapshot are lost, and cannot be counted");
-    for queue in &setback.lost {
+    for queue in &impact.lost {
         let records = count(queue.records, "queued record");
         print(&format!("the listener's client `{}` loses {records}", queue.client_id.escape_debug()));
     }
-    if setback.repeated > 0 {
-        let results = count(setback.repeated, "result");
+    if impact.repeated > 0 {
+        let results = count(impact.repeated, "result");
         print(&format!("the node sends {results} from the snapshot, which may have been delivered already"));
     }
-    if setback.needs_acceptance() {
+    if impact.needs_acceptance() {
         let accept = with_data("fogfun doctor --accept", data);
         print(&format!("`status` reports this until you run `{accept}` while the node runs"));
     }

@@ -28,7 +28,7 @@ use smol::LocalExecutor;
 
 /// How long a program may take to accept calls. Chosen: ample for large imports on a small board, and half of
 /// the service's `TimeoutStartSec`.
-const PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Starts all programs, checks that they know the module's target functions and the new names in its renames,
 /// and stops them again. No function runs.
@@ -39,7 +39,7 @@ pub(crate) fn try_programs(application: &Application) -> Result<(), ProgramsErro
             probe_targets(application, programs).await?;
             probe_renames(application, programs).await
         };
-        smol::block_on(executor.run(timeout(PATIENCE, check))).unwrap_or_else(|| Err(hanging(programs)))
+        smol::block_on(executor.run(timeout(START_TIMEOUT, check))).unwrap_or_else(|| Err(hanging(programs)))
     })
 }
 
@@ -129,8 +129,8 @@ pub(crate) enum ProgramsError {
     #[error("{}; use the same new name in module.yaml and in the code", .0.mismatch())]
     NameMismatch(Rename),
     #[error(
-        "{name} does not accept calls after {PATIENCE:?}; look for code that waits before the server starts, \
-         such as a loop or a call to the network before `fogfun.serve`"
+        "{name} does not accept calls after {START_TIMEOUT:?}; look for code that waits before the server \
+         starts, such as a loop or a call to the network before `fogfun.serve`"
     )]
     Hangs { name: String },
     #[error("`{program}` does not serve the target `{target}`; does it bind that name? {why}")]

@@ -24,7 +24,7 @@ pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
         StateCommand::List(list) => self::list(list),
         StateCommand::Get(get) => {
             let function_type = get.function_type.clone();
-            let question = match get.name {
+            let request = match get.name {
                 Some(name) => {
                     let name = stored_name(&get.data, &function_type, name);
                     AdminRequest::StateGet { function_type, id: get.id, name }
@@ -36,7 +36,7 @@ pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
                 },
             };
 
-            ask::shown(&get.data, &question, |reply| {
+            ask::shown(&get.data, &request, |reply| {
                 if matches!(&reply, AdminReply::State { entries, .. } if entries.is_empty()) {
                     addresses::warn_of_unknown_type(&get.data, &get.function_type);
                 }
@@ -68,8 +68,8 @@ fn list(list: StateList) -> Result<Exit, Failure> {
     let mut found = Vec::new();
     loop {
         let entries_max = max.saturating_sub(u32::try_from(found.len()).unwrap_or(u32::MAX));
-        let question = AdminRequest::StateList { states: states.clone(), after, entries_max };
-        let AdminReply::State { entries, next } = ask::part(&data, &question, &mut lacks)? else {
+        let request = AdminRequest::StateList { states: states.clone(), after, entries_max };
+        let AdminReply::State { entries, next } = ask::part(&data, &request, &mut lacks)? else {
             return Err(ask::unexpected());
         };
         found.extend(entries);

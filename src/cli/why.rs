@@ -40,9 +40,9 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
     query.calls_max = Some(u32::try_from(max).unwrap_or(u32::MAX));
     // An older node refuses a request with search options, so they are sent only if they are needed.
     let query = (is_search || full || max > CallQuery::CALLS_BY_DEFAULT as usize).then_some(query);
-    let question = AdminRequest::Why { function_type: function_type.clone(), id: id.clone(), query };
+    let request = AdminRequest::Why { function_type: function_type.clone(), id: id.clone(), query };
 
-    ask::shown(&data, &question, |reply| {
+    ask::shown(&data, &request, |reply| {
         let AdminReply::Why(mut history) = reply else {
             return Err(ask::unexpected());
         };
@@ -141,8 +141,8 @@ fn when_active(active: &[Period], since_unix_ms: Option<u64>) -> Option<String> 
 
 /// Prints the addresses of recent calls, so that the user can check the spelling.
 fn print_recent_addresses(data: &Path) {
-    let question = AdminRequest::Why { function_type: None, id: None, query: None };
-    let Ok((line, _)) = ask::line_and_source(data, &question) else { return };
+    let request = AdminRequest::Why { function_type: None, id: None, query: None };
+    let Ok((line, _)) = ask::line_and_source(data, &request) else { return };
     let Ok(AdminReply::Why(history)) = AdminReply::decode(line.as_bytes()) else { return };
     let mut addresses = Vec::new();
     for address in history.calls.iter().map(address_of) {

@@ -35,10 +35,10 @@ pub(super) const OPENED_FILES_VARIABLE: &str = "FOGFUN_OPENED_FILES";
 const QUESTION: &str = r#"{"before": null, "renames": [], "sources": true}"#;
 /// How long the Python application may take to import. Chosen: ample for large imports on a small board, and
 /// half of the service's `TimeoutStartSec`.
-const PATIENCE: Duration = Duration::from_secs(60);
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for the import's output to close after the supervising shim process has exited. A child
 /// that the shim could not kill may keep the pipe open.
-const PIPE_PATIENCE: Duration = Duration::from_secs(10);
+const PIPE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Imports the application `file` in `directory`. It gets `variables` besides those of this process.
 pub(crate) fn ask(
@@ -56,7 +56,7 @@ fn import(directory: &Path, file: &str, variables: &[(String, String)]) -> Resul
     }
 
     let (mut socket, of_shim) = UnixStream::pair()?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(IMPORT_TIMEOUT))?;
     let (output, stdout) = ChildOutput::new()?;
     let (errors, stderr) = ChildOutput::new()?;
     let mut shim = Command::new("/proc/self/exe")
@@ -126,7 +126,7 @@ impl ChildOutput {
     }
 
     fn text(self) -> String {
-        self.0.recv_timeout(PIPE_PATIENCE).unwrap_or_default()
+        self.0.recv_timeout(PIPE_TIMEOUT).unwrap_or_default()
     }
 }
 
@@ -139,8 +139,8 @@ pub(crate) enum WiringError {
     #[error("cannot be started: {0}")]
     Io(#[from] io::Error),
     #[error(
-        "did not finish importing within {PATIENCE:?}: look for a loop or a call to the network outside its \
-         methods"
+        "did not finish importing within {IMPORT_TIMEOUT:?}: look for a loop or a call to the network \
+         outside its methods"
     )]
     Hangs,
     #[error("printed a description of itself that is too long or corrupt: {0}")]

@@ -227,7 +227,7 @@ impl FitnessTracker {
             // leadership cannot bounce back.
             _ if other.damage < own.damage => true,
             HandoverProgress::Waits { since } => {
-                now >= since + PATIENCE && broker_failover.begin_move(view.runtime_ms)
+                now >= since + HANDOVER_DELAY && broker_failover.begin_move(view.runtime_ms)
             }
             HandoverProgress::Stays => {
                 self.departure = HandoverProgress::Waits { since: now };
@@ -243,9 +243,9 @@ impl FitnessTracker {
 
 /// The `candidates` with the least serious faults. Empty unless they could serve better than `own`.
 pub fn fitter(own: BoardId, table: &GossipTable, candidates: &BTreeSet<BoardId>) -> BTreeSet<BoardId> {
-    let handicap = |board: &BoardId| ObstacleCounts::of(table, *board);
-    let least = candidates.iter().map(handicap).min().filter(|least| *least < handicap(&own));
-    candidates.iter().filter(|board| Some(handicap(board)) == least).copied().collect()
+    let obstacle_counts = |board: &BoardId| ObstacleCounts::of(table, *board);
+    let least = candidates.iter().map(obstacle_counts).min().filter(|least| *least < obstacle_counts(&own));
+    candidates.iter().filter(|board| Some(obstacle_counts(board)) == least).copied().collect()
 }
 
 /// The faults that keep `board` from serving, from its gossip. Empty if its version does not gossip them.
@@ -271,16 +271,16 @@ struct ObstacleCounts {
 
 impl ObstacleCounts {
     fn of(table: &GossipTable, board: BoardId) -> Self {
-        let mut handicap = Self::default();
+        let mut obstacle_counts = Self::default();
         for obstacle in obstacles_of(table, board) {
             *match obstacle.kind {
-                FaultKind::NoBroker => &mut handicap.brokers,
-                FaultKind::FunctionsFail => &mut handicap.failing,
-                FaultKind::Damaged => &mut handicap.damage,
-                _ => &mut handicap.unreachable,
+                FaultKind::NoBroker => &mut obstacle_counts.brokers,
+                FaultKind::FunctionsFail => &mut obstacle_counts.failing,
+                FaultKind::Damaged => &mut obstacle_counts.damage,
+                _ => &mut obstacle_counts.unreachable,
             } += 1;
         }
-        handicap
+        obstacle_counts
     }
 }
 
@@ -291,13 +291,13 @@ const PROBE_EVERY: Duration = Duration::from_secs(20);
 pub const OUTAGE_MIN: Duration = Duration::from_secs(3);
 /// How long another board must look fitter before the leader hands over. This gives that board time to
 /// discover whether it has the same obstacle.
-const PATIENCE: Duration = Duration::from_secs(9);
+const HANDOVER_DELAY: Duration = Duration::from_secs(9);
 /// Interval between attempts to hand over. Each holds up commits for half a second at most.
 const HAND_OVER_EVERY: Duration = Duration::from_secs(3);
 /// The most obstacles that a board reports in its gossip. Each takes less than 700 bytes.
 const OBSTACLES_MAX: usize = 4;
 
-const _: () = assert!(2 * OUTAGE_MIN.as_ticks() < PATIENCE.as_ticks());
+const _: () = assert!(2 * OUTAGE_MIN.as_ticks() < HANDOVER_DELAY.as_ticks());
 
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,7 @@
 //! change the members.
 //!
 //! A message that crashes the process would crash each board in turn. So a new leader learns how often other
-//! boards have crashed on it. Once a leader has served for [`SUSPECTS_LAST`], all boards clear those
+//! boards have crashed on it. Once a leader has served for [`SUSPECT_LIFETIME`], all boards clear those
 //! suspects, so that an identical later message is not blamed.
 //!
 //! This state machine does not know sockets, files, the boards' names, or what a probe does.
@@ -594,7 +594,7 @@ impl Member {
     }
 
     fn clear_suspects_soon(&mut self, now: Instant) {
-        self.clear_suspects_at = self.membership.leader().map(|_| now + SUSPECTS_LAST);
+        self.clear_suspects_at = self.membership.leader().map(|_| now + SUSPECT_LIFETIME);
     }
 
     /// The messages on which other boards have crashed.
@@ -617,7 +617,7 @@ impl Member {
 
 /// How long a leader must serve before all boards forget the messages that are suspected of crashing a board.
 /// This covers a new leader's first attempt at such a message, and a retry some seconds later.
-pub const SUSPECTS_LAST: Duration = Duration::from_secs(30);
+pub const SUSPECT_LIFETIME: Duration = Duration::from_secs(30);
 /// A new leader counts as taking over only if another board led within this time. A longer gap is an outage,
 /// in which a broker may have crashed and restarted unnoticed.
 const TAKEOVER_TIME_MAX: Duration = Duration::from_secs(5);

@@ -121,7 +121,7 @@ pub struct Membership {
     refused: Option<u64>,
     /// Set while it is unknown whether this branch had a leader when a rival branch with a higher generation
     /// started. That decides which of the two wins.
-    doubt: Option<BranchConflict>,
+    conflict: Option<BranchConflict>,
     /// When to check next whether a board can be admitted.
     admit_at: Option<Instant>,
     /// When to send the member list after a membership change.
@@ -191,7 +191,7 @@ impl Membership {
             has_begun: None,
             served: LeaderPeriods::default(),
             refused: None,
-            doubt: None,
+            conflict: None,
             admit_at: None,
             member_list_at: None,
             outputs: VecDeque::new(),
@@ -228,7 +228,7 @@ impl Membership {
         let has_begun = member.recover(now, at_seconds);
         if has_begun {
             self.has_begun = Some((member.members().branch(), now));
-            self.doubt = None;
+            self.conflict = None;
             self.served = LeaderPeriods::default();
             self.refused = None;
         }
@@ -247,10 +247,10 @@ impl Membership {
 
     pub fn poll_timeout(&self) -> Option<Instant> {
         let member = self.member().and_then(ReplicatedStore::poll_timeout);
-        let doubt = self.doubt.as_ref().map(|doubt| doubt.until);
+        let conflict = self.conflict.as_ref().map(|conflict| conflict.until);
         let waiting =
             if let MembershipStage::Waiting(waiting) = &self.stage { waiting.recheck_at } else { None };
-        [member, self.admit_at, self.member_list_at, doubt, waiting].into_iter().flatten().min()
+        [member, self.admit_at, self.member_list_at, conflict, waiting].into_iter().flatten().min()
     }
 
     pub fn handle_timeout(&mut self, now: Instant) {
@@ -273,7 +273,8 @@ impl Membership {
         {
             self.outputs.push_back(MembershipOutput::Recheck);
         }
-        if let Some(BranchConflict { members, .. }) = self.doubt.take_if(|doubt| doubt.until <= now) {
+        if let Some(BranchConflict { members, .. }) = self.conflict.take_if(|conflict| conflict.until <= now)
+        {
             self.leave(&members);
         }
         self.advance(now);
@@ -369,7 +370,7 @@ impl Membership {
             ReplicatedInput::Raft(RaftInput::Opened { board }) => self.on_opened(now, *board),
             ReplicatedInput::Raft(RaftInput::Closed { board }) => self.on_closed(now, *board),
             ReplicatedInput::Raft(RaftInput::Message { from, message }) => {
-                if !self.hears(*from) || self.doubt.is_some() {
+                if !self.hears(*from) || self.conflict.is_some() {
                     return;
                 }
                 // A leader sends entries only to members, so this board has been admitted.
@@ -464,13 +465,13 @@ impl Membership {
     /// rejected. That may resolve a [`BranchConflict`].
     fn on_member_list_of_branch(&mut self, now: Instant, member_list: &MemberList) {
         self.served.learn(now, member_list.served.as_deref().unwrap_or_default());
-        let is_served = |doubt: &mut BranchConflict| {
-            let (at, ago_ms) = doubt.began_ago;
+        let is_served = |conflict: &mut BranchConflict| {
+            let (at, ago_ms) = conflict.began_ago;
             self.served.had_leader(now, ago_ms.saturating_add((now - at).as_millis()))
-                || doubt.members.generation < member_list.members.generation
+                || conflict.members.generation < member_list.members.generation
         };
-        let doubted = self.doubt.take_if(is_served).map(|doubt| doubt.members.generation);
-        if let Some(generation) = doubted.max(member_list.refused) {
+        let conflicting = self.conflict.take_if(is_served).map(|conflict| conflict.members.generation);
+        if let Some(generation) = conflicting.max(member_list.refused) {
             self.refuse(now, generation);
         }
     }
@@ -490,8 +491,8 @@ impl Membership {
             }
             Some(ago_ms) => {
                 let members = member_list.members;
-                let until = now + DOUBT_TIME;
-                self.doubt.get_or_insert(BranchConflict { members, began_ago: (now, ago_ms), until });
+                let until = now + CONFLICT_TIME;
+                self.conflict.get_or_insert(BranchConflict { members, began_ago: (now, ago_ms), until });
             }
         }
     }
@@ -653,7 +654,7 @@ const ADMIT_EVERY: Duration = Duration::from_secs(1);
 const MEMBER_LIST_AFTER: Duration = Duration::from_secs(1);
 /// After meeting a rival branch, a board waits this long for a member that remembers whether their own branch
 /// had a leader when the rival started. Then the rival wins. Connecting to all members takes less.
-const DOUBT_TIME: Duration = Duration::from_secs(5);
+const CONFLICT_TIME: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests;

@@ -441,7 +441,7 @@ impl Raft {
     /// Without a leader no board has a turn, because elections need fast disks.
     pub fn has_turn(&self, now: Instant) -> bool {
         let count = self.log.members().all().count().max(1) as u64;
-        let turn = self.runtime_ms(now) / TURN.as_millis() % count;
+        let turn = self.runtime_ms(now) / DISK_TURN_TIME.as_millis() % count;
         let board = self.log.members().all().zip(0..).find(|(_, place)| *place == turn);
         self.leader().is_some() && board.is_some_and(|(board, _)| board == self.id)
     }
@@ -601,7 +601,7 @@ const HEARTBEAT_EVERY: Duration = Duration::from_millis(150);
 const ANSWER_AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// Boards take turns at heavy disk work, each for this long: about the time to fold a few MiB of log into the
 /// database.
-pub const TURN: Duration = Duration::from_secs(3);
+pub const DISK_TURN_TIME: Duration = Duration::from_secs(3);
 /// A timeout that is handled this late means that the process was suspended.
 const LATE_MAX: Duration = Duration::from_millis(100);
 /// Bytes of folded entries kept in memory for a lagging member; one that lags further copies the database.

@@ -85,7 +85,7 @@ mod tests {
     fn stored_keys_are_reported_and_stay_as_they_are() {
         let retired = retire(&[RECORD, OFFSET]);
         assert_eq!((retired.unsent, retired.missing_feature), (1, Some("kafka")));
-        assert!(retired.marked.is_none() && retired.farewell.is_none() && retired.kept.is_none());
+        assert!(retired.marked.is_none() && retired.to_delete.is_none() && retired.kept.is_none());
         assert_eq!(retire(&[]).missing_feature, None);
     }
 

@@ -16,7 +16,7 @@ use fogfun_worker::io::ConnectorIndex;
 
 /// The queue of held actions. `T` is an action that the caller runs once leadership is confirmed.
 pub struct LeadershipCheck<T> {
-    questions: u64,
+    checks: u64,
     held: VecDeque<HeldAction<T>>,
     /// For each connector, the last connection that has received bytes. It identifies the first bytes of a
     /// new connection, which wait for a leadership check.
@@ -24,7 +24,7 @@ pub struct LeadershipCheck<T> {
 }
 
 struct HeldAction<T> {
-    question: u64,
+    check: u64,
     /// The connector that this action is input for, if any.
     connector: Option<ConnectorIndex>,
     what: T,
@@ -46,21 +46,21 @@ impl<T> LeadershipCheck<T> {
     /// Queues the action `what` until leadership is confirmed. Returns the number of the check that releases
     /// the action; a later check releases it too.
     pub fn hold(&mut self, connector: Option<ConnectorIndex>, what: T) -> u64 {
-        self.questions += 1;
-        self.held.push_back(HeldAction { question: self.questions, connector, what });
-        self.questions
+        self.checks += 1;
+        self.held.push_back(HeldAction { check: self.checks, connector, what });
+        self.checks
     }
 
-    /// Pops the next action that may run now that the leadership check with the number `question` is
+    /// Pops the next action that may run now that the leadership check with the number `check` is
     /// confirmed.
-    pub fn pop_confirmed(&mut self, question: u64) -> Option<T> {
-        self.held.pop_front_if(|held| held.question <= question).map(|held| held.what)
+    pub fn pop_confirmed(&mut self, check: u64) -> Option<T> {
+        self.held.pop_front_if(|held| held.check <= check).map(|held| held.what)
     }
 }
 
 impl<T> Default for LeadershipCheck<T> {
     fn default() -> Self {
-        Self { questions: 0, held: VecDeque::new(), met: BTreeMap::new() }
+        Self { checks: 0, held: VecDeque::new(), met: BTreeMap::new() }
     }
 }
 

@@ -162,9 +162,9 @@ impl WorkerSeed {
         self,
         now: Instant,
         base: B,
-        notes: N,
+        monitor: N,
     ) -> Result<Worker<B, N>, BaseError> {
-        let mut worker = Worker::new(self.config, base, notes);
+        let mut worker = Worker::new(self.config, base, monitor);
         if self.is_shared {
             worker.expect_short_fold();
             worker.await_same_module();

@@ -20,7 +20,7 @@ use fogfun_core::connector::{
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
-use fogfun_core::state::key::{Key, SESSION_TYPE};
+use fogfun_core::state::key::{CONNECTOR_TYPE, Key};
 use fogfun_core::state::value::{Envelope, decode_unsent};
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::Message;
@@ -199,7 +199,7 @@ fn take(
 fn for_node(bytes: &[u8]) -> Option<Message> {
     let (target, Envelope { caller, value: argument, .. }) = decode_unsent(bytes)?;
     let is_for_node = match target.function_type() {
-        egress if *egress == SESSION_TYPE => target.id() != GATEWAY.as_str(),
+        egress if *egress == CONNECTOR_TYPE => target.id() != GATEWAY.as_str(),
         client if *client == REPLY_TYPE => true,
         _ => caller.as_ref() == Some(&target) && matches!(&*argument.typename, OPERATION | FAILED),
     };

@@ -76,7 +76,8 @@ impl Endpoint {
     /// Describes a request from Flink that is slow or was recently refused, if any. The node gets this text
     /// with the answer to its next hello (test record).
     pub fn trouble(&mut self, now: Instant) -> Option<String> {
-        let oldest = self.waiting.iter().find_map(Weak::upgrade).filter(|oldest| now >= oldest.0 + SLOW);
+        let oldest =
+            self.waiting.iter().find_map(Weak::upgrade).filter(|oldest| now >= oldest.0 + SLOW_AFTER);
         if let Some((since, address)) = oldest.as_deref() {
             let text = format!("{address} has not answered for {} s", (now - *since).as_secs());
             self.events
@@ -201,7 +202,7 @@ impl<'a> Exchange<'a> {
 }
 
 /// A request that has waited this long for a remote function is reported to the node as a problem.
-const SLOW: Duration = Duration::from_secs(10);
+const SLOW_AFTER: Duration = Duration::from_secs(10);
 /// The reason for a refused request is cut to this length for the node (chosen: room for an error and its
 /// remedy).
 const TROUBLE_BYTES_MAX: usize = 512;

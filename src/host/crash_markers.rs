@@ -53,18 +53,18 @@ impl CrashMarkerFile {
     pub fn open(directory: &Path) -> io::Result<Arc<Self>> {
         let file = private().create(true).truncate(false).open(directory.join("notes"))?;
         allocate(&file, WORDS * size_of::<u64>())?;
-        let notes = Self::of_words(map(&file)?);
-        if notes.word(0).swap(MAGIC, Ordering::Relaxed) != MAGIC {
-            notes.words.iter().skip(1).for_each(|word| word.store(0, Ordering::Relaxed));
+        let markers = Self::of_words(map(&file)?);
+        if markers.word(0).swap(MAGIC, Ordering::Relaxed) != MAGIC {
+            markers.words.iter().skip(1).for_each(|word| word.store(0, Ordering::Relaxed));
         }
-        let is_unclean = notes.word(1).swap(0, Ordering::Relaxed) == 0;
+        let is_unclean = markers.word(1).swap(0, Ordering::Relaxed) == 0;
         for worker in 0..WORKERS_MAX {
-            let [sequence, address, message] = notes.slot(worker);
+            let [sequence, address, message] = markers.slot(worker);
             if sequence.swap(0, Ordering::Relaxed) % 2 == 1 && is_unclean {
-                notes.suspect(address.load(Ordering::Relaxed), message.load(Ordering::Relaxed));
+                markers.suspect(address.load(Ordering::Relaxed), message.load(Ordering::Relaxed));
             }
         }
-        Ok(Arc::new(notes))
+        Ok(Arc::new(markers))
     }
 
     /// Returns an empty record of running invocations, without a file. It is for offline commands, which
@@ -258,7 +258,7 @@ fn map(file: &File) -> io::Result<&'static [AtomicU64; WORDS]> {
 
 #[cfg(test)]
 mod tests {
-    use fogfun_worker::UNCLEAN_ENDS_MAX;
+    use fogfun_worker::CRASHES_MAX;
 
     use super::*;
 
@@ -275,24 +275,24 @@ mod tests {
         }
         let file = CrashMarkerFile::open(directory.path()).unwrap();
         assert_eq!(poison(&file), [(7, 9)]);
-        let mut notes = file.of(WorkerIndex(2));
-        notes.begin(7, 9);
+        let mut markers = file.of(WorkerIndex(2));
+        markers.begin(7, 9);
         assert_eq!(file.running(2).unwrap().1, 7);
-        notes.end();
-        notes.cut();
-        notes.committed();
+        markers.end();
+        markers.cut();
+        markers.committed();
         assert!(file.running(2).is_none());
         assert_eq!(poison(&file), [(7, 9)], "an end is no proof: it may fail, be tried again and kill then");
-        notes.consumed(7, 9);
-        notes.committed();
+        markers.consumed(7, 9);
+        markers.committed();
         assert_eq!(poison(&file), [(7, 9)], "an epoch that is not durable may never have been");
-        notes.cut();
-        notes.committed();
+        markers.cut();
+        markers.committed();
         assert!(file.suspects().is_empty());
     }
 
     fn poison(file: &CrashMarkerFile) -> Vec<(u64, u64)> {
-        let suspects = file.suspects().into_iter().filter(|suspect| suspect.ends >= UNCLEAN_ENDS_MAX);
+        let suspects = file.suspects().into_iter().filter(|suspect| suspect.ends >= CRASHES_MAX);
         suspects.map(|suspect| (suspect.address_hash, suspect.message_hash)).collect()
     }
 
@@ -302,7 +302,7 @@ mod tests {
         let open = || CrashMarkerFile::open(directory.path()).unwrap();
         open().of(WorkerIndex(0)).begin(7, 9);
         let mut file = open();
-        for _ in 0..UNCLEAN_ENDS_MAX {
+        for _ in 0..CRASHES_MAX {
             assert_eq!(file.suspects().len(), 1);
             file.of(WorkerIndex(0)).begin(8, 9);
             file.replace();

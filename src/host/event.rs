@@ -60,7 +60,7 @@ pub enum Event {
         text: EventText,
     },
     Admin {
-        question: AdminRequest,
+        request: AdminRequest,
         answer: smol::channel::Sender<AdminAnswer>,
     },
     /// A client requests a snapshot on this socket.

@@ -68,7 +68,7 @@ impl ConnectorConfig for HttpConfig {
         Box::new(HttpConnector)
     }
 
-    fn residence(&self) -> ConnectorPlacement {
+    fn placement(&self) -> ConnectorPlacement {
         ConnectorPlacement::EveryWorker
     }
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use fogfun_core::admin::{CallQuery, IdCalls, Rename};
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::journal::{Call, Effect, Entry, Event, Gap, Outcome, SentMessage};
-use fogfun_core::state::key::SESSION_TYPE;
+use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::value::{Address, TypedValue};
 
 use super::block::{Block, COMMIT_MS_MAX, Header};
@@ -340,7 +340,7 @@ impl Search {
 
     fn add_clue(&mut self, entry: &Entry, call: &Call, calls: Vec<usize>) {
         let Some(message) = call.messages.last() else { return };
-        let is_function = |caller: &Address| ![REPLY_TYPE, SESSION_TYPE].contains(caller.function_type());
+        let is_function = |caller: &Address| ![REPLY_TYPE, CONNECTOR_TYPE].contains(caller.function_type());
         let Some(sender) = message.caller.clone().filter(is_function) else { return };
         if calls.is_empty() {
             return;

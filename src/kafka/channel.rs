@@ -211,12 +211,12 @@ impl BrokerChannel {
             .flatten();
 
         let upload_ms = bytes.as_ref().map_or(0, |bytes| bytes.len() as u64 / UPLOAD_BYTES_PER_MS);
-        let patience = if connection.is_ready { ANSWER_TIME_MAX } else { HANDSHAKE_TIME_MAX };
+        let timeout = if connection.is_ready { ANSWER_TIME_MAX } else { HANDSHAKE_TIME_MAX };
         connection.asked = Some(RequestInFlight {
             request,
             version,
             silent_since: now,
-            deadline: now + patience + Duration::from_millis(upload_ms),
+            deadline: now + timeout + Duration::from_millis(upload_ms),
         });
 
         let bytes = bytes.ok_or_else(|| {

@@ -232,7 +232,7 @@ impl Producer {
             }
 
             lane.give_up_reading(self.now);
-            if let Some(count) = lane.take_doubt() {
+            if let Some(count) = lane.take_possible_duplicates() {
                 let text = format!(
                     "`{}` was created again without partition {}. {count} results are sent to the new topic, \
                      although they may already have reached the deleted one",
@@ -327,7 +327,7 @@ impl Producer {
             _ => self.brokers.retry(now, &part),
         }
 
-        if let Some(count) = self.lanes.get_mut(of).and_then(PartitionLane::take_doubt) {
+        if let Some(count) = self.lanes.get_mut(of).and_then(PartitionLane::take_possible_duplicates) {
             let text = format!(
                 "partition {} of `{}` may get a batch of {count} results twice: the node could not rule out \
                  that an earlier attempt arrived, and Kafka may no longer detect the duplicate",

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame::encode_record;
-use fogfun_core::state::key::{Key, Kind, SESSION_TYPE, kind_prefix};
+use fogfun_core::state::key::{CONNECTOR_TYPE, Key, Kind, kind_prefix};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_mqtt::client::session::{self, RecoveredSession};
 use fogfun_mqtt::listener::LostQueue;
@@ -33,7 +33,7 @@ impl RestoreImpact {
             &[Kind::Session, Kind::Progress, Kind::Outbox, Kind::Mailbox],
             |bytes, value| match Key::decode(bytes) {
                 Some(Key::Mailbox { function_type, .. }) => {
-                    repeated += u64::from(function_type == SESSION_TYPE.as_str());
+                    repeated += u64::from(function_type == CONNECTOR_TYPE.as_str());
                 }
                 Some(key @ (Key::Session { id } | Key::Progress { id, .. } | Key::Outbox { id, .. })) => {
                     sessions.entry(id.to_owned()).or_default().take(&key, Some(value));

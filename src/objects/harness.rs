@@ -18,7 +18,7 @@ use fogfun_core::connector::{FAILURE_TYPENAME, MessageId, OutgoingValue, REFUSAL
 use fogfun_core::function::effects::{self as of_call, DelayedEffect, OperationEffect};
 use fogfun_core::function::testing::{AnyDirectory, FIRST_UNIX_MS, MemoryState};
 use fogfun_core::function::{CallClock, OperationOutcome, OperationResult};
-use fogfun_core::state::key::SESSION_TYPE;
+use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::message::{EgressRecord, Message};
@@ -418,7 +418,7 @@ impl OpenQuestion {
         let Self { asker, asked, kind } = self;
         let (caller, argument) = match kind {
             QuestionKind::Service(answer, _) => {
-                (Address::new(SESSION_TYPE, asked.as_str())?, with_response(answer, response).to_value())
+                (Address::new(CONNECTOR_TYPE, asked.as_str())?, with_response(answer, response).to_value())
             }
             QuestionKind::Task(request) => {
                 let outcome = match response.unwrap_or_default() {

@@ -87,7 +87,7 @@ impl FieldRefresh {
         Some(Self {
             application: Arc::clone(application),
             state: State::Idle,
-            compares_at: is_at_listener.then_some(now + SETTLE),
+            compares_at: is_at_listener.then_some(now + SETTLE_TIME),
             reads_settings_at: Some(now),
             owes_announcements: false,
             awaits_program: false,
@@ -105,7 +105,7 @@ impl FieldRefresh {
             Input::Serving => {
                 self.serving_since = now;
                 if self.awaits_program {
-                    self.compare_by(now + SETTLE);
+                    self.compare_by(now + SETTLE_TIME);
                 }
             }
             Input::Response(response) => self.on_response(now, response),
@@ -148,7 +148,7 @@ impl FieldRefresh {
         }
         let is_first = self.connected.insert(connector);
         if is_first || rule::may_repeat(session) {
-            self.compare_by(now + SETTLE);
+            self.compare_by(now + SETTLE_TIME);
         }
     }
 
@@ -198,7 +198,7 @@ impl FieldRefresh {
     fn on_failure(&mut self, now: Instant, began: Instant, failure: &Failure) {
         self.awaits_program = matches!(failure, Failure::Unanswered(_));
         if self.awaits_program && self.serving_since > began {
-            self.compare_by(now + SETTLE);
+            self.compare_by(now + SETTLE_TIME);
         }
         self.failures += 1;
         if self.failures < ATTEMPTS_MAX {
@@ -214,7 +214,7 @@ impl FieldRefresh {
 
 /// The wait before a comparison, because the other sessions connect at about the same time and still have
 /// results to publish.
-const SETTLE: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// How often a comparison is attempted. Chosen: the attempts outlast a short failure, and a lasting one, such
 /// as a refused subscription, costs only a few connections.
 const ATTEMPTS_MAX: u32 = 4;

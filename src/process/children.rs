@@ -18,7 +18,7 @@ use smol::Timer;
 
 /// How long process 1 waits before it reaps a zombie, because the code that started that child may want its
 /// exit status.
-const ZOMBIE_PATIENCE: Duration = Duration::from_secs(1);
+const REAP_DELAY: Duration = Duration::from_secs(1);
 /// The time that killed children get to exit before `kill_descendants` looks for further ones.
 const KILL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -79,7 +79,7 @@ pub fn kill_descendants(time_max: Duration) {
 pub(super) async fn reap_orphans() {
     let mut zombies = Vec::new();
     while getpid().is_init() {
-        Timer::after(ZOMBIE_PATIENCE).await;
+        Timer::after(REAP_DELAY).await;
         for zombie in zombies.drain(..) {
             let _reaped_by_its_owner = waitpid(Some(zombie), WaitOptions::NOHANG);
         }

@@ -10,37 +10,37 @@ use super::ticks::TickCutoffs;
 #[derive(Default)]
 pub(super) struct Lateness {
     hold: TimerHold,
-    excuse: Option<GracePeriod>,
+    grace: Option<GracePeriod>,
 }
 
 /// A period that does not count towards a tick's lateness.
 #[derive(Clone, Copy)]
 struct GracePeriod {
     from: Instant,
-    /// When this period ends: `Instant::MAX` while the worker holds ticks back, and `LATE` after it releases
-    /// them, so that they get as long to be sent as any other tick.
+    /// When this period ends: `Instant::MAX` while the worker holds ticks back, and `MISSED_AFTER` after it
+    /// releases them, so that they get as long to be sent as any other tick.
     until: Instant,
 }
 
 impl Lateness {
     pub(super) fn set_hold(&mut self, now: Instant, hold: TimerHold) {
-        let until = if hold == TimerHold::Nothing { now + LATE } else { Instant::MAX };
-        self.excuse = Some(GracePeriod { from: self.judged_at(now), until });
+        let until = if hold == TimerHold::Nothing { now + MISSED_AFTER } else { Instant::MAX };
+        self.grace = Some(GracePeriod { from: self.judged_at(now), until });
         self.hold = hold;
     }
 
     pub(super) fn moment(&self, now: Instant, clock: Clock) -> TickCutoffs {
         let now_ms = clock.unix_ms(now);
-        let allowed = now.saturating_duration_since(self.judged_at(now)) + LATE;
+        let allowed = now.saturating_duration_since(self.judged_at(now)) + MISSED_AFTER;
         let missed_before_ms = clock.since_ms.max(now_ms.saturating_sub(allowed.as_millis()));
         TickCutoffs { clock, now_ms, missed_before_ms, hold: self.hold }
     }
 
     fn judged_at(&self, now: Instant) -> Instant {
-        self.excuse.filter(|excuse| now < excuse.until).map_or(now, |excuse| excuse.from)
+        self.grace.filter(|grace| now < grace.until).map_or(now, |grace| grace.from)
     }
 }
 
 /// A tick that a running node could not send for this long counts as missed. Chosen: longer than a busy
 /// board pauses, and short enough that a schedule with slow functions does not fall behind.
-const LATE: Duration = Duration::from_secs(10);
+const MISSED_AFTER: Duration = Duration::from_secs(10);

@@ -24,8 +24,8 @@ pub(crate) struct ProcessLifecycle {
     pub(crate) process: Process,
     pub(crate) restarts: Restarts,
     /// How long a call waits for the process to listen.
-    pub(crate) connect_patience: Duration,
-    start_patience: Duration,
+    pub(crate) connect_timeout: Duration,
+    start_timeout: Duration,
     state: State,
     /// When the state began.
     since: Instant,
@@ -63,8 +63,8 @@ impl ProcessLifecycle {
             number,
             process,
             restarts: Restarts::default(),
-            connect_patience: ticks(transport.connect.min(transport.call)),
-            start_patience: START_PATIENCE_MIN.max(ticks(transport.call)),
+            connect_timeout: ticks(transport.connect.min(transport.call)),
+            start_timeout: START_TIMEOUT_MIN.max(ticks(transport.call)),
             state: State::Starting,
             since: now,
             starts: 1,
@@ -150,15 +150,15 @@ impl ProcessLifecycle {
         if self.state != State::Starting {
             return self.start_again(now, outputs);
         }
-        let seconds = self.start_patience.as_secs();
-        self.start_patience = YEAR.min(self.start_patience * 2);
+        let seconds = self.start_timeout.as_secs();
+        self.start_timeout = YEAR.min(self.start_timeout * 2);
         self.silent_since.get_or_insert(self.since);
         self.replace_hung(now, &format!("it does not listen on {SOCKET_VARIABLE} after {seconds}s"), outputs);
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         match self.state {
-            State::Starting => Some(self.since + self.start_patience),
+            State::Starting => Some(self.since + self.start_timeout),
             State::Away { until } => Some(until),
             State::Serving | State::Replaced | State::Stopped => None,
         }
@@ -176,7 +176,7 @@ impl ProcessLifecycle {
 
     /// The time at which calls stop waiting for the start that is in progress.
     pub(crate) fn late_at(&self) -> Option<Instant> {
-        matches!(self.state, State::Starting | State::Replaced).then_some(self.since + self.connect_patience)
+        matches!(self.state, State::Starting | State::Replaced).then_some(self.since + self.connect_timeout)
     }
 
     pub(crate) fn lateness(&self, now: Instant) -> String {
@@ -247,4 +247,4 @@ impl ProcessLifecycle {
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 /// The least time that a program gets to begin to serve. It gets its endpoint's `call` timeout if that is
 /// longer, and twice as much after each start that was too slow. Chosen: the default `connect` timeout.
-const START_PATIENCE_MIN: Duration = Duration::from_secs(20);
+const START_TIMEOUT_MIN: Duration = Duration::from_secs(20);

@@ -228,7 +228,7 @@ impl SupervisedProcess {
         if hangs {
             self.replace_hung(now, &pending, text, outputs);
         }
-        if hangs || pending.breaks == 0 && now >= pending.since + self.life.connect_patience {
+        if hangs || pending.breaks == 0 && now >= pending.since + self.life.connect_timeout {
             return pending.fail(CallFailure::Unreachable, text.to_owned(), outputs);
         }
         self.resumes_at = Some(now + CONNECT_INTERVAL);

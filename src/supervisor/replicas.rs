@@ -353,7 +353,7 @@ impl Replica {
     }
 
     fn is_usable(&self, now: Instant) -> bool {
-        let rests = self.sickness().is_some_and(|strikes| now < strikes.latest + REST);
+        let rests = self.sickness().is_some_and(|strikes| now < strikes.latest + COOL_DOWN);
         matches!(self.availability, Availability::Up) && !self.is_retired && !rests
     }
 
@@ -423,4 +423,4 @@ const TIMEOUTS_MAX: u32 = 3;
 const STRIKES_MAX: u32 = 3;
 /// How long a replica gets no calls after it has repeatedly failed calls that others handle. Chosen: it then
 /// causes few repeated calls, and is back in use soon after it is repaired.
-const REST: Duration = Duration::from_secs(30);
+const COOL_DOWN: Duration = Duration::from_secs(30);

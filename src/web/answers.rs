@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::columns::{self, Units};
 use super::{Clock, cells};
 
-pub fn answer(question: &AdminRequest, reply: AdminReply, clock: Clock) -> Result<Value, Refusal> {
+pub fn answer(request: &AdminRequest, reply: AdminReply, clock: Clock) -> Result<Value, Refusal> {
     match reply {
         AdminReply::State { entries, .. } => states(&entries, clock)
             .pop()
@@ -27,7 +27,7 @@ pub fn answer(question: &AdminRequest, reply: AdminReply, clock: Clock) -> Resul
         }
         AdminReply::Why(calls) => {
             let mut answer = why(&calls, clock);
-            if let AdminRequest::Why { function_type: Some(function_type), id: Some(id), .. } = question {
+            if let AdminRequest::Why { function_type: Some(function_type), id: Some(id), .. } = request {
                 answer["type"] = function_type.as_str().into();
                 answer["id"] = id.as_str().into();
             }

@@ -38,7 +38,7 @@ pub enum Route {
         id: String,
     },
     /// A route that maps to a single admin request.
-    Question(AdminRequest),
+    Admin(AdminRequest),
     DeadLetters,
     SetState {
         place: StatePlace,
@@ -113,14 +113,12 @@ impl Route {
                 let (after, entries_max) = query.page()?;
                 let function_type = query.text("type");
                 let id = query.text("id");
-                Self::Question(AdminRequest::Timers { function_type, id, after, entries_max })
+                Self::Admin(AdminRequest::Timers { function_type, id, after, entries_max })
             }
-            ("GET", ["why"]) => Self::Question(AdminRequest::Why {
-                function_type: None,
-                id: None,
-                query: Some(query.calls()?),
-            }),
-            ("GET", ["why", namespace, name, id]) => Self::Question(AdminRequest::Why {
+            ("GET", ["why"]) => {
+                Self::Admin(AdminRequest::Why { function_type: None, id: None, query: Some(query.calls()?) })
+            }
+            ("GET", ["why", namespace, name, id]) => Self::Admin(AdminRequest::Why {
                 function_type: Some(format!("{namespace}/{name}")),
                 id: Some((*id).to_owned()),
                 query: Some(query.calls()?),
@@ -138,13 +136,13 @@ impl Route {
                     name: (*state).to_owned(),
                 };
                 match method.as_str() {
-                    "GET" => Self::Question(place.get()),
+                    "GET" => Self::Admin(place.get()),
                     "PUT" => Self::SetState { place, change: StateChange::read(body)? },
                     "DELETE" => Self::DeleteState(place),
                     _ => return Err(wrong_method(method)),
                 }
             }
-            ("POST", ["messages", namespace, name, id]) => Self::Question(AdminRequest::MessageSend {
+            ("POST", ["messages", namespace, name, id]) => Self::Admin(AdminRequest::MessageSend {
                 function_type: format!("{namespace}/{name}"),
                 id: (*id).to_owned(),
                 value: message(body)?,
@@ -154,20 +152,20 @@ impl Route {
                 id: (*id).to_owned(),
                 call: call(body)?,
             },
-            ("POST", ["records"]) => Self::Question(record(body)?),
-            ("POST", ["timers", "cancel"]) => Self::Question(timer_cancellation(body)?),
+            ("POST", ["records"]) => Self::Admin(record(body)?),
+            ("POST", ["timers", "cancel"]) => Self::Admin(timer_cancellation(body)?),
             ("GET", ["dead-letters"]) => Self::DeadLetters,
             ("GET", ["dead-letters", group]) => {
                 let letters =
                     DeadLetterFilter { group: Some((*group).to_owned()), ..DeadLetterFilter::default() };
                 let (after, entries_max) = query.page()?;
-                Self::Question(AdminRequest::DeadLetterList { letters, after, entries_max })
+                Self::Admin(AdminRequest::DeadLetterList { letters, after, entries_max })
             }
             ("POST", ["dead-letters", "retry"]) => {
-                Self::Question(AdminRequest::DeadLetterRetry { letters: letters(body)? })
+                Self::Admin(AdminRequest::DeadLetterRetry { letters: letters(body)? })
             }
             ("POST", ["dead-letters", "drop"]) => {
-                Self::Question(AdminRequest::DeadLetterDrop { letters: letters(body)? })
+                Self::Admin(AdminRequest::DeadLetterDrop { letters: letters(body)? })
             }
             ("GET", _) => return Err(not_found(path)),
             _ => return Err(wrong_method(method)),
@@ -185,7 +183,7 @@ impl Route {
         let (after, entries_max) = query.page()?;
 
         Ok(match (query.text("sort"), query.text("shown")) {
-            (None, None) => Self::Question(AdminRequest::IdList { ids, after, entries_max }),
+            (None, None) => Self::Admin(AdminRequest::IdList { ids, after, entries_max }),
             (sort, shown) => {
                 let state = sort.filter(|sort| sort != "id");
                 let is_descending = query.number::<u32>("descending")? == Some(1);
@@ -372,7 +370,7 @@ mod tests {
     fn lists_are_bounded_whatever_is_asked() {
         for (query, expected) in [("", 50), ("?max=7", 7), ("?max=4000000000", 500), ("?max=0", 1)] {
             match asked("GET", &format!("/v1/ids{query}"), "") {
-                Ok(Route::Question(AdminRequest::IdList { entries_max, .. })) => {
+                Ok(Route::Admin(AdminRequest::IdList { entries_max, .. })) => {
                     assert_eq!(entries_max, expected)
                 }
                 _ => panic!("{query}"),
@@ -384,7 +382,7 @@ mod tests {
     #[test]
     fn a_test_message_must_be_of_its_type() {
         let post = |body| asked("POST", "/v1/messages/a/b/c%2Fd", body);
-        let Ok(Route::Question(request)) = post(r#"{"text": "[1]"}"#) else { panic!("refused") };
+        let Ok(Route::Admin(request)) = post(r#"{"text": "[1]"}"#) else { panic!("refused") };
         let value = AdminValue::new(JSON_TYPENAME, b"[1]");
         assert_eq!(
             request,
@@ -408,7 +406,7 @@ mod tests {
         assert!(asked("POST", "/v1/dead-letters/drop", "{\"group\": \"0f\"}").is_ok());
         assert!(matches!(asked("DELETE", "/v1/state/a/b/c/d", ""), Ok(Route::DeleteState(_))));
         assert!(
-            matches!(asked("GET", "/v1/state/a/b/c/d", ""), Ok(Route::Question(asked)) if asked.only_reads())
+            matches!(asked("GET", "/v1/state/a/b/c/d", ""), Ok(Route::Admin(asked)) if asked.only_reads())
         );
         assert!(matches!(asked("PUT", "/v1/state/a/b/c/d", "{\"was\": \"1\"}"), Err(400)));
         assert!(matches!(asked("POST", "/v1/timers/cancel", r#"{"from": "a/b", "key": "0f"}"#), Err(400)));

@@ -31,7 +31,7 @@ use super::io::ShellRequest;
 use super::memory::Watermark;
 use super::states::Deletes;
 use super::task_error::TaskError;
-use super::{InvocationMonitor, SESSION_TYPE, Worker, refresh};
+use super::{CONNECTOR_TYPE, InvocationMonitor, Worker, refresh};
 
 mod find;
 mod letters;
@@ -39,15 +39,15 @@ mod set;
 mod show;
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
-    pub(crate) fn handle_admin(&mut self, now: Instant, request: u64, question: AdminRequest) {
-        let is_refused = self.connectors.phase().refusal(&question).is_some();
-        if let AdminRequest::Objects { function_type, asks } = &question
+    pub(crate) fn handle_admin(&mut self, now: Instant, request: u64, admin_request: AdminRequest) {
+        let is_refused = self.connectors.phase().refusal(&admin_request).is_some();
+        if let AdminRequest::Objects { function_type, asks } = &admin_request
             && !is_refused
             && let Ok(function_type) = TypeName::parse(function_type)
         {
             return self.ask_objects(now, request, &function_type, asks);
         }
-        let reply = self.answer_despite_damage(now, question);
+        let reply = self.answer_despite_damage(now, admin_request);
         let is_of_the_moment = match &reply {
             AdminReply::Status(_) | AdminReply::StoredStates { .. } => true,
             AdminReply::Migration { status } => status.as_ref().is_none_or(|status| status.is_running),
@@ -57,12 +57,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.outputs.promise(awaited, ShellRequest::Admin { request, reply });
     }
 
-    fn answer(&mut self, now: Instant, question: AdminRequest) -> Result<AdminReply, TaskError> {
-        if let Some(refusal) = self.connectors.phase().refusal(&question) {
+    fn answer(&mut self, now: Instant, request: AdminRequest) -> Result<AdminReply, TaskError> {
+        if let Some(refusal) = self.connectors.phase().refusal(&request) {
             return Err(TaskError::refused(refusal));
         }
 
-        match question {
+        match request {
             AdminRequest::Status => Ok(AdminReply::Status(Box::new(self.status(now)?))),
             AdminRequest::StateList { states, after, entries_max } => {
                 let (entries, next) = self.search(now).list_state(
@@ -156,12 +156,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 Ok(AdminReply::Done { count: self.set_aside(now, &egress).map_err(TaskError::Refused)? })
             }
             AdminRequest::MessageCount { function_type, id: Some(egress) }
-                if function_type == SESSION_TYPE.as_str() =>
+                if function_type == CONNECTOR_TYPE.as_str() =>
             {
                 Ok(AdminReply::Done { count: self.connectors.count_results(&egress) })
             }
             AdminRequest::MessageDrop { function_type, id: Some(egress) }
-                if function_type == SESSION_TYPE.as_str() =>
+                if function_type == CONNECTOR_TYPE.as_str() =>
             {
                 Ok(AdminReply::Done { count: self.drop_results(now, &egress)? })
             }
@@ -386,7 +386,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             let Some(dead) = self.letters().read(&key)? else { continue };
             let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(&key) else { continue };
             let Some(target) = address_of(function_type, id) else { continue };
-            let is_record = *target.function_type() == SESSION_TYPE;
+            let is_record = *target.function_type() == CONNECTOR_TYPE;
             if is_record && let Err(text) = self.check_retry(&target, &dead.letter) {
                 error.get_or_insert(text);
                 continue;
@@ -463,7 +463,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         // A function in an external program expects record headers on every message that has no caller.
         let mut headers = None;
         if self.config.application.is_in_program(function_type)
-            && let Some(time_ms) = self.notes.wall_ms()
+            && let Some(time_ms) = self.monitor.wall_ms()
         {
             // With the header `manual`, a Python class picks the method that fits the value. It never does
             // that for a client's record.
@@ -573,26 +573,26 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
     /// Answers a request, and reports which of the requested key groups are left out because they are
     /// damaged.
-    fn answer_despite_damage(&mut self, now: Instant, question: AdminRequest) -> AdminReply {
-        let answer = |worker: &mut Self, question| {
-            worker.answer(now, question).unwrap_or_else(|error| AdminReply::Error { text: error.to_string() })
+    fn answer_despite_damage(&mut self, now: Instant, request: AdminRequest) -> AdminReply {
+        let answer = |worker: &mut Self, request| {
+            worker.answer(now, request).unwrap_or_else(|error| AdminReply::Error { text: error.to_string() })
         };
-        if question == AdminRequest::Status || question.is_of_journal() {
-            return answer(self, question);
+        if request == AdminRequest::Status || request.is_of_journal() {
+            return answer(self, request);
         }
-        let only = question.key_group();
+        let only = request.key_group();
         let groups = self.storage.groups(&[]).filter(|group| only.is_none_or(|only| only == *group));
         let groups: Vec<KeyGroup> = groups.collect();
         // Other lists check each group as they read it. A list of timers reads only the groups in which the
         // start found timers, so all groups are checked here.
-        if only.is_some() || matches!(question, AdminRequest::Timers { .. }) {
+        if only.is_some() || matches!(request, AdminRequest::Timers { .. }) {
             groups.iter().for_each(|group| self.storage.check(*group));
         }
         let stopped = |worker: &Self| -> Vec<u16> {
             let damaged = groups.iter().filter(|group| worker.storage.is_damaged(**group));
             damaged.map(|group| group.number()).collect()
         };
-        let rest = (only.is_none() || stopped(self).is_empty()).then(|| answer(self, question));
+        let rest = (only.is_none() || stopped(self).is_empty()).then(|| answer(self, request));
         match (stopped(self), rest) {
             (groups, Some(reply)) if groups.is_empty() => reply,
             (groups, rest) => {

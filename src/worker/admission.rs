@@ -26,7 +26,7 @@ use fogfun_core::value::Address;
 use super::channels::Channels;
 use super::instances::{INSTANCE_BYTES, InstanceIndex, Instances, SchedulingState};
 use super::memory::{MemoryAccount, Share, Watermark};
-use super::{InvocationMonitor, SESSION_TYPE, Worker};
+use super::{CONNECTOR_TYPE, InvocationMonitor, Worker};
 
 #[derive(Default)]
 pub(super) struct AdmissionControl {
@@ -206,7 +206,7 @@ fn woken_bytes(instances: &Instances, channels: &Channels) -> usize {
 /// Whether the address is a function with an empty mailbox, or a function on another worker.
 fn may_be_idle(address: &Address, instances: &Instances) -> bool {
     let function_type = address.function_type();
-    *function_type != SESSION_TYPE && *function_type != REPLY_TYPE && !instances.has_messages(address)
+    *function_type != CONNECTOR_TYPE && *function_type != REPLY_TYPE && !instances.has_messages(address)
 }
 
 /// While too many ids have waiting messages, one due timer may fire per this many consumed messages. Timers

@@ -29,7 +29,7 @@ pub(super) struct CallContext<'a, B> {
     pub(super) timers: &'a mut Timers,
     pub(super) functions: &'a mut Functions,
     pub(super) journal: &'a mut JournalBuffer,
-    pub(super) notes: &'a dyn InvocationMonitor,
+    pub(super) monitor: &'a dyn InvocationMonitor,
     pub(super) outputs: &'a mut Outputs,
 }
 

@@ -118,7 +118,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         index: InstanceIndex,
         function: FunctionIndex,
     ) -> Result<NextAction, FunctionError> {
-        let wall_ms = self.notes.wall_ms_of_call(now);
+        let wall_ms = self.monitor.wall_ms_of_call(now);
         let (context, _, offload) = &mut self.context(now, index);
         if !offload.admit(context) {
             return Ok(NextAction::Nothing);
@@ -194,8 +194,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         now: Instant,
         index: InstanceIndex,
     ) -> (CallContext<'_, B>, &mut RemoteCalls, &mut OffloadedCalls) {
-        let Self { config, account, instances, storage, timers, functions, journal, notes, outputs, .. } =
-            self;
+        let Self {
+            config, account, instances, storage, timers, functions, journal, monitor, outputs, ..
+        } = self;
         let context = CallContext {
             now,
             index,
@@ -206,7 +207,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             timers,
             functions,
             journal,
-            notes,
+            monitor,
             outputs,
         };
         (context, &mut self.remote, &mut self.offload)

@@ -26,7 +26,7 @@ use super::io::{ChannelItem, WorkerIndex};
 use super::mailbox::key_of;
 use super::memory::Share;
 use super::operations::BLOCKED;
-use super::{InvocationMonitor, SESSION_TYPE, Worker};
+use super::{CONNECTOR_TYPE, InvocationMonitor, Worker};
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Ends the working epoch, and writes its changes into the frame. `barrier_from` is the worker whose
@@ -50,7 +50,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.connectors.cut(epoch, frame);
         self.quick_calls.clear();
         self.journal.cut();
-        self.notes.cut();
+        self.monitor.cut();
         self.complete_if_gathered();
     }
 
@@ -106,7 +106,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let arrival = self.connectors.next_arrival_at(&message.target, group, &mut self.storage);
         self.epochs.add_dirty(credit_of(&message) as usize);
         let (target, envelope) = split(message);
-        if *target.function_type() == SESSION_TYPE {
+        if *target.function_type() == CONNECTOR_TYPE {
             if is_late && let Some((_, frame)) = self.epochs.late_frame(group) {
                 frame.put(&key_of(&target, arrival), |out| encode_envelope(&envelope, out));
             }
@@ -138,7 +138,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             return;
         }
         self.assert_sums();
-        self.notes.committed();
+        self.monitor.committed();
         for refused in self.operations.committed(now, epoch, self.account.share(Share::Operations)) {
             self.end_operation(now, refused, OperationOutcome::Failure(BLOCKED.to_owned()));
         }

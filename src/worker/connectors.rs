@@ -34,7 +34,7 @@ use fogfun_core::value::{Address, TypeName};
 use fogfun_core::watch::Outcomes;
 use smol_str::SmolStr;
 
-use super::SESSION_TYPE;
+use super::CONNECTOR_TYPE;
 use super::io::ConnectorIndex;
 
 mod awake;
@@ -346,7 +346,7 @@ impl Connectors {
     /// operator has retried or dropped that dead letter.
     pub(super) fn forget_refusals(&mut self, dead_letter: &[u8]) {
         if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(dead_letter)
-            && function_type == SESSION_TYPE.as_str()
+            && function_type == CONNECTOR_TYPE.as_str()
         {
             for slot in self.slots.iter_mut().filter(|slot| slot.is_named(id)) {
                 slot.outcomes = Outcomes::default();
@@ -532,8 +532,8 @@ impl ConnectorSlot {
         let index_of =
             |name: &TypeName| module.iter().position(|config| config.name() == name).map(ConnectorIndex);
         // The name's length was checked when the module was read.
-        let address = Address::new(SESSION_TYPE, config.home_id()).ok();
-        let address = if config.residence() == ConnectorPlacement::Owner { address } else { None };
+        let address = Address::new(CONNECTOR_TYPE, config.home_id()).ok();
+        let address = if config.placement() == ConnectorPlacement::Owner { address } else { None };
 
         Self {
             config: Arc::clone(config),
@@ -662,9 +662,9 @@ impl ConnectorSlot {
         }
         let mut status = connector.status(general)?;
         status.outbox_entries += self.backlog.records();
-        let excused_until_ms = status.unmoved_since_ms.unwrap_or(0);
+        let grace_until_ms = status.unmoved_since_ms.unwrap_or(0);
         status.unmoved_since_ms =
-            self.outflow.unmoved_since().map(|since| since.as_millis().max(excused_until_ms));
+            self.outflow.unmoved_since().map(|since| since.as_millis().max(grace_until_ms));
         status.problems.extend(self.backlog.refused.problem());
         Some(status)
     }

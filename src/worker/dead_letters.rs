@@ -37,7 +37,7 @@ use super::damage::{UncheckedReader, damaged};
 use super::epochs::Epochs;
 use super::outputs::Outputs;
 use super::storage::Storage;
-use super::{SESSION_TYPE, WorkerConfig};
+use super::{CONNECTOR_TYPE, WorkerConfig};
 
 /// Invariant: the index lists exactly the dead letters that storage holds after the working epoch.
 #[derive(Debug)]
@@ -303,7 +303,7 @@ impl DeadLetters {
 
 impl GroupName {
     fn of(function_type: &str, id: &str, kind: &str) -> Self {
-        if function_type == SESSION_TYPE.as_str() {
+        if function_type == CONNECTOR_TYPE.as_str() {
             Self { of: id.to_owned(), kind: kind.to_owned() }
         } else if kind == DeadLetterKind::Skipped.as_str() {
             Self { of: function_type.to_owned(), kind: kind.to_owned() }

@@ -19,7 +19,7 @@ use super::journal_buffer::JournalBuffer;
 use super::offload::OffloadedCalls;
 use super::outputs::Outputs;
 use super::states::StateView;
-use super::{FunctionIndex, InvocationMonitor, Suspect, UNCLEAN_ENDS_MAX, WorkerConfig};
+use super::{CRASHES_MAX, FunctionIndex, InvocationMonitor, Suspect, WorkerConfig};
 
 /// One message on its way into an embedded function.
 pub(super) struct Invocation<'a> {
@@ -65,7 +65,7 @@ impl<'a> Invocation<'a> {
             suspect.address_hash == self.address_hash && suspect.message_hash == self.message_hash
         };
         let crashes: u64 = suspects.iter().filter(is_this).map(|suspect| suspect.ends).sum();
-        crashes >= UNCLEAN_ENDS_MAX
+        crashes >= CRASHES_MAX
     }
 
     /// Clears `effects`, and runs the function. Reads the wall clock only if the function asks for it.
@@ -76,20 +76,20 @@ impl<'a> Invocation<'a> {
         mut view: StateView<'_>,
         effects: &mut Effects,
         config: &WorkerConfig,
-        notes: &mut impl InvocationMonitor,
+        monitor: &mut impl InvocationMonitor,
         replayed_unix_us: Option<u64>,
     ) -> (Completion, Option<InvocationTiming>) {
         let Self { now, address, envelope, .. } = *self;
         let application = &*config.application;
         effects.clear();
 
-        let begun_us = if self.is_timed { notes.clock_us() } else { None };
-        notes.name_function(self.function.0, address.function_type().as_str());
-        notes.begin(self.address_hash, self.message_hash);
+        let begun_us = if self.is_timed { monitor.clock_us() } else { None };
+        monitor.name_function(self.function.0, address.function_type().as_str());
+        monitor.begin(self.address_hash, self.message_hash);
 
         let unix_us = Cell::new(replayed_unix_us);
         let unix_ms = || {
-            let reading = unix_us.get().unwrap_or_else(|| notes.wall_ms_of_call(now) * 1000);
+            let reading = unix_us.get().unwrap_or_else(|| monitor.wall_ms_of_call(now) * 1000);
             unix_us.set(Some(reading));
             reading / 1000
         };
@@ -106,10 +106,10 @@ impl<'a> Invocation<'a> {
             Ok(Err(error)) => Completion::Failed(error),
             Err(panic) => Completion::Panicked(panic),
         };
-        notes.end();
+        monitor.end();
 
         let timing = begun_us.map(|begun_us| InvocationTiming {
-            took_us: notes.clock_us().map(|ended_us| ended_us.saturating_sub(begun_us)),
+            took_us: monitor.clock_us().map(|ended_us| ended_us.saturating_sub(begun_us)),
             unix_us: unix_us.get(),
         });
         (completion, timing)

@@ -105,7 +105,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Runs an instance's function on its first message, or says why it cannot run here.
     fn call(&mut self, now: Instant, index: InstanceIndex, effects: &mut Effects) -> InvocationOutcome {
         let page_bytes = self.account.page_bytes();
-        let Self { instances, functions, storage, notes, config, remote, offload, journal, .. } = self;
+        let Self { instances, functions, storage, monitor, config, remote, offload, journal, .. } = self;
         let Instance { address, mailbox, states, hash, function, group, .. } = instances.at(index);
         let address = &*address;
         let application = &*config.application;
@@ -150,7 +150,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
         let view = storage.view(address, states, now.as_millis(), sizes);
         let (completion, timing) =
-            invocation.run(function, view, effects, config, notes, journal.replayed_unix_us());
+            invocation.run(function, view, effects, config, monitor, journal.replayed_unix_us());
         if let Some(timing) = timing {
             timing.record(function_index, journal, offload);
         }
@@ -373,7 +373,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 };
                 let group = sender.key_group();
                 // The function may have computed the delay from a clock that it read after `now`.
-                let from = self.notes.runtime().unwrap_or(now);
+                let from = self.monitor.runtime().unwrap_or(now);
                 let due = std::time::Duration::from_micros(from.as_micros()).saturating_add(delay);
                 let due_ms = u64::try_from(due.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
                 let due_ms = due_ms.min(DUE_MS_MAX);
@@ -433,7 +433,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             .retain(|suspect| (suspect.address_hash, suspect.message_hash) != (address_hash, message_hash));
         if suspects.len() < before {
             self.epochs.mark_dirty(now);
-            self.notes.consumed(address_hash, message_hash);
+            self.monitor.consumed(address_hash, message_hash);
         }
     }
 

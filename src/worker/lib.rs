@@ -113,8 +113,8 @@ use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
+pub use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::state::key::Key;
-pub use fogfun_core::state::key::SESSION_TYPE;
 use fogfun_core::support::Features;
 use fogfun_core::value::key_group::{KeyGroup, Placement, WorkerIndex};
 use fogfun_core::value::message::Message;
@@ -164,7 +164,7 @@ pub struct Suspect {
 
 /// After this many crashes, summed over all boards, a suspect becomes a dead letter without being invoked. A
 /// lower value blames harmless messages after power cuts; a higher one prolongs the crash loop.
-pub const UNCLEAN_ENDS_MAX: u64 = 3;
+pub const CRASHES_MAX: u64 = 3;
 
 /// What a worker needs to know of the store's recovery, and of the cluster.
 #[derive(Clone, Copy, Debug)]
@@ -247,7 +247,7 @@ impl InvocationMonitor for NoMonitor {
 /// timeout.
 pub struct Worker<B, N> {
     config: WorkerConfig,
-    notes: N,
+    monitor: N,
     lifecycle: Lifecycle,
     outputs: Outputs,
     epochs: Epochs,
@@ -311,9 +311,9 @@ impl GroupSet {
 }
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
-    pub fn new(config: WorkerConfig, base: B, notes: N) -> Self {
+    pub fn new(config: WorkerConfig, base: B, monitor: N) -> Self {
         Self {
-            notes,
+            monitor,
             lifecycle: Lifecycle::default(),
             outputs: Outputs::default(),
             epochs: Epochs::default(),
@@ -576,7 +576,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let group = message.target.key_group();
         let owner = self.config.placement.owner(group);
         let target = message.target.function_type();
-        let to = (*target != SESSION_TYPE && *target != REPLY_TYPE).then(|| self.functions.index_of(target));
+        let to =
+            (*target != CONNECTOR_TYPE && *target != REPLY_TYPE).then(|| self.functions.index_of(target));
         let is_here = owner == self.config.index;
         if is_here {
             self.forward_locally(now, group, message);
@@ -602,7 +603,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.outputs.count(Counter::RepliesOverHttp);
             let reply = ShellRequest::Replied { waiter: target.id().into(), value: envelope.value };
             self.outputs.promise(self.epochs.uncommitted(), reply);
-        } else if *target.function_type() == SESSION_TYPE {
+        } else if *target.function_type() == CONNECTOR_TYPE {
             self.deliver_to_connector(now, &target, envelope, None);
         } else {
             let arrival = self.storage.next_arrival(group);

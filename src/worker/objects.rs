@@ -167,7 +167,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let mut marked = Headers::new();
         marked.push(OPERATOR_HEADER, arrival.to_string().into_bytes());
         let mut headers = Some(marked.into());
-        if let Some(time_ms) = self.notes.wall_ms() {
+        if let Some(time_ms) = self.monitor.wall_ms() {
             Headers::stamp(&mut headers, time_ms);
         }
         self.epochs.mark_dirty(now);

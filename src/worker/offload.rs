@@ -11,7 +11,7 @@
 //! - An address has at most one call. Its messages stay in the mailbox until their effects are applied.
 //! - A response is discarded if memory is short, or if the operator has changed the state meanwhile.
 //! - A request and the room for its response count against the memory account.
-//! - A message that has crashed its helper [`UNCLEAN_ENDS_MAX`] times becomes a dead letter.
+//! - A message that has crashed its helper [`CRASHES_MAX`] times becomes a dead letter.
 //! - The worker itself invokes a message that needs more state, or has more effects, than a call may carry.
 
 mod reads;
@@ -36,7 +36,7 @@ use super::flows::entry;
 use super::instances::{Instance, InstanceIndex, Instances, SchedulingState};
 use super::io::ShellRequest;
 use super::memory::{MemoryAccount, Share};
-use super::{FunctionIndex, UNCLEAN_ENDS_MAX};
+use super::{CRASHES_MAX, FunctionIndex};
 
 #[derive(Default)]
 pub(crate) struct OffloadedCalls {
@@ -320,7 +320,7 @@ impl OffloadedCalls {
         let address = context.instance().address.clone();
         let reason = format!("the helper process exited during attempt {ends}: {why}");
         context.outputs.event(AlarmKind::HelperEnded, EventText::of_address(&address, &reason));
-        if ends < UNCLEAN_ENDS_MAX {
+        if ends < CRASHES_MAX {
             return context.requeue();
         }
         let reason = format!("it ended its helper process {ends} times: {why}");

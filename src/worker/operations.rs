@@ -39,7 +39,7 @@ pub(crate) struct Operations {
     /// Operations in the frame of an uncommitted epoch.
     put: VecDeque<(Epoch, OperationKey)>,
     /// The committed operations of each address that has any that are ready or running.
-    lines: BTreeMap<Address, OperationQueue>,
+    queues: BTreeMap<Address, OperationQueue>,
     /// The addresses with ready operations, which take turns.
     turns: VecDeque<Address>,
     running: BTreeMap<OperationNumber, OperationKey>,
@@ -101,8 +101,9 @@ impl Operations {
 
     /// Each address whose operations wait for a free slot, with their number and the time of the oldest.
     pub(crate) fn ready(&self) -> impl Iterator<Item = (&Address, u64, Instant)> {
-        let lines = self.lines.iter();
-        lines.filter_map(|(address, line)| Some((address, line.ready.len() as u64, line.ready.front()?.0)))
+        let queues = self.queues.iter();
+        queues
+            .filter_map(|(address, queue)| Some((address, queue.ready.len() as u64, queue.ready.front()?.0)))
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -127,16 +128,16 @@ impl Operations {
         let mut refused = Vec::new();
         while let Some((_, key)) = self.put.pop_front_if(|(put, _)| *put <= epoch) {
             let address = &self.pending[&key].address;
-            let new_line = || OperationQueue { ready: VecDeque::new(), running: 0, moved: now };
-            let line = self.lines.entry(address.clone()).or_insert_with(new_line);
-            if self.memory_bytes > bytes_max && line.is_blocked(now) {
+            let new_queue = || OperationQueue { ready: VecDeque::new(), running: 0, moved: now };
+            let queue = self.queues.entry(address.clone()).or_insert_with(new_queue);
+            if self.memory_bytes > bytes_max && queue.is_blocked(now) {
                 refused.push(self.remove(key));
                 continue;
             }
-            if line.ready.is_empty() {
+            if queue.ready.is_empty() {
                 self.turns.push_back(address.clone());
             }
-            line.ready.push_back((now, key));
+            queue.ready.push_back((now, key));
         }
         refused
     }
@@ -158,12 +159,12 @@ impl Operations {
             return None;
         }
         let is_reserved = self.running.len() >= places - places / 4;
-        let position = self.turns.iter().position(|it| !is_reserved || self.lines[it].running == 0)?;
+        let position = self.turns.iter().position(|it| !is_reserved || self.queues[it].running == 0)?;
         let address = self.turns.remove(position)?;
-        let line = self.lines.get_mut(&address)?;
-        let (_, key) = line.ready.pop_front()?;
-        line.running += 1;
-        if !line.ready.is_empty() {
+        let queue = self.queues.get_mut(&address)?;
+        let (_, key) = queue.ready.pop_front()?;
+        queue.running += 1;
+        if !queue.ready.is_empty() {
             self.turns.push_back(address);
         }
         Some(key)
@@ -172,11 +173,11 @@ impl Operations {
     pub(crate) fn end(&mut self, now: Instant, number: OperationNumber) -> (OperationKey, Operation) {
         let Some(key) = self.running.remove(&number) else { unreachable!("an operation ends once") };
         let (key, operation) = self.remove(key);
-        let Some(line) = self.lines.get_mut(&operation.address) else { unreachable!("it has run") };
-        line.running -= 1;
-        line.moved = now;
-        if line.running == 0 && line.ready.is_empty() {
-            self.lines.remove(&operation.address);
+        let Some(queue) = self.queues.get_mut(&operation.address) else { unreachable!("it has run") };
+        queue.running -= 1;
+        queue.moved = now;
+        if queue.running == 0 && queue.ready.is_empty() {
+            self.queues.remove(&operation.address);
         }
         (key, operation)
     }

@@ -225,7 +225,7 @@ impl<B: BaseRead> CallContext<'_, B> {
     fn unix_ms(&self) -> u64 {
         match self.journal.replayed_unix_us() {
             Some(unix_us) => unix_us / 1000,
-            None => self.notes.wall_ms_of_call(self.now),
+            None => self.monitor.wall_ms_of_call(self.now),
         }
     }
 }
@@ -240,9 +240,9 @@ impl JournalBuffer {
         record: &Envelope,
         refusal: Refusal,
         reason: &str,
-        notes: &impl InvocationMonitor,
+        monitor: &impl InvocationMonitor,
     ) {
-        let unix_ms = notes.wall_ms_of_call(now);
+        let unix_ms = monitor.wall_ms_of_call(now);
         for address in addressees {
             if self.is_recording(now) {
                 let call = Call::refused(address, record.clone(), unix_ms * 1000, refusal, reason);
@@ -258,7 +258,7 @@ impl JournalBuffer {
         &mut self,
         now: Instant,
         DecodedRecord { targets, id, value, headers, .. }: DecodedRecord<'_>,
-        notes: &impl InvocationMonitor,
+        monitor: &impl InvocationMonitor,
     ) {
         let Some(id) = id else { return };
         let addressees = targets.iter().filter_map(|target| Address::new(target.clone(), &id).ok()).collect();
@@ -269,7 +269,7 @@ impl JournalBuffer {
             &record,
             Refusal::Ignored,
             "its message id was seen before",
-            notes,
+            monitor,
         );
     }
 }

@@ -21,7 +21,7 @@ use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::Message;
 
-use super::SESSION_TYPE;
+use super::CONNECTOR_TYPE;
 use super::channels::join;
 use super::connectors::{StoredConnectors, TopicHash};
 use super::damage::{UncheckedReader, damaged, scan, unless_damaged};
@@ -153,7 +153,7 @@ impl Recovery {
                 let next = value.and_then(decode_counter).ok_or_else(damaged)?;
                 self.counters.insert(group, next);
             }
-            Key::Mailbox { id, function_type, .. } if function_type == SESSION_TYPE.as_str() => {
+            Key::Mailbox { id, function_type, .. } if function_type == CONNECTOR_TYPE.as_str() => {
                 self.connectors.note_backlog(address_of(function_type, id).ok_or_else(damaged)?);
                 overlay.replay(bytes, value, hides);
             }
@@ -197,7 +197,7 @@ impl Recovery {
         bytes: &[u8],
     ) -> Result<bool, BaseError> {
         match key {
-            Key::Mailbox { id, function_type, .. } if *function_type == SESSION_TYPE.as_str() => {
+            Key::Mailbox { id, function_type, .. } if *function_type == CONNECTOR_TYPE.as_str() => {
                 let has_gaps = self.backlogs_with_gaps.iter().any(|name| name == id);
                 let is_refused =
                     |value: Vec<u8>| decode_envelope(&value).as_ref().and_then(TopicHash::read).is_some();
@@ -264,7 +264,7 @@ impl Recovery {
         scan(base, &kind_prefix(group, Kind::Mailbox), |key, value| {
             let Key::Mailbox { id, function_type, arrival } = key else { return None };
             let address = address_of(function_type, id)?;
-            if *address.function_type() == SESSION_TYPE {
+            if *address.function_type() == CONNECTOR_TYPE {
                 self.connectors.note_backlog(address);
                 return Some(());
             }

@@ -517,4 +517,4 @@ impl StateDiscovery {
 const HELD_MAX: Duration = Duration::from_millis(200);
 /// An address whose last call took this long counts as slow. Slow addresses together may use only three
 /// quarters of their function's concurrent calls (chosen).
-const SLOW: Duration = Duration::from_secs(1);
+const SLOW_AFTER: Duration = Duration::from_secs(1);

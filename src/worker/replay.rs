@@ -6,11 +6,11 @@
 //! |---|---|
 //! | that no replayed call has sent, such as a record | that message, as the new ingress reads it |
 //! | from a function | the new code's next message from that sender, if there is one |
-//! | from a timer | the new code's *twin*: its timer with that target, token and due time |
+//! | from a timer | the new code's *counterpart*: its timer with that target, token and due time |
 //! | the answer of an egress | that answer, if the new code has asked the same |
 //!
-//! A message that only the new code sends is handled at once, and a timer without a twin when it is due.
-//! So unchanged code gets the recorded messages in the recorded order, however they had raced.
+//! A message that only the new code sends is handled at once, and a timer without a counterpart when it is
+//! due. So unchanged code gets the recorded messages in the recorded order, however they had raced.
 //!
 //! An address is *loaded* with its recorded states and timers at its first use. After that, a baseline only
 //! changes what no recorded call explains, such as an operator's edit. A gap starts a new worker, or only
@@ -321,7 +321,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             if self.past.states.contains_key(sender) {
                 self.load(sender);
                 if let Some(timer) = self.past.take_timer(now_ms, call, sender, &message.value) {
-                    return self.fire_twin(&timer);
+                    return self.fire_counterpart(&timer);
                 }
             }
         }
@@ -331,14 +331,14 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         }
     }
 
-    fn fire_twin(&mut self, timer: &Timer) {
+    fn fire_counterpart(&mut self, timer: &Timer) {
         let is_equal = |key: &_, new: &DelayedMessage| {
-            is_twin(timer, key, new) && new.envelope.value == timer.sent.value
+            is_counterpart(timer, key, new) && new.envelope.value == timer.sent.value
         };
         let equal = self.sandbox.find_timer(timer.due_ms, &is_equal);
-        let twin =
-            equal.or_else(|| self.sandbox.find_timer(timer.due_ms, &|key, new| is_twin(timer, key, new)));
-        if let Some((key, delayed)) = twin {
+        let counterpart = equal
+            .or_else(|| self.sandbox.find_timer(timer.due_ms, &|key, new| is_counterpart(timer, key, new)));
+        if let Some((key, delayed)) = counterpart {
             self.sandbox.fire(&key, delayed);
         }
     }
@@ -370,7 +370,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
     /// Fires the new code's timers that are due by this runtime time and have no recorded counterpart.
     fn fire_new_timers(&mut self, until_ms: u64) -> Result<(), ReplayError> {
         while let Some((key, delayed)) =
-            self.sandbox.find_timer(until_ms, &|key, new| !self.has_twin(key, new))
+            self.sandbox.find_timer(until_ms, &|key, new| !self.has_counterpart(key, new))
         {
             self.advance_to(key.due_ms());
             let target = delayed.target.clone();
@@ -382,9 +382,9 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         Ok(())
     }
 
-    fn has_twin(&self, key: &TimerKey, new: &DelayedMessage) -> bool {
+    fn has_counterpart(&self, key: &TimerKey, new: &DelayedMessage) -> bool {
         let sender = new.envelope.caller.as_ref();
-        sender.is_some_and(|sender| self.past.timers_of(sender).any(|timer| is_twin(timer, key, new)))
+        sender.is_some_and(|sender| self.past.timers_of(sender).any(|timer| is_counterpart(timer, key, new)))
     }
 
     /// Handles the messages that only the new code has sent.
@@ -471,7 +471,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
     }
 }
 
-fn is_twin(recorded: &Timer, key: &TimerKey, new: &DelayedMessage) -> bool {
+fn is_counterpart(recorded: &Timer, key: &TimerKey, new: &DelayedMessage) -> bool {
     // For a time window's timer, compare the value and ignore the token, which contains names that a rename
     // may have changed.
     let is_of_windows =

@@ -56,7 +56,7 @@ fn a_full_disk_is_told_on_each_board() {
     fill(&filler);
     let script = trouble::script(2_000, 1_000).0;
     let publishing = publish(Pace::new(broker.port, 500), script);
-    wait_until("each board tells of the full disk", node::PATIENCE, || boards.iter().all(is_told));
+    wait_until("each board tells of the full disk", node::WAIT_MAX, || boards.iter().all(is_told));
     publishing.join().unwrap();
 
     std::fs::remove_file(filler).unwrap();
@@ -78,7 +78,7 @@ fn boards_that_disagree_about_their_number_say_so() {
     boards.iter_mut().for_each(|board| board.start_with(&[]));
     let is_told =
         |(board, words): (&Node, &str)| asked(board, &["status"]).0.replace('\n', " ").contains(words);
-    wait_until("each board names the number", node::PATIENCE, || {
+    wait_until("each board names the number", node::WAIT_MAX, || {
         boards.iter().zip(["with --boards 5", "with --boards 5", "with --boards 3"]).all(is_told)
     });
     boards.iter_mut().for_each(Node::kill);

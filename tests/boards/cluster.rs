@@ -66,7 +66,7 @@ fn whichever_board_dies_every_record_counts_once() {
             "frozen, then stopped" => {
                 boards[old].ask_to_stop();
                 boards[old].thaw();
-                let status = boards[old].wait_end(node::PATIENCE);
+                let status = boards[old].wait_end(node::WAIT_MAX);
                 assert!(status.is_some_and(|status| status.success()), "{}", boards[old].log_tail());
                 boards[old].start();
             }
@@ -162,15 +162,15 @@ fn a_spare_replaces_a_lost_board_at_once_when_that_is_removed() {
     boards[lost].kill();
     std::fs::remove_dir_all(boards[lost].data()).unwrap();
     boards[lost].start();
-    wait_until("the spare to be let in", node::PATIENCE, || {
+    wait_until("the spare to be let in", node::WAIT_MAX, || {
         let active = &boards[serving(&boards, None)];
         let name = &active.status().0["node"]["cluster"]["replacement"]["lost"];
         name.as_str().is_some_and(|name| active.command(&["cluster", "remove", name]).status.success())
     });
     let is_ready = |board: &Node| board.command(&["status", "--ready"]).status.success();
-    wait_until("three ready boards", node::PATIENCE, || boards.iter().all(is_ready));
+    wait_until("three ready boards", node::WAIT_MAX, || boards.iter().all(is_ready));
     let voters = || boards[lost].status().0["node"]["cluster"]["boards"].as_array().unwrap().len();
-    wait_until("the lost board to have left", node::PATIENCE, || voters() == 3);
+    wait_until("the lost board to have left", node::WAIT_MAX, || voters() == 3);
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn one_board_of_three_goes_on_without_the_others_and_they_never_serve_again() {
     let lost = 0..2;
     publish(Pace::new(broker.port, MESSAGES_PER_SECOND), last).join().unwrap();
     let exit = |board: &Node| board.command(&["cluster", "status"]).status.code();
-    wait_until("no board to be active", node::PATIENCE, || exit(&boards[left]) == Some(1));
+    wait_until("no board to be active", node::WAIT_MAX, || exit(&boards[left]) == Some(1));
     // Without a majority the command fails at once instead of waiting.
     let snapshot = boards[left].command(&["snapshot", "create", "."]);
     assert!(String::from_utf8_lossy(&snapshot.stderr).contains("no board is active"), "{snapshot:?}");
@@ -232,14 +232,14 @@ fn one_board_of_three_goes_on_without_the_others_and_they_never_serve_again() {
     boards[left].start();
     let early = boards[left].command(&["cluster", "recover"]);
     assert!(String::from_utf8_lossy(&early.stderr).contains("may still be starting"), "{early:?}");
-    wait_until("the board to go on", node::PATIENCE, || recover(&boards[left]));
+    wait_until("the board to go on", node::WAIT_MAX, || recover(&boards[left]));
     // Results in flight may be repeated, but none is missing and each record counted once.
     let first_of_each = || {
         let records = subscriber.records();
         let told: BTreeSet<_> = records.iter().map(|record| (record.topic.clone(), record.text())).collect();
         told.len()
     };
-    wait_until("all records", node::PATIENCE, || first_of_each() >= 600);
+    wait_until("all records", node::WAIT_MAX, || first_of_each() >= 600);
     assert_eq!(first_of_each(), 600, "{}", boards[left].log_tail());
     let log = boards[left].log();
     assert!(log.contains("recovered: the last records") && !log.contains("degraded"), "{log}");
@@ -252,7 +252,7 @@ fn one_board_of_three_goes_on_without_the_others_and_they_never_serve_again() {
         let is_out = || {
             status().is_some_and(|status: serde_json::Value| status["node"]["cluster"]["outside"].is_string())
         };
-        wait_until("the others to know", node::PATIENCE, is_out);
+        wait_until("the others to know", node::WAIT_MAX, is_out);
     }
     assert_eq!(serving(&boards, None), left);
     for board in &mut boards[lost] {
@@ -261,7 +261,7 @@ fn one_board_of_three_goes_on_without_the_others_and_they_never_serve_again() {
         board.start();
     }
     wait_for_equal_copies(&boards);
-    wait_until("all to be well", node::PATIENCE, || exit(&boards[left]) == Some(0));
+    wait_until("all to be well", node::WAIT_MAX, || exit(&boards[left]) == Some(0));
 }
 
 #[test]
@@ -277,18 +277,18 @@ fn a_named_standby_takes_over_unless_it_is_away() {
     let (script, expected) = trouble::script(1000, 1);
     let publisher = publish(Pace::new(broker.port, MESSAGES_PER_SECOND), script);
     for (at, name) in names.iter().enumerate() {
-        wait_until("the named board to be active", node::PATIENCE, || {
+        wait_until("the named board to be active", node::WAIT_MAX, || {
             hand_over(&boards, name).status.success() && serving(&boards, None) == at
         });
     }
     publisher.join().unwrap();
-    let records = subscriber.wait_for(1000, node::PATIENCE, Duration::from_millis(500));
+    let records = subscriber.wait_for(1000, node::WAIT_MAX, Duration::from_millis(500));
     books::check(&records, &expected).unwrap();
 
     boards[0].stop();
     for (name, refusal) in [(names[0].as_str(), "cannot take over"), ("shed", "not one of the other boards")]
     {
-        wait_until(refusal, node::PATIENCE, || {
+        wait_until(refusal, node::WAIT_MAX, || {
             let output = hand_over(&boards[1..], name);
             assert!(!output.status.success());
             String::from_utf8_lossy(&output.stderr).contains(refusal)
@@ -310,11 +310,11 @@ fn three_boards_become_five_and_three_again() {
     let change = |boards: &[Node], words: &[&str]| {
         boards[serving(boards, None)].command(&[&["cluster"], words].concat()).status.success()
     };
-    wait_until("a spare that is not ready", node::PATIENCE, || is_unready(&boards[3], "is not a member"));
-    wait_until("the new boards to be let in", node::PATIENCE, || change(&boards, &["add"]));
+    wait_until("a spare that is not ready", node::WAIT_MAX, || is_unready(&boards[3], "is not a member"));
+    wait_until("the new boards to be let in", node::WAIT_MAX, || change(&boards, &["add"]));
     wait_for_equal_copies(&boards);
     let is_ready = |board: &Node| board.command(&["status", "--ready"]).status.success();
-    wait_until("five ready boards", node::PATIENCE, || boards.iter().all(is_ready));
+    wait_until("five ready boards", node::WAIT_MAX, || boards.iter().all(is_ready));
 
     // Any two may be lost now.
     let mut lost = Vec::new();
@@ -337,14 +337,14 @@ fn three_boards_become_five_and_three_again() {
     assert!(!change(&boards, &["remove", away[0]]), "four bear no more losses than three");
     assert!(change(&boards, &["remove", away[0], away[1]]));
     let has_three = || cluster()["boards"].as_array().unwrap().len() == 3;
-    wait_until("three to be left", node::PATIENCE, has_three);
+    wait_until("three to be left", node::WAIT_MAX, has_three);
     // The leader lists the new members before the others have them.
     wait_for_equal_copies(&boards);
 
     // The removed boards return with their old data.
     lost.iter_mut().for_each(Node::start);
     let is_outside = |board: &Node| is_unready(board, "is not in the cluster");
-    wait_until("both to know of their removal", node::PATIENCE, || lost.iter().all(is_outside));
+    wait_until("both to know of their removal", node::WAIT_MAX, || lost.iter().all(is_outside));
     let snapshot = lost[0].command(&["snapshot", "create", "-"]).stderr;
     assert!(String::from_utf8_lossy(&snapshot).contains("make the snapshot on a member"));
     let refusal = boards[serving(&boards, None)].command(&["cluster", "add"]).stderr;
@@ -378,7 +378,7 @@ fn a_message_that_kills_does_not_kill_each_board_three_times() {
                 board.start_with(&[]);
             }
         }
-        assert!(begin.elapsed() < 2 * node::PATIENCE, "{deaths} deaths\n{}", boards[0].log_tail());
+        assert!(begin.elapsed() < 2 * node::WAIT_MAX, "{deaths} deaths\n{}", boards[0].log_tail());
     }
     assert!((3..=5).contains(&deaths), "{deaths} deaths");
     support::say(&format!("{deaths} deaths"));
@@ -418,7 +418,7 @@ fn a_board_that_follows_writes_a_snapshot() {
         }
         sent
     });
-    wait_until("records come out", node::PATIENCE, || subscriber.count() > 200);
+    wait_until("records come out", node::WAIT_MAX, || subscriber.count() > 200);
     let create = |board: &Node| {
         let output = board.command(&["snapshot", "create", directory.path().to_str().unwrap()]);
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -428,14 +428,14 @@ fn a_board_that_follows_writes_a_snapshot() {
     assert!(!publishing.is_finished(), "under load");
     drop(loading);
     let sent = publishing.join().unwrap();
-    assert_eq!(subscriber.wait_for(sent, node::PATIENCE, Duration::ZERO).len(), sent);
+    assert_eq!(subscriber.wait_for(sent, node::WAIT_MAX, Duration::ZERO).len(), sent);
     wait_for_equal_copies(&boards);
     let leader = serving(&boards, None);
     let state = boards[leader].ask(&["state", "list"]);
     // A follower's snapshot ends at the last commit that it has heard of.
     let committed = |board: &Node| cluster(board)["committed"].as_u64();
     let last = committed(&boards[leader]);
-    wait_until("all to know the last commit", node::PATIENCE, || {
+    wait_until("all to know the last commit", node::WAIT_MAX, || {
         boards.iter().all(|board| last <= committed(board))
     });
     for board in (0..3).filter(|board| *board != leader) {
@@ -467,7 +467,7 @@ fn of_several_boards_with_one_card_s_copy_one_goes_on() {
     let copies = (0..3).filter(|board| *board != first);
     copies
         .clone()
-        .for_each(|board| wait_until("a copy to be told", node::PATIENCE, || is_outside(&boards[board])));
+        .for_each(|board| wait_until("a copy to be told", node::WAIT_MAX, || is_outside(&boards[board])));
     publish(Pace::new(broker.port, MESSAGES_PER_SECOND), last).join().unwrap();
 
     // As documented, the boards join once their directories are empty. A copy of a member's disk is detected
@@ -484,11 +484,11 @@ fn of_several_boards_with_one_card_s_copy_one_goes_on() {
     std::fs::remove_dir_all(boards[lost].data()).unwrap();
     copy(&boards[member], &boards[lost]);
     boards[member].start();
-    wait_until("it is back", node::PATIENCE, || {
+    wait_until("it is back", node::WAIT_MAX, || {
         boards[member].command(&["status", "--healthy"]).status.success()
     });
     boards[lost].start();
-    wait_until("the other copy to be told", node::PATIENCE, || is_outside(&boards[lost]));
+    wait_until("the other copy to be told", node::WAIT_MAX, || is_outside(&boards[lost]));
     assert!(!boards[lost].command(&["cluster", "recover", "--yes"]).status.success(), "the others live");
     publish(Pace::new(broker.port, MESSAGES_PER_SECOND), rest).join().unwrap();
     let records = subscriber.wait_for(900, Duration::from_secs(20), Duration::from_millis(500));
@@ -520,7 +520,7 @@ fn a_restored_state_and_the_boards_that_had_it_never_serve_beside_each_other() {
     boards[lost].kill();
     restore(&boards[lost]);
     boards[lost].start();
-    wait_until("the restored board to be told", node::PATIENCE, || is_outside(&boards[lost]));
+    wait_until("the restored board to be told", node::WAIT_MAX, || is_outside(&boards[lost]));
     let rest = last.split_off(300);
     publish(Pace::new(broker.port, MESSAGES_PER_SECOND), last).join().unwrap();
     let records = subscriber.wait_for(600, Duration::from_secs(20), Duration::ZERO);
@@ -533,7 +533,7 @@ fn a_restored_state_and_the_boards_that_had_it_never_serve_beside_each_other() {
     boards.iter_mut().for_each(Node::start);
     boards[1..]
         .iter()
-        .for_each(|board| wait_until("the others to be told", node::PATIENCE, || is_outside(board)));
+        .for_each(|board| wait_until("the others to be told", node::WAIT_MAX, || is_outside(board)));
     assert_eq!(serving(&boards, None), 0);
     publish(Pace::new(broker.port, MESSAGES_PER_SECOND), rest).join().unwrap();
     // The restored board continues alone from the snapshot.
@@ -579,7 +579,7 @@ fn a_board_that_holds_something_else_is_found_and_heals() {
         let compared = &cluster(board)["compared"];
         compared["is_newest"] == true && compared["same"].as_array().is_some_and(|boards| boards.len() == 3)
     };
-    wait_until("a whole checkpoint", node::PATIENCE, || boards.iter().all(hold_the_same));
+    wait_until("a whole checkpoint", node::WAIT_MAX, || boards.iter().all(hold_the_same));
 
     // A value changes while its board is down, and all checksums are right.
     let other = (serving(&boards, None) + 1) % 3;
@@ -587,9 +587,9 @@ fn a_board_that_holds_something_else_is_found_and_heals() {
     change_a_state(&boards[other].data().join("base"));
     boards[other].start();
     let log = |words: &str| boards[other].log().contains(words);
-    wait_until("it to be told", node::PATIENCE, || log("this board's state differs from the majority's"));
-    wait_until("its copy", node::PATIENCE, || log("has copied another board's state"));
-    wait_until("all to hold the same again", node::PATIENCE, || boards.iter().all(hold_the_same));
+    wait_until("it to be told", node::WAIT_MAX, || log("this board's state differs from the majority's"));
+    wait_until("its copy", node::WAIT_MAX, || log("has copied another board's state"));
+    wait_until("all to hold the same again", node::WAIT_MAX, || boards.iter().all(hold_the_same));
     let copies = boards.iter().map(|board| board.log().matches("has copied another board's state").count());
     assert_eq!(copies.sum::<usize>(), 1, "{}", boards::logs(&boards));
 }
@@ -618,7 +618,7 @@ fn begin(broker: &Mosquitto) -> (Vec<Node>, Subscriber) {
 
 /// Returns once both the ingress and the subscriber have subscribed.
 fn subscribe(broker: &Mosquitto) -> Subscriber {
-    wait_until("the ingress is subscribed", node::PATIENCE, || {
+    wait_until("the ingress is subscribed", node::WAIT_MAX, || {
         broker.has_subscription("counting-in", "in/+")
     });
     Subscriber::start(broker.port, Version::Mqtt5, "subscriber", "out/#", Qos::ExactlyOnce)

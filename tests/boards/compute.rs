@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::support::boards::{self, serving, wait_for_equal_copies};
 use crate::support::module_yaml::ModuleYaml;
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
-use crate::support::node::{self, Node, PATIENCE};
+use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::subscriber::Subscriber;
 use crate::support::trouble::{self, Rig, message};
@@ -49,7 +49,7 @@ fn module(broker: &Mosquitto, target: &'static str) -> String {
 }
 
 fn subscribe(broker: &Mosquitto) -> Subscriber {
-    wait_until("the ingress is subscribed", PATIENCE, || broker.has_subscription("counting-in", "in/+"));
+    wait_until("the ingress is subscribed", WAIT_MAX, || broker.has_subscription("counting-in", "in/+"));
     Subscriber::start(broker.port, Version::Mqtt5, "subscriber", "out/#", Qos::ExactlyOnce)
 }
 
@@ -88,12 +88,12 @@ fn all_boards_compute_and_may_leave_and_join_under_load() {
         let leaving = (serving(&cluster.boards, None) + after_leader) % 3;
         load(&mut || cluster.boards[leaving].kill());
         load(&mut || cluster.boards[leaving].start());
-        wait_until("the board that has returned shows all three computing", 2 * PATIENCE, || {
+        wait_until("the board that has returned shows all three computing", 2 * WAIT_MAX, || {
             load(&mut || ());
             output(&cluster.boards[leaving], &["cluster", "status"]).matches("counting/count").count() == 3
         });
     }
-    let records = cluster.subscriber.wait_for(sent.try_into().unwrap(), PATIENCE, Duration::from_secs(1));
+    let records = cluster.subscriber.wait_for(sent.try_into().unwrap(), WAIT_MAX, Duration::from_secs(1));
     let verdict = books::check(&records, &trouble::script(sent, 1).1);
     assert!(verdict.is_ok(), "{}\n{}", verdict.unwrap_err(), boards::logs(&cluster.boards));
     boards::stop_together(&mut cluster.boards);
@@ -107,7 +107,7 @@ fn a_message_that_aborts_or_hangs_has_three_tries_and_ends_no_board() {
     };
     let texts = [("a", "abort"), ("b", "loop"), ("a", "1"), ("b", "1"), ("c", "1")];
     cluster.send(texts.map(|(id, text)| message(id, text)).into());
-    let records = cluster.subscriber.wait_for(3, 2 * PATIENCE, Duration::ZERO);
+    let records = cluster.subscriber.wait_for(3, 2 * WAIT_MAX, Duration::ZERO);
     let topics: Vec<_> = records.iter().map(|record| (record.topic.as_str(), record.text())).collect();
     assert_eq!(topics.last(), Some(&("out/b", "1 1")), "{topics:?}\n{}", boards::logs(&cluster.boards));
     let mut letters = cluster.boards[serving(&cluster.boards, None)].dead_letters();
@@ -132,7 +132,7 @@ fn a_slow_function_holds_up_only_its_id_and_helpers_end_with_their_node() {
     let helpers = helpers(&rig.node);
     assert!(helpers.len() >= 2, "{helpers:?}");
     rig.node.kill();
-    wait_until("the helpers end", PATIENCE, || {
+    wait_until("the helpers end", WAIT_MAX, || {
         helpers.iter().all(|pid| stat(*pid).is_none_or(|(state, _)| state == "Z"))
     });
 }
@@ -146,10 +146,10 @@ fn auto_sends_a_function_out_while_it_is_costly() {
     let subscriber = subscribe(&broker);
     let mut sent = 0;
     for (id, in_helpers) in [("0us-a", false), ("2000us-a", true), ("0us-a", false)] {
-        wait_until(&format!("{id} has moved the function"), PATIENCE, || {
+        wait_until(&format!("{id} has moved the function"), WAIT_MAX, || {
             publish(Pace::new(broker.port, 2_000), vec![message(id, "-"); 200]).join().unwrap();
             sent += 200;
-            assert_eq!(subscriber.wait_for(sent, PATIENCE, Duration::ZERO).len(), sent);
+            assert_eq!(subscriber.wait_for(sent, WAIT_MAX, Duration::ZERO).len(), sent);
             let status = node.status().0;
             (status["workers"][0]["functions"][0]["in_helpers"] == Value::Bool(true)) == in_helpers
         });

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::support::boards::{self, serving, wait_for_equal_copies};
 use crate::support::module_yaml::ModuleYaml;
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::publisher::{Pace, publish};
 use crate::support::skipped::skipped;
 use crate::support::subscriber::Subscriber;
@@ -53,7 +53,7 @@ fn a_board_whose_program_is_broken_is_reported_and_does_not_serve() {
     std::fs::remove_file(marker).unwrap();
     boards[second].write_file("f.py", &format!("{LISTENS}# another\n"));
     boards[second].start();
-    wait_until("the other program is reported, and nothing else", 2 * PATIENCE, || {
+    wait_until("the other program is reported, and nothing else", 2 * WAIT_MAX, || {
         boards
             .iter()
             .map(status)
@@ -73,7 +73,7 @@ fn an_outage_of_all_replicas_stalls_the_cluster_and_moves_no_leadership() {
         board.start();
     }
     wait_until_told(&boards, "No replica serves");
-    wait_until("the ingress is subscribed", PATIENCE, || broker.has_subscription("counting-in", "in/+"));
+    wait_until("the ingress is subscribed", WAIT_MAX, || broker.has_subscription("counting-in", "in/+"));
     let takeovers = |boards: &[Node]| -> usize {
         boards.iter().map(|board| board.log().matches("this board takes over").count()).sum()
     };
@@ -81,7 +81,7 @@ fn an_outage_of_all_replicas_stalls_the_cluster_and_moves_no_leadership() {
     let before = takeovers(&boards);
     let records = ["attic", "cellar"].map(|id| trouble::message(id, "x"));
     publish(Pace::new(broker.port, 100), records.into()).join().unwrap();
-    wait_until("the cluster is stalled", 2 * PATIENCE, || {
+    wait_until("the cluster is stalled", 2 * WAIT_MAX, || {
         boards[active].command(&["status"]).stdout.starts_with(b"Stalled")
     });
     assert_eq!(takeovers(&boards), before, "{}", boards::logs(&boards));
@@ -100,7 +100,7 @@ fn a_board_that_has_missed_a_deployment_is_named_although_its_program_is_the_sam
         board.write_file(".deployed", version);
         board.start();
     }
-    wait_until("the other version is reported", 2 * PATIENCE, || {
+    wait_until("the other version is reported", 2 * WAIT_MAX, || {
         boards.iter().map(status).all(|(text, _)| text.contains("runs a different deployment"))
     });
     boards.iter_mut().for_each(Node::kill);
@@ -148,7 +148,7 @@ fn a_probe_keeps_the_leaders_session_if_the_broker_takes_the_user_name_as_the_cl
     // The incarnation of each session, once both are connected. A session that is lost begins a new one.
     let incarnations = |board: &Node| {
         let mut found = Vec::new();
-        wait_until("both sessions are connected", PATIENCE, || {
+        wait_until("both sessions are connected", WAIT_MAX, || {
             let (status, _) = board.status();
             let workers = status["workers"].as_array().unwrap().iter();
             let sessions = workers.flat_map(|worker| worker["sessions"].as_array().unwrap());
@@ -158,7 +158,7 @@ fn a_probe_keeps_the_leaders_session_if_the_broker_takes_the_user_name_as_the_cl
         });
         found
     };
-    wait_until("the ingress is subscribed", PATIENCE, || broker.has_subscription("in", "in/+"));
+    wait_until("the ingress is subscribed", WAIT_MAX, || broker.has_subscription("in", "in/+"));
     wait_until_well(&boards);
     let leader = serving(&boards, None);
     let standby = (leader + 1) % 3;
@@ -169,9 +169,9 @@ fn a_probe_keeps_the_leaders_session_if_the_broker_takes_the_user_name_as_the_cl
     let warnings = |board: &Node| board.log().matches("with the user name").count();
     let earlier = warnings(&boards[standby]);
     boards[standby].start();
-    wait_until("the standby notices both logins", PATIENCE, || earlier + 2 <= warnings(&boards[standby]));
+    wait_until("the standby notices both logins", WAIT_MAX, || earlier + 2 <= warnings(&boards[standby]));
     publish(Pace::new(broker.port, 100), vec![trouble::message("kitchen", "x")]).join().unwrap();
-    assert_eq!(subscriber.wait_for(1, PATIENCE, Duration::ZERO).len(), 1, "{}", boards::logs(&boards));
+    assert_eq!(subscriber.wait_for(1, WAIT_MAX, Duration::ZERO).len(), 1, "{}", boards::logs(&boards));
     assert_eq!(incarnations(&boards[leader]), before, "{}", boards::logs(&boards));
     wait_until_well(&boards);
     boards.iter_mut().for_each(Node::kill);
@@ -183,12 +183,12 @@ fn a_damaged_board_gets_a_copy_every_time_and_the_alarm_ends() {
     let mut boards = cluster(&module(broker.port));
     boards.iter_mut().for_each(Node::start);
     let damaged = serving(&boards, None);
-    wait_until("the ingress is subscribed", PATIENCE, || broker.has_subscription("counting-in", "in/+"));
+    wait_until("the ingress is subscribed", WAIT_MAX, || broker.has_subscription("counting-in", "in/+"));
     let subscriber = Subscriber::start(broker.port, Version::Mqtt5, "subscriber", "out/#", Qos::ExactlyOnce);
     let count = |id: &str, total: usize| {
         let script = vec![trouble::message(id, "x")];
         publish(Pace::new(broker.port, 100), script).join().unwrap();
-        let records = subscriber.wait_for(total, PATIENCE, Duration::ZERO);
+        let records = subscriber.wait_for(total, WAIT_MAX, Duration::ZERO);
         assert_eq!(records.len(), total, "{}", boards::logs(&boards));
         records[total - 1].text().to_owned()
     };
@@ -204,7 +204,7 @@ fn a_damaged_board_gets_a_copy_every_time_and_the_alarm_ends() {
         wait_for_equal_copies(&boards);
         fold();
         let copies = || boards[damaged].log().matches("has copied another board's state").count();
-        wait_until("the board has a copy", PATIENCE, || copies() == round);
+        wait_until("the board has a copy", WAIT_MAX, || copies() == round);
         wait_until_well(&boards);
         assert_ne!(serving(&boards, None), damaged);
         assert_eq!(count("kitchen", 2 * round + 1), format!("{} x", round + 1));
@@ -267,12 +267,12 @@ fn status(board: &Node) -> (String, Option<i32>) {
 }
 
 fn wait_until_told(boards: &[Node], words: &str) {
-    wait_until(words, PATIENCE, || {
+    wait_until(words, WAIT_MAX, || {
         boards.iter().map(status).all(|(text, code)| code == Some(4) && text.contains(words))
     });
 }
 
 fn wait_until_well(boards: &[Node]) {
     let is_well = |(text, code): (String, Option<i32>)| code == Some(0) && !text.contains(" need");
-    wait_until("all boards are well", PATIENCE, || boards.iter().map(status).all(is_well));
+    wait_until("all boards are well", WAIT_MAX, || boards.iter().map(status).all(is_well));
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::support::boards::{self, logs, serving, wait_for_equal_copies};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::wait_until;
 
 const MODULE: &str = "kind: fogfun.http.v1/ingress
@@ -30,7 +30,7 @@ fn requests_at_every_board_count_once_though_the_active_board_is_killed() {
     let send = |board: usize| {
         while !is_done.load(Ordering::Relaxed) {
             let number = sent[board].load(Ordering::Relaxed) + 1;
-            wait_until("a record is accepted", PATIENCE, || {
+            wait_until("a record is accepted", WAIT_MAX, || {
                 post(ports[board], board, number).contains(" 202 ")
             });
             sent[board].store(number, Ordering::Relaxed);
@@ -38,7 +38,7 @@ fn requests_at_every_board_count_once_though_the_active_board_is_killed() {
     };
     let wait_for_more = |board: usize| {
         let before = sent[board].load(Ordering::Relaxed);
-        wait_until("a board takes records", PATIENCE, || before + 5 < sent[board].load(Ordering::Relaxed));
+        wait_until("a board takes records", WAIT_MAX, || before + 5 < sent[board].load(Ordering::Relaxed));
     };
     std::thread::scope(|scope| {
         for board in 0..3 {
@@ -56,7 +56,7 @@ fn requests_at_every_board_count_once_though_the_active_board_is_killed() {
         assert!(outcome.is_ok(), "{}", logs(&boards));
     });
     let leader = serving(&boards, None);
-    wait_until("each record has counted once", PATIENCE, || {
+    wait_until("each record has counted once", WAIT_MAX, || {
         let counts = boards[leader].counts_of("counting/count");
         counts.into_values().eq(sent.iter().map(|sent| sent.load(Ordering::Relaxed)))
     });
@@ -71,7 +71,7 @@ fn requests_at_every_board_count_once_though_the_active_board_is_killed() {
 
     boards[leader].kill();
     boards[(leader + 2) % 3].kill();
-    wait_until("the last board refuses", PATIENCE, || {
+    wait_until("the last board refuses", WAIT_MAX, || {
         let answer = post(ports[standby], standby, 0);
         answer.contains("retry-after: 1") && answer.ends_with("no board is active\n")
     });
@@ -81,12 +81,12 @@ fn requests_at_every_board_count_once_though_the_active_board_is_killed() {
 fn boards_on_one_machine_leave_a_common_port_to_the_active_one() {
     let port = free_port();
     let mut boards = start([port; 3]);
-    wait_until("a record is accepted", PATIENCE, || post(port, 0, 1).contains(" 202 "));
+    wait_until("a record is accepted", WAIT_MAX, || post(port, 0, 1).contains(" 202 "));
     wait_for_equal_copies(&boards);
     let leader = serving(&boards, None);
     assert!(says(&boards[(leader + 1) % 3], &["status"]).contains("another board on this machine needs"));
     boards[leader].kill();
-    wait_until("the next board has the port", PATIENCE, || post(port, 0, 1).contains("repeated"));
+    wait_until("the next board has the port", WAIT_MAX, || post(port, 0, 1).contains("repeated"));
 }
 
 fn start(ports: [u16; 3]) -> Vec<Node> {
@@ -103,7 +103,7 @@ fn start(ports: [u16; 3]) -> Vec<Node> {
 /// Sends the record `number` of an id, with that number as its key. Returns as much of the answer as comes.
 fn post(port: u16, id: usize, number: u64) -> String {
     let Ok(mut stream) = TcpStream::connect(("127.0.0.1", port)) else { return String::new() };
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
     let body = number.to_string();
     let request = format!(
         "POST /counting/count/{id} HTTP/1.1\r\nhost: x\r\nconnection: close\r\nidempotency-key: {number}\r\n\

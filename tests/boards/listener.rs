@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::support::boards::{self, logs, serving, wait_for_equal_copies};
 use crate::support::connection::{Connection, Gone};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::subscriber::Subscriber;
 use crate::support::wire::{self, Acknowledge, Publish, Qos, Received, Version};
@@ -57,7 +57,7 @@ fn books_balance_with_clients_on_every_board_though_each_board_is_killed() {
         publishers.push(publish(pace, (1..=6 * ROUND).map(record).collect()));
     }
     let wait_for_rounds = |rounds: usize| {
-        wait_until("all clients are served", PATIENCE, || {
+        wait_until("all clients are served", WAIT_MAX, || {
             subscribers.iter().all(|subscriber| 3 * rounds * ROUND <= subscriber.count())
         });
     };
@@ -68,9 +68,9 @@ fn books_balance_with_clients_on_every_board_though_each_board_is_killed() {
         let victim = victim.unwrap_or_else(|| serving(&cluster.boards, None));
         let other = &subscribers[(victim + 1) % 3];
         allowance.fetch_add(ROUND, Ordering::Relaxed);
-        wait_until("records are under way", PATIENCE, || 3 * round * ROUND + 10 < other.count());
+        wait_until("records are under way", WAIT_MAX, || 3 * round * ROUND + 10 < other.count());
         cluster.boards[victim].kill();
-        wait_until("the living boards' clients are served", PATIENCE, || {
+        wait_until("the living boards' clients are served", WAIT_MAX, || {
             let all_of = |port: &&u16| {
                 let topic = format!("out/{port}");
                 other.records().iter().filter(|record| record.topic == topic).count() == (round + 1) * ROUND
@@ -84,7 +84,7 @@ fn books_balance_with_clients_on_every_board_though_each_board_is_killed() {
     allowance.fetch_add(ROUND, Ordering::Relaxed);
     let expected = BTreeMap::from(cluster.ports.map(|port| (format!("out/{port}"), 6 * ROUND as u64)));
     for subscriber in &subscribers {
-        let records = subscriber.wait_for(18 * ROUND, PATIENCE, Duration::from_millis(200));
+        let records = subscriber.wait_for(18 * ROUND, WAIT_MAX, Duration::from_millis(200));
         books::check(&records, &expected).unwrap_or_else(|why| panic!("{why}\n{}", logs(&cluster.boards)));
     }
     assert!(publishers.into_iter().all(|publisher| publisher.join().unwrap().reconnects > 0));
@@ -93,7 +93,7 @@ fn books_balance_with_clients_on_every_board_though_each_board_is_killed() {
 #[test]
 fn status_names_a_passed_client_by_its_own_address_and_a_board_with_other_users() {
     let cluster = Cluster::start();
-    wait_until("the leader names the client, and a follower counts it", PATIENCE, || {
+    wait_until("the leader names the client, and a follower counts it", WAIT_MAX, || {
         let (leader, follower) = cluster.roles();
         let Ok((client, _)) = cluster.connect(follower) else { return false };
         let address = format!("\"127.0.0.1:{}\"", client.port());
@@ -103,9 +103,9 @@ fn status_names_a_passed_client_by_its_own_address_and_a_board_with_other_users(
     let differs = || cluster.says(0, &["status", "--all"], "a different `usersFile`");
     assert!(!differs());
     cluster.boards[1].write_file("users", "\n");
-    wait_until("status names the board with other users", PATIENCE, differs);
+    wait_until("status names the board with other users", WAIT_MAX, differs);
     cluster.boards[1].write_file("users", "");
-    wait_until("the files are equal again", PATIENCE, || !differs());
+    wait_until("the files are equal again", WAIT_MAX, || !differs());
 }
 
 #[test]
@@ -118,16 +118,16 @@ fn a_spare_passes_its_clients_on() {
     cluster.boards[spare].kill();
     std::fs::remove_dir_all(cluster.boards[spare].data()).unwrap();
     cluster.boards[spare].start();
-    wait_until("the board is a spare", PATIENCE, || cluster.says(spare, &["status"], "is a spare"));
-    wait_until("every board knows that it has come back", PATIENCE, || {
+    wait_until("the board is a spare", WAIT_MAX, || cluster.says(spare, &["status"], "is a spare"));
+    wait_until("every board knows that it has come back", WAIT_MAX, || {
         (0..3).all(|board| {
             cluster.boards[board].status().0["node"]["cluster"]["replacement"]["has_returned"] == true
         })
     });
-    wait_until("the session is served through it", PATIENCE, || {
+    wait_until("the session is served through it", WAIT_MAX, || {
         cluster.connect(spare).is_ok_and(|(_, is_present)| is_present)
     });
-    wait_until("its status counts them", PATIENCE, || cluster.says(spare, &["status"], "Forwards"));
+    wait_until("its status counts them", WAIT_MAX, || cluster.says(spare, &["status"], "Forwards"));
 }
 
 #[test]
@@ -136,8 +136,8 @@ fn a_follower_closes_its_clients_connections_when_the_leader_freezes() {
     let (leader, mut client) = cluster.client_at(|(_, follower)| follower);
     // Like a board without power, a suspended process closes nothing.
     cluster.boards[leader].freeze();
-    wait_until("the follower closes the connection", PATIENCE, || client.pump(TICK).is_err());
-    wait_until("the session is at the next leader", PATIENCE, || {
+    wait_until("the follower closes the connection", WAIT_MAX, || client.pump(TICK).is_err());
+    wait_until("the session is at the next leader", WAIT_MAX, || {
         cluster.connect((leader + 1) % 3).is_ok_and(|(_, is_present)| is_present)
     });
 }
@@ -147,7 +147,7 @@ fn a_leader_without_a_majority_closes_its_clients_connections() {
     let cluster = Cluster::start();
     let (leader, mut client) = cluster.client_at(|(leader, _)| leader);
     cluster.freeze_all_but(leader);
-    wait_until("the leader closes the connection", PATIENCE, || client.pump(TICK).is_err());
+    wait_until("the leader closes the connection", WAIT_MAX, || client.pump(TICK).is_err());
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn a_leader_without_a_majority_sends_no_connack() {
     // If the board has given up already, its port is closed for a moment.
     let Ok(mut client) = Connection::open(cluster.ports[leader], Version::Mqtt5) else { return };
     wire::connect(Version::Mqtt5, "late", false, 10, &mut client.out);
-    wait_until("the leader gives up", PATIENCE, || {
+    wait_until("the leader gives up", WAIT_MAX, || {
         let _ended = client.pump(TICK);
         witness.pump(TICK).is_err()
     });
@@ -185,7 +185,7 @@ fn a_qos_2_record_counts_once_across_a_killed_leader() {
     // The id is free again.
     record.dup = false;
     cluster.exchange(follower, &|out| wire::publish(Version::Mqtt5, &record, out), &taken);
-    let records = out.wait_for(2, PATIENCE, Duration::from_millis(200));
+    let records = out.wait_for(2, WAIT_MAX, Duration::from_millis(200));
     assert_eq!(records.iter().map(|record| record.text()).collect::<Vec<_>>(), ["1 once", "2 once"]);
 }
 
@@ -211,7 +211,7 @@ fn a_connection_that_waited_at_a_frozen_standby_counts_nothing_twice() {
     );
     cluster.boards[standby].thaw();
     assert!(answer(&mut outdated).is_err(), "the outdated connection is closed without CONNACK");
-    let records = out.wait_for(1, PATIENCE, Duration::from_millis(200));
+    let records = out.wait_for(1, WAIT_MAX, Duration::from_millis(200));
     assert_eq!(records.iter().map(|record| record.text()).collect::<Vec<_>>(), ["1 once"]);
 }
 
@@ -227,7 +227,7 @@ fn a_standby_that_stops_publishes_no_will_but_a_client_that_vanishes_does() {
     cluster.boards[stopping].stop();
     let _returned = cluster.client_with_will(staying, b'a');
     drop(cluster.client_with_will(staying, b'b'));
-    let records = wills.wait_for(1, PATIENCE, Duration::from_millis(200));
+    let records = wills.wait_for(1, WAIT_MAX, Duration::from_millis(200));
     assert_eq!(records.iter().map(|record| &record.topic).collect::<Vec<_>>(), ["will/b"]);
 }
 
@@ -267,7 +267,7 @@ impl Cluster {
     fn client_at(&self, choose: fn((usize, usize)) -> usize) -> (usize, Connection) {
         let mut found = None;
         // On a busy machine the leadership may move at any time.
-        wait_until("a client is served", PATIENCE, || {
+        wait_until("a client is served", WAIT_MAX, || {
             let roles = self.roles();
             let Ok((mut client, _)) = self.connect(choose(roles)) else { return false };
             // The answer waits until the session is stored.
@@ -295,7 +295,7 @@ impl Cluster {
         let connect =
             [&b"\x10\x18\0\x04MQTT\x04\x0e\0\0\0\x01"[..], &[id], b"\0\x06will/", &[id], b"\0\x01x"];
         let mut found = None;
-        wait_until("a client with a will is served", PATIENCE, || {
+        wait_until("a client with a will is served", WAIT_MAX, || {
             let Ok(mut client) = Connection::open(self.ports[board], Version::Mqtt311) else { return false };
             client.out.extend_from_slice(&connect.concat());
             found = answer(&mut client).is_ok().then_some(client);
@@ -306,7 +306,7 @@ impl Cluster {
 
     /// Sends one packet on a new connection, again if that breaks, and checks the answer.
     fn exchange(&self, board: usize, write: &dyn Fn(&mut bytes::BytesMut), expected: &Received) {
-        wait_until("the packet is answered", PATIENCE, || {
+        wait_until("the packet is answered", WAIT_MAX, || {
             let Ok((mut client, _)) = self.connect(board) else { return false };
             write(&mut client.out);
             answer(&mut client).inspect(|answer| assert_eq!(answer, expected)).is_ok()
@@ -321,7 +321,7 @@ impl Cluster {
     fn freeze(&self, board: usize) {
         let board = &self.boards[board];
         board.freeze();
-        wait_until("the board is suspended", PATIENCE, || {
+        wait_until("the board is suspended", WAIT_MAX, || {
             let threads = std::fs::read_dir(format!("/proc/{}/task", board.pid().unwrap())).unwrap();
             let mut states = threads.flatten().flat_map(|it| std::fs::read_to_string(it.path().join("stat")));
             states.all(|state| state.contains(") T "))
@@ -335,7 +335,7 @@ impl Cluster {
 
 fn answer(client: &mut Connection) -> Result<Received, Gone> {
     let mut answer = None;
-    wait_until("the client is answered or closed", PATIENCE, || {
+    wait_until("the client is answered or closed", WAIT_MAX, || {
         let pumped = client.pump(TICK);
         answer = client.packet().map(Ok).or(pumped.err().map(Err));
         answer.is_some()

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::support::boards::{self, logs, serving, wait_for_equal_copies};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::segments::{self, KIND_COMPRESSED_FRAME, KIND_FRAME};
 use crate::support::small_disk::{SmallDisk, fill};
 use crate::support::wait_until;
@@ -36,7 +36,7 @@ fn start(boards: &mut [Node]) -> [usize; 3] {
 fn commit(boards: &[Node], id: &str) {
     let words = ["state", "set", "counting/count", id, "n", "1", "--type", "io.statefun.types/long"];
     let is_done = |board: &Node| board.pid().is_some() && board.command(&words).status.success();
-    wait_until("the state is committed", PATIENCE, || boards.iter().any(is_done));
+    wait_until("the state is committed", WAIT_MAX, || boards.iter().any(is_done));
 }
 
 fn says(board: &Node, words: &[&str], text: &str) -> bool {
@@ -89,7 +89,7 @@ fn entries_that_a_killed_board_has_lost_are_kept_aside_and_reported_on_every_boa
 
     boards[intact].start_with(&[]);
     let report = "The cluster has lost acknowledged records: at least";
-    wait_until("each board reports the loss", PATIENCE, || {
+    wait_until("each board reports the loss", WAIT_MAX, || {
         given_up(&boards[intact]).is_some()
             && boards[intact].log().contains("has copied another board's state")
             && boards.iter().all(|board| says(board, &["status"], report))
@@ -101,7 +101,7 @@ fn entries_that_a_killed_board_has_lost_are_kept_aside_and_reported_on_every_boa
     assert!(String::from_utf8_lossy(&kept.unwrap().stdout).contains("fourth"), "{}", logs(&boards));
 
     assert!(boards[intact].command(&["doctor", "--accept"]).status.success());
-    wait_until("all is well", PATIENCE, || {
+    wait_until("all is well", WAIT_MAX, || {
         boards.iter().all(|board| board.command(&["status"]).status.success())
             && boards.iter().any(|board| says(board, &["status"], "All is well"))
     });
@@ -119,11 +119,11 @@ fn a_board_that_loses_entries_after_its_stop_waits_for_the_board_that_has_them()
     boards[damaged].start();
     boards[lagging].start();
     let waits = "damaged, and no board with all the lost entries has a majority";
-    wait_until("status names the damaged log", PATIENCE, || says(&boards[lagging], &["status"], waits));
+    wait_until("status names the damaged log", WAIT_MAX, || says(&boards[lagging], &["status"], waits));
 
     boards[intact].start();
     let has_all = |board: &Node| says(board, &["state", "list"], "second");
-    wait_until("the active board has the last state", PATIENCE, || boards.iter().any(has_all));
+    wait_until("the active board has the last state", WAIT_MAX, || boards.iter().any(has_all));
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn a_board_that_starts_on_a_full_disk_says_so_and_catches_up_later() {
     let filler = boards[2].data().join("filler");
     fill(&filler);
     boards[2].start();
-    wait_until("each board tells of the full disk", PATIENCE, || {
+    wait_until("each board tells of the full disk", WAIT_MAX, || {
         boards.iter().all(|board| says(board, &["status"], "is full, so it keeps no copy"))
     });
     commit(&boards, "meanwhile");

@@ -32,16 +32,16 @@ fn boards_that_served_all_the_while_go_on_and_a_recovered_one_joins_them() {
     let others = [1, 2, 3].into_iter().filter(|board| *board != alone + 1);
     let cables: Vec<_> = others.flat_map(|other| [(alone + 1, other), (other, alone + 1)]).collect();
     cables.iter().for_each(|(from, to)| rack.network.cut(*from, *to));
-    wait_until("it to miss the others", node::PATIENCE, || cluster(&rack.boards[alone])["waits"].is_string());
+    wait_until("it to miss the others", node::WAIT_MAX, || cluster(&rack.boards[alone])["waits"].is_string());
     assert!(says(&recover(&rack.boards[alone], &[]), "without power, or permanently broken"));
-    wait_until("the broker to tell of the others", node::PATIENCE, || {
+    wait_until("the broker to tell of the others", node::WAIT_MAX, || {
         says(&recover(&rack.boards[alone], &["--yes"]), "it uses the client id")
     });
 
     // Now the board cannot reach the broker either.
     let to_broker = [(alone + 1, HERE), (HERE, alone + 1)];
     to_broker.iter().for_each(|(from, to)| rack.network.cut(*from, *to));
-    wait_until("it to go on alone", node::PATIENCE, || {
+    wait_until("it to go on alone", node::WAIT_MAX, || {
         recover(&rack.boards[alone], &["--yes"]).status.success()
     });
     let rest = last.split_off(300);
@@ -58,7 +58,7 @@ fn boards_that_served_all_the_while_go_on_and_a_recovered_one_joins_them() {
     assert!(verdict.is_ok(), "{}\n{}", verdict.unwrap_err(), boards::logs(&rack.boards));
 
     // The board gets a new copy, and keeps the data that it wrote alone.
-    wait_until("it to set that aside", node::PATIENCE, || set_aside(&rack.boards[alone]).is_some());
+    wait_until("it to set that aside", node::WAIT_MAX, || set_aside(&rack.boards[alone]).is_some());
     wait_for_equal_copies(&rack.boards);
     let aside = set_aside(&rack.boards[alone]).unwrap();
     let directory = support::scratch("snapshots");
@@ -88,12 +88,12 @@ fn a_snapshot_saves_what_a_board_has_that_was_left_behind() {
     stop_together(&mut rack.boards[..2]);
     let state = rack.boards[0].ask(&["state", "list"]);
     rack.boards[2].start();
-    wait_until("the third to go on", node::PATIENCE, || {
+    wait_until("the third to go on", node::WAIT_MAX, || {
         recover(&rack.boards[2], &["--yes"]).status.success()
     });
     rack.boards[..2].iter_mut().for_each(Node::start);
     let is_outside = |board: &Node| cluster(board)["outside"].is_string();
-    wait_until("the others to know", node::PATIENCE, || rack.boards[..2].iter().all(is_outside));
+    wait_until("the others to know", node::WAIT_MAX, || rack.boards[..2].iter().all(is_outside));
 
     // Takes one snapshot while the board runs, and one after it has stopped.
     let directory = support::scratch("snapshots");
@@ -133,14 +133,14 @@ fn a_restored_state_is_served_once_the_others_have_given_it_up() {
     serving(&rack.boards, None);
     rack.boards[0].start();
     let waits = |board: &Node| cluster(board)["brings"] == true;
-    wait_until("it to wait", node::PATIENCE, || waits(&rack.boards[0]));
+    wait_until("it to wait", node::WAIT_MAX, || waits(&rack.boards[0]));
     assert!(!recover(&rack.boards[0], &["--yes"]).status.success(), "the others serve");
     // The others have not met the missing member since their start, and its place answers under another id.
     let names_it = |board: &Node| {
         let cluster = cluster(board);
         cluster["links"]["not_reached"] == serde_json::json!({}) && cluster["away"][0].is_string()
     };
-    wait_until("the others to name it", node::PATIENCE, || rack.boards[1..].iter().all(names_it));
+    wait_until("the others to name it", node::WAIT_MAX, || rack.boards[1..].iter().all(names_it));
     // Peers that do not answer may still have the old data.
     stop_together(&mut rack.boards[1..]);
     rack.boards[0].stop();

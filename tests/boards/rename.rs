@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::support::boards::{self, serving, wait_for_equal_copies};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::wait_until;
 
 /// A worker moves about a hundred states in a step, so the rename has dozens of steps.
@@ -30,7 +30,7 @@ fn a_rename_is_whole_although_the_active_board_dies_in_it() {
     let action = json!({ "rename": { "to": "counting/count", "replace": false } });
     let migration = json!({ "function_type": "counting/relay", "name": null, "action": action });
     admin.ask(&json!({ "ask": "migrate", "migration": migration }));
-    wait_until("the first states have moved", PATIENCE, || {
+    wait_until("the first states have moved", WAIT_MAX, || {
         let progress = admin.ask(&json!({ "ask": "migration-progress" }));
         progress["status"]["changed"]["entries"].as_u64().is_some_and(|entries| entries > 0)
     });
@@ -40,7 +40,7 @@ fn a_rename_is_whole_although_the_active_board_dies_in_it() {
 
     let second = &boards[serving(&boards, Some(first))];
     let found = |function_type| second.command(&["state", "delete", function_type, "--all-ids"]);
-    wait_until("the rename is finished", PATIENCE, || found("counting/relay").status.code() == Some(3));
+    wait_until("the rename is finished", WAIT_MAX, || found("counting/relay").status.code() == Some(3));
     let moved = String::from_utf8(found("counting/count").stdout).unwrap();
     assert!(moved.starts_with("found: the states of 3,000 ids"), "{moved}\n{}", boards::logs(&boards));
 
@@ -79,10 +79,10 @@ fn a_rename_in_the_module_waits_for_the_last_board_and_loses_no_record() {
         board.set_module(&new);
         board.start();
     }
-    wait_until("a record is accepted", PATIENCE, || post(port).is_ok_and(|line| line.contains(" 202 ")));
+    wait_until("a record is accepted", WAIT_MAX, || post(port).is_ok_and(|line| line.contains(" 202 ")));
 
     boards[2].start();
-    wait_until("status names the board with the old module", PATIENCE, || {
+    wait_until("status names the board with the old module", WAIT_MAX, || {
         let status = boards[serving(&boards, None)].command(&["status"]).stdout;
         let status = String::from_utf8(status).unwrap();
         status.contains("The rename of counting/relay") && status.contains("a different module")
@@ -92,7 +92,7 @@ fn a_rename_in_the_module_waits_for_the_last_board_and_loses_no_record() {
     boards[2].kill();
     boards[2].set_module(&new);
     boards[2].start();
-    wait_until("the record counts on from the old state", PATIENCE, || {
+    wait_until("the record counts on from the old state", WAIT_MAX, || {
         boards[serving(&boards, None)].counts_of("counting/count").get("a") == Some(&2)
     });
 }
@@ -100,7 +100,7 @@ fn a_rename_in_the_module_waits_for_the_last_board_and_loses_no_record() {
 /// Sends the same record each time, and returns the first line of the answer.
 fn post(port: u16) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(WAIT_MAX))?;
     stream.write_all(
         b"POST /counting/count/a HTTP/1.1\r\nhost: x\r\nidempotency-key: 1\r\n\
           content-type: text/plain\r\ncontent-length: 1\r\n\r\n2",
@@ -131,7 +131,7 @@ struct Admin(BufReader<UnixStream>);
 impl Admin {
     fn of(board: &Node) -> Self {
         let stream = UnixStream::connect(board.data().join("admin.sock")).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
         Self(BufReader::new(stream))
     }
 

@@ -2,7 +2,7 @@
 
 use crate::support::module_yaml::at_listener;
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::{boards, wait_until};
 
 #[test]
@@ -15,7 +15,7 @@ fn cluster_status_tells_a_script_which_boards_are_up_to_date() {
     }
     wait_states(&boards[0], ["active", "up-to-date", "up-to-date"], 0);
     for phrase in ["standby, has everything", "standby, up to date"] {
-        wait_until(phrase, PATIENCE, || {
+        wait_until(phrase, WAIT_MAX, || {
             let text = String::from_utf8(boards[0].command(&["cluster", "status"]).stdout).unwrap();
             text.lines().filter(|line| line.contains(phrase)).count() == 2
         });
@@ -27,7 +27,7 @@ fn cluster_status_tells_a_script_which_boards_are_up_to_date() {
 }
 
 fn wait_states(board: &Node, expected: [&str; 3], exit: i32) {
-    wait_until(&format!("the boards are {expected:?}"), PATIENCE, || {
+    wait_until(&format!("the boards are {expected:?}"), WAIT_MAX, || {
         let output = board.command(&["cluster", "status", "--json"]);
         // A board that is restarting gives no answer.
         let json: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_default();

@@ -28,10 +28,10 @@ fn one_board_writes_for_all() {
         let paths = std::fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().path());
         paths.filter(|path| path.extension().is_some_and(|end| end == "snapshot")).collect()
     };
-    wait_until("a board writes", node::PATIENCE, || !files().is_empty());
+    wait_until("a board writes", node::WAIT_MAX, || !files().is_empty());
     let begin = Instant::now();
     // A slow disk takes longer for three snapshots.
-    while begin.elapsed() < LASTS || (files().len() < 3 && begin.elapsed() < LASTS + node::PATIENCE) {
+    while begin.elapsed() < LASTS || (files().len() < 3 && begin.elapsed() < LASTS + node::WAIT_MAX) {
         let began = Instant::now();
         let set = [
             "state",
@@ -64,7 +64,7 @@ fn every_board_names_the_newest_backup_and_the_board_that_cannot_store_one() {
     boards.iter_mut().for_each(Node::start);
     boards::serving(&boards, None);
     for board in &boards {
-        wait_until("the board knows", node::PATIENCE, || {
+        wait_until("the board knows", node::WAIT_MAX, || {
             let said = String::from_utf8(board.command(&["cluster", "status"]).stdout).unwrap();
             let name = said.split_whitespace().find(|word| word.ends_with(".snapshot"));
             name.is_some_and(|name| directory.path().join(name).exists())

@@ -2,7 +2,7 @@
 
 use crate::support::boards::{self, logs, serving};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::wait_until;
 
 const MODULE: &str = "kind: fogfun.mqtt.v1/listener
@@ -23,7 +23,7 @@ fn boards_that_stall_as_soon_as_they_are_active_are_reported() {
         status.starts_with("Stalled") && status.contains("No board stays active")
     };
     let mut active = serving(&boards, None);
-    wait_until("each board reports the takeovers", 4 * PATIENCE, || {
+    wait_until("each board reports the takeovers", 4 * WAIT_MAX, || {
         let frozen = active;
         boards[frozen].freeze();
         active = serving(&boards, Some(frozen));

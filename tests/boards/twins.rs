@@ -29,12 +29,12 @@ fn a_clone_that_starts_while_the_original_stalls_is_shut_out_and_named_on_every_
         let status = String::from_utf8_lossy(&board.command(&["status"]).stdout).into_owned();
         status.split_whitespace().collect::<Vec<_>>().join(" ").contains(words)
     };
-    wait_until("the clone to stay out", node::PATIENCE, || says(&clone, "a copy of this data directory"));
+    wait_until("the clone to stay out", node::WAIT_MAX, || says(&clone, "a copy of this data directory"));
     let named = format!("{} has the same identity as", places[3]);
-    wait_until("all to name it", node::PATIENCE, || boards.iter().all(|board| says(board, &named)));
+    wait_until("all to name it", node::WAIT_MAX, || boards.iter().all(|board| says(board, &named)));
     wait_for_equal_copies(&boards);
 
     clone.stop();
-    wait_until("the alarm to end", node::PATIENCE, || !boards.iter().any(|board| says(board, &named)));
+    wait_until("the alarm to end", node::WAIT_MAX, || !boards.iter().any(|board| says(board, &named)));
     boards::stop_together(&mut boards);
 }

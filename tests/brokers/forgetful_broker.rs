@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::support::ingress::{module, send, session, wait_received};
 use crate::support::mosquitto::{Mosquitto, Tuning};
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::wait_until;
 use crate::support::wire::Version;
 
@@ -24,7 +24,7 @@ fn node(port: u16, version: Version, topics: &[&str]) -> Node {
 /// Waits until the broker has logged `times` subscriptions to `filter`.
 fn wait_subscribed(broker: &Mosquitto, filter: &str, times: usize) {
     let heard = || broker.log().lines().filter(|line| line.ends_with(&format!(" {filter}"))).count();
-    wait_until("the node subscribes", PATIENCE, || times <= heard());
+    wait_until("the node subscribes", WAIT_MAX, || times <= heard());
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn retained_records_count_once_though_the_node_subscribes_again_and_again() {
         wait_subscribed(&broker, "in/+", 3);
         wait_received(&node, 1);
         // A record counts as received before its commit, and comes again if the node dies in between.
-        wait_until("the record is committed", PATIENCE, || session(&node)["accepted_unfinished"] == 0);
+        wait_until("the record is committed", WAIT_MAX, || session(&node)["accepted_unfinished"] == 0);
         node.kill();
         node.start();
         wait_subscribed(&broker, "in/+", 4);
@@ -122,7 +122,7 @@ fn retained_records_count_once_though_the_node_dies_while_they_come() {
             let workers = status["workers"].as_array().cloned().unwrap_or_default();
             workers.iter().filter_map(|worker| worker["messages_waiting"].as_u64()).sum::<u64>()
         };
-        wait_until("all have come", PATIENCE, || waiting() == 50);
+        wait_until("all have come", WAIT_MAX, || waiting() == 50);
         std::thread::sleep(std::time::Duration::from_secs(1));
         assert_eq!(waiting(), 50, "{}", node.log_tail());
     }

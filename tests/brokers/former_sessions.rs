@@ -8,7 +8,7 @@ use std::process::Command;
 use crate::support;
 use crate::support::ingress::{module, send, session, wait_received};
 use crate::support::mosquitto::{Mosquitto, Tuning};
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::wait_until;
 use crate::support::wire::Version;
 
@@ -29,7 +29,7 @@ fn start_subscribed(node: &mut Node, broker: &Mosquitto) {
     let subscriptions = || broker.log().lines().filter(|line| line.ends_with(" in/+")).count();
     let before = subscriptions();
     node.start();
-    wait_until("the ingress is subscribed", PATIENCE, || before < subscriptions());
+    wait_until("the ingress is subscribed", WAIT_MAX, || before < subscriptions());
 }
 
 /// How many connections to the broker had Clean Start set.
@@ -52,7 +52,7 @@ fn an_ingress_that_gets_its_old_name_back_counts_nothing_twice() {
         wait_received(&node, 1);
         let before = clean_starts(&broker);
         start(&mut node, &broker, &named("a/new"));
-        wait_until("the old session is ended", PATIENCE, || {
+        wait_until("the old session is ended", WAIT_MAX, || {
             node.log().contains("deleted its MQTT session there")
         });
         assert!(before < clean_starts(&broker), "{}", broker.log());
@@ -96,7 +96,7 @@ fn a_session_is_ended_at_the_broker_that_the_ingress_has_left() {
     let mut node = node(&one, &at(&one));
     let before = clean_starts(&one);
     start(&mut node, &two, &at(&two));
-    wait_until("the old session is ended", 2 * PATIENCE, || before < clean_starts(&one));
+    wait_until("the old session is ended", 2 * WAIT_MAX, || before < clean_starts(&one));
     assert_eq!(session(&node)["connection"], "connected");
 }
 
@@ -117,7 +117,7 @@ fn a_corrected_password_file_is_read_without_a_restart() {
     let mut node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &module, &["--page", "off"]);
     node.start();
     let said = || session(&node)["last_error"].as_str().unwrap_or_default().to_owned();
-    wait_until("the broker refuses the password", PATIENCE, || said().contains("the broker says"));
+    wait_until("the broker refuses the password", WAIT_MAX, || said().contains("the broker says"));
     std::fs::write(&password, "right\n").unwrap();
-    wait_until("the node logs in", 2 * PATIENCE, || session(&node)["connection"] == "connected");
+    wait_until("the node logs in", 2 * WAIT_MAX, || session(&node)["connection"] == "connected");
 }

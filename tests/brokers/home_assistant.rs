@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::support::module_yaml::ModuleYaml;
 use crate::support::mosquitto::{Mosquitto, Tuning};
-use crate::support::node::{Node, PATIENCE, example};
+use crate::support::node::{Node, WAIT_MAX, example};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::subscriber::Subscriber;
 use crate::support::wait_until;
@@ -21,7 +21,7 @@ fn send(broker: &Mosquitto, topics: impl Iterator<Item = String>, payload: &'sta
 
 /// Waits until each entity has been announced this often. Returns the last announcement of each.
 fn announced(watcher: &Subscriber, times: usize) -> BTreeMap<String, String> {
-    wait_until("every entity is announced", PATIENCE, || {
+    wait_until("every entity is announced", WAIT_MAX, || {
         let mut counts = BTreeMap::new();
         watcher.records().into_iter().for_each(|record| *counts.entry(record.topic).or_insert(0) += 1);
         counts.values().filter(|count| times <= **count).count() == ENTITIES
@@ -42,7 +42,7 @@ fn entities_return(version: Version, prefix: &str) {
 
     let watcher = watch();
     node.start();
-    wait_until("the node has subscribed", PATIENCE, || {
+    wait_until("the node has subscribed", WAIT_MAX, || {
         broker.has_subscription("counting-in", "in/+")
             && broker.has_subscription("counting-out", "homeassistant/status")
     });

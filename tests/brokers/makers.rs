@@ -117,16 +117,16 @@ fn holds(kind: &Kind, version: &str, mut broker: Running, promise: Promise, ends
         die(ends, round, &mut node, &mut broker, &mut seeded, &mut deaths);
     }
     allowance.store(usize::MAX, Ordering::Relaxed);
-    support::wait_until("the broker has every record", PATIENCE, || publishing.is_finished());
+    support::wait_until("the broker has every record", WAIT_MAX, || publishing.is_finished());
     publishing.join().unwrap();
 
     let total = usize::try_from(rounds() * RECORDS).unwrap();
     // Repeats can fill the count while the node still waits to reconnect. The verdict names what never came.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_MAX;
     while at_least_once(&subscriber.records(), &expected).is_err() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(200));
     }
-    let records = subscriber.wait_for(total, PATIENCE, Duration::from_secs(5));
+    let records = subscriber.wait_for(total, WAIT_MAX, Duration::from_secs(5));
     let records: Vec<Record> = records.into_iter().filter(|record| record.topic != PROBED).collect();
     let verdict = match promise {
         Promise::ExactlyOnce => books::check(&records, &expected),
@@ -144,14 +144,14 @@ fn holds(kind: &Kind, version: &str, mut broker: Running, promise: Promise, ends
 }
 
 /// The time allowed for records that are in flight at the last kill.
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_MAX: Duration = Duration::from_secs(120);
 
 const PROBE: &str = "in/probe";
 const PROBED: &str = "out/probe";
 
 /// Publishes probes until one comes through, because brokers have no common way to list subscriptions.
 fn wait_for_the_subscription(kind: &Kind, port: u16, subscriber: &Subscriber) {
-    support::wait_until("a record comes through", node::PATIENCE, || {
+    support::wait_until("a record comes through", node::WAIT_MAX, || {
         let pace = Pace {
             version: kind.protocol,
             qos: kind.qos,

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::module_yaml::{self, ModuleYaml};
 use crate::support::mosquitto::{Mosquitto, Tuning};
-use crate::support::node::{Node, PATIENCE, example};
+use crate::support::node::{Node, WAIT_MAX, example};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::subscriber::{Record, Subscriber};
 use crate::support::wait_until;
@@ -51,7 +51,7 @@ fn retained(broker: &Mosquitto) -> BTreeMap<String, String> {
     // The marker arrives after all retained records.
     let marker = ToPublish { topic: "$fogfun/end".to_owned(), payload: "x".into(), properties: Vec::new() };
     publish(Pace::new(broker.port, 50), vec![marker]).join().unwrap();
-    wait_until("the marker arrives", PATIENCE, || last(&subscriber, "$fogfun/end").is_some());
+    wait_until("the marker arrives", WAIT_MAX, || last(&subscriber, "$fogfun/end").is_some());
     let records = subscriber.records();
     let kept = records.iter().filter(|record| record.retain);
     kept.map(|record| (record.topic.clone(), record.text().to_owned())).collect()
@@ -73,9 +73,9 @@ fn told(protocol: &str) {
     let mut node = node(&module(broker.port, protocol));
     let begin = Instant::now();
     node.start();
-    wait_until("it is online", PATIENCE, || says(&subscriber, "online"));
+    wait_until("it is online", WAIT_MAX, || says(&subscriber, "online"));
 
-    wait_until("the ingress has subscribed", PATIENCE, || broker.has_subscription("in", "in/+"));
+    wait_until("the ingress has subscribed", WAIT_MAX, || broker.has_subscription("in", "in/+"));
 
     // Fifty records a second change a value fifty times a second.
     let of_script = |number: usize| ToPublish {
@@ -86,7 +86,7 @@ fn told(protocol: &str) {
     let pace = Pace { client_id: "device".to_owned(), window: 100, ..Pace::new(broker.port, 50) };
     for total in ["70", "140", "210"] {
         publish(pace.clone(), (0..70).map(of_script).collect()).join().unwrap();
-        wait_until("the broker hears of all", PATIENCE, || {
+        wait_until("the broker hears of all", WAIT_MAX, || {
             last(&subscriber, RECEIVED).as_deref() == Some(total)
         });
     }
@@ -118,11 +118,11 @@ fn told(protocol: &str) {
     assert!(kept.contains_key(&endpoint), "{kept:#?}");
 
     node.kill();
-    wait_until("it is offline", PATIENCE, || says(&subscriber, "offline"));
+    wait_until("it is offline", WAIT_MAX, || says(&subscriber, "offline"));
     assert_eq!(retained(&broker).get(&status).map(String::as_str), Some("offline"));
 
     node.start();
-    wait_until("it is online again", PATIENCE, || says(&subscriber, "online"));
+    wait_until("it is online again", WAIT_MAX, || says(&subscriber, "online"));
     drop(subscriber);
     // A killed broker loses its retained records, so the node must publish all values again.
     broker.kill();
@@ -130,14 +130,14 @@ fn told(protocol: &str) {
     assert!(state["node"]["serving"].as_bool().unwrap(), "{state}");
     broker.start_again();
     let subscriber = listen(&broker, "later");
-    wait_until("the node is back at the broker", PATIENCE, || says(&subscriber, "online"));
-    wait_until("and tells", PATIENCE, || {
+    wait_until("the node is back at the broker", WAIT_MAX, || says(&subscriber, "online"));
+    wait_until("and tells", WAIT_MAX, || {
         last(&subscriber, &format!("{PREFIX}fogfun_session_connected/a/in")).as_deref() == Some("1")
     });
     let (state, _) = node.status();
     assert!(state["node"]["events"]["metrics-disconnected"].as_u64() > Some(0), "{state}");
     node.stop();
-    wait_until("a stopped node is offline", PATIENCE, || says(&subscriber, "offline"));
+    wait_until("a stopped node is offline", WAIT_MAX, || says(&subscriber, "offline"));
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_broker_that_forbids_the_topics_is_told_of() {
     broker.configure(&format!("acl_file {}\n", list.display()));
     broker.start_again();
     node.start();
-    wait_until("the node says so", PATIENCE, || {
+    wait_until("the node says so", WAIT_MAX, || {
         node.log().contains("metrics-refused: cannot publish to $fogfun/kitchen/status")
     });
     node.stop();
@@ -235,7 +235,7 @@ fn moved(version: Version, protocol: &str) {
         let record = ToPublish { topic: "in/x".to_owned(), payload: "1".into(), properties: Vec::new() };
         let before = records();
         publish(Pace::new(broker.port, 50), vec![record]).join().unwrap();
-        wait_until("a record comes out", PATIENCE, || before < records());
+        wait_until("a record comes out", WAIT_MAX, || before < records());
     };
     let announced = || {
         let text = last(&subscriber, ANNOUNCED).unwrap();
@@ -243,30 +243,30 @@ fn moved(version: Version, protocol: &str) {
     };
 
     node.start();
-    wait_until("the ingress has subscribed", PATIENCE, || broker.has_subscription("counting-in", "in/+"));
+    wait_until("the ingress has subscribed", WAIT_MAX, || broker.has_subscription("counting-in", "in/+"));
     send();
-    wait_until("it is online", PATIENCE, || says("online"));
+    wait_until("it is online", WAIT_MAX, || says("online"));
     send();
     assert_eq!(announced(), STATUS);
     let (state, _) = node.status();
     assert_eq!(state["node"]["events"]["metrics-moved"], 1, "{state}");
     node.kill();
-    wait_until("it is offline", PATIENCE, || says("offline"));
+    wait_until("it is offline", WAIT_MAX, || says("offline"));
 
     node.start();
-    wait_until("it is online again", PATIENCE, || says("online"));
+    wait_until("it is online again", WAIT_MAX, || says("online"));
     send();
     assert_eq!(announced(), STATUS);
     let (state, _) = node.status();
     let events = &state["node"]["events"];
     assert!(events["metrics-moved"] == 1 && events["metrics-refused"].is_null(), "{state}");
     node.stop();
-    wait_until("a stopped node is offline", PATIENCE, || says("offline"));
+    wait_until("a stopped node is offline", WAIT_MAX, || says("offline"));
 
     let marker = ToPublish { topic: "$fogfun/end".to_owned(), payload: "x".into(), properties: Vec::new() };
     let dollars = listen(&broker, "dollars");
     publish(Pace::new(broker.port, 50), vec![marker]).join().unwrap();
-    let records = dollars.wait_for(1, PATIENCE, Duration::from_millis(300));
+    let records = dollars.wait_for(1, WAIT_MAX, Duration::from_millis(300));
     assert!(records.iter().all(|record| record.topic == "$fogfun/end"), "{records:?}");
 }
 

@@ -49,7 +49,7 @@ fn relay(
     let pace = pace(broker.port, version, qos, 1_000 * (1 + 2 / (1 + restarts)));
     let publisher = publish(Pace { allowance: Some(Arc::clone(&allowance)), ..pace }, script);
     for restart in 1..=usize::try_from(restarts).unwrap() {
-        support::wait_until("records arrive", support::node::PATIENCE, || {
+        support::wait_until("records arrive", support::node::WAIT_MAX, || {
             500 * restart <= subscriber.count()
         });
         broker.stop();
@@ -148,7 +148,7 @@ fn a_death_at_a_named_point_is_told() {
         pretender("echo ${FOGFUN_FAILPOINT%:*} >> $FOGFUN_FAILPOINT_LOG; kill -9 $$");
     for deaths in 1..3 {
         node.start_to_die(Failpoint::AfterSync, 7);
-        assert!(node.wait_death(Failpoint::AfterSync, support::node::PATIENCE));
+        assert!(node.wait_death(Failpoint::AfterSync, support::node::WAIT_MAX));
         assert_eq!(node.failpoints(), vec!["after-sync"; deaths]);
     }
 }
@@ -158,7 +158,7 @@ fn a_death_at_a_named_point_is_told() {
 fn a_death_that_nothing_signed_is_not_taken_for_one() {
     let (_directory, mut node) = pretender("kill -9 $$");
     node.start_to_die(Failpoint::AfterSync, 7);
-    node.wait_death(Failpoint::AfterSync, support::node::PATIENCE);
+    node.wait_death(Failpoint::AfterSync, support::node::WAIT_MAX);
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn a_death_that_nothing_signed_is_not_taken_for_one() {
 fn a_crash_is_not_taken_for_a_death_at_a_named_point() {
     let (_directory, mut node) = pretender("exit 101");
     node.start_to_die(Failpoint::AfterSync, 7);
-    node.wait_death(Failpoint::AfterSync, support::node::PATIENCE);
+    node.wait_death(Failpoint::AfterSync, support::node::WAIT_MAX);
 }
 
 #[test]

@@ -28,7 +28,7 @@ use fogfun::state::key::Key;
 use fogfun::value::TypeName;
 
 use crate::support::mosquitto::{Mosquitto, Tuning};
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::wait_until;
 
 const RECORDS: usize = 2000;
@@ -322,7 +322,7 @@ fn relay(protocol: Protocol) {
         Filter { filter: "out/#".into(), qos: Qos::ExactlyOnce, retain_handling: RetainHandling::Always };
     subscriber.send(&Packet::Subscribe { id: 1, filters: vec![filter] });
     let mut publisher = Client::connect(mosquitto.port, "publisher");
-    wait_until("the relay is connected, and all have subscribed", PATIENCE, || {
+    wait_until("the relay is connected, and all have subscribed", WAIT_MAX, || {
         let is_ready = relay.sessions.iter().all(|session| session.status().is_connected())
             && mosquitto.has_subscription("test-in", "in/+")
             && mosquitto.has_subscription("subscriber", "out/#");

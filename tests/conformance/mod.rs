@@ -15,7 +15,7 @@ use std::process::{Command, Stdio};
 use self::packet::Version;
 use self::script::{Case, Run};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
 
@@ -63,7 +63,7 @@ fn logins_conform() {
 #[test]
 fn a_malformed_packet_gets_its_reason_code_and_no_other_client_notices() {
     let listener = Listener::start();
-    let mut bystander = Run::new(Version::Mqtt5, listener.port, PATIENCE);
+    let mut bystander = Run::new(Version::Mqtt5, listener.port, WAIT_MAX);
     bystander.play("a connects");
     bystander.play("a subscribes +/+ 00");
     listener.play_in_turn(MALFORMED);
@@ -149,7 +149,7 @@ impl Listener {
     }
 
     fn play(&self, case: &Case<'_>, version: Version) {
-        if let Err(failure) = case.play(version, self.port, PATIENCE) {
+        if let Err(failure) = case.play(version, self.port, WAIT_MAX) {
             panic!("{failure}\n{}", self.node.log_tail());
         }
     }

@@ -61,9 +61,9 @@ impl<'a> Case<'a> {
             .filter(|version| limited(self.claim, *version).is_some())
     }
 
-    /// Plays the case; an error names the step that failed. `patience` is the longest wait for the server.
-    pub fn play(&self, version: Version, port: u16, patience: Duration) -> Result<(), String> {
-        let mut run = Run::new(version, port, patience);
+    /// Plays the case; an error names the step that failed. `wait_max` is the longest wait for the server.
+    pub fn play(&self, version: Version, port: u16, wait_max: Duration) -> Result<(), String> {
+        let mut run = Run::new(version, port, wait_max);
         for step in self.steps.iter().filter_map(|step| limited(step, version)) {
             catch_unwind(AssertUnwindSafe(|| run.play(step))).map_err(|panic| {
                 let why =
@@ -85,7 +85,7 @@ fn limited(text: &str, version: Version) -> Option<&str> {
 pub struct Run {
     version: Version,
     port: u16,
-    patience: Duration,
+    wait_max: Duration,
     name: String,
     start: Instant,
     connections: BTreeMap<String, Connection>,
@@ -99,13 +99,13 @@ struct Connection {
 }
 
 impl Run {
-    pub fn new(version: Version, port: u16, patience: Duration) -> Self {
+    pub fn new(version: Version, port: u16, wait_max: Duration) -> Self {
         static RUNS: AtomicU32 = AtomicU32::new(0);
         let name = format!("r{:04}", RUNS.fetch_add(1, Ordering::Relaxed));
         Self {
             version,
             port,
-            patience,
+            wait_max,
             name,
             start: Instant::now(),
             connections: BTreeMap::new(),
@@ -163,8 +163,8 @@ impl Run {
         let connection = self.connections.entry(client.to_owned()).or_insert_with(|| {
             let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).unwrap();
             stream.set_nodelay(true).unwrap();
-            stream.set_read_timeout(Some(self.patience)).unwrap();
-            stream.set_write_timeout(Some(self.patience)).unwrap();
+            stream.set_read_timeout(Some(self.wait_max)).unwrap();
+            stream.set_write_timeout(Some(self.wait_max)).unwrap();
             Connection { stream, first: packets.swap_remove(0) }
         });
         // The server may close before it has read all of a bad packet. The next step sees whether it should.

@@ -18,7 +18,7 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use crate::support::effort::quick_or_thorough;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::{nightly, say, scratch, wait_until};
 
 mod books;
@@ -110,7 +110,7 @@ impl<T: Send + 'static> Traffic<T> {
     /// Waits for further rounds, or until `node` ends.
     fn go_on(&self, rounds: u64, node: &mut Node) {
         let last = self.rounds.load(Ordering::SeqCst) + rounds;
-        wait_until("the traffic goes on", PATIENCE, || {
+        wait_until("the traffic goes on", WAIT_MAX, || {
             last <= self.rounds.load(Ordering::SeqCst) || has_ended(node)
         });
     }
@@ -131,7 +131,7 @@ impl<T> Drop for Traffic<T> {
 fn try_to_start(node: &mut Node) {
     node.start_with(&[]);
     let socket = node.data().join("admin.sock");
-    wait_until("the node starts or ends", PATIENCE, || {
+    wait_until("the node starts or ends", WAIT_MAX, || {
         has_ended(node) || UnixStream::connect(&socket).is_ok()
     });
 }
@@ -147,7 +147,7 @@ fn has_ended(node: &mut Node) -> bool {
 fn stop(node: &mut Node) {
     if !has_ended(node) {
         node.ask_to_stop();
-        let code = node.wait_end(PATIENCE).and_then(|status| status.code());
+        let code = node.wait_end(WAIT_MAX).and_then(|status| status.code());
         assert!(matches!(code, Some(0 | 1)), "{code:?}\n{}", node.log_tail());
     }
 }

@@ -12,7 +12,7 @@ use crate::support;
 use crate::support::connection::Connection;
 use crate::support::module_yaml::{ModuleYaml, at_listener};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{self, Node, PATIENCE};
+use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::publisher::publish;
 use crate::support::skipped::skipped;
 use crate::support::small_disk::fill;
@@ -36,7 +36,7 @@ fn with_keep_alive(module: String) -> String {
 
 fn wait_flow(rig: &Rig) {
     let before = rig.subscriber.count();
-    wait_until("records flow", PATIENCE, || before + 100 < rig.subscriber.count());
+    wait_until("records flow", WAIT_MAX, || before + 100 < rig.subscriber.count());
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn a_node_that_stands_still_longer_than_its_keep_alive_goes_on() {
     rig.node.freeze();
     // A fixed sleep, because the keep-alive has to expire.
     std::thread::sleep(STANDSTILL);
-    wait_until("the broker gives the node up", PATIENCE, || rig.broker.log().contains("exceeded timeout"));
+    wait_until("the broker gives the node up", WAIT_MAX, || rig.broker.log().contains("exceeded timeout"));
     rig.node.thaw();
     publishing.join().unwrap();
     rig.assert_right(&expected);
@@ -98,7 +98,7 @@ fn a_broker_that_forgets_its_sessions_is_served_anew() {
     });
     let (status, _) = rig.node.status();
     assert!(status["node"]["events"]["session-lost"].is_u64(), "{status}");
-    wait_until("it is subscribed again", PATIENCE, || {
+    wait_until("it is subscribed again", WAIT_MAX, || {
         rig.broker.log().lines().filter(|line| line.ends_with("in/+")).count() >= 2
     });
     rig.send(&[("a", "2"), ("b", "2")]);
@@ -163,7 +163,7 @@ fn restored(save: Save, death: Death) {
         node.start();
     }
     let rig = Rig { broker, node, subscriber };
-    wait_until("the broker gave its records again", PATIENCE, || {
+    wait_until("the broker gave its records again", WAIT_MAX, || {
         let (status, _) = rig.node.status();
         let count = |kind: &str| status["node"]["events"][kind].as_u64().unwrap_or(0);
         // The last handshake may not have been recorded as done.
@@ -223,12 +223,12 @@ fn a_card_that_becomes_read_only_is_a_state_and_the_next_start_has_all() {
     let write_blocked = |rig: &Rig| rig.node.status().0["node"]["store"]["latched"].clone();
     // A write that is under way at that moment may fail with another error first.
     let says_read_only = |text: &str| text.to_lowercase().contains("read-only");
-    wait_until("status says so", PATIENCE, || write_blocked(&rig).as_str().is_some_and(says_read_only));
+    wait_until("status says so", WAIT_MAX, || write_blocked(&rig).as_str().is_some_and(says_read_only));
     std::thread::sleep(Duration::from_secs(1));
     rig.node.kill();
     // On a read-only disk the start fails with the reason.
     rig.node.start_with(&[]);
-    let ended = rig.node.wait_end(PATIENCE).expect("a start that is refused ends");
+    let ended = rig.node.wait_end(WAIT_MAX).expect("a start that is refused ends");
     assert_eq!(ended.code(), Some(1), "{}", rig.node.log_tail());
     assert!(rig.node.log().to_lowercase().contains("read-only"), "{}", rig.node.log_tail());
     card.become_writable();
@@ -254,8 +254,8 @@ fn a_card_that_becomes_read_only_under_a_quiet_node_ends_no_process() {
     card.become_read_only();
     rig.send(&[("a", "2")]);
     let write_blocked = |rig: &Rig| rig.node.status().0["node"]["store"]["latched"].clone();
-    wait_until("status says so", PATIENCE, || write_blocked(&rig).is_string());
-    wait_until("the log says so", PATIENCE, || rig.node.log().contains("latched: cannot write to storage"));
+    wait_until("status says so", WAIT_MAX, || write_blocked(&rig).is_string());
+    wait_until("the log says so", WAIT_MAX, || rig.node.log().contains("latched: cannot write to storage"));
     rig.node.kill();
     card.become_writable();
     rig.node.start();
@@ -309,7 +309,7 @@ fn the_listener_starts_on_a_full_disk_and_passes_qos_0() {
         assert!(String::from_utf8_lossy(&refused.stderr).contains("No space left"), "{refused:?}");
         node.start();
         node.wait_ready();
-        wait_until("status says so", PATIENCE, || node.status().0["node"]["store"]["latched"].is_string());
+        wait_until("status says so", WAIT_MAX, || node.status().0["node"]["store"]["latched"].is_string());
         let mut lamp = connect("lamp");
         wire::subscribe(Version::Mqtt5, "#", Qos::AtMostOnce, &mut lamp.out);
         lamp.wait_packet().unwrap();
@@ -328,7 +328,7 @@ fn the_listener_starts_on_a_full_disk_and_passes_qos_0() {
 
 fn wait_flow_of(rig: &Rig, expected: &BTreeMap<String, u64>) {
     let count = usize::try_from(expected.values().sum::<u64>()).unwrap();
-    wait_until("all is answered", PATIENCE, || count <= rig.subscriber.count());
+    wait_until("all is answered", WAIT_MAX, || count <= rig.subscriber.count());
 }
 
 /// The boot clock may differ at every start, so delays continue from the time stamp in the log.
@@ -355,7 +355,7 @@ fn a_clock_that_jumps_two_weeks_between_starts_brings_no_delayed_message_forward
         rig.node.wait_ready();
     };
     start(&mut rig, Duration::ZERO);
-    wait_until("it is subscribed", PATIENCE, || rig.broker.has_subscription("counting-in", "in/+"));
+    wait_until("it is subscribed", WAIT_MAX, || rig.broker.has_subscription("counting-in", "in/+"));
     let mut received = 0;
     // Two weeks forward, then two weeks back.
     for (round, ahead) in [(1, Duration::from_secs(14 * 24 * 3600)), (2, Duration::ZERO)] {
@@ -372,12 +372,12 @@ fn a_clock_that_jumps_two_weeks_between_starts_brings_no_delayed_message_forward
         // The node's clock runs before the test sees it ready.
         let began = Instant::now();
         start(&mut rig, ahead);
-        wait_until("the first is due", PATIENCE, || received < rig.subscriber.count());
+        wait_until("the first is due", WAIT_MAX, || received < rig.subscriber.count());
         // Runtime time pauses while the node is down, so the rest of the delay elapses despite the jump.
         let least = DELAY.saturating_sub(lived + Duration::from_millis(500));
         assert!(least <= began.elapsed(), "{:?} instead of {least:?}", began.elapsed());
         received += 20;
-        wait_until("all have come", PATIENCE, || rig.subscriber.count() == received);
+        wait_until("all have come", WAIT_MAX, || rig.subscriber.count() == received);
     }
     rig.node.kill();
 }

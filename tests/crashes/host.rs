@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::connection::Connection;
 use crate::support::mosquitto::free_port;
-use crate::support::node::{self, Node, PATIENCE};
+use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::publisher::{Pace, Published, publish};
 use crate::support::segments;
 use crate::support::small_disk::{SmallDisk, fill};
@@ -35,7 +35,7 @@ fn a_stop_under_load_ends_in_time_and_repeats_nothing() {
     for _ in 0..3 {
         let before = rig.subscriber.count();
         allowance.fetch_add(600, Ordering::Relaxed);
-        wait_until("records flow", PATIENCE, || before + 100 < rig.subscriber.count());
+        wait_until("records flow", WAIT_MAX, || before + 100 < rig.subscriber.count());
         let begin = Instant::now();
         rig.node.stop();
         assert!(begin.elapsed() < Duration::from_secs(6), "{:?}", begin.elapsed());
@@ -65,9 +65,9 @@ fn a_second_sigterm_ends_at_once() {
     let Some(mut rig) = Rig::start(HASTY) else { return };
     let (script, _) = script(20_000, 0);
     drop(publish(rig.pace(5_000), script));
-    wait_until("records flow", PATIENCE, || rig.subscriber.count() > 200);
+    wait_until("records flow", WAIT_MAX, || rig.subscriber.count() > 200);
     // A broker that answers nothing keeps handshakes open, which a stop waits for.
-    wait_until("the broker owes an answer", PATIENCE, || {
+    wait_until("the broker owes an answer", WAIT_MAX, || {
         rig.broker.freeze();
         let owes = handshakes_open(&rig.node.status().0) > 0;
         if !owes {
@@ -77,7 +77,7 @@ fn a_second_sigterm_ends_at_once() {
     });
     rig.node.ask_to_stop();
     // Two signals that are pending together count as one.
-    wait_until("the first is handled", PATIENCE, || rig.node.log().contains("stopping\n"));
+    wait_until("the first is handled", WAIT_MAX, || rig.node.log().contains("stopping\n"));
     assert!(rig.node.wait_end(Duration::from_millis(300)).is_none(), "{}", rig.node.log_tail());
     rig.node.ask_to_stop();
     let ended = rig.node.wait_end(Duration::from_secs(1)).expect("the second ends it");
@@ -169,7 +169,7 @@ fn a_record_that_cannot_be_decoded_is_a_dead_letter_of_its_ingress() {
 fn dead_letters_are_retried_and_dropped_by_type_id_and_reason_after_a_count() {
     let Some(mut rig) = Rig::start(HASTY) else { return };
     rig.send(&[("a", "fail"), ("b", "fail"), ("b", "panic")]);
-    wait_until("all are dead letters", PATIENCE, || rig.node.dead_letters().len() == 3);
+    wait_until("all are dead letters", WAIT_MAX, || rig.node.dead_letters().len() == 3);
     rig.cure();
     let said = |arguments: &[&str]| {
         let (code, text) = rig.command(&[&["dlq"], arguments].concat());
@@ -229,7 +229,7 @@ fn a_full_disk_is_a_state_that_ends_by_itself() {
     let (script, expected) = script(1_000, 8_000);
     let publishing = publish(rig.pace(10_000), script);
     let write_blocked = |rig: &Rig| rig.node.status().0["node"]["store"]["latched"].clone();
-    wait_until("status says that the disk is full", PATIENCE, || write_blocked(&rig).is_string());
+    wait_until("status says that the disk is full", WAIT_MAX, || write_blocked(&rig).is_string());
     assert!(write_blocked(&rig).as_str().unwrap().contains("space"), "{}", write_blocked(&rig));
     let (code, text) = rig.command(&["status"]);
     assert!(code == Some(4) && text.starts_with("Stalled"), "{code:?}: {text}");
@@ -267,7 +267,7 @@ fn a_full_base_is_told_and_left_by_deleting_or_with_a_larger_one() {
     // About 75 values fit into the base, and 40 more into the log. The first 60 must be stored before space
     // runs out, because the test deletes them, and a waiting message has no state to delete.
     joined(publish(rig.pace(10_000), keep(0..60).collect()));
-    wait_until("60 are kept", PATIENCE, || rig.subscriber.count() >= 60);
+    wait_until("60 are kept", WAIT_MAX, || rig.subscriber.count() >= 60);
     let publishing = publish(rig.pace(10_000), keep(60..125).collect());
     rig.wait_status("full", is_full);
     for _ in 0..2 {
@@ -308,7 +308,7 @@ fn another_number_of_workers_finds_the_same_data() {
         let number = (round + 1).to_string();
         let messages: Vec<_> = (0..30).map(|id| message(&id.to_string(), &number)).collect();
         joined(publish(rig.pace(1_000), messages));
-        wait_until("all is answered", PATIENCE, || 30 * (round + 1) <= rig.subscriber.count());
+        wait_until("all is answered", WAIT_MAX, || 30 * (round + 1) <= rig.subscriber.count());
     }
     let expected = (0..30).map(|id| (format!("out/{id}"), 3)).collect();
     rig.assert_right(&expected);
@@ -410,7 +410,7 @@ fn of_two_nodes_with_one_client_id_one_gives_way_and_says_so() {
         sessions(&status).all(|session| session["connection"] == "taken-over")
     };
     // Both nodes are new, so either may yield.
-    wait_until("one gives way", 4 * PATIENCE, || is_away(&twin) || is_away(&rig.node));
+    wait_until("one gives way", 4 * WAIT_MAX, || is_away(&twin) || is_away(&rig.node));
     let logs = twin.log() + &rig.node.log();
     assert!(logs.contains("session-taken-over") && logs.contains("client id `counting-"), "{logs}");
 }
@@ -431,7 +431,7 @@ fn an_id_that_no_topic_can_hold_blocks_no_other_id() {
     }
     rig.wait_records("a", &["1 1"]);
     // The other ids may belong to other workers.
-    wait_until("three dead letters", PATIENCE, || rig.node.dead_letters().len() >= 3);
+    wait_until("three dead letters", WAIT_MAX, || rig.node.dead_letters().len() >= 3);
     let letters = rig.node.dead_letters();
     let reasons: Vec<&str> = letters.iter().map(|letter| letter.reason.as_str()).collect();
     assert_eq!(reasons.len(), 3, "{reasons:?}");
@@ -448,7 +448,7 @@ fn a_shared_subscription_works() {
     else {
         return;
     };
-    wait_until("it is subscribed", PATIENCE, || {
+    wait_until("it is subscribed", WAIT_MAX, || {
         rig.broker.has_subscription("counting-in", "$share/group/in/+")
     });
     rig.send(&[("a", "1"), ("a", "2")]);
@@ -469,7 +469,7 @@ fn retained_records_are_taken_or_ignored_as_the_module_says() {
         let module = std::fs::read_to_string(rig.node.module_path()).unwrap();
         rig.node.set_module(&module.replace("topic: other/", "topic: in/"));
         rig.node.start();
-        wait_until("it is subscribed", PATIENCE, || rig.broker.has_subscription("counting-in", "in/+"));
+        wait_until("it is subscribed", WAIT_MAX, || rig.broker.has_subscription("counting-in", "in/+"));
         rig.send(&[("a", "new")]);
         rig.wait_records("a", expected);
     }
@@ -507,7 +507,7 @@ fn a_loss_is_said_until_a_person_accepts_it() {
     let Some(mut rig) = Rig::start("") else { return };
     for number in ["1", "2", "3", "4", "5"] {
         rig.send(&[("a", number)]);
-        wait_until("it is answered", PATIENCE, || number == rig.subscriber.count().to_string());
+        wait_until("it is answered", WAIT_MAX, || number == rig.subscriber.count().to_string());
     }
     rig.node.kill();
     flip_a_bit_of_a_proven_entry(&rig.node.data().join("log"));

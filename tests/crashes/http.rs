@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::support::mosquitto::free_port;
-use crate::support::node::{self, Failpoint, Node, PATIENCE};
+use crate::support::node::{self, Failpoint, Node, WAIT_MAX};
 use crate::support::{Seeded, wait_until};
 
 struct Visitors {
@@ -63,7 +63,7 @@ impl Answer {
 /// Sends a request and reads one answer. Returns `None` if the connection ends first.
 fn exchange(port: u16, request: &str) -> Option<Answer> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
     stream.write_all(request.as_bytes()).ok()?;
     answer(&mut stream)
 }
@@ -136,7 +136,7 @@ fn visit(port: u16, visitor: u64, is_over: &AtomicBool) -> (u64, u64) {
                 Some((202, body)) if body == ACCEPTED => accepted += 1,
                 Some((202, body)) if body == REPEATED => repeated += 1,
                 None | Some((503, _)) => {
-                    assert!(begin.elapsed() < 2 * PATIENCE, "visitor {visitor} is not heard");
+                    assert!(begin.elapsed() < 2 * WAIT_MAX, "visitor {visitor} is not heard");
                     std::thread::sleep(Duration::from_millis(5));
                     continue;
                 }
@@ -167,7 +167,7 @@ fn what_was_answered_202_counts_once_whatever_kills_the_node() {
         for point in [Failpoint::AfterWrite, Failpoint::AfterSync, Failpoint::AfterSync] {
             visitors.node.kill();
             visitors.node.start_to_die(point, seeded.within(3, 30));
-            assert!(visitors.node.wait_death(point, PATIENCE), "{}", visitors.node.log_tail());
+            assert!(visitors.node.wait_death(point, WAIT_MAX), "{}", visitors.node.log_tail());
             visitors.node.start();
             std::thread::sleep(Duration::from_millis(seeded.within(10, 100)));
         }
@@ -226,9 +226,9 @@ fn slow_clients_do_not_lock_others_out() {
         })
         .collect();
     let served = || visitors.served();
-    wait_until("the bound is reached", PATIENCE, || served()["connections_refused"].as_u64().unwrap() > 0);
+    wait_until("the bound is reached", WAIT_MAX, || served()["connections_refused"].as_u64().unwrap() > 0);
     assert!(served()["connections_open"].as_u64().unwrap() <= 64);
-    wait_until("another client is served", PATIENCE, || {
+    wait_until("another client is served", WAIT_MAX, || {
         post(visitors.port, "/visitors/greeter/Ada", &[TEXT], "").is_some_and(|answer| answer.status == 202)
     });
     drop(slow);
@@ -245,7 +245,7 @@ fn a_playground_goes_round() {
     }
     for visit in 1..3 {
         let mut fetched = fetch();
-        wait_until("the greeting waits", PATIENCE, || {
+        wait_until("the greeting waits", WAIT_MAX, || {
             if fetched.status == 404 {
                 fetched = fetch();
             }
@@ -275,7 +275,7 @@ fn a_stop_answers_accepted_requests() {
             })
         })
         .collect();
-    wait_until("records flow", PATIENCE, || visitors.served()["accepted"].as_u64().unwrap() > 100);
+    wait_until("records flow", WAIT_MAX, || visitors.served()["accepted"].as_u64().unwrap() > 100);
     let begin = Instant::now();
     visitors.node.stop();
     assert!(!visitors.node.log().contains("stop timed out"), "{}", visitors.node.log_tail());
@@ -295,7 +295,7 @@ fn a_port_that_is_taken_is_an_error_at_start() {
     let mut visitors = Visitors::new(1);
     let _taken = TcpListener::bind(("127.0.0.1", visitors.port)).unwrap();
     visitors.node.start_with(&[]);
-    let ended = visitors.node.wait_end(PATIENCE).expect("it does not start");
+    let ended = visitors.node.wait_end(WAIT_MAX).expect("it does not start");
     assert!(!ended.success());
     let log = visitors.node.log();
     for part in ["`visitors/in`", &format!("127.0.0.1:{}", visitors.port), "choose another `port`"] {

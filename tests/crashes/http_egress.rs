@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crate::support::mosquitto::free_port;
-use crate::support::node::{self, Node, PATIENCE};
+use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::wait_until;
 
 #[derive(Clone, Debug)]
@@ -123,7 +123,7 @@ impl Counting {
     }
 
     fn wait_for_status(&self, text: &str) {
-        wait_until(text, PATIENCE, || self.output(&["status", "--json"]).contains(text));
+        wait_until(text, WAIT_MAX, || self.output(&["status", "--json"]).contains(text));
     }
 }
 
@@ -144,7 +144,7 @@ fn each_result_arrives_once_and_in_order_through_kills_and_bad_answers() {
             counting.node.start();
         }
     }
-    wait_until("all results arrive", PATIENCE, || server.firsts().len() >= 120);
+    wait_until("all results arrive", WAIT_MAX, || server.firsts().len() >= 120);
     for id in 0..4 {
         let bodies =
             server.firsts().into_iter().filter(|it| it.line == format!("POST /{id}")).map(|it| it.body);
@@ -162,12 +162,12 @@ fn requests_share_a_connection_and_a_stop_repeats_none() {
     let mut counting =
         Counting::start(&format!("url: '{url}', method: PUT, headers: {{Title: 'Of {{caller.id}}'}}"));
     (0..20).for_each(|_| counting.send("a%2Fb", "&"));
-    wait_until("the results arrive", PATIENCE, || server.requests().len() == 20);
+    wait_until("the results arrive", WAIT_MAX, || server.requests().len() == 20);
     counting.node.stop();
     assert_eq!(server.connections.load(Ordering::Relaxed), 1);
     counting.node.start();
     counting.send("a%2Fb", "last");
-    wait_until("the last result arrives", PATIENCE, || server.requests().len() > 20);
+    wait_until("the last result arrives", WAIT_MAX, || server.requests().len() > 20);
     let requests = server.requests();
     assert_eq!(requests[20].body, "21 last");
     assert_eq!(requests[0].line, "PUT /to/a%2Fb?v=1%20%26");
@@ -197,8 +197,8 @@ fn a_wrong_token_holds_the_results_and_never_shows_although_the_server_echoes_it
     counting.wait_for_status("token` cannot be read: No such file");
 
     counting.node.write_file("token", "right\n");
-    wait_until("the results leave", PATIENCE, || server.requests().iter().any(|it| it.body == "2 good"));
-    wait_until("the refused result is a dead letter", PATIENCE, || counting.node.dead_letters().len() == 1);
+    wait_until("the results leave", WAIT_MAX, || server.requests().iter().any(|it| it.body == "2 good"));
+    wait_until("the refused result is a dead letter", WAIT_MAX, || counting.node.dead_letters().len() == 1);
     shown += &(counting.output(&["dlq", "list", "--json"]) + &counting.node.log());
     for secret in ["infile", "invariable", "inquery"] {
         assert!(!shown.contains(secret), "{secret}: {shown}");
@@ -214,9 +214,9 @@ fn the_operator_sets_a_failing_result_aside_and_the_list_names_its_sender() {
     assert!(add().contains("no result of `counting/out` is failing"));
     counting.send("a", "poison");
     counting.send("a", "good");
-    wait_until("the result is repeated", PATIENCE, || server.requests().len() >= 2);
+    wait_until("the result is repeated", WAIT_MAX, || server.requests().len() >= 2);
     assert!(add().starts_with("set aside: 1"));
-    wait_until("the next result leaves", PATIENCE, || server.requests().iter().any(|it| it.body == "2 good"));
+    wait_until("the next result leaves", WAIT_MAX, || server.requests().iter().any(|it| it.body == "2 good"));
     let list = counting.output(&["dlq", "list"]);
     assert!(list.contains("(from counting/count/a)"), "{list}");
 }
@@ -235,7 +235,7 @@ fn a_redirect_is_followed_only_within_its_server() {
     counting.send("near", "x");
     counting.send("far", "x");
     counting.wait_for_status(&format!("307 Temporary Redirect: to http://127.0.0.1:{}/", other.port));
-    wait_until("the redirect is followed", PATIENCE, || {
+    wait_until("the redirect is followed", WAIT_MAX, || {
         server
             .requests()
             .iter()
@@ -252,7 +252,7 @@ fn a_200_counts_whatever_its_body_does() {
     });
     let counting = Counting::start(&format!("url: 'http://127.0.0.1:{}/'", server.port));
     (0..3).for_each(|_| counting.send("a", "x"));
-    wait_until("the results arrive", PATIENCE, || server.requests().len() >= 3);
+    wait_until("the results arrive", WAIT_MAX, || server.requests().len() >= 3);
     assert_eq!(server.requests().into_iter().map(|it| it.body).collect::<Vec<_>>(), ["1 x", "2 x", "3 x"]);
 }
 
@@ -265,7 +265,7 @@ fn a_status_line_decides_whatever_follows_it() {
     });
     let counting = Counting::start(&format!("url: 'http://127.0.0.1:{}/'", server.port));
     (0..4).for_each(|_| counting.send("a", "x"));
-    wait_until("the results arrive", PATIENCE, || server.requests().len() >= 4);
+    wait_until("the results arrive", WAIT_MAX, || server.requests().len() >= 4);
     assert_eq!(server.requests()[3].body, "4 x");
 }
 
@@ -275,7 +275,7 @@ fn a_repeat_has_a_new_connection_and_the_modules_own_headers_until_it_is_dropped
     let headers = r#"{API-key: a, Idempotency-Key: '"{idempotencyKey}"'}"#;
     let counting = Counting::start(&format!("url: 'http://127.0.0.1:{}/', headers: {headers}", server.port));
     counting.send("a", "x");
-    wait_until("the result is repeated", PATIENCE, || server.requests().len() >= 2);
+    wait_until("the result is repeated", WAIT_MAX, || server.requests().len() >= 2);
     assert!(server.connections.load(Ordering::Relaxed) >= 2);
     let headers = &server.requests()[1].headers;
     assert!(headers["API-key"] == "a" && headers["Idempotency-Key"].starts_with('"'), "{headers:?}");

@@ -116,7 +116,7 @@ fn run(case: Case) {
 
     // The first start makes the broker keep the session from here on.
     node.start();
-    wait_until("the ingress is subscribed", node::PATIENCE, || {
+    wait_until("the ingress is subscribed", node::WAIT_MAX, || {
         broker.has_subscription("counting-in", "in/+")
     });
     let subscriber = Subscriber::start(broker.port, case.version, "subscriber", "out/#", case.qos);
@@ -231,7 +231,7 @@ fn die_once(
     let mut results = subscriber.count();
     let mut last_result = Instant::now();
     let mut died = false;
-    while !died && last_result.elapsed() < node::PATIENCE {
+    while !died && last_result.elapsed() < node::WAIT_MAX {
         died = node.wait_death(point, Duration::from_millis(100));
         if subscriber.count() > results {
             results = subscriber.count();

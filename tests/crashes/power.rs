@@ -106,7 +106,7 @@ fn a_real_node_starts_on_what_a_cut_leaves() {
         // A full log stalls a node until its first fold. The log may fill only after the start, so the answer
         // that ends the wait is the one to judge.
         let mut answer = None;
-        wait_until("a fold makes room in the log", node::PATIENCE, || {
+        wait_until("a fold makes room in the log", node::WAIT_MAX, || {
             answer.insert(node.status()).0["node"]["control"]["log_full"] != true
         });
         let (status, code) = answer.unwrap();
@@ -281,16 +281,16 @@ fn record() -> Option<Recording> {
         node.wait_ready();
         let process = node.pid().unwrap();
         if publishing.is_none() {
-            wait_until("it is subscribed", node::PATIENCE, || broker.has_subscription("counting-in", "in/+"));
+            wait_until("it is subscribed", node::WAIT_MAX, || broker.has_subscription("counting-in", "in/+"));
             publishing = Some(publish(pace.clone(), script(4 * per_phase)));
         }
         let due = usize::try_from(per_phase * phase).unwrap();
-        wait_until("records come out", node::PATIENCE * 4, || due <= subscriber.count());
+        wait_until("records come out", node::WAIT_MAX * 4, || due <= subscriber.count());
         match phase {
             2 => node.kill(),
             _ => node.stop(),
         }
-        wait_until("strace has written all", node::PATIENCE, || has_ended(&trace, process));
+        wait_until("strace has written all", node::WAIT_MAX, || has_ended(&trace, process));
         let of_phase = trace::read(&std::fs::read(&trace).unwrap(), &root).unwrap();
         std::fs::remove_file(&trace).unwrap();
         of_phase.iter().for_each(|event| disk.apply(event));

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::stage::{Stage, python};
 use crate::support::mosquitto::{Mosquitto, Tuning};
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::subscriber::Subscriber;
 use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
@@ -47,7 +47,7 @@ fn the_harness_and_a_node_agree_in_every_case() {
         assert_eq!(stage.ask(&format!("case/{name}"), "kept"), kept, "{name}");
         // A letter that comes late shows in the next case. The last cases are all refused.
         let mut new = Vec::new();
-        wait_until(&name, PATIENCE, || {
+        wait_until(&name, WAIT_MAX, || {
             new = stage.node.dead_letters();
             new.retain(|letter| !letters.contains(&letter.key));
             error.is_none() || !new.is_empty()
@@ -56,9 +56,9 @@ fn the_harness_and_a_node_agree_in_every_case() {
         assert!(new.len() <= 1 && new.iter().all(|letter| is_expected(&letter.reason)), "{name}: {new:?}");
         letters.extend(new.into_iter().map(|letter| letter.key));
         said.extend(own.into_iter().map(|text| (format!("said/{name}"), text)));
-        out.wait_for(said.len(), PATIENCE, std::time::Duration::ZERO);
+        out.wait_for(said.len(), WAIT_MAX, std::time::Duration::ZERO);
     }
-    let records = out.wait_for(said.len(), PATIENCE, std::time::Duration::ZERO);
+    let records = out.wait_for(said.len(), WAIT_MAX, std::time::Duration::ZERO);
     let published = records.iter().map(|record| (record.topic.to_string(), record.text().to_string()));
     assert_eq!(published.collect::<Vec<_>>(), said);
 }
@@ -86,7 +86,7 @@ fn the_harness_and_a_node_send_the_same_ticks() {
     for (count, name) in [(1, "one"), (2, "all")] {
         let trigger = AdminRequest::Trigger { ingress: "home/clock".into(), name: name.into() };
         assert!(admin::ask(&stage.node.data(), &trigger).unwrap().unwrap().contains("done"));
-        records = out.wait_for(count, PATIENCE, std::time::Duration::ZERO);
+        records = out.wait_for(count, WAIT_MAX, std::time::Duration::ZERO);
     }
     let published = records.iter().map(|record| (record.topic.to_string(), record.text().to_string()));
     assert_eq!(published.collect::<Vec<_>>(), said);

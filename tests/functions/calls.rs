@@ -14,7 +14,7 @@ use super::classes::{Home, wait_subscribed};
 use super::objects::{expect, run, wait_topic};
 use crate::operation::page::{ask, page_port};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{self, Node, PATIENCE};
+use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::{http, ingress, wait_until};
 
@@ -195,7 +195,7 @@ fn a_committed_call_runs_once_after_a_crash_and_the_command_has_said_that_it_may
     thread::scope(|scope| {
         let command = format!("call plant/pump a refill_when {}", gate.display());
         scope.spawn(move || expect(node, &command, 1, "may still happen"));
-        wait_until("the call waits", PATIENCE, || {
+        wait_until("the call waits", WAIT_MAX, || {
             run(node, "why plant/pump/a").1.contains("call refill_when")
         });
         node.kill_unreaped();
@@ -239,7 +239,7 @@ fn no_record_request_or_test_message_chooses_a_method() {
             assert_eq!(plant.post_to_page("/v1/messages/plant/pump/a", &message).0, 200);
         }
         let inputs = json!(1 + 3 * forgeries.len());
-        wait_until("each has reached the method of its input", PATIENCE, || {
+        wait_until("each has reached the method of its input", WAIT_MAX, || {
             plant.node.ask(&["state", "get", "plant/pump", "a", "inputs"])["entries"][0]["value"]["json"]
                 == inputs
         });

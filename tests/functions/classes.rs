@@ -9,7 +9,7 @@ use fogfun_core::admin::Status;
 
 use super::stage::{Stage, python};
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::subscriber::Subscriber;
 use crate::support::wire::{Qos, Version};
@@ -101,7 +101,7 @@ fn the_door_becomes_a_class_with_its_count_its_timer_and_its_queued_records() {
     node.start();
     wait_subscribed(&node);
     open("front");
-    wait_until("the door is counted", PATIENCE, || {
+    wait_until("the door is counted", WAIT_MAX, || {
         node.command(&["state", "get", "home/door", "front"]).status.success()
     });
     open("stored");
@@ -111,9 +111,9 @@ fn the_door_becomes_a_class_with_its_count_its_timer_and_its_queued_records() {
 
     replace_by_app(&node, &block("python", "@stored").replace("after(10)", "after(0)"));
     node.start();
-    home.out.wait_for(3, PATIENCE, Duration::ZERO);
+    home.out.wait_for(3, WAIT_MAX, Duration::ZERO);
     open("front");
-    let alerts = home.out.wait_for(4, PATIENCE, Duration::ZERO);
+    let alerts = home.out.wait_for(4, WAIT_MAX, Duration::ZERO);
     let mut alerts: Vec<_> = alerts.iter().map(|alert| format!("{} {}", alert.topic, alert.text())).collect();
     alerts.sort();
     let expected = [("front", 1), ("front", 2), ("queued", 1), ("stored", 1)];
@@ -146,14 +146,14 @@ fn a_topic_that_overlaps_another_leaves_its_queue_alone_and_each_method_gets_a_r
         wait_subscribed(&node);
         if let Some(live) = live {
             send("zigbee/status", live);
-            home.out.wait_for(4, PATIENCE, Duration::ZERO);
+            home.out.wait_for(4, WAIT_MAX, Duration::ZERO);
         }
         node.stop();
         send("zigbee/status", queued);
         node.write_file("app.py", DEVICES);
     }
     node.start();
-    let results = home.out.wait_for(6, PATIENCE, Duration::from_millis(300));
+    let results = home.out.wait_for(6, WAIT_MAX, Duration::from_millis(300));
     for topic in ["out/zigbee/text", "out/status/text"] {
         let texts: Vec<_> = results.iter().filter(|it| it.topic == topic).map(|it| it.text()).collect();
         assert_eq!(texts, ["1", "2", "3"], "{topic}\n{}", node.log_tail());
@@ -181,7 +181,7 @@ fn outputs_reach_the_broker_in_the_order_of_their_calls() {
     node.start();
     wait_subscribed(&node);
     ingress::send(home.broker.port, "in/main", "200", false);
-    let heard = home.out.wait_for(200, PATIENCE, Duration::ZERO);
+    let heard = home.out.wait_for(200, WAIT_MAX, Duration::ZERO);
     let numbers: Vec<u32> = heard.iter().map(|record| record.text().parse().unwrap()).collect();
     assert_eq!(numbers, Vec::from_iter(0..200));
 }
@@ -218,7 +218,7 @@ impl Home {
             publish(Pace::new(self.broker.port, 100), topics.map(record).collect())
         };
         let first = round();
-        wait_until("a result comes", PATIENCE, || self.out.count() > 0);
+        wait_until("a result comes", WAIT_MAX, || self.out.count() > 0);
         fault();
         first.join().unwrap();
         round().join().unwrap();
@@ -229,7 +229,7 @@ impl Home {
             BTreeMap::from([("out/hall".to_owned(), 2 * ROUND), ("out/all".to_owned(), 4 * ROUND)]);
         let total = usize::try_from(6 * ROUND).unwrap();
         let verdict =
-            books::check(&self.out.wait_for(total, PATIENCE, Duration::from_millis(300)), &expected);
+            books::check(&self.out.wait_for(total, WAIT_MAX, Duration::from_millis(300)), &expected);
         assert!(verdict.is_ok(), "{}\n{}", verdict.unwrap_err(), node.log_tail());
     }
 }
@@ -240,7 +240,7 @@ pub(super) fn replace_by_app(node: &Node, code: &str) {
 }
 
 pub(super) fn wait_subscribed(node: &Node) {
-    wait_until("the ingress is subscribed", PATIENCE, || {
+    wait_until("the ingress is subscribed", WAIT_MAX, || {
         let status = Status::from(node.status().0);
         status.connectors().next().is_some()
             && status.connectors().all(|it| it.is_connected() && !it.subscribing)
@@ -248,7 +248,7 @@ pub(super) fn wait_subscribed(node: &Node) {
 }
 
 fn wait_received(node: &Node, count: u64) {
-    wait_until("the node takes the records", PATIENCE, || {
+    wait_until("the node takes the records", WAIT_MAX, || {
         Status::from(node.status().0).connectors().any(|connector| connector.received >= count)
     });
 }

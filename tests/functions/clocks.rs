@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use fogfun::{Context, Module, TypedValue};
 
 use crate::support::mosquitto::free_port;
-use crate::support::node::{self, Node, PATIENCE};
+use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::skipped::skipped;
 use crate::support::{self, boards, module_yaml, wait_until};
 
@@ -24,7 +24,7 @@ fn runtime_ms(node: &Node) -> u64 {
 /// The active board and its time. A pause may depose a board at any moment, and a standby tells no time.
 fn active_with_time(boards: &[Node]) -> (usize, u64) {
     let mut found = None;
-    wait_until("the active board tells its time", PATIENCE, || {
+    wait_until("the active board tells its time", WAIT_MAX, || {
         let index = boards::serving(boards, None);
         found = boards[index].status().0["node"]["runtime_ms"].as_u64().map(|time_ms| (index, time_ms));
         found.is_some()
@@ -40,7 +40,7 @@ fn idle_node() -> Node {
 fn time_runs_on_while_an_idle_node_is_away() {
     let mut node = idle_node();
     node.start();
-    wait_until("time passes", PATIENCE, || runtime_ms(&node) > 1_000);
+    wait_until("time passes", WAIT_MAX, || runtime_ms(&node) > 1_000);
     for end in [Node::kill, Node::stop] {
         let asked = Instant::now();
         let before_ms = runtime_ms(&node);
@@ -63,7 +63,7 @@ fn time_does_not_go_back_when_all_idle_boards_restart_and_a_standby_leads() {
     let places = [0; 3].map(|_| format!("127.0.0.1:{}", free_port()));
     let mut boards = boards::new("counting", &module_yaml::quiet(free_port()), &places);
     boards.iter_mut().for_each(Node::start);
-    wait_until("time passes, and each board has saved it", PATIENCE, || {
+    wait_until("time passes, and each board has saved it", WAIT_MAX, || {
         let has_saved = |board: &Node| board.data().join("clock").metadata().is_ok_and(|file| file.len() > 0);
         active_with_time(&boards).1 > IDLE_MS && boards.iter().all(has_saved)
     });
@@ -96,14 +96,14 @@ fn a_late_synchronisation_tells_the_downtime_and_leaves_runtime_time_alone() {
     node.kill();
     restart(&mut node, 1);
     node.command(&["state", "set", "counting/count", "a", "count", "1", "--type", "io.statefun.types/long"]);
-    wait_until("time passes", PATIENCE, || runtime_ms(&node) > IDLE_MS);
+    wait_until("time passes", WAIT_MAX, || runtime_ms(&node) > IDLE_MS);
     node.kill();
     // Without the file, the start is like one after a power cut.
     std::fs::remove_file(node.data().join("clock")).unwrap();
     restart(&mut node, 2);
     let asked = Instant::now();
     let before_ms = runtime_ms(&node);
-    wait_until("the clock is proven", 2 * PATIENCE, || {
+    wait_until("the clock is proven", 2 * WAIT_MAX, || {
         std::thread::sleep(Duration::from_millis(500));
         clock(&node)["clock"] == "proven"
     });
@@ -133,6 +133,6 @@ fn a_delay_counts_from_the_end_of_a_slow_invocation() {
     let mut client = TcpStream::connect(("127.0.0.1", port)).unwrap();
     let request = "POST /a/f/x HTTP/1.1\r\nhost: a\r\ncontent-type: text/plain\r\ncontent-length: 1\r\n\r\n1";
     client.write_all(request.as_bytes()).unwrap();
-    let [sent, fired] = [0; 2].map(|_| heard.recv_timeout(PATIENCE).unwrap());
+    let [sent, fired] = [0; 2].map(|_| heard.recv_timeout(WAIT_MAX).unwrap());
     assert!(fired - sent >= DELAY, "{:?}", fired - sent);
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use fogfun_core::value::key_group::KeyGroup;
 
 use super::stage::{FRAMES, HTTP, Stage};
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::wait_until;
 
 /// The ids that one of two processes serves.
@@ -46,7 +46,7 @@ fn a_frozen_process_with_more_waiting_ids_than_permits_holds_up_no_id_of_another
     stage.start(&[]);
     let mut frozen = ids_of(0);
     stage.send(&format!("counter/{}", frozen.next().unwrap()), "stop-once");
-    wait_until("the process is frozen", PATIENCE, || {
+    wait_until("the process is frozen", WAIT_MAX, || {
         stage.node.module_path().with_file_name("stopped").exists()
     });
     frozen.take(100).for_each(|id| stage.send(&format!("counter/{id}"), "count"));
@@ -64,7 +64,7 @@ fn a_message_that_ends_or_hangs_its_process_restarts_no_other() {
         let ids: Vec<String> = ids_of(1).take(2).collect();
         stage.send(&format!("counter/{}", ids[0]), text);
         stage.send(&format!("counter/{}", ids[1]), "count");
-        wait_until("a message is given up", 3 * PATIENCE, || !stage.node.dead_letters().is_empty());
+        wait_until("a message is given up", 3 * WAIT_MAX, || !stage.node.dead_letters().is_empty());
         assert_eq!(stage.ask(&format!("counter/{}", ids[1]), "count"), "2");
         let letters = stage.node.dead_letters();
         assert!(letters.len() == 1 && letters[0].id == ids[0], "{letters:?}");
@@ -78,6 +78,6 @@ fn a_process_that_computes_is_seen_to_use_a_core() {
     let Some(mut stage) = Stage::with_python("transport: {call: 10min}") else { return };
     stage.start(&[]);
     stage.send("counter/a", "spin 100000000000");
-    wait_until("its CPU time shows", PATIENCE, || stage.program()["cpu_percent"].as_u64() > Some(5));
+    wait_until("its CPU time shows", WAIT_MAX, || stage.program()["cpu_percent"].as_u64() > Some(5));
     assert!(stage.says(&["doctor"]).contains("% of a core"));
 }

@@ -25,7 +25,7 @@ use crate::support::subscriber::Subscriber;
 use crate::support::wire::{Qos, Version};
 use crate::support::{scratch, wait_until};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 const PROMPT: &str = "Save a file to reload it";
 const SERVING: &str = "` is serving";
 
@@ -66,7 +66,7 @@ fn follow_commands(user: &mut User, block: &str) {
         match line.strip_prefix("$ ") {
             Some("fogfun dev") => user.start_serving(),
             // The headline names a broker that is a second late, as it is during a slow sync.
-            Some(command @ "fogfun status") => wait_until("no answer is late", PATIENCE, || {
+            Some(command @ "fogfun status") => wait_until("no answer is late", WAIT_MAX, || {
                 output = user.run(command).unwrap();
                 !output.contains("Running, and waiting for an answer")
             }),
@@ -103,7 +103,7 @@ fn reloads_lose_no_record_even_with_qos_0_and_a_single_attempt() {
         println!("new answer after {:?}", saved.elapsed());
     }
     publishing.join().unwrap();
-    let records = out.wait_for(RECORDS + 3, PATIENCE, Duration::ZERO);
+    let records = out.wait_for(RECORDS + 3, WAIT_MAX, Duration::ZERO);
     assert_eq!(records.len(), RECORDS + 3);
     for (number, record) in (1..).zip(records.iter().filter(|record| record.topic == "app/a/report")) {
         assert!(record.text().starts_with(&format!("reading {number}: {number}.0 ")), "{}", record.text());
@@ -347,7 +347,7 @@ fn a_changed_type_of_a_state_needs_no_restart_and_an_old_value_has_a_remedy() {
     let remedy = "fogfun state delete app/room old count";
     user.expect(&format!("`{remedy}`"));
     user.expect("io.statefun.types/int (functions.py, line ");
-    wait_until("status has the whole remedy", PATIENCE, || {
+    wait_until("status has the whole remedy", WAIT_MAX, || {
         let status = user.run("fogfun status").unwrap_or_else(|text| text);
         status.split_whitespace().collect::<Vec<_>>().join(" ").contains(&format!("`{remedy}`"))
     });
@@ -372,7 +372,7 @@ fn a_running_broker_is_used_and_state_survives_a_killed_dev() {
         assert!(!user.output().contains("No broker runs"));
         user.kill();
         // The node holds the lock until its last sync, which comes after it has removed its socket.
-        wait_until("the node stops", PATIENCE, || !admin::is_locked(&user.directory.join("data")));
+        wait_until("the node stops", WAIT_MAX, || !admin::is_locked(&user.directory.join("data")));
     }
 }
 
@@ -588,7 +588,7 @@ impl User {
 
     /// Waits until `dev` has printed `text` since the user's last action.
     fn expect(&self, text: &str) {
-        wait_until(text, PATIENCE, || self.output().get(self.seen..).is_some_and(|new| new.contains(text)));
+        wait_until(text, WAIT_MAX, || self.output().get(self.seen..).is_some_and(|new| new.contains(text)));
     }
 
     fn enter(&mut self, line: &str) {

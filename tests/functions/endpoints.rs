@@ -194,7 +194,7 @@ impl Rig {
         let module = module(broker.port, good.port, bad.port, on_failure, timeouts);
         let mut node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &module, &[]);
         node.start();
-        wait_until("the ingress is subscribed", node::PATIENCE, || {
+        wait_until("the ingress is subscribed", node::WAIT_MAX, || {
             broker.has_subscription("bad-in", "in/+/bad")
         });
         let out = Subscriber::start(broker.port, Version::Mqtt5, "out", "out/#", Qos::ExactlyOnce);
@@ -275,13 +275,13 @@ fn a_server_that_misbehaves_in_every_way_stops_only_its_own_and_loses_nothing() 
         numbers
     };
     send(&rig);
-    wait_until("both count", node::PATIENCE, || {
+    wait_until("both count", node::WAIT_MAX, || {
         rig.counted("out/bad/0") == 1 && rig.counted("out/good/0") == 1
     });
     for manner in BAD {
         rig.bad.be(manner);
         let number = send(&rig);
-        wait_until("the good function goes on", node::PATIENCE, || {
+        wait_until("the good function goes on", node::WAIT_MAX, || {
             (0..IDS).all(|id| rig.counted(&format!("out/good/{id}")) == number)
         });
         // The wait below is long enough for several attempts, and for a leak to show.
@@ -294,7 +294,7 @@ fn a_server_that_misbehaves_in_every_way_stops_only_its_own_and_loses_nothing() 
             bad.and_then(|bad| bad["last_error"].as_str().map(str::to_owned)).unwrap_or_default()
         };
         let before = Instant::now();
-        wait_until("its trouble is named", node::PATIENCE, || {
+        wait_until("its trouble is named", node::WAIT_MAX, || {
             let text = named();
             let says_who =
                 text.starts_with("bad/bad/") && text.contains(&format!("http://127.0.0.1:{}", rig.bad.port));
@@ -324,8 +324,8 @@ fn a_server_that_misbehaves_in_every_way_stops_only_its_own_and_loses_nothing() 
 fn what_fails_for_good_is_a_dead_letter_that_says_why_and_can_be_retried_in_order() {
     let Some(mut rig) = Rig::start("dead-letter", PATIENT) else { return };
     rig.publish(vec![record(1, "bad", "1"), record(1, "bad", "never"), record(1, "bad", "2")]);
-    wait_until("the others go on", node::PATIENCE, || rig.counted("out/bad/1") == 2);
-    wait_until("it is a dead letter", node::PATIENCE, || rig.node.dead_letters().len() == 1);
+    wait_until("the others go on", node::WAIT_MAX, || rig.counted("out/bad/1") == 2);
+    wait_until("it is a dead letter", node::WAIT_MAX, || rig.node.dead_letters().len() == 1);
     let letter = rig.node.dead_letters().remove(0);
     assert!(letter.reason.contains("status 500") && letter.reason.contains("it never works"), "{letter:?}");
     let shown = String::from_utf8(rig.node.command(&["dlq", "show", &letter.key]).stdout).unwrap();
@@ -334,11 +334,11 @@ fn what_fails_for_good_is_a_dead_letter_that_says_why_and_can_be_retried_in_orde
     // Three messages that fail while the server is broken keep their order when they are retried.
     rig.bad.be(Manner::Says(404));
     rig.publish((3..6).map(|number| record(1, "bad", &number.to_string())).collect());
-    wait_until("all are dead letters", node::PATIENCE, || rig.node.dead_letters().len() == 4);
+    wait_until("all are dead letters", node::WAIT_MAX, || rig.node.dead_letters().len() == 4);
     assert!(rig.node.command(&["dlq", "drop", &letter.key]).status.success());
     rig.bad.be(Manner::AsAnSdk);
     assert!(rig.node.command(&["dlq", "retry", "bad/bad/1"]).status.success());
-    wait_until("all are counted", node::PATIENCE, || rig.counted("out/bad/1") == 5);
+    wait_until("all are counted", node::WAIT_MAX, || rig.counted("out/bad/1") == 5);
     let verdict = books::check(&rig.out.records(), &BTreeMap::from([("out/bad/1".to_owned(), 5)]));
     assert!(verdict.is_ok(), "{}", verdict.unwrap_err());
     rig.node.stop();
@@ -349,8 +349,8 @@ fn a_record_that_closes_its_connection_costs_itself_and_a_broken_deployment_cost
     let Some(rig) = Rig::start("dead-letter", PATIENT) else { return };
     const IDS: u64 = 5;
     rig.publish(["1", "closes", "2"].map(|text| record(0, "bad", text)).into());
-    wait_until("the others go on", node::PATIENCE, || rig.counted("out/bad/0") == 2);
-    wait_until("it is a dead letter", node::PATIENCE, || rig.node.dead_letters().len() == 1);
+    wait_until("the others go on", node::WAIT_MAX, || rig.counted("out/bad/0") == 2);
+    wait_until("it is a dead letter", node::WAIT_MAX, || rig.node.dead_letters().len() == 1);
     assert!(rig.node.dead_letters()[0].reason.contains("the connection broke"));
 
     rig.bad.be(Manner::Says(500));
@@ -364,12 +364,12 @@ fn a_record_that_closes_its_connection_costs_itself_and_a_broken_deployment_cost
         let counters = status["workers"][0]["counters"].as_array().unwrap().clone();
         counters.iter().find(|counter| counter[0] == name).map_or(0, |counter| counter[1].as_u64().unwrap())
     };
-    wait_until("it is tried again and again", node::PATIENCE, || counter("endpoint-failing") > 100);
+    wait_until("it is tried again and again", node::WAIT_MAX, || counter("endpoint-failing") > 100);
     assert_eq!(counter("endpoint-up"), 0);
     rig.bad.be(Manner::AsAnSdk);
     let expected: BTreeMap<String, u64> =
         (0..IDS).map(|id| (format!("out/bad/{id}"), if id == 0 { 12 } else { 10 })).collect();
-    let records = rig.out.wait_for(52, node::PATIENCE, Duration::from_millis(500));
+    let records = rig.out.wait_for(52, node::WAIT_MAX, Duration::from_millis(500));
     let verdict = books::check(&records, &expected);
     assert!(verdict.is_ok(), "{}\n{}", verdict.unwrap_err(), rig.node.log_tail());
     assert_eq!((rig.node.dead_letters().len(), counter("endpoint-up")), (1, 1));

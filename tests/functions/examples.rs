@@ -31,7 +31,7 @@ fn the_fridge_prints_the_readmes_lines_without_a_broker_and_counts_on_after_a_ki
         let topic = "fridge/kitchen/temperature".to_owned();
         let reading = ToPublish { topic, payload: "9.5".into(), properties: Vec::new() };
         publish(Pace::new(port, 100), vec![reading]).join().unwrap();
-        subscriber.wait_for(count, node::PATIENCE, Duration::ZERO)
+        subscriber.wait_for(count, node::WAIT_MAX, Duration::ZERO)
     };
     let records = send_and_hear(3);
     let lines: String = records[1..].iter().map(|it| format!("{} {}\n", it.topic, it.text())).collect();
@@ -93,7 +93,7 @@ fn an_exception_of_python_functions_is_answered_with_its_reason() {
             .spawn()
             .unwrap();
         let connect = || TcpStream::connect(("127.0.0.1", port));
-        wait_until("the functions listen", node::PATIENCE, || connect().is_ok());
+        wait_until("the functions listen", node::WAIT_MAX, || connect().is_ok());
         let mut connection = connect().unwrap();
         connection
             .write_all(b"POST / HTTP/1.1\r\nconnection: close\r\ncontent-length: 4\r\n\r\nnone")

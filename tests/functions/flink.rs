@@ -13,7 +13,7 @@ use fogfun::{Address, TypeName};
 
 use super::stage::python;
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE, example};
+use crate::support::node::{Node, WAIT_MAX, example};
 use crate::support::wait_until;
 
 /// A node that has not been started, and whose Kafka is a port without a server.
@@ -35,7 +35,7 @@ fn node(has_document: bool) -> Node {
 fn started(has_document: bool) -> Node {
     let mut node = node(has_document);
     node.start();
-    wait_until("the node serves", PATIENCE, || node.command(&["status", "--serves"]).status.success());
+    wait_until("the node serves", WAIT_MAX, || node.command(&["status", "--serves"]).status.success());
     node
 }
 
@@ -73,7 +73,7 @@ impl Serve {
     fn ask(&self, head: &str, length: usize, body: &[u8]) -> String {
         let Self { address, .. } = self;
         let mut stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(6 * PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(6 * WAIT_MAX)).unwrap();
         let head =
             format!("{head}\r\nhost: {address}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n");
         stream.write_all(&[head.as_bytes(), body].concat()).unwrap();
@@ -137,7 +137,7 @@ fn serve_calls_a_replica_instead_of_starting_its_program() {
     let mut replica = with_python_module();
     replica.arg("replica").arg(node.module_path()).args(["--listen", &port.to_string()]);
     let replica = Running(replica.env("TMPDIR", node.module_path().with_file_name("")).spawn().unwrap());
-    wait_until("the replica listens", PATIENCE, || TcpStream::connect(("127.0.0.1", port)).is_ok());
+    wait_until("the replica listens", WAIT_MAX, || TcpStream::connect(("127.0.0.1", port)).is_ok());
     let options = ["--replicas", &format!("http://127.0.0.1:{port}")];
     let serve = Serve::start(with_python_module(), &node.module_path(), &options);
     let answer = serve.call(&["hello", "hello"]);

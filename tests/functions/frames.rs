@@ -12,7 +12,7 @@ use fogfun::{Address, TypeName};
 
 use super::stage::{FRAMES, HTTP, Stage, python};
 use crate::support::effort::quick_or_thorough;
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::{Seeded, wait_until};
 
 #[test]
@@ -86,7 +86,7 @@ fn why_of_a_batch(transport: (&str, &str)) -> Option<String> {
     stage.start(&[transport]);
     stage.send("counter/x", "batch b c d");
     let why = || stage.says(&["why", "home/counter", "x"]);
-    wait_until("all are counted", PATIENCE, || why().contains("→ 4"));
+    wait_until("all are counted", WAIT_MAX, || why().contains("→ 4"));
     Some(why())
 }
 

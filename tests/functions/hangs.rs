@@ -1,7 +1,7 @@
 //! Promise: a program that hangs or ends is replaced, and only the message at fault becomes a dead letter.
 
 use super::stage::{FRAMES, HTTP, Stage};
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::wait_until;
 
 const IMPATIENT: &str = "transport: {call: 2s}, retry: {attempts: 2, backoffMax: 200ms}";
@@ -37,7 +37,7 @@ fn a_function_that_blocks_the_event_loop_for_every_id_leaves_it_to_the_others() 
     stage.node.add_arguments(&["--workers", "1"]);
     stage.start(&[("ASYNC", "1")]);
     (0..8).for_each(|id| stage.send(&format!("counter/{id}"), "block 1000"));
-    wait_until("the function is named as failing", 3 * PATIENCE, || {
+    wait_until("the function is named as failing", 3 * WAIT_MAX, || {
         stage.node.status().0["workers"][0]["endpoints"][0]["failing"][0]["function_type"] == "home/counter"
     });
     let starts = || stage.program()["starts"].as_u64().unwrap();
@@ -86,7 +86,7 @@ fn a_program_that_answers_none_of_several_ids_is_stalled_but_healthy() {
     stage.start(&[("ASYNC", "1")]);
     stage.ask("counter/first", "count");
     ["a", "b"].iter().for_each(|id| stage.send(&format!("counter/{id}"), "block 1000"));
-    wait_until("the node is stalled", 2 * PATIENCE, || stage.node.status().1 == Some(4));
+    wait_until("the node is stalled", 2 * WAIT_MAX, || stage.node.status().1 == Some(4));
     assert!(stage.says(&["status"]).contains("although 2 ids wait"), "{}", stage.says(&["status"]));
     assert!(stage.node.command(&["status", "--healthy"]).status.success());
 }
@@ -103,11 +103,11 @@ fn messages_that_end_the_program_hold_up_other_ids_only_briefly() {
     // each.
     stage.send("counter/early", "count");
     let why = |id| stage.says(&["why", "home/counter", id]);
-    wait_until("the bad ones are known", 3 * PATIENCE, || {
+    wait_until("the bad ones are known", 3 * WAIT_MAX, || {
         why("early").contains("→ 1") && bad.iter().all(|id| why(id).contains("failed"))
     });
     let mut count = 0;
-    wait_until("all are dead letters", 3 * PATIENCE, || {
+    wait_until("all are dead letters", 3 * WAIT_MAX, || {
         count += 1;
         assert_eq!(stage.ask("counter/good", "count"), count.to_string());
         bad.len() <= stage.node.dead_letters().len()
@@ -123,8 +123,8 @@ fn a_program_that_keeps_ending_is_reported_although_it_serves_in_between() {
     let Some(mut stage) = Stage::with_python("retry: {backoffMax: 200ms}, onFailure: block") else { return };
     stage.start(&[]);
     stage.send("counter/bad", "end");
-    wait_until("it has ended often", 3 * PATIENCE, || stage.program()["starts"].as_u64() > Some(8));
-    wait_until("the status says so", PATIENCE, || stage.says(&["status"]).contains("keeps exiting"));
+    wait_until("it has ended often", 3 * WAIT_MAX, || stage.program()["starts"].as_u64() > Some(8));
+    wait_until("the status says so", WAIT_MAX, || stage.says(&["status"]).contains("keeps exiting"));
     let lines = |text: &str| stage.node.log().matches(text).count();
     assert!(lines("program-keeps-ending") > 0 && lines("is serving") <= 6, "{}", stage.node.log_tail());
 }
@@ -139,7 +139,7 @@ fn a_program_that_always_hangs_is_unhealthy_and_its_messages_wait() {
     stage.node.write_file("functions.py", listens);
     stage.start(&[]);
     stage.send("counter/a", "count");
-    wait_until("the node is unhealthy", 2 * PATIENCE, || {
+    wait_until("the node is unhealthy", 2 * WAIT_MAX, || {
         let check = stage.node.command(&["status", "--healthy"]);
         check.status.code() == Some(1) && String::from_utf8_lossy(&check.stderr).contains("hangs after")
     });
@@ -148,7 +148,7 @@ fn a_program_that_always_hangs_is_unhealthy_and_its_messages_wait() {
 }
 
 fn only_bad_is_given_up(stage: &Stage, reason: &str) {
-    wait_until("there is a dead letter", 3 * PATIENCE, || stage.node.log().contains("dead-letter"));
+    wait_until("there is a dead letter", 3 * WAIT_MAX, || stage.node.log().contains("dead-letter"));
     assert_eq!(stage.ask("counter/bad", "count"), "1");
     let letters = stage.node.dead_letters();
     assert!(

@@ -11,7 +11,7 @@ use fogfun_core::admin::Status;
 use super::classes::{Home, replace_by_app, wait_subscribed};
 use crate::support::effort::HANG;
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::subscriber::Subscriber;
 use crate::support::wire::{Qos, Version};
 use crate::support::{boards, ingress, wait_until};
@@ -38,7 +38,7 @@ fn start(node: &mut Node) {
 
 fn wait_serving(node: &Node) {
     wait_subscribed(node);
-    wait_until("Python has started", PATIENCE, || node.log().contains("is serving"));
+    wait_until("Python has started", WAIT_MAX, || node.log().contains("is serving"));
 }
 
 /// Returns the exit code, and both outputs in one text.
@@ -76,7 +76,7 @@ pub(super) fn topics(subscriber: &Subscriber) -> BTreeMap<String, String> {
 
 pub(super) fn wait_topic(subscriber: &Subscriber, topic: &str, payload: &str) {
     let has_it = || topics(subscriber).get(topic).is_some_and(|last| last == payload);
-    wait_until(&format!("{topic} has {payload}"), PATIENCE, has_it);
+    wait_until(&format!("{topic} has {payload}"), WAIT_MAX, has_it);
 }
 
 #[test]
@@ -121,20 +121,20 @@ fn a_field_is_restored_although_python_starts_after_the_last_attempt() {
 #[test]
 fn a_removed_object_leaves_nothing_and_stays_away() {
     let Some((home, mut node)) = with_meter() else { return };
-    wait_until("three values and two entities are there", PATIENCE, || topics(&home.out).len() == 5);
+    wait_until("three values and two entities are there", WAIT_MAX, || topics(&home.out).len() == 5);
     expect(&node, "state delete city/meter 007", 0, "--yes to remove it");
     expect(&node, "state get city/meter 007 litres", 0, "5");
     expect(&node, "state delete city/meter 007 --yes", 0, "removed");
     expect(&node, "state delete city/meter 007 --yes", 3, "has no state and no timer");
     node.kill();
     start(&mut node);
-    wait_until("all topics are cleared", PATIENCE, || topics(&home.out).is_empty());
+    wait_until("all topics are cleared", WAIT_MAX, || topics(&home.out).is_empty());
     assert_eq!(export(&node, " --json"), [""; 0]);
     assert_eq!(node.ask(&["timers"])["timers"], serde_json::json!([]));
 
     ingress::send(home.broker.port, "in/007", "2", false);
     wait_topic(&home.out, "out/007/litres", "2");
-    wait_until("the entities are back", PATIENCE, || topics(&home.out).len() == 5);
+    wait_until("the entities are back", WAIT_MAX, || topics(&home.out).len() == 5);
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn all_objects_are_removed_with_their_timers_and_topics() {
     start(&mut node);
     expect(&node, "state delete city/meter --all-objects --yes", 0, "removed: 2 objects");
     expect(&node, "state delete city/meter --all-objects --yes", 3, "has a state or a timer");
-    wait_until("all topics are cleared", PATIENCE, || topics(&home.out).is_empty());
+    wait_until("all topics are cleared", WAIT_MAX, || topics(&home.out).is_empty());
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn the_listener_gets_the_stored_values_and_new_controls_but_no_default() {
     ingress::send(port, "in/8", "1", false);
     for id in ["007", "8"] {
         let control = format!("homeassistant/number/fogfun/out_{id}_limit/config");
-        wait_until("the control is announced", PATIENCE, || topics(&out).contains_key(&control));
+        wait_until("the control is announced", WAIT_MAX, || topics(&out).contains_key(&control));
     }
     assert!(out.records().iter().all(|it| it.topic != "out/007/total" && !it.topic.ends_with("/limit")));
 }
@@ -197,7 +197,7 @@ fn a_broker_that_has_lost_its_values_gets_the_fields_again_but_no_output() {
     let Some((Home { out, mut broker, .. }, node)) = with_meter() else { return };
     drop(out);
     // A result that is still under way would be repeated.
-    wait_until("all results have left", PATIENCE, || {
+    wait_until("all results have left", WAIT_MAX, || {
         Status::from(node.status().0).connectors().all(|connector| connector.outbox_entries == 0)
     });
     broker.kill();
@@ -288,7 +288,7 @@ fn a_time_from_a_spreadsheet_gets_the_zone_and_an_exported_one_does_not() {
     let app = app.replace("import date\n", "import date, datetime\n");
     node.write_file("app.py", &format!("{app}\n    seen: Optional[datetime] = None\n"));
     start(&mut node);
-    wait_until("the field is declared", PATIENCE, || {
+    wait_until("the field is declared", WAIT_MAX, || {
         run(&node, "state export city/meter").1.contains("seen")
     });
     expect(&node, &import_of(&node, "id;seen\na;31.12.2026 10:00:00\nb;2026-12-31T10:00:00\n"), 0, "new: 2");
@@ -303,7 +303,7 @@ fn a_time_from_a_spreadsheet_gets_the_zone_and_an_exported_one_does_not() {
     expect(&node, "state set city/meter a seen 2026-08-01T10:00", 0, "Repeat this command later");
     expect(&node, "state set city/meter c seen soon", 0, "Repeat this command later");
     start(&mut node);
-    wait_until("the node serves", PATIENCE, || run(&node, &import_of(&node, "id,note\na,x\n")).0 == Some(0));
+    wait_until("the node serves", WAIT_MAX, || run(&node, &import_of(&node, "id,note\na,x\n")).0 == Some(0));
     for id in ["a", "c"] {
         expect(&node, &format!("state set city/meter {id} seen 2026-08-01T10:00"), 0, "10:00:00+02:00");
     }
@@ -331,7 +331,7 @@ fn an_import_that_a_takeover_interrupts_can_be_repeated() {
     thread::scope(|scope| {
         let node = &boards[first];
         scope.spawn(|| run(node, &import_of(node, &table)));
-        wait_until("the first row is set", PATIENCE, || home.out.count() > 0);
+        wait_until("the first row is set", WAIT_MAX, || home.out.count() > 0);
         node.kill_unreaped();
     });
     let node = &boards[boards::serving(&boards, Some(first))];
@@ -339,6 +339,6 @@ fn an_import_that_a_takeover_interrupts_can_be_repeated() {
     expect(node, &import_of(node, &table), 0, "imported: 1,000 rows");
     let is_whole = |row: &&String| row.split(',').next() == row.split(',').nth(1);
     assert_eq!(export(node, "").iter().filter(is_whole).count(), ROWS);
-    wait_until("each value is published", PATIENCE, || topics(&home.out).len() == ROWS);
+    wait_until("each value is published", WAIT_MAX, || topics(&home.out).len() == ROWS);
     assert_eq!(home.out.count(), ROWS);
 }

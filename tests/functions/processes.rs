@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::stage::{FUNCTIONS, Stage, python};
 use crate::support::fetched::is_there;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::{scratch, wait_until, write_script};
 
 #[test]
@@ -13,7 +13,7 @@ fn a_program_inherits_only_its_standard_streams() {
     let mut stage = Stage::new("program: [sh, -c, 'ls -l /proc/self/fd/ >fds; mv fds seen; exec sleep 100']");
     stage.node.start_through(&["sh", "-c", r#"exec "$0" "$@" 7</dev/zero"#]);
     stage.start(&[]);
-    wait_until("the program has run", PATIENCE, || !stage.read("seen").is_empty());
+    wait_until("the program has run", WAIT_MAX, || !stage.read("seen").is_empty());
     let seen = stage.read("seen");
     assert!(!seen.contains("/data/") && !seen.contains("/dev/zero"), "{seen}");
     // Helpers, and commands that embedded functions run, start without a shim.
@@ -40,7 +40,7 @@ fn a_daemon_that_a_program_starts_ends_with_the_node() {
         let daemon = Path::new("/proc").join(stage.read("daemon").trim());
         assert!(daemon.join("stat").exists());
         end(&mut stage.node);
-        wait_until("the daemon has ended", PATIENCE, || !daemon.exists());
+        wait_until("the daemon has ended", WAIT_MAX, || !daemon.exists());
     }
 }
 
@@ -59,7 +59,7 @@ fn as_process_1_the_node_reaps_orphans() {
     let node = children(&stage.node.pid().unwrap().to_string());
     let is_sleep =
         |pid| std::fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name == "sleep\n");
-    wait_until("the orphans are reaped", PATIENCE, || {
+    wait_until("the orphans are reaped", WAIT_MAX, || {
         let children = children(node.trim());
         !children.split_whitespace().map(str::to_owned).any(is_sleep)
     });
@@ -72,7 +72,7 @@ fn nodes_with_one_runtime_directory_call_their_own_programs() {
     for step in ["1", "1000"] {
         let Some(mut stage) = Stage::with_python("") else { return };
         stage.start(&[("RUNTIME_DIRECTORY", runtime.path().to_str().unwrap()), ("STEP", step)]);
-        wait_until("the program serves", PATIENCE, || stage.program()["state"] == "serving");
+        wait_until("the program serves", WAIT_MAX, || stage.program()["state"] == "serving");
         stages.push(stage);
     }
     assert_eq!([stages[0].ask("counter/a", "count"), stages[1].ask("counter/a", "count")], ["1", "1000"]);
@@ -97,7 +97,7 @@ fn a_script_that_cannot_start_names_the_cause() {
         [("#!/bin/sh\r\nsleep 1\r\n", "CRLF"), ("#!/no/python\n", "interpreter `/no/python`")]
     {
         let stage = with_script(script);
-        wait_until(cause, PATIENCE, || stage.program()["ended"].to_string().contains(cause));
+        wait_until(cause, WAIT_MAX, || stage.program()["ended"].to_string().contains(cause));
     }
 }
 
@@ -106,7 +106,7 @@ fn a_flood_of_output_is_slowed_and_records_go_on() {
     let Some(mut stage) = Stage::with_python("") else { return };
     stage.start(&[]);
     stage.ask("counter/flood", "flood");
-    wait_until("the flood has begun", PATIENCE, || stage.program()["output"][29] == "y");
+    wait_until("the flood has begun", WAIT_MAX, || stage.program()["output"][29] == "y");
     let read = || {
         let io = std::fs::read_to_string(format!("/proc/{}/io", stage.node.pid().unwrap())).unwrap();
         io.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse::<f64>().unwrap()

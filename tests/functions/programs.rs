@@ -30,7 +30,7 @@ fn its_functions_count_once_whatever_is_killed() {
     let publishing = publish(Pace::new(stage.broker.port, 300), script.collect());
     for _ in 0..3 {
         std::thread::sleep(Duration::from_millis(seeded.within(100, 400)));
-        wait_until("the program runs", node::PATIENCE, || {
+        wait_until("the program runs", node::WAIT_MAX, || {
             stage.pids().len() % 2 == 0 && !stage.pids().is_empty()
         });
         let program = stage.pids()[stage.pids().len() - 2];
@@ -58,7 +58,7 @@ fn nothing_of_it_outlives_a_node_that_is_killed_or_stopped() {
     for ends in [Node::kill, Node::stop] {
         let earlier = stage.pids().len();
         stage.start();
-        wait_until("the program runs", node::PATIENCE, || earlier + 2 <= stage.pids().len());
+        wait_until("the program runs", node::WAIT_MAX, || earlier + 2 <= stage.pids().len());
         assert!(stage.pids()[earlier..].iter().all(|pid| runs(*pid)));
         ends(&mut stage.node);
         stage.wait_none_left();
@@ -109,12 +109,12 @@ fn a_program_that_cannot_run_says_why_and_its_messages_wait() {
     let out = stage.subscriber();
     publish(Pace::new(stage.broker.port, 300), vec![record("a", "count")]).join().unwrap();
     let why = "ModuleNotFoundError: No module named 'nothing_like_this', in functions.py, line 1";
-    wait_until("the status says why", node::PATIENCE, || {
+    wait_until("the status says why", node::WAIT_MAX, || {
         let answer = stage.node.command(&["status"]);
         String::from_utf8_lossy(&answer.stdout).replace("\n  ", " ").contains(why)
     });
     let starts = || stage.node.status().0["node"]["programs"][0]["starts"].as_u64();
-    wait_until("it has failed again", node::PATIENCE, || starts() >= Some(3));
+    wait_until("it has failed again", node::WAIT_MAX, || starts() >= Some(3));
     assert_eq!(out.count(), 0);
     std::fs::write(&broken, source).unwrap();
     out.wait_for(1, Duration::from_secs(60), Duration::ZERO);
@@ -178,7 +178,7 @@ impl Stage {
     fn start(&mut self) {
         self.node.start_with(&self.environment());
         self.node.wait_ready();
-        wait_until("the ingress is subscribed", node::PATIENCE, || {
+        wait_until("the ingress is subscribed", node::WAIT_MAX, || {
             self.broker.has_subscription("programs-in", "in/+")
         });
     }

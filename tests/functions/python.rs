@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use super::stage::{FRAMES, HTTP, Stage, python};
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::wait_until;
 
 const ZONE: &str = "---\nkind: fogfun.time.v1/settings\nspec: {timeZone: Asia/Kolkata}\n";
@@ -22,7 +22,7 @@ fn a_failure_repeats_only_its_own_message_and_a_rejection_none() {
     for transport in [FRAMES, HTTP] {
         let Some(stage) = started("", transport) else { return };
         stage.send("service/x", "held");
-        wait_until("the first message runs", PATIENCE, || !stage.read("runs").is_empty());
+        wait_until("the first message runs", WAIT_MAX, || !stage.read("runs").is_empty());
         for text in ["a", "b", "flaky", "c", "implausible", "d"] {
             stage.send("service/x", text);
         }
@@ -41,7 +41,7 @@ fn the_harness_fires_a_schedule_when_a_node_does() {
                  spec: {id: home/ticks, clock: trusted, \
                  schedules: [{every: 750 ms, missed: all, targets: [home/clock], id: x}]}\n";
     let Some(mut stage) = started(clock, FRAMES) else { return };
-    wait_until("the node has sent four ticks", PATIENCE, || stage.read("ticks").matches('\n').count() >= 4);
+    wait_until("the node has sent four ticks", WAIT_MAX, || stage.read("ticks").matches('\n').count() >= 4);
     stage.node.stop();
     let of_node: Vec<String> = stage.read("ticks").lines().take(4).map(String::from).collect();
     let (first, zone) = of_node[0].split_once(' ').unwrap();

@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 
 use super::stage::Stage;
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::wait_until;
 
 const APP: &str = "
@@ -62,7 +62,7 @@ fn with_bank() -> Option<(Stage, TcpListener)> {
 /// or else its body.
 fn next_request(bank: &TcpListener) -> (TcpStream, String) {
     let mut found = None;
-    wait_until("the bank gets a request", PATIENCE, || {
+    wait_until("the bank gets a request", WAIT_MAX, || {
         found = bank.accept().ok().and_then(|(stream, _)| read_request(&stream).map(|text| (stream, text)));
         found.is_some()
     });
@@ -71,7 +71,7 @@ fn next_request(bank: &TcpListener) -> (TcpStream, String) {
 
 /// Returns `None` if the node closes the connection instead.
 fn read_request(stream: &TcpStream) -> Option<String> {
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
     let mut reader = BufReader::new(stream);
     let head: Vec<_> = reader.by_ref().lines().map(Result::unwrap).take_while(|it| !it.is_empty()).collect();
     let header = |name| head.iter().find_map(|line| line.strip_prefix(name));
@@ -181,7 +181,7 @@ fn an_answer_that_does_not_fit_is_named_everywhere_and_a_secret_nowhere() {
     assert!(stage.says(&["status"]).contains("An answer from home/prices could not be read"));
     assert!(stage.node.log().contains("could not read an answer from `home/prices`"));
     stage.send("order/a/look", "-");
-    wait_until("the question is open", PATIENCE, || stage.says(&["timers"]).contains("key=***"));
+    wait_until("the question is open", WAIT_MAX, || stage.says(&["timers"]).contains("key=***"));
     let why = stage.says(&["why", "home/order", "a", "--full"]);
     assert!(why.contains("not read: the body of the answer") && why.contains("page=2 key=***"), "{why}");
     assert!(!(why + &stage.says(&["timers"]) + &stage.node.log()).contains("topsecret"));
@@ -198,7 +198,7 @@ fn q14_the_answer_follows_a_class_that_was_renamed_meanwhile() {
     assert!(stage.node.command(&["state", "rename", "home/order", "home/purchase"]).status.success());
     let server = serve(bank, &[("200 OK", "receipt")]);
     stage.start(&[]);
-    wait_until("the continuation has run", PATIENCE, || stage.ask("purchase/a/noted", "-") == "receipt");
+    wait_until("the continuation has run", WAIT_MAX, || stage.ask("purchase/a/noted", "-") == "receipt");
     server.join().unwrap();
 }
 
@@ -206,7 +206,7 @@ fn q14_the_answer_follows_a_class_that_was_renamed_meanwhile() {
 fn p9_a_continuation_that_rejects_runs_again_only_when_its_dead_letter_is_retried() {
     let Some((stage, _bank)) = with_bank() else { return };
     stage.send("order/a/book", "-");
-    wait_until("there is a dead letter", PATIENCE, || stage.says(&["dlq", "list"]).contains("too early"));
+    wait_until("there is a dead letter", WAIT_MAX, || stage.says(&["dlq", "list"]).contains("too early"));
 
     assert!(stage.node.command(&["dlq", "retry", "home/order/a"]).status.success());
     assert_eq!(stage.ask("order/a/noted", "-"), "held in run 2");

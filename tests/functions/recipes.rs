@@ -8,7 +8,7 @@ use std::path::Path;
 use super::objects::{expect, run};
 use super::stage::python;
 use crate::support::mosquitto::{Mosquitto, Tuning};
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::subscriber::Subscriber;
 use crate::support::wait_until;
@@ -63,7 +63,7 @@ impl Recipe {
         let broker = format!("127.0.0.1:{}", self.broker.port);
         self.node.start_with(&[("PATH", &self.path), ("PYTHONPATH", PYTHON_MODULE), ("BROKER", &broker)]);
         self.node.wait_ready();
-        wait_until("the node has subscribed", PATIENCE, || self.broker.log().contains(filter));
+        wait_until("the node has subscribed", WAIT_MAX, || self.broker.log().contains(filter));
     }
 
     fn send(&self, topic: &str, payload: &'static str) {
@@ -77,7 +77,7 @@ impl Recipe {
             let records = self.subscriber.records().into_iter().filter(|record| record.topic == topic);
             records.take(expected.len()).map(|record| record.text().to_owned()).collect()
         };
-        wait_until(&format!("{topic} has {expected:?}"), PATIENCE, || payloads().len() == expected.len());
+        wait_until(&format!("{topic} has {expected:?}"), WAIT_MAX, || payloads().len() == expected.len());
         assert_eq!(payloads(), expected, "{}", self.node.log_tail());
     }
 }
@@ -177,7 +177,7 @@ fn the_total_goes_on_after_a_plug_is_replaced_although_the_node_was_killed() {
     let calls: Vec<&str> = PAGE.lines().filter(|line| line.starts_with("fogfun call home/plug")).collect();
     let assign = |recipe: &Recipe, id: &str, line: &str| {
         let has_reported = || run(&recipe.node, &format!("state get home/plug {id}")).0 == Some(0);
-        wait_until("the plug has reported", PATIENCE, has_reported);
+        wait_until("the plug has reported", WAIT_MAX, has_reported);
         expect(&recipe.node, line.trim_start_matches("fogfun "), 0, "done");
     };
     recipe.start(FILTER);

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use super::stage::Stage;
 use crate::support::ingress::send;
 use crate::support::mosquitto::{Mosquitto, Tuning};
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::subscriber::Subscriber;
 use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
@@ -34,17 +34,17 @@ fn a_record_keeps_its_origin_through_a_restart_and_the_dead_letters() {
     stage.node.set_module(&module);
     stage.node.write_file("functions.py", FUNCTIONS);
     stage.start(&[]);
-    wait_until("the ingress is subscribed", PATIENCE, || broker.has_subscription("records-in", "in/+/+"));
+    wait_until("the ingress is subscribed", WAIT_MAX, || broker.has_subscription("records-in", "in/+/+"));
     let first_ms = now_ms();
     stage.send("f/x", "fails");
     send(broker.port, "in/hall/door", "open", false);
-    wait_until("function and ingress refuse", PATIENCE, || stage.node.dead_letters().len() == 2);
+    wait_until("function and ingress refuse", WAIT_MAX, || stage.node.dead_letters().len() == 2);
     stage.node.stop();
 
     stage.node.write_file("functions.py", "raise SystemExit");
     stage.start(&[]);
     send(broker.port, "in/attic/t", "4.5", false);
-    wait_until("the record waits", PATIENCE, || {
+    wait_until("the record waits", WAIT_MAX, || {
         stage.says(&["messages", "drop", "home/f"]).contains("waiting messages: 1")
     });
     stage.node.stop();
@@ -56,7 +56,7 @@ fn a_record_keeps_its_origin_through_a_restart_and_the_dead_letters() {
     for filter in ["home/f", "fogfun/session"] {
         assert_eq!(stage.says(&["dlq", "retry", "--type", filter, "--yes"]), "sent again: 1");
     }
-    let records = out.wait_for(3, PATIENCE, Duration::ZERO);
+    let records = out.wait_for(3, WAIT_MAX, Duration::ZERO);
     let mut said: Vec<String> = Vec::new();
     for text in records.iter().map(|record| record.text().to_string()) {
         let (origin, time_ms) = text.split_once(" @").unwrap();

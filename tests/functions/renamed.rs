@@ -2,7 +2,7 @@
 //! The commands that it advises drop the messages, and rename or delete the states.
 
 use super::stage::{FUNCTIONS, Stage};
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::wait_until;
 
 #[test]
@@ -11,7 +11,7 @@ fn messages_for_a_renamed_function_are_named_and_can_be_dropped() {
     stage.start(&[]);
     ["a", "a", "b", "c"].iter().for_each(|id| stage.send(&format!("old/{id}"), "count"));
     assert_eq!(stage.ask("counter/a", "count"), "1");
-    wait_until("status names the function", PATIENCE, || {
+    wait_until("status names the function", WAIT_MAX, || {
         let status = stage.says(&["status"]);
         status.contains("home/old fails for every id") && status.contains("fogfun messages drop home/old")
     });
@@ -102,7 +102,7 @@ fn the_timer_of_windows_follows_their_state() {
     stage.node.write_file("functions.py", WINDOWS);
     stage.start(&[]);
     stage.send("room/a", "add");
-    wait_until("the timer is set", PATIENCE, || stage.says(&["timers"]).contains("before"));
+    wait_until("the timer is set", WAIT_MAX, || stage.says(&["timers"]).contains("before"));
     stage.node.kill();
     let moved = stage.says(&["state", "rename", "home/room", "before", "after"]);
     assert_eq!(moved, "moved: the states of 1 id, 1 timer");
@@ -124,5 +124,5 @@ fogfun.serve(functions)
 "#;
 
 fn wait_for_status(stage: &Stage, text: &str) {
-    wait_until(&format!("status says `{text}`"), PATIENCE, || stage.says(&["status"]).contains(text));
+    wait_until(&format!("status says `{text}`"), WAIT_MAX, || stage.says(&["status"]).contains(text));
 }

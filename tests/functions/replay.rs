@@ -6,7 +6,7 @@ use std::process::Command;
 
 use super::stage::{FRAMES, Stage, python};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::{boards, ingress, wait_until};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
@@ -40,7 +40,7 @@ fn a_night_is_explained_replayed_and_kept_as_a_test() {
     stage.ask("meter/x", "5");
     stage.ask("meter/x", "65535");
     let why = |stage: &Stage| stage.says(&["why", "home/meter", "total", "--since", "1h", "--find", "65535"]);
-    wait_until("the timer has fired", PATIENCE, || why(&stage).contains("its timer"));
+    wait_until("the timer has fired", WAIT_MAX, || why(&stage).contains("its timer"));
     stage.node.stop();
     assert!(why(&stage).contains("→ home/meter/x: "), "{}", why(&stage));
     stage.says(&["state", "set", "home/meter", "x", "sum", "100"]);
@@ -158,7 +158,7 @@ impl Plug {
     fn wait_for(&self, why: &[&str], text: &str) {
         let said = || String::from_utf8(self.node.command(&[&["why"], why].concat()).stdout).unwrap();
         let unwrapped = || said().split_whitespace().collect::<Vec<_>>().join(" ");
-        wait_until(&format!("`why` says: {text}"), PATIENCE, || unwrapped().contains(text));
+        wait_until(&format!("`why` says: {text}"), WAIT_MAX, || unwrapped().contains(text));
     }
 
     /// Replays the journal with the code that these replacements make.
@@ -230,13 +230,13 @@ fn a_board_that_loses_its_majority_keeps_its_calls() {
         String::from_utf8(boards[active].command(&["why", "home/plug", id, "--since", "1h"]).stdout).unwrap()
     };
     ingress::send(ports[active], "power/a", "21.5", false);
-    wait_until("the call is made", PATIENCE, || why("a").contains("21.5 W"));
+    wait_until("the call is made", WAIT_MAX, || why("a").contains("21.5 W"));
     let others = || (0..3).filter(|board| *board != active).map(|board| &boards[board]);
     let restarts = || boards[active].log().matches("; restarting").count();
     let before = restarts();
     others().for_each(Node::freeze);
-    wait_until("the board steps down", PATIENCE, || restarts() > before);
-    wait_until("the standby has the call", PATIENCE, || {
+    wait_until("the board steps down", WAIT_MAX, || restarts() > before);
+    wait_until("the standby has the call", WAIT_MAX, || {
         why("a").contains("21.5 W") && why("a").contains("Gap")
     });
     assert!(why("b").contains("This board was active from "), "{}", why("b"));

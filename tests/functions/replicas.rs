@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::stage::{Stage, python};
 use crate::support::mosquitto::free_port;
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::{scratch, wait_until};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
@@ -69,7 +69,7 @@ impl Replica {
             .env("TMPDIR", self.folder.path())
             .stderr(log);
         self.process = Some(command.spawn().unwrap());
-        wait_until("the replica listens", PATIENCE, || {
+        wait_until("the replica listens", WAIT_MAX, || {
             assert!(self.process.as_mut().unwrap().try_wait().unwrap().is_none(), "{}", self.read("log"));
             TcpStream::connect(("127.0.0.1", self.port)).is_ok()
         });
@@ -129,7 +129,7 @@ fn has_trouble(stage: &Stage, replica: &Replica, words: &str) -> bool {
 /// Keeps calling, and checks that each call counts once.
 fn ask_until(stage: &Stage, what: &str, holds: impl Fn() -> bool) {
     let mut count: u64 = stage.ask("counter/steady", "count").parse().unwrap();
-    wait_until(what, PATIENCE, || {
+    wait_until(what, WAIT_MAX, || {
         count += 1;
         assert_eq!(stage.ask("counter/steady", "count"), count.to_string());
         holds()
@@ -146,7 +146,7 @@ fn classes_at_a_url_keep_their_methods_and_the_effects_of_each_message() {
     for _ in 0..5 {
         assert_eq!(stage.ask("till/a/add", "7"), "attic");
     }
-    wait_until("all is booked", PATIENCE, || stage.ask("till/a/sum", "") == "70");
+    wait_until("all is booked", WAIT_MAX, || stage.ask("till/a/sum", "") == "70");
     assert_eq!(stage.node.dead_letters().len(), 5);
     let why = stage.says(&["why", "home/till", "a"]);
     assert!(why.contains("book(7)") && why.contains("63") && why.contains("70"), "{why}");
@@ -205,7 +205,7 @@ fn a_message_that_ends_or_hangs_each_replica_is_the_only_dead_letter() {
         let Some((stage, _replicas)) = with_replicas::<2>(more) else { return };
         stage.send("counter/bad", text);
         let mut count = 0;
-        wait_until("a message is given up", 4 * PATIENCE, || {
+        wait_until("a message is given up", 4 * WAIT_MAX, || {
             count += 1;
             assert_eq!(stage.ask("counter/good", "count"), count.to_string());
             !stage.node.dead_letters().is_empty()
@@ -228,7 +228,7 @@ fn messages_that_keep_ending_the_replicas_cost_no_good_message_an_attempt() {
     }
     let why = |id: &str| stage.says(&["why", "home/counter", id]);
     for id in ["good0", "good1", "good2", "good3"] {
-        wait_until("all good ones are counted", 4 * PATIENCE, || why(id).contains("→ 4"));
+        wait_until("all good ones are counted", 4 * WAIT_MAX, || why(id).contains("→ 4"));
         assert!(!why(id).contains("the connection broke"), "{}", why(id));
     }
     assert!(stage.node.dead_letters().iter().all(|letter| letter.id.starts_with("bad")));
@@ -239,12 +239,12 @@ fn a_frozen_program_behind_a_live_replica_is_named() {
     let Some((stage, replicas)) = with_replicas::<2>("") else { return };
     fs::write(replicas[1].folder.path().join("stopped"), "").unwrap();
     // Idle replicas take turns, so one of these calls reaches the first.
-    wait_until("the program is frozen", PATIENCE, || {
+    wait_until("the program is frozen", WAIT_MAX, || {
         stage.send("counter/a", "stop-once");
         replicas[0].folder.path().join("stopped").exists()
     });
     let named = format!("calls wait at the replica http://127.0.0.1:{}/", replicas[0].port);
-    wait_until("the replica is named", PATIENCE, || stage.says(&["status"]).contains(&named));
+    wait_until("the replica is named", WAIT_MAX, || stage.says(&["status"]).contains(&named));
 }
 
 #[test]
@@ -306,7 +306,7 @@ fn messages_wait_for_a_replica_with_the_code_and_the_secret_of_the_node() {
     replicas[..2].iter_mut().for_each(|replica| replica.start(&[]));
     start_node(&mut stage, &replicas);
     stage.send("counter/a", "count");
-    wait_until("both are named", PATIENCE, || {
+    wait_until("both are named", WAIT_MAX, || {
         let said = stage.says(&["status", "--all"]);
         said.contains("does not use the replica")
             && said.contains("other code")

@@ -1,7 +1,7 @@
 //! Promise: a changed program fails the health check until it has served once, and never after that.
 
 use super::stage::Stage;
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::wait_until;
 
 const LISTENS: &str = "import os, socket, time\nassert os.environ['SENSOR'] == 'there'\n\
@@ -17,13 +17,13 @@ fn only_a_version_that_has_never_served_fails_the_checks() {
     for version in [LISTENS, &format!("{LISTENS}# The second version.\n")] {
         stage.node.write_file("functions.py", version);
         stage.start(&[("SENSOR", "there")]);
-        wait_until("the version passes", PATIENCE, || checks(&stage) == [true; 2]);
+        wait_until("the version passes", WAIT_MAX, || checks(&stage) == [true; 2]);
         stage.node.kill();
     }
 
     stage.node.write_file("functions.py", "import forgotten");
     stage.start(&[]);
-    wait_until("the program ends", PATIENCE, || stage.program()["ended"].is_string());
+    wait_until("the program ends", WAIT_MAX, || stage.program()["ended"].is_string());
     assert_eq!(checks(&stage), [false; 2]);
     let said = String::from_utf8(stage.node.command(&["status", "--healthy"]).stderr).unwrap();
     assert!(said.contains("No module named 'forgotten'"), "{said}");
@@ -31,6 +31,6 @@ fn only_a_version_that_has_never_served_fails_the_checks() {
 
     stage.node.write_file("functions.py", LISTENS);
     stage.start(&[("SENSOR", "unplugged")]);
-    wait_until("the first version passes without serving", PATIENCE, || checks(&stage) == [true; 2]);
+    wait_until("the first version passes without serving", WAIT_MAX, || checks(&stage) == [true; 2]);
     assert_eq!(stage.program()["has_never_served"], true);
 }

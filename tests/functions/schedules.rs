@@ -3,7 +3,7 @@
 use fogfun::admin::AdminRequest;
 use fogfun::host::operator::admin;
 
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::worn::{IDS, Worn};
 use crate::support::{Seeded, wait_until};
 
@@ -35,8 +35,8 @@ fn a_tick_reaches_every_id_once_although_the_node_is_killed() {
         std::thread::sleep(std::time::Duration::from_micros(random.within(0, 3_000)));
         worn.node.kill();
         worn.node.start();
-        wait_until("every id has the tick", PATIENCE, || worn.counts().iter().all(|own| count <= *own));
-        wait_until("the tick is complete", PATIENCE, || schedule(&worn)["sending"].is_null());
+        wait_until("every id has the tick", WAIT_MAX, || worn.counts().iter().all(|own| count <= *own));
+        wait_until("the tick is complete", WAIT_MAX, || schedule(&worn)["sending"].is_null());
         assert_eq!(worn.counts(), [count; IDS]);
     }
     worn.node.stop();
@@ -48,7 +48,7 @@ fn every_tick_of_an_interval_counts_once_through_kills() {
     // The number of the next tick minus the ticks that were counted, read between two ticks.
     let sample = |worn: &Worn| {
         let mut first = None;
-        wait_until("a moment between two ticks", PATIENCE, || {
+        wait_until("a moment between two ticks", WAIT_MAX, || {
             let before = schedule(worn);
             let count = worn.counts()[0];
             let after = schedule(worn);
@@ -67,7 +67,7 @@ fn every_tick_of_an_interval_counts_once_through_kills() {
         std::thread::sleep(std::time::Duration::from_millis(1_100));
         worn.node.start();
     }
-    wait_until("the ticks are made up for", PATIENCE, || counted + 6 <= worn.counts()[0]);
+    wait_until("the ticks are made up for", WAIT_MAX, || counted + 6 <= worn.counts()[0]);
     assert_eq!(first_tick(&worn).0, first);
     worn.node.stop();
 }
@@ -81,7 +81,7 @@ fn check_timers_and_status_show_the_next_times() {
     let said = String::from_utf8_lossy(&check.stdout);
     assert!(said.contains(&format!("visitors/clock `far`: {}\n", times.join(", "))), "{check:?}");
     worn.node.start();
-    wait_until("the schedule has begun", PATIENCE, || schedule(&worn)["next"] == times[0]);
+    wait_until("the schedule has begun", WAIT_MAX, || schedule(&worn)["next"] == times[0]);
     let timers = worn.command(&["timers"]).1;
     let status = worn.command(&["status"]).1;
     assert!(timers.contains(&format!("visitors/greeter  (all)  far       {}", times[0])), "{timers}");

@@ -68,7 +68,7 @@ fn run(language: &str, prepare: fn() -> Result<Server, String>) {
     let mut node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &module, &["--workers", "2"]);
     // The functions start later, and the node must wait for them.
     node.start();
-    wait_until("the ingress is subscribed", node::PATIENCE, || broker.has_subscription("sdk-in", "in/+"));
+    wait_until("the ingress is subscribed", node::WAIT_MAX, || broker.has_subscription("sdk-in", "in/+"));
     let out = Subscriber::start(broker.port, Version::Mqtt5, "out", "out/#", Qos::ExactlyOnce);
     let generic = Subscriber::start(broker.port, Version::Mqtt5, "generic", "generic/#", Qos::ExactlyOnce);
     functions.start();
@@ -78,13 +78,13 @@ fn run(language: &str, prepare: fn() -> Result<Server, String>) {
 
     let expected = expected();
     let total = usize::try_from(expected.values().sum::<u64>()).unwrap();
-    let patience = Duration::from_secs(90);
-    let records = out.wait_for(total, patience, Duration::from_secs(1));
+    let wait_max = Duration::from_secs(90);
+    let records = out.wait_for(total, wait_max, Duration::from_secs(1));
     let verdict = books::check(&records, &expected);
     let seen = node.status().0;
     assert!(verdict.is_ok(), "{}\n{seen:#}\n{}", verdict.unwrap_err(), node.log_tail());
     let fifths = usize::try_from(IDS * (RECORDS / 5)).unwrap();
-    check_generic(&generic.wait_for(fifths, patience, Duration::from_secs(1)));
+    check_generic(&generic.wait_for(fifths, wait_max, Duration::from_secs(1)));
     // Each id has one delayed message that was never cancelled; nothing else waits.
     let delayed: u64 = workers(&seen).map(|worker| worker["messages_delayed"].as_u64().unwrap()).sum();
     assert_eq!(delayed, IDS, "{seen:#}");

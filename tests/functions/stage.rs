@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::support::fetched::{is_there, python_sdk};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::wait_until;
 
 pub(super) const FUNCTIONS: &str = include_str!("programs/troubled.py");
@@ -62,7 +62,7 @@ impl Stage {
         let module = ("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/src/python"));
         self.node.start_with(&[&[module], environment].concat());
         self.node.wait_ready();
-        wait_until("the port is open", PATIENCE, || TcpStream::connect(("127.0.0.1", self.port)).is_ok());
+        wait_until("the port is open", WAIT_MAX, || TcpStream::connect(("127.0.0.1", self.port)).is_ok());
     }
 
     /// Sends a record to `home/<address>`, and returns when it is accepted.
@@ -95,7 +95,7 @@ impl Stage {
 
     pub(super) fn post(&self, address: &str, headers: &str, text: &str) -> String {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
-        stream.set_read_timeout(Some(2 * PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(2 * WAIT_MAX)).unwrap();
         let request = format!(
             "POST /home/{address} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
              content-type: text/plain\r\ncontent-length: {}\r\n{headers}\r\n{text}",

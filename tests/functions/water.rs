@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::classes::{Home, replace_by_app, wait_subscribed};
 use super::stage::python;
 use crate::support::environment::tool;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::wait_until;
 
@@ -36,7 +36,7 @@ fn the_litres_balance_through_kills() {
         let before = home.out.count();
         let publisher = publish(Pace::new(home.broker.port, 100), part.to_vec());
         if round < 2 {
-            wait_until("an hour is reported", PATIENCE, || home.out.count() > before);
+            wait_until("an hour is reported", WAIT_MAX, || home.out.count() > before);
             node.kill();
             node.start();
         }
@@ -46,7 +46,7 @@ fn the_litres_balance_through_kills() {
         |payload: &[u8]| serde_json::from_slice::<Value>(payload).unwrap()["litres"].as_f64().unwrap();
     let reported =
         || home.out.records().iter().map(|record| litres(&record.payload)).sum::<f64>().to_string();
-    wait_until("the hours add up to the litres that were used", PATIENCE, || reported() == used.to_string());
+    wait_until("the hours add up to the litres that were used", WAIT_MAX, || reported() == used.to_string());
     assert!(node.dead_letters().is_empty());
 }
 

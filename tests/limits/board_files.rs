@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::support;
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::skipped::skipped;
 use crate::support::trouble::Rig;
 
@@ -58,7 +58,7 @@ fn start_anew(mut rig: Rig, through: &[&str]) -> Rig {
     std::fs::remove_dir_all(rig.node.data()).unwrap();
     rig.node.start_through(through);
     rig.node.start();
-    support::wait_until("the ingress is connected", PATIENCE, || {
+    support::wait_until("the ingress is connected", WAIT_MAX, || {
         rig.session("counting/in")["connection"] == "connected"
     });
     rig

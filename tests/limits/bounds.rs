@@ -12,7 +12,7 @@ use fogfun::module::BoardProfile;
 
 use crate::support;
 use crate::support::module_yaml;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::trouble::{Rig, message};
 use crate::support::wait_until;
@@ -38,7 +38,7 @@ fn assert_memory_is_bounded(rig: &Rig, board: &str, records: Vec<ToPublish>, is_
     let path = format!("/proc/{}/status", rig.node.pid().unwrap());
     let publishing = publish(Pace { qos: Qos::AtLeastOnce, ..rig.pace(100_000) }, records);
     let mut peak_kib = 0;
-    wait_until("the node has handled all records", 10 * PATIENCE, || {
+    wait_until("the node has handled all records", 10 * WAIT_MAX, || {
         let is_done = is_done();
         for _ in 0..100 {
             let status = std::fs::read_to_string(&path).unwrap();
@@ -114,7 +114,7 @@ fn json_that_is_nested_too_deeply_is_called_that() {
 /// Sends a request, and returns a response whose body has the length that its head announces.
 fn response(address: &str, request: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
     let mut text = String::new();
     let _may_end_with_a_reset = stream.read_to_string(&mut text);
@@ -131,7 +131,7 @@ fn page_and_metrics_say_why_they_refuse_a_client() {
     let mut node = Node::new(Path::new(FOGFUN), &module, &ports);
     node.start();
     for (words, clients_max) in [("page is at http://", 32), ("metrics at http://", 16)] {
-        wait_until("the port is open", PATIENCE, || node.log().contains(words));
+        wait_until("the port is open", WAIT_MAX, || node.log().contains(words));
         let log = node.log();
         let address = log.split(words).nth(1).unwrap().split('/').next().unwrap();
         let headers = format!("x: {}\r\n", "y".repeat(100)).repeat(101);

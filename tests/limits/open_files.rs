@@ -4,7 +4,7 @@ use std::fs;
 use std::net::TcpStream;
 
 use crate::support::mosquitto::free_port;
-use crate::support::node::{self, Node, PATIENCE};
+use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::{scratch, wait_until};
 
 /// Starts a node with an HTTP port, under these limits of `prlimit`.
@@ -31,7 +31,7 @@ fn a_node_whose_connections_have_used_up_their_files_can_still_write_a_snapshot(
     let port = free_port();
     let node = start("72:72", port);
     let _clients: Vec<_> = (0..64).map(|_| TcpStream::connect(("127.0.0.1", port)).unwrap()).collect();
-    wait_until("a client is refused", PATIENCE, || node.log().contains("the limit of 72 open files"));
+    wait_until("a client is refused", WAIT_MAX, || node.log().contains("the limit of 72 open files"));
     let snapshots = scratch("snapshots");
     let output = node.command(&["snapshot", "create", snapshots.path().to_str().unwrap()]);
     assert!(output.status.success(), "{output:?}");

@@ -143,7 +143,7 @@ fn a_full_disk_answers() {
     fill(&node.data().join("filler"));
     assert!(answer(&node, READING[2]).contains('1'));
     node.start_with(&[]);
-    let ended = node.wait_end(support::node::PATIENCE).expect("a start without room ends");
+    let ended = node.wait_end(support::node::WAIT_MAX).expect("a start without room ends");
     assert_eq!(ended.code(), Some(1), "{}", node.log_tail());
     assert!(node.log().contains("No space left"), "{}", node.log_tail());
 }
@@ -165,7 +165,7 @@ fn fold(node: &Node) {
     let large = "x".repeat(100_000);
     let folds = || node.status().0["node"]["control"]["folds"].as_u64().unwrap();
     let before = folds();
-    support::wait_until("a fold", support::node::PATIENCE, || {
+    support::wait_until("a fold", support::node::WAIT_MAX, || {
         answer(node, &["state", "set", "a/f", "large", "text", &large, "--type", "io.statefun.types/string"]);
         before < folds()
     });
@@ -236,7 +236,7 @@ fn a_fault_elsewhere_is_not_blamed_on_the_base() {
     let mut node = node(Path::new(BINARY));
     let process = rustix::process::Pid::from_raw(node.pid().unwrap().try_into().unwrap()).unwrap();
     // The handler of std consumes the first signal, and expects the fault to repeat.
-    support::wait_until("the node ends", support::node::PATIENCE, || {
+    support::wait_until("the node ends", support::node::WAIT_MAX, || {
         rustix::process::kill_process(process, rustix::process::Signal::SEGV).unwrap();
         let ended = node.wait_end(Duration::from_millis(100));
         ended.inspect(|status| assert_eq!(status.signal(), Some(libc::SIGSEGV))).is_some()

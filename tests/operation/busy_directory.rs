@@ -52,7 +52,7 @@ fn a_start_waits_for_a_command_as_long_as_that_takes() {
     let lock = File::open(node.data().join("log/lock")).unwrap();
     lock.lock_shared().unwrap();
     node.start_with(&[]);
-    wait_until("the start waits", node::PATIENCE, || node.log().contains("waiting for it"));
+    wait_until("the start waits", node::WAIT_MAX, || node.log().contains("waiting for it"));
     std::thread::sleep(LOCK_WAIT_MAX + Duration::from_secs(1));
     assert!(node.command(&["status"]).status.success(), "others may read, too");
     lock.unlock().unwrap();

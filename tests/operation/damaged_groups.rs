@@ -7,7 +7,7 @@ use fogfun::state::key::Key;
 use fogfun::value::key_group::KeyGroup;
 
 use super::page::{ask, page_port};
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::trouble::Rig;
 use crate::support::wait_until;
 
@@ -20,7 +20,7 @@ fn a_blank_page_stops_its_ids_alone_through_folds_and_restarts() {
     let send_to_all =
         |rig: &Rig, text: &str| rig.send(&ids.iter().map(|id| (&id[..], text)).collect::<Vec<_>>());
     let results = |rig: &Rig, count| {
-        wait_until(&format!("{count} results"), PATIENCE, || count <= rig.subscriber.count())
+        wait_until(&format!("{count} results"), WAIT_MAX, || count <= rig.subscriber.count())
     };
     // Long states spread the key groups over many pages.
     send_to_all(&rig, &format!("keep{}", "x".repeat(600)));
@@ -88,7 +88,7 @@ fn status_counts_an_egress_that_damage_keeps_closed_and_the_results_for_it() {
     rig.send(&[("a", "2"), ("a", "3")]);
     // The results are in the log at first, and then in the base.
     for _ in 0..2 {
-        wait_until("status counts the egress and its results", PATIENCE, || {
+        wait_until("status counts the egress and its results", WAIT_MAX, || {
             let (_, text) = rig.command(&["status"]);
             text.contains("1 of 2 MQTT sessions connected") && text.contains("2 results to send")
         });
@@ -122,7 +122,7 @@ fn fold(rig: &Rig) {
     let large = "x".repeat(120_000);
     let folds = || rig.node.status().0["node"]["control"]["folds"].as_u64().unwrap();
     let before = folds();
-    wait_until("a fold", PATIENCE, || {
+    wait_until("a fold", WAIT_MAX, || {
         let set =
             ["state", "set", "trouble/count", FILLER, "text", &large, "--type", "io.statefun.types/string"];
         assert_eq!(rig.command(&set).0, Some(0));

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::support::node::{self, PATIENCE};
+use crate::support::node::{self, WAIT_MAX};
 use crate::support::worn::{IDS, Worn, is_listed, key, places};
 use crate::support::{scratch, wait_until};
 
@@ -49,7 +49,7 @@ fn a_snapshot_says_what_it_lacks_and_a_restore_withholds_it() {
     assert_eq!((restored.visit([7], 1), restored.visit([other], 10)), (vec![None], vec![Some(2)]));
     let (code, said) = restored.command(&["doctor", "--accept"]);
     assert!(code == Some(0) && is_listed(&said, 7) && !is_listed(&said, other), "{said}");
-    wait_until("the visit that has waited counts", PATIENCE, || restored.counts()[7] == 1);
+    wait_until("the visit that has waited counts", WAIT_MAX, || restored.counts()[7] == 1);
     let counts = restored.counts();
     let is_right = |number: usize| counts[number] == 1 + u64::from(number == other);
     assert!((0..IDS).all(|number| is_right(number) || key(number)[1] == key(7)[1]), "{counts:?}");
@@ -89,11 +89,11 @@ fn the_last_whole_snapshot_outlives_any_number_of_others() {
     worn.node.add_arguments(&["--snapshots", place, "--every", "100ms", "--keep", "1"]);
     worn.node.start();
     let other = (0..IDS).find(|number| key(*number)[1] != key(7)[1]).unwrap();
-    wait_until("three further snapshots", PATIENCE, || {
+    wait_until("three further snapshots", WAIT_MAX, || {
         worn.visit([other], 10);
         worn.node.log().matches("is incomplete").count() >= 3
     });
     let files = || std::fs::read_dir(place).unwrap().count();
-    wait_until("the others are removed", PATIENCE, || files() == 2);
+    wait_until("the others are removed", WAIT_MAX, || files() == 2);
     assert_eq!(inspect(&whole).0, Some(0));
 }

@@ -3,7 +3,7 @@
 use crate::support::connection::Connection;
 use crate::support::module_yaml::at_listener;
 use crate::support::mosquitto::free_port;
-use crate::support::node::{self, Node, PATIENCE};
+use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::wire::{self, Publish, Qos, Received, Version};
 use crate::support::{scratch, wait_until};
 
@@ -33,7 +33,7 @@ fn a_flipped_bit_in_a_retained_value_is_a_stall_that_the_advised_command_ends() 
     std::fs::write(path, file).unwrap();
 
     node.start();
-    wait_until("the node serves", PATIENCE, || says(&node, &["status", "--serves"]).0 == Some(0));
+    wait_until("the node serves", WAIT_MAX, || says(&node, &["status", "--serves"]).0 == Some(0));
     let (code, text) = says(&node, &["status"]);
     assert!(code == Some(4) && text.starts_with("Stalled"), "{text}");
     assert!(
@@ -54,8 +54,8 @@ fn a_flipped_bit_in_a_retained_value_is_a_stall_that_the_advised_command_ends() 
         wire::publish(Version::Mqtt5, &record, &mut client.out);
         client.wait_packet().is_ok()
     };
-    wait_until("a record is acknowledged", PATIENCE, || connect().is_ok_and(is_acknowledged));
-    wait_until("the node is healthy", PATIENCE, || says(&node, &["status", "--healthy"]).0 == Some(0));
+    wait_until("a record is acknowledged", WAIT_MAX, || connect().is_ok_and(is_acknowledged));
+    wait_until("the node is healthy", WAIT_MAX, || says(&node, &["status", "--healthy"]).0 == Some(0));
 }
 
 /// The exit code of a command, and its output on one line.

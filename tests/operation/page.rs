@@ -11,7 +11,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 
 use crate::support::mosquitto::free_port;
-use crate::support::node::{self, Node, PATIENCE};
+use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::wait_until;
 
 struct Visitors {
@@ -72,7 +72,7 @@ pub(crate) struct Answer {
 
 fn open(port: u16, method: &str, path: &str, headers: &[&str], body: &str) -> TcpStream {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
     let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
     let length = body.len();
     write!(stream, "{method} {path} HTTP/1.1\r\n{headers}content-length: {length}\r\n\r\n{body}").unwrap();
@@ -109,8 +109,8 @@ fn what_it_says_is_what_was_sent() {
         ["Ada", "Bob", "a%2Fb"].iter().for_each(|id| visitors.visit(id));
     }
     let wires = json!([{ "from": "in:http", "to": "fn:visitors/greeter", "a_minute": 9, "total": 9 }]);
-    wait_until("all are greeted", PATIENCE, || visitors.get("/v1/now")["flow"]["wires"] == wires);
-    wait_until("the ids are counted", PATIENCE, || {
+    wait_until("all are greeted", WAIT_MAX, || visitors.get("/v1/now")["flow"]["wires"] == wires);
+    wait_until("the ids are counted", WAIT_MAX, || {
         let now = visitors.get("/v1/now");
         now["flow"]["places"].as_array().unwrap().iter().any(|place| place["detail"] == "3 ids")
     });
@@ -162,7 +162,7 @@ fn only_its_own_page_changes_anything_and_only_what_it_saw() {
     };
     assert_eq!(send(&[]), 403, "a test message without the token");
     assert_eq!(send(&[&token]), 200);
-    wait_until("the test message counts", PATIENCE, || visitors.get(&path)["value"]["json"] == 43);
+    wait_until("the test message counts", WAIT_MAX, || visitors.get(&path)["value"]["json"] == 43);
     let gone = visitors.ask("DELETE", &path, &[&token], "");
     assert_eq!((gone.status, visitors.ask("GET", &path, &[], "").status), (200, 404), "{gone:?}");
     assert!(gone.head.contains("content-security-policy: default-src 'none'"), "{gone:?}");
@@ -191,11 +191,11 @@ fn watchers_that_do_not_read_do_not_lock_others_out() {
     let mut told = String::new();
     let mut chunk = [0; 4096];
     while !(told.contains("event: now") && told.contains(r#""text":"1""#)) {
-        assert!(begin.elapsed() < PATIENCE, "{told}");
+        assert!(begin.elapsed() < WAIT_MAX, "{told}");
         let count = reader.read(&mut chunk).unwrap();
         told.push_str(&String::from_utf8_lossy(&chunk[..count]));
     }
-    wait_until("there is room again", PATIENCE, || head(&mut watch()).starts_with("HTTP/1.1 200"));
+    wait_until("there is room again", WAIT_MAX, || head(&mut watch()).starts_with("HTTP/1.1 200"));
 }
 
 #[test]
@@ -204,7 +204,7 @@ fn incomplete_bodies_do_not_lock_others_out() {
     let half = |headers: &[&str]| {
         let headers = [headers, &["content-length: 9"]].concat().join("\r\n");
         let mut stream = TcpStream::connect(("127.0.0.1", visitors.page)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
         write!(stream, "PUT /v1/state/{GREETER}/Ada/visits HTTP/1.1\r\n{headers}\r\n\r\n{{").unwrap();
         stream
     };
@@ -243,7 +243,7 @@ fn where_there_are_users_only_they_come_in() {
     let users = std::fs::read_to_string(data.join("users")).unwrap();
     std::fs::write(data.join("users"), users.replace("ada:", "#ada:")).unwrap();
     assert_eq!(visitors.ask("GET", "/v1/now", &[], "").status, 200);
-    wait_until("the log warns", PATIENCE, || visitors.node.log().contains("the page needs no login"));
+    wait_until("the log warns", WAIT_MAX, || visitors.node.log().contains("the page needs no login"));
 }
 
 #[test]

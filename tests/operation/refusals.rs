@@ -7,7 +7,7 @@ use std::process::Command;
 
 use crate::support::ingress;
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::{self, module_yaml, wait_until};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
@@ -94,7 +94,7 @@ fn json_with_a_byte_order_mark_is_accepted_over_http_and_mqtt() {
     let module = module.replace("  topics:", "  clientId: json\n  topics:");
     let mut node = Node::new(Path::new(FOGFUN), &module, &["--page", "off"]);
     node.start();
-    wait_until("it is subscribed", PATIENCE, || broker.has_subscription("json", "in/+"));
+    wait_until("it is subscribed", WAIT_MAX, || broker.has_subscription("json", "in/+"));
     ingress::send(broker.port, "in/x", JSON, false);
     let mut client = TcpStream::connect(("127.0.0.1", port)).unwrap();
     let mut answer = String::new();
@@ -102,7 +102,7 @@ fn json_with_a_byte_order_mark_is_accepted_over_http_and_mqtt() {
     write!(client, "{head}\r\ncontent-length: {}\r\n\r\n{JSON}", JSON.len()).unwrap();
     client.read_to_string(&mut answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 202"), "{answer}");
-    wait_until("both wait for their function", PATIENCE, || {
+    wait_until("both wait for their function", WAIT_MAX, || {
         node.status().0["workers"][0]["messages_waiting"] == 2
     });
 }

@@ -26,7 +26,7 @@ use serde_json::Value;
 
 use crate::support;
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
-use crate::support::node::{Node, PATIENCE, example};
+use crate::support::node::{Node, WAIT_MAX, example};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::subscriber::Subscriber;
 use crate::support::wire::{Qos, Version};
@@ -188,7 +188,7 @@ fn a_node_goes_on_from_a_released_directory() {
         node.command(&["state", "delete", "a/f", "x", "none"]);
         node.start_with(&[("BROKER", &format!("127.0.0.1:{}", broker.port))]);
         node.wait_ready();
-        let told = alarms.wait_for(2, PATIENCE, Duration::from_millis(300));
+        let told = alarms.wait_for(2, WAIT_MAX, Duration::from_millis(300));
         let mut told: Vec<_> = told.iter().map(|alarm| (alarm.topic.as_str(), alarm.text())).collect();
         told.sort_unstable();
         let expected = [
@@ -200,13 +200,13 @@ fn a_node_goes_on_from_a_released_directory() {
         // A changed client id would lose the session's queue. The first version's client id has no identity.
         let identity = node.status().0["node"]["identity"].as_str().unwrap().to_owned();
         let end = if commit == "6b05614" { String::new() } else { format!("-{identity}") };
-        support::wait_until("the ingress has subscribed", PATIENCE, || {
+        support::wait_until("the ingress has subscribed", WAIT_MAX, || {
             broker.has_subscription(&format!("fogfun-example-fridges{end}"), "fridge/+/temperature")
         });
         let topic = "fridge/cellar/temperature".to_owned();
         let reading = ToPublish { topic, payload: "2.5".into(), properties: Vec::new() };
         publish(Pace::new(broker.port, 10), vec![reading]).join().unwrap();
-        let counted = statistics.wait_for(1, PATIENCE, Duration::from_millis(300));
+        let counted = statistics.wait_for(1, WAIT_MAX, Duration::from_millis(300));
         let last: Value = serde_json::from_slice(&counted.last().unwrap().payload).unwrap();
         assert_eq!(last["count"], readings + 1, "{}", node.log_tail());
         node.stop();
@@ -258,7 +258,7 @@ fn names_of_released_versions_keep_working() {
     posted.write_all(b"content-type: text/plain\r\ncontent-length: 1\r\n\r\nx").unwrap();
     let begin = Instant::now();
     while !missing.is_empty() {
-        assert!(begin.elapsed() < PATIENCE, "{missing:#?}\n{}", node.log_tail());
+        assert!(begin.elapsed() < WAIT_MAX, "{missing:#?}\n{}", node.log_tail());
         take_fields(&mut missing, "status", "", &node.status().0);
         let boards = serde_json::from_slice(&node.command(&["cluster", "status", "--json"]).stdout);
         take_fields(&mut missing, "cluster status", "", &boards.unwrap_or_default());

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::support::mosquitto::free_port;
-use crate::support::node::{PATIENCE, example};
+use crate::support::node::{WAIT_MAX, example};
 use crate::support::worn::{BLOCK_BYTES, IDS, Worn, is_listed, key, places};
 use crate::support::{segments, wait_until};
 
@@ -70,7 +70,7 @@ fn a_running_node_pauses_for_the_repair_and_keeps_its_process() {
     worn.change_base(|file| places(file, 7).into_iter().for_each(|at| file[at + 5] ^= 0x11));
     worn.node.start();
     let snapshots = crate::support::scratch("snapshots");
-    wait_until("the node finds the damage", PATIENCE, || {
+    wait_until("the node finds the damage", WAIT_MAX, || {
         worn.command(&["state", "set", "visitors/greeter", "id-008", "visits", "1"]);
         worn.command(&["snapshot", "create", snapshots.path().to_str().unwrap()]);
         worn.node.status().1 == Some(4)
@@ -126,7 +126,7 @@ fn a_damaged_base_starts_no_cluster_and_a_member_never_removes_entries() {
     worn.node.add_arguments(&["--cluster-key", key.to_str().unwrap()]);
     worn.change_base(damage);
     worn.node.start_with(&[]);
-    assert_eq!(worn.node.wait_end(PATIENCE).and_then(|status| status.code()), Some(1));
+    assert_eq!(worn.node.wait_end(WAIT_MAX).and_then(|status| status.code()), Some(1));
     assert!(worn.node.log().contains("before this board starts a cluster"), "{}", worn.node.log_tail());
 
     worn.put(&whole);
@@ -134,7 +134,7 @@ fn a_damaged_base_starts_no_cluster_and_a_member_never_removes_entries() {
     worn.node.kill();
     worn.change_base(damage);
     worn.node.start();
-    wait_until("the board serves, and finds the damage", PATIENCE, || {
+    wait_until("the board serves, and finds the damage", WAIT_MAX, || {
         let node = &worn.node.status().0["node"];
         node["serving"] == true && node["degraded"].is_string()
     });

@@ -4,7 +4,7 @@ use std::fs;
 
 use crate::functions::objects::{expect, run};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{self, Node, PATIENCE};
+use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::{ingress, wait_until};
 
 /// Returns a node that counts what comes on `in/ID`, and the port of its listener.
@@ -36,12 +36,12 @@ fn start(node: &mut Node) {
 }
 
 fn wait_status(node: &Node, words: &str) {
-    wait_until(words, PATIENCE, || run(node, "status --all").1.contains(words));
+    wait_until(words, WAIT_MAX, || run(node, "status --all").1.contains(words));
 }
 
 fn send(node: &Node, port: u16, count: u64) {
     (0..count).for_each(|_| ingress::send(port, "in/north", "open", false));
-    wait_until("all have counted", PATIENCE, || {
+    wait_until("all have counted", WAIT_MAX, || {
         node.counts_of("counting/count").get("north") == Some(&count)
     });
 }
@@ -84,7 +84,7 @@ fn a_restored_site_counts_the_results_that_it_repeats_until_that_is_accepted() {
         counter("", &format!("broker: hub}}\n---\nkind: fogfun.mqtt.v1/broker\nspec: {broker}"));
     site.write_file("password", &password);
     start(&mut site);
-    wait_until("the site is connected", PATIENCE, || {
+    wait_until("the site is connected", WAIT_MAX, || {
         let status = fogfun::admin::Status::decode(&site.status().0.to_string()).unwrap_or_default();
         status.connectors().any(|it| it.name == "counting/out" && it.is_connected())
     });
@@ -113,7 +113,7 @@ fn a_removed_site_without_records_can_be_dropped_too() {
     let (hub, _, _) = hub();
     let users = hub.module_path().with_file_name("users");
     expect(&hub, &format!("passwd --file {} --delete north", users.display()), 0, "Removed");
-    wait_until("the hub has read the list", PATIENCE, || run(&hub, "messages drop north").0 == Some(0));
+    wait_until("the hub has read the list", WAIT_MAX, || run(&hub, "messages drop north").0 == Some(0));
     expect(&hub, "messages drop north --yes", 0, "dropped: 0");
     expect(&hub, "messages drop north", 3, "no running listener has records");
 }

@@ -15,7 +15,7 @@ use crate::support::effort::{is_thorough, quick_or_thorough};
 use crate::support::fetched::{Server, is_there, with_packages};
 use crate::support::module_yaml::{self, ModuleYaml, NODE_MESSAGE_ID_PROPERTY};
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
-use crate::support::node::{self, Node, PATIENCE, example};
+use crate::support::node::{self, Node, WAIT_MAX, example};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::skipped::skipped;
 use crate::support::small_disk::SmallDisk;
@@ -93,7 +93,7 @@ fn a_node_goes_on_from_a_snapshot_made_under_load() {
     };
     let start = |node: &mut Node| {
         node.start();
-        wait_until("the ingress is subscribed", node::PATIENCE, || {
+        wait_until("the ingress is subscribed", node::WAIT_MAX, || {
             broker.has_subscription("counting-in", "in/+")
         });
     };
@@ -105,7 +105,7 @@ fn a_node_goes_on_from_a_snapshot_made_under_load() {
     let port = broker.port;
     let (load, until) = mpsc::channel();
     let publishing = std::thread::spawn(move || keep_busy(port, &until));
-    wait_until("records come out", PATIENCE, || subscriber.count() > 2_000);
+    wait_until("records come out", WAIT_MAX, || subscriber.count() > 2_000);
     let before = subscriber.records();
     let snapshot = create(&first, directory.path());
     assert!(!publishing.is_finished(), "the snapshot was to be made under load");
@@ -113,7 +113,7 @@ fn a_node_goes_on_from_a_snapshot_made_under_load() {
     assert_eq!(complaint(&snapshot), None);
     let rounds = publishing.join().unwrap();
     let total = usize::try_from(2 * rounds * IDS).unwrap();
-    assert_eq!(subscriber.wait_for(total, PATIENCE, Duration::ZERO).len(), total);
+    assert_eq!(subscriber.wait_for(total, WAIT_MAX, Duration::ZERO).len(), total);
     first.kill();
 
     // While no node runs, the broker keeps what comes.
@@ -124,7 +124,7 @@ fn a_node_goes_on_from_a_snapshot_made_under_load() {
     start(&mut second);
     publish(Pace::new(broker.port, 10_000), records(["last".to_owned()].into_iter())).join().unwrap();
     let has_come = || subscriber.records().iter().filter(|record| record.text().ends_with(" last")).count();
-    wait_until("the restored node answers", PATIENCE, || has_come() as u64 == 2 * IDS);
+    wait_until("the restored node answers", WAIT_MAX, || has_come() as u64 == 2 * IDS);
 
     let records = subscriber.records();
     let queued = counts(&records, "queued");
@@ -374,7 +374,7 @@ fn no_node_starts_on_half_a_restored_state() {
             halves += 1;
             half.start_with(&[]);
             let mut ended = None;
-            wait_until("the node ends or listens", PATIENCE, || {
+            wait_until("the node ends or listens", WAIT_MAX, || {
                 ended = half.wait_end(Duration::ZERO);
                 ended.is_some() || half.data().join("admin.sock").exists()
             });
@@ -404,7 +404,7 @@ fn a_timer_keeps_the_newest_and_says_when_it_cannot() {
     let arguments = ["--snapshots", directory.to_str().unwrap(), "--every", "1s", "--keep", "2"];
     let mut node = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &arguments);
     node.start();
-    wait_until("it says that it cannot", PATIENCE, || {
+    wait_until("it says that it cannot", WAIT_MAX, || {
         problems(&node).contains("The scheduled snapshot was not written")
     });
     assert_eq!(node.command(&["status", "--healthy"]).status.code(), Some(0), "the node goes on");
@@ -416,9 +416,9 @@ fn a_timer_keeps_the_newest_and_says_when_it_cannot() {
             let output = Command::new(BINARY).args(["snapshot", "inspect"]).arg(path).output().unwrap();
             String::from_utf8_lossy(&output.stdout).contains(&format!("a/f: {}", round + 1))
         };
-        wait_until("it is in a snapshot", PATIENCE, || snapshots(&directory).last().is_some_and(is_there));
+        wait_until("it is in a snapshot", WAIT_MAX, || snapshots(&directory).last().is_some_and(is_there));
         // The node removes the oldest snapshot only after the new one is durable.
-        wait_until("the oldest is removed", PATIENCE, || snapshots(&directory).len() <= 2);
+        wait_until("the oldest is removed", WAIT_MAX, || snapshots(&directory).len() <= 2);
         assert!(snapshots(&directory).last().is_some_and(is_there), "the newest is kept");
         all.extend(snapshots(&directory));
     }
@@ -457,7 +457,7 @@ fn a_directory_that_hangs_does_not_block_the_node() {
     node.start();
     let other = scratch("snapshots");
     let create = || node.command(&["snapshot", "create", other.path().to_str().unwrap()]);
-    wait_until("one is under way", PATIENCE, || {
+    wait_until("one is under way", WAIT_MAX, || {
         String::from_utf8_lossy(&create().stderr).contains("another snapshot is being made")
     });
     for id in 100..110 {
@@ -494,7 +494,7 @@ fn an_s3_store_keeps_snapshots() {
         }
         // The node refuses a snapshot while a slow upload of the timer's is under way.
         let mut last = None;
-        wait_until("the timer's snapshot is over", PATIENCE, || {
+        wait_until("the timer's snapshot is over", WAIT_MAX, || {
             let output = last.insert(command.output().unwrap());
             !String::from_utf8_lossy(&output.stderr).contains("another snapshot is being made")
         });
@@ -512,7 +512,7 @@ fn an_s3_store_keeps_snapshots() {
     assert!(run(&node, &["inspect", &small], false).contains("a/f: 1 id\n"));
     assert!(run(&node, &["inspect", &large], false).contains("a/f: 301 ids\n"));
     assert_eq!(run(&node, &["list", "s3://attic"], false).lines().count(), 2, "what is right there");
-    wait_until("the timer's newest has all", PATIENCE, || {
+    wait_until("the timer's newest has all", WAIT_MAX, || {
         let list = run(&node, &["list", "s3://attic/by/timer"], false);
         let newest = list.lines().last().unwrap().split_whitespace().next().unwrap().to_owned();
         let path = format!("s3://attic/by/timer/{newest}");

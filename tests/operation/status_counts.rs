@@ -1,7 +1,7 @@
 //! Promise: `status` counts the results that wait for a broker, whether or not a node runs.
 
 use crate::support::mosquitto::free_port;
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::trouble::Rig;
 use crate::support::{scratch, wait_until};
 
@@ -12,10 +12,10 @@ fn results_that_wait_for_a_broker_are_counted_at_rest() {
         format!("{before}127.0.0.1:{}\n{}", free_port(), egress.split_once('\n').unwrap().1)
     };
     let Some(mut rig) = Rig::start_with("", "", absent_egress) else { return };
-    wait_until("the ingress is subscribed", PATIENCE, || rig.broker.has_subscription("counting-in", "in/+"));
+    wait_until("the ingress is subscribed", WAIT_MAX, || rig.broker.has_subscription("counting-in", "in/+"));
     rig.send(&[("a", "1"), ("a", "2"), ("b", "1")]);
     let counts_them = |rig: &Rig| rig.command(&["status"]).1.contains("3 results to send");
-    wait_until("the results wait", PATIENCE, || counts_them(&rig));
+    wait_until("the results wait", WAIT_MAX, || counts_them(&rig));
     rig.node.stop();
     assert!(counts_them(&rig), "{}", rig.command(&["status"]).1);
 

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::support::boards::{self, serving, wait_for_equal_copies};
 use crate::support::module_yaml::ModuleYaml;
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::trouble::{self, Rig};
 use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
@@ -78,7 +78,7 @@ impl Shape {
             if found == expected {
                 return;
             }
-            if begin.elapsed() > PATIENCE {
+            if begin.elapsed() > WAIT_MAX {
                 let missing = expected.iter().filter(|line| !found.iter().any(|other| other == **line));
                 let new = found.iter().filter(|line| !expected.contains(&&***line));
                 let missing = missing.map(|line| format!("- {line}\n"));
@@ -120,7 +120,7 @@ fn a_node_alone() {
     shape.add("", &status_with_timer(&rig));
     drop(endpoint);
     rig.node.stop();
-    wait_until("the node stops before a timer is due", PATIENCE, || {
+    wait_until("the node stops before a timer is due", WAIT_MAX, || {
         let has_timer = rig.node.ask(&["timers"])["timers"][0].is_object();
         if !has_timer {
             start_with_later(&mut rig.node);
@@ -154,10 +154,10 @@ fn boards_of_a_cluster() {
     serving(&boards, None);
     wait_for_equal_copies(&boards);
     let is_compared = |board: &Node| board.status().0["node"]["cluster"]["compared"].is_object();
-    wait_until("the copies are compared", PATIENCE, || boards.iter().all(is_compared));
+    wait_until("the copies are compared", WAIT_MAX, || boards.iter().all(is_compared));
     // The leader may change while the boards wait for the comparison.
     let leader = serving(&boards, None);
-    wait_until("it is connected", PATIENCE, || is_connected(&boards[leader].status().0));
+    wait_until("it is connected", WAIT_MAX, || is_connected(&boards[leader].status().0));
     boards[(leader + 1) % 3].kill();
     Shape::default().becomes("leader", &boards[leader]);
     Shape::default().becomes("follower", &boards[(leader + 2) % 3]);
@@ -166,7 +166,7 @@ fn boards_of_a_cluster() {
 /// Sets timers until the status shows one. It shows a timer only between its commit and its due time.
 fn status_with_timer(rig: &Rig) -> Value {
     let mut status = Value::Null;
-    wait_until("a timer", PATIENCE, || {
+    wait_until("a timer", WAIT_MAX, || {
         rig.send(&[("c", "later")]);
         std::thread::sleep(Duration::from_millis(200));
         status = rig.node.status().0;

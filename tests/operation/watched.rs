@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::module_yaml;
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::wait_until;
 
 /// Returns the next notification to the service manager, skipping `STATUS`.
@@ -34,7 +34,7 @@ fn a_node_without_a_broker_is_ready_lives_reloads_and_stops() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(WAIT_MAX)).unwrap();
     let broker = free_port();
     let metrics = free_port().to_string();
     let arguments = ["--metrics", &metrics, "--workers", "2"];
@@ -79,8 +79,8 @@ fn a_node_without_a_broker_is_ready_lives_reloads_and_stops() {
     assert!(log.contains("a restart would fail") && log.contains("has changed: restart needed"), "{log}");
 
     node.ask_to_stop();
-    wait_until("it says that it stops", PATIENCE, || heard(&socket).starts_with("STOPPING=1"));
-    assert!(node.wait_end(PATIENCE).is_some_and(|status| status.success()), "{}", node.log_tail());
+    wait_until("it says that it stops", WAIT_MAX, || heard(&socket).starts_with("STOPPING=1"));
+    assert!(node.wait_end(WAIT_MAX).is_some_and(|status| status.success()), "{}", node.log_tail());
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn a_node_that_is_frozen_says_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(WAIT_MAX)).unwrap();
     let mut node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &module_yaml::quiet(free_port()), &[]);
     node.start_with(&[("NOTIFY_SOCKET", path.to_str().unwrap()), ("WATCHDOG_USEC", "300000")]);
     // The node does not handle SIGTERM before it is ready.
@@ -96,7 +96,7 @@ fn a_node_that_is_frozen_says_nothing() {
     while heard(&socket) != "WATCHDOG=1" {}
     node.freeze();
     // Each thread runs on until it gets to handle the signal.
-    wait_until("all threads stand still", PATIENCE, || is_frozen(&node));
+    wait_until("all threads stand still", WAIT_MAX, || is_frozen(&node));
     socket.set_nonblocking(true).unwrap();
     while socket.recv(&mut [0; 1024]).is_ok() {}
     std::thread::sleep(Duration::from_millis(600));
@@ -177,14 +177,14 @@ fn a_start_waits_a_little_for_a_reader_of_its_directory() {
     let lock = OpenOptions::new().write(true).open(node.data().join("log/lock")).unwrap();
     lock.lock().unwrap();
     node.start_with(&[]);
-    wait_until("it waits", PATIENCE, || node.log().contains(": waiting for it, "));
+    wait_until("it waits", WAIT_MAX, || node.log().contains(": waiting for it, "));
     lock.unlock().unwrap();
     node.wait_ready();
     node.stop();
 
     lock.lock().unwrap();
     node.start_with(&[]);
-    let status = node.wait_end(PATIENCE).expect("it gives up");
+    let status = node.wait_end(WAIT_MAX).expect("it gives up");
     assert_eq!(status.code(), Some(1));
     let log = node.log();
     // The process id in the lock file is that of the stopped node.
@@ -227,7 +227,7 @@ fn a_board_that_has_a_copy_tells_of_strangers_once() {
         stranger.write_all(&[0xff; 64]).unwrap();
         let _until_it_is_closed = stranger.read_to_end(&mut Vec::new());
     }
-    wait_until("a stranger is told", PATIENCE, || node.log().contains("stranger: "));
+    wait_until("a stranger is told", WAIT_MAX, || node.log().contains("stranger: "));
     // The node logs each reason once, and a connection can end for several reasons.
     assert!(node.log().matches("stranger: ").count() <= 4, "{}", node.log());
 }

@@ -61,7 +61,7 @@ impl Rack {
     pub fn start(&mut self) {
         self.boards.iter_mut().for_each(Node::start);
         serving(&self.boards, None);
-        wait_until("the ingress is subscribed", node::PATIENCE, || {
+        wait_until("the ingress is subscribed", node::WAIT_MAX, || {
             self.broker.has_subscription("counting-in", "in/+")
         });
     }
@@ -107,7 +107,7 @@ pub fn serving(boards: &[Node], but: Option<usize>) -> usize {
                 return index;
             }
         }
-        assert!(begin.elapsed() < node::PATIENCE, "no board serves\n{}", logs(boards));
+        assert!(begin.elapsed() < node::WAIT_MAX, "no board serves\n{}", logs(boards));
         pause_after(look);
     }
 }
@@ -120,7 +120,7 @@ pub fn wait_for_equal_copies(boards: &[Node]) {
         if synced[0].is_some() && synced.iter().all(|other| *other == synced[0]) {
             return;
         }
-        assert!(begin.elapsed() < node::PATIENCE, "the copies differ: {synced:?}\n{}", logs(boards));
+        assert!(begin.elapsed() < node::WAIT_MAX, "the copies differ: {synced:?}\n{}", logs(boards));
         // Polls slowly: if a node is down, `status` takes the lock of its directory.
         std::thread::sleep(Duration::from_millis(200));
     }
@@ -131,7 +131,7 @@ pub fn wait_for_equal_copies(boards: &[Node]) {
 pub fn stop_together(boards: &mut [Node]) {
     boards.iter().for_each(Node::ask_to_stop);
     for board in boards {
-        let status = board.wait_end(node::PATIENCE);
+        let status = board.wait_end(node::WAIT_MAX);
         assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", board.log_tail());
     }
 }

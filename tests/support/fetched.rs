@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::environment::tool;
 use super::mosquitto::free_port;
-use super::node::PATIENCE;
+use super::node::WAIT_MAX;
 use super::program;
 use super::skipped::skipped;
 
@@ -117,7 +117,7 @@ impl Server {
         while TcpStream::connect(("127.0.0.1", self.port)).is_err() {
             let ended = self.child.as_mut().and_then(|child| child.try_wait().unwrap());
             assert!(ended.is_none(), "the server ended: {ended:?}");
-            assert!(start.elapsed() < PATIENCE, "the server does not listen");
+            assert!(start.elapsed() < WAIT_MAX, "the server does not listen");
             std::thread::sleep(Duration::from_millis(10));
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::connection::Connection;
-use super::node::{Node, PATIENCE};
+use super::node::{Node, WAIT_MAX};
 use super::wait_until;
 use super::wire::{self, Acknowledge, Publish, Qos, Received, Version};
 
@@ -30,7 +30,7 @@ pub fn session(node: &Node) -> serde_json::Value {
 /// Waits until the ingress has received `count` records since the start, and checks that no more follow.
 pub fn wait_received(node: &Node, count: u64) {
     let received = || session(node)["received"].as_u64();
-    wait_until("the records come", PATIENCE, || received() == Some(count));
+    wait_until("the records come", WAIT_MAX, || received() == Some(count));
     // Duplicates would arrive right away.
     std::thread::sleep(Duration::from_millis(300));
     assert_eq!(received(), Some(count), "{}", node.log_tail());

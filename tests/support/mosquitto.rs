@@ -32,7 +32,7 @@ pub struct Mosquitto {
 }
 
 /// How long a broker on this machine may take to listen, or to end when asked to.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 impl Mosquitto {
     /// Starts a broker. If none is installed, reports a skip, or fails with `FOGFUN_REQUIRE_BROKER=1`.
@@ -65,7 +65,7 @@ impl Mosquitto {
             .unwrap();
         self.child = Some(child);
         let port = self.port;
-        wait_until("the broker listens", PATIENCE, || {
+        wait_until("the broker listens", WAIT_MAX, || {
             let ended = self.child.as_mut().unwrap().try_wait().unwrap();
             assert!(ended.is_none(), "the broker ended at once: {}", self.log());
             TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok()
@@ -89,7 +89,7 @@ impl Mosquitto {
         let _ = std::fs::remove_file(&saved);
         kill_process(Pid::from_child(child), Signal::USR1).unwrap();
         // The broker renames the file when it is complete.
-        wait_until("the broker saves", PATIENCE, || saved.exists());
+        wait_until("the broker saves", WAIT_MAX, || saved.exists());
     }
 
     /// Sends SIGSTOP: the broker's sockets stay open, but it does not answer.
@@ -135,7 +135,7 @@ impl Mosquitto {
             return;
         };
         // Mosquitto forgets a signal that arrives after it listens and before its main loop begins.
-        wait_until("the broker ends", PATIENCE, || {
+        wait_until("the broker ends", WAIT_MAX, || {
             let _ = kill_process(Pid::from_child(&child), signal);
             child.try_wait().unwrap().is_some()
         });

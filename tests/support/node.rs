@@ -16,7 +16,7 @@ use super::environment::tool;
 use super::scratch;
 
 /// How long a node may take to start, end or answer on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// How long `cluster recover` watches for signs of life, instead of 30 s.
 const RECOVER_WATCH_MS: &str = "2000";
@@ -73,7 +73,7 @@ pub struct Node {
     /// How many entries the failpoint log must have after the next failpoint kill.
     deaths_asked_for: usize,
     /// How long the node may take to start or end.
-    patience: Duration,
+    wait_max: Duration,
 }
 
 impl Node {
@@ -86,15 +86,15 @@ impl Node {
             arguments: arguments.iter().map(|argument| (*argument).to_owned()).collect(),
             child: None,
             deaths_asked_for: 0,
-            patience: PATIENCE,
+            wait_max: WAIT_MAX,
         };
         node.set_module(module_yaml);
         node
     }
 
     /// Replaces [`PATIENCE`] as the time that the node may take to start or end.
-    pub fn set_patience(&mut self, patience: Duration) {
-        self.patience = patience;
+    pub fn set_wait_max(&mut self, wait_max: Duration) {
+        self.wait_max = wait_max;
     }
 
     /// Replaces the program for the next start and the next commands.
@@ -176,9 +176,9 @@ impl Node {
                 panic!("the node ended before it was ready: {status}\n{}", self.log_tail());
             }
             assert!(
-                start.elapsed() < self.patience,
+                start.elapsed() < self.wait_max,
                 "the node is not ready after {:?}\n{}",
-                self.patience,
+                self.wait_max,
                 self.log_tail()
             );
             std::thread::sleep(Duration::from_millis(5));
@@ -188,14 +188,14 @@ impl Node {
     /// Sends SIGKILL, which is like a power failure that spares the page cache.
     pub fn kill(&mut self) {
         self.signal(Signal::KILL);
-        let status = self.wait_end(self.patience).expect("a killed process ends");
+        let status = self.wait_end(self.wait_max).expect("a killed process ends");
         assert_eq!(status.signal(), Some(9), "the node had ended by itself: {status}\n{}", self.log_tail());
     }
 
     /// Sends SIGTERM, and asserts that the node exits with 0.
     pub fn stop(&mut self) {
         self.signal(Signal::TERM);
-        let status = self.wait_end(self.patience);
+        let status = self.wait_end(self.wait_max);
         assert!(
             status.is_some_and(|status| status.success()),
             "the node did not stop as asked: {status:?}\n{}",

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::books;
 use super::module_yaml::ModuleYaml;
 use super::mosquitto::{Mosquitto, Tuning};
-use super::node::{self, Node, PATIENCE};
+use super::node::{self, Node, WAIT_MAX};
 use super::publisher::{Pace, ToPublish, publish};
 use super::subscriber::Subscriber;
 use super::wire::{Qos, Version};
@@ -50,7 +50,7 @@ impl Rig {
         let subscriber = Subscriber::start(broker.port, Version::Mqtt5, "subscriber", "out/#", qos);
         let mut rig = Self { broker, node, subscriber };
         rig.node.start();
-        wait_until("the ingress is connected", PATIENCE, || {
+        wait_until("the ingress is connected", WAIT_MAX, || {
             rig.session("counting/in")["connection"] == "connected"
         });
         Some(rig)
@@ -80,7 +80,7 @@ impl Rig {
         let begin = Instant::now();
         while got() != expected {
             assert!(
-                begin.elapsed() < PATIENCE,
+                begin.elapsed() < WAIT_MAX,
                 "{topic} got {:?} instead of {expected:?}\n{}",
                 got(),
                 self.node.log_tail()
@@ -92,7 +92,7 @@ impl Rig {
     /// Waits for all that is expected, then checks that nothing else came, in order.
     pub fn assert_right(&self, expected: &BTreeMap<String, u64>) {
         let count = usize::try_from(expected.values().sum::<u64>()).unwrap();
-        let records = self.subscriber.wait_for(count, PATIENCE, Duration::from_millis(500));
+        let records = self.subscriber.wait_for(count, WAIT_MAX, Duration::from_millis(500));
         let verdict = books::check(&records, expected);
         assert!(verdict.is_ok(), "{}\n{}", verdict.unwrap_err(), self.node.log_tail());
     }
@@ -110,7 +110,7 @@ impl Rig {
             if holds(&status) {
                 return;
             }
-            assert!(begin.elapsed() < PATIENCE, "never {what}: {status}\n{}", self.node.log_tail());
+            assert!(begin.elapsed() < WAIT_MAX, "never {what}: {status}\n{}", self.node.log_tail());
             pause_after(look);
         }
     }
@@ -118,7 +118,7 @@ impl Rig {
     /// Expects the node to end by SIGABRT `deaths` times, and restarts it after each.
     pub fn survive_aborts(&mut self, deaths: u32) {
         for death in 1..=deaths {
-            let ended = self.node.wait_end(PATIENCE);
+            let ended = self.node.wait_end(WAIT_MAX);
             let signal = ended.and_then(|status| std::os::unix::process::ExitStatusExt::signal(&status));
             assert_eq!(signal, Some(6), "death {death}: {ended:?}\n{}", self.node.log_tail());
             self.node.start_with(&[]);
@@ -136,7 +136,7 @@ impl Rig {
     /// Waits for a dead letter of this id.
     pub fn wait_dead_letter(&self, id: &str) -> node::DeadLetter {
         let find = || self.node.dead_letters().into_iter().find(|letter| letter.id == id);
-        wait_until("a dead letter", PATIENCE, || find().is_some());
+        wait_until("a dead letter", WAIT_MAX, || find().is_some());
         find().unwrap()
     }
 

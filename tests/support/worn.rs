@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use fogfun::state::key::Key;
 
 use super::mosquitto::free_port;
-use super::node::{self, Node, PATIENCE};
+use super::node::{self, Node, WAIT_MAX};
 use super::scratch;
 
 pub const IDS: usize = 300;
@@ -99,7 +99,7 @@ impl Worn {
 pub fn visits(port: u16, ids: &[usize], wait_s: u32) -> Vec<std::io::Result<Option<u64>>> {
     let post = |number: &usize| {
         let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(WAIT_MAX))?;
         let head = format!("POST /visitors/greeter/{} HTTP/1.1\r\nhost: h\r\nconnection: close", id(*number));
         let rest =
             format!("content-type: text/plain\r\nprefer: wait={wait_s}\r\ncontent-length: 2\r\n\r\nhi");

@@ -66,10 +66,10 @@ fn of_silence(status: &Status, flink: &FlinkStatus, clock: &UnixClock) -> Option
     let has_kafka =
         status.connectors().any(|connector| connector.flink.is_some() && connector.is_connected());
     let is_starting = flink.step == FlinkStep::Check && flink.heard_ms.is_none();
-    let patience_ms = if is_starting { START_MS } else { FlinkStatus::SILENT_MS };
+    let grace_ms = if is_starting { START_MS } else { FlinkStatus::SILENT_MS };
     let since = flink
         .silent_since_ms
-        .filter(|since| has_kafka && !flink.has_restarted && clock.age_ms(*since) >= patience_ms)?;
+        .filter(|since| has_kafka && !flink.has_restarted && clock.age_ms(*since) >= grace_ms)?;
 
     let advice = match flink.step {
         FlinkStep::Check => {

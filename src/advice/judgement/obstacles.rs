@@ -30,10 +30,10 @@ fn of_own_functions(status: &Status) -> Vec<FaultStatus> {
     // If a message crashed the program, a takeover does not help: the next board would get the same message,
     // and count its attempts from zero.
     let mut absent = node.programs.iter().filter(|program| program.state != ProgramState::Serving);
-    let is_slow_start_excused = absent.all(|program| program.restarts_after_message);
+    let is_slow_start_expected = absent.all(|program| program.restarts_after_message);
     let obstacle = |problem: Problem| {
         let kind = match problem.kind {
-            AlarmKind::ProgramSilent if is_slow_start_excused => return None,
+            AlarmKind::ProgramSilent if is_slow_start_expected => return None,
             AlarmKind::ProgramEnded | AlarmKind::ProgramSilent => FaultKind::NoFunctions,
             AlarmKind::EndpointDown
             | AlarmKind::EndpointFailing

@@ -67,8 +67,8 @@ fn committing_since_ms(status: &Status) -> Option<u64> {
 
 fn of_clients(status: &Status, clock: &UnixClock) -> Option<Problem> {
     let shut_out = status.node.shut_out.as_ref()?;
-    let patience_ms = if shut_out.is_closed { GRACE_MS } else { HANGS_AFTER_MS };
-    if shut_out.for_ms < patience_ms {
+    let grace_ms = if shut_out.is_closed { GRACE_MS } else { HANGS_AFTER_MS };
+    if shut_out.for_ms < grace_ms {
         return None;
     }
     let since_ms = Some(clock.wall_ms.saturating_sub(shut_out.for_ms));

@@ -47,7 +47,7 @@ impl<'a> StalledProgram<'a> {
         let mut overdue = Vec::new();
         for method in &methods {
             let silences = method.waiting_since_ms.iter().map(|since| answered_ms.max(*since));
-            overdue.extend(silences.filter(|since| clock.age_ms(*since) >= patience_ms(method)));
+            overdue.extend(silences.filter(|since| clock.age_ms(*since) >= grace_ms(method)));
         }
         if overdue.len() < 2 {
             return None;
@@ -83,7 +83,7 @@ impl<'a> StalledProgram<'a> {
 
 /// How long a method's calls may stay unanswered before they count as stalled: twice its longest call so far,
 /// and at least `STALLED_AFTER_MS`.
-fn patience_ms(method: &MethodStatus) -> u64 {
+fn grace_ms(method: &MethodStatus) -> u64 {
     method.longest_ms.unwrap_or(0).saturating_mul(2).max(STALLED_AFTER_MS)
 }
 

@@ -38,7 +38,7 @@ mod table;
 pub(super) const NODE_COMMAND: &str = "demo-node";
 
 /// How long a fridge may be warm before an alarm. Short, so that even a short demo shows alarms.
-const PATIENCE: Duration = Duration::from_secs(1);
+const ALARM_DELAY: Duration = Duration::from_secs(1);
 
 const SECONDS: u64 = 20;
 const FRIDGES: usize = 8;
@@ -66,7 +66,7 @@ pub(super) fn demo(options: &Demo) -> Result<Exit, Failure> {
 /// Runs the node in the demo's child process.
 pub(super) fn node(arguments: &[&str]) -> Result<Exit, Failure> {
     let run = Run::from_args(&[NODE_COMMAND], arguments).map_err(|early| Failure::usage(early.output))?;
-    load::run(Module::new().bind(fridge::FRIDGE, fridge::fridge(PATIENCE)), &run)
+    load::run(Module::new().bind(fridge::FRIDGE, fridge::fridge(ALARM_DELAY)), &run)
 }
 
 #[derive(Debug, Clone)]

@@ -20,7 +20,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::NODE_COMMAND;
 
 /// How long a node may take to stop after SIGTERM.
-pub(super) const END_PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Gives each board's listener its own port, although all have the same module.
 pub(super) const PORT_VARIABLE: &str = "FOGFUN_DEMO_PORT";
 /// The number of log lines shown when the node exits unexpectedly.

@@ -17,7 +17,7 @@ use super::benchmark::{Benchmark, Figures};
 use super::books::EventAccounting;
 use super::client::Client;
 use super::fridges::{Fridges, READING_PERIOD};
-use super::node::{END_PATIENCE, NodeProcesses};
+use super::node::{NodeProcesses, STOP_TIMEOUT};
 use super::screen::Screen;
 use super::table::{ROWS_MAX, View, timed};
 
@@ -25,11 +25,11 @@ use super::table::{ROWS_MAX, View, timed};
 /// processes the burst.
 const BEHIND_A_BURST: Duration = Duration::from_millis(2);
 /// The delay before a restart, long enough for the user to see that the node is down.
-const DEATH: Duration = Duration::from_millis(300);
+const RESTART_DELAY: Duration = Duration::from_millis(300);
 /// The time between two kills in quick succession. The second hits the node while it recovers or catches up.
 const SHORT_LIFE: Duration = Duration::from_millis(60);
 /// The timeout for the node to answer, and for progress while it counts the last events.
-const PATIENCE: Duration = Duration::from_secs(20);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the demo listens for duplicates after all events are counted.
 const LISTEN_ON: Duration = Duration::from_millis(500);
 /// The number of log lines kept for the table.
@@ -46,7 +46,7 @@ pub(super) enum DemoError {
     Kill(#[source] io::Error),
     #[error("the node exited unexpectedly ({status}); its last output:\n{words}")]
     Ended { status: String, words: String },
-    #[error("the node did not answer within {} s; its last output:\n{words}", PATIENCE.as_secs())]
+    #[error("the node did not answer within {} s; its last output:\n{words}", PROGRESS_TIMEOUT.as_secs())]
     Silent { words: String },
     #[error("interrupted")]
     Interrupted,
@@ -166,7 +166,7 @@ impl<'a> DemoLoop<'a> {
     }
 
     fn wait_subscribed(&mut self) -> Result<(), DemoError> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PROGRESS_TIMEOUT;
         while !self.subscriber.is_finished() {
             if Instant::now() > deadline {
                 let words = self.node.last_output();
@@ -193,13 +193,13 @@ impl<'a> DemoLoop<'a> {
     /// Waits until all events are counted, then listens for duplicates.
     fn await_counts(&mut self) -> Result<(), DemoError> {
         let mut counted = self.books.totals.counted;
-        let mut deadline = Instant::now() + PATIENCE;
+        let mut deadline = Instant::now() + PROGRESS_TIMEOUT;
         let is_idle = |stage: &Self| stage.start_at.is_none() && stage.kill_at.is_empty();
         while !(self.books.is_complete() && is_idle(self)) && Instant::now() < deadline {
             self.live_until(Instant::now() + READING_PERIOD)?;
             if counted < self.books.totals.counted {
                 counted = self.books.totals.counted;
-                deadline = Instant::now() + PATIENCE;
+                deadline = Instant::now() + PROGRESS_TIMEOUT;
             }
         }
         self.live_until(Instant::now() + LISTEN_ON)
@@ -208,7 +208,7 @@ impl<'a> DemoLoop<'a> {
     fn stop_node(&mut self) -> Result<(), DemoError> {
         self.await_start()?;
         self.node.stop().map_err(DemoError::Kill)?;
-        let deadline = Instant::now() + END_PATIENCE;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         while Instant::now() < deadline {
             if let Some(status) = self.node.ended() {
                 if !status.success() {
@@ -225,7 +225,7 @@ impl<'a> DemoLoop<'a> {
     /// Waits until every running board answers. Before that, a board has no signal handlers, and SIGTERM
     /// would kill it instead of stopping it cleanly.
     fn await_start(&mut self) -> Result<(), DemoError> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PROGRESS_TIMEOUT;
         while !self.node.have_started() {
             if Instant::now() > deadline {
                 return Err(DemoError::Silent { words: self.node.last_output() });
@@ -342,8 +342,8 @@ impl<'a> DemoLoop<'a> {
         self.add_news(format!("kill -9 {process}: {what} is dead{remark}"));
         // If the next kill is imminent, the node restarts without delay.
         let is_next_soon =
-            (self.kill_at.front()).is_some_and(|next| *next <= Instant::now() + DEATH + SHORT_LIFE);
-        let death = if is_next_soon { Duration::ZERO } else { DEATH };
+            (self.kill_at.front()).is_some_and(|next| *next <= Instant::now() + RESTART_DELAY + SHORT_LIFE);
+        let death = if is_next_soon { Duration::ZERO } else { RESTART_DELAY };
         self.start_at = Some(Instant::now() + death);
         Ok(())
     }

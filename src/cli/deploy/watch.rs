@@ -77,7 +77,7 @@ impl Baseline {
     }
 
     /// Returns this baseline with the failures in `status` added as known ones.
-    pub(crate) fn excusing(mut self, status: &Status) -> Self {
+    pub(crate) fn with_known_failures(mut self, status: &Status) -> Self {
         for (function_type, kinds) in Self::of(status).failures {
             let known = self.failures.entry(function_type).or_default();
             known.extend(kinds);

@@ -18,7 +18,7 @@ use crate::cli::{LAYOUT, print};
 
 /// The timeout for reading a prompt's text. Chosen: ample, since the program has the text ready before it
 /// connects.
-const TEXT_PATIENCE: Duration = Duration::from_secs(5);
+const PROMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Debugger {
     path: PathBuf,
@@ -62,7 +62,7 @@ impl Debugger {
 
     fn accept(&self) -> io::Result<UnixStream> {
         let (mut prompt, _) = self.listener.accept()?;
-        prompt.set_read_timeout(Some(TEXT_PATIENCE))?;
+        prompt.set_read_timeout(Some(PROMPT_TIMEOUT))?;
         let mut text = String::new();
         prompt.read_to_string(&mut text)?;
         put(&printable(&text, LAYOUT));

@@ -2,7 +2,7 @@
 //! each function's calls.
 
 use fogfun_core::admin::Status;
-use fogfun_core::compute::cost::LINE_US;
+use fogfun_core::compute::cost::OFFLOAD_THRESHOLD_US;
 
 use crate::cli::check_result::CheckResult;
 use crate::cli::words::grouped;
@@ -12,9 +12,10 @@ pub(super) fn compute(status: &Status) -> Option<CheckResult> {
     let costs = || status.functions().filter_map(|function| Some((function.cost_us?, function)));
     let (cost_us, dearest) = costs().max_by_key(|(cost_us, _)| *cost_us)?;
     let takes = |name: &str, cost_us| format!("{name} takes {} µs per invocation", grouped(cost_us));
-    let pays = format!("helper processes pay off from {LINE_US} µs");
+    let pays = format!("helper processes pay off from {OFFLOAD_THRESHOLD_US} µs");
     let text = format!("{}; {pays}", takes(&dearest.function_type, cost_us));
-    let wasted = costs().find(|(cost_us, function)| function.in_helpers && *cost_us < LINE_US / 2);
+    let wasted =
+        costs().find(|(cost_us, function)| function.in_helpers && *cost_us < OFFLOAD_THRESHOLD_US / 2);
     Some(match wasted {
         Some((cost_us, cheap)) => CheckResult::warn(
             CHECK,
@@ -24,7 +25,7 @@ pub(super) fn compute(status: &Status) -> Option<CheckResult> {
             ),
             "`--compute auto` keeps such fast functions on the active board",
         ),
-        None if status.node.compute.is_none() && cost_us >= LINE_US => {
+        None if status.node.compute.is_none() && cost_us >= OFFLOAD_THRESHOLD_US => {
             let advice = "`--compute auto` uses all cores and boards; it is safe if the functions keep no \
                           data outside their state";
             CheckResult { advice: Some(advice.to_owned()), ..CheckResult::ok(CHECK, text) }

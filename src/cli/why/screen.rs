@@ -7,7 +7,7 @@ use fogfun_core::admin::{
     AdminValue, CallEntry, ChangeEntry, ExpiryEntry, GapEntry, IdCalls, questions, windows,
 };
 use fogfun_core::jiff::Timestamp;
-use fogfun_core::state::key::SESSION_TYPE;
+use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_process::clock::wall_ms;
 
 use crate::cli::terminal::{BOLD, Colour, FAINT, RED, YELLOW, fit, paint, wrap};
@@ -240,7 +240,7 @@ fn sender_of(call: &CallEntry) -> String {
         (_, Some(topic), _) => topic.clone(),
         _ if call.value.typename == windows::MESSAGE_TYPENAME => "its windows".to_owned(),
         // If the sender is an egress, as for an HTTP answer, its name is shown without `fogfun/session/`.
-        (.., Some(caller)) => caller.trim_start_matches(&format!("{SESSION_TYPE}/")).to_owned(),
+        (.., Some(caller)) => caller.trim_start_matches(&format!("{CONNECTOR_TYPE}/")).to_owned(),
         (.., None) => "from outside".to_owned(),
     }
 }

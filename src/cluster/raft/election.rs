@@ -226,9 +226,9 @@ impl Raft {
     /// Postpones this board's next election until the current one can have ended. Each election without a
     /// winner doubles the wait, since another board's disk may be slower.
     pub(super) fn postpone_election(&mut self, now: Instant) {
-        let patience = ELECTION_TIMEOUT.max(self.election(now));
-        let random = Duration::from_ticks(self.random.u64(..patience.as_ticks()));
-        self.election_at = now + patience * (1 << self.elections.min(DOUBLINGS_MAX)) + random;
+        let timeout = ELECTION_TIMEOUT.max(self.election(now));
+        let random = Duration::from_ticks(self.random.u64(..timeout.as_ticks()));
+        self.election_at = now + timeout * (1 << self.elections.min(DOUBLINGS_MAX)) + random;
     }
 
     /// The expected duration of an election: three consecutive syncs on disks like this board's.

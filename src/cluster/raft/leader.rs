@@ -29,7 +29,7 @@ pub(super) struct Leader {
     /// must answer to confirm it.
     question: Option<(u64, u64)>,
     /// The number of the latest leadership check (ReadIndex) that waits for the next heartbeat round.
-    question_next: Option<u64>,
+    check_next: Option<u64>,
     successor: Option<TransferTarget>,
 }
 
@@ -86,7 +86,7 @@ impl Raft {
             round: 0,
             heartbeat_at: now,
             question: None,
-            question_next: None,
+            check_next: None,
             successor: None,
         }));
         self.append(now, vec![Entry { term: self.ballot.term, kind: Entry::LEADS, payload: Bytes::new() }]);
@@ -113,7 +113,7 @@ impl Raft {
         let Role::Leader(lead) = &mut self.role else { return };
         lead.successor.take_if(|successor| successor.until <= now);
         let is_due = lead.heartbeat_at <= now;
-        let is_asked = lead.question.is_none() && lead.question_next.is_some();
+        let is_asked = lead.question.is_none() && lead.check_next.is_some();
         if is_due && !self.is_heard(now) {
             return self.step_down(now);
         }
@@ -121,7 +121,7 @@ impl Raft {
             self.heartbeat(now);
         }
         self.advance_commit();
-        self.answer_question();
+        self.answer_check();
         self.ask_successor();
         self.reconfigure(now);
     }
@@ -140,7 +140,7 @@ impl Raft {
         lead.round += 1;
         lead.heartbeat_at = now + HEARTBEAT_EVERY;
         if lead.question.is_none() {
-            lead.question = lead.question_next.take().map(|question| (question, lead.round));
+            lead.question = lead.check_next.take().map(|question| (question, lead.round));
         }
         self.note_had(Some((self.id, self.disk.synced.min(self.committed))));
         self.forget();
@@ -266,11 +266,11 @@ impl Raft {
 
     pub(super) fn on_confirm(&mut self, question: u64) {
         if let Role::Leader(lead) = &mut self.role {
-            lead.question_next = Some(question);
+            lead.check_next = Some(question);
         }
     }
 
-    fn answer_question(&mut self) {
+    fn answer_check(&mut self) {
         let Role::Leader(lead) = &mut self.role else { return };
         let answered = |board: BoardId| lead.peers.get(&board).map_or(lead.round, |peer| peer.round);
         let answered = self.log.members().reached(answered);

@@ -74,7 +74,7 @@ impl Runner {
     /// it holds. A board that cannot start its queued calls drops them, and offers no helpers.
     pub(super) fn handle_probe(&mut self, now: Instant, from: BoardId, probe: Probe) {
         let is_slow =
-            |helper: &Option<RunningCall>| helper.as_ref().is_some_and(|it| now >= it.began + STALLED);
+            |helper: &Option<RunningCall>| helper.as_ref().is_some_and(|it| now >= it.began + STALLED_AFTER);
         let is_available = !self.is_failing(now) && !self.helpers.iter().all(is_slow);
         if !is_available {
             self.queue.clear();
@@ -154,7 +154,7 @@ impl Runner {
 
     /// When each running call begins to count as slow.
     fn quick_until(&self) -> impl Iterator<Item = Instant> {
-        self.helpers.iter().flatten().map(|running| running.began + SLOW)
+        self.helpers.iter().flatten().map(|running| running.began + SLOW_AFTER)
     }
 
     fn replies_due(&self) -> Option<Instant> {
@@ -193,12 +193,12 @@ impl Runner {
 
 /// A call that has run for this long no longer counts against `cores`, so a spare helper process may start
 /// another call. A normal batch of invocations takes half as long.
-pub(super) const SLOW: Duration = Duration::from_micros(2 * cost::BATCH_US);
+pub(super) const SLOW_AFTER: Duration = Duration::from_micros(2 * cost::BATCH_US);
 /// The longest time that a reply is held back to be sent with others (chosen: less than the queued calls take
 /// to run).
 pub(super) const REPLY_DELAY_MAX: Duration = Duration::from_millis(20);
 /// If every helper process of a board has been stuck in its current call for this long, the board drops its
 /// queued calls, and the leader reassigns them.
-pub(super) const STALLED: Duration = Duration::from_millis(100);
+pub(super) const STALLED_AFTER: Duration = Duration::from_millis(100);
 /// After a helper process has failed to start, the board starts no call for this long.
 pub(super) const FAILURE_PAUSE: Duration = Duration::from_secs(1);

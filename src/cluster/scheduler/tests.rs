@@ -261,7 +261,7 @@ fn slow_functions_keep_their_helpers_and_hold_up_no_other_request() {
     let mut boards = Boards::new(&[1, 1]);
     boards.submit(20);
     boards.work(&[0]);
-    boards.pass(runner::STALLED + BUSY_ROUND);
+    boards.pass(runner::STALLED_AFTER + BUSY_ROUND);
     boards.work(&[0]);
     assert_eq!((boards.answers.len(), boards.busy()), (18, vec![1, 1]));
     boards.submit(20);
@@ -276,7 +276,7 @@ fn a_spare_helper_takes_over_while_a_call_is_slow() {
     let mut boards = Boards::with_cores(1, &[1]);
     boards.submit(3);
     assert_eq!(boards.busy(), [0]);
-    boards.pass(runner::SLOW);
+    boards.pass(runner::SLOW_AFTER);
     (0..2).for_each(|_| boards.end(0, 1, invoked()));
     assert_eq!((boards.answers.len(), boards.busy()), (2, vec![0]));
 }

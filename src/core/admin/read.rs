@@ -237,9 +237,9 @@ mod tests {
             AdminRequest::HandOver { name: text("attic") },
             AdminRequest::RemoveBoards { names: vec![text("attic")] },
         ];
-        for question in all {
-            let line = serde_json::to_vec(&question).unwrap();
-            assert_eq!(AdminRequest::decode(&line).unwrap(), question);
+        for request in all {
+            let line = serde_json::to_vec(&request).unwrap();
+            assert_eq!(AdminRequest::decode(&line).unwrap(), request);
         }
     }
 

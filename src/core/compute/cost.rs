@@ -13,14 +13,15 @@ impl InvocationCost {
     pub fn observe(&mut self, took_us: u64) {
         // Caps the sample, so that one invocation during which the process was suspended cannot make the
         // function count as slow.
-        let took_us = took_us.min(LINE_US * WINDOW / 2 + 4 * self.average_us());
+        let took_us = took_us.min(OFFLOAD_THRESHOLD_US * WINDOW / 2 + 4 * self.average_us());
         self.sum_us = (self.sum_us - self.sum_us.div_ceil(WINDOW)).saturating_add(took_us);
         self.samples += 1;
-        self.is_high = self.average_us() >= if self.is_high { LINE_US / 2 } else { LINE_US };
+        self.is_high =
+            self.average_us() >= if self.is_high { OFFLOAD_THRESHOLD_US / 2 } else { OFFLOAD_THRESHOLD_US };
     }
 
-    /// Whether the function is slow enough for a helper process: its average time has reached [`LINE_US`],
-    /// and has not fallen below half of it since.
+    /// Whether the function is slow enough for a helper process: its average time has reached
+    /// [`OFFLOAD_THRESHOLD_US`], and has not fallen below half of it since.
     pub fn is_high(&self) -> bool {
         self.is_high
     }
@@ -44,7 +45,7 @@ impl InvocationCost {
 
 /// `--compute auto` runs a function in helper processes if an invocation takes at least this many
 /// microseconds (chosen with benches/compute.rs).
-pub const LINE_US: u64 = 250;
+pub const OFFLOAD_THRESHOLD_US: u64 = 250;
 /// A helper process stops working on a batch after this time, and leaves the remaining messages for a later
 /// call, so that one address's backlog does not delay other addresses.
 pub const BATCH_US: u64 = 10_000;
@@ -71,7 +72,10 @@ mod tests {
         let dear = after(cheap, 300, 1_000);
         assert_eq!((dear.is_high(), dear.batch()), (true, 10));
         assert!(dear.measured_us().is_some_and(|us| (990..=1_000).contains(&us)), "{dear:?}");
-        assert!(after(dear, 300, LINE_US * 3 / 4).is_high() && !after(cheap, 300, LINE_US * 3 / 4).is_high());
+        assert!(
+            after(dear, 300, OFFLOAD_THRESHOLD_US * 3 / 4).is_high()
+                && !after(cheap, 300, OFFLOAD_THRESHOLD_US * 3 / 4).is_high()
+        );
         assert!(!after(dear, 100, 20).is_high());
     }
 }

@@ -31,8 +31,8 @@ pub enum Mode {
     Leader,
     /// In helper processes on all boards.
     All,
-    /// In helper processes while an invocation takes longer than [`cost::LINE_US`], and on the leader's
-    /// workers otherwise.
+    /// In helper processes while an invocation takes longer than [`cost::OFFLOAD_THRESHOLD_US`], and on the
+    /// leader's workers otherwise.
     Auto,
 }
 

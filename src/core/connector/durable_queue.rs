@@ -55,7 +55,7 @@ pub struct CommittedProgress {
 }
 
 impl<T> DurableQueue<T> {
-    /// Creates an empty ledger whose next entry gets the number `first`.
+    /// Creates an empty queue whose next entry gets the number `first`.
     pub fn new(direction: Direction, first: u64) -> Self {
         Self {
             direction,
@@ -126,9 +126,9 @@ impl<T> DurableQueue<T> {
         self.cut = new.end;
         self.passed_cut = self.passed;
         self.cuts.push_back(QueueCut { epoch, entries: self.cut, passed: self.passed });
-        let ledger: &'a Self = self;
+        let queue: &'a Self = self;
         for number in new {
-            if let Some(encode) = ledger.entry(number).and_then(&encoder) {
+            if let Some(encode) = queue.entry(number).and_then(&encoder) {
                 frame.put(&key(incarnation, number), encode);
             }
         }

@@ -30,7 +30,7 @@ pub struct RetiredSession {
     pub marked: Option<Vec<u8>>,
     /// The sessions to delete at their brokers, and the value to store under the `Session` key once they are
     /// deleted.
-    pub farewell: Option<(DriverParcel, Vec<u8>)>,
+    pub to_delete: Option<(DriverParcel, Vec<u8>)>,
     pub kept: Option<Box<dyn KeptKeys>>,
     /// A Cargo feature that this binary was built without, but needs to read some of the keys.
     pub missing_feature: Option<&'static str>,
@@ -53,7 +53,7 @@ impl RetiredSession {
         Self {
             unsent: self.unsent + other.unsent,
             marked: self.marked.or(other.marked),
-            farewell: self.farewell.or(other.farewell),
+            to_delete: self.to_delete.or(other.to_delete),
             kept: self.kept.or(other.kept),
             missing_feature: self.missing_feature.or(other.missing_feature),
         }

@@ -80,7 +80,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         None
     }
 
-    fn residence(&self) -> ConnectorPlacement {
+    fn placement(&self) -> ConnectorPlacement {
         ConnectorPlacement::Owner
     }
 

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use crate::function::tick::{self, Tick};
 use crate::function::windows::{self, Window, Windows};
 use crate::function::{Answer, Context, FunctionError, StatefulFunction};
-use crate::state::key::SESSION_TYPE;
+use crate::state::key::CONNECTOR_TYPE;
 use crate::value::json::is_plain;
 use crate::value::question::{ANSWER_TYPENAME, RawAnswer};
 use crate::value::{TypeName, TypedValue, Value, ValueError};
@@ -225,7 +225,7 @@ impl Handlers {
         }
 
         if message.typename == ANSWER_TYPENAME
-            && let Some(egress) = context.caller().filter(|caller| *caller.function_type() == SESSION_TYPE)
+            && let Some(egress) = context.caller().filter(|caller| *caller.function_type() == CONNECTOR_TYPE)
         {
             let handler = self.answers.get(egress.id()).map(Arc::as_ref).or(self.fallback.as_deref());
             let missing = || format!("no handler takes the answers of `{}`; add `on_answer`", egress.id());

@@ -17,7 +17,7 @@ use crate::function::{
     windows,
 };
 use crate::state::base::BaseError;
-use crate::state::key::SESSION_TYPE;
+use crate::state::key::CONNECTOR_TYPE;
 use crate::value::message::Message;
 use crate::value::payload::Payload;
 use crate::value::question::RawAnswer;
@@ -104,7 +104,7 @@ impl<F: StatefulFunction> Harness<F> {
         response: Option<(u16, &str)>,
     ) -> Result<&Effects, FunctionError> {
         let answer = RawAnswer { ticket: ticket.to_owned(), ..RawAnswer::default() }.of_test(response);
-        let caller = Some(Address::new(SESSION_TYPE, egress.as_str())?);
+        let caller = Some(Address::new(CONNECTOR_TYPE, egress.as_str())?);
         self.deliver(&Message { target: target.clone(), caller, argument: answer.to_value(), headers: None })
     }
 

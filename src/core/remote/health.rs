@@ -21,7 +21,7 @@ pub struct Health {
 struct Outage {
     since: Instant,
     /// The earliest time at which another failing message may become a dead letter during this outage.
-    patient_until: Instant,
+    grace_until: Instant,
 }
 
 impl Health {
@@ -46,25 +46,25 @@ impl Health {
     }
 
     /// Returns whether one message may become a dead letter now, although the function fails for all
-    /// addresses. The first may after [`PATIENCE`], and later ones at growing intervals.
+    /// addresses. The first may after [`OUTAGE_GRACE`], and later ones at growing intervals.
     #[must_use]
     pub fn gives_one_up(&mut self, now: Instant) -> bool {
         let outage = self.outage(now);
-        let is_due = outage.patient_until <= now;
+        let is_due = outage.grace_until <= now;
         if is_due {
-            outage.patient_until = now + PATIENCE.max((now - outage.since) / 8);
+            outage.grace_until = now + OUTAGE_GRACE.max((now - outage.since) / 8);
         }
         is_due
     }
 
     fn outage(&mut self, now: Instant) -> &mut Outage {
-        self.outage.get_or_insert(Outage { since: now, patient_until: now + PATIENCE })
+        self.outage.get_or_insert(Outage { since: now, grace_until: now + OUTAGE_GRACE })
     }
 }
 
 /// How long a function may fail for all addresses before one of its messages becomes a dead letter (chosen:
 /// longer than a restart or a quick fix).
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const OUTAGE_GRACE: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {

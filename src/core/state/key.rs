@@ -312,7 +312,7 @@ impl<'a> Key<'a> {
             | Key::Accepted { id, .. }
             | Key::Seen { id, .. }
             | Key::Announced { id, .. } => Some(id),
-            _ => self.address().and_then(|(of, id)| (of == SESSION_TYPE.as_str()).then_some(id)),
+            _ => self.address().and_then(|(of, id)| (of == CONNECTOR_TYPE.as_str()).then_some(id)),
         }
     }
 
@@ -491,7 +491,7 @@ impl<'a> Reader<'a> {
 
 /// The pseudo function type of ingress and egress connectors. Each has an address, so that workers can send
 /// it messages.
-pub const SESSION_TYPE: TypeName = TypeName::from_static("fogfun/session");
+pub const CONNECTOR_TYPE: TypeName = TypeName::from_static("fogfun/session");
 /// The length of every storage key's prefix: key group and kind.
 pub const PREFIX_BYTES: usize = 3;
 

@@ -62,7 +62,7 @@ impl QueueTrend {
             return;
         }
         self.past.push_back(std::mem::replace(period, new));
-        while self.past.get(1).is_some_and(|next| next.begin + LATE <= now) {
+        while self.past.get(1).is_some_and(|next| next.begin + LATE_AFTER <= now) {
             self.past.pop_front();
         }
     }
@@ -87,11 +87,11 @@ impl QueueTrend {
             return false;
         };
         let from = began.max(oldest);
-        if now < from + LATE {
+        if now < from + LATE_AFTER {
             return false;
         }
         if let Some(pause) = self.long_pause {
-            let has_grown = peak.at() > began + BURST_TIME && now < peak.at() + pause + LATE;
+            let has_grown = peak.at() > began + BURST_TIME && now < peak.at() + pause + LATE_AFTER;
             return current.last > PACED_ITEMS_MAX && (has_grown || now < next_burst_by);
         }
         if now < next_burst_by {
@@ -99,7 +99,7 @@ impl QueueTrend {
         }
         // Picks the earlier time with whose queue length to compare: a minute ago, but not within the first
         // half minute of the wait, in which a burst may still be arriving.
-        let then = (now - LATE).max(from + BURST_TIME);
+        let then = (now - LATE_AFTER).max(from + BURST_TIME);
         let periods = self.past.iter().chain([&current]);
         let period = periods.take_while(|period| period.begin <= then).last().unwrap_or(&current);
         let length_then = if then < period.begin + PERIOD { period.shortest } else { period.last };
@@ -125,7 +125,7 @@ impl QueueTrend {
     }
 }
 
-const LATE: Duration = Duration::from_secs(60);
+const LATE_AFTER: Duration = Duration::from_secs(60);
 /// How long the items of one burst may take to arrive (chosen).
 const BURST_TIME: Duration = Duration::from_secs(30);
 /// From this interval of a rate limit on, only a growing queue is behind. With a shorter one, an item leaves

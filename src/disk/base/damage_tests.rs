@@ -180,7 +180,7 @@ fn a_sound_base_is_never_called_damaged() {
     let mut random = fastrand::Rng::with_seed(2);
     for round in 0..quick_or_thorough(4, 20) {
         let (mut base, reader) = LmdbBase::open(directory.path(), MAP_BYTES).unwrap();
-        let _patrol = reader.patrol(|| ()).unwrap();
+        let _scrubber = reader.start_scrubber(|| ()).unwrap();
         // An old transaction makes the free list long.
         let _held = (round % 2 == 0).then(|| reader.hold().unwrap());
         for _ in 0..20 {
@@ -242,7 +242,7 @@ fn damage_after_a_check_is_found_after_a_takeover() {
     std::os::unix::fs::FileExt::write_all_at(&file, b"x", at as u64 + 4).unwrap();
     reader.distrust();
     let (tell, told) = std::sync::mpsc::channel();
-    let _patrol = reader.patrol(move || tell.send(()).unwrap()).unwrap();
+    let _scrubber = reader.start_scrubber(move || tell.send(()).unwrap()).unwrap();
     told.recv_timeout(HANG).expect("the audit's thread finds it without a read");
     assert_eq!(refused_groups(&reader, &model, "a key"), BTreeSet::from([group_in(key)]));
 }

@@ -27,7 +27,7 @@ pub struct Scrubber {
 impl LmdbReader {
     /// Starts the background thread that checks the database for damage. From now on, any thread that finds
     /// damage calls `on_damage`.
-    pub fn patrol(&self, on_damage: impl Fn() + Send + Sync + 'static) -> io::Result<Scrubber> {
+    pub fn start_scrubber(&self, on_damage: impl Fn() + Send + Sync + 'static) -> io::Result<Scrubber> {
         let on_damage = self.shared.checks.on_damage.get_or_init(|| Box::new(on_damage));
         if !self.shared.checks.damage().is_empty() {
             on_damage();
@@ -72,7 +72,7 @@ fn run(shared: &Shared) {
         } else if worked < REST_MIN {
             continue;
         }
-        let rest = if urgent == 0 { PASS / u32::from(KEY_GROUPS) } else { worked };
+        let rest = if urgent == 0 { SCRUB_PERIOD / u32::from(KEY_GROUPS) } else { worked };
         worked = Duration::ZERO;
         shared.passes.take_waiting(&mut asked, Some(rest));
         if shared.passes.is_closed() {
@@ -85,7 +85,7 @@ fn run(shared: &Shared) {
 }
 
 /// The background check reads the whole database from storage once in this time (chosen).
-const PASS: Duration = Duration::from_secs(24 * 60 * 60);
+const SCRUB_PERIOD: Duration = Duration::from_secs(24 * 60 * 60);
 /// The background check sleeps for as long as it has worked, but only once that adds up to this time. A
 /// shorter sleep is not worth a wake-up.
 const REST_MIN: Duration = Duration::from_millis(20);

@@ -73,7 +73,7 @@ struct StepState {
     /// The earliest time at which the workers may be queried again.
     ask_at: Option<Instant>,
     deadline: Option<Instant>,
-    census: Option<Census>,
+    remaining: Option<Census>,
     /// Whether Flink has answered the hello (test record) that this step waits for.
     is_welcome: bool,
     /// Whether the check found state that rules the move out even with `--yes`, such as a value that is too
@@ -115,7 +115,7 @@ impl MoveDriver {
                 steps.begin(now, steps.progress.may_leave);
                 steps.progress.name = name;
             }
-            Step::Rest => steps.step.deadline = Some(now + PATIENCE),
+            Step::Rest => steps.step.deadline = Some(now + STEP_TIMEOUT),
             _ => {}
         }
         steps
@@ -207,7 +207,7 @@ impl MoveDriver {
         let has_pages = matches!(step, Step::Check | Step::States);
         self.progress.step = step;
         self.progress.cursor = has_pages.then(|| Vec::new().into());
-        let deadline = matches!(step, Step::Check | Step::Rest).then(|| now + PATIENCE);
+        let deadline = matches!(step, Step::Check | Step::Rest).then(|| now + STEP_TIMEOUT);
         self.step = StepState { deadline, ..StepState::default() };
         self.is_dirty = true;
         if has_pages {
@@ -441,26 +441,26 @@ impl MoveDriver {
     }
 
     fn next_query(&self, has_room: bool) -> Option<MoveQuery> {
-        let census = Some(MoveQuery::Census(self.phase()));
+        let remaining = Some(MoveQuery::Census(self.phase()));
         let cursor = self.progress.cursor.as_ref();
         match self.progress.step {
-            _ if self.told != self.phase() => census,
-            Step::Check if self.step.census.is_none() => census,
+            _ if self.told != self.phase() => remaining,
+            Step::Check if self.step.remaining.is_none() => remaining,
             Step::Check | Step::States => {
                 let may_read = self.progress.step == Step::Check || self.step.is_welcome && has_room;
                 if may_read { cursor.map(|after| MoveQuery::States(after.to_vec())) } else { None }
             }
-            Step::Rest | Step::Timers => census,
+            Step::Rest | Step::Timers => remaining,
             Step::Here | Step::Moved => None,
         }
     }
 
     fn on_report(&mut self, now: Instant, report: MoveReport) {
-        let pause = if matches!(report, MoveReport::States(..)) { PAGE_PAUSE } else { CENSUS_PAUSE };
+        let pause = if matches!(report, MoveReport::States(..)) { PAGE_PAUSE } else { COUNT_PAUSE };
         self.step.ask_at = Some(now + pause);
         match report {
             MoveReport::Obstacle(text) => self.refuse(AbortReason::Other(&text)),
-            MoveReport::Census(census) => self.on_census(now, census),
+            MoveReport::Census(remaining) => self.on_remaining(now, remaining),
             MoveReport::States(page, next) => {
                 self.progress.cursor = next.map(Into::into);
                 self.on_page(now, page);
@@ -468,14 +468,15 @@ impl MoveDriver {
         }
     }
 
-    fn on_census(&mut self, now: Instant, census: Census) {
-        let before = self.step.census.replace(census);
+    fn on_remaining(&mut self, now: Instant, remaining: Census) {
+        let before = self.step.remaining.replace(remaining);
         // Workers count their messages at different times. Only two equal counts in a row prove that no
         // message was in transit between workers.
-        let is_at_rest = before == Some(census) && census.waiting == 0 && census.sent == census.received;
+        let is_at_rest =
+            before == Some(remaining) && remaining.waiting == 0 && remaining.sent == remaining.received;
         match self.progress.step {
             Step::Rest if is_at_rest => self.enter(now, Step::States),
-            Step::Timers if census.undelivered == 0 && self.progress.awaited == 0 => {
+            Step::Timers if remaining.undelivered == 0 && self.progress.awaited == 0 => {
                 self.enter(now, Step::Moved)
             }
             _ => {}
@@ -564,7 +565,7 @@ impl MoveDriver {
                 Step::Timers => FlinkStep::Timers,
                 Step::Moved => FlinkStep::Moved,
             },
-            messages: self.step.census.map_or(0, |census| census.waiting),
+            messages: self.step.remaining.map_or(0, |remaining| remaining.waiting),
             states: *states,
             timers: *timers,
             awaited: *awaited,
@@ -598,11 +599,11 @@ impl MoveDriver {
 
 /// The move is aborted if its step `Check` (testing Flink) or `Rest` (draining the node's messages) takes
 /// longer. A Flink that has just been started answers within this time.
-const PATIENCE: Duration = Duration::from_secs(300);
+const STEP_TIMEOUT: Duration = Duration::from_secs(300);
 /// The pauses between two queries to the workers, for a page of state and for a count of their messages. The
 /// workers do their other work in them.
 const PAGE_PAUSE: Duration = Duration::from_millis(1);
-const CENSUS_PAUSE: Duration = Duration::from_millis(20);
+const COUNT_PAUSE: Duration = Duration::from_millis(20);
 /// How far the clock of `serve` may be from the node's. A timer that moves fires early or late by as much.
 const SKEW_MS_MAX: u64 = 2_000;
 /// The id used to test whether a function exists on Flink, without sending a state. It is removed from error

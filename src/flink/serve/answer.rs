@@ -9,7 +9,7 @@ use fogfun_core::connector::flink_move::{FAILED, OPERATION};
 use fogfun_core::function::effects::{DelayedEffect, Effects};
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_core::remote::server::ResponseBuilder;
-use fogfun_core::state::key::SESSION_TYPE;
+use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::state::value::{DeadLetter, Envelope, encode_dead_letter, encode_operation};
 use fogfun_core::value::message::{EgressRecord, Headers, Message};
 use fogfun_core::value::question::QUESTION_TYPENAME;
@@ -98,7 +98,7 @@ impl Answer {
         }
 
         for EgressRecord { egress, value } in effects.egress.drain(..) {
-            let Ok(target) = Address::new(SESSION_TYPE, egress.as_str()) else { continue };
+            let Ok(target) = Address::new(CONNECTOR_TYPE, egress.as_str()) else { continue };
             let mut record = from_sender(value);
             if record.value.typename == QUESTION_TYPENAME {
                 // Record when this request to a web service was made, so that its timeout counts from now,
@@ -140,7 +140,7 @@ impl Answer {
         let why = &why[..why.floor_char_boundary(REASON_BYTES_MAX)];
         if self.dead_letters.len() < LOGGED_MAX {
             let function_type = target.function_type().as_str();
-            let subject = if function_type == SESSION_TYPE.as_str() { target.id() } else { function_type };
+            let subject = if function_type == CONNECTOR_TYPE.as_str() { target.id() } else { function_type };
             self.dead_letters.push(EventText::at(subject, target, why));
         }
 

@@ -16,7 +16,7 @@ use fogfun_core::remote::call::{
 };
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::{Extension, Stop, StopCause};
-use fogfun_core::remote::health::{Health, PATIENCE};
+use fogfun_core::remote::health::{Health, OUTAGE_GRACE};
 use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::reply::{Reply, apply_reply};
 use fogfun_core::remote::request::{RecipientKind, encode_request_for, invocation_bytes};
@@ -425,10 +425,10 @@ impl RemoteExchange {
         let health = &mut function.health;
         let fails_for_all = blame::fails_for_all(health, self.others_fail, self.began);
         if !self.gives_up && (!works || fails_for_all || health.fails_since().is_some()) {
-            // If the function has failed for `PATIENCE` although its endpoint works, make dead letters. Bad
-            // messages can fill Flink's queues, so that no good one gets through to prove that the function
-            // works.
-            let is_spent = works && health.fails_since().is_some_and(|since| now >= since + PATIENCE);
+            // If the function has failed for `OUTAGE_GRACE` although its endpoint works, make dead letters.
+            // Bad messages can fill Flink's queues, so that no good one gets through to prove that the
+            // function works.
+            let is_spent = works && health.fails_since().is_some_and(|since| now >= since + OUTAGE_GRACE);
             self.gives_up = is_spent || health.gives_one_up(now);
             if !self.gives_up {
                 return Some(ServerAction::Unavailable(why));

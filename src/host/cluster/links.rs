@@ -69,7 +69,7 @@ pub struct Links {
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
     listener: TcpListener,
-    bell: Arc<PollWaker>,
+    poll_waker: Arc<PollWaker>,
     waker: Waker,
     peers: Vec<PeerAddress>,
     resolved: Arc<Inbox<Resolution>>,
@@ -183,7 +183,7 @@ impl Links {
         let listener = listen(port)
             .map_err(|error| format!("cannot listen on port {port} for other boards: {error}"))?;
         let port = listener.local_addr().map_err(|error| format!("port for other boards: {error}"))?.port();
-        let bell = PollWaker::new().map_err(|error| format!("links: {error}"))?;
+        let poll_waker = PollWaker::new().map_err(|error| format!("links: {error}"))?;
         let now = Instant::now();
         Ok(Self {
             own: OwnIdentity { board, port, host: sensors::host_name(), cluster: 0 },
@@ -193,8 +193,8 @@ impl Links {
             client,
             server,
             listener,
-            waker: Arc::clone(&bell).into(),
-            bell,
+            waker: Arc::clone(&poll_waker).into(),
+            poll_waker,
             peers: peers.iter().map(|peer| PeerAddress::parse(peer, now)).collect::<Result<_, _>>()?,
             resolved: Arc::default(),
             connections: BTreeMap::new(),
@@ -365,7 +365,7 @@ impl Links {
             false => PollFlags::IN,
         };
         let mut awaited =
-            vec![PollFd::new(&*self.bell, PollFlags::IN), PollFd::new(&self.listener, PollFlags::IN)];
+            vec![PollFd::new(&*self.poll_waker, PollFlags::IN), PollFd::new(&self.listener, PollFlags::IN)];
         let contacts = self.connections.values();
         awaited.extend(
             contacts.map(|contact| PollFd::from_borrowed_fd(contact.connection.as_fd(), flags(contact))),
@@ -381,7 +381,7 @@ impl Links {
         let readable = self.connections.keys().zip(came).filter(|(_, came)| *came).map(|(number, _)| *number);
         let readable = readable.collect();
         if is_rung {
-            self.bell.reset();
+            self.poll_waker.reset();
         }
         (readable, has_callers)
     }

@@ -54,7 +54,7 @@ pub enum MemberCommand {
     Status(Box<dyn FnOnce(ClusterStatus) + Send>),
     /// An admin request that [changes the members](AdminRequest::is_of_boards).
     Boards {
-        question: AdminRequest,
+        request: AdminRequest,
         answer: Box<dyn FnOnce(AdminReply) + Send>,
     },
     /// Before `cluster recover`, checks whether the other boards have shown signs of life since `watch`
@@ -149,7 +149,7 @@ impl MemberThread {
 
     /// Runs the member thread's event loop. Returns when the process may exit.
     pub fn run(mut self) {
-        let mut orders = VecDeque::new();
+        let mut commands = VecDeque::new();
         self.drain();
         self.summarise_soon();
 
@@ -162,8 +162,8 @@ impl MemberThread {
             while let Some(event) = self.links.poll_event() {
                 self.on_link(event);
             }
-            self.wiring.inbox.take(&mut orders);
-            orders.drain(..).for_each(|order| self.on_order(order));
+            self.wiring.inbox.take(&mut commands);
+            commands.drain(..).for_each(|order| self.on_order(order));
 
             if self.member.table().poll_timeout() <= now() {
                 let twins = self.view().twins_in_reach();
@@ -289,8 +289,8 @@ impl MemberThread {
                 }
             }
             MemberCommand::Status(answer) => answer(self.view().status(&self.wiring.set_aside)),
-            MemberCommand::Boards { question, answer } => {
-                answer(boards::change(&mut self.member, &self.links, &self.wiring.names, question));
+            MemberCommand::Boards { request, answer } => {
+                answer(boards::change(&mut self.member, &self.links, &self.wiring.names, request));
                 self.drain();
             }
             MemberCommand::WatchForLife { watch, answer } => {

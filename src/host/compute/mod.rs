@@ -89,12 +89,12 @@ impl ComputeHandle {
         };
 
         let handle = Self::default();
-        let bell = PollWaker::new()?;
+        let poll_waker = PollWaker::new()?;
         let module_text = options.module_text.clone();
         let thread = Thread {
             scheduler: Scheduler::new(now(), settings),
             handle: handle.clone(),
-            bell,
+            poll_waker,
             helpers: (0..settings.helpers).map(|_| None).collect(),
             module_text,
             answers: Vec::new(),
@@ -137,7 +137,7 @@ fn fingerprint(module_text: &str) -> io::Result<u64> {
 struct Thread {
     scheduler: Scheduler,
     handle: ComputeHandle,
-    bell: Arc<PollWaker>,
+    poll_waker: Arc<PollWaker>,
     /// The helper processes, by index. An entry is `None` until a request for that helper starts its process.
     helpers: Vec<Option<Process>>,
     module_text: String,
@@ -150,7 +150,7 @@ struct Thread {
 impl Thread {
     fn run(mut self) {
         let _guard = AbortOnPanic;
-        let waker = Waker::from(Arc::clone(&self.bell));
+        let waker = Waker::from(Arc::clone(&self.poll_waker));
         let mut inputs = VecDeque::new();
         loop {
             self.drain();
@@ -188,12 +188,12 @@ impl Thread {
         let running =
             || self.helpers.iter().enumerate().filter_map(|(at, process)| Some((at, process.as_ref()?)));
         let sockets = running().map(|(_, process)| process.poll_fd());
-        let mut files: Vec<_> = sockets.chain([PollFd::new(&*self.bell, PollFlags::IN)]).collect();
+        let mut files: Vec<_> = sockets.chain([PollFd::new(&*self.poll_waker, PollFlags::IN)]).collect();
         // Ignore an interruption by a signal: no descriptor is then marked as ready, and the caller polls
         // again.
         let _interrupted = poll(&mut files, timeout.as_ref());
-        if files.last().is_some_and(|bell| !bell.revents().is_empty()) {
-            self.bell.reset();
+        if files.last().is_some_and(|poll_waker| !poll_waker.revents().is_empty()) {
+            self.poll_waker.reset();
         }
         running().zip(&files).filter(|(_, file)| !file.revents().is_empty()).map(|((at, _), _)| at).collect()
     }

@@ -49,7 +49,7 @@ impl Reactor {
     pub fn new() -> io::Result<Self> {
         let state = AtomicU8::new(RUNNING);
         let thread = std::thread::current();
-        let sleeper = Arc::new(ThreadWaker { state, bell: PollWaker::new()?, thread });
+        let sleeper = Arc::new(ThreadWaker { state, poll_waker: PollWaker::new()?, thread });
         Ok(Self { sleeper, sockets: RefCell::default(), timeout: Cell::new(None), deferral: Cell::new(None) })
     }
 
@@ -117,13 +117,14 @@ impl Reactor {
         let unread = sockets.iter().filter(|socket| !socket.is_readable.get());
         let watched: Vec<_> = unread.filter_map(|socket| Some((socket.stream.upgrade()?, socket))).collect();
         let streams = watched.iter().map(|(stream, _)| PollFd::new(stream, PollFlags::IN));
-        let mut files: Vec<_> = streams.chain([PollFd::new(&*self.sleeper.bell, PollFlags::IN)]).collect();
+        let mut files: Vec<_> =
+            streams.chain([PollFd::new(&*self.sleeper.poll_waker, PollFlags::IN)]).collect();
         let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
         // After a signal no file is marked as ready, and the caller's loop waits again.
         let _interrupted = poll(&mut files, timeout.as_ref());
         self.sleeper.state.store(WOKEN, Ordering::SeqCst);
-        if files.last().is_some_and(|bell| !bell.revents().is_empty()) {
-            self.sleeper.bell.reset();
+        if files.last().is_some_and(|poll_waker| !poll_waker.revents().is_empty()) {
+            self.sleeper.poll_waker.reset();
         }
         for ((_, socket), file) in watched.iter().zip(&files) {
             socket.is_readable.set(!file.revents().is_empty());
@@ -134,7 +135,7 @@ impl Reactor {
 /// The waker of the thread in [`Reactor::block_on`].
 struct ThreadWaker {
     state: AtomicU8,
-    bell: Arc<PollWaker>,
+    poll_waker: Arc<PollWaker>,
     thread: Thread,
 }
 
@@ -149,7 +150,7 @@ const WOKEN: u8 = 3;
 impl Wake for ThreadWaker {
     fn wake(self: Arc<Self>) {
         match self.state.swap(WOKEN, Ordering::SeqCst) {
-            POLLING => self.bell.wake_by_ref(),
+            POLLING => self.poll_waker.wake_by_ref(),
             PARKED => self.thread.unpark(),
             _ => {}
         }

@@ -107,10 +107,10 @@ pub fn serve(start: StartOptions, others: ClusterOptions) -> Result<(), RunError
 
     let (mut services, board) = BoardContext::start(start, &supervisor, store_path, reader)?;
     if let Some(port) = &mut metrics {
-        port.attach(&services.paths.main).map_err(RunError::Part)?;
+        port.attach(&services.inboxes.main).map_err(RunError::Part)?;
     }
-    let orders = Arc::clone(&board.orders);
-    snapshots.kept.report_to(Box::new(move |outcome| orders.input(MemberInput::Snapshots(outcome))));
+    let commands = Arc::clone(&board.commands);
+    snapshots.kept.report_to(Box::new(move |outcome| commands.input(MemberInput::Snapshots(outcome))));
 
     board.start_compute(&mut services, BoardId(standing.links.board()))?;
     board.listen_to_operator(&services, reload.as_ref())?;
@@ -140,7 +140,7 @@ struct BoardContext {
     relay: Arc<Relay>,
     http_relay: Rc<HttpRelay>,
     /// The inbox of the member thread.
-    orders: Arc<Inbox<MemberCommand>>,
+    commands: Arc<Inbox<MemberCommand>>,
     programs: Rc<Programs>,
     executor: Rc<LocalExecutor<'static>>,
     store: StoreHandle,
@@ -177,17 +177,17 @@ impl BoardContext {
         let services = Services::new(start, true, supervisor.clone())?;
         reexec::reap_children();
 
-        let main = &services.paths.main;
+        let main = &services.inboxes.main;
         let executor = Rc::new(LocalExecutor::new());
         let programs = Programs::of_node(&application, Some(&data), &executor, main);
-        let orders = Arc::<Inbox<MemberCommand>>::default();
-        readiness::watch(&application, &executor, main, &orders);
+        let commands = Arc::<Inbox<MemberCommand>>::default();
+        readiness::watch(&application, &executor, main, &commands);
         let relay = Relay::new(Arc::clone(main));
         let http_relay = Rc::new(HttpRelay::new(http_ports(&application), Arc::clone(main)));
         let board = Self {
             relay,
             http_relay,
-            orders,
+            commands,
             programs,
             executor,
             store,
@@ -202,26 +202,26 @@ impl BoardContext {
     }
 
     fn start_compute(&self, services: &mut Services, id: BoardId) -> Result<(), RunError> {
-        let orders = Arc::clone(&self.orders);
+        let commands = Arc::clone(&self.commands);
         services.start_compute(Some(id), move |report| match report {
-            compute::ComputeReport::Send(messages) => orders.push(MemberCommand::Compute(messages)),
-            compute::ComputeReport::Load(load) => orders.input(MemberInput::Load(load)),
+            compute::ComputeReport::Send(messages) => commands.push(MemberCommand::Compute(messages)),
+            compute::ComputeReport::Load(load) => commands.input(MemberInput::Load(load)),
         })
     }
 
     /// Opens the admin socket and watches for signals. The member (Raft) thread decides when the board may
     /// stop.
     fn listen_to_operator(&self, services: &Services, reload: Option<&ReloadCheck>) -> Result<(), RunError> {
-        let orders = Arc::clone(&self.orders);
+        let commands = Arc::clone(&self.commands);
         let supervisor = services.supervisor.clone();
         let stop = move || {
             supervisor.extend();
-            orders.input(MemberInput::Leave);
+            commands.input(MemberInput::Leave);
         };
         open_signals_and_admin(
             &self.data,
             &self.executor,
-            &services.paths,
+            &services.inboxes,
             stop,
             &services.supervisor,
             reload,
@@ -233,9 +233,9 @@ impl BoardContext {
         services: &Services,
         store: Store<FileDisk, LmdbBase>,
     ) -> Result<JoinHandle<()>, NoThread> {
-        let main = Arc::clone(&services.paths.main);
-        let orders = Arc::clone(&self.orders);
-        let answer = move |event| orders.input(ReplicatedInput::Store(event));
+        let main = Arc::clone(&services.inboxes.main);
+        let commands = Arc::clone(&self.commands);
+        let answer = move |event| commands.input(ReplicatedInput::Store(event));
         threads::spawn_store(store, Some(&self.reader), self.store.clone(), main, answer).map_err(NoThread)
     }
 
@@ -247,23 +247,23 @@ impl BoardContext {
         recovered: &Recovered,
         standing: OpenedMember,
     ) -> Result<JoinHandle<()>, NoThread> {
-        let orders = Arc::clone(&self.orders);
-        let emit = Box::new(move |output| orders.push(MemberCommand::Copier(output)));
+        let commands = Arc::clone(&self.commands);
+        let emit = Box::new(move |output| commands.push(MemberCommand::Copier(output)));
         let copier =
             Copier { data: self.data.clone(), map_bytes: self.map_bytes, reader: self.reader.clone(), emit };
         let copy_jobs = copier.spawn().map_err(NoThread)?;
 
         let settings = self.member_settings(services, others, recovered, &standing);
         let router = ReportRouter::new(self, services, copy_jobs);
-        let notes = Arc::clone(&services.notes);
+        let markers = Arc::clone(&services.markers);
         let journal = services.journal.clone();
         let replace_process = others.replace;
         let wiring = MemberWiring {
-            inbox: Arc::clone(&self.orders),
+            inbox: Arc::clone(&self.commands),
             emit: Box::new(move |report| router.route(report)),
             replace: Box::new(move |why: &str| {
                 journal.step_down();
-                notes.replace();
+                markers.replace();
                 replace_process(why);
             }),
             store: Arc::clone(&self.store.summary),
@@ -288,7 +288,7 @@ impl BoardContext {
         recovered: &Recovered,
         standing: &OpenedMember,
     ) -> MemberSettings {
-        let suspects = services.notes.suspects().into_iter();
+        let suspects = services.markers.suspects().into_iter();
         let repairs = copy::repairs(&self.data);
         let listener = self.application.listener.as_deref();
 
@@ -345,7 +345,7 @@ impl BoardContext {
                 not_passed: not_passed + self.http_relay.not_passed(),
             }
         };
-        let report = |why| self.orders.input(MemberInput::RelayFailure(why));
+        let report = |why| self.commands.input(MemberInput::RelayFailure(why));
         match probe(look, report).await {}
     }
 
@@ -358,7 +358,7 @@ impl BoardContext {
         page: Option<SocketAddr>,
     ) -> Result<Option<LeaderStart>, String> {
         let notice = cfg_select! {
-            feature = "page" => crate::operator::page::notice::serve(page, &self.data, &services.paths.main),
+            feature = "page" => crate::operator::page::notice::serve(page, &self.data, &services.inboxes.main),
             _ => std::future::pending(),
         };
         match or(self.http_relay.run(), notice).await {}
@@ -366,16 +366,16 @@ impl BoardContext {
 
     /// Builds the node and runs it. It continues where the last leader stopped, as after a crash.
     fn take_over(&self, services: Services, lead: LeaderStart) -> Result<(), RunError> {
-        self.orders.input(MemberInput::RelayFailure(None));
-        readiness::watch_modules(&self.application, &self.executor, &services.paths.main, &self.orders);
-        readiness::watch_versions(&self.application, &self.executor, &services.paths.main, &self.orders);
+        self.commands.input(MemberInput::RelayFailure(None));
+        readiness::watch_modules(&self.application, &self.executor, &services.inboxes.main, &self.commands);
+        readiness::watch_versions(&self.application, &self.executor, &services.inboxes.main, &self.commands);
 
         let joined = FollowerHandover {
             executor: Rc::clone(&self.executor),
             programs: Rc::clone(&self.programs),
             relay: Arc::clone(&self.relay),
             http_ports: self.http_relay.take_ports(),
-            orders: Arc::clone(&self.orders),
+            commands: Arc::clone(&self.commands),
             clock: lead.handoff.runtime.read(now()).map(Clock::start),
             suspects: lead.suspects,
             support: lead.support,
@@ -396,15 +396,15 @@ impl BoardContext {
 
         let shell =
             services.build(&mut recovered, replayed, &self.reader, self.store.clone(), Some(joined))?;
-        self.orders.input(ReplicatedInput::Built);
-        self.orders.input(RaftInput::Runtime { runtime_ms: Instant::now().as_millis() });
+        self.commands.input(ReplicatedInput::Built);
+        self.commands.input(RaftInput::Runtime { runtime_ms: Instant::now().as_millis() });
         log::info!("this board takes over after log entry {}", lead.up_to);
         shell.run()
     }
 
     /// Hands the leadership over, ends the programs, and closes the store.
     fn stop(&self, member_thread: JoinHandle<()>, store_thread: &JoinHandle<()>) -> Result<(), RunError> {
-        self.orders.input(MemberInput::End);
+        self.commands.input(MemberInput::End);
         let _aborts_if_it_panics = member_thread.join();
         self.programs.end(&self.executor);
         self.store.jobs.push(StoreJob::End);

@@ -36,17 +36,17 @@ pub(super) fn watch(
     module: &Arc<Application>,
     executor: &LocalExecutor<'static>,
     main: &Arc<Inbox<Event>>,
-    orders: &Arc<Inbox<MemberCommand>>,
+    commands: &Arc<Inbox<MemberCommand>>,
 ) {
     let module = Arc::clone(module);
     let main = Arc::clone(main);
-    let orders = Arc::clone(orders);
+    let commands = Arc::clone(commands);
 
     let task = async move {
         let report_code = async |binary: &Option<(String, u64)>| {
             let module = Arc::clone(&module);
             let programs = smol::unblock(move || of_programs(&module)).await;
-            orders.input(MemberInput::Code(binary.iter().cloned().chain(programs).collect()));
+            commands.input(MemberInput::Code(binary.iter().cloned().chain(programs).collect()));
         };
         let binary = smol::unblock(of_binary).await;
         report_code(&binary).await;
@@ -60,14 +60,14 @@ pub(super) fn watch(
                 && let Ok(hash) =
                     smol::unblock(move || files.iter().try_fold(0, |seed, file| hash(file, seed))).await
             {
-                orders.input(MemberInput::Users(hash));
+                commands.input(MemberInput::Users(hash));
             }
 
             if !module.endpoints.is_empty()
                 && let Some(AdminAnswer::Status(status)) = admin::request(&main, AdminRequest::Status).await
             {
                 let seen = obstacles::seen(&status).into_iter().map(|it| Fault::new(it.kind, &it.text));
-                orders.input(MemberInput::Seen(seen.collect()));
+                commands.input(MemberInput::Seen(seen.collect()));
                 // Fingerprint the code again whenever a program has restarted, because it then runs the files
                 // that are on disk now.
                 let now: u64 = status.node.programs.iter().map(|program| program.starts).sum();
@@ -88,13 +88,13 @@ pub(super) fn watch_versions(
     module: &Application,
     executor: &LocalExecutor<'static>,
     main: &Arc<Inbox<Event>>,
-    orders: &Arc<Inbox<MemberCommand>>,
+    commands: &Arc<Inbox<MemberCommand>>,
 ) {
     let listener = module.of_kind::<ListenerConfig>().pop().map(|(connector, _)| connector);
     let gateway =
         module.connectors().iter().position(|it| it.role() == ConnectorRole::Gateway).map(ConnectorIndex);
     let main = Arc::clone(main);
-    let orders = Arc::clone(orders);
+    let commands = Arc::clone(commands);
 
     let task = async move {
         // The listener needs the list of outdated boards only until it has started. The gateway always needs
@@ -103,7 +103,7 @@ pub(super) fn watch_versions(
         while gateway.is_some() || !is_done.load(Ordering::Relaxed) {
             let main = Arc::clone(&main);
             let is_done = Arc::clone(&is_done);
-            orders.push(MemberCommand::Status(Box::new(move |cluster: ClusterStatus| {
+            commands.push(MemberCommand::Status(Box::new(move |cluster: ClusterStatus| {
                 if let Some(connector) = gateway {
                     let parcel = DriverParcel::new(lagging_boards(&cluster));
                     main.push(Event::Parcel { connector, group: KeyGroup::of(GATEWAY.as_str()), parcel });
@@ -130,16 +130,16 @@ pub(super) fn watch_modules(
     module: &Application,
     executor: &LocalExecutor<'static>,
     main: &Arc<Inbox<Event>>,
-    orders: &Arc<Inbox<MemberCommand>>,
+    commands: &Arc<Inbox<MemberCommand>>,
 ) {
     let is_done = Arc::new(AtomicBool::new(module.renames().is_empty()));
     let main = Arc::clone(main);
-    let orders = Arc::clone(orders);
+    let commands = Arc::clone(commands);
     let task = async move {
         while !is_done.load(Ordering::Relaxed) {
             let main = Arc::clone(&main);
             let is_done = Arc::clone(&is_done);
-            orders.push(MemberCommand::Status(Box::new(move |cluster: ClusterStatus| {
+            commands.push(MemberCommand::Status(Box::new(move |cluster: ClusterStatus| {
                 if !cluster.boards.is_empty() && lagging_boards(&cluster).0.is_empty() {
                     is_done.store(true, Ordering::Relaxed);
                     main.push(Event::Deliver(Delivery::EveryWorker(Broadcast::SameModule)));

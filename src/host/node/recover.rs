@@ -21,20 +21,20 @@ use crate::operator::admin;
 
 /// Starts `cluster recover` by watching for other running boards, and returns at once.
 pub(super) fn begin(
-    orders: &Arc<Inbox<MemberCommand>>,
+    commands: &Arc<Inbox<MemberCommand>>,
     application: &Arc<Application>,
     answer: Sender<AdminAnswer>,
 ) {
-    let recovery = Recovery { orders: Arc::clone(orders), application: Arc::clone(application), answer };
+    let recovery = Recovery { commands: Arc::clone(commands), application: Arc::clone(application), answer };
     let asked = move |cluster: ClusterStatus| {
         // If the thread cannot start, the client sees that its request went unanswered.
         let _no_thread = spawn_thread("recover", move || recovery.run(cluster.number));
     };
-    orders.push(MemberCommand::Status(Box::new(asked)));
+    commands.push(MemberCommand::Status(Box::new(asked)));
 }
 
 struct Recovery {
-    orders: Arc<Inbox<MemberCommand>>,
+    commands: Arc<Inbox<MemberCommand>>,
     application: Arc<Application>,
     answer: Sender<AdminAnswer>,
 }
@@ -46,7 +46,7 @@ impl Recovery {
         let watched = self.watch(cluster);
         let answer = admin::replier(self.answer);
         match watched {
-            Ok(()) => self.orders.push(MemberCommand::Boards { question: AdminRequest::Recover, answer }),
+            Ok(()) => self.commands.push(MemberCommand::Boards { request: AdminRequest::Recover, answer }),
             Err(text) => answer(AdminReply::Error { text }),
         }
     }
@@ -81,7 +81,7 @@ impl Recovery {
     /// one.
     fn check_boards(&self, watch: Option<LifeWatch>) -> Result<LifeWatch, String> {
         let (answer, answered) = sync_channel(1);
-        self.orders.push(MemberCommand::WatchForLife { watch, answer });
+        self.commands.push(MemberCommand::WatchForLife { watch, answer });
         answered.recv().map_err(|_| "the node is stopping".to_owned())?
     }
 }

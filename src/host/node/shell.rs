@@ -120,7 +120,7 @@ pub struct FollowerHandover {
     /// The open HTTP ports, by their addresses in the module. Clients may wait in their backlogs.
     pub http_ports: Vec<(std::net::SocketAddr, std::net::TcpListener)>,
     /// The inbox of the cluster thread, which connects the coordinator, the store and the other boards.
-    pub orders: Arc<Inbox<MemberCommand>>,
+    pub commands: Arc<Inbox<MemberCommand>>,
     /// The messages that other boards were handling when they crashed, and that may have caused those
     /// crashes.
     pub suspects: Vec<Suspect>,
@@ -138,7 +138,7 @@ pub struct Shell {
     /// The coordinator and worker 0.
     engine: Engine<LmdbReader, WorkerMonitor>,
     watchdog: Arc<Watchdog>,
-    paths: Inboxes,
+    inboxes: Inboxes,
     store: StoreHandle,
     /// This thread's own `ppoll` loop, which needs fewer system calls. Set only if the application uses
     /// nothing but MQTT. Without it, the thread always waits in smol's reactor.
@@ -152,8 +152,8 @@ pub struct Shell {
     /// Notifies the live page of a commit. The capacity is one, so notifications coalesce.
     page_commits: Sender<()>,
     executor: Rc<LocalExecutor<'static>>,
-    questions: HashMap<u64, PendingAdminRequest>,
-    questions_asked: u64,
+    admin_requests: HashMap<u64, PendingAdminRequest>,
+    admin_requests_sent: u64,
     /// `None` in an offline command, which knows no functions.
     usage: Option<UnusedStateTask>,
     refresh: Option<RefreshTask>,
@@ -177,7 +177,7 @@ pub struct Shell {
 
 /// An admin request that is waiting for replies from workers.
 struct PendingAdminRequest {
-    question: AdminRequest,
+    request: AdminRequest,
     answers: BTreeMap<usize, AdminReply>,
     answers_due: usize,
     answer: Sender<AdminAnswer>,
@@ -193,7 +193,7 @@ enum PendingAction {
     Connect { connector: ConnectorIndex, connection: ConnectionNumber },
     Input { connector: ConnectorIndex, input: ConnectorInput },
     Parcel { connector: ConnectorIndex, parcel: DriverParcel },
-    Question { question: AdminRequest, answer: Sender<AdminAnswer> },
+    Admin { request: AdminRequest, answer: Sender<AdminAnswer> },
     Operate { worker: WorkerIndex, number: OperationNumber, operation: TypeName, request: TypedValue },
 }
 
@@ -204,12 +204,12 @@ impl Shell {
         clock: Arc<Clock>,
         engine: Engine<LmdbReader, WorkerMonitor>,
         watchdog: Arc<Watchdog>,
-        paths: Inboxes,
+        inboxes: Inboxes,
         store: StoreHandle,
     ) -> Self {
         let executor = config.member.as_ref().map(|member| Rc::clone(&member.executor)).unwrap_or_default();
         let application = &config.application;
-        let inbox = &paths.main;
+        let inbox = &inboxes.main;
         let brokers = application.at_brokers.iter().map(|it| peer_of_session(it, it.password_file()));
         let network = Network::new(brokers.collect(), Rc::clone(&executor), Arc::clone(inbox));
         let reactor = application.is_mqtt_only().then(Reactor::new).and_then(Result::ok).map(Rc::new);
@@ -243,7 +243,7 @@ impl Shell {
             clock,
             engine,
             watchdog,
-            paths,
+            inboxes,
             store,
             reactor,
             network,
@@ -253,8 +253,8 @@ impl Shell {
             drivers,
             page_commits: smol::channel::bounded(1).0,
             executor,
-            questions: HashMap::new(),
-            questions_asked: 0,
+            admin_requests: HashMap::new(),
+            admin_requests_sent: 0,
             usage: None,
             refresh: None,
             alarms: if is_takeover { Alarms::after_takeover() } else { Alarms::default() },
@@ -270,7 +270,7 @@ impl Shell {
     }
 
     pub fn inbox(&self) -> Arc<Inbox<Event>> {
-        Arc::clone(&self.paths.main)
+        Arc::clone(&self.inboxes.main)
     }
 
     pub fn run(self) -> Result<(), RunError> {
@@ -294,7 +294,7 @@ impl Shell {
             let _left_behind = std::fs::remove_file(admin::socket_path(data));
             clock_file::note_stop(data);
         }
-        self.paths.close();
+        self.inboxes.close();
         // In a cluster, the other boards may still need this board's store.
         if self.config.member.is_none() {
             self.store.jobs.push(StoreJob::End);
@@ -306,7 +306,7 @@ impl Shell {
         let executor = Rc::clone(&self.executor);
         if let Some(data) = &self.config.data {
             let application = &self.config.application;
-            let inbox = &self.paths.main;
+            let inbox = &self.inboxes.main;
             self.config.journal.start(self.config.boot);
             let start_refresh = |data| RefreshTask::start(application, &executor, inbox, data);
             self.refresh = self.config.data.clone().and_then(start_refresh);
@@ -327,9 +327,9 @@ impl Shell {
             } else if self.config.member.is_none() {
                 let supervisor = &self.config.supervisor;
                 let reload = self.config.reload.as_ref();
-                let main = Arc::clone(&self.paths.main);
+                let main = Arc::clone(&self.inboxes.main);
                 let stop = move || main.push(Event::Stop);
-                open_signals_and_admin(data, &executor, &self.paths, stop, supervisor, reload)?;
+                open_signals_and_admin(data, &executor, &self.inboxes, stop, supervisor, reload)?;
             }
         }
         Ok(())
@@ -344,7 +344,7 @@ impl Shell {
         let application = &self.config.application;
         let data = data.to_owned();
         let start =
-            PageStart { address, application, data, clock: &self.clock, inbox: &self.paths.main, commits };
+            PageStart { address, application, data, clock: &self.clock, inbox: &self.inboxes.main, commits };
         page::listen(start, &self.executor).unwrap_or_else(|why| {
             log::warn!(
                 "cannot serve the live \
@@ -392,7 +392,7 @@ impl Shell {
         let mut events = VecDeque::new();
         let mut timer = KeptTimer::default();
         loop {
-            self.paths.main.take(&mut events);
+            self.inboxes.main.take(&mut events);
             let now = self.clock.now();
             for event in events.drain(..) {
                 self.on_event(now, event);
@@ -412,8 +412,8 @@ impl Shell {
             self.on_timeouts(now);
             let work = if self.invoke(now) { WorkState::Runnable } else { WorkState::Done };
             self.drain(now);
-            if !self.questions.is_empty() {
-                self.hurry_questions(now);
+            if !self.admin_requests.is_empty() {
+                self.hurry_admin_requests(now);
             }
 
             self.programs.flush();
@@ -516,9 +516,9 @@ impl Shell {
             // Only wakes the loop, which checks after every turn whether the node may stop.
             Event::Served => {}
             Event::Alarm { kind, text } => self.on_counted(now, kind, &text),
-            Event::Admin { question, answer } => self.on_question(now, question, answer, None),
+            Event::Admin { request, answer } => self.on_admin_request(now, request, answer, None),
             Event::Status { cluster, answer } => {
-                self.on_question(now, AdminRequest::Status, answer, Some(*cluster));
+                self.on_admin_request(now, AdminRequest::Status, answer, Some(*cluster));
             }
             Event::Snapshot { to } => self.config.snapshots.send(to),
             Event::Stop => self.on_stop(now),
@@ -545,7 +545,7 @@ impl Shell {
         match &self.config.member {
             Some(member) => {
                 let question = self.leadership_check.hold(connector, action);
-                member.orders.input(RaftInput::Confirm { question });
+                member.commands.input(RaftInput::Confirm { question });
             }
             None => self.execute(now, action),
         }
@@ -563,12 +563,12 @@ impl Shell {
                     Delivery::Worker(WorkerIndex(0), WorkerInput::Parcel { connector, parcel }),
                 );
             }
-            PendingAction::Question { question, answer } => self.ask_workers(now, question, answer, None),
+            PendingAction::Admin { request, answer } => self.ask_workers(now, request, answer, None),
             PendingAction::Operate { worker, number, operation, request } => {
                 let Some(operation) = self.config.application.operations.get(&operation).cloned() else {
                     unreachable!("a context registers only what is bound")
                 };
-                operations::begin(&self.executor, &self.paths.main, worker, number, operation, request);
+                operations::begin(&self.executor, &self.inboxes.main, worker, number, operation, request);
             }
         }
     }
@@ -610,14 +610,14 @@ impl Shell {
 
     fn carry_out(&mut self, now: Instant, delivery: Delivery) {
         match delivery {
-            Delivery::Worker(to, input) => self.paths.inbox_of(to).push(input),
+            Delivery::Worker(to, input) => self.inboxes.inbox_of(to).push(input),
             Delivery::EveryWorker(broadcast) => {
                 let _pending_or_no_page = self.page_commits.try_send(());
-                self.paths.workers.iter().for_each(|inbox| inbox.push(WorkerInput::Broadcast(broadcast)));
+                self.inboxes.workers.iter().for_each(|inbox| inbox.push(WorkerInput::Broadcast(broadcast)));
             }
             Delivery::Coordinator(_) => unreachable!("the coordinator lives on this thread"),
             Delivery::Store(command) => match &self.config.member {
-                Some(member) => member.orders.input(ReplicatedInput::Coordinator(command)),
+                Some(member) => member.commands.input(ReplicatedInput::Coordinator(command)),
                 None => self.store.jobs.push(StoreJob::Command(command)),
             },
             Delivery::ShellRequest(worker, shell_request) => self.run_request(now, worker, shell_request),
@@ -637,7 +637,7 @@ impl Shell {
                     leaving,
                     &self.config.application,
                     &self.executor,
-                    &self.paths.main,
+                    &self.inboxes.main,
                 );
             }
             // An offline command has no network, so these requests never complete.
@@ -688,7 +688,7 @@ impl Shell {
                 if let Some(member) = &self.config.member
                     && let Some(session) = self.config.application.brokered_position(connector)
                 {
-                    member.orders.input(MemberInput::Session { session, is_reached });
+                    member.commands.input(MemberInput::Session { session, is_reached });
                 }
             }
             // An offline command has no network.
@@ -720,7 +720,7 @@ impl Shell {
     }
 
     fn worker_count(&self) -> usize {
-        self.paths.workers.len() + 1
+        self.inboxes.workers.len() + 1
     }
 
     fn on_counted(&mut self, now: Instant, kind: AlarmKind, text: &EventText) {
@@ -744,7 +744,7 @@ impl Shell {
         let deadline = now + ticks(STOP_TIME_MAX);
         self.drivers.iter_mut().for_each(|driver| driver.handle_stop());
         if let Some(member) = &self.config.member {
-            member.orders.push(MemberCommand::Stop);
+            member.commands.push(MemberCommand::Stop);
         }
         self.stop_deadline = Some(deadline + ticks(STOP_GRACE));
         self.deliver(now, Delivery::Coordinator(CoordinatorInput::Stop { deadline }));
@@ -791,13 +791,13 @@ impl Shell {
 pub(crate) fn open_signals_and_admin(
     data: &Path,
     executor: &Rc<LocalExecutor<'static>>,
-    paths: &Inboxes,
+    inboxes: &Inboxes,
     stop: impl Fn() + 'static,
     supervisor: &ServiceManager,
     reload: Option<&ReloadCheck>,
 ) -> Result<(), RunError> {
     signals::watch(executor, stop, supervisor, reload).map_err(RunError::Signals)?;
-    admin::listen(data, executor, &paths.main).map_err(RunError::AdminSocket)
+    admin::listen(data, executor, &inboxes.main).map_err(RunError::AdminSocket)
 }
 
 mod status;

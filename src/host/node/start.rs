@@ -139,25 +139,25 @@ pub fn serve(start: StartOptions) -> Result<(), RunError> {
 pub fn ask_at_rest(
     board: fogfun_module::BoardProfile,
     data: &Path,
-    question: AdminRequest,
+    request: AdminRequest,
 ) -> Result<(String, bool), RunError> {
-    let first = question.clone();
-    let (line, is_degraded) = with_offline_node(board, data, &first, move |ask| ask(question))?;
+    let first = request.clone();
+    let (line, is_degraded) = with_offline_node(board, data, &first, move |ask| ask(request))?;
     Ok((line.ok_or(RunError::NoAnswer)?, is_degraded))
 }
 
-/// Like [`ask_at_rest`], for a `client` that sends several requests. `question` decides whether the directory
+/// Like [`ask_at_rest`], for a `client` that sends several requests. `request` decides whether the directory
 /// is opened for writing, so no other request may need more access.
 pub fn with_offline_node<T: Send + 'static>(
     board: fogfun_module::BoardProfile,
     data: &Path,
-    question: &AdminRequest,
+    request: &AdminRequest,
     client: impl FnOnce(&dyn Fn(AdminRequest) -> Option<String>) -> T + Send + 'static,
 ) -> Result<(T, bool), RunError> {
     require_data(data)?;
-    let purpose = match question {
+    let purpose = match request {
         AdminRequest::Status => StartPurpose::Status,
-        question if question.only_reads() => StartPurpose::Read,
+        request if request.only_reads() => StartPurpose::Read,
         _ => StartPurpose::Change,
     };
     if purpose == StartPurpose::Change {
@@ -168,7 +168,7 @@ pub fn with_offline_node<T: Send + 'static>(
     let main = shell.inbox();
     let is_degraded = shell.is_degraded();
     let client = std::thread::spawn(move || {
-        let result = client(&|question| ask_until_found(&main, question));
+        let result = client(&|request| ask_until_found(&main, request));
         main.push(Event::Stop);
         result
     });
@@ -180,10 +180,10 @@ pub fn with_offline_node<T: Send + 'static>(
 
 /// Returns the reply. Pages through a state listing until a page has entries, because each further offline
 /// request would have to replay the log again.
-fn ask_until_found(main: &Inbox<Event>, mut question: AdminRequest) -> Option<String> {
+fn ask_until_found(main: &Inbox<Event>, mut request: AdminRequest) -> Option<String> {
     loop {
-        let answer = smol::block_on(admin::request(main, question.clone()))?;
-        match (&mut question, answer) {
+        let answer = smol::block_on(admin::request(main, request.clone()))?;
+        match (&mut request, answer) {
             (
                 AdminRequest::StateList { after, .. },
                 AdminAnswer::Reply(AdminReply::State { entries, next }),
@@ -248,7 +248,7 @@ pub(crate) fn assemble(
         compute.push(ComputeInput::Lead { term: 0 });
     }
 
-    let main = Arc::clone(&services.paths.main);
+    let main = Arc::clone(&services.inboxes.main);
     let path = StoreHandle { pause, is_embedded, ..StoreHandle::default() };
     let shell = services.build(&mut recovered, replayed, &reader, path.clone(), None)?;
     let answered = Arc::clone(&main);
@@ -275,8 +275,8 @@ pub(crate) struct Services {
     dev_use: DevUse,
     pub(crate) supervisor: ServiceManager,
     pub(crate) journal: Journal,
-    pub(crate) notes: Arc<CrashMarkerFile>,
-    pub(crate) paths: Inboxes,
+    pub(crate) markers: Arc<CrashMarkerFile>,
+    pub(crate) inboxes: Inboxes,
     pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) compute: Option<ComputeHandle>,
     pub(crate) ports: Option<Ports>,
@@ -300,7 +300,7 @@ impl Services {
             log::warn!("{warning}");
         }
 
-        let notes = if is_served {
+        let markers = if is_served {
             let runtime =
                 if start.embedded.is_none() { runtime::directory(&start.data) } else { start.data.clone() };
             CrashMarkerFile::open(&runtime)
@@ -310,10 +310,10 @@ impl Services {
         };
 
         let workers = usize::from(start.board.workers);
-        let paths = Inboxes::new(workers);
-        let own = Arc::clone(&notes);
+        let inboxes = Inboxes::new(workers);
+        let own = Arc::clone(&markers);
         let watched = supervisor.clone();
-        let woken = paths.clone();
+        let woken = inboxes.clone();
         let bound = start.board.invocation_max();
         let (watchdog, thread) =
             Watchdog::start(own, workers, bound, watched, move || woken.wake_up()).map_err(NoThread)?;
@@ -332,8 +332,8 @@ impl Services {
             is_served,
             dev_use,
             supervisor,
-            notes,
-            paths,
+            markers,
+            inboxes,
             watchdog,
             compute: None,
             ports: None,
@@ -348,7 +348,7 @@ impl Services {
         board: Option<BoardId>,
         report: impl Fn(ComputeReport) + Send + 'static,
     ) -> Result<(), RunError> {
-        let main = Arc::clone(&self.paths.main);
+        let main = Arc::clone(&self.inboxes.main);
         let limit = self.start.board.invocation_max();
         let answer = move |answers| main.push(Event::Computed(answers));
         let spawned = ComputeHandle::spawn(&self.start.compute, board, limit, answer, report);
@@ -370,7 +370,7 @@ impl Services {
         let (clock, readings) = self.resume_clock(recovered, member.as_ref());
         let has_lost_downtime = self.is_served && readings.has_lost_downtime(last_stamp);
 
-        let Self { start, is_served, notes, paths, watchdog, .. } = self;
+        let Self { start, is_served, markers, inboxes, watchdog, .. } = self;
         let StartOptions {
             application,
             board,
@@ -385,7 +385,7 @@ impl Services {
         let placement = Placement::new(usize::from(board.workers));
         let connector_workers =
             application.connectors().iter().map(|config| placement.owner_of(config.home_id())).collect();
-        let mut suspects = notes.suspects();
+        let mut suspects = markers.suspects();
         suspects.extend(member.iter().flat_map(|joined| &joined.suspects));
         let support = member.as_ref().map_or(Support::newest(board.sizes()), |joined| joined.support);
 
@@ -414,7 +414,7 @@ impl Services {
         let of_listener = application.listener.as_ref().map_or(0, |listener| listener.memory_bytes);
         let mut limits = board.worker_limits(of_listener);
         limits.sizes = support.sizes.within(limits.memory_bytes);
-        let blueprint = EngineConfig {
+        let engine_config = EngineConfig {
             application,
             placement,
             limits,
@@ -428,13 +428,13 @@ impl Services {
             is_served,
         };
 
-        let coordinator = blueprint.coordinator(recovered, clock.now());
-        let mut builds = blueprint.workers(recovered, replayed).map(|seed| {
+        let coordinator = engine_config.coordinator(recovered, clock.now());
+        let mut builds = engine_config.workers(recovered, replayed).map(|seed| {
             let index = seed.index();
             let base = reader.clone();
-            let notes = notes.of(seed.index()).with_clock(*clock);
+            let markers = markers.of(seed.index()).with_clock(*clock);
             let build = move |now| -> Result<NodeWorker, String> {
-                let mut worker = build_worker(seed, now, base, notes)?;
+                let mut worker = build_worker(seed, now, base, markers)?;
                 if has_lost_downtime {
                     worker.report_lost_downtime();
                 }
@@ -445,13 +445,18 @@ impl Services {
         let Some((_, first)) = builds.next() else { unreachable!("a board has a worker at least") };
 
         for (index, build) in builds {
-            let thread =
-                threads::spawn_worker(index, paths.clone(), Arc::clone(&clock), Arc::clone(&watchdog), build)
-                    .map_err(NoThread)?;
+            let thread = threads::spawn_worker(
+                index,
+                inboxes.clone(),
+                Arc::clone(&clock),
+                Arc::clone(&watchdog),
+                build,
+            )
+            .map_err(NoThread)?;
             if let Some(teardown) = &embedded {
-                let paths = paths.clone();
+                let inboxes = inboxes.clone();
                 teardown.defer(move || {
-                    paths.close();
+                    inboxes.close();
                     let _aborts_on_panic = thread.join();
                 });
             }
@@ -460,7 +465,7 @@ impl Services {
         // Worker 0 is built here while the other workers are built on their threads.
         let board = Engine { coordinator, workers: vec![first(clock.now()).map_err(RunError::Part)?] };
         allocator::return_free_pages();
-        Ok(Shell::new(config, clock, board, watchdog, paths, store))
+        Ok(Shell::new(config, clock, board, watchdog, inboxes, store))
     }
 
     /// Starts the process's clock where runtime time left off. Also returns the readings that it has used.
@@ -487,9 +492,9 @@ fn build_worker(
     seed: WorkerSeed,
     now: embassy_time::Instant,
     base: LmdbReader,
-    notes: WorkerMonitor,
+    markers: WorkerMonitor,
 ) -> Result<NodeWorker, String> {
-    let mut worker = seed.build(now, base, notes).map_err(|error| cannot_start(&error))?;
+    let mut worker = seed.build(now, base, markers).map_err(|error| cannot_start(&error))?;
     worker.start_journal();
     Ok(worker)
 }

@@ -43,7 +43,7 @@ pub type NodeWorker = Worker<LmdbReader, WorkerMonitor>;
 /// Spawns a worker thread. The thread builds the worker itself, because functions never change threads.
 pub fn spawn_worker(
     index: WorkerIndex,
-    paths: Inboxes,
+    inboxes: Inboxes,
     clock: Arc<Clock>,
     watchdog: Arc<Watchdog>,
     build: impl FnOnce(Instant) -> Result<NodeWorker, String> + Send + 'static,
@@ -55,14 +55,14 @@ pub fn spawn_worker(
             Ok(worker) => WorkerThread {
                 index,
                 worker,
-                paths,
+                inboxes,
                 clock,
                 watchdog,
                 taken: Vec::new(),
                 deliveries: Vec::new(),
             }
             .run(),
-            Err(text) => paths.main.push(Event::WorkerFailed { worker: index, text }),
+            Err(text) => inboxes.main.push(Event::WorkerFailed { worker: index, text }),
         }
     };
     spawn_thread(&format!("worker-{}", index.0), body)
@@ -71,7 +71,7 @@ pub fn spawn_worker(
 struct WorkerThread {
     index: WorkerIndex,
     worker: NodeWorker,
-    paths: Inboxes,
+    inboxes: Inboxes,
     clock: Arc<Clock>,
     watchdog: Arc<Watchdog>,
     /// The worker's outputs in the current iteration of its loop.
@@ -82,7 +82,7 @@ struct WorkerThread {
 
 impl WorkerThread {
     fn run(mut self) {
-        let inbox = Arc::clone(self.paths.inbox_of(self.index));
+        let inbox = Arc::clone(self.inboxes.inbox_of(self.index));
         let mut inputs = VecDeque::new();
         let mut more = true;
         self.drain();
@@ -142,13 +142,13 @@ impl WorkerThread {
         let mut deliveries = Vec::with_capacity(self.deliveries.len());
         for delivery in self.deliveries.drain(..) {
             match delivery {
-                Delivery::Worker(to, input) if to != WorkerIndex(0) => self.paths.inbox_of(to).push(input),
+                Delivery::Worker(to, input) if to != WorkerIndex(0) => self.inboxes.inbox_of(to).push(input),
                 other => deliveries.push(other),
             }
         }
         let taken = std::mem::take(&mut self.taken);
         if !deliveries.is_empty() || !taken.is_empty() {
-            self.paths.main.push_waiting(Event::Worker { deliveries, taken });
+            self.inboxes.main.push_waiting(Event::Worker { deliveries, taken });
         }
     }
 }
@@ -243,12 +243,13 @@ pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'stati
     let damaged = store.status().damaged;
     let mut thread = StoreThread { store, path, main, holds: VecDeque::new(), damaged, was_blocked: false };
     thread.publish_status();
-    let patrol_jobs = Arc::clone(&thread.path.jobs);
-    let patrol =
-        audited.map(|reader| reader.patrol(move || patrol_jobs.push(StoreJob::Damaged))).transpose()?;
+    let scrubber_jobs = Arc::clone(&thread.path.jobs);
+    let scrubber = audited
+        .map(|reader| reader.start_scrubber(move || scrubber_jobs.push(StoreJob::Damaged)))
+        .transpose()?;
     let body = move || {
         let _guard = AbortOnPanic;
-        let _patrol = patrol;
+        let _scrubber = scrubber;
         thread.run(&answer);
     };
     spawn_thread("store", body)

@@ -41,7 +41,7 @@ impl Watchdog {
     /// Starts the watchdog thread. `wake_up` must make every worker run its loop once, even if it has nothing
     /// to do.
     pub fn start(
-        notes: Arc<CrashMarkerFile>,
+        markers: Arc<CrashMarkerFile>,
         workers: usize,
         invocation_max: Duration,
         supervisor: ServiceManager,
@@ -50,7 +50,7 @@ impl Watchdog {
         let watchdog = Arc::new(Self::of(workers));
         let own = Arc::clone(&watchdog);
         let feeder = ServiceWatchdogFeeder::new(supervisor, workers);
-        let body = move || own.watch(&notes, invocation_max, feeder, &wake_up);
+        let body = move || own.watch(&markers, invocation_max, feeder, &wake_up);
         Ok((watchdog, spawn_thread("watchdog", body)?))
     }
 
@@ -90,7 +90,7 @@ impl Watchdog {
 
     fn watch(
         &self,
-        notes: &CrashMarkerFile,
+        markers: &CrashMarkerFile,
         invocation_max: Duration,
         mut feeder: Option<ServiceWatchdogFeeder>,
         wake_up: &dyn Fn(),
@@ -102,7 +102,7 @@ impl Watchdog {
         while !self.is_ending.load(Ordering::SeqCst) {
             let now = watched.check(monotonic_micros());
             for worker in 0..self.turns.len() {
-                let Some((sequence, _)) = notes.running(worker) else {
+                let Some((sequence, _)) = markers.running(worker) else {
                     since.remove(&worker);
                     continue;
                 };
@@ -111,7 +111,7 @@ impl Watchdog {
                     *seen = (sequence, now);
                 }
                 if now - seen.1 >= bound {
-                    let function = notes.function_of(worker).unwrap_or_default();
+                    let function = markers.function_of(worker).unwrap_or_default();
                     log::error!(
                         "an invocation of `{function}` took longer than {invocation_max:?}: aborting \
                          the process"
@@ -123,7 +123,7 @@ impl Watchdog {
             let next = feeder.as_mut().map(|feeder| {
                 let feed = |worker: usize| WorkerProgress {
                     turns: self.turns.get(worker).map_or(0, |turns| turns.load(Ordering::Relaxed)),
-                    is_invoking: notes.running(worker).is_some(),
+                    is_invoking: markers.running(worker).is_some(),
                 };
                 feeder.turn(monotonic_micros(), feed, wake_up)
             });
@@ -254,7 +254,7 @@ mod tests {
     #[test]
     fn it_is_fed_three_times_an_interval_and_idle_workers_are_roused() {
         let directory = tempfile::tempdir().unwrap();
-        let notes = CrashMarkerFile::open(directory.path()).unwrap();
+        let markers = CrashMarkerFile::open(directory.path()).unwrap();
         let path = directory.path().join("notify");
         let socket = std::os::unix::net::UnixDatagram::bind(&path).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
@@ -265,7 +265,7 @@ mod tests {
             own.fetch_add(1, Ordering::Relaxed);
         };
         let bound = Duration::from_secs(600);
-        let (watchdog, _) = Watchdog::start(notes, 1, bound, supervisor, wake_up).unwrap();
+        let (watchdog, _) = Watchdog::start(markers, 1, bound, supervisor, wake_up).unwrap();
         drop(watchdog.busy(0));
         for _ in 0..3 {
             let mut heard = [0; 64];

@@ -22,7 +22,7 @@ use crate::connections::accept::serve_clients;
 use crate::event::Event;
 
 /// The longest request in bytes: twice the largest value in base64. A longer one is refused.
-pub const QUESTION_BYTES_MAX: u64 = 1024 * 1024;
+pub const REQUEST_BYTES_MAX: u64 = 1024 * 1024;
 /// How long a command waits before it repeats a request that a busy node refused.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 /// The JSON field that marks a reply as sent without waiting for a commit. It holds the reason why commits
@@ -79,7 +79,7 @@ async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()
     let mut lines = smol::io::BufReader::new(&stream);
     loop {
         let mut line = Vec::new();
-        (&mut lines).take(QUESTION_BYTES_MAX).read_until(b'\n', &mut line).await?;
+        (&mut lines).take(REQUEST_BYTES_MAX).read_until(b'\n', &mut line).await?;
         if line.is_empty() {
             return Ok(());
         }
@@ -104,8 +104,8 @@ async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()
                 let answer = smol::future::or(request(inbox, AdminRequest::Recover), hang_up).await;
                 answer.map_or_else(|| error_line("the node is stopping"), encode)
             }
-            Ok(question) => {
-                request(inbox, question).await.map_or_else(|| error_line("the node is stopping"), encode)
+            Ok(decoded) => {
+                request(inbox, decoded).await.map_or_else(|| error_line("the node is stopping"), encode)
             }
             Err(error) => error_line(&invalid_request(&error)),
         };
@@ -116,9 +116,9 @@ async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()
 }
 
 /// Asks the node of this process. Returns `None` if it stops without an answer.
-pub async fn request(inbox: &Inbox<Event>, question: AdminRequest) -> Option<AdminAnswer> {
+pub async fn request(inbox: &Inbox<Event>, request: AdminRequest) -> Option<AdminAnswer> {
     let (answer, answered) = smol::channel::bounded(1);
-    inbox.push(Event::Admin { question, answer });
+    inbox.push(Event::Admin { request, answer });
     answered.recv().await.ok()
 }
 
@@ -137,8 +137,8 @@ pub fn commit_failure(line: &str) -> Option<String> {
 }
 
 /// Asks the node that runs on a data directory; `None` if none runs. Waits while the node is busy.
-pub fn ask(data: &Path, question: &AdminRequest) -> io::Result<Option<String>> {
-    let answer_time_max = match question {
+pub fn ask(data: &Path, request: &AdminRequest) -> io::Result<Option<String>> {
+    let answer_time_max = match request {
         AdminRequest::Recover => Duration::from(LifeWatch::TIME) + ANSWER_TIME_MAX,
         // A small board needs a minute or two to search a full journal of past calls.
         AdminRequest::Why { query: Some(query), .. } if query.is_search() => 10 * ANSWER_TIME_MAX,
@@ -146,7 +146,7 @@ pub fn ask(data: &Path, question: &AdminRequest) -> io::Result<Option<String>> {
     };
     let begin = Instant::now();
     while begin.elapsed() < answer_time_max {
-        let Some(stream) = open(data, question, answer_time_max)? else { return Ok(None) };
+        let Some(stream) = open(data, request, answer_time_max)? else { return Ok(None) };
         let mut answer = String::new();
         BufReader::new(&stream).read_line(&mut answer)?;
         if answer.is_empty() {
@@ -183,7 +183,7 @@ pub fn is_locked(data: &Path) -> bool {
 /// runs.
 pub fn open(
     data: &Path,
-    question: &AdminRequest,
+    request: &AdminRequest,
     answer_time_max: Duration,
 ) -> io::Result<Option<UnixStream>> {
     let mut stream = match UnixStream::connect(usable_socket_path(data)?) {
@@ -194,7 +194,7 @@ pub fn open(
         Err(error) => return Err(error),
     };
     stream.set_read_timeout(Some(answer_time_max))?;
-    let mut line = serde_json::to_vec(question)?;
+    let mut line = serde_json::to_vec(request)?;
     line.push(b'\n');
     match stream.write_all(&line) {
         // Ignore a broken pipe. A busy node has already sent its answer, and if the node exited, the read

@@ -23,7 +23,7 @@ impl FirstConnect {
     pub(crate) fn on_input(&mut self, now: Instant, input: &ConnectorInput) {
         match input {
             ConnectorInput::Connected { .. } if *self == Self::UnderWay => {
-                *self = Self::Unanswered { until: now + ANSWER_PATIENCE };
+                *self = Self::Unanswered { until: now + ANSWER_TIMEOUT };
             }
             ConnectorInput::Disconnected { .. } => *self = Self::Failed,
             _ => {}
@@ -49,7 +49,7 @@ impl FirstConnect {
 }
 
 /// How long the `ready` line waits for a broker that accepted the connection but does not answer (chosen).
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the log's `ready` line, which lists the functions and the brokers that are or are not connected.
 /// `attempts` has one entry per session of the application, in order.

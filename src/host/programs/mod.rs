@@ -52,7 +52,7 @@ use smol::{LocalExecutor, Task, Timer};
 
 use self::child::{Child, POLL_INTERVAL};
 use self::link::Link;
-use self::shim::STOP_PATIENCE;
+use self::shim::STOP_TIMEOUT;
 use crate::connections::reactor::Reactor;
 use crate::connections::timeout::{KeptTimer, timeout};
 use crate::dev::is_under_dev;
@@ -276,7 +276,7 @@ impl Programs {
                 Timer::after(POLL_INTERVAL).await;
             }
         };
-        smol::block_on(executor.run(timeout(STOP_PATIENCE + Duration::from_secs(1), ended)));
+        smol::block_on(executor.run(timeout(STOP_TIMEOUT + Duration::from_secs(1), ended)));
     }
 
     /// Returns the processes' part of `status`.

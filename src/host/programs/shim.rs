@@ -5,7 +5,7 @@
 //! node ──socket──▶ shim ──▶ program and its children, a process group
 //! ```
 //! - The socket closes when the node ends for any reason. The shim then sends SIGTERM to the group, and
-//!   SIGKILL after `STOP_PATIENCE`.
+//!   SIGKILL after `STOP_TIMEOUT`.
 //! - If the program exits, the shim kills its descendants and writes the exit status to the socket.
 //!   The shim is a subreaper, so it also finds the processes that have left the group.
 //! - The program inherits no descriptor except its standard streams.
@@ -32,7 +32,7 @@ use crate::cluster::reexec::take_signals;
 /// socket as standard input.
 pub const SHIM_COMMAND: &str = "program-shim";
 /// How long a program may take to exit after SIGTERM.
-pub(super) const STOP_PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Makes the OOM killer prefer programs to the node. Their messages wait until the node has restarted them.
 const OOM_SCORE: &str = "300";
 
@@ -77,7 +77,7 @@ pub fn shim(words: &[&str]) -> io::Result<()> {
         // The node sends no data: the read returns when the socket closes.
         let _end = from_node.read(&mut [0]);
         let _ended = kill_process_group(group, Signal::TERM);
-        std::thread::sleep(STOP_PATIENCE);
+        std::thread::sleep(STOP_TIMEOUT);
         // Kill the program by its process id, because it may have left its process group. Once it has exited,
         // the main thread kills the remaining processes.
         let _ended = kill_process(group, Signal::KILL);
@@ -85,7 +85,7 @@ pub fn shim(words: &[&str]) -> io::Result<()> {
     std::thread::Builder::new().spawn(stop)?;
     let status = reap_until(group)?;
     let _all_ended = kill_process_group(group, Signal::KILL);
-    kill_descendants(STOP_PATIENCE);
+    kill_descendants(STOP_TIMEOUT);
     node.write_all(status.to_string().as_bytes())
 }
 

@@ -311,7 +311,7 @@ pub struct RestoreOutcome {
     pub lacks: Option<String>,
     /// Whether the application was leaving for Flink, or running there, when the snapshot was made.
     pub has_moved: bool,
-    pub setback: RestoreImpact,
+    pub impact: RestoreImpact,
 }
 
 fn fill(
@@ -332,9 +332,9 @@ fn fill(
     })?;
     let random = files::random().map(u32::from_le_bytes).map_err(RestoreError::Entropy)?;
     let restored = GroupChecksums::decode(&reader.sums().map_err(failed)?);
-    let setback = RestoreImpact::read(&reader).map_err(failed)?;
+    let impact = RestoreImpact::read(&reader).map_err(failed)?;
     renew(&mut base, &reader, KeyGroup::all(), random).map_err(failed)?;
-    setback.store(&mut base).map_err(failed)?;
+    impact.store(&mut base).map_err(failed)?;
     let mut phase = Vec::new();
     reader.get(&PHASE_KEY.to_vec(), &mut phase).map_err(failed)?;
     let sum = |sums: &Option<GroupChecksums>, group| sums.as_ref().map(|sums| sums.of(group));
@@ -342,7 +342,7 @@ fn fill(
     // Commit twice, because a repair may fall back on LMDB's second-to-last commit, which must therefore be
     // complete too.
     (0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(mark))).map_err(failed)?;
-    Ok(RestoreOutcome { lacks, has_moved: MovePhase::decode(&phase).has_left(), setback })
+    Ok(RestoreOutcome { lacks, has_moved: MovePhase::decode(&phase).has_left(), impact })
 }
 
 /// While a board waits for other boards to write a snapshot first, it checks this often whether its turn has

@@ -1,8 +1,8 @@
 //! The HTTP egress as a [`Connector`]: it stores the unsent records, and coordinates the other parts.
 //!
 //! Senders finish their records in any order, and a [`DurableQueue`] removes entries only from its front. So
-//! the ledger holds a record only until its commit, and then hands it to its sender's queue. A record that
-//! keeps failing therefore pins nothing of the other senders in memory.
+//! the durable queue holds a record only until its commit, and then hands it to its sender's queue. A record
+//! that keeps failing therefore pins nothing of the other senders in memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

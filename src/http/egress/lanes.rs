@@ -147,7 +147,7 @@ impl Deadline {
     fn wait_max(self, now: Instant, took: Duration) -> Duration {
         let left = self.at.saturating_duration_since(now);
         let needed = (self.answer_time.max(took) * 2).max(left / 4);
-        left.checked_sub(needed).unwrap_or_default().max(REST.first)
+        left.checked_sub(needed).unwrap_or_default().max(RETRY_BACKOFF.first)
     }
 }
 
@@ -235,9 +235,9 @@ impl SenderLanes {
         }
         let may_repeat = self.next_repeat_at().is_some_and(|at| at <= now);
         let is_repeat = may_repeat && (!self.was_repeat || self.ready.is_empty());
-        let line = if is_repeat { &mut self.ready_again } else { &mut self.ready };
-        let sender = line.pop_front()?;
-        shrink(line);
+        let queue = if is_repeat { &mut self.ready_again } else { &mut self.ready };
+        let sender = queue.pop_front()?;
+        shrink(queue);
         Some(SendTurn { sender, is_repeat })
     }
 
@@ -304,8 +304,8 @@ impl SenderLanes {
 
     /// Puts a lane back at the end of the ready queue that it came from.
     fn requeue(&mut self, sender: SenderKey, is_repeat: bool) {
-        let line = if is_repeat { &mut self.ready_again } else { &mut self.ready };
-        line.push_back(sender);
+        let queue = if is_repeat { &mut self.ready_again } else { &mut self.ready };
+        queue.push_back(sender);
     }
 
     pub(super) fn sender_of(&self, request: u64) -> Option<&SenderKey> {
@@ -507,7 +507,7 @@ impl SenderLanes {
             streak.conflicts.saturating_add(u32::from(failure.cause == FailureCause::Conflict));
         streak.is_in_doubt |= matches!(failure.cause, FailureCause::Unanswered | FailureCause::Failing);
 
-        let mut rest = REST.nth(streak.failures);
+        let mut rest = RETRY_BACKOFF.nth(streak.failures);
         if let Some(deadline) = attempt.deadline
             && let wait_max = deadline.wait_max(now, now - attempt.place.began)
             && wait_max < rest
@@ -566,7 +566,7 @@ impl SenderLanes {
 }
 
 /// The delay before a sender retries a failed request.
-const REST: Backoff = Backoff::millis(250, 30_000);
+const RETRY_BACKOFF: Backoff = Backoff::millis(250, 30_000);
 /// How many times a 409 is retried, on the assumption that an earlier attempt is still running. The retries
 /// last about a minute.
 const CONFLICTS_MAX: u32 = 8;

@@ -1,7 +1,7 @@
 //! The HTTP egress: each result becomes a request, which is retried until the server accepts or refuses it.
 //!
 //! ```text
-//! value ─▶ record in the ledger ─ commit ─▶ lane of its sender ─ Request ─▶ shell ─▶ server
+//! value ─▶ record in the outbox ─ commit ─▶ lane of its sender ─ Request ─▶ shell ─▶ server
 //!                  ▲                               │
 //!                  └─ deleted by the next frame ───┴─ Answered ◀─────────── shell ◀─┘
 //! ```

@@ -298,7 +298,7 @@ impl PartitionLane {
     }
 
     /// Returns the number of results that may be in the partition twice. Each batch is reported at most once.
-    pub(super) fn take_doubt(&mut self) -> Option<PossibleDuplicates> {
+    pub(super) fn take_possible_duplicates(&mut self) -> Option<PossibleDuplicates> {
         self.doubt.take()
     }
 
@@ -428,9 +428,15 @@ mod tests {
         let mut lane = unsure();
         lane.on_read_refused(at(0), at(25));
         lane.on_read_refused(at(25), at(50));
-        assert!(lane.next_request(at(50)) == Some(LaneRequest::ReadBack) && lane.take_doubt().is_none());
+        assert!(
+            lane.next_request(at(50)) == Some(LaneRequest::ReadBack)
+                && lane.take_possible_duplicates().is_none()
+        );
         lane.on_read_refused(at(50), at(75));
-        assert!(lane.next_request(at(75)) == Some(LaneRequest::Send) && lane.take_doubt() == Some(1));
+        assert!(
+            lane.next_request(at(75)) == Some(LaneRequest::Send)
+                && lane.take_possible_duplicates() == Some(1)
+        );
     }
 
     #[test]
@@ -442,7 +448,7 @@ mod tests {
         ] {
             let mut lane = unsure();
             lane.read_back(NOW, log(&batches), batches[1].0 + 1);
-            assert_eq!(lane.take_doubt(), doubt, "{batches:?}");
+            assert_eq!(lane.take_possible_duplicates(), doubt, "{batches:?}");
         }
     }
 
@@ -455,7 +461,7 @@ mod tests {
             assert_eq!(lane.acknowledge(NOW, 11).len(), 1);
             assert!(lane.next_request(NOW) == Some(LaneRequest::ReadBack) && lane.reading_from() == 10);
             lane.read_back(NOW, log(&[(10, producer), (11, OWN)]), 12);
-            assert!(lane.take_doubt() == doubt && lane.next_request(NOW).is_none());
+            assert!(lane.take_possible_duplicates() == doubt && lane.next_request(NOW).is_none());
         }
     }
 }

@@ -21,7 +21,7 @@ pub(super) struct TakeoverDetector {
     is_chosen: bool,
     /// How many more short-lived connections the session tolerates before it assumes that another client uses
     /// its client id, and stays disconnected for some minutes.
-    patience: u32,
+    attempts_left: u32,
     /// Whether the session has left its client id to another client, and has had no undisturbed connection
     /// since.
     pub(super) has_given_way: bool,
@@ -32,13 +32,13 @@ pub(super) struct TakeoverDetector {
 
 impl TakeoverDetector {
     pub(super) fn new(seed: u64, is_chosen: bool) -> Self {
-        let pauses = GIVEN_WAY.decorrelated(seed);
-        Self { is_chosen, patience: PATIENCE_NEW, has_given_way: false, is_site: false, pauses }
+        let pauses = TAKEOVER_BACKOFF.decorrelated(seed);
+        Self { is_chosen, attempts_left: NEW_SESSION_ATTEMPTS, has_given_way: false, is_site: false, pauses }
     }
 
     pub(super) fn on_lasted(&mut self, lasted: Duration) {
         if lasted >= SETTLED_AFTER {
-            self.patience = PATIENCE_SETTLED;
+            self.attempts_left = SETTLED_SESSION_ATTEMPTS;
             self.pauses.reset();
         }
     }
@@ -48,21 +48,21 @@ impl TakeoverDetector {
     pub(super) fn on_connection_lost(&mut self, lasted: Duration, is_taken_over: bool) -> bool {
         self.on_lasted(lasted);
         if is_taken_over || lasted < USEFUL_AFTER && !self.is_site {
-            self.patience = self.patience.saturating_sub(1);
+            self.attempts_left = self.attempts_left.saturating_sub(1);
         }
-        !self.is_chosen && (self.patience == 0 || is_taken_over && self.is_new())
+        !self.is_chosen && (self.attempts_left == 0 || is_taken_over && self.is_new())
     }
 
     /// Stops counting the recent disconnects as signs of another client with the same id. They had another
     /// cause: the broker is unreachable, or a record was at fault.
     pub(super) fn on_explained(&mut self) {
-        self.patience = self.patience.max(PATIENCE_NEW);
+        self.attempts_left = self.attempts_left.max(NEW_SESSION_ATTEMPTS);
     }
 
     /// Returns whether the session has never been connected for a minute, or has since been disconnected
     /// often enough to count as new again.
     pub(super) fn is_new(&self) -> bool {
-        self.patience <= PATIENCE_NEW
+        self.attempts_left <= NEW_SESSION_ATTEMPTS
     }
 
     /// Returns how long to stay disconnected after leaving the client id to another client.
@@ -71,7 +71,7 @@ impl TakeoverDetector {
     }
 
     pub(super) fn give_way(&mut self) {
-        self.patience = PATIENCE_NEW;
+        self.attempts_left = NEW_SESSION_ATTEMPTS;
         self.has_given_way = true;
     }
 }
@@ -87,12 +87,12 @@ pub(super) const TAKEN_BACK_WITHIN: Duration = Duration::from_secs(3);
 const SETTLED_AFTER: Duration = Duration::from_secs(60);
 /// After this many short-lived connections, a new session leaves its client id to another client. It takes
 /// fewer to suspect a record, so a record that causes disconnects is found first.
-const PATIENCE_NEW: u32 = 8;
-const PATIENCE_SETTLED: u32 = 2 * PATIENCE_NEW;
+const NEW_SESSION_ATTEMPTS: u32 = 8;
+const SETTLED_SESSION_ATTEMPTS: u32 = 2 * NEW_SESSION_ATTEMPTS;
 /// How long a session stays disconnected when another client uses its client id. The time is random, so that
 /// one of two new nodes returns first and keeps the id. Retries this rare hardly disturb the other client; a
 /// longer time would penalise a node that only has an unreliable link.
-const GIVEN_WAY: Backoff = Backoff::millis(60_000, 600_000);
+const TAKEOVER_BACKOFF: Backoff = Backoff::millis(60_000, 600_000);
 /// The backoff between attempts to connect (chosen: a broker takes longer than 100 ms to restart, and 30 s is
 /// an acceptable wait for an operator).
 pub const RECONNECT: Backoff = Backoff::millis(100, 30_000);

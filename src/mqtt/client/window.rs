@@ -26,7 +26,7 @@ use super::wire::OutputBuffer;
 #[derive(Debug)]
 pub(super) struct HandshakeWindow<T> {
     pub(super) recorder: ProgressRecorder,
-    ledger: DurableQueue<Entry<T>>,
+    queue: DurableQueue<Entry<T>>,
     /// The PUBRELs or PUBCOMPs that wait for a disk sync, as (log entry number, handshake number). The log
     /// entry number is [`UNRECORDED`] until that entry is emitted.
     owed: VecDeque<(u64, u64)>,
@@ -60,9 +60,9 @@ impl<T: Default> HandshakeWindow<T> {
         mut stored: BTreeMap<u64, T>,
     ) -> Self {
         let end = stored.last_key_value().map_or(0, |(number, _)| number + 1).max(progress.end());
-        let ledger = DurableQueue::new(direction, progress.first());
+        let queue = DurableQueue::new(direction, progress.first());
         let recorder = ProgressRecorder::new(direction, progress);
-        let mut window = Self { recorder, ledger, owed: VecDeque::new(), releasing: Vec::new() };
+        let mut window = Self { recorder, queue, owed: VecDeque::new(), releasing: Vec::new() };
         for number in window.first()..end {
             let state = match (stored.contains_key(&number), window.recorder.progress.mark(number)) {
                 (true, HandshakeStage::Released) => State::Released { record: RELEASED_BEFORE_START },
@@ -74,7 +74,7 @@ impl<T: Default> HandshakeWindow<T> {
                 window.recorder.progress.advance(number, HandshakeStage::Done);
             }
             let of = stored.remove(&number).unwrap_or_default();
-            window.ledger.push_recovered(Entry { state, of });
+            window.queue.push_recovered(Entry { state, of });
             window.close_up();
         }
         window
@@ -82,7 +82,7 @@ impl<T: Default> HandshakeWindow<T> {
 
     /// Starts the handshake of a record in the current epoch, and returns the handshake's number.
     pub(super) fn push(&mut self, of: T) -> u64 {
-        self.ledger.push(Entry { state: State::Open, of })
+        self.queue.push(Entry { state: State::Open, of })
     }
 
     /// Notes that PUBREC or PUBREL has arrived for handshake `number`. The answer to the broker waits until
@@ -149,15 +149,15 @@ impl<T: Default> HandshakeWindow<T> {
     }
 
     fn close_up(&mut self) {
-        self.ledger.remove_while(|entry| entry.state == State::Done);
+        self.queue.remove_while(|entry| entry.state == State::Done);
     }
 
     /// Restarts the numbering after the broker has lost the session, and schedules the stored entries for
     /// deletion. Returns the entries of the old window, in order.
     pub(super) fn start_over(&mut self, incarnation: u64) -> VecDeque<Entry<T>> {
         let is_stored = |entry: &Entry<T>| matches!(entry.state, State::Open | State::Released { .. });
-        let entries = self.ledger.start_over(incarnation, is_stored);
-        self.ledger.delete(self.recorder.start_over().into_iter().map(|number| (incarnation, number)));
+        let entries = self.queue.start_over(incarnation, is_stored);
+        self.queue.delete(self.recorder.start_over().into_iter().map(|number| (incarnation, number)));
         self.owed.clear();
         self.releasing.clear();
         entries
@@ -168,13 +168,13 @@ impl<T> Deref for HandshakeWindow<T> {
     type Target = DurableQueue<Entry<T>>;
 
     fn deref(&self) -> &Self::Target {
-        &self.ledger
+        &self.queue
     }
 }
 
 impl<T> DerefMut for HandshakeWindow<T> {
     fn deref_mut(&mut self) -> &mut Self::Target {
-        &mut self.ledger
+        &mut self.queue
     }
 }
 

@@ -48,7 +48,7 @@ impl CurrentSessions {
             return RetiredSession {
                 unsent,
                 marked,
-                farewell: Some((DriverParcel::new(formers), ended)),
+                to_delete: Some((DriverParcel::new(formers), ended)),
                 ..RetiredSession::default()
             };
         }
@@ -57,7 +57,7 @@ impl CurrentSessions {
         RetiredSession {
             unsent,
             marked: if locations.is_empty() { marked } else { Some(ended) },
-            farewell: None,
+            to_delete: None,
             ..RetiredSession::default()
         }
     }

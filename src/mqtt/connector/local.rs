@@ -52,7 +52,7 @@ pub(super) fn open(config: Arc<SessionConfig>, opening: ConnectorStart<'_>) -> B
     let mut awaits_listener = false;
     if !config.is_shared_outbox() {
         first_held = outbox.first().cloned().or_else(|| waiting_for_broker(&config, &first_waiting?));
-        awaits_listener = retired.marked.is_some() || retired.farewell.is_some() || first_held.is_some();
+        awaits_listener = retired.marked.is_some() || retired.to_delete.is_some() || first_held.is_some();
     }
 
     Box::new(ConnectorAtListener {
@@ -323,7 +323,7 @@ impl ConnectorAtListener {
                 announcer.round.begin(now, worker.keys());
             }
         }
-        if let Some((formers, ended)) = retired.farewell {
+        if let Some((formers, ended)) = retired.to_delete {
             self.ended = Some(ended);
             worker.peer().leave(formers);
         }

@@ -143,9 +143,9 @@ enum Phase {
     Retained,
     Serving,
     /// The node is stopping. Pending acknowledgements are sent until `deadline`, and queued records until
-    /// `patience`.
+    /// `drain_until`.
     Stopping {
-        patience: Option<Instant>,
+        drain_until: Option<Instant>,
         deadline: Instant,
     },
     /// The listener has closed all connections. If `has_served`, it still queues records for persistent
@@ -175,7 +175,9 @@ impl Connector for ListenerConnector {
             ConnectorInput::Stop { deadline } => {
                 self.server.begin_stop();
                 self.phase = match self.has_served() {
-                    true => Phase::Stopping { patience: Some(deadline.min(now + PATIENCE)), deadline },
+                    true => {
+                        Phase::Stopping { drain_until: Some(deadline.min(now + DRAIN_TIMEOUT)), deadline }
+                    }
                     false => Phase::Stopped { has_served: false },
                 };
             }
@@ -201,7 +203,7 @@ impl Connector for ListenerConnector {
         let due = match self.phase {
             Phase::Unread { .. } | Phase::Retained => [self.state.retry_at, self.state.lazy_due, None],
             Phase::Serving => [self.state.retry_at, self.state.lazy_due, self.server.poll_timeout()],
-            Phase::Stopping { patience, deadline } => [patience, Some(deadline), None],
+            Phase::Stopping { drain_until, deadline } => [drain_until, Some(deadline), None],
             Phase::Stopped { .. } => return None,
         };
         due.into_iter().flatten().min()
@@ -373,12 +375,12 @@ impl Phase {
     /// Closes all connections of a stopping listener, once their acknowledgements and queued records are sent
     /// or their time is up.
     fn end(&mut self, server: &mut Server, context: &mut ListenerContext<'_>) {
-        let Self::Stopping { patience, deadline } = self else { return };
-        patience.take_if(|due| *due <= context.now);
-        let is_patient = patience.is_some();
+        let Self::Stopping { drain_until, deadline } = self else { return };
+        drain_until.take_if(|due| *due <= context.now);
+        let is_draining = drain_until.is_some();
         let waits = |session: &Session| {
             session.connection.as_ref().is_some_and(|connection| {
-                connection.awaits_commit() || is_patient && !session.queue.is_empty()
+                connection.awaits_commit() || is_draining && !session.queue.is_empty()
             })
         };
         if context.now >= *deadline || !server.sessions.iter().any(waits) {
@@ -389,4 +391,4 @@ impl Phase {
 }
 
 /// How long a stop waits for subscribers to receive their queued records (chosen).
-const PATIENCE: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);

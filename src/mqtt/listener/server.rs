@@ -111,7 +111,7 @@ impl Server {
             Input::Moved { connection } => {
                 let session = self.sessions.touch_connected(connection);
                 if let Some(accepted) = session.and_then(|session| session.connection.as_mut()) {
-                    accepted.excuse(context.now);
+                    accepted.restart_timeout(context.now);
                 }
             }
             Input::Admitted { connection, is_login_right } => {
@@ -414,7 +414,7 @@ impl Server {
         let mut due_now = Vec::new();
         let was_suspended = now >= due + SUSPENSION_MIN;
         if was_suspended {
-            self.handshakes.excuse(now);
+            self.handshakes.restart_timeout(now);
         }
         while let Some(arrival) = self.handshakes.handle_timeout(context) {
             self.admit_unless_outdated(arrival, context);
@@ -433,7 +433,7 @@ impl Server {
         for session_number in due_now {
             let Some(session) = self.sessions.touch(session_number) else { continue };
             if was_suspended && let Some(connection) = &mut session.connection {
-                connection.excuse(now);
+                connection.restart_timeout(now);
             }
             if let Err(refusal) = session.handle_timeout(context) {
                 self.expel(session_number, refusal, context);

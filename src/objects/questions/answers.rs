@@ -2,7 +2,7 @@
 
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::function::{OperationOutcome, OperationResult};
-use fogfun_core::state::key::SESSION_TYPE;
+use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Address, Context, FunctionError, TypedValue};
 use serde_json::Value;
@@ -19,7 +19,7 @@ const INTERRUPTED: &str = "the node stopped before the task's result was stored"
 pub(crate) fn on_answer(context: &mut Context<'_>, caller: &Address, message: &TypedValue) -> Result {
     let mut answer =
         RawAnswer::of(message).ok_or_else(|| FunctionError::terminal("the answer is malformed"))?;
-    let is_egress = *caller.function_type() == SESSION_TYPE;
+    let is_egress = *caller.function_type() == CONNECTOR_TYPE;
     answer.egress = is_egress.then(|| caller.id().to_owned());
     take(context, if is_egress { caller.id() } else { caller.function_type().as_str() }, answer)
 }

@@ -396,7 +396,7 @@ impl Simulation {
         let board = &mut self.boards[index.0];
         board.invocations.started();
         board.watch.started(recovered.epoch, values);
-        let blueprint = EngineConfig {
+        let engine_config = EngineConfig {
             application: Arc::clone(&self.application) as _,
             placement,
             limits,
@@ -410,14 +410,14 @@ impl Simulation {
             is_served: true,
         };
         let runtime = board.runtime(self.now);
-        let coordinator = blueprint.coordinator(recovered, runtime);
+        let coordinator = engine_config.coordinator(recovered, runtime);
         let build = |seed: WorkerSeed| {
-            let notes = board.invocations.notes(seed.index());
-            seed.build(runtime, board.base.clone(), notes).unwrap_or_else(|error| {
+            let monitor = board.invocations.monitor(seed.index());
+            seed.build(runtime, board.base.clone(), monitor).unwrap_or_else(|error| {
                 unreachable!("seed {}: the store holds unreadable data: {error}", self.plan.seed)
             })
         };
-        let mut board_workers: Vec<_> = blueprint.workers(recovered, replayed).map(build).collect();
+        let mut board_workers: Vec<_> = engine_config.workers(recovered, replayed).map(build).collect();
         if let Some(journals) = &mut self.journals {
             board_workers.iter_mut().for_each(Worker::start_journal);
             Entry::gap(WALL_MS, WALL_MS, GapCause::Interrupted).append_to(&mut journals[index.0]);

@@ -16,7 +16,7 @@ use fogfun_core::compute::message::{Message, Offer, Outcome, Ticket};
 use fogfun_core::compute::request::Request;
 use fogfun_core::compute::response::Step;
 use fogfun_core::state::value::encode;
-use fogfun_worker::UNCLEAN_ENDS_MAX;
+use fogfun_worker::CRASHES_MAX;
 use fogfun_worker::io::{WorkerIndex, WorkerInput};
 
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
@@ -181,7 +181,7 @@ impl Simulation {
         let crashes = self.chance(HELPER_CRASHES_ONE_IN);
         // More crashes would make a dead letter of a message that the workload expects to count.
         let crashed = self.tampering.crashes.entry(name_of(request)).or_default();
-        let crashes = crashes && *crashed + 1 < UNCLEAN_ENDS_MAX;
+        let crashes = crashes && *crashed + 1 < CRASHES_MAX;
         *crashed += u64::from(crashes);
         let board = &mut self.boards[index.0];
         let Some(Helpers { processes, .. }) = &mut board.helpers else { return };

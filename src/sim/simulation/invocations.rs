@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use embassy_time::Instant;
-use fogfun_core::compute::cost::LINE_US;
+use fogfun_core::compute::cost::OFFLOAD_THRESHOLD_US;
 use fogfun_worker::InvocationMonitor;
 use fogfun_worker::io::WorkerIndex;
 
@@ -34,7 +34,7 @@ impl Observations {
     /// Counts an invocation. Phases of cheap and costly ones alternate, so that `auto` switches both ways.
     fn tick(&mut self) -> u64 {
         self.count += 1;
-        let took_us = if self.count % 256 < 32 { 4 * LINE_US } else { 1 };
+        let took_us = if self.count % 256 < 32 { 4 * OFFLOAD_THRESHOLD_US } else { 1 };
         self.clock_us = self.clock_us.map(|clock_us| clock_us + took_us);
         self.clock_us.unwrap_or(0)
     }
@@ -48,7 +48,7 @@ impl Invocations {
         known.running.clear();
     }
 
-    pub(super) fn notes(&self, worker: WorkerIndex) -> SimMonitor {
+    pub(super) fn monitor(&self, worker: WorkerIndex) -> SimMonitor {
         SimMonitor { worker, running: None, invocations: self.clone() }
     }
 
@@ -123,8 +123,8 @@ mod tests {
     #[test]
     fn an_address_of_two_workers_is_a_violation() {
         let invocations = Invocations::default();
-        let mut one = invocations.notes(WorkerIndex(0));
-        let mut other = invocations.notes(WorkerIndex(1));
+        let mut one = invocations.monitor(WorkerIndex(0));
+        let mut other = invocations.monitor(WorkerIndex(1));
         one.begin(7, 0);
         one.end();
         one.begin(7, 1);
@@ -139,8 +139,8 @@ mod tests {
     #[test]
     fn two_invocations_at_a_time_are_a_violation() {
         let invocations = Invocations::default();
-        let mut one = invocations.notes(WorkerIndex(0));
-        let mut same = invocations.notes(WorkerIndex(0));
+        let mut one = invocations.monitor(WorkerIndex(0));
+        let mut same = invocations.monitor(WorkerIndex(0));
         one.begin(7, 0);
         same.begin(7, 1);
         assert!(invocations.violation().is_some());

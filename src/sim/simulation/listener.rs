@@ -260,8 +260,8 @@ impl Simulation {
     fn dial_in_vain(&mut self, device: usize, link: u64) {
         let bytes = self.device(device).connect_in_vain();
         self.listener.delayed.insert(link, DelayedBytes { since: self.now, bytes });
-        let patience = Duration::from_millis(self.random.u64(PATIENCE_MS));
-        self.schedule_at(self.now + patience, Event::DeviceDials(device));
+        let timeout = Duration::from_millis(self.random.u64(CONNECT_TIMEOUT_MS));
+        self.schedule_at(self.now + timeout, Event::DeviceDials(device));
         self.accept_later(link);
     }
 
@@ -382,7 +382,7 @@ const REDIAL_MS_MAX: u64 = 1_000;
 const DELAYED_ONE_IN: u32 = 5;
 const DELAY_MS_MAX: u64 = 5_000;
 /// After this many milliseconds a device gives a delayed connection up.
-const PATIENCE_MS: std::ops::Range<u64> = 100..1_000;
+const CONNECT_TIMEOUT_MS: std::ops::Range<u64> = 100..1_000;
 /// A device that reads late stops after one in this many reads, for at most this long.
 const STALLS_ONE_IN: u32 = 4;
 const STALL_MAX: Duration = Duration::from_secs(3);

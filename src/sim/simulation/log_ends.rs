@@ -95,7 +95,7 @@ impl Simulation {
 
     /// Runs until the condition holds. Returns false on timeout.
     fn run_for_condition(&mut self, holds: impl Fn(&Self) -> bool) -> bool {
-        let end = self.now + PATIENCE;
+        let end = self.now + CATCH_UP_TIMEOUT;
         while !holds(self) && self.now < end {
             self.run_until(self.now + Duration::from_millis(250));
         }
@@ -112,7 +112,7 @@ const RESTART_TIME_MAX: Duration = Duration::from_secs(1);
 /// The longest time until the next board starts, in milliseconds: several elections.
 const ALONE_MS_MAX: u64 = 8_000;
 /// Faults that have begun are over within this time, and a board has caught up.
-const PATIENCE: Duration = Duration::from_secs(300);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
 mod tests {

@@ -10,13 +10,13 @@ use super::{BoardEvent, Simulation};
 impl Simulation {
     /// Sends a request as the host does, and merges the workers' answers. Retries if the board crashes first.
     /// Returns `None` if there is no answer within virtual minutes.
-    pub fn ask(&mut self, question: &AdminRequest) -> Option<AdminReply> {
-        let answers = self.ask_workers(question);
-        (!answers.is_empty()).then(|| question.merge(answers))
+    pub fn ask(&mut self, request: &AdminRequest) -> Option<AdminReply> {
+        let answers = self.ask_workers(request);
+        (!answers.is_empty()).then(|| request.merge(answers))
     }
 
     /// Like [`ask`](Self::ask), but returns each worker's answer, in the order of the workers.
-    pub fn ask_workers(&mut self, question: &AdminRequest) -> Vec<AdminReply> {
+    pub fn ask_workers(&mut self, request: &AdminRequest) -> Vec<AdminReply> {
         for _ in 0..ASKS_MAX {
             let until = self.now + Duration::from_secs(60);
             while self.serving().is_none() && self.step(until) {}
@@ -24,11 +24,11 @@ impl Simulation {
             // The number of workers may change at each start.
             let start = self.boards[board.0].start;
             let placement = Placement::new(self.boards[board.0].workers());
-            let asked = question.workers(placement);
+            let asked = request.workers(placement);
             self.answers.clear();
             self.next_request += 1;
             for &worker in &asked {
-                let input = WorkerInput::Admin { request: self.next_request, question: question.clone() };
+                let input = WorkerInput::Admin { request: self.next_request, question: request.clone() };
                 self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
             }
             while self.answers.len() < asked.len() && self.boards[board.0].start == start && self.step(until)

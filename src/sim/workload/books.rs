@@ -13,7 +13,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use embassy_time::Duration;
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::fake::endpoint::Endpoint;
-use fogfun_core::remote::health::PATIENCE;
+use fogfun_core::remote::health::OUTAGE_GRACE;
 use fogfun_core::state::key::Kind;
 use fogfun_core::value::{Address, TypeName, Value};
 use fogfun_module::Application;
@@ -365,8 +365,9 @@ impl Scenario {
         }
         simulation.heal();
         simulation.client(SUBSCRIBER).set_reading(true);
-        let patience = u32::try_from(PATIENCE.as_ticks() / BETWEEN_CHECKS.as_ticks()).unwrap_or(u32::MAX);
-        let late = 2 * published.unbearable + patience * published.hopeless;
+        let grace_checks =
+            u32::try_from(OUTAGE_GRACE.as_ticks() / BETWEEN_CHECKS.as_ticks()).unwrap_or(u32::MAX);
+        let late = 2 * published.unbearable + grace_checks * published.hopeless;
         let settled = settle(&mut simulation, late, |simulation| match &recovery {
             Some(recovery) => recovery.check(simulation, &published.counts),
             None => self.check(simulation, &published, sessions.forgotten),
@@ -532,7 +533,7 @@ struct PublishedCounts {
     /// Records whose result makes the broker close the connection, until the egress gives it up.
     unbearable: u32,
     /// Records that always fail in a remote function. When only these remain, the function looks broken, and
-    /// the node gives up on each after [`PATIENCE`].
+    /// the node gives up on each after [`OUTAGE_GRACE`].
     hopeless: u32,
 }
 

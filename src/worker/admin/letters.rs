@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::decode_hex;
 use super::show::short;
-use crate::SESSION_TYPE;
+use crate::CONNECTOR_TYPE;
 use crate::damage::unless_damaged;
 use crate::storage::Storage;
 use crate::task_error::TaskError;
@@ -196,7 +196,7 @@ fn split_address(text: &str) -> Result<(&str, &str), TaskError> {
 /// Hashes the cause of a dead letter: its reason, its topic pattern, and its function type, ingress or
 /// egress. Parts of the reason that vary between records (the id, a value, a number) are ignored.
 fn cause_of(application: &dyn Wiring, function_type: &str, id: &str, dead: &DeadLetter) -> u64 {
-    let connector = if function_type == SESSION_TYPE.as_str() { id } else { "" };
+    let connector = if function_type == CONNECTOR_TYPE.as_str() { id } else { "" };
     let pattern = pattern_of(application, dead);
     let topic = pattern.as_deref().or(dead.letter.topic()).unwrap_or_default();
     let parts = [function_type, connector, topic, &common_reason(&dead.reason, id)];

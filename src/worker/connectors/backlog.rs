@@ -41,8 +41,8 @@ pub(super) struct Backlog {
     /// Bytes of their keys and values.
     bytes: u64,
     pub(super) low_water: LowWater,
-    /// The number of records in the *line*: the part of the backlog that no read has skipped.
-    in_line: u64,
+    /// The number of records in the *main queue*: the part of the backlog that no read has skipped.
+    in_main_queue: u64,
     /// A lower bound of the arrival numbers of the records that no read has reached yet. Below it, the LMDB
     /// base may still hold records that were already removed from the backlog.
     first: u64,
@@ -138,7 +138,7 @@ impl Backlog {
         envelope: &Envelope,
     ) {
         self.add(arrival, write(storage, of, arrival, envelope));
-        if self.in_line == 1 && self.held.contains(envelope.caller.as_ref()) {
+        if self.in_main_queue == 1 && self.held.contains(envelope.caller.as_ref()) {
             self.pass_over(envelope.caller.as_ref(), arrival);
         }
     }
@@ -182,41 +182,41 @@ impl Backlog {
         Ok(page)
     }
 
-    /// Reads the oldest records that no read has skipped (the *line*), until moving them to the outbox would
-    /// take `room` bytes.
-    pub(super) fn read_line(
+    /// Reads the oldest records that no read has skipped (the *main queue*), until moving them to the outbox
+    /// would take `room` bytes.
+    pub(super) fn read_main_queue(
         &mut self,
         storage: &Storage<impl BaseRead>,
         of: &Address,
         room: usize,
     ) -> Result<Vec<BacklogRecord>, BaseError> {
-        Ok(self.read_line_up_to(storage, of, u64::MAX, room)?.records)
+        Ok(self.read_main_queue_up_to(storage, of, u64::MAX, room)?.records)
     }
 
-    /// Reads as [`read_line`](Self::read_line) does, but no record with a number above `last`.
-    pub(super) fn read_line_up_to(
+    /// Reads as [`read_main_queue`](Self::read_main_queue) does, but no record with a number above `last`.
+    pub(super) fn read_main_queue_up_to(
         &mut self,
         storage: &Storage<impl BaseRead>,
         of: &Address,
         last: u64,
         room: usize,
     ) -> Result<Page, BaseError> {
-        if !self.has_line() {
+        if !self.has_main_queue() {
             return Ok(Page::default());
         }
         let page = read_page(storage, of, self.first..last.saturating_add(1), room)?;
         if page.records.is_empty() && page.next.is_none() {
-            self.in_line = 0;
+            self.in_main_queue = 0;
         }
         Ok(page)
     }
 
-    /// A lower bound of the arrival numbers in the line.
+    /// A lower bound of the arrival numbers in the main queue.
     pub(super) fn first(&self) -> u64 {
         self.first
     }
 
-    /// Notes that the line has no record below this arrival number.
+    /// Notes that the main queue has no record below this arrival number.
     pub(super) fn skip_to(&mut self, arrival: u64) {
         self.first = arrival;
     }
@@ -244,12 +244,12 @@ impl Backlog {
     /// and so do the sender's later ones.
     pub(super) fn pass_over(&mut self, sender: Option<&Address>, arrival: u64) {
         self.held.hold(sender, arrival);
-        self.leave_line(arrival);
+        self.leave_main_queue(arrival);
     }
 
     /// Stops counting the records that no read can find any more, and returns their number.
     pub(super) fn take_lost(&mut self) -> u64 {
-        if self.has_line() || !self.held.is_empty() {
+        if self.has_main_queue() || !self.held.is_empty() {
             return 0;
         }
         let lost = self.records;
@@ -263,7 +263,7 @@ impl Backlog {
             return self.refused.remove(topic, record.bytes);
         }
         if record.arrival >= self.first {
-            self.leave_line(record.arrival);
+            self.leave_main_queue(record.arrival);
         }
         // Damaged storage may return other records than were counted.
         self.records = self.records.saturating_sub(1);
@@ -281,8 +281,8 @@ impl Backlog {
         self.records == 0 && self.refused.is_empty()
     }
 
-    pub(super) fn has_line(&self) -> bool {
-        self.in_line > 0
+    pub(super) fn has_main_queue(&self) -> bool {
+        self.in_main_queue > 0
     }
 
     pub(super) fn records(&self) -> u64 {
@@ -297,10 +297,10 @@ impl Backlog {
         if self.records == 0 {
             self.start_over();
         }
-        if !self.has_line() {
+        if !self.has_main_queue() {
             self.first = arrival;
         }
-        self.in_line += 1;
+        self.in_main_queue += 1;
         self.records += 1;
         self.bytes += bytes as u64;
     }
@@ -313,9 +313,9 @@ impl Backlog {
         }
     }
 
-    fn leave_line(&mut self, arrival: u64) {
+    fn leave_main_queue(&mut self, arrival: u64) {
         self.first = arrival + 1;
-        self.in_line = self.in_line.saturating_sub(1);
+        self.in_main_queue = self.in_main_queue.saturating_sub(1);
     }
 }
 

@@ -15,7 +15,7 @@ use super::backlog::Backlog;
 use super::held_senders::AllowanceLeft;
 use crate::io::ConnectorIndex;
 use crate::task_error::TaskError;
-use crate::{InvocationMonitor, SESSION_TYPE, Worker};
+use crate::{CONNECTOR_TYPE, InvocationMonitor, Worker};
 
 impl Connectors {
     /// The number of results that wait for the egress of this name on this worker.
@@ -57,7 +57,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                  that egress"
             )));
         }
-        let address = Address::new(SESSION_TYPE, name).map_err(TaskError::refused)?;
+        let address = Address::new(CONNECTOR_TYPE, name).map_err(TaskError::refused)?;
         if let Some(index) = self.connectors.find_egress(name) {
             self.connectors.check_may_answer(index).map_err(TaskError::Refused)?;
         }
@@ -134,7 +134,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                     backlog.end_held(last);
                     page
                 }
-                None => backlog.read_line(&self.storage, of, page_bytes)?,
+                None => backlog.read_main_queue(&self.storage, of, page_bytes)?,
             };
 
             if page.is_empty()

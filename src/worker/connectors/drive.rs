@@ -100,7 +100,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
                 let mut backlog = Backlog::recover(&self.storage, &address)?;
                 first_waiting =
-                    backlog.read_line(&self.storage, &address, 1)?.pop().and_then(|it| it.envelope);
+                    backlog.read_main_queue(&self.storage, &address, 1)?.pop().and_then(|it| it.envelope);
                 self.connectors.slots[index].backlog = backlog;
                 if config.skips_message_ids() {
                     self.storage.skip_arrivals(group, seed);
@@ -384,7 +384,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     ) -> ValueOutcome {
         let slot = &self.connectors.slots[index];
         let is_ingress = slot.takes_in(&envelope);
-        let must_wait = slot.backlog.has_line() || slot.condition.is_closed;
+        let must_wait = slot.backlog.has_main_queue() || slot.condition.is_closed;
 
         // Store the value in the backlog if its connector is being called (a loop), or if it is a record that
         // must wait. During a stop all records are stored, which breaks such a loop.
@@ -437,7 +437,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
         let is_bounded = slot.shares_outbox() && !slot.is_separate() || slot.overflows_to_backlog();
         let must_wait = must_wait
-            || self.connectors.order_group(index).is_some_and(|group| group.has_line())
+            || self.connectors.order_group(index).is_some_and(|group| group.has_main_queue())
             || self.connectors.would_leave_late(now, index, &envelope);
         let has_room = !must_wait && (!is_bounded || self.connectors.has_outbox_room(index, outboxes_bytes));
         if has_room && let Some(topic) = slot.held_topic(&envelope) {

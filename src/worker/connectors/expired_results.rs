@@ -32,7 +32,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         // An expired record takes no room in the outbox.
         while room > 0 && self.has_room_to_refill(0) {
             let slot = &mut self.connectors.slots[index];
-            let first = slot.backlog.read_line(&self.storage, &address, 1)?.pop();
+            let first = slot.backlog.read_main_queue(&self.storage, &address, 1)?.pop();
             let Some(first) =
                 first.filter(|it| it.envelope.as_ref().is_none_or(|it| slot.check_expired(now, it)))
             else {

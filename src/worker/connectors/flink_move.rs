@@ -20,7 +20,7 @@ use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_core::function::Directory;
 use fogfun_core::function::effects::{Effects, OperationEffect};
 use fogfun_core::state::base::BaseRead;
-use fogfun_core::state::key::{Kind, SESSION_TYPE, group_of, kind_prefix};
+use fogfun_core::state::key::{CONNECTOR_TYPE, Kind, group_of, kind_prefix};
 use fogfun_core::state::value::{
     DeadLetter, Envelope, decode_dead_letter, decode_operation, encode_delayed, encode_unsent,
 };
@@ -237,7 +237,9 @@ pub(crate) fn relayed_timer(timer: &TimerKey, delayed: &DelayedMessage) -> Messa
 }
 
 fn for_gateway(caller: Option<Address>, argument: TypedValue) -> Message {
-    let Ok(target) = Address::new(SESSION_TYPE, GATEWAY.as_str()) else { unreachable!("the name is short") };
+    let Ok(target) = Address::new(CONNECTOR_TYPE, GATEWAY.as_str()) else {
+        unreachable!("the name is short")
+    };
     Message { target, caller, argument, headers: None }
 }
 

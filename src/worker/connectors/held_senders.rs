@@ -3,18 +3,19 @@
 //! ```text
 //! backlog   a · a · · b a · b │ c a d b c        a, b: held back     ·: has left
 //!           ▲         ▲       │ ▲
-//!           a's first b's     │ the line, which is read in order
+//!           a's first b's     │ the main queue, which is read in order
 //! ```
-//! A read of the line skips a record if its sender has used up its [`SenderAllowance`] of the outbox, or is
-//! held back already. When half of the allowance is free again, a read begins at that sender's first record.
-//! It also serves the other held senders that it meets, so senders that recover together share their reads.
+//! A read of the main queue skips a record if its sender has used up its [`SenderAllowance`] of the outbox,
+//! or is held back already. When half of the allowance is free again, a read begins at that sender's first
+//! record. It also serves the other held senders that it meets, so senders that recover together share their
+//! reads.
 //!
 //! Invariants:
 //! - All records of a held sender from its first one on are in the backlog. The base may still have records
 //!   that have left, but only before that one.
-//! - Every record before the line belongs to a held sender.
-//! - The line is read only while every held sender uses half of its allowance, and the outbox is within its
-//!   share. That bounds the number of held senders to about twice [`STILL_PARTS`].
+//! - Every record before the main queue belongs to a held sender.
+//! - The main queue is read only while every held sender uses half of its allowance, and the outbox is within
+//!   its share. That bounds the number of held senders to about twice [`STILL_PARTS`].
 //!
 //! Which senders are held is not stored. After a restart, the whole backlog counts as unread.
 
@@ -73,12 +74,12 @@ impl HeldSenders {
     }
 
     /// Finishes a read that has visited all records below `end`. Stops holding the senders that have no more
-    /// records below `line`, where the unread part of the backlog begins.
-    pub(super) fn end_read(&mut self, end: u64, line: u64) {
+    /// records below `main_queue_start`, where the unread part of the backlog begins.
+    pub(super) fn end_read(&mut self, end: u64, main_queue_start: u64) {
         for held in self.0.values_mut().filter(|held| held.is_served) {
             held.first = held.first.max(end);
         }
-        self.0.retain(|_, held| held.first < line);
+        self.0.retain(|_, held| held.first < main_queue_start);
     }
 }
 

@@ -10,7 +10,7 @@
 //! Invariants:
 //! - A result's number is above those of all earlier results of its group on this worker. The counter of its
 //!   key group stores that number, so a start continues from the highest counter of the group's egresses.
-//! - While one egress of the group has a line, the new results of all of them enter their backlogs.
+//! - While one egress of the group has a main queue, the new results of all of them enter their backlogs.
 //! - An egress that is closed holds up the later results of the others. That ends when the session connects,
 //!   the wait for the clock is over, or a former session has finished. Damage and refusals may last, so they
 //!   hold up no other egress.
@@ -33,15 +33,15 @@ use super::growth::{BacklogSize, LowWater};
 use crate::io::ConnectorIndex;
 use crate::memory::Share;
 use crate::storage::Storage;
-use crate::{InvocationMonitor, SESSION_TYPE, Worker};
+use crate::{CONNECTOR_TYPE, InvocationMonitor, Worker};
 
 #[derive(Default)]
 pub(super) struct OrderGroup {
     /// The number of its egresses, on all workers.
     egresses: usize,
     last_arrival: u64,
-    /// Whether one of its backlogs may have a line.
-    has_line: bool,
+    /// Whether one of its backlogs may have a main queue.
+    has_main_queue: bool,
     /// The bytes that its egresses on this worker have in the shared outbox.
     outbox_bytes: usize,
     low_water: LowWater,
@@ -70,8 +70,8 @@ impl OrderGroup {
     }
 
     #[inline]
-    pub(super) fn has_line(&self) -> bool {
-        self.has_line
+    pub(super) fn has_main_queue(&self) -> bool {
+        self.has_main_queue
     }
 
     pub(super) fn outbox_bytes(&self) -> usize {
@@ -79,11 +79,11 @@ impl OrderGroup {
     }
 
     pub(super) fn on_backlog_grown(&mut self) {
-        self.has_line = true;
+        self.has_main_queue = true;
     }
 
     pub(super) fn on_backlogs_empty(&mut self) {
-        self.has_line = false;
+        self.has_main_queue = false;
     }
 
     /// Accounts for a change in the bytes that one of its egresses has in the shared outbox.
@@ -108,7 +108,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
         let merged = self
             .connectors
-            .lines_of(order_index, &self.storage)
+            .main_queues_of(order_index, &self.storage)
             .filter(|&index| !self.connectors.slots[index].is_separate());
         let mut heads: BinaryHeap<_> = merged.map(|index| self.connectors.head_of(index)).collect();
 
@@ -129,13 +129,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                     continue;
                 }
             }
-            if self.connectors.slots[index].backlog.has_line() {
+            if self.connectors.slots[index].backlog.has_main_queue() {
                 heads.push(self.connectors.head_of(index));
             }
         }
 
-        let has_line = self.connectors.lines_of(order_index, &self.storage).next().is_some();
-        self.connectors.order_groups[order_index].has_line = has_line;
+        let has_main_queue = self.connectors.main_queues_of(order_index, &self.storage).next().is_some();
+        self.connectors.order_groups[order_index].has_main_queue = has_main_queue;
         self.flush_connectors(now);
     }
 
@@ -149,7 +149,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     ) -> Result<usize, BaseError> {
         let slot = &mut self.connectors.slots[index];
         let address = slot.home().address.clone();
-        let page = slot.backlog.read_line_up_to(&self.storage, &address, last, room)?;
+        let page = slot.backlog.read_main_queue_up_to(&self.storage, &address, last, room)?;
         let bytes = page.records.iter().map(|record| record.bytes + MOVED_BYTES).sum();
         for record in page.records {
             if record.envelope.as_ref().is_some_and(|it| self.connectors.would_leave_late(now, index, it)) {
@@ -173,7 +173,7 @@ impl Connectors {
         let order_group = &mut self.order_groups[order_index];
         order_group.last_arrival =
             order_group.last_arrival.max(storage.arrivals()[slot.home().key_group.index()]);
-        order_group.has_line |= slot.backlog.has_line();
+        order_group.has_main_queue |= slot.backlog.has_main_queue();
     }
 
     /// Issues the arrival number of a value for a connector on this worker.
@@ -202,7 +202,7 @@ impl Connectors {
         storage: &mut Storage<impl BaseRead>,
     ) -> u64 {
         if !self.order_groups.is_empty()
-            && *target.function_type() == SESSION_TYPE
+            && *target.function_type() == CONNECTOR_TYPE
             && let Some(index) = self.find(target.id())
         {
             return self.next_arrival_of(index, key_group, storage);
@@ -210,8 +210,8 @@ impl Connectors {
         storage.next_arrival(key_group)
     }
 
-    /// The undamaged egresses of a group whose backlogs have a line.
-    fn lines_of(
+    /// The undamaged egresses of a group whose backlogs have a main queue.
+    fn main_queues_of(
         &self,
         order_index: usize,
         storage: &Storage<impl BaseRead>,
@@ -219,7 +219,7 @@ impl Connectors {
         self.awake.slots().iter().copied().filter(move |&index| {
             let slot = &self.slots[index];
             slot.order_group == Some(order_index)
-                && slot.backlog.has_line()
+                && slot.backlog.has_main_queue()
                 && !storage.is_damaged(slot.home().key_group)
         })
     }

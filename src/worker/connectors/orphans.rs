@@ -102,7 +102,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if let Some(value) = orphan.retired.marked {
             self.handle_left(now, LeftBy::Unnamed { key: key.clone(), value });
         }
-        if let Some((formers, value)) = orphan.retired.farewell {
+        if let Some((formers, value)) = orphan.retired.to_delete {
             let of = LeftBy::Unnamed { key, value };
             self.outputs.request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
         }

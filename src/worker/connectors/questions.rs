@@ -30,7 +30,7 @@ use crate::delayed::Timers;
 use crate::io::ConnectorIndex;
 use crate::outputs::Outputs;
 use crate::storage::Storage;
-use crate::{InvocationMonitor, OLDER_BOARD, SESSION_TYPE, Worker};
+use crate::{CONNECTOR_TYPE, InvocationMonitor, OLDER_BOARD, Worker};
 
 /// The recent failures of questions (requests whose answer a function awaits), for `status`.
 #[derive(Default)]
@@ -168,7 +168,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     ) {
         let config = &self.connectors.slots[index].config;
         if let Err(reason) = self.connectors.check_question(index, &question)
-            && let Ok(egress) = Address::new(SESSION_TYPE, config.name().as_str())
+            && let Ok(egress) = Address::new(CONNECTOR_TYPE, config.name().as_str())
             && self.reject_question(now, from, &egress, &question, &reason)
         {
             return;
@@ -176,7 +176,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         // Stamp the question now, so that its timeout counts from here even if it waits for another worker
         // across a downtime.
         if question.time_ms().is_none()
-            && let Some(time_ms) = self.notes.wall_ms()
+            && let Some(time_ms) = self.monitor.wall_ms()
         {
             Headers::stamp(&mut question.headers, time_ms);
         }
@@ -213,7 +213,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if answer.failure.is_some() {
             self.outputs.count(Counter::QuestionsFailed);
         }
-        let is_egress = *asked.function_type() == SESSION_TYPE;
+        let is_egress = *asked.function_type() == CONNECTOR_TYPE;
         let name = if is_egress { asked.id() } else { asked.function_type().as_str() };
         if is_egress {
             self.connectors.watch_outage(now, name, &asker, end);

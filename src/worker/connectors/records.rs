@@ -71,10 +71,10 @@ pub(super) enum RecordOrigin {
 
 impl RecordOrigin {
     /// When the node took the record, in Unix milliseconds.
-    fn time_ms(self, notes: &impl InvocationMonitor) -> Option<u64> {
+    fn time_ms(self, monitor: &impl InvocationMonitor) -> Option<u64> {
         match self {
-            Self::Peer | Self::SetAside => notes.wall_ms(),
-            Self::Backlog { time_ms } | Self::Retry { time_ms } => time_ms.or_else(|| notes.wall_ms()),
+            Self::Peer | Self::SetAside => monitor.wall_ms(),
+            Self::Backlog { time_ms } | Self::Retry { time_ms } => time_ms.or_else(|| monitor.wall_ms()),
         }
     }
 }
@@ -98,9 +98,9 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
         let now = self.now;
         let index = self.index;
         let via = self.via;
-        let stamped = |notes: &N| {
+        let stamped = |monitor: &N| {
             let mut envelope = undecoded();
-            if let Some(time_ms) = via.time_ms(notes) {
+            if let Some(time_ms) = via.time_ms(monitor) {
                 Headers::stamp(&mut envelope.headers, time_ms);
             }
             envelope
@@ -124,7 +124,7 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
                 return worker.outputs.count(kind);
             }
             Err(UndecodableReason::Invalid(reason)) => {
-                return worker.refuse(now, index, stamped(&worker.notes), Refusal::Undecodable, reason);
+                return worker.refuse(now, index, stamped(&worker.monitor), Refusal::Undecodable, reason);
             }
         };
 
@@ -140,12 +140,12 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
                 Ok(_) => return,
                 Err(_) if has_key && !worker.storage.check_sound(group) => {}
                 Err(reason) => {
-                    return worker.refuse(now, index, stamped(&worker.notes), Refusal::Unrouted, reason);
+                    return worker.refuse(now, index, stamped(&worker.monitor), Refusal::Unrouted, reason);
                 }
             }
         }
 
-        let envelope = stamped(&worker.notes);
+        let envelope = stamped(&worker.monitor);
         let arrival = worker.stored_arrival(group);
         worker.epochs.add_dirty(ACCEPTED_BYTES + envelope.value.bytes().len());
         worker.connectors.push_backlog(index, arrival, &envelope, &mut worker.storage);
@@ -408,7 +408,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             if !entry.insert(&message_id, remembered) {
                 self.remember(now, entry);
                 self.outputs.count(Counter::RecordsRepeated);
-                self.journal.note_repeat(now, record, &self.notes);
+                self.journal.note_repeat(now, record, &self.monitor);
                 return Ok(OfferOutcome::Repeated);
             }
             seen = Some(entry);
@@ -423,7 +423,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
         for mut message in messages.drain(..) {
             if self.config.application.is_in_program(message.target.function_type())
-                && let Some(time_ms) = via.time_ms(&self.notes)
+                && let Some(time_ms) = via.time_ms(&self.monitor)
             {
                 Headers::stamp(&mut message.headers, time_ms);
             }
@@ -476,7 +476,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if addressees.is_empty() {
             addressees.push(slot.home().address.clone());
         }
-        self.journal.record_refusal(now, addressees, undecoded, refusal, reason, &self.notes);
+        self.journal.record_refusal(now, addressees, undecoded, refusal, reason, &self.monitor);
     }
 
     pub(super) fn dead_letter_for(

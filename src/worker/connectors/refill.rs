@@ -57,7 +57,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             }
         }
         for group in 0..self.connectors.order_groups.len() {
-            if self.connectors.order_groups[group].has_line() {
+            if self.connectors.order_groups[group].has_main_queue() {
                 self.refill_in_order(now, group);
             }
         }
@@ -89,12 +89,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if let Some(from) = held_due {
             self.refill_from_held(now, index, from)?;
         }
-        let is_line_due = self.connectors.slots[index].backlog.has_line()
+        let is_main_queue_due = self.connectors.slots[index].backlog.has_main_queue()
             && self.connectors.has_outbox_room(index, outboxes_bytes)
             && self.connectors.held_due(index, outboxes_bytes).is_none()
             && !self.connectors.first_would_leave_late(now, index, u64::MAX, &self.storage);
-        if is_line_due {
-            self.refill_from_line(now, index)?;
+        if is_main_queue_due {
+            self.refill_from_main_queue(now, index)?;
         } else if held_due.is_none() {
             return Ok(());
         }
@@ -126,11 +126,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         Ok(())
     }
 
-    fn refill_from_line(&mut self, now: Instant, index: ConnectorIndex) -> Result<(), BaseError> {
+    fn refill_from_main_queue(&mut self, now: Instant, index: ConnectorIndex) -> Result<(), BaseError> {
         let outboxes_bytes = self.account.share(Share::Outboxes);
         let slot = &mut self.connectors.slots[index];
         let address = slot.home().address.clone();
-        let page = slot.backlog.read_line(&self.storage, &address, self.account.page_bytes())?;
+        let page = slot.backlog.read_main_queue(&self.storage, &address, self.account.page_bytes())?;
         for record in page.into_iter().take(slot.room()) {
             if record.envelope.as_ref().is_some_and(|it| self.connectors.would_leave_late(now, index, it)) {
                 break;
@@ -230,7 +230,7 @@ impl Connectors {
     ) -> Option<Envelope> {
         let slot = &mut self.slots[index];
         let address = slot.home().address.clone();
-        slot.backlog.read_line_up_to(storage, &address, last, 1).ok()?.records.pop()?.envelope
+        slot.backlog.read_main_queue_up_to(storage, &address, last, 1).ok()?.records.pop()?.envelope
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use fogfun_core::connector::StoredEntries;
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::key::{Key, Kind, SESSION_TYPE, id_prefix, kind_prefix, lasting_prefix};
+use fogfun_core::state::key::{CONNECTOR_TYPE, Key, Kind, id_prefix, kind_prefix, lasting_prefix};
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 
@@ -109,7 +109,7 @@ impl StoredConnectors {
             self.read(base, &kind_prefix(group, kind), |_| true)?;
         }
         scan(base, &kind_prefix(group, Kind::Mailbox), |key, _| {
-            self.backlogs.extend(key.session().and_then(|name| Address::new(SESSION_TYPE, name).ok()));
+            self.backlogs.extend(key.session().and_then(|name| Address::new(CONNECTOR_TYPE, name).ok()));
             Some(())
         })
     }

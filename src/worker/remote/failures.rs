@@ -1,7 +1,7 @@
 //! Handles failed requests: their messages wait, are sent in smaller batches, or become dead letters.
 //!
 //! [`blame`] decides whether a message or the endpoint caused a failure. It can blame a harmless message: see
-//! `ALONE` and `Health::gives_one_up`.
+//! `LONE_FAILURE_FACTOR` and `Health::gives_one_up`.
 
 use std::sync::Arc;
 
@@ -153,7 +153,7 @@ impl RemoteCalls {
                 self.calls.batch(context.index).probe = Some(ProbePurpose::CauseOf(failure));
                 self.retry_while_down(context, &lost.text)
             }
-            (FailureCause::Function, _) => self.excuse(context, &failure.text),
+            (FailureCause::Function, _) => self.blame_endpoint(context, &failure.text),
             _ => self.blame(context, &failure),
         }
     }
@@ -274,14 +274,14 @@ impl RemoteCalls {
     }
 
     /// Handles a failed call whose probe failed too: the endpoint is presumed at fault, and the batch is
-    /// retried unchanged. After `ALONE * attempts_max` failures the messages are blamed, unless another
-    /// address fails too.
-    fn excuse(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: &str) -> NextAction {
+    /// retried unchanged. After `LONE_FAILURE_FACTOR * attempts_max` failures the messages are blamed, unless
+    /// another address fails too.
+    fn blame_endpoint(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: &str) -> NextAction {
         let batch = self.calls.batch(context.index);
         batch.history.note_failed_attempt(context.now);
         let failed_attempts = batch.history.failed_attempts;
         let (policy, failed) = self.record_failure(context, reason);
-        if failed_attempts > ALONE * policy.retry.attempts_max && !self.others_fail(context) {
+        if failed_attempts > LONE_FAILURE_FACTOR * policy.retry.attempts_max && !self.others_fail(context) {
             self.blame(context, &Failure::new(CallFailure::BadResponse, reason))
         } else {
             self.wait_for_function(context, &policy, &failed)
@@ -360,6 +360,6 @@ fn event_text(
 
 /// If an address's calls and probes both fail, but no other address fails, its messages are blamed after this
 /// multiple of `attempts`. An endpoint without an SDK may never answer probes.
-const ALONE: u32 = 4;
+const LONE_FAILURE_FACTOR: u32 = 4;
 /// Caps the failure count, because an endpoint may stay down forever.
 const FAILURES_COUNTED_MAX: u32 = 1 << 20;

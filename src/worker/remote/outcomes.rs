@@ -7,7 +7,7 @@ use fogfun_core::state::base::BaseRead;
 
 use super::batch::{Batch, Phase, ProbePurpose, ReceivedReply, RequestValidity};
 use super::breaker::CallEnd;
-use super::{RemoteCalls, SLOW};
+use super::{RemoteCalls, SLOW_AFTER};
 use crate::call_context::{CallContext, NextAction};
 use crate::instances::InstanceIndex;
 use crate::permits::CallClass;
@@ -135,7 +135,8 @@ impl EndedCall {
         let is_reply = self.failure.is_none();
         let instance = context.instances.at(context.index);
         if instance.pace != CallClass::Offender || is_reply && self.has_messages() {
-            instance.pace = if is_reply && self.took < SLOW { CallClass::Quick } else { CallClass::Unproven };
+            instance.pace =
+                if is_reply && self.took < SLOW_AFTER { CallClass::Quick } else { CallClass::Unproven };
         }
         if !is_reply {
             instance.called_envelopes = 0;

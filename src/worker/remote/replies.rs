@@ -17,7 +17,7 @@ use smol_str::SmolStr;
 
 use super::batch::{Batch, Phase, ReceivedReply};
 use super::methods::SkippedRecord;
-use super::{RemoteCalls, RemoteType, SLOW};
+use super::{RemoteCalls, RemoteType, SLOW_AFTER};
 use crate::call_context::{ApplyError, CallContext, NextAction};
 use crate::instances::{InstanceIndex, Instances};
 use crate::journal_buffer::NextCall;
@@ -156,7 +156,8 @@ impl RemoteCalls {
         function.methods.note_unused_attributes(&received.body);
         // Do not blame the method for time that the call waited for the program's start, or behind other
         // calls that are suspected of hanging it.
-        if received.took >= SLOW && batch.began >= function.serving_since && !batch.history.is_suspect() {
+        if received.took >= SLOW_AFTER && batch.began >= function.serving_since && !batch.history.is_suspect()
+        {
             function.methods.note_duration(messages(), received.took);
         }
         skipped_records

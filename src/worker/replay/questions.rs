@@ -1,20 +1,20 @@
 //! The questions to egresses that wait for an answer: in the recording, and in the replay.
 //!
-//! A new question is the *twin* of a recorded question with the same asker, egress and value, whatever their
-//! tickets are. It gets the recorded question's answer, at the recorded time. A new question without a twin
-//! times out, and a recorded answer without a twin is skipped.
+//! A new question is the *counterpart* of a recorded question with the same asker, egress and value, whatever
+//! their tickets are. It gets the recorded question's answer, at the recorded time. A new question without a
+//! counterpart times out, and a recorded answer without a counterpart is skipped.
 
 use fogfun_core::journal::{Call, Effect};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use fogfun_core::value::question::{Question, RawAnswer};
 
-use crate::SESSION_TYPE;
+use crate::CONNECTOR_TYPE;
 
 #[derive(Default)]
 pub(super) struct Questions(Vec<QuestionPair>);
 
-/// A recorded question and its twin in the replay. At least one of them exists.
+/// A recorded question and its counterpart in the replay. At least one of them exists.
 struct QuestionPair {
     asker: Address,
     egress: Address,
@@ -112,6 +112,6 @@ fn questions_of(call: &Call) -> impl Iterator<Item = (Address, Question)> {
     call.effects().iter().filter_map(|effect| {
         let Effect::Output(output) = effect else { return None };
         let question = Question::of(&output.value)?;
-        Some((Address::new(SESSION_TYPE, &output.to).ok()?, question))
+        Some((Address::new(CONNECTOR_TYPE, &output.to).ok()?, question))
     })
 }

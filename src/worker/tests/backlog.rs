@@ -5,7 +5,7 @@ use std::time::Duration;
 use fogfun_advice::judgement::judge;
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::limits::WorkerLimits;
-use fogfun_core::state::key::{Key, SESSION_TYPE};
+use fogfun_core::state::key::{CONNECTOR_TYPE, Key};
 use fogfun_core::value::TypeName;
 use fogfun_mqtt::config::Qos;
 use fogfun_mqtt::record::MqttRecord;
@@ -45,7 +45,7 @@ impl Bench {
     /// Does what `messages drop EGRESS --yes` does, and returns the number of dropped results.
     pub(super) fn drop_results(&mut self, egress: &TypeName) -> u64 {
         let id = Some(egress.to_string());
-        let question = AdminRequest::MessageDrop { function_type: SESSION_TYPE.to_string(), id };
+        let question = AdminRequest::MessageDrop { function_type: CONNECTOR_TYPE.to_string(), id };
         let mut dropped = 0;
         while let AdminReply::Done { count: count @ 1.. } = self.ask_all(question.clone()) {
             dropped += count;

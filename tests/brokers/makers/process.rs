@@ -22,7 +22,7 @@ pub struct Running {
 }
 
 /// The timeout for a start or stop. A Java or Erlang VM starts slowly on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(240);
+const WAIT_MAX: Duration = Duration::from_secs(240);
 
 impl Running {
     pub fn start(begin: Begin) -> Self {
@@ -38,7 +38,7 @@ impl Running {
         let mut command = (self.begin)(self.directory.path(), self.port);
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         let mut child = command.spawn().unwrap();
-        wait_until("the broker listens", PATIENCE, || {
+        wait_until("the broker listens", WAIT_MAX, || {
             let ended = child.try_wait().unwrap();
             assert!(ended.is_none(), "the broker ended at once: {}", self.log_tail());
             TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).is_ok()
@@ -50,7 +50,7 @@ impl Running {
     pub fn end(&mut self, signal: Signal) {
         let mut child = self.child.take().expect("the broker runs");
         kill_process(Pid::from_child(&child), signal).unwrap();
-        wait_until("the broker ends", PATIENCE, || child.try_wait().unwrap().is_some());
+        wait_until("the broker ends", WAIT_MAX, || child.try_wait().unwrap().is_some());
     }
 
     /// The end of the broker's log, for failure messages.

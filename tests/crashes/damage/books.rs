@@ -7,7 +7,7 @@ use fastrand::Rng;
 use super::{Traffic, fold};
 use crate::support::module_yaml::ModuleYaml;
 use crate::support::mosquitto::{Mosquitto, Tuning};
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::publisher::{Pace, publish};
 use crate::support::subscriber::{Record, Subscriber};
 use crate::support::wire::{Qos, Version};
@@ -50,13 +50,13 @@ impl Books {
             node.add_arguments(&["--board", board.to_str().unwrap(), "--page", "off"]);
             node.start();
         }
-        wait_until("the ingress is subscribed", PATIENCE, || {
+        wait_until("the ingress is subscribed", WAIT_MAX, || {
             self.broker.has_subscription("counting-in", "in/+")
         });
         let mut sent = Sent { port: self.broker.port, counts: vec![0; IDS] };
         let [files, _] = [1, 3].map(|step| {
             sent.send((0..IDS).step_by(step), 10_000);
-            wait_until("all results have come", PATIENCE, || sent.total() <= self.subscriber.count());
+            wait_until("all results have come", WAIT_MAX, || sent.total() <= self.subscriber.count());
             nodes.iter().for_each(|node| assert!(fold(node), "{}", node.log_tail()));
             nodes.iter().map(|node| files_in(&node.data())).collect()
         });

@@ -8,7 +8,7 @@ use fogfun::value::key_group::KeyGroup;
 use super::books::{Books, results};
 use super::harm::{Hit, inflict};
 use super::{Moment, Outcome, campaign, stop, try_to_start};
-use crate::support::node::{Node, PATIENCE, example};
+use crate::support::node::{Node, WAIT_MAX, example};
 use crate::support::wait_until;
 use crate::support::worn::{IDS, files_in, is_group_listed, is_listed};
 
@@ -40,7 +40,7 @@ fn case(random: &mut Rng) -> Option<Outcome> {
     assert!(output.status.success(), "{said}");
     node.start();
     let count = books.subscriber.count();
-    wait_until("results come again", PATIENCE, || count + 10 < books.subscriber.count());
+    wait_until("results come again", WAIT_MAX, || count + 10 < books.subscriber.count());
     let mut sent = traffic.end();
     sent.send(0..IDS, 10_000);
     let mut missing = Vec::new();
@@ -50,7 +50,7 @@ fn case(random: &mut Rng) -> Option<Outcome> {
         missing = (0..IDS).filter(|id| results[*id].last().unwrap().1 != sent.counts[*id]).collect();
         missing.is_empty()
     };
-    assert!((0..10 * PATIENCE.as_secs()).any(is_complete), "{missing:?}\n{said}\n{}", node.log_tail());
+    assert!((0..10 * WAIT_MAX.as_secs()).any(is_complete), "{missing:?}\n{said}\n{}", node.log_tail());
     assert_eq!(node.status().1, Some(0), "{}", node.log_tail());
 
     let wrong = wrong(&books);

@@ -11,7 +11,7 @@ use super::{Moment, campaign, fold, has_ended, stop, try_to_start};
 use crate::support::boards::{self, logs, serving, wait_for_equal_copies};
 use crate::support::books::check;
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::worn::{IDS, counts, files_in};
 
 /// What the damaged board has needed.
@@ -70,7 +70,7 @@ fn case(random: &mut Rng) -> Option<Repair> {
 
     let mut sent = traffic.end();
     sent.send(0..IDS, 10_000);
-    let records = books.subscriber.wait_for(sent.total(), PATIENCE, Duration::from_millis(200));
+    let records = books.subscriber.wait_for(sent.total(), WAIT_MAX, Duration::from_millis(200));
     assert_eq!(check(&records, &sent.expected()), Ok(()), "{}", logs(&boards));
     repair = repair.max(heal(&mut boards, victim));
     wait_for_equal_copies(&boards);
@@ -110,7 +110,7 @@ fn heal(boards: &mut [Node], victim: usize) -> Repair {
         {
             repair = repair.max(Repair::Accept);
         }
-        assert!(begin.elapsed() < PATIENCE, "{}\n{}\n{}\n{}", text(0), text(1), text(2), logs(boards));
+        assert!(begin.elapsed() < WAIT_MAX, "{}\n{}\n{}\n{}", text(0), text(1), text(2), logs(boards));
         std::thread::sleep(Duration::from_millis(200));
     }
 }

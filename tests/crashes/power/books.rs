@@ -21,7 +21,7 @@ use fogfun_disk::files::FileDisk;
 
 use super::disk::Disk;
 use super::trace::Event;
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::segments::{
     ENTRY_HEADER_BYTES, KIND_BALLOT, KIND_COMPRESSED_FRAME, KIND_FRAME, SEGMENT_HEADER_BYTES,
 };
@@ -264,7 +264,7 @@ impl Opened {
     /// Opens the store, and also returns the keys and values of base and log combined.
     fn start(data: &Path) -> Result<(Self, Values), String> {
         // A child that another test is just starting holds a copy of the previous lock until its `exec`.
-        let disk = FileDisk::open_waiting(&data.join("log"), PATIENCE).map_err(|error| error.to_string())?;
+        let disk = FileDisk::open_waiting(&data.join("log"), WAIT_MAX).map_err(|error| error.to_string())?;
         let opened = LmdbBase::open(&data.join("base"), MAP_BYTES);
         let (base, reader) = opened.map_err(|error| error.to_string())?;
         let mut replayed = Vec::new();

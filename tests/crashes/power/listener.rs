@@ -21,7 +21,7 @@ fn every_cut_keeps_what_the_listener_has_acknowledged() {
             node.start();
             node.wait_ready();
             let counted = || node.counts_of("counting/count").values().sum::<u64>();
-            wait_until(&format!("{what}: all that was acknowledged counts"), node::PATIENCE, || {
+            wait_until(&format!("{what}: all that was acknowledged counts"), node::WAIT_MAX, || {
                 books.told().1 <= counted()
             });
         }
@@ -53,9 +53,9 @@ fn record_listener() -> Option<Recording> {
     let short = |record: ToPublish| ToPublish { payload: record.payload.slice(..4), ..record };
     let script = script(RECORDS).into_iter().map(short).collect();
     publish(Pace { window: 50, ..Pace::new(port, 1_000) }, script).join().unwrap();
-    wait_until("records come out", node::PATIENCE, || subscriber.count() as u64 >= RECORDS);
+    wait_until("records come out", node::WAIT_MAX, || subscriber.count() as u64 >= RECORDS);
     node.stop();
-    wait_until("strace has written all", node::PATIENCE, || has_ended(&trace, process));
+    wait_until("strace has written all", node::WAIT_MAX, || has_ended(&trace, process));
     let events = trace::read(&std::fs::read(&trace).unwrap(), node.data().parent().unwrap()).unwrap();
     let rare = (0..events.len()).filter(|index| is_rare(&events[*index])).collect();
     Some(Recording { events, rare, notes: Vec::new() })

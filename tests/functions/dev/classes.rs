@@ -1,7 +1,7 @@
 //! Promise: the commands take `app.py` in place of a `module.yaml`.
 
 use super::{PROMPT, SERVING, User};
-use crate::support::node::PATIENCE;
+use crate::support::node::WAIT_MAX;
 use crate::support::skipped::skipped;
 use crate::support::wait_until;
 
@@ -27,7 +27,7 @@ fn dev_stops_at_a_breakpoint_and_follows_the_wiring() {
     user.enter(r#"app/hall/temperature {"battery": 90}"#);
     user.expect("`celsius`");
     let has_skipped_line = |user: &User| user.run("fogfun status").unwrap().contains("Skipped ");
-    wait_until("the status names the method", PATIENCE, || has_skipped_line(&user));
+    wait_until("the status names the method", WAIT_MAX, || has_skipped_line(&user));
     user.enter(r#"app/hall/temperature {"celsius": 7.5}"#);
     user.expect("reading 2: 7.5");
     assert!(!has_skipped_line(&user));
@@ -42,7 +42,7 @@ fn an_edit_that_orphans_a_field_is_a_warning_until_it_has_its_remedy() {
     user.create("--app");
     user.start_serving();
     let declarations = user.directory.join("data/declarations");
-    wait_until("the declarations are kept", PATIENCE, || declarations.exists());
+    wait_until("the declarations are kept", WAIT_MAX, || declarations.exists());
     let warnings = |user: &User| user.run("fogfun check 2>&1").unwrap().matches("warning: app.py:").count();
     assert_eq!(warnings(&user), 0);
 
@@ -66,7 +66,7 @@ fn a_warning_ends_when_the_states_are_renamed_or_deleted() {
     user.create("--app");
     user.start_serving();
     let declarations = user.directory.join("data/declarations");
-    wait_until("the declarations are kept", PATIENCE, || declarations.exists());
+    wait_until("the declarations are kept", WAIT_MAX, || declarations.exists());
     user.enter("app/hall/temperature 7.5");
     user.expect("reading 1: 7.5");
     for (old, new, command) in [
@@ -93,7 +93,7 @@ fn the_warning_of_a_deleted_class_stays_while_its_timers_wait() {
     user.edit("app.py", COUNT, &format!("{COUNT}\n        self.after(3600).reading(0)"));
     user.start_serving();
     let declarations = user.directory.join("data/declarations");
-    wait_until("the declarations are kept", PATIENCE, || declarations.exists());
+    wait_until("the declarations are kept", WAIT_MAX, || declarations.exists());
     user.enter("app/hall/temperature 7.5");
     user.expect("reading 1: 7.5");
     user.interrupt();

@@ -58,7 +58,7 @@ spec: {{id: app/log, address: '127.0.0.1:{port}', topic: log, format: text}}
     user.expect("out  app/a/report reading 3: 2.0");
     user.interrupt();
     user.publish("-m 3");
-    let heard = house.wait_for(3, PATIENCE, Duration::ZERO);
+    let heard = house.wait_for(3, WAIT_MAX, Duration::ZERO);
     assert_eq!(heard.iter().map(|record| record.text()).collect::<Vec<_>>(), ["1", "2", "3"]);
     for trace in [" service ", "$share", "fogfun-metrics", "fogfun-app"] {
         assert!(!broker.log().contains(trace), "{}", broker.log());
@@ -87,7 +87,7 @@ fn a_dry_run_logs_in_at_the_listener_of_the_service() {
     service.publish("-m 1 -u ada -P secret");
     user.expect("out  app/a/report reading 1:");
     let states = || service.run("fogfun state list").unwrap();
-    wait_until("the service counts", PATIENCE, || states().contains("count"));
+    wait_until("the service counts", WAIT_MAX, || states().contains("count"));
     assert!(!states().contains("typed"));
     user.edit("module.yaml", login, "listener");
     user.expect("give the ingress a `user` and `passwordFile`");
@@ -116,7 +116,7 @@ fn a_terminal_is_asked_at_the_start_and_when_a_reload_names_a_real_broker() {
     answer(&mut user, "", "dry");
     user.start_as(ON_TERMINAL);
     answer(&mut user, "what?\nl", "live");
-    assert_eq!(house.wait_for(1, PATIENCE, Duration::ZERO)[0].topic, "app/live/temperature");
+    assert_eq!(house.wait_for(1, WAIT_MAX, Duration::ZERO)[0].topic, "app/live/temperature");
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn a_dry_run_that_is_killed_leaves_no_folder() {
     user.expect("fogfun why --data");
     user.run("ls ../fogfun-dev-*").unwrap();
     user.kill();
-    wait_until("the folder is gone", PATIENCE, || user.run("! ls ../fogfun-dev-*").is_ok());
+    wait_until("the folder is gone", WAIT_MAX, || user.run("! ls ../fogfun-dev-*").is_ok());
 }
 
 #[test]
@@ -196,8 +196,8 @@ fn a_node_that_is_still_starting_ends_with_dev_and_leaves_no_folder() {
     user.save("../bin/cargo", CARGO);
     user.run("chmod +x ../bin/cargo").unwrap();
     user.start_as(DRY_RUN);
-    wait_until("the node starts", PATIENCE, || user.directory.join("started").exists());
+    wait_until("the node starts", WAIT_MAX, || user.directory.join("started").exists());
     user.kill();
-    wait_until("the node ends", PATIENCE, || user.directory.join("ended").exists());
-    wait_until("the folder is gone", PATIENCE, || user.run("! ls ../fogfun-dev-*").is_ok());
+    wait_until("the node ends", WAIT_MAX, || user.directory.join("ended").exists());
+    wait_until("the folder is gone", WAIT_MAX, || user.run("! ls ../fogfun-dev-*").is_ok());
 }

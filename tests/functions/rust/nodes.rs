@@ -12,7 +12,7 @@ use super::assert_says;
 use crate::functions::classes::{Home, wait_subscribed};
 use crate::functions::objects::{check_tables_of_spreadsheets, expect, import_of, run, topics, wait_topic};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{self, Node, PATIENCE};
+use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::{boards, http, ingress, wait_until};
 
@@ -77,9 +77,9 @@ fn an_operator_corrects_exports_imports_and_removes_an_object() {
     let mut node = node_of(&home);
     start(&mut node, &[]);
     ingress::send(home.broker.port, "in/007", "5", false);
-    wait_until("three values and two entities are there", PATIENCE, || topics(&home.out).len() == 5);
+    wait_until("three values and two entities are there", WAIT_MAX, || topics(&home.out).len() == 5);
     ingress::send(home.broker.port, "out/007/open/set", "", false);
-    wait_until("why has the skip", PATIENCE, || run(&node, "why city/meter/007").1.contains("skipped"));
+    wait_until("why has the skip", WAIT_MAX, || run(&node, "why city/meter/007").1.contains("skipped"));
 
     expect(&node, "state set city/meter/007 tariff 12,50", 2, "`tariff` cannot take this value");
     expect(&node, r#"state set city/meter/007 places [{"street":"a","no":1}]"#, 2, "has no field `0.no`");
@@ -97,7 +97,7 @@ fn an_operator_corrects_exports_imports_and_removes_an_object() {
     for id in ["007", "08"] {
         expect(&node, &format!("state delete city/meter {id} --yes"), 0, "removed");
     }
-    wait_until("all topics are cleared", PATIENCE, || topics(&home.out).is_empty());
+    wait_until("all topics are cleared", WAIT_MAX, || topics(&home.out).is_empty());
     assert_eq!(node.ask(&["timers"])["timers"], serde_json::json!([]));
     expect(&node, &import_of(&node, &exported), 0, "new: 2 objects");
     assert_eq!(run(&node, "state export city/meter").1, exported);
@@ -121,7 +121,7 @@ fn an_object_with_only_a_table_gets_its_ticks_and_an_export_names_the_table() {
     expect(&node, "state export city/gate", 0, "leaves out the table or buffer `seen`");
     // The call that removes the object writes to the table too.
     ingress::send(home.broker.port, "in/north", "255", false);
-    wait_until("the table is gone", PATIENCE, || !run(&node, "state list city/gate").1.contains("north"));
+    wait_until("the table is gone", WAIT_MAX, || !run(&node, "state list city/gate").1.contains("north"));
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn each_language_continues_the_timers_windows_and_questions_of_the_other() {
         depot.is_open.store(false, Ordering::SeqCst);
         scan(1_700_000_000);
         send(&format!("leave/{id}"), &key);
-        wait_until("the timers wait", PATIENCE, || timers(&node).matches("never").count() == 2);
+        wait_until("the timers wait", WAIT_MAX, || timers(&node).matches("never").count() == 2);
         node.kill();
 
         switch_to(language, &mut node);
@@ -181,7 +181,7 @@ fn each_language_continues_the_timers_windows_and_questions_of_the_other() {
         send(&format!("cancel/{id}"), &key);
         let texts = || home.out.records().iter().map(|it| it.text().to_owned()).collect::<Vec<_>>();
         let has = |text: &str| texts().iter().filter(|it| it.ends_with(text)).count() == 1;
-        wait_until("all has been continued", PATIENCE, || {
+        wait_until("all has been continued", WAIT_MAX, || {
             // On a slow machine, the former language has fired its timer itself.
             has(&format!("timer of {former}"))
                 && has(&format!("{language}: question of {former}, north"))
@@ -273,7 +273,7 @@ fn pay_orders_through_kills(compute: &str) {
     for half in [0..ORDERS / 2, ORDERS / 2..ORDERS] {
         let before = home.out.count();
         let publisher = publish(Pace::new(home.broker.port, 100), half.map(order).collect());
-        wait_until("an order is reported", PATIENCE, || home.out.count() > before);
+        wait_until("an order is reported", WAIT_MAX, || home.out.count() > before);
         let active = boards::serving(&boards, None);
         boards[active].kill();
         publisher.join().unwrap();
@@ -282,7 +282,7 @@ fn pay_orders_through_kills(compute: &str) {
         boards[active].wait_ready();
     }
 
-    let reports = home.out.wait_for(ORDERS, PATIENCE, std::time::Duration::from_millis(300));
+    let reports = home.out.wait_for(ORDERS, WAIT_MAX, std::time::Duration::from_millis(300));
     let paid = reports.iter().filter(|report| report.text() == "paid with 7").count();
     assert_eq!(
         (reports.len(), topics(&home.out).len(), paid),
@@ -295,6 +295,6 @@ fn pay_orders_through_kills(compute: &str) {
     let sold = paid + 3 * reports.iter().filter(|report| report.text() == "unknown").count();
     let active = &boards[boards::serving(&boards, None)];
     let stock = || run(active, "state export shop/stock").1;
-    wait_until("the stock matches the orders", PATIENCE, || stock().contains(&format!("tea,{sold}")));
+    wait_until("the stock matches the orders", WAIT_MAX, || stock().contains(&format!("tea,{sold}")));
     assert_eq!(run(active, "state export shop/customer").1.matches(",12").count(), 5);
 }

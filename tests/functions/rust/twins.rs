@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use crate::functions::classes::{Home, replace_by_app, wait_subscribed};
 use crate::functions::objects::{run, topics, wait_topic};
-use crate::support::node::{self, DeadLetter, Node, PATIENCE};
+use crate::support::node::{self, DeadLetter, Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::wait_until;
 
@@ -208,7 +208,7 @@ fn a_thermostat_publishes_the_same_values_in_both_languages() {
         }
     }
     // The output has a session of its own, so its last values may follow those of the fields.
-    wait_until("both have published the same", PATIENCE, || python.room_topics() == rust.room_topics());
+    wait_until("both have published the same", WAIT_MAX, || python.room_topics() == rust.room_topics());
     assert!(rust.room_topics()["room/hall/boiler"].len() > 2);
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::python::{MODULE, path_with_sdk};
 use super::unpack;
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::subscriber::Subscriber;
 use crate::support::wait_until;
@@ -47,7 +47,7 @@ fn assert_meter_is_whole(archive: &str, path: &str) {
 
     // The report is retained, so the subscriber may come after the timer.
     let reports = Subscriber::start(port, Version::Mqtt5, "s", "report/#", Qos::ExactlyOnce);
-    let reports = reports.wait_for(1, 2 * PATIENCE, Duration::from_millis(100));
+    let reports = reports.wait_for(1, 2 * WAIT_MAX, Duration::from_millis(100));
     let reports: Vec<_> = reports.iter().map(|report| (report.topic.as_str(), report.text())).collect();
     assert_eq!(reports, [("report/attic", "10 55.0 10.0 1780308000 7")], "{}", node.log_tail());
 
@@ -55,7 +55,7 @@ fn assert_meter_is_whole(archive: &str, path: &str) {
     assert_eq!(timers(), 1);
     let end = ToPublish { topic: "end/attic".to_owned(), payload: "now".into(), properties: Vec::new() };
     publish(Pace::new(port, 10), vec![end]).join().unwrap();
-    wait_until("the released timer is cancelled", PATIENCE, || timers() == 0);
+    wait_until("the released timer is cancelled", WAIT_MAX, || timers() == 0);
     assert!(node.dead_letters().is_empty(), "{}", node.log_tail());
     assert!(node.status().0["node"]["degraded"].is_null(), "{}", node.log_tail());
     node.stop();

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::{json_state, unpack};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE, example};
+use crate::support::node::{Node, WAIT_MAX, example};
 use crate::support::subscriber::Subscriber;
 use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
@@ -73,13 +73,13 @@ fn assert_listener_is_whole(archive: &str) {
     let quiet = Duration::from_millis(200);
 
     let absent = Subscriber::start(port, Version::Mqtt311, "absent", "unused", Qos::ExactlyOnce);
-    let results = absent.wait_for(30, PATIENCE, quiet);
+    let results = absent.wait_for(30, WAIT_MAX, quiet);
     let count = |payload: &[u8]| serde_json::from_slice::<Value>(payload).unwrap()["count"].as_u64().unwrap();
     let counts: Vec<u64> = results.iter().map(|result| count(&result.payload)).collect();
     assert_eq!(counts, Vec::from_iter(1..=30), "{}", node.log_tail());
 
     let newcomer = Subscriber::start(port, Version::Mqtt5, "new", "house/#", Qos::ExactlyOnce);
-    let retained = newcomer.wait_for(2, PATIENCE, quiet);
+    let retained = newcomer.wait_for(2, WAIT_MAX, quiet);
     let mut retained: Vec<_> = retained.iter().map(|record| (record.topic.as_str(), record.text())).collect();
     retained.sort_unstable();
     assert_eq!(retained, [("house/door", "shut"), ("house/mode", "away")]);
@@ -108,7 +108,7 @@ fn a_moved_application_stays_on_flink_and_its_schedule_goes_on() {
         sessions.find(|session| session["name"] == name).cloned().unwrap_or_default()
     };
     // A schedule that had lost its last tick would send only those since this start.
-    wait_until("the missed ticks are sent", 2 * PATIENCE, || {
+    wait_until("the missed ticks are sent", 2 * WAIT_MAX, || {
         let sent = session("example/clock")["received"].as_u64().unwrap_or(0);
         started.elapsed().as_secs() / 10 + 2 < sent
     });

@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::unpack;
 use super::web_service::{Request, serve};
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE, example};
+use crate::support::node::{Node, WAIT_MAX, example};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::subscriber::Subscriber;
 use crate::support::wire::{Qos, Version};
@@ -62,7 +62,7 @@ impl Shelf {
     #[track_caller]
     fn assert_result(&self, topic: &str, expected: &str) {
         let subscriber = Subscriber::start(self.port, Version::Mqtt5, topic, topic, Qos::ExactlyOnce);
-        let records = subscriber.wait_for(1, 4 * PATIENCE, Duration::from_millis(100));
+        let records = subscriber.wait_for(1, 4 * WAIT_MAX, Duration::from_millis(100));
         let texts = Vec::from_iter(records.iter().map(|record| record.text()));
         assert_eq!(texts, [expected], "{}", self.node.log_tail());
     }

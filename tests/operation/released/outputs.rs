@@ -7,7 +7,7 @@ use super::python::{MODULE, path_with_sdk};
 use super::{has_sent_all, unpack};
 use crate::support::connection::Connection;
 use crate::support::mosquitto::{Mosquitto, Tuning};
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::subscriber::Subscriber;
 use crate::support::wait_until;
 use crate::support::wire::{self, Publish, Qos, Version};
@@ -33,7 +33,7 @@ fn assert_pumps_are_whole(archive: &str, path: &str) {
 
     let mut node = start(archive, path, &broker);
     // This broker has never had the limit of `north`, so the node publishes that field again.
-    wait_until("the node has published its queues and the limit", 4 * PATIENCE, || {
+    wait_until("the node has published its queues and the limit", 4 * WAIT_MAX, || {
         live.records().iter().any(|record| record.topic == "pump/north/limit") && has_sent_all(&node)
     });
     assert!(node.status().0["node"]["degraded"].is_null(), "{}", node.log_tail());
@@ -66,7 +66,7 @@ fn both_shared_outboxes_send_their_results_before_the_backlogs() {
     let live = subscribe(&broker, "live");
 
     let mut node = start("da97ada-outboxes", &path, &broker);
-    wait_until("the node has published its queues", 4 * PATIENCE, || {
+    wait_until("the node has published its queues", 4 * WAIT_MAX, || {
         live.records().len() >= 4 * 40 && has_sent_all(&node)
     });
     assert!(node.status().0["node"]["degraded"].is_null(), "{}", node.log_tail());
@@ -111,7 +111,7 @@ fn send(broker: &Mosquitto, mut record: Publish) {
 
 /// Waits for the record on `END`, and returns the payloads that precede it.
 fn texts_by_topic(subscriber: &Subscriber) -> BTreeMap<String, Vec<String>> {
-    wait_until("the last record has arrived", PATIENCE, || {
+    wait_until("the last record has arrived", WAIT_MAX, || {
         subscriber.records().iter().any(|record| record.topic == END)
     });
     let mut texts = BTreeMap::<String, Vec<String>>::new();

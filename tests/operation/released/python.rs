@@ -16,7 +16,7 @@ use crate::support::effort::is_thorough;
 use crate::support::fetched::{is_there, python_sdk};
 use crate::support::http::{read_request, response};
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::subscriber::Subscriber;
 use crate::support::wait_until;
@@ -77,7 +77,7 @@ fn a_released_application_runs() {
     node.start_with(&[("PYTHONPATH", MODULE), ("BROKER", &format!("127.0.0.1:{}", broker.port))]);
     node.wait_ready();
     let identity = node.status().0["node"]["identity"].as_str().unwrap().to_owned();
-    wait_until("the ingress has subscribed", PATIENCE, || {
+    wait_until("the ingress has subscribed", WAIT_MAX, || {
         broker.has_subscription(&format!("fogfun-example-readings-{identity}"), "example/+/temperature")
     });
 
@@ -85,7 +85,7 @@ fn a_released_application_runs() {
     let topic = "example/kitchen/temperature".to_owned();
     let reading = ToPublish { topic, payload: "21.5".into(), properties: Vec::new() };
     publish(Pace::new(broker.port, 10), vec![reading]).join().unwrap();
-    let reports = reports.wait_for(1, PATIENCE, Duration::from_millis(100));
+    let reports = reports.wait_for(1, WAIT_MAX, Duration::from_millis(100));
     let texts: Vec<&str> = reports.iter().map(|report| report.text()).collect();
     assert_eq!(texts, ["reading 1: 21.5 °C"], "{}", node.log_tail());
     node.stop();
@@ -131,7 +131,7 @@ fn assert_site_reaches_hub(commit: &str, path: &str) {
         properties: Vec::new(),
     });
     publish(Pace::new(shop_port, 10), readings.into()).join().unwrap();
-    let set_points = set_points.wait_for(1, 2 * PATIENCE, Duration::from_millis(100));
+    let set_points = set_points.wait_for(1, 2 * WAIT_MAX, Duration::from_millis(100));
     let set_points: Vec<_> = set_points.iter().map(|record| (record.topic.as_str(), record.text())).collect();
     assert_eq!(set_points, [("fridge/milk/set", "3")], "{}\n{}", shop.log_tail(), hub.log_tail());
     shop.stop();
@@ -181,7 +181,7 @@ fn assert_will_is_published(archive: &str, python: &Path) {
     let port = free_port();
     let mut node = start_home(archive, python, port, free_port());
     let wills = Subscriber::start(port, Version::Mqtt5, "s", "lamp/state", Qos::ExactlyOnce);
-    wait_until("the will is published", 6 * PATIENCE, || {
+    wait_until("the will is published", 6 * WAIT_MAX, || {
         wills.records().iter().any(|record| record.text() == "offline")
     });
     node.stop();
@@ -209,7 +209,7 @@ fn assert_home_is_whole(archive: &str, python: &Path) {
         properties: Vec::new(),
     });
     publish(Pace::new(port, 10), readings.into()).join().unwrap();
-    let lines = (0..24).map_while(|_| bodies.recv_timeout(PATIENCE).ok());
+    let lines = (0..24).map_while(|_| bodies.recv_timeout(WAIT_MAX).ok());
     let (points, results): (Vec<String>, Vec<String>) = lines.partition(|line| line.starts_with("hours"));
     assert_eq!(results, Vec::from_iter((1..=22).map(|number| number.to_string())), "{}", node.log_tail());
     assert_eq!(points, ["hours sum=55.0 1780308000000000000", "hours sum=155.0 1780315200000000000"]);

@@ -12,7 +12,7 @@ use super::python::{MODULE, path_with_sdk};
 use super::unpack;
 use super::web_service::serve_echo;
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::subscriber::Subscriber;
 use crate::support::wire::{Qos, Version};
 
@@ -62,7 +62,7 @@ impl Site {
 /// Waits for `count` records, and returns the topic and the text of each. On a machine without a trusted
 /// clock, a stored question first waits a minute for one.
 fn received(subscriber: &Subscriber, count: usize) -> Vec<String> {
-    let records = subscriber.wait_for(count, 4 * PATIENCE, Duration::from_millis(200));
+    let records = subscriber.wait_for(count, 4 * WAIT_MAX, Duration::from_millis(200));
     records.iter().map(|record| format!("{} {}", record.topic, record.text())).collect()
 }
 

@@ -15,7 +15,7 @@ use super::web_service::serve_echo;
 use super::{has_sent_all, parse_names, released, take_fields, take_metrics, unpack_folder};
 use crate::support::connection::Connection;
 use crate::support::mosquitto::free_port;
-use crate::support::node::{Node, PATIENCE};
+use crate::support::node::{Node, WAIT_MAX};
 use crate::support::subscriber::Subscriber;
 use crate::support::wait_until;
 use crate::support::wire::{self, Publish, Qos, Received, Version};
@@ -99,16 +99,16 @@ fn assert_queues_are_whole(archive: &str, key: &str) {
     assert_eq!(seen(&shop), None);
 
     environment.start(&mut hub);
-    wait_until("the hub has read its site", PATIENCE, || north(&hub)["name"] == "north");
+    wait_until("the hub has read its site", WAIT_MAX, || north(&hub)["name"] == "north");
     assert_eq!(north(&hub)["queued"], 5, "{}", hub.log_tail());
 
     environment.start(&mut shop);
-    let receipt = requests.recv_timeout(2 * PATIENCE).unwrap_or_else(|_| panic!("{}", shop.log_tail()));
+    let receipt = requests.recv_timeout(2 * WAIT_MAX).unwrap_or_else(|_| panic!("{}", shop.log_tail()));
     assert_eq!([receipt.path, receipt.body, receipt.idempotency_key], ["/receipts?page=a%20b", "15", key]);
     for node in [&hub, &shop] {
-        wait_until("five records have arrived", 2 * PATIENCE, || seen(node).is_some_and(|it| it.len() >= 5));
+        wait_until("five records have arrived", 2 * WAIT_MAX, || seen(node).is_some_and(|it| it.len() >= 5));
     }
-    wait_until("the shop has reported, and nothing waits", PATIENCE, || {
+    wait_until("the shop has reported, and nothing waits", WAIT_MAX, || {
         let site = north(&hub);
         site["report"].is_object() && site["queued"] == 0 && has_sent_all(&shop)
     });
@@ -137,7 +137,7 @@ fn assert_retained_records_are_whole(archive: &str) {
     environment.start(&mut shop);
 
     let subscriber = Subscriber::start(environment.shop_port, Version::Mqtt5, "s", "#", Qos::ExactlyOnce);
-    let mut records = subscriber.wait_for(2, PATIENCE, Duration::from_millis(100));
+    let mut records = subscriber.wait_for(2, WAIT_MAX, Duration::from_millis(100));
     records.retain(|record| record.retain);
     records.sort_by(|one, other| one.topic.cmp(&other.topic));
     let [announcement, total] = &records[..] else { panic!("{records:?}\n{}", shop.log_tail()) };
@@ -161,7 +161,7 @@ fn a_released_report_is_shown_under_the_released_names() {
     let password = std::fs::read_to_string(hub.module_path().with_file_name("north.password")).unwrap();
     hub.start_with(&[("HUB", &port.to_string())]);
     hub.wait_ready();
-    wait_until("the hub has read its site", PATIENCE, || north(&hub)["name"] == "north");
+    wait_until("the hub has read its site", WAIT_MAX, || north(&hub)["name"] == "north");
 
     let report = json!({
         "headline": "Stalled",
@@ -175,7 +175,7 @@ fn a_released_report_is_shown_under_the_released_names() {
     let record = Publish::new("$fogfun/report", Qos::AtMostOnce, report.to_string(), None);
     wire::publish(Version::Mqtt5, &record, &mut site.out);
     site.write().unwrap();
-    wait_until("the hub has the report", PATIENCE, || north(&hub)["report"].is_object());
+    wait_until("the hub has the report", WAIT_MAX, || north(&hub)["report"].is_object());
     let shown = north(&hub);
     assert_eq!(shown["health"], "sick", "{shown}");
     for (name, value) in report.as_object().unwrap() {

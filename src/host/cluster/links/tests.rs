@@ -10,7 +10,7 @@ struct Board {
 }
 
 const KEY: [u8; 32] = [7; 32];
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 impl Board {
     fn new(board: u64, peers: &[u16]) -> Self {
@@ -60,7 +60,7 @@ fn turn_until(what: &str, boards: &mut [Board], holds: impl Fn(&[Board]) -> bool
     let begin = Instant::now();
     while !holds(boards) {
         boards.iter_mut().for_each(Board::turn);
-        if begin.elapsed() > PATIENCE {
+        if begin.elapsed() > WAIT_MAX {
             let status: Vec<_> = boards.iter().map(|board| (board.links.status(), &board.events)).collect();
             panic!("in vain: {what}: {status:#?}");
         }
@@ -239,7 +239,7 @@ fn odd_board(boards: &mut [Board], board: u64) -> Connection {
     odd.push(handshake.encode());
     let begin = Instant::now();
     while !odd.is_proven() || odd.wants_write() {
-        assert!(begin.elapsed() < PATIENCE);
+        assert!(begin.elapsed() < WAIT_MAX);
         boards.iter_mut().for_each(Board::turn);
         odd.write().unwrap();
         odd.read(&mut [0; 1024], 1024, &mut Vec::new()).unwrap();
@@ -326,7 +326,7 @@ fn check_for_clones(first: &mut Board, second: Board, brings: Option<u64>) -> (O
             let [second] = boards;
             second
         });
-        let found = first.links.check_for_clones(brings, PATIENCE);
+        let found = first.links.check_for_clones(brings, WAIT_MAX);
         is_over.store(true, std::sync::atomic::Ordering::Relaxed);
         (found, other.join().unwrap())
     })
@@ -370,7 +370,7 @@ fn of_two_copies_that_begin_together_one_goes_on() {
                 std::thread::spawn(move || {
                     std::thread::sleep(Duration::from_millis(after_ms));
                     let mut board = Board::start(9, start, port, &ports);
-                    let found = board.links.check_for_clones(None, PATIENCE);
+                    let found = board.links.check_for_clones(None, WAIT_MAX);
                     decided.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                     while found.is_none() && decided.load(std::sync::atomic::Ordering::Relaxed) < 2 {
                         board.turn();
@@ -390,7 +390,7 @@ fn a_copy_that_was_to_give_way_and_went_on_is_found() {
     let port = lower[0].port();
     lower[0].links.twins.begin_check();
     let greater =
-        std::thread::spawn(move || Board::start(9, 2, 0, &[port]).links.check_for_clones(None, PATIENCE));
+        std::thread::spawn(move || Board::start(9, 2, 0, &[port]).links.check_for_clones(None, WAIT_MAX));
     // The other board may already have dialled again.
     turn_until("a first answer", &mut lower, |lower| {
         (lower[0].links.connections.len() as u64) < lower[0].links.connections_made

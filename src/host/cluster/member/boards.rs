@@ -16,13 +16,8 @@ use crate::cluster::links::Links;
 
 /// Carries out an admin request to add boards, remove boards, hand over or recover the cluster. Replies with
 /// the number of boards affected.
-pub(super) fn change(
-    member: &mut Member,
-    links: &Links,
-    known: &Names,
-    question: AdminRequest,
-) -> AdminReply {
-    let changed = match question {
+pub(super) fn change(member: &mut Member, links: &Links, known: &Names, request: AdminRequest) -> AdminReply {
+    let changed = match request {
         AdminRequest::Recover => {
             let recovered = member.recover(now(), u32::try_from(wall_ms() / 1000).unwrap_or(u32::MAX));
             if recovered.is_ok() {

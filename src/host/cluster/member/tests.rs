@@ -33,7 +33,7 @@ struct Board {
     thread: Option<JoinHandle<()>>,
 }
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 impl Board {
     fn start(id: u64, port: u16, peers: &[String], disk: Arc<Mutex<Disk>>) -> Self {
@@ -131,7 +131,7 @@ impl Board {
     fn status(&self) -> ClusterStatus {
         let (answer, answered) = std::sync::mpsc::channel();
         self.inbox.push(MemberCommand::Status(Box::new(move |status| answer.send(status).unwrap())));
-        answered.recv_timeout(PATIENCE).unwrap()
+        answered.recv_timeout(WAIT_MAX).unwrap()
     }
 
     fn committed(&self) -> usize {
@@ -165,7 +165,7 @@ const KEY: &str = "fogfun0707070707070707070707070707070707070707070707070707070
 fn wait_until(what: &str, holds: impl Fn() -> bool) -> Duration {
     let begin = WallInstant::now();
     while !holds() {
-        assert!(begin.elapsed() < PATIENCE, "in vain: {what}");
+        assert!(begin.elapsed() < WAIT_MAX, "in vain: {what}");
         std::thread::sleep(Duration::from_millis(1));
     }
     begin.elapsed()
@@ -331,7 +331,7 @@ fn a_comparison_is_not_shown_once_a_member_or_a_base_is_replaced() {
         same
     };
     // Entry 1 names the members.
-    assert_eq!(compared(1, Some(1), PATIENCE), Some(3));
+    assert_eq!(compared(1, Some(1), WAIT_MAX), Some(3));
     let two_rounds = Duration::from_secs(3);
     assert_eq!([compared(0, None, two_rounds), compared(1, Some(u64::MAX), two_rounds)], [None, None]);
 }

@@ -148,7 +148,7 @@ impl PasswordChecker {
             return self.checks.remove(at).map(|check| (check.connection, false));
         }
 
-        self.wrong.retain(|(_, at)| now < *at + SUSPICION);
+        self.wrong.retain(|(_, at)| now < *at + SERIAL_CHECK_TIME);
         let wrong_at =
             |check: &PasswordCheck| self.wrong.iter().rfind(|it| it.0 == check.address).map(|it| it.1);
         // No check is preferred for an address that recently sent a wrong password. If a cached correct
@@ -188,7 +188,7 @@ impl PasswordChecker {
 /// After a wrong password, the next login from the same IP address is checked only after this delay.
 const DELAY: Duration = Duration::from_secs(1);
 /// How long after a wrong password the checks for that address run strictly in order.
-const SUSPICION: Duration = Duration::from_secs(3);
+const SERIAL_CHECK_TIME: Duration = Duration::from_secs(3);
 /// How often the thread looks at checks that are delayed.
 const POLL: Duration = Duration::from_millis(50);
 /// The most correct logins whose hashes are cached. They take 256 KiB.

@@ -305,11 +305,11 @@ async fn unless_quiet<T>(
     };
     let quiet = async {
         loop {
-            let patience = if traffic.is_blocked() { transport.write } else { transport.read };
+            let idle_max = if traffic.is_blocked() { transport.write } else { transport.read };
             let since = traffic.quiet_since().elapsed();
-            match patience {
-                Some(patience) if since >= patience => return Err(idle_timeout(traffic, patience)),
-                Some(patience) => Timer::after((patience - since).min(interval)).await,
+            match idle_max {
+                Some(idle_max) if since >= idle_max => return Err(idle_timeout(traffic, idle_max)),
+                Some(idle_max) => Timer::after((idle_max - since).min(interval)).await,
                 None => Timer::after(interval).await,
             };
         }
@@ -317,11 +317,11 @@ async fn unless_quiet<T>(
     smol::future::or(work, quiet).await
 }
 
-fn idle_timeout(traffic: &Traffic, patience: Duration) -> Failure {
+fn idle_timeout(traffic: &Traffic, idle_max: Duration) -> Failure {
     let text = if traffic.is_blocked() {
-        format!("the server stopped reading the request for {patience:?}")
+        format!("the server stopped reading the request for {idle_max:?}")
     } else {
-        format!("the server sent nothing for {patience:?}")
+        format!("the server sent nothing for {idle_max:?}")
     };
     Failure::new(CallFailure::TimedOut, text)
 }

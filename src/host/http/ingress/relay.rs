@@ -49,7 +49,7 @@ pub(crate) struct HttpRelay {
     ports: Vec<Rc<Port>>,
     /// The newest routes that the member thread has sent.
     routes: (Sender<Vec<HttpRoute>>, Receiver<Vec<HttpRoute>>),
-    account: Rc<RelayCounters>,
+    counters: Rc<RelayCounters>,
 }
 
 /// The counters that all ports share.
@@ -64,7 +64,7 @@ struct RelayCounters {
 struct Port {
     name: String,
     listen: SocketAddr,
-    account: Rc<RelayCounters>,
+    counters: Rc<RelayCounters>,
     route: Cell<HttpRoute>,
     leaderless_since: Cell<Option<Instant>>,
     term: RefCell<Option<LeaderRoute>>,
@@ -91,7 +91,7 @@ enum Socket {
 impl HttpRelay {
     /// `ports` has the name and the address of each port.
     pub(crate) fn new(ports: Vec<(String, SocketAddr)>, main: Arc<Inbox<Event>>) -> Self {
-        let account = Rc::new(RelayCounters {
+        let counters = Rc::new(RelayCounters {
             clients: Rc::default(),
             passed: Cell::new(0),
             not_passed: Cell::new(0),
@@ -101,7 +101,7 @@ impl HttpRelay {
             Rc::new(Port {
                 name,
                 listen,
-                account: Rc::clone(&account),
+                counters: Rc::clone(&counters),
                 route: Cell::new(HttpRoute::NoLeader),
                 leaderless_since: Cell::new(None),
                 term: RefCell::new(None),
@@ -109,7 +109,7 @@ impl HttpRelay {
             })
         };
         let ports = ports.into_iter().map(port).collect();
-        Self { ports, routes: smol::channel::bounded(1), account }
+        Self { ports, routes: smol::channel::bounded(1), counters }
     }
 
     /// Returns a function by which another thread sets the routes, one for each port.
@@ -140,7 +140,7 @@ impl HttpRelay {
     }
 
     pub(crate) fn not_passed(&self) -> u64 {
-        self.account.not_passed.get()
+        self.counters.not_passed.get()
     }
 
     /// Returns `None` if the module has no HTTP port.
@@ -149,12 +149,12 @@ impl HttpRelay {
             Socket::Closed(why) => Some(format!("port {} is closed here: {why}", port.listen.port())),
             Socket::Open { .. } => None,
         });
-        let (last_refusal, last_refusal_age_ms) = self.account.refusals.last().unwrap_or_default();
+        let (last_refusal, last_refusal_age_ms) = self.counters.refusals.last().unwrap_or_default();
         (!self.ports.is_empty()).then(|| HttpRelayStatus {
-            connections_open: Rc::weak_count(&self.account.clients) as u64,
+            connections_open: Rc::weak_count(&self.counters.clients) as u64,
             connections_max: CONNECTIONS_MAX.get() as u64,
-            passed: self.account.passed.get(),
-            not_passed: self.account.not_passed.get(),
+            passed: self.counters.passed.get(),
+            not_passed: self.counters.not_passed.get(),
             last_refusal,
             last_refusal_age_ms,
             closed: closed.collect(),
@@ -226,7 +226,7 @@ impl Port {
                 &format!("all {CONNECTIONS_MAX} connections of this standby are in use"),
             );
         };
-        let clients = &self.account.clients;
+        let clients = &self.counters.clients;
         let _accepting = serve_clients(
             self.name.clone(),
             clients,
@@ -268,7 +268,7 @@ impl Port {
         if time_since_last_receive(client.get_ref()) > WAIT_MAX {
             return Err(format!("the request waited at this standby for more than {WAIT_MAX:?}"));
         }
-        self.account.passed.set(self.account.passed.get() + 1);
+        self.counters.passed.set(self.counters.passed.get() + 1);
         let ended = async {
             let _closed = end.recv().await;
             Ok(())
@@ -295,8 +295,8 @@ impl Port {
     }
 
     fn report(&self, text: &str) {
-        self.account.not_passed.set(self.account.not_passed.get() + 1);
-        self.account.refusals.report(&self.name, text);
+        self.counters.not_passed.set(self.counters.not_passed.get() + 1);
+        self.counters.refusals.report(&self.name, text);
     }
 }
 

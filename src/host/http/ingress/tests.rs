@@ -32,7 +32,7 @@ spec: {id: test/webhooks, port: 3, allowGet: true, payloadBytesMax: 4000}
 const LONG: Duration = Duration::from_secs(30);
 const SHORT: Duration = Duration::from_millis(100);
 
-const PATIENT: Timeouts = Timeouts { head: LONG, body: LONG, write: LONG, commit: LONG };
+const LONG_TIMEOUTS: Timeouts = Timeouts { head: LONG, body: LONG, write: LONG, commit: LONG };
 
 /// A server, its inbox, and where it listens.
 struct Rig {
@@ -147,7 +147,7 @@ const WAIT: &str = "content-type: text/plain\r\nprefer: wait=20\r\n";
 
 #[test]
 fn a_record_is_accepted_when_its_worker_says_so_and_not_before() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     let mut client = rig.client(0, post(PATH, TEXT, "hi"));
     let (request, record) = rig.next_taken();
     assert_eq!(record.target.to_string(), "test/fridge/1");
@@ -166,7 +166,7 @@ fn a_record_is_accepted_when_its_worker_says_so_and_not_before() {
 fn a_webhook_arrives_as_json_and_counts_at_that_size() {
     const FORM: &str = "content-type: application/x-www-form-urlencoded\r\n";
     let json = r#"{"hum":"45","temp":"21.38"}"#;
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     let get = format!("GET {PATH}?hum=45&temp=21.38 HTTP/1.0\r\ncontent-length: 0\r\n\r\n");
     for request in [get, post(PATH, FORM, "hum=45&temp=21.38")] {
         let mut client = rig.client(2, request);
@@ -184,7 +184,7 @@ fn a_webhook_arrives_as_json_and_counts_at_that_size() {
 
 #[test]
 fn repeats_and_refusals_are_reported() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     let request = post(PATH, &format!("{TEXT}idempotency-key: k\r\n"), "");
     let mut client = rig.client(0, [request.as_str(), &request].concat());
     let (first, record) = rig.next_taken();
@@ -201,7 +201,7 @@ fn repeats_and_refusals_are_reported() {
 
 #[test]
 fn a_waiting_client_gets_the_reply() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     for reply_first in [false, true] {
         let mut client = rig.client(0, post(PATH, WAIT, "hi"));
         let (request, record) = rig.next_taken();
@@ -231,7 +231,7 @@ fn a_waiting_client_gets_the_reply() {
 
 #[test]
 fn a_waiting_client_gets_202_if_no_reply_comes() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     let mut client = rig.client(0, post(PATH, &WAIT.replace("20", "1"), "hi"));
     let (request, _) = rig.next_taken();
     exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
@@ -242,7 +242,7 @@ fn a_waiting_client_gets_202_if_no_reply_comes() {
 
 #[test]
 fn a_request_times_out_if_the_store_stalls() {
-    let mut rig = Rig::new(Timeouts { commit: SHORT, ..PATIENT });
+    let mut rig = Rig::new(Timeouts { commit: SHORT, ..LONG_TIMEOUTS });
     let mut client = rig.client(0, post(PATH, TEXT, "hi"));
     let (request, _) = rig.next_taken();
     rig.hears(&mut client, "503 Service Unavailable");
@@ -254,7 +254,7 @@ fn a_request_times_out_if_the_store_stalls() {
 
 #[test]
 fn a_client_that_goes_away_leaves_nothing_behind() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     let stream = TcpStream::connect(("127.0.0.1", rig.ports[0])).unwrap();
     (&stream).write_all(post(PATH, WAIT, "hi").as_bytes()).unwrap();
     let (request, record) = rig.next_taken();
@@ -267,7 +267,7 @@ fn a_client_that_goes_away_leaves_nothing_behind() {
 
 #[test]
 fn a_complete_request_counts_although_its_client_has_closed() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     let whole = post(PATH, TEXT, "hi");
     let send = |bytes: &str| {
         let mut stream = TcpStream::connect(("127.0.0.1", rig.ports[0])).unwrap();
@@ -289,7 +289,7 @@ fn a_complete_request_counts_although_its_client_has_closed() {
 
 #[test]
 fn a_body_beyond_the_bound_is_refused() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     let announced = format!("POST {PATH} HTTP/1.1\r\nhost: x\r\ncontent-length: 4001\r\n{TEXT}\r\n");
     let mut client = rig.client(0, announced);
     rig.hears(&mut client, "413 Payload Too Large");
@@ -309,7 +309,7 @@ fn a_body_beyond_the_bound_is_refused() {
 
 #[test]
 fn a_chunked_body_and_one_that_is_announced_are_read() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     let chunked = format!(
         "POST {PATH} HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n{TEXT}\r\n2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n"
     );
@@ -323,7 +323,7 @@ fn a_chunked_body_and_one_that_is_announced_are_read() {
 
 #[test]
 fn bodies_under_way_are_bounded() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     let body = "x".repeat(4000);
     let mut clients = [0, 1].map(|_| rig.client(0, post(PATH, TEXT, &body)));
     let taken = [rig.next_taken().0, rig.next_taken().0];
@@ -345,7 +345,7 @@ fn bodies_under_way_are_bounded() {
 
 #[test]
 fn connections_are_bounded_and_idle_ones_end() {
-    let mut rig = Rig::new(Timeouts { head: Duration::from_secs(2), ..PATIENT });
+    let mut rig = Rig::new(Timeouts { head: Duration::from_secs(2), ..LONG_TIMEOUTS });
     let idle: Vec<Client> = (0..CONNECTIONS_MAX.get()).map(|_| rig.client(0, "")).collect();
     rig.run_until(|rig| rig.count("connections_open") == CONNECTIONS_MAX.get() as u64);
     let mut beyond = rig.client(0, "");
@@ -361,7 +361,7 @@ fn connections_are_bounded_and_idle_ones_end() {
 
 #[test]
 fn clients_with_keep_alive_leave_a_connection_for_the_others() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     let mut kept = Vec::new();
     for _ in 0..2 * CONNECTIONS_MAX.get() {
         let mut client = rig.client(0, post(PATH, TEXT, "hi"));
@@ -379,7 +379,7 @@ fn clients_with_keep_alive_leave_a_connection_for_the_others() {
 
 #[test]
 fn a_slow_loris_ends_at_the_head_and_at_the_body() {
-    let mut rig = Rig::new(Timeouts { head: SHORT, body: SHORT, ..PATIENT });
+    let mut rig = Rig::new(Timeouts { head: SHORT, body: SHORT, ..LONG_TIMEOUTS });
     let mut at_the_head = rig.client(0, "POST /test/fridge/1 HTTP/1.1\r\nhost:");
     rig.sees_the_end(&mut at_the_head);
     let begun = format!("POST {PATH} HTTP/1.1\r\nhost: x\r\ncontent-length: 10\r\n{TEXT}\r\nx");
@@ -391,7 +391,7 @@ fn a_slow_loris_ends_at_the_head_and_at_the_body() {
 
 #[test]
 fn a_client_that_takes_no_answer_is_closed() {
-    let mut rig = Rig::new(Timeouts { write: SHORT, ..PATIENT });
+    let mut rig = Rig::new(Timeouts { write: SHORT, ..LONG_TIMEOUTS });
     let stream = TcpStream::connect(("127.0.0.1", rig.ports[0])).unwrap();
     rustix::net::sockopt::set_socket_recv_buffer_size(&stream, 4096).unwrap();
     let text = "x".repeat(8 << 20);
@@ -406,7 +406,7 @@ fn a_client_that_takes_no_answer_is_closed() {
 
 #[test]
 fn a_malformed_request_is_rejected() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     for (request, answer) in [
         ("SSH-2.0-OpenSSH\r\n\r\n".to_owned(), "400 Bad Request"),
         (format!("POST {PATH} HTTP/1.1\r\nx: {}\r\n\r\n", "y".repeat(HEAD_BYTES_MAX)), "431"),
@@ -425,7 +425,7 @@ fn a_malformed_request_is_rejected() {
 
 #[test]
 fn a_refusal_is_logged_and_shown_without_the_fields_of_its_request() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     for (count, (request, expected)) in (1..).zip([
         (post("/test/frigde/1?key=secret", TEXT, "hi"), "`POST /test/frigde/1` got 404: no function"),
         (format!("POST {PATH}KEY=secret&a=b HTTP/1.0\r\n\r\n"), "`POST /test/fridge/1KEY` got 400: fields"),
@@ -445,7 +445,7 @@ fn a_refusal_is_logged_and_shown_without_the_fields_of_its_request() {
 
 #[test]
 fn a_playground_fetches_each_record_once() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     let record = br#"{"topic":"greetings","payload":"hello"}"#;
     let value = TypedValue::new("io.statefun.playground/EgressRecord", &record[..]);
     rig.server.shared.queues.borrow_mut().push(&value).unwrap();
@@ -464,7 +464,7 @@ fn a_playground_fetches_each_record_once() {
 
 #[test]
 fn a_stop_answers_what_is_under_way_and_closes_the_rest() {
-    let mut rig = Rig::new(PATIENT);
+    let mut rig = Rig::new(LONG_TIMEOUTS);
     let mut idle = rig.client(0, "");
     let begun = format!("POST {PATH} HTTP/1.1\r\nhost: x\r\ncontent-length: 10\r\n{TEXT}\r\nx");
     let mut reading = rig.client(0, begun);

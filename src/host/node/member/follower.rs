@@ -44,9 +44,9 @@ use crate::programs::Programs;
 
 /// Thread 0 of a follower, which answers admin requests until this board is elected.
 pub(super) struct Follower {
-    paths: Inboxes,
+    inboxes: Inboxes,
     watchdog: Arc<Watchdog>,
-    orders: Arc<Inbox<MemberCommand>>,
+    commands: Arc<Inbox<MemberCommand>>,
     snapshots: SnapshotSource,
     /// The history of the function calls that this board made while it was active.
     journal: Journal,
@@ -70,9 +70,9 @@ impl Follower {
         journal.keep();
         Self {
             journal,
-            paths: services.paths.clone(),
+            inboxes: services.inboxes.clone(),
             watchdog: Arc::clone(&services.watchdog),
-            orders: Arc::clone(&board.orders),
+            commands: Arc::clone(&board.commands),
             snapshots,
             compute: services.compute.clone(),
             about,
@@ -93,9 +93,9 @@ impl Follower {
         loop {
             alarms.handle_timeout(Instant::now()).iter().for_each(|alarm| log::warn!("{alarm}"));
             // There are no workers yet, so report progress to the watchdog for them.
-            (0..=self.paths.workers.len()).for_each(|worker| drop(self.watchdog.busy(worker)));
+            (0..=self.inboxes.workers.len()).for_each(|worker| drop(self.watchdog.busy(worker)));
 
-            self.paths.main.take(&mut events);
+            self.inboxes.main.take(&mut events);
             while let Some(event) = events.pop_front() {
                 match event {
                     Event::Member(MemberOutput::Leads { up_to, handoff, died_on, is_takeover }) => {
@@ -104,7 +104,7 @@ impl Follower {
                         let suspects = died_on.into_iter().map(suspect).collect();
                         // Put the remaining events back into the inbox, so that this board handles them as
                         // the leader.
-                        events.drain(..).for_each(|event| self.paths.main.push(event));
+                        events.drain(..).for_each(|event| self.inboxes.main.push(event));
                         return Ok(Some(LeaderStart { up_to, handoff, suspects, support, is_takeover }));
                     }
                     Event::Member(MemberOutput::Failed { text }) => return Err(text),
@@ -114,12 +114,12 @@ impl Follower {
                             self.journal.prune();
                         }
                     }
-                    Event::Admin { question, answer } => self.answer(question, answer),
+                    Event::Admin { request, answer } => self.answer(request, answer),
                     Event::Snapshot { to } => self.send_snapshot(to),
                     // Without workers, this can only be the store's thread asking to fold the log into the
                     // LMDB base for a snapshot.
                     Event::Deliver(Delivery::Coordinator(CoordinatorInput::FoldWanted { .. })) => {
-                        self.orders.input(ReplicatedInput::FoldWanted)
+                        self.commands.input(ReplicatedInput::FoldWanted)
                     }
                     Event::Deliver(Delivery::EveryWorker(Broadcast::Support(new))) => support = new,
                     Event::Stop => return Ok(None),
@@ -127,7 +127,7 @@ impl Follower {
                 }
             }
 
-            let inbox = &self.paths.main;
+            let inbox = &self.inboxes.main;
             let arrived =
                 poll_fn(
                     |context| if inbox.is_ready(context.waker()) { Poll::Ready(()) } else { Poll::Pending },
@@ -148,21 +148,21 @@ impl Follower {
             None => snapshots.send(to),
             Some(text) => snapshot::refuse(&to, text),
         };
-        self.orders.push(MemberCommand::Status(Box::new(asked)));
+        self.commands.push(MemberCommand::Status(Box::new(asked)));
     }
 
-    fn answer(&self, question: AdminRequest, answer: smol::channel::Sender<AdminAnswer>) {
-        if question == AdminRequest::Recover {
-            return recover::begin(&self.orders, &self.application, answer);
+    fn answer(&self, request: AdminRequest, answer: smol::channel::Sender<AdminAnswer>) {
+        if request == AdminRequest::Recover {
+            return recover::begin(&self.commands, &self.application, answer);
         }
-        if question == AdminRequest::AcceptDegraded {
+        if request == AdminRequest::AcceptDegraded {
             return self.accept_loss(answer);
         }
-        if matches!(&question, AdminRequest::Why { query: Some(query), .. } if query.is_search()) {
-            return self.journal.complete(question, AdminReply::Why(Box::default()), None, answer);
+        if matches!(&request, AdminRequest::Why { query: Some(query), .. } if query.is_search()) {
+            return self.journal.complete(request, AdminReply::Why(Box::default()), None, answer);
         }
-        if question.is_of_boards() {
-            return self.orders.push(MemberCommand::Boards { question, answer: admin::replier(answer) });
+        if request.is_of_boards() {
+            return self.commands.push(MemberCommand::Boards { request, answer: admin::replier(answer) });
         }
 
         let mut node = common_status(&self.about, &self.snapshots, self.compute.as_ref());
@@ -174,7 +174,7 @@ impl Follower {
         let http_relay = self.http_relay.status();
 
         let asked = move |cluster: ClusterStatus| {
-            let reply = if question == AdminRequest::Status {
+            let reply = if request == AdminRequest::Status {
                 node.cluster = Some(ClusterStatus { passed, not_passed, http_relay, ..cluster });
                 AdminAnswer::Status(Box::new(Status { node, workers: Vec::new() }))
             } else {
@@ -184,7 +184,7 @@ impl Follower {
             // A client that went away needs no answer.
             let _gone = answer.try_send(reply);
         };
-        self.orders.push(MemberCommand::Status(Box::new(asked)));
+        self.commands.push(MemberCommand::Status(Box::new(asked)));
     }
 
     /// Handles `doctor --accept`, which accepts a loss of data. Refuses if this board is going to copy the
@@ -200,7 +200,7 @@ impl Follower {
                 .to_owned();
             admin::replier(answer)(AdminReply::Error { text });
         };
-        self.orders.push(MemberCommand::Status(Box::new(asked)));
+        self.commands.push(MemberCommand::Status(Box::new(asked)));
     }
 }
 

@@ -30,7 +30,7 @@ use crate::node::wall_clock::WallClockReader;
 pub(super) struct ReportRouter {
     data: PathBuf,
     main: Arc<Inbox<Event>>,
-    orders: Arc<Inbox<MemberCommand>>,
+    commands: Arc<Inbox<MemberCommand>>,
     store_jobs: Arc<Inbox<StoreJob>>,
     /// The thread that copies LMDB bases between boards lives as long as this sender.
     copy_jobs: Sender<CopyJob>,
@@ -38,7 +38,7 @@ pub(super) struct ReportRouter {
     relay: Arc<Relay>,
     set_http_routes: Box<dyn Fn(Vec<HttpRoute>) + Send>,
     prober: Arc<Prober>,
-    notes: Arc<CrashMarkerFile>,
+    markers: Arc<CrashMarkerFile>,
     supervisor: ServiceManager,
     clock_file: clock_file::ClockFileUpdater,
     /// Set if the module has schedules that follow the wall clock.
@@ -50,15 +50,15 @@ impl ReportRouter {
         let wall_clock = || Mutex::new(WallClockReader::new(Some(&board.data)));
         Self {
             data: board.data.clone(),
-            main: Arc::clone(&services.paths.main),
-            orders: Arc::clone(&board.orders),
+            main: Arc::clone(&services.inboxes.main),
+            commands: Arc::clone(&board.commands),
             store_jobs: Arc::clone(&board.store.jobs),
             copy_jobs,
             compute: services.compute.clone(),
             relay: Arc::clone(&board.relay),
             set_http_routes: board.http_relay.route_setter(),
             prober: Prober::new(&board.application),
-            notes: Arc::clone(&services.notes),
+            markers: Arc::clone(&services.markers),
             supervisor: services.supervisor.clone(),
             clock_file: clock_file::ClockFileUpdater::new(&board.data),
             wall_clock: board.application.follows_clock().then(wall_clock),
@@ -107,17 +107,17 @@ impl ReportRouter {
             MemberOutput::Committed { index } => self.store_jobs.push(StoreJob::Committed { last: index }),
             MemberOutput::MayStop => self.main.push(Event::Stop),
             MemberOutput::ProbeBrokers { asked_ms } => {
-                let orders = Arc::clone(&self.orders);
-                let report = move |sessions| orders.input(MemberInput::Probed { asked_ms, sessions });
+                let commands = Arc::clone(&self.commands);
+                let report = move |sessions| commands.input(MemberInput::Probed { asked_ms, sessions });
                 self.prober.count_sessions(report);
             }
             MemberOutput::Probe { with_brokers } => {
-                let orders = Arc::clone(&self.orders);
-                let report = move |obstacles| orders.input(MemberInput::Unreachable(obstacles));
+                let commands = Arc::clone(&self.commands);
+                let report = move |obstacles| commands.input(MemberInput::Unreachable(obstacles));
                 self.prober.find_obstacles(with_brokers, report);
             }
             MemberOutput::Restart(restart) => note_restart(&self.data, restart),
-            MemberOutput::SuspectsCleared => self.notes.clear_suspects(),
+            MemberOutput::SuspectsCleared => self.markers.clear_suspects(),
             output => self.main.push(Event::Member(output)),
         }
     }

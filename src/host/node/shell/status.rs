@@ -27,14 +27,14 @@ impl Shell {
         status.as_ref().and_then(StoreStatus::lost).is_some()
     }
 
-    pub(super) fn on_question(
+    pub(super) fn on_admin_request(
         &mut self,
         now: Instant,
-        question: AdminRequest,
+        request: AdminRequest,
         answer: smol::channel::Sender<AdminAnswer>,
         cluster: Option<ClusterStatus>,
     ) {
-        if question == AdminRequest::AcceptDegraded {
+        if request == AdminRequest::AcceptDegraded {
             self.deliver(now, Delivery::EveryWorker(Broadcast::Notice(ConnectorNotice::LossAccepted)));
             self.store.jobs.push(StoreJob::AcceptDegraded { answer });
             return;
@@ -42,58 +42,58 @@ impl Shell {
         if let Some(member) = &self.config.member
             && cluster.is_none()
         {
-            if question.is_of_boards() {
+            if request.is_of_boards() {
                 return member
-                    .orders
-                    .push(MemberCommand::Boards { question, answer: admin::replier(answer) });
+                    .commands
+                    .push(MemberCommand::Boards { request, answer: admin::replier(answer) });
             }
-            if question == AdminRequest::Status {
+            if request == AdminRequest::Status {
                 let main = self.inbox();
                 let asked = move |cluster| main.push(Event::Status { cluster: Box::new(cluster), answer });
-                return member.orders.push(MemberCommand::Status(Box::new(asked)));
+                return member.commands.push(MemberCommand::Status(Box::new(asked)));
             }
-            if question.only_reads() {
-                return self.confirm(now, None, PendingAction::Question { question, answer });
+            if request.only_reads() {
+                return self.confirm(now, None, PendingAction::Admin { request, answer });
             }
         }
-        self.ask_workers(now, question, answer, cluster);
+        self.ask_workers(now, request, answer, cluster);
     }
 
     pub(super) fn ask_workers(
         &mut self,
         now: Instant,
-        question: AdminRequest,
+        request: AdminRequest,
         answer: smol::channel::Sender<AdminAnswer>,
         cluster: Option<ClusterStatus>,
     ) {
         if let Some(usage) = &self.usage {
-            usage.on_request(&question);
+            usage.on_request(&request);
         }
-        self.questions_asked += 1;
-        let request = self.questions_asked;
-        let asked = question.workers(Placement::new(self.worker_count()));
+        self.admin_requests_sent += 1;
+        let number = self.admin_requests_sent;
+        let asked = request.workers(Placement::new(self.worker_count()));
         let answers_due = asked.len();
         for worker in asked {
-            let input = WorkerInput::Admin { request, question: question.clone() };
+            let input = WorkerInput::Admin { request: number, question: request.clone() };
             self.deliver(now, Delivery::Worker(worker, input));
         }
         let answers = BTreeMap::new();
-        self.questions.insert(
-            request,
-            PendingAdminRequest { question, answers, answers_due, answer, cluster, commit_failure: None },
+        self.admin_requests.insert(
+            number,
+            PendingAdminRequest { request, answers, answers_due, answer, cluster, commit_failure: None },
         );
     }
 
     /// If commits are failing, tells the workers to answer pending read-only admin requests without waiting
     /// for a commit.
-    pub(super) fn hurry_questions(&mut self, now: Instant) {
+    pub(super) fn hurry_admin_requests(&mut self, now: Instant) {
         let Some(failure) = self.engine.coordinator.write_blocked().map(str::to_owned) else { return };
         let placement = Placement::new(self.worker_count());
         let mut hurried = Vec::new();
-        for (&request, PendingAdminRequest { question, commit_failure, .. }) in &mut self.questions {
-            if commit_failure.is_none() && question.may_show_uncommitted() {
+        for (&number, PendingAdminRequest { request, commit_failure, .. }) in &mut self.admin_requests {
+            if commit_failure.is_none() && request.may_show_uncommitted() {
                 *commit_failure = Some(failure.clone());
-                hurried.extend(question.workers(placement).into_iter().map(|worker| (worker, request)));
+                hurried.extend(request.workers(placement).into_iter().map(|worker| (worker, number)));
             }
         }
         for (worker, request) in hurried {
@@ -102,24 +102,24 @@ impl Shell {
         self.drain(now);
     }
 
-    pub(super) fn on_answer(&mut self, worker: WorkerIndex, request: u64, reply: AdminReply) {
-        let Some(question) = self.questions.get_mut(&request) else {
+    pub(super) fn on_answer(&mut self, worker: WorkerIndex, number: u64, reply: AdminReply) {
+        let Some(pending) = self.admin_requests.get_mut(&number) else {
             return;
         };
-        question.answers.insert(worker.0, reply);
-        if question.answers.len() < question.answers_due {
+        pending.answers.insert(worker.0, reply);
+        if pending.answers.len() < pending.answers_due {
             return;
         }
 
-        let Some(PendingAdminRequest { question, answers, answer, cluster, commit_failure, .. }) =
-            self.questions.remove(&request)
+        let Some(PendingAdminRequest { request, answers, answer, cluster, commit_failure, .. }) =
+            self.admin_requests.remove(&number)
         else {
             return;
         };
         let replies = answers.into_values();
-        if question != AdminRequest::Status {
-            let reply = question.merge(replies.collect());
-            return self.config.journal.complete(question, reply, commit_failure, answer);
+        if request != AdminRequest::Status {
+            let reply = request.merge(replies.collect());
+            return self.config.journal.complete(request, reply, commit_failure, answer);
         }
 
         let mut status = Status { node: self.host_status(cluster), workers: Vec::new() };

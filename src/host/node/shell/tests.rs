@@ -135,11 +135,11 @@ fn at_rest_no_socket_is_opened_and_a_question_is_answered() {
     shell.inbox().push(Event::Stop);
     shell.run().unwrap();
     let board = fogfun_module::BoardProfile::default().with_workers(2).unwrap();
-    let question = AdminRequest::StateList { states: StateFilter::default(), after: None, entries_max: 10 };
+    let request = AdminRequest::StateList { states: StateFilter::default(), after: None, entries_max: 10 };
     // The first node's threads release the directory only when they end.
     let is_held = |error: &str| error.contains("in use") || error.contains("already open");
     let answer = loop {
-        match ask_at_rest(board.clone(), data.path(), question.clone()) {
+        match ask_at_rest(board.clone(), data.path(), request.clone()) {
             Err(error) if is_held(&error.to_string()) => std::thread::yield_now(),
             answer => break answer.unwrap().0,
         }

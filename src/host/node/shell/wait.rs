@@ -40,7 +40,7 @@ impl Shell {
 
             let due = [timeout, clock::turn_timers(context.waker())].into_iter().flatten().min();
             let now = self.clock.now();
-            if has_work || self.paths.main.is_ready(context.waker()) || due.is_some_and(|due| due <= now) {
+            if has_work || self.inboxes.main.is_ready(context.waker()) || due.is_some_and(|due| due <= now) {
                 return Poll::Ready(());
             }
 

@@ -170,7 +170,7 @@ impl Routes {
         }
         let (answer, answered) = smol::channel::bounded(1);
         self.asked_at.set(Instant::now());
-        inbox.push(Event::Admin { question: AdminRequest::Status, answer });
+        inbox.push(Event::Admin { request: AdminRequest::Status, answer });
         let answer = unanswered.insert(answered).recv().await;
         *unanswered = None;
         answer.ok()

@@ -100,7 +100,7 @@ async fn serve(
             groups["dropped"] = dropped.into();
             groups
         }
-        Route::Question(question) => shared.answered(question).await?,
+        Route::Admin(admin_request) => shared.answered(admin_request).await?,
         Route::SetState { place, change } => {
             let (status, value) = shared.set_state(&place, change).await?;
             return Ok(json_answer(status, &value));
@@ -122,9 +122,9 @@ async fn serve(
 impl Shared {
     /// Answers one admin request. A search continues until it finds a match or times out. An id that equals
     /// the search text is looked up directly, so it is found however many ids there are.
-    async fn answered(&self, mut question: AdminRequest) -> Result<Value, Refusal> {
+    async fn answered(&self, mut request: AdminRequest) -> Result<Value, Refusal> {
         let mut lacks = IncompleteReasons::default();
-        let exact = match &question {
+        let exact = match &request {
             AdminRequest::IdList { ids, after: None, entries_max } => {
                 self.exact_ids(ids, ids.text.as_deref(), *entries_max).await
             }
@@ -132,9 +132,9 @@ impl Shared {
         };
         let until = Instant::now() + SEARCH_TIME_MAX;
         loop {
-            let mut reply = self.ask_for_part(question.clone(), &mut lacks).await?;
+            let mut reply = self.ask_for_part(request.clone(), &mut lacks).await?;
             if let AdminReply::Ids { ids, next } = &mut reply {
-                if let AdminRequest::IdList { after, .. } = &mut question
+                if let AdminRequest::IdList { after, .. } = &mut request
                     && ids.is_empty()
                     && next.is_some()
                     && Instant::now() < until
@@ -145,8 +145,8 @@ impl Shared {
                 ids.retain(|found| exact.iter().all(|exact| exact.key != found.key));
                 ids.splice(0..0, exact);
             }
-            let mut answer = answers::answer(&question, reply, self.time())?;
-            if matches!(question, AdminRequest::IdList { .. }) {
+            let mut answer = answers::answer(&request, reply, self.time())?;
+            if matches!(request, AdminRequest::IdList { .. }) {
                 self.add_types(&mut answer, &self.declarations().await);
             }
             return Ok(with_lacks(answer, &lacks));
@@ -169,17 +169,17 @@ impl Shared {
         let mut lacks = IncompleteReasons::default();
         let mut after = query.after.clone();
         let until = Instant::now() + SORT_TIME_MAX;
-        let question =
+        let request =
             |after| AdminRequest::IdList { ids: query.ids.clone(), after, entries_max: ENTRIES_MAX };
         loop {
-            match self.ask_for_part(question(after), &mut lacks).await? {
+            match self.ask_for_part(request(after), &mut lacks).await? {
                 AdminReply::Ids { mut ids, next } => {
                     ids.retain(is_listed);
                     matches += ids.len();
                     sorted.add(ids);
                     after = next;
                 }
-                other => return answers::answer(&question(None), other, self.time()),
+                other => return answers::answer(&request(None), other, self.time()),
             }
             if after.is_none() || matches >= SORTED_IDS_MAX || Instant::now() >= until {
                 break;
@@ -189,7 +189,7 @@ impl Shared {
         sorted.add(exact.into_iter().filter(is_listed).collect());
         let ids = sorted.into_entries();
         let matches = matches.max(ids.len());
-        let mut answer = answers::answer(&question(None), AdminReply::Ids { ids, next: after }, self.time())?;
+        let mut answer = answers::answer(&request(None), AdminReply::Ids { ids, next: after }, self.time())?;
         answer["matches"] = matches.into();
         self.add_types(&mut answer, &declared);
         Ok(with_lacks(answer, &lacks))
@@ -228,11 +228,10 @@ impl Shared {
         let mut found = Vec::new();
         let mut after = None;
         let mut entries_max = ENTRIES_MAX;
-        for _ in 0..TIMER_QUESTIONS_MAX {
+        for _ in 0..TIMER_REQUESTS_MAX {
             let function_type = Some(function_type.to_owned());
-            let question =
-                AdminRequest::Timers { function_type, id: Some(id.to_owned()), after, entries_max };
-            match self.ask_for_part(question, lacks).await? {
+            let request = AdminRequest::Timers { function_type, id: Some(id.to_owned()), after, entries_max };
+            match self.ask_for_part(request, lacks).await? {
                 AdminReply::Timers { timers, next, .. } => {
                     entries_max = entries_max.saturating_sub(u32::try_from(timers.len()).unwrap_or(u32::MAX));
                     found.extend(timers);
@@ -290,7 +289,7 @@ fn with_lacks(mut answer: Value, lacks: &IncompleteReasons) -> Value {
 
 /// The most admin requests per search for an id's timers. Timers that are due after some 100,000 others are
 /// not found, and the page says so.
-const TIMER_QUESTIONS_MAX: usize = 50;
+const TIMER_REQUESTS_MAX: usize = 50;
 
 fn watch(shared: &Rc<Shared>, state: Option<(String, String)>) -> Result<Response<ResponseBody>, Refusal> {
     let events = smol::stream::unfold(Watcher::new(shared, state)?, Watcher::next);

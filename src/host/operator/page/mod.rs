@@ -158,9 +158,9 @@ async fn sample(shared: Rc<Shared>, commits: Receiver<()>) {
 
 impl Shared {
     /// Sends an admin request to the node. Fails if the reply is incomplete because stored data is damaged.
-    async fn ask(&self, question: AdminRequest) -> Result<AdminReply, Refusal> {
+    async fn ask(&self, request: AdminRequest) -> Result<AdminReply, Refusal> {
         let mut lacks = IncompleteReasons::default();
-        let reply = self.ask_for_part(question, &mut lacks).await?;
+        let reply = self.ask_for_part(request, &mut lacks).await?;
         if lacks.text().is_some() { Err(damaged(&lacks)) } else { Ok(reply) }
     }
 
@@ -168,10 +168,10 @@ impl Shared {
     /// in `lacks` what is missing.
     async fn ask_for_part(
         &self,
-        question: AdminRequest,
+        request: AdminRequest,
         lacks: &mut IncompleteReasons,
     ) -> Result<AdminReply, Refusal> {
-        match self.request(question).await? {
+        match self.request(request).await? {
             AdminAnswer::Reply(reply) => lacks.take(reply).ok_or_else(|| damaged(lacks)),
             AdminAnswer::Uncommitted(reply, why) => {
                 lacks.commit_failure = Some(why);
@@ -188,8 +188,8 @@ impl Shared {
         }
     }
 
-    async fn request(&self, question: AdminRequest) -> Result<AdminAnswer, Refusal> {
-        let answer = timeout(ANSWER_TIME_MAX, admin::request(&self.inbox, question)).await.flatten();
+    async fn request(&self, request: AdminRequest) -> Result<AdminAnswer, Refusal> {
+        let answer = timeout(ANSWER_TIME_MAX, admin::request(&self.inbox, request)).await.flatten();
         let text = "the node does not answer: it is stopping, or its storage hangs";
         answer.ok_or_else(|| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text))
     }

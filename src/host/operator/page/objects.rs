@@ -69,14 +69,14 @@ impl Shared {
             )));
         };
         let value = AdminValue::read(&change.text, &typename).map_err(|error| bad(error.to_string()))?;
-        let question = AdminRequest::StateSet {
+        let request = AdminRequest::StateSet {
             function_type: place.function_type.clone(),
             id: place.id.clone(),
             name: place.name.clone(),
             value: value.clone(),
             expected: if change.was.is_some() { stored.clone() } else { None },
         };
-        match self.ask(question).await? {
+        match self.ask(request).await? {
             AdminReply::State { entries, .. } => {
                 Ok(changed(entries.first().map(|it| &it.value), Some(&value)))
             }

@@ -156,11 +156,11 @@ impl Member {
             Phase::Joining { outbox, stale, retired } => {
                 worker.shared().tell(self.owner, news(true));
                 let outbox = std::mem::take(outbox);
-                let RetiredSession { marked, farewell, .. } = std::mem::take(&mut **retired);
+                let RetiredSession { marked, to_delete, .. } = std::mem::take(&mut **retired);
                 self.stale = std::mem::take(stale);
                 self.phase = Phase::Joined;
                 outbox.into_iter().for_each(|record| self.post(record, worker));
-                self.leave(now, marked, farewell, worker);
+                self.leave(now, marked, to_delete, worker);
             }
             Phase::Damaged { is_told } => {
                 if !std::mem::replace(is_told, true) {
@@ -175,13 +175,13 @@ impl Member {
         &mut self,
         now: Instant,
         marked: Option<Vec<u8>>,
-        farewell: Option<(DriverParcel, Vec<u8>)>,
+        to_delete: Option<(DriverParcel, Vec<u8>)>,
         worker: &mut dyn WorkerApi,
     ) {
         if let Some(marked) = marked {
             worker.peer().append(1, now, self.session_key(), marked);
         }
-        if let Some((formers, ended)) = farewell {
+        if let Some((formers, ended)) = to_delete {
             self.ended = Some(ended);
             worker.peer().leave(formers);
         }

@@ -20,7 +20,7 @@ use crate::listener::records::will::Will;
 use crate::listener::sessions::session::{SESSION_BYTES, SMALL_SESSION_BYTES, Session, granted_expiry_s};
 use crate::listener::storage_format::StoredSession;
 use crate::listener::wire::connect::Connect;
-use crate::listener::wire::handshakes::{BRAKE, CompletedConnect};
+use crate::listener::wire::handshakes::{CompletedConnect, TAKEOVER_DELAY};
 use crate::listener::wire::outdated_connections::{CLOSE_AWAITED, ConnectionOrder, only_qos_0};
 use crate::listener::wire::writer::turn_away;
 
@@ -49,8 +49,8 @@ impl Server {
             let text =
                 format!("{name} and another client at {address} keep taking over each other's session");
             context.event(AlarmKind::ClientIdShared, &text);
-            self.handshakes.brake(context.now, arrival);
-            advance(&mut self.sweep_at, context.now + BRAKE);
+            self.handshakes.delay_takeover(context.now, arrival);
+            advance(&mut self.sweep_at, context.now + TAKEOVER_DELAY);
         } else if order == ConnectionOrder::Unknown && !arrival.is_ended {
             self.hold(context.now + CLOSE_AWAITED, arrival);
         } else {

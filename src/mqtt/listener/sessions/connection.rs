@@ -57,7 +57,7 @@ pub(crate) struct Connection {
     pub(crate) heard_at: Instant,
     /// Set once the client has missed its keep-alive: the end of a short extra wait, in case its packet is
     /// still unread in the socket.
-    doubted_until: Option<Instant>,
+    keep_alive_grace_until: Option<Instant>,
     /// Since when the socket is not read because PUBLISHes wait.
     held_since: Option<Instant>,
     /// Until this time, a closed connection does not trigger the client's will, so that the client can
@@ -111,7 +111,7 @@ impl Connection {
             is_ended,
             silence_max: silence_max(connect.keep_alive_s),
             heard_at: now,
-            doubted_until: None,
+            keep_alive_grace_until: None,
             held_since: None,
             grace_until: Instant::MIN,
         }
@@ -119,12 +119,12 @@ impl Connection {
 
     pub(crate) fn on_received(&mut self, now: Instant, bytes: &[u8]) {
         self.reader.push(bytes);
-        self.excuse(now);
+        self.restart_timeout(now);
     }
 
     pub(crate) fn on_closed(&mut self) {
         self.is_ended = true;
-        self.doubted_until = None;
+        self.keep_alive_grace_until = None;
         self.writer.on_drained();
     }
 
@@ -134,9 +134,9 @@ impl Connection {
     }
 
     /// Restarts the client's keep-alive timeout from now.
-    pub(crate) fn excuse(&mut self, now: Instant) {
+    pub(crate) fn restart_timeout(&mut self, now: Instant) {
         self.heard_at = now;
-        self.doubted_until = None;
+        self.keep_alive_grace_until = None;
     }
 
     /// Sends the CONNACK and the acknowledgements whose epochs are committed.
@@ -145,7 +145,7 @@ impl Connection {
             if !self.is_ended {
                 context.state.wire.to(self.writer.connection).extend_from_slice(&connack);
             }
-            self.excuse(context.now);
+            self.restart_timeout(context.now);
         }
         self.writer.release(context);
     }
@@ -280,7 +280,7 @@ impl Connection {
             context.state.wire.push(Output::Read { connection, is_wanted });
         }
         if before == ReadState::Paused {
-            self.excuse(context.now);
+            self.restart_timeout(context.now);
             self.grace_until = self.grace_end(context.now);
         }
         let is_held = wanted == ReadState::Paused && self.has_waiting();
@@ -293,14 +293,14 @@ impl Connection {
             return None;
         }
         if self.is_ended && self.heard_at < self.grace_until {
-            return Some(self.doubted_until.unwrap_or(self.grace_until));
+            return Some(self.keep_alive_grace_until.unwrap_or(self.grace_until));
         }
-        Some(self.doubted_until.unwrap_or(self.heard_at + self.silence_max?))
+        Some(self.keep_alive_grace_until.unwrap_or(self.heard_at + self.silence_max?))
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Instant) -> Result<(), Refusal> {
         if self.poll_timeout().is_none_or(|due| now < due)
-            || self.doubted_until.replace(now + DOUBT).is_none()
+            || self.keep_alive_grace_until.replace(now + KEEP_ALIVE_GRACE).is_none()
         {
             return Ok(());
         }
@@ -415,4 +415,4 @@ const PACKET_PAUSE_MIN: Duration = Duration::from_secs(10);
 const RETURN_TIME_MAX: Duration = Duration::from_secs(30);
 /// The extra wait after a client's keep-alive expires, in case its packet is still unread in the socket
 /// (chosen: reading a thousand sockets takes less).
-const DOUBT: Duration = Duration::from_millis(200);
+const KEEP_ALIVE_GRACE: Duration = Duration::from_millis(200);

@@ -211,8 +211,8 @@ impl Handshakes {
 
     /// Delays an authenticated connection by 2 s, so that two devices with one client id displace each other
     /// slowly.
-    pub(crate) fn brake(&mut self, now: Instant, arrival: CompletedConnect) {
-        self.hold(now + BRAKE, arrival);
+    pub(crate) fn delay_takeover(&mut self, now: Instant, arrival: CompletedConnect) {
+        self.hold(now + TAKEOVER_DELAY, arrival);
     }
 
     /// Delays an authenticated connection until `until`. [`handle_timeout`](Self::handle_timeout) then
@@ -278,7 +278,7 @@ impl Handshakes {
     }
 
     /// Restarts each client's timeout, because the node was suspended.
-    pub(crate) fn excuse(&mut self, now: Instant) {
+    pub(crate) fn restart_timeout(&mut self, now: Instant) {
         for stage in self.0.values_mut() {
             if let Stage::Incomplete { since, .. } = stage {
                 *since = now;
@@ -345,4 +345,4 @@ const INCOMPLETE_MAX: usize = 64;
 pub(crate) const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 /// The delay of a connection whose client id is taken over repeatedly. It is below the 4 s that Tasmota waits
 /// for its CONNACK.
-pub(crate) const BRAKE: Duration = Duration::from_secs(2);
+pub(crate) const TAKEOVER_DELAY: Duration = Duration::from_secs(2);

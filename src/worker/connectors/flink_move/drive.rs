@@ -5,7 +5,7 @@ use embassy_time::Instant;
 use fogfun_core::connector::flink_move::{Census, HAS_MOVED, MovePhase, MoveQuery, MoveReport, NO_GATEWAY};
 use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::key::SESSION_TYPE;
+use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::message::Message;
 use fogfun_core::value::question::QUESTION_TYPENAME;
@@ -24,7 +24,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let Some((from, item)) = self.connectors.moving.pop() else { return };
         let report = match item {
             MoveItem::Report(report) => report,
-            MoveItem::Query(MoveQuery::Census(_)) => self.census(now),
+            MoveItem::Query(MoveQuery::Census(_)) => self.count_remaining(now),
             MoveItem::Query(MoveQuery::States(after)) => {
                 read_page(now, &self.storage, &self.instances, &after, self.account.page_bytes())
             }
@@ -41,7 +41,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
     /// Applies the current phase of the move to Flink, and counts what this worker has yet to run or to hand
     /// over. Reports an obstacle instead if the move cannot proceed.
-    fn census(&mut self, now: Instant) -> MoveReport {
+    fn count_remaining(&mut self, now: Instant) -> MoveReport {
         if self.connectors.moving.take_change() {
             self.tell_intake(now);
         }
@@ -85,7 +85,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     pub(crate) fn take_from_gateway(&mut self, now: Instant, index: ConnectorIndex, message: Message) {
         let from = self.connectors.slots[index].home().key_group;
         self.epochs.add_dirty(credit_of(&message) as usize);
-        let name = if *message.target.function_type() == SESSION_TYPE {
+        let name = if *message.target.function_type() == CONNECTOR_TYPE {
             TypeName::parse(message.target.id()).ok()
         } else {
             None

@@ -228,7 +228,7 @@ fn q7_the_time_on_the_way_to_the_egress_counts() {
     rig.show_clock(NOON_MS + TIMEOUT_MS);
     let mut envelope = Envelope { caller: Some(address("test/a", "a")), value: question("1"), headers: None };
     fogfun_core::value::message::Headers::stamp(&mut envelope.headers, NOON_MS);
-    let message = join(Address::new(crate::SESSION_TYPE, WEB.as_str()).unwrap(), envelope);
+    let message = join(Address::new(crate::CONNECTOR_TYPE, WEB.as_str()).unwrap(), envelope);
     let now = rig.bench.now;
     rig.bench.workers[0].take_from_gateway(now, rig.connector, message);
     assert_eq!(rig.commit(&[]), []);
@@ -252,7 +252,7 @@ fn q7_only_older_questions_and_results_wait_for_the_clock() {
 fn q8_the_request_of_a_question_that_the_operator_drops_is_abandoned() {
     let mut rig = rig();
     let first = rig.commit(&[("a", "1"), ("a", "2")]);
-    let function_type = crate::SESSION_TYPE.to_string();
+    let function_type = crate::CONNECTOR_TYPE.to_string();
     rig.bench.ask_all(AdminRequest::MessageDrop { function_type, id: Some(WEB.to_string()) });
     let abandoned = |request| match request {
         ShellRequest::Parcel { parcel, .. } => {
@@ -275,7 +275,7 @@ fn q8_a_question_that_the_operator_removes_has_one_answer() {
     rig.set_aside();
     assert!(rig.heard("a")[0].starts_with("0 unknown: the operator set it aside"));
     let drop = AdminRequest::MessageDrop {
-        function_type: crate::SESSION_TYPE.to_string(),
+        function_type: crate::CONNECTOR_TYPE.to_string(),
         id: Some(WEB.to_string()),
     };
     while rig.status().outbox_entries > 0 {

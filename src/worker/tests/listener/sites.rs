@@ -254,15 +254,15 @@ fn an_invalid_report_replaces_the_last_one_with_any_qos() {
 fn a_renamed_site_or_a_copied_card_may_ask_to_end_its_old_session_and_that_keeps_its_queue() {
     let mut rig = hub("north office south");
     rig.send_north("1");
-    let farewell = |user| Hello { is_clean: true, ..site("north-hub", user) }.v5();
+    let clean_start = |user| Hello { is_clean: true, ..site("north-hub", user) }.v5();
     for users in ["north office south", "office south"] {
         rig.set_users(users);
-        let client = rig.connect(farewell("south"));
+        let client = rig.connect(clean_start("south"));
         assert_eq!((rig.hears(client).len(), rig.declared().refusal), (0, None));
         rig.hang_up(client);
     }
     rig.set_users("north office south");
-    for other in [farewell("office"), site("north-hub", "south").v5()] {
+    for other in [clean_start("office"), site("north-hub", "south").v5()] {
         let client = rig.begin(other);
         assert_eq!(rig.hears(client), ["CONNACK 0x87", "closed"]);
     }

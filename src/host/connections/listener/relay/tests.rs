@@ -12,7 +12,7 @@ use super::*;
 use crate::connections::relaying::CHUNK_BYTES;
 
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A relay on a thread of its own, which ends when this is dropped.
 struct Follower {
@@ -45,14 +45,14 @@ impl Follower {
 
     fn client(&self) -> TcpStream {
         let mut client = TcpStream::connect(self.address).unwrap();
-        client.set_read_timeout(Some(PATIENCE)).unwrap();
+        client.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         let _closed_already = client.write_all(b"hello\n");
         client
     }
 
     fn alarm(&self) -> AlarmKind {
         let mut events = VecDeque::new();
-        self.relay.main.take_waiting(&mut events, Some(PATIENCE));
+        self.relay.main.take_waiting(&mut events, Some(TEST_TIMEOUT));
         let Some(Event::Alarm { kind, .. }) = events.pop_front() else { panic!("no alarm") };
         kind
     }
@@ -60,7 +60,7 @@ impl Follower {
 
 fn leader() -> (TcpListener, SocketAddr) {
     let leader = TcpListener::bind((HERE, 0)).unwrap();
-    sockopt::set_socket_timeout(&leader, sockopt::Timeout::Recv, Some(PATIENCE)).unwrap();
+    sockopt::set_socket_timeout(&leader, sockopt::Timeout::Recv, Some(TEST_TIMEOUT)).unwrap();
     let address = leader.local_addr().unwrap();
     (leader, address)
 }

@@ -8,7 +8,7 @@ use smol::io::{AsyncReadExt, AsyncWriteExt};
 use super::*;
 
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 const REQUEST: &[u8] = b"POST /a/b/c HTTP/1.1\r\n\r\n";
 
 struct Rig {
@@ -26,7 +26,7 @@ impl Rig {
             rig.follow(rig.route(1)).await;
             test(&rig).await;
         };
-        assert!(smol::block_on(timeout(PATIENCE, or(relaying, testing))).is_some(), "{:?}", rig.status());
+        assert!(smol::block_on(timeout(TEST_TIMEOUT, or(relaying, testing))).is_some(), "{:?}", rig.status());
         rig
     }
 
