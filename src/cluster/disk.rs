@@ -4,7 +4,7 @@
 //! disk gets few large writes.
 
 use embassy_time::{Duration, Instant};
-use fogfun_store::{Ballot, Entry};
+use fogfun_store::{Entry, TermAndVote};
 
 use super::log::Log;
 
@@ -14,14 +14,14 @@ pub struct LogWrite {
     pub follows: u64,
     pub entries: Vec<Entry>,
     /// The term and vote, if they have changed.
-    pub ballot: Option<Ballot>,
+    pub ballot: Option<TermAndVote>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct DiskState {
     /// The durable log matches the log in memory up to this index.
     pub(super) synced: u64,
-    pub(super) ballot: Ballot,
+    pub(super) ballot: TermAndVote,
     /// The last log index that has been handed to the disk. `synced` reaches it when the write in flight
     /// completes.
     given: u64,
@@ -33,24 +33,24 @@ pub(super) struct DiskState {
 struct InFlight {
     /// The index of this write's last entry. It is lowered if the log is truncated during the write.
     last: u64,
-    ballot: Ballot,
+    ballot: TermAndVote,
     began: Instant,
 }
 
 impl DiskState {
-    pub(super) fn new(last: u64, ballot: Ballot) -> Self {
+    pub(super) fn new(last: u64, ballot: TermAndVote) -> Self {
         Self { synced: last, ballot, given: last, write: None, slowest: Duration::MIN }
     }
 
     /// The state of a disk that is only known to have the entries up to `folded`. The write of the rest, up
     /// to `last`, and of the ballot (term and vote) is in flight.
-    pub(super) fn unwritten(now: Instant, folded: u64, last: u64, ballot: Ballot) -> Self {
+    pub(super) fn unwritten(now: Instant, folded: u64, last: u64, ballot: TermAndVote) -> Self {
         let write = Some(InFlight { last, ballot, began: now });
-        Self { synced: folded, ballot: Ballot::default(), given: last, write, slowest: Duration::MIN }
+        Self { synced: folded, ballot: TermAndVote::default(), given: last, write, slowest: Duration::MIN }
     }
 
     /// Starts the next write, if there is something to write and no write is in flight.
-    pub(super) fn begin(&mut self, now: Instant, log: &Log, ballot: Ballot) -> Option<LogWrite> {
+    pub(super) fn begin(&mut self, now: Instant, log: &Log, ballot: TermAndVote) -> Option<LogWrite> {
         let is_new = log.last().index != self.given || ballot != self.ballot;
         if !is_new || self.write.is_some() {
             return None;

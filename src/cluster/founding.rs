@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::leader_periods::SPANS_MAX;
 use super::members::{BoardId, Members};
-use super::peer_info::Admission;
+use super::peer_info::JoinPlan;
 
 pub struct Founding {
     own: BoardId,
@@ -114,19 +114,19 @@ impl Founding {
 
     /// Whether this board can be admitted: the peers must form a cluster that may have a leader, because only
     /// a leader admits boards. `admission` is the plan that a leader gossips.
-    pub fn can_be_admitted(&self, admission: Option<&Admission>) -> bool {
+    pub fn can_be_admitted(&self, admission: Option<&JoinPlan>) -> bool {
         self.may_join() && (self.reaches_majority() || admission.is_some())
     }
 
     /// Whether this board waits as a spare, because the cluster has all its voters. The leader's `admission`
     /// decides that; without one, this board's own `--boards` does.
-    pub fn waits_as_spare(&self, admission: Option<&Admission>) -> bool {
+    pub fn waits_as_spare(&self, admission: Option<&JoinPlan>) -> bool {
         let is_complete = admission.map_or_else(|| self.is_spare(), |it| it.is_complete);
         self.can_be_admitted(admission) && is_complete
     }
 
     /// Explains to the operator why this board is not a member yet.
-    pub fn waits_for(&self, admission: Option<&Admission>) -> String {
+    pub fn waits_for(&self, admission: Option<&JoinPlan>) -> String {
         let replacement = admission.and_then(|admission| admission.replacement.as_ref());
         let there = self.open.len() + 1;
         let wanted = self.wanted;

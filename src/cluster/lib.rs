@@ -44,7 +44,7 @@ pub mod twins;
 
 pub use disk::LogWrite;
 pub use frame::Frame;
-pub use log::{Folded, Position};
+pub use log::{FoldedPrefix, Position};
 pub use member::{
     LifeWatch, Member, MemberInput, MemberOutput, MemberSettings, OperatorNotice, Refusal, RestartReason,
 };

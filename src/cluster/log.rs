@@ -30,7 +30,7 @@ impl Position {
 /// The compacted prefix of the log: all entries up to `position` have been applied to the database (the
 /// base).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Folded {
+pub struct FoldedPrefix {
     pub position: Position,
     /// The members at `position`. Empty if the board has never been a member.
     pub members: Members,
@@ -57,7 +57,7 @@ struct CachedEntry {
 }
 
 impl Log {
-    pub(super) fn new(folded: Folded, entries: Vec<Entry>) -> Self {
+    pub(super) fn new(folded: FoldedPrefix, entries: Vec<Entry>) -> Self {
         let mut log = Self {
             before: folded.position,
             entries: VecDeque::new(),
@@ -201,8 +201,10 @@ mod tests {
         let entry = |kind, payload: Vec<u8>| Entry { term: 1, kind, payload: payload.into() };
         let first = Members::of([1, 2, 3].map(BoardId));
         let recovered = first.recovered(BoardId(1), 1, 0, 7);
-        let mut log =
-            Log::new(Folded { members: first, ..Folded::default() }, vec![entry(Entry::FRAME, Vec::new())]);
+        let mut log = Log::new(
+            FoldedPrefix { members: first, ..FoldedPrefix::default() },
+            vec![entry(Entry::FRAME, Vec::new())],
+        );
         assert!(!log.is_new_branch());
         log.push(entry(Entry::MEMBERS, recovered.encode()));
         log.push(entry(Entry::MEMBERS, Members { learners: [BoardId(4)].into(), ..recovered }.encode()));
@@ -214,7 +216,8 @@ mod tests {
     #[test]
     fn raising_the_generation_starts_no_new_branch() {
         let first = Members::of([1, 2, 3].map(BoardId));
-        let mut log = Log::new(Folded { members: first.clone(), ..Folded::default() }, Vec::new());
+        let mut log =
+            Log::new(FoldedPrefix { members: first.clone(), ..FoldedPrefix::default() }, Vec::new());
         log.push(Entry {
             term: 1,
             kind: Entry::MEMBERS,

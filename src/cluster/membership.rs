@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::reasons::Exclusion;
-use fogfun_store::{Ballot, Entry, StoreCommand, StoreEvent};
+use fogfun_store::{Entry, StoreCommand, StoreEvent, TermAndVote};
 use waiting::StartupHold;
 
 use super::founding::{Founding, MemberList};
@@ -550,7 +550,7 @@ impl Membership {
         let Some(members) = founding.founded() else { return };
         *is_written = true;
         let entries = vec![Entry { term: 1, kind: Entry::MEMBERS, payload: members.encode().into() }];
-        start.raft.ballot = Ballot { term: 1, vote: 0 };
+        start.raft.ballot = TermAndVote { term: 1, vote: 0 };
         start.raft.entries.clone_from(&entries);
         let write = StoreCommand::Write { follows: 0, entries, ballot: Some(start.raft.ballot) };
         self.outputs.push_back(MembershipOutput::Member(ReplicatedOutput::Store(write)));

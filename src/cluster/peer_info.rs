@@ -21,7 +21,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::FaultKind;
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::state::value::to_cbor;
-use fogfun_core::support::{Feature, Features, Support};
+use fogfun_core::support::{ClusterCapabilities, Feature, Features};
 use minicbor::{Decode, Encode};
 
 use super::checkpoint::{Checkpoint, Checkpoints};
@@ -118,7 +118,7 @@ pub struct PeerInfo {
     /// What the leader plans for the boards that ask to join. Set only by the leader, and only while a board
     /// asks.
     #[n(26)]
-    pub admission: Option<Admission>,
+    pub admission: Option<JoinPlan>,
     /// Set if the board's version can finish a migration that rewrites the messages of windows.
     #[n(27)]
     pub renames_windows: Option<bool>,
@@ -155,7 +155,7 @@ impl PeerInfo {
         }
     }
 
-    pub fn support(&self) -> Support {
+    pub fn support(&self) -> ClusterCapabilities {
         let features = match self {
             Self { features: Some(count), .. } => Features(*count),
             Self { fills_parameters: Some(_), .. } => Features::before(Feature::SharedSessions),
@@ -164,7 +164,7 @@ impl PeerInfo {
             Self { has_migrations: Some(_), .. } => Features::before(Feature::WindowRenames),
             _ => Features::NONE,
         };
-        Support { features, sizes: SizeLimits::of_memory(self.worker_memory_bytes.unwrap_or(0)) }
+        ClusterCapabilities { features, sizes: SizeLimits::of_memory(self.worker_memory_bytes.unwrap_or(0)) }
     }
 
     /// Whether the board has MQTT or HTTP ports, to which followers relay their clients' connections.
@@ -186,7 +186,7 @@ impl PeerInfo {
 /// What the leader plans for the boards that ask to join, as a CBOR array in its [`PeerInfo`]. Other boards
 /// cannot work that out, because their options and clocks may differ from the leader's.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Admission {
+pub struct JoinPlan {
     /// Whether the cluster has as many voters as the leader's `--boards` asks for.
     #[n(0)]
     pub is_complete: bool,
@@ -194,7 +194,7 @@ pub struct Admission {
     pub replacement: Option<ReplacementInfo>,
 }
 
-/// The next replacement of an unreachable voter, as a CBOR array in an [`Admission`].
+/// The next replacement of an unreachable voter, as a CBOR array in a [`JoinPlan`].
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct ReplacementInfo {
     /// The name of the unreachable voter, which a new board has no other way to learn.
@@ -433,9 +433,9 @@ impl GossipTable {
 
     /// The features and size limits that this board and all members have in common. A member that has
     /// gossiped nothing counts as `unknown`.
-    pub fn support(&self, members: &Members, unknown: Support) -> Support {
+    pub fn support(&self, members: &Members, unknown: ClusterCapabilities) -> ClusterCapabilities {
         let of_board = |board| self.of(board).map_or(unknown, PeerInfo::support);
-        members.all().map(of_board).fold(of_board(self.own), Support::common)
+        members.all().map(of_board).fold(of_board(self.own), ClusterCapabilities::common)
     }
 
     pub fn checkpoints(&self) -> &Checkpoints {

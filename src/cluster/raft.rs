@@ -36,12 +36,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use election::Candidate;
 use embassy_time::{Duration, Instant};
 use fogfun_core::limits::Limit;
-use fogfun_store::{Ballot, Entry};
+use fogfun_store::{Entry, TermAndVote};
 use follower::Follower;
 use leader::Leader;
 
 use super::disk::{DiskState, LogWrite};
-use super::log::{Folded, Log, Position};
+use super::log::{FoldedPrefix, Log, Position};
 use super::members::{BoardId, Members};
 use super::message::{BallotKind, Message, Rpc};
 use super::runtime::RuntimeClock;
@@ -50,10 +50,10 @@ use super::runtime::RuntimeClock;
 #[derive(Clone, Debug)]
 pub struct RaftStart {
     pub id: BoardId,
-    pub ballot: Ballot,
+    pub ballot: TermAndVote,
     /// The prefix of the log that has been applied to the database. Empty for a board that has never been a
     /// member.
-    pub folded: Folded,
+    pub folded: FoldedPrefix,
     /// The log entries after the compacted prefix, `folded`.
     pub entries: Vec<Entry>,
     /// If damage has shortened the log: the last position that it may have had. [`Position::ANY`] if the
@@ -84,7 +84,7 @@ pub enum RaftInput {
     /// The copy of a database that [`RaftEvent::Copy`] requested is durable here. If the store's log had the
     /// copy's last entry in the same term, the store has kept the entries after it; otherwise its log is
     /// empty.
-    Copied(Folded),
+    Copied(FoldedPrefix),
     /// Checks that this board still leads (ReadIndex). Question numbers ascend, and an answer covers all
     /// earlier questions. There is no answer if the leadership ends.
     Confirm {
@@ -165,7 +165,7 @@ pub enum RaftEvent {
 pub struct Raft {
     id: BoardId,
     random: fastrand::Rng,
-    ballot: Ballot,
+    ballot: TermAndVote,
     log: Log,
     /// The last position that the log may have had before damage shortened it. Until the durable log reaches
     /// it again, the board votes as if its log ended there.
@@ -218,7 +218,7 @@ impl Raft {
         // seen its term.
         let lost_end = if is_log_lost { None } else { start.lost_end };
         let term = log.last().max(lost_end.unwrap_or_default()).term;
-        let ballot = if start.ballot.term < term { Ballot { term, vote: 0 } } else { start.ballot };
+        let ballot = if start.ballot.term < term { TermAndVote { term, vote: 0 } } else { start.ballot };
 
         let mut raft = Self {
             id: start.id,

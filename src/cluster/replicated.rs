@@ -42,7 +42,7 @@ use fogfun_store::{
 use super::checkpoint::Checkpoint;
 use super::commit_index::proven_committed;
 use super::disk::LogWrite;
-use super::log::{Folded, Position};
+use super::log::{FoldedPrefix, Position};
 use super::members::{BoardId, Members};
 use super::raft::{Raft, RaftEvent, RaftInput, RaftOutput, RaftStart};
 use super::runtime::RuntimeClock;
@@ -119,7 +119,7 @@ impl MemberStart {
         let members =
             if mark.members.is_empty() { Members::default() } else { Members::decode(&mark.members)? };
         let position = Position { term: mark.term, index: mark.entry };
-        let folded = Folded { position, members };
+        let folded = FoldedPrefix { position, members };
         let raft = RaftStart { id: BoardId(recovered.identity), ballot, folded, entries, lost_end, seed };
         let runtime_ms = mark.time.runtime_ms;
         let checkpoint = digest.map(|digest| Checkpoint { position, digest, runtime_ms });

@@ -3,12 +3,12 @@
 use crate::limits::SizeLimits;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Support {
+pub struct ClusterCapabilities {
     pub features: Features,
     pub sizes: SizeLimits,
 }
 
-impl Support {
+impl ClusterCapabilities {
     /// What a board with this version and these limits supports.
     pub const fn newest(sizes: SizeLimits) -> Self {
         Self { features: Features::ALL, sizes }

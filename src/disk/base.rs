@@ -27,7 +27,7 @@ use fogfun_process::failpoint::{self, Point};
 use fogfun_process::inbox::Inbox;
 use fogfun_process::thread_bytes_written;
 use fogfun_store::audit::{CheckError, GroupChecksums, seal, unseal};
-use fogfun_store::{Base, Mark};
+use fogfun_store::{Base, LogPosition};
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
 use rustix::fs::{StatVfs, statvfs};
@@ -249,7 +249,7 @@ impl LmdbBase {
     fn transact(
         &mut self,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
-        mark: Option<&Mark>,
+        mark: Option<&LogPosition>,
     ) -> Result<(), BaseError> {
         failpoint::pass(Point::DuringFold);
         let _guard = LmdbGuard::enter();
@@ -295,7 +295,7 @@ impl LmdbBase {
         transaction: &mut RwTxn<'_>,
         audit: &mut GroupChecksums,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
-        mark: Option<&Mark>,
+        mark: Option<&LogPosition>,
     ) -> heed::Result<()> {
         let values = self.shared.values;
         let is_damaged = !self.shared.checks.damage().is_empty();
@@ -323,7 +323,7 @@ impl LmdbBase {
         &mut self,
         transaction: &mut RwTxn<'_>,
         audit: &GroupChecksums,
-        mark: Option<&Mark>,
+        mark: Option<&LogPosition>,
     ) -> heed::Result<()> {
         let meta = self.shared.meta;
         if let Some(mark) = mark {
@@ -516,7 +516,7 @@ impl Base for LmdbBase {
     fn apply(
         &mut self,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
-        mark: Option<&Mark>,
+        mark: Option<&LogPosition>,
     ) -> Result<(), BaseError> {
         let refusal = |why| BaseError::Failed(format!("{why}; a write could destroy data"));
         self.shared.survey(usize::MAX).map_err(refusal)?;
@@ -549,7 +549,7 @@ impl Base for LmdbBase {
         sought.map(|()| found).map_err(|error| BaseError::Failed(error.to_string()))
     }
 
-    fn mark(&self) -> Result<Option<Mark>, BaseError> {
+    fn mark(&self) -> Result<Option<LogPosition>, BaseError> {
         let bytes = LmdbReader { shared: Arc::clone(&self.shared), moment: None }.encoded_mark()?;
         if bytes.is_empty() { Ok(None) } else { decode_mark(&bytes).map(Some).ok_or_else(|| damaged(MARK)) }
     }
@@ -652,14 +652,14 @@ impl LmdbReader {
     }
 }
 
-pub fn encode_mark(mark: &Mark) -> Vec<u8> {
+pub fn encode_mark(mark: &LogPosition) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode(&MarkOnDisk::from(mark), &mut bytes);
     bytes
 }
 
-pub fn decode_mark(bytes: &[u8]) -> Option<Mark> {
-    minicbor::decode::<MarkOnDisk>(bytes).ok().map(Mark::from)
+pub fn decode_mark(bytes: &[u8]) -> Option<LogPosition> {
+    minicbor::decode::<MarkOnDisk>(bytes).ok().map(LogPosition::from)
 }
 
 fn damaged(key: &[u8]) -> BaseError {

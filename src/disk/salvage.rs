@@ -22,7 +22,7 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_store::audit::{Damage, SUM_DIFFERS, unseal};
 use fogfun_store::coverage::LogCoverage;
 use fogfun_store::part::Part;
-use fogfun_store::{Base, Disk, Mark, OpenError};
+use fogfun_store::{Base, Disk, LogPosition, OpenError};
 
 use self::pages::{Entries, Pages};
 use self::plan::Plan;
@@ -72,7 +72,7 @@ impl Salvage {
     }
 
     /// The log position up to which the repaired database will be complete.
-    pub fn mark(&self) -> &Mark {
+    pub fn mark(&self) -> &LogPosition {
         &self.plan.mark
     }
 

@@ -11,7 +11,7 @@ use fogfun_core::state::epoch::{Epoch, TimeStamp};
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_kafka::values::{position_of, topic_number};
-use fogfun_store::{Base, Compression, LogEntry, Mark, Recovered, Store, StoreLimits};
+use fogfun_store::{Base, Compression, LogEntry, LogPosition, Recovered, Store, StoreLimits};
 use fogfun_store::{StoreCommand, StoreEvent};
 
 use super::base::{LmdbBase, LmdbReader};
@@ -161,10 +161,10 @@ fn a_directory_in_use_names_its_process() {
 fn a_transaction_that_does_not_fit_changes_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let (mut base, reader) = LmdbBase::open(directory.path(), 256 * 1024).unwrap();
-    let mark = Mark { entry: 3, term: 2, members: b"these"[..].into(), ..Mark::default() };
+    let mark = LogPosition { entry: 3, term: 2, members: b"these"[..].into(), ..LogPosition::default() };
     base.apply(&mut std::iter::once((&b"k"[..], Some(&b"v"[..]))), Some(&mark)).unwrap();
     let large = vec![1; 400 * 1024];
-    let later = Mark::default();
+    let later = LogPosition::default();
     let result = base.apply(&mut std::iter::once((&b"k"[..], Some(&large[..]))), Some(&later));
     assert!(matches!(result, Err(BaseError::Full(_))), "{result:?}");
     assert_eq!(base.mark().unwrap(), Some(mark));

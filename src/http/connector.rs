@@ -24,7 +24,7 @@ use super::config::{HttpConfig, HttpIngress, HttpRole, Targets};
 /// The HTTP server's request to a worker to accept a client's record. [`CommitNotice::Taken`] answers it
 /// once.
 #[derive(Debug)]
-pub struct Take {
+pub struct TakeRecord {
     pub request: u64,
     pub record: TakenRecord,
 }
@@ -100,7 +100,9 @@ struct HttpConnector;
 
 impl Connector for HttpConnector {
     fn handle_parcel(&mut self, parcel: &DriverParcel, worker: &mut dyn WorkerApi) {
-        let Some(Take { request, record }) = parcel.get() else { unreachable!("the server sends only this") };
+        let Some(TakeRecord { request, record }) = parcel.get() else {
+            unreachable!("the server sends only this")
+        };
         let TakenRecord { target, value, headers, idempotency, reply_to } = record.clone();
         let scope = || [SCOPE_PREFIX, target.function_type().as_str().as_bytes()].concat();
         let repeat_key = idempotency.map(|(id, remembered)| RepeatKey { scope: scope(), id, remembered });

@@ -9,7 +9,7 @@ use super::entry::Content;
 use super::manifest::{CleanStop, Manifest};
 use super::recovery::{LogEntryVisitor, Scan, scan};
 use super::segment::{DirectoryListing, SegmentHeader};
-use super::{Ballot, Disk, LostEpochs, Mark, OpenError};
+use super::{Disk, LogPosition, LostEpochs, OpenError, TermAndVote};
 
 /// Reads the log without the LMDB base, to tell a repair which versions of the base the log can bring up to
 /// date. It writes nothing.
@@ -60,13 +60,14 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
     pub fn is_shared(&mut self) -> Result<bool, OpenError> {
         // Only a cluster member has a term or vote. Scanning the newest segment is enough, since its header
         // repeats the ballot of the older ones.
-        let mark = Mark { entry: self.beginnings.last().copied().unwrap_or(0), ..Mark::default() };
-        Ok(self.has_voted || self.scan(mark, &mut |_, _, _| Ok(()))?.ballot != Ballot::default())
+        let mark =
+            LogPosition { entry: self.beginnings.last().copied().unwrap_or(0), ..LogPosition::default() };
+        Ok(self.has_voted || self.scan(mark, &mut |_, _, _| Ok(()))?.ballot != TermAndVote::default())
     }
 
     /// The last log entry that a start could replay onto a database that has the entries up to `mark`. `None`
     /// if the log begins after `mark`, so that entries are missing between them.
-    pub fn end_from(&mut self, mark: &Mark) -> Result<Option<u64>, OpenError> {
+    pub fn end_from(&mut self, mark: &LogPosition) -> Result<Option<u64>, OpenError> {
         match self.scan(mark.clone(), &mut |_, _, _| Ok(())) {
             Err(OpenError::BaseLost { .. }) => Ok(None),
             scanned => Ok(Some(scanned?.last.entry)),
@@ -83,18 +84,18 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
     pub fn beginning(&mut self) -> Result<Option<u64>, OpenError> {
         let mut best = None;
         for entry in self.beginnings.clone().into_iter().rev() {
-            let end = self.end_from(&Mark { entry, ..Mark::default() })?;
+            let end = self.end_from(&LogPosition { entry, ..LogPosition::default() })?;
             best = best.max(end.map(|end| (end, std::cmp::Reverse(entry))));
         }
         Ok(best.map(|(_, entry)| entry.0))
     }
 
-    /// Rebuilds a database's lost `Mark` (its position in the log) for the log entry `entry`. Epoch and time
+    /// Rebuilds a database's lost `LogPosition` for the log entry `entry`. Epoch and time
     /// come from `older` or from the last clean stop, whichever is later. If a frame follows, the epoch is
     /// the one before that frame's.
-    pub fn mark_at(&mut self, entry: u64, older: &Mark) -> Result<Mark, OpenError> {
+    pub fn mark_at(&mut self, entry: u64, older: &LogPosition) -> Result<LogPosition, OpenError> {
         let stopped = self.stopped.as_ref().map(CleanStop::synced).filter(|stop| older.entry < stop.entry);
-        let mut mark = Mark { entry, ..stopped.unwrap_or_else(|| older.clone()) };
+        let mut mark = LogPosition { entry, ..stopped.unwrap_or_else(|| older.clone()) };
         let mut next = None;
         self.scan(mark.clone(), &mut |_, content, _| {
             if let Content::Frame { head, .. } = content {
@@ -109,11 +110,13 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
     /// Visits each key in the log, including those that a base already holds.
     pub fn keys(&mut self, visit: &mut dyn FnMut(&[u8])) -> Result<(), OpenError> {
         let Some(entry) = self.beginning()? else { return Ok(()) };
-        self.scan(Mark { entry, ..Mark::default() }, &mut |_, content, _| content.visit(|key, _| visit(key)))
-            .map(drop)
+        self.scan(LogPosition { entry, ..LogPosition::default() }, &mut |_, content, _| {
+            content.visit(|key, _| visit(key))
+        })
+        .map(drop)
     }
 
-    fn scan(&mut self, mark: Mark, visit: &mut LogEntryVisitor<'_>) -> Result<Scan, OpenError> {
-        scan(self.disk, &self.numbers, Some(mark).filter(|mark| *mark != Mark::default()), visit)
+    fn scan(&mut self, mark: LogPosition, visit: &mut LogEntryVisitor<'_>) -> Result<Scan, OpenError> {
+        scan(self.disk, &self.numbers, Some(mark).filter(|mark| *mark != LogPosition::default()), visit)
     }
 }

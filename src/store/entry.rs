@@ -25,7 +25,7 @@ use fogfun_core::state::frame::{MalformedFrame, encode_record, read_records, rea
 use serde::{Deserialize, Serialize};
 
 use super::compression::{Compression, compress, decompress};
-use super::{LogEntry, Mark};
+use super::{LogEntry, LogPosition};
 
 pub(super) const ENTRY_HEADER_BYTES: usize = 40;
 /// Entries begin at multiples of this many bytes of the file.
@@ -101,7 +101,7 @@ impl Entry {
 
 /// A board's current term and vote. It is durable before any other board learns of it.
 #[derive(minicbor::Encode, minicbor::Decode, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct Ballot {
+pub struct TermAndVote {
     /// The highest term that the board has seen. Below 2^56.
     #[n(0)]
     pub term: u64,
@@ -193,9 +193,9 @@ impl<'a> StoredEntry<'a> {
     }
 
     /// The term and vote, if this record stores a ballot rather than a log entry.
-    pub(super) fn ballot(&self) -> Option<Ballot> {
+    pub(super) fn ballot(&self) -> Option<TermAndVote> {
         let vote = self.payload.first_chunk().copied().map(u64::from_le_bytes)?;
-        (self.kind == KIND_BALLOT).then_some(Ballot { term: self.term, vote })
+        (self.kind == KIND_BALLOT).then_some(TermAndVote { term: self.term, vote })
     }
 
     pub(super) fn content(&self) -> Result<Content<'a>, MalformedFrame> {
@@ -237,7 +237,7 @@ impl<'a> Content<'a> {
     }
 }
 
-impl Mark {
+impl LogPosition {
     /// Advances this log position to `entry`, and takes over the epoch, time or members that the entry sets.
     pub(super) fn pass(&mut self, entry: u64, term: u64, content: &Content<'_>) {
         self.entry = entry;
@@ -288,7 +288,7 @@ pub(super) fn encode_entries(
 
 /// Encodes a term and vote into `out`, to be written after the log entry `synced`. The bytes of `more` follow
 /// the vote.
-pub(super) fn encode_ballot(out: &mut Vec<u8>, random: u64, synced: u64, ballot: Ballot, more: &[u8]) {
+pub(super) fn encode_ballot(out: &mut Vec<u8>, random: u64, synced: u64, ballot: TermAndVote, more: &[u8]) {
     let payload = &[&ballot.vote.to_le_bytes(), more].concat();
     let stored = StoredEntry { number: synced + 1, term: ballot.term, synced, kind: KIND_BALLOT, payload };
     encode_one(out, stored, random, Compression::None);

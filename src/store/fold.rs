@@ -28,7 +28,7 @@ use fogfun_core::state::frame::{encode_record, take_record, take_section};
 use foldhash::fast::FixedState;
 
 use super::entry::Content;
-use super::{Base, Entry, Mark};
+use super::{Base, Entry, LogPosition};
 
 /// The puts and deletes that are in the log but not yet in the LMDB base, for each key group, oldest first.
 pub(super) struct PendingChanges {
@@ -119,7 +119,7 @@ impl PendingChanges {
 /// now.
 #[derive(Debug)]
 pub struct PendingFold {
-    pub mark: Mark,
+    pub mark: LogPosition,
     /// The records of each key group, in key order.
     pub(super) groups: Vec<Vec<u8>>,
 }
@@ -195,7 +195,7 @@ impl<'a> MergedRecords<'a> {
 
 pub(super) struct Fold {
     /// The log position up to which the database will be complete after this fold.
-    pub(super) target: Mark,
+    pub(super) target: LogPosition,
     /// Bytes of the log that this fold covers.
     pub(super) bytes: u64,
     deletes: SortedRecords,
@@ -220,7 +220,7 @@ struct RemainingChanges {
 }
 
 impl Fold {
-    pub(super) fn new(target: Mark, bytes: u64, changes: PendingChanges) -> Self {
+    pub(super) fn new(target: LogPosition, bytes: u64, changes: PendingChanges) -> Self {
         let mut fold =
             Self { target, bytes, deletes: SortedRecords::default(), puts: SortedRecords::default() };
         for Group { mut records, .. } in changes.groups {
@@ -244,7 +244,7 @@ impl Fold {
         &mut self,
         base: &mut B,
         keys_max: usize,
-        mark: Option<&Mark>,
+        mark: Option<&LogPosition>,
     ) -> Result<bool, BaseError> {
         let Self { deletes, puts, .. } = self;
         let (part, is_last_part) = if deletes.count == 0 { (puts, true) } else { (deletes, puts.count == 0) };
@@ -389,13 +389,13 @@ mod tests {
                 base.set_space((!is_ending && random.bool()).then(|| base.used()));
                 let mut under_way = match fold.take() {
                     Some(fold) => fold,
-                    None => Fold::new(Mark::default(), 0, std::mem::take(&mut changes)),
+                    None => Fold::new(LogPosition::default(), 0, std::mem::take(&mut changes)),
                 };
                 match under_way.step(&mut base, random.usize(1..9), None) {
                     Ok(false) => fold = Some(under_way),
                     Ok(true) if is_ending => {
                         // Fold the changes that arrived meanwhile.
-                        let mut rest = Fold::new(Mark::default(), 0, std::mem::take(&mut changes));
+                        let mut rest = Fold::new(LogPosition::default(), 0, std::mem::take(&mut changes));
                         while !rest.step(&mut base, 9, None).unwrap() {}
                     }
                     Ok(true) => {}
@@ -433,7 +433,7 @@ mod tests {
             let bytes = changes.groups[group].records.len() as u64;
             assert!(bytes <= count * 33 * 1024 / 8 * 9, "{bytes} bytes");
         }
-        let fold = Fold::new(Mark::default(), 0, changes);
+        let fold = Fold::new(LogPosition::default(), 0, changes);
         assert_eq!((fold.puts.groups.len(), fold.puts.count as u64), (1, count));
         assert!(count * 33 * 1024 >= fold.puts.groups[0].buffer.capacity() as u64);
     }
@@ -444,7 +444,7 @@ mod tests {
         let mut changes = PendingChanges::default();
         let value = vec![7; FOLD_TRANSACTION_BYTES / 4];
         (0..20).for_each(|id| changes.note(&key(id), Some(&value), Some(&base)));
-        let target = Mark { entry: 1, ..Mark::default() };
+        let target = LogPosition { entry: 1, ..LogPosition::default() };
         let mut fold = Fold::new(target.clone(), 0, changes);
         assert_eq!(fold.puts.next_transaction(100), 4);
         base.set_space(Some(FOLD_TRANSACTION_BYTES * 3));

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use fogfun_core::state::base::BaseError;
 use fogfun_core::state::epoch::Epoch;
 
-use super::{Ballot, Compression, Entry, LogEntry};
+use super::{Compression, Entry, LogEntry, TermAndVote};
 
 #[derive(Debug)]
 pub enum StoreCommand {
@@ -14,7 +14,7 @@ pub enum StoreCommand {
     /// Truncates the log after the entry `follows`, appends `entries` and stores `ballot`, all in one durable
     /// step. Only for a shared log ([`Store::open_shared`](super::Store::open_shared)). Entries of a finished
     /// or running fold must not be truncated, and every entry must be [understood](Entry::is_understood).
-    Write { follows: u64, entries: Vec<Entry>, ballot: Option<Ballot> },
+    Write { follows: u64, entries: Vec<Entry>, ballot: Option<TermAndVote> },
     /// After [`StoreEvent::Failed`]: repeats the failed write in a new segment.
     Rewrite,
     /// Runs one step of a fold, which compacts the log into the LMDB base, and starts a fold if none is

@@ -39,7 +39,7 @@ pub use manifest::{LostEpochs, found, give_up_log, identity, note_given_up, set_
 pub use writer::{ANY_END, Recovered, ReplicatedLog, Store, StoreStatus};
 
 pub use self::compression::Compression;
-pub use self::entry::{Ballot, Entry};
+pub use self::entry::{Entry, TermAndVote};
 pub use self::fold::PendingFold;
 pub use self::io::{LogFill, OpenError, StoreCommand, StoreEvent, StoreFailure, StoreLimits};
 
@@ -77,12 +77,12 @@ pub trait Base {
     fn apply(
         &mut self,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
-        mark: Option<&Mark>,
+        mark: Option<&LogPosition>,
     ) -> Result<(), BaseError>;
 
     /// The log position up to which the last complete fold brought this database; `None` if no fold has
     /// completed.
-    fn mark(&self) -> Result<Option<Mark>, BaseError>;
+    fn mark(&self) -> Result<Option<LogPosition>, BaseError>;
 
     /// The first key at or after `from`. If that key is in a later key group, the result may be only a lower
     /// bound of it.
@@ -110,7 +110,7 @@ pub trait Base {
 /// A position in the log, with the epoch, time and members at that entry. The LMDB base stores one to say how
 /// much of the log it contains.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Mark {
+pub struct LogPosition {
     /// Every log entry up to this one is in the base, and had been synced.
     pub entry: u64,
     /// The term of `entry`.

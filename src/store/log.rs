@@ -20,14 +20,14 @@ use fogfun_core::limits::{APPEND_BUFFER_KEPT_BYTES, ZERO_AHEAD_BYTES};
 
 use super::entry::{encode_ballot, encode_entries};
 use super::segment::{FORMAT, PAGE_BYTES, Segment, SegmentHeader, log_name, spare_name};
-use super::{Ballot, Disk, Entry, StoreLimits};
+use super::{Disk, Entry, StoreLimits, TermAndVote};
 
 pub(super) struct Log<D: Disk> {
     pub(super) disk: D,
     limits: StoreLimits,
     identity: u64,
     /// The term and vote of the last write; durable if that write succeeded.
-    ballot: Ballot,
+    ballot: TermAndVote,
     /// Generates the random numbers that distinguish the uses of a recycled file. Seeded, so that simulations
     /// are reproducible.
     random: fastrand::Rng,
@@ -54,7 +54,7 @@ impl<D: Disk> Log<D> {
             disk,
             limits,
             identity: 0,
-            ballot: Ballot::default(),
+            ballot: TermAndVote::default(),
             random: fastrand::Rng::with_seed(entropy),
             number_next: 1,
             closed: Vec::new(),
@@ -76,12 +76,12 @@ impl<D: Disk> Log<D> {
         self.number_next = number_next;
     }
 
-    pub(super) fn ballot(&self) -> Ballot {
+    pub(super) fn ballot(&self) -> TermAndVote {
         self.ballot
     }
 
     /// Durably appends entries after the entry `follows`, and the ballot if it changed.
-    pub(super) fn append(&mut self, follows: u64, entries: &[Entry], ballot: Ballot) -> io::Result<()> {
+    pub(super) fn append(&mut self, follows: u64, entries: &[Entry], ballot: TermAndVote) -> io::Result<()> {
         let is_new_ballot = std::mem::replace(&mut self.ballot, ballot) != ballot;
         let Some(active) = self.active.as_mut().filter(|active| active.segment.last == follows) else {
             return self.begin(follows, entries, ballot);
@@ -126,7 +126,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Starts a new segment file with these entries after the entry `follows`, and makes it durable.
-    pub(super) fn begin(&mut self, follows: u64, entries: &[Entry], ballot: Ballot) -> io::Result<()> {
+    pub(super) fn begin(&mut self, follows: u64, entries: &[Entry], ballot: TermAndVote) -> io::Result<()> {
         self.ballot = ballot;
         let (spare, file, length) = self.take_spare()?;
         let prepared = match self.prepare(file, length, follows, entries) {
@@ -187,7 +187,7 @@ impl<D: Disk> Log<D> {
         self.number_next += 1;
         let random = self.random.u64(..);
         self.buffer.clear();
-        let ballot = (self.ballot != Ballot::default()).then_some(self.ballot);
+        let ballot = (self.ballot != TermAndVote::default()).then_some(self.ballot);
         let header =
             SegmentHeader { format: FORMAT, number, random, follows, identity: self.identity, ballot };
         header.encode(&mut self.buffer);

@@ -28,7 +28,7 @@ use super::sealed_block::{seal, unseal};
 use super::segment::{
     DirectoryListing, FORMAT, LogFileName, MANIFEST_NEW, PAGE_BYTES, SegmentBytes, SegmentHeader,
 };
-use super::{Ballot, Disk, Mark, OpenError};
+use super::{Disk, LogPosition, OpenError, TermAndVote};
 
 /// Epochs that were committed and that the storage lost.
 #[derive(minicbor::Encode, minicbor::Decode, Clone, PartialEq, Eq, Debug)]
@@ -55,7 +55,7 @@ impl LostEpochs {
 
     /// Describes the loss of all epochs after the log position `intact`. `last` is the highest epoch that is
     /// known to have existed.
-    pub(super) fn behind(intact: &Mark, last: Epoch, text: String) -> Self {
+    pub(super) fn behind(intact: &LogPosition, last: Epoch, text: String) -> Self {
         let TimeStamp { runtime_ms, proven } = intact.time;
         let since_ms =
             proven.map(|(then_ms, wall_ms)| wall_ms.saturating_add(runtime_ms).saturating_sub(then_ms));
@@ -117,19 +117,25 @@ pub(super) struct CleanStop {
 }
 
 impl CleanStop {
-    pub(super) fn new(synced: &Mark, folded: u64, digest: u64) -> Self {
-        let Mark { entry, epoch, view, time: TimeStamp { runtime_ms, proven }, .. } = *synced;
+    pub(super) fn new(synced: &LogPosition, folded: u64, digest: u64) -> Self {
+        let LogPosition { entry, epoch, view, time: TimeStamp { runtime_ms, proven }, .. } = *synced;
         Self { entry, epoch: epoch.0, view, runtime_ms, proven, folded, digest }
     }
 
     /// The position at which the log ended at the clean stop.
-    pub(super) fn synced(&self) -> Mark {
+    pub(super) fn synced(&self) -> LogPosition {
         let time = TimeStamp { runtime_ms: self.runtime_ms, proven: self.proven };
-        Mark { entry: self.entry, epoch: Epoch(self.epoch), view: self.view, time, ..Mark::default() }
+        LogPosition {
+            entry: self.entry,
+            epoch: Epoch(self.epoch),
+            view: self.view,
+            time,
+            ..LogPosition::default()
+        }
     }
 
     /// Describes the lost epochs if the log, which now ends at `last`, was longer at the clean stop.
-    pub(super) fn lost_behind(&self, last: &Mark) -> Option<LostEpochs> {
+    pub(super) fn lost_behind(&self, last: &LogPosition) -> Option<LostEpochs> {
         let found = last.entry;
         let synced = self.entry;
         let text =
@@ -148,7 +154,7 @@ pub(super) struct SharedEnd {
     #[n(1)]
     pub(super) entry: u64,
     #[n(2)]
-    pub(super) ballot: Ballot,
+    pub(super) ballot: TermAndVote,
     /// The number of the newest segment.
     #[n(3)]
     pub(super) segment: u64,
@@ -159,7 +165,7 @@ impl SharedEnd {
     ///
     /// A leader may truncate the log after the next start, so this record is valid only while no later
     /// segment exists. Every start creates a segment, so no start has to erase the record.
-    pub(super) fn is_lost(&self, listing: &DirectoryListing, last: &Mark) -> bool {
+    pub(super) fn is_lost(&self, listing: &DirectoryListing, last: &LogPosition) -> bool {
         let newest = listing.logs.last().copied().unwrap_or(0);
         match newest.cmp(&self.segment) {
             Ordering::Less => true,
@@ -301,7 +307,7 @@ pub fn found<D: Disk>(disk: &mut D, identity: u64, lacks: Option<String>) -> io:
 
 /// Lets a directory that has lost its log continue from its database, which ends at `mark`, and records the
 /// later epochs as lost. If the directory's identity is lost too, `entropy` becomes the new one.
-pub fn give_up_log<D: Disk>(disk: &mut D, mark: &Mark, entropy: u64) -> Result<(), OpenError> {
+pub fn give_up_log<D: Disk>(disk: &mut D, mark: &LogPosition, entropy: u64) -> Result<(), OpenError> {
     let listing = DirectoryListing::read(disk)?;
     let mut manifest = Manifest::load_if_any(disk, &listing)?.unwrap_or_else(|| Manifest::new(entropy));
     let last = manifest.stopped.take().map_or(mark.epoch, |stopped| stopped.synced().epoch);

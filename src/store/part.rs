@@ -6,7 +6,7 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame::{encode_record, take_record};
 
 use super::sealed_block::{seal, unseal};
-use super::{Base, Disk, Mark, Store, StoreCommand, StoreEvent, StoreFailure};
+use super::{Base, Disk, LogPosition, Store, StoreCommand, StoreEvent, StoreFailure};
 
 #[derive(Clone, Debug, minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
@@ -37,7 +37,7 @@ impl Part {
 
     /// Writes this part's keys and values to the database `base` in one transaction, and stores `mark` as its
     /// log position if given.
-    pub fn put(&self, base: &mut impl Base, mark: Option<&Mark>) -> Result<(), BaseError> {
+    pub fn put(&self, base: &mut impl Base, mark: Option<&LogPosition>) -> Result<(), BaseError> {
         let mut rest = &self.records[..];
         base.apply(&mut std::iter::from_fn(|| take_record(&mut rest)), mark)
     }
@@ -57,7 +57,7 @@ pub struct IncomingCopy<B> {
     base: B,
     /// The source's log position when it read the first part. Later parts may have newer values, which the
     /// log after this position contains too.
-    mark: Option<Mark>,
+    mark: Option<LogPosition>,
     /// The first key of the next part; `None` after the last part.
     wanted: Option<Vec<u8>>,
 }
@@ -75,7 +75,12 @@ impl<B: Base> IncomingCopy<B> {
     /// Stores the received part that begins at `from_key`. `mark` is the source's log position just before it
     /// read the part. Returns false and stores nothing if this is not the next part, but a late answer to an
     /// abandoned request.
-    pub fn take(&mut self, from_key: &[u8], mark: Option<Mark>, part: Part) -> Result<bool, BaseError> {
+    pub fn take(
+        &mut self,
+        from_key: &[u8],
+        mark: Option<LogPosition>,
+        part: Part,
+    ) -> Result<bool, BaseError> {
         if self.wanted() != Some(from_key) {
             return Ok(false);
         }

@@ -22,20 +22,20 @@ use super::entry::{
     Content, ENTRY_ALIGNMENT, ENTRY_HEADER_BYTES, StoredEntry, payload_length, size_of_payload,
 };
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, SegmentBytes, SegmentHeader, log_name};
-use super::{Ballot, Disk, Entry, LostEpochs, Mark, OpenError};
+use super::{Disk, Entry, LogPosition, LostEpochs, OpenError, TermAndVote};
 
 /// A callback for a key and its value; `None` is a delete.
 pub(super) type ChangeVisitor<'r> = dyn FnMut(&[u8], Option<&[u8]>) + 'r;
 
-/// A callback for each log entry that is not in the database yet. It also gets the `Mark` (log position)
+/// A callback for each log entry that is not in the database yet. It also gets the `LogPosition`
 /// after that entry.
 pub(super) type LogEntryVisitor<'v> =
-    dyn FnMut(&StoredEntry<'_>, &Content<'_>, &Mark) -> Result<(), MalformedFrame> + 'v;
+    dyn FnMut(&StoredEntry<'_>, &Content<'_>, &LogPosition) -> Result<(), MalformedFrame> + 'v;
 
 #[derive(Default)]
 pub(super) struct Scan {
     /// The position of the last usable entry, with the epoch and time of the last usable frame.
-    pub(super) last: Mark,
+    pub(super) last: LogPosition,
     /// The last usable entry that a later write proves to have been synced.
     pub(super) proven: u64,
     /// The usable entries after `proven`. They may not be on disk yet, so the start writes them again.
@@ -44,7 +44,7 @@ pub(super) struct Scan {
     /// end.
     pub(super) tail_bytes: Vec<u8>,
     /// The highest term and vote found anywhere in the log.
-    pub(super) ballot: Ballot,
+    pub(super) ballot: TermAndVote,
     /// The keys and values of the MQTT session entries found after a corruption. They are kept, because they
     /// record what the broker knows.
     pub(super) salvage: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -63,7 +63,7 @@ pub(super) struct Scan {
 pub(super) fn scan<D: Disk>(
     disk: &mut D,
     numbers: &[u64],
-    mark: Option<Mark>,
+    mark: Option<LogPosition>,
     visit: &mut LogEntryVisitor<'_>,
 ) -> Result<Scan, OpenError> {
     let mut buffer = SegmentBytes::default();
@@ -98,7 +98,7 @@ fn limit_behind(headers: &[(u64, Option<SegmentHeader>)], index: usize) -> u64 {
 #[derive(Default)]
 struct Walk {
     scan: Scan,
-    mark: Mark,
+    mark: LogPosition,
     /// The number of the next expected entry.
     next: u64,
     /// The number of the first entry that is missing or damaged and is not in the database either, with a
@@ -115,7 +115,7 @@ struct Walk {
 }
 
 impl Walk {
-    fn new(mark: Mark) -> Self {
+    fn new(mark: LogPosition) -> Self {
         let scan = Scan { last: mark.clone(), proven: mark.entry, ..Scan::default() };
         Self { scan, next: mark.entry + 1, mark, ..Self::default() }
     }

@@ -23,7 +23,7 @@ use fogfun_core::limits::READ_ATTEMPTS_MAX;
 
 use super::entry::{ENTRY_HEADER_BYTES, StoredEntry, encode_ballot};
 use super::sealed_block::{seal, unseal};
-use super::{Ballot, Disk};
+use super::{Disk, TermAndVote};
 
 /// The format version, which covers the manifest, the segments and the entries.
 pub(super) const FORMAT: u32 = 1;
@@ -44,7 +44,7 @@ pub(super) struct SegmentHeader {
     #[n(4)]
     pub(super) identity: u64,
     #[n(5)]
-    pub(super) ballot: Option<Ballot>,
+    pub(super) ballot: Option<TermAndVote>,
 }
 
 impl SegmentHeader {
@@ -81,7 +81,7 @@ impl SegmentHeader {
     fn of_ballot(bytes: &[u8]) -> Option<Self> {
         let random = u64::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
         let stored = StoredEntry::decode(bytes, random)?;
-        let ballot = Some(stored.ballot()?).filter(|ballot| *ballot != Ballot::default());
+        let ballot = Some(stored.ballot()?).filter(|ballot| *ballot != TermAndVote::default());
         let [_vote, number, identity] = stored.payload.as_chunks().0 else { return None };
         let number = u64::from_le_bytes(*number);
         let identity = u64::from_le_bytes(*identity);

@@ -22,7 +22,10 @@ use super::log::Log;
 use super::manifest::{CleanStop, LostEpochs, Manifest, SharedEnd, manifest_name};
 use super::recovery::{ChangeVisitor, Scan, scan};
 use super::segment::MANIFEST_NEW;
-use super::{Ballot, Base, Disk, Entry, LogEntry, Mark, StoreCommand, StoreEvent, StoreFailure, StoreLimits};
+use super::{
+    Base, Disk, Entry, LogEntry, LogPosition, StoreCommand, StoreEvent, StoreFailure, StoreLimits,
+    TermAndVote,
+};
 
 mod start;
 
@@ -35,9 +38,9 @@ pub struct Store<D: Disk, B: Base> {
     manifest_number: u64,
     /// The position of the last entry that is durable on this board, with the epoch and time of the last
     /// frame.
-    synced: Mark,
+    synced: LogPosition,
     /// The log position up to which entries have been folded into the LMDB base.
-    mark: Mark,
+    mark: LogPosition,
     /// Bytes of the entries between `mark` and `synced`.
     unfolded_bytes: u64,
     /// The changes that are in the log but not yet in the LMDB base, kept in memory for the next fold.
@@ -57,24 +60,24 @@ enum UnfoldedChanges {
     /// On a single board: the puts and deletes that wait for a fold, except those that a running fold is
     /// writing.
     Alone(PendingChanges),
-    /// In a replicated log: each entry, with the `Mark` (log position) that the database gets if a fold ends
+    /// In a replicated log: each entry, with the `LogPosition` that the database gets if a fold ends
     /// at that entry.
-    Shared(VecDeque<(Mark, Entry)>),
+    Shared(VecDeque<(LogPosition, Entry)>),
 }
 
 /// The write to the log that is in progress. It is kept if it fails, so that `Rewrite` can repeat it.
 struct PendingWrite {
     follows: u64,
     entries: Vec<Entry>,
-    ballot: Ballot,
+    ballot: TermAndVote,
 }
 
 /// The contents of a cluster member's replicated log, from which Raft starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReplicatedLog {
-    pub ballot: Ballot,
+    pub ballot: TermAndVote,
     /// The log position up to which entries have been folded into the LMDB base.
-    pub mark: Mark,
+    pub mark: LogPosition,
     /// The hash of the database at `mark`, from [`Store::digest`].
     pub digest: Option<u64>,
     /// Every entry after `mark`.
@@ -179,9 +182,9 @@ impl<D: Disk, B: Base> Store<D, B> {
         self.recovered(self.mark_at(last), 0)
     }
 
-    /// The `Mark` (log position) that the database gets if it is folded up to the entry `last`, or to the end
+    /// The `LogPosition` that the database gets if it is folded up to the entry `last`, or to the end
     /// of the log if that is earlier.
-    fn mark_at(&self, last: u64) -> &Mark {
+    fn mark_at(&self, last: u64) -> &LogPosition {
         match &self.unfolded {
             UnfoldedChanges::Alone(_) => &self.synced,
             UnfoldedChanges::Shared(entries) => {
@@ -256,7 +259,7 @@ impl<D: Disk, B: Base> Store<D, B> {
 
     fn needs_copy(&self) -> Option<String> {
         let Manifest { degraded, damaged, lacks, lost_end, .. } = &self.manifest;
-        let is_alone = self.synced.members.is_empty() && self.kept.ballot == Ballot::default();
+        let is_alone = self.synced.members.is_empty() && self.kept.ballot == TermAndVote::default();
         if is_alone || lacks.is_some() {
             return None;
         }
@@ -270,7 +273,7 @@ impl<D: Disk, B: Base> Store<D, B> {
 
     /// Notes for the next start that the synced entries up to `last` are committed. Does not sync.
     pub fn note_committed(&mut self, last: u64) {
-        let Mark { term, entry, .. } = *self.mark_at(last);
+        let LogPosition { term, entry, .. } = *self.mark_at(last);
         let _a_start_does_without = CommitNote { term, entry }.write(&mut self.log.disk);
     }
 
@@ -383,7 +386,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         self.write(follows, entries, self.kept.ballot)
     }
 
-    fn write(&mut self, follows: u64, mut entries: Vec<Entry>, ballot: Ballot) -> StoreEvent {
+    fn write(&mut self, follows: u64, mut entries: Vec<Entry>, ballot: TermAndVote) -> StoreEvent {
         let kept = &mut self.kept;
         kept.ballot = ballot;
         if kept.entries.is_empty() {

@@ -15,7 +15,7 @@ use fogfun_core::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::migration::{FormerName, Stage};
-use fogfun_core::support::Support;
+use fogfun_core::support::ClusterCapabilities;
 pub use fogfun_core::value::key_group::WorkerIndex;
 use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypeName, TypedValue};
@@ -42,14 +42,14 @@ pub enum WorkerInput {
     /// Answers [`ShellRequest::Compute`].
     Computed { number: u64, outcome: Outcome },
     /// Answers [`ShellRequest::Leave`], once the peers have ended the sessions.
-    Left(Box<Leaving>),
+    Left(Box<SessionCleanupRequest>),
     /// A value for a connector from its driver, which is the host code that owns that kind of connector's
     /// sockets.
     Parcel { connector: ConnectorIndex, parcel: DriverParcel },
     /// Answers [`ShellRequest::Operate`]: what the operation returned, or why it failed.
     Operated { number: OperationNumber, result: Result<TypedValue, String> },
     /// An admin request. Answered once by [`ShellRequest::Admin`], when the answer's content is committed.
-    Admin { request: u64, question: AdminRequest },
+    Admin { request: u64, admin_request: AdminRequest },
     /// Commits fail, so the answer to this request must not wait for one.
     AnswerNow { request: u64 },
 }
@@ -79,7 +79,7 @@ pub enum Broadcast {
     /// All boards of the cluster now have the same module as this one, so the module's renames may begin.
     SameModule,
     /// The features that all members of the cluster support have changed.
-    Support(Support),
+    Support(ClusterCapabilities),
     /// A program has reported whether it uses the new name of the module's rename with this index.
     NameChecked(usize, NameCheck),
     /// Stop accepting records and finish the running work by this deadline. Answered by
@@ -126,7 +126,7 @@ pub enum ShellRequest {
         parcel: DriverParcel,
     },
     /// End sessions that the module no longer names. Answered by [`WorkerInput::Left`] on success.
-    Leave(Box<Leaving>),
+    Leave(Box<SessionCleanupRequest>),
     /// Call a remote function. Answered once by [`WorkerInput::Called`].
     Call(Call),
     /// Invoke a function in a helper process on any board. Answered once by [`WorkerInput::Computed`].
@@ -169,7 +169,7 @@ pub struct JournalEntries {
 /// A request to end obsolete sessions at their peers, such as MQTT brokers. The shell passes it back to the
 /// worker when they have ended.
 #[derive(Debug)]
-pub struct Leaving {
+pub struct SessionCleanupRequest {
     /// The sessions to end, in a form that only the driver of their connector kind reads.
     pub formers: DriverParcel,
     pub(super) of: LeftBy,

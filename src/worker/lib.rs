@@ -444,7 +444,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 self.end_operation(now, operation, outcome);
                 self.operations.begin(&mut self.outputs);
             }
-            WorkerInput::Admin { request, question } => self.handle_admin(now, request, question),
+            WorkerInput::Admin { request, admin_request } => self.handle_admin(now, request, admin_request),
             WorkerInput::AnswerNow { request } => self.outputs.release_answer(request),
         }
 

@@ -4,7 +4,7 @@ use embassy_time::Instant;
 
 use crate::frame::Frame;
 use crate::members::BoardId;
-use crate::peer_info::{Admission, ComputeInfo, Fault, SnapshotsInfo};
+use crate::peer_info::{ComputeInfo, Fault, JoinPlan, SnapshotsInfo};
 use crate::repair::RepairHistory;
 use crate::replicated::{LeaderHandoff, ReplicatedInput, ReplicatedOutput};
 
@@ -37,7 +37,7 @@ pub enum MemberInput {
     /// that member's id, and the name of the refused process.
     Twins(Vec<(BoardId, String)>),
     /// On the leader: what it plans for the boards that ask to join. It is gossiped to the other boards.
-    Admission(Option<Admission>),
+    Admission(Option<JoinPlan>),
     /// A [twin](crate::twins), a process with a copy of the same data directory, keeps this board's identity.
     /// This process must stop taking part in the cluster.
     ShutOut { why: String },

@@ -1,11 +1,11 @@
 //! Tests one member, whose peers the test plays.
 
-use fogfun_store::{Ballot, LogFill};
+use fogfun_store::{LogFill, TermAndVote};
 
 use super::*;
 use crate::founding::MemberList;
 use crate::message::{Message, Rpc};
-use crate::{Folded, Position, RaftStart};
+use crate::{FoldedPrefix, Position, RaftStart};
 
 /// Board 1, and the time.
 struct Rig {
@@ -28,8 +28,8 @@ impl Rig {
         };
         let raft = RaftStart {
             id: BoardId(1),
-            ballot: Ballot { term: 1, vote: 0 },
-            folded: Folded { position: Position { term: 1, index: 1 }, members },
+            ballot: TermAndVote { term: 1, vote: 0 },
+            folded: FoldedPrefix { position: Position { term: 1, index: 1 }, members },
             entries: Vec::new(),
             lost_end: None,
             seed: 1,

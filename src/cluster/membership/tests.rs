@@ -4,7 +4,7 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_store::{LogEntry, LogFill, StoreFailure};
 
 use super::*;
-use crate::{Folded, Members, RaftEvent, RaftStart};
+use crate::{FoldedPrefix, Members, RaftEvent, RaftStart};
 
 /// Boards on links without delay. Their disks sync immediately, or hang.
 struct Cluster {
@@ -19,8 +19,8 @@ struct Cluster {
 
 #[derive(Default)]
 struct Board {
-    folded: Folded,
-    ballot: Ballot,
+    folded: FoldedPrefix,
+    ballot: TermAndVote,
     entries: Vec<Entry>,
     /// The disk does not complete writes.
     hangs: bool,
@@ -420,7 +420,7 @@ fn boards_that_a_recovery_left_behind_never_serve_again() {
 fn two_clusters_ignore_each_other_and_a_new_board_joins_neither() {
     let mut cluster = Cluster::new([]);
     for id in [1, 2] {
-        let folded = Folded { members: Members::founder(BoardId(id), 0, 0), ..Folded::default() };
+        let folded = FoldedPrefix { members: Members::founder(BoardId(id), 0, 0), ..FoldedPrefix::default() };
         cluster.start(id, Board { folded, ..Board::default() });
     }
     cluster.start(3, Board::default());

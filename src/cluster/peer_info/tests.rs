@@ -215,8 +215,10 @@ fn support_is_what_all_members_have_and_the_last_result_for_an_unheard_one() {
         other.handle_opened(BoardId(1));
         own.handle_gossip(&other.poll_output().unwrap().1).unwrap();
     }
-    let support =
-        |features, memory_mib: u64| Support { features, sizes: SizeLimits::of_memory(memory_mib * MIB) };
+    let support = |features, memory_mib: u64| ClusterCapabilities {
+        features,
+        sizes: SizeLimits::of_memory(memory_mib * MIB),
+    };
     let unknown = support(Features::before(Feature::Questions), 700);
     let found = |boards: &[u64]| own.support(&Members::of(boards.iter().copied().map(BoardId)), unknown);
     assert_eq!(found(&[1]), support(Features::ALL, 900));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use embassy_time::{Duration, Instant};
-use fogfun_store::{Ballot, Entry};
+use fogfun_store::{Entry, TermAndVote};
 
 use super::follower::Follower;
 use super::{BallotKind, ELECTION_TIMEOUT, Raft, Role};
@@ -30,7 +30,7 @@ impl Raft {
         self.postpone_election(now);
         if ballot != BallotKind::PreVote {
             self.elections += 1;
-            self.ballot = Ballot { term: self.ballot.term + 1, vote: self.id.0 };
+            self.ballot = TermAndVote { term: self.ballot.term + 1, vote: self.id.0 };
         }
         let votes = BTreeSet::from([self.id]);
         self.set_role(Role::Candidate(Candidate { ballot, votes, has_asked: false }));
@@ -170,7 +170,7 @@ impl Raft {
 
     /// Becomes a follower in a higher term, whose leader is unknown.
     pub(super) fn enter_term(&mut self, now: Instant, term: u64) {
-        self.ballot = Ballot { term, vote: 0 };
+        self.ballot = TermAndVote { term, vote: 0 };
         self.step_down(now);
     }
 

@@ -4,7 +4,7 @@ use embassy_time::Instant;
 use fogfun_store::Entry;
 
 use super::{ANSWER_AGAIN_AFTER, BallotKind, Raft, RaftEvent, RaftOutput, Role};
-use crate::log::{Folded, Log, Position};
+use crate::log::{FoldedPrefix, Log, Position};
 use crate::members::BoardId;
 use crate::message::Rpc;
 
@@ -246,7 +246,7 @@ impl Raft {
 
     /// Continues the log after a database that was copied from another board. If the log has the copy's last
     /// entry, later entries stay, since the leader may have counted them.
-    pub(super) fn on_copied(&mut self, copy: Folded) {
+    pub(super) fn on_copied(&mut self, copy: FoldedPrefix) {
         let index = copy.position.index;
         if let Role::Follower(follower) = &mut self.role {
             follower.copies = false;

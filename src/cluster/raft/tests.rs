@@ -127,8 +127,8 @@ fn a_follower_keeps_answering_while_a_large_entry_arrives() {
     let leader = BoardId(2);
     let start = RaftStart {
         id: BoardId(1),
-        ballot: Ballot::default(),
-        folded: Folded::default(),
+        ballot: TermAndVote::default(),
+        folded: FoldedPrefix::default(),
         entries: Vec::new(),
         lost_end: None,
         seed: 0,

@@ -1,6 +1,6 @@
 mod losses;
 
-use fogfun_store::{Ballot, StoreFailure};
+use fogfun_store::{StoreFailure, TermAndVote};
 
 use super::*;
 use crate::log::Position;
@@ -32,9 +32,9 @@ impl Cluster {
     fn new(count: u64) -> Self {
         let now = Instant::from_secs(1000);
         let members = Members::of((1..=count).map(BoardId));
-        let folded = Folded { position: Position { term: 1, index: 1 }, members };
+        let folded = FoldedPrefix { position: Position { term: 1, index: 1 }, members };
         let board = |id: u64| {
-            let ballot = Ballot { term: 1, vote: 0 };
+            let ballot = TermAndVote { term: 1, vote: 0 };
             let raft = RaftStart {
                 id: BoardId(id),
                 ballot,
@@ -86,9 +86,9 @@ impl Cluster {
     /// Restarts a board whose log has lost all entries after the first, up to `index` in the leader's term.
     fn damage_log(&mut self, at: usize, index: u64) {
         let MemberStatus { term, members, .. } = self.boards[at].member.status();
-        let folded = Folded { position: Position { term: 1, index: 1 }, members };
+        let folded = FoldedPrefix { position: Position { term: 1, index: 1 }, members };
         let id = BoardId(at as u64 + 1);
-        let ballot = Ballot { term, vote: 0 };
+        let ballot = TermAndVote { term, vote: 0 };
         let lost_end = Some(Position { term, index });
         let raft = RaftStart { id, ballot, folded, entries: Vec::new(), lost_end, seed: 7 };
         let start = MemberStart {

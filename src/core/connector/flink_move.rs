@@ -102,14 +102,14 @@ impl MovePhase {
 pub enum MoveQuery {
     /// Every worker enters this phase of the move, and then reports how many messages and timers it still
     /// has.
-    Census(MovePhase),
+    Remaining(MovePhase),
     /// Asks for the state entries after this key. The empty key asks for the first page.
     States(Vec<u8>),
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum MoveReport {
-    Census(Census),
+    Remaining(RemainingCounts),
     /// A page of unexpired state entries with their keys, and the key for the next query, which is `None`
     /// after the last page.
     States(Vec<(Vec<u8>, StateValue)>, Option<Vec<u8>>),
@@ -119,7 +119,7 @@ pub enum MoveReport {
 
 /// The messages and timers that remain on the node during a move to Flink, summed over all workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Census {
+pub struct RemainingCounts {
     /// Messages and async operations that have yet to run.
     pub waiting: u64,
     /// Timers, and messages that have not reached the gateway's outbox or their worker.

@@ -81,20 +81,20 @@ pub struct SessionView {
     pub is_ready: bool,
     pub incarnation: u64,
     /// How much of this egress's output the owner of the shared session has received.
-    pub taken: Amount,
+    pub taken: RecordTotals,
     /// This egress's results in the shared outbox, including any from before the start.
-    pub unsent: Amount,
+    pub unsent: RecordTotals,
     /// The number of this egress's results that have left the shared outbox.
     pub finished: u64,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Amount {
+pub struct RecordTotals {
     pub records: u64,
     pub bytes: u64,
 }
 
-impl Amount {
+impl RecordTotals {
     pub fn add(&mut self, bytes: u64) {
         self.records += 1;
         self.bytes += bytes;

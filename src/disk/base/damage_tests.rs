@@ -34,7 +34,10 @@ fn change(
         (key(random.u32(0..IDS)), (random.u8(..) > 50).then(|| vec![random.u8(..); bytes]))
     };
     let changes: BTreeMap<Vec<u8>, Option<Vec<u8>>> = (0..count).map(&mut draw).collect();
-    base.apply(&mut changes.iter().map(|(key, value)| (&key[..], value.as_deref())), Some(&Mark::default()))?;
+    base.apply(
+        &mut changes.iter().map(|(key, value)| (&key[..], value.as_deref())),
+        Some(&LogPosition::default()),
+    )?;
     for (key, value) in changes {
         match value {
             Some(value) => model.insert(key, value),

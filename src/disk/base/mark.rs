@@ -1,7 +1,7 @@
-//! The stored form of the `Mark`, the log position up to which the LMDB base is complete.
+//! The stored form of the `LogPosition` up to which the LMDB base is complete.
 
 use fogfun_core::state::epoch::{Epoch, TimeStamp};
-use fogfun_store::Mark;
+use fogfun_store::LogPosition;
 
 #[derive(minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
@@ -25,8 +25,8 @@ pub(super) struct MarkOnDisk {
     later: Option<u64>,
 }
 
-impl From<&Mark> for MarkOnDisk {
-    fn from(mark: &Mark) -> Self {
+impl From<&LogPosition> for MarkOnDisk {
+    fn from(mark: &LogPosition) -> Self {
         Self {
             entry: mark.entry,
             epoch: mark.epoch.0,
@@ -40,7 +40,7 @@ impl From<&Mark> for MarkOnDisk {
     }
 }
 
-impl From<MarkOnDisk> for Mark {
+impl From<MarkOnDisk> for LogPosition {
     fn from(mark: MarkOnDisk) -> Self {
         Self {
             entry: mark.entry,

@@ -21,8 +21,11 @@ fn format_1(directory: &Path) -> u64 {
     let keys: Vec<Vec<u8>> =
         (0..300_u16).map(|id| [&(id % 128).to_be_bytes()[..], &id.to_be_bytes()].concat()).collect();
     for (length, key) in keys.iter().enumerate().map(|(at, key)| (if at == 7 { 9_000 } else { at }, key)) {
-        base.apply(&mut std::iter::once((&key[..], Some(&vec![1; length][..]))), Some(&Mark::default()))
-            .unwrap();
+        base.apply(
+            &mut std::iter::once((&key[..], Some(&vec![1; length][..]))),
+            Some(&LogPosition::default()),
+        )
+        .unwrap();
     }
     let Shared { env, meta, .. } = &*base.shared;
     let mut transaction = env.write_txn().unwrap();
@@ -45,7 +48,7 @@ fn assert_whole(directory: &Path, digest: u64) {
         ControlFlow::Continue(())
     };
     reader.seek(&[], &mut see).unwrap();
-    assert_eq!((count, base.mark().unwrap()), (300, Some(Mark::default())));
+    assert_eq!((count, base.mark().unwrap()), (300, Some(LogPosition::default())));
     assert!(!reader.meta(SUMS).unwrap().is_empty());
 }
 

@@ -15,7 +15,7 @@
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::state::key::group_number;
 use fogfun_store::coverage::LogCoverage;
-use fogfun_store::{Disk, Mark, OpenError};
+use fogfun_store::{Disk, LogPosition, OpenError};
 
 use super::pages::Pages;
 use super::tree::{
@@ -25,7 +25,7 @@ use super::tree::{
 use crate::page::{Kind, MetaPage};
 
 pub(super) struct Plan {
-    pub(super) mark: Mark,
+    pub(super) mark: LogPosition,
     /// Whether the file has the key groups' hash sums of any commit from which the log can continue. If not,
     /// no key group can be proven intact.
     pub(super) has_record: bool,
@@ -80,7 +80,7 @@ impl Plan {
         let needed = found.newest.meta.record.as_ref().map_or(0, |record| record.mark.entry);
 
         // Among the records that the log continues far enough, choose the one that proves most key groups.
-        let mut best: Option<(Mark, Vec<Option<VerifiedSource>>)> = None;
+        let mut best: Option<(LogPosition, Vec<Option<VerifiedSource>>)> = None;
         let count = |proofs: &[Option<VerifiedSource>]| proofs.iter().flatten().count();
         for record in found.records.iter().cloned().chain(found.stand_ins(log, &latest)?) {
             let proofs = found.prove(&record);
@@ -202,17 +202,18 @@ impl FileContents {
     fn stand_ins<D: Disk>(
         &self,
         log: &mut LogCoverage<'_, D>,
-        latest: &Mark,
+        latest: &LogPosition,
     ) -> Result<Vec<CommitMetadata>, OpenError> {
         let mut records = Vec::new();
         if let Some((entry, at_stop)) = log.base_at_stop()
             && let Some((_, sums)) = self.views.iter().find(|(_, sums)| digest(sums) == at_stop)
-            && log.end_from(&Mark { entry, ..Mark::default() })?.is_some()
+            && log.end_from(&LogPosition { entry, ..LogPosition::default() })?.is_some()
         {
             records.push(CommitMetadata { mark: log.mark_at(entry, latest)?, sums: Some(*sums) });
         }
-        records
-            .extend(log.is_complete().then(|| CommitMetadata { mark: Mark::default(), sums: Some(NO_SUMS) }));
+        records.extend(
+            log.is_complete().then(|| CommitMetadata { mark: LogPosition::default(), sums: Some(NO_SUMS) }),
+        );
         Ok(records)
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::state::key::group_number;
-use fogfun_store::Mark;
+use fogfun_store::LogPosition;
 use fogfun_store::audit::{unseal, weight};
 
 use super::pages::{Entries, IntactEntries, LoadedPage, Pages, is_delete};
@@ -51,7 +51,7 @@ pub(super) struct Meta {
 /// entry hashes.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct CommitMetadata {
-    pub(super) mark: Mark,
+    pub(super) mark: LogPosition,
     /// Each key group's sum of entry hashes; `None` in a database of format 1, which stores none.
     pub(super) sums: Option<GroupSums>,
 }
@@ -146,8 +146,10 @@ impl Meta {
             return Self::default();
         }
         let is_complete = tree.is_whole || (own.contains_key(MARK) && own.contains_key(SUMS));
-        let empty =
-            CommitMetadata { mark: Mark::default(), sums: roots.values.root.is_none().then_some(NO_SUMS) };
+        let empty = CommitMetadata {
+            mark: LogPosition::default(),
+            sums: roots.values.root.is_none().then_some(NO_SUMS),
+        };
         let record = if roots.meta.root.is_none() { Some(empty) } else { CommitMetadata::decode(&own) };
         Self { record: if is_complete { record } else { None }, tree, hidden }
     }
@@ -161,7 +163,7 @@ impl CommitMetadata {
         mark.or(sums)?;
         let sums = sums.map(|bytes| bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect());
         let sums = sums.map(|sums: Vec<u64>| GroupSums::try_from(sums)).transpose().ok()?;
-        Some(Self { mark: mark.map_or_else(|| Some(Mark::default()), decode_mark)?, sums })
+        Some(Self { mark: mark.map_or_else(|| Some(LogPosition::default()), decode_mark)?, sums })
     }
 }
 

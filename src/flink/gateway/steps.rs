@@ -21,7 +21,9 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::sentences::{trial_and_rest, without_trial_id};
 use fogfun_core::admin::{AlarmKind, ConnectorProblem, FlinkStatus, FlinkStep};
 use fogfun_core::connector::WorkerApi;
-use fogfun_core::connector::flink_move::{Census, FENCE_KEY, MovePhase, MoveQuery, MoveReport, PHASE_KEY};
+use fogfun_core::connector::flink_move::{
+    FENCE_KEY, MovePhase, MoveQuery, MoveReport, PHASE_KEY, RemainingCounts,
+};
 use fogfun_core::state::frame::FrameBuilder;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -73,7 +75,7 @@ struct StepState {
     /// The earliest time at which the workers may be queried again.
     ask_at: Option<Instant>,
     deadline: Option<Instant>,
-    remaining: Option<Census>,
+    remaining: Option<RemainingCounts>,
     /// Whether Flink has answered the hello (test record) that this step waits for.
     is_welcome: bool,
     /// Whether the check found state that rules the move out even with `--yes`, such as a value that is too
@@ -441,7 +443,7 @@ impl MoveDriver {
     }
 
     fn next_query(&self, has_room: bool) -> Option<MoveQuery> {
-        let remaining = Some(MoveQuery::Census(self.phase()));
+        let remaining = Some(MoveQuery::Remaining(self.phase()));
         let cursor = self.progress.cursor.as_ref();
         match self.progress.step {
             _ if self.told != self.phase() => remaining,
@@ -460,7 +462,7 @@ impl MoveDriver {
         self.step.ask_at = Some(now + pause);
         match report {
             MoveReport::Obstacle(text) => self.refuse(AbortReason::Other(&text)),
-            MoveReport::Census(remaining) => self.on_remaining(now, remaining),
+            MoveReport::Remaining(remaining) => self.on_remaining(now, remaining),
             MoveReport::States(page, next) => {
                 self.progress.cursor = next.map(Into::into);
                 self.on_page(now, page);
@@ -468,7 +470,7 @@ impl MoveDriver {
         }
     }
 
-    fn on_remaining(&mut self, now: Instant, remaining: Census) {
+    fn on_remaining(&mut self, now: Instant, remaining: RemainingCounts) {
         let before = self.step.remaining.replace(remaining);
         // Workers count their messages at different times. Only two equal counts in a row prove that no
         // message was in transit between workers.

@@ -291,7 +291,7 @@ mod tests {
     use std::ops::ControlFlow;
 
     use fogfun_core::state::base::BaseRead;
-    use fogfun_store::Mark;
+    use fogfun_store::LogPosition;
 
     use super::*;
 
@@ -380,7 +380,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let (mut base, reader) = LmdbBase::open(&data.path().join("other"), MAP_BYTES).unwrap();
         let records: Vec<_> = (0..500_u16).map(|key| (key.to_be_bytes(), vec![7; 99])).collect();
-        let mark = Mark { entry: 9, term: 3, members: b"these"[..].into(), ..Mark::default() };
+        let mark = LogPosition { entry: 9, term: 3, members: b"these"[..].into(), ..LogPosition::default() };
         let mut changes = records.iter().map(|(key, value)| (&key[..], Some(&value[..])));
         base.apply(&mut changes, Some(&mark)).unwrap();
 
@@ -408,7 +408,9 @@ mod tests {
 
         // An older copy is discarded.
         let (mut older, _) = LmdbBase::open(&data.path().join(NEW), MAP_BYTES).unwrap();
-        older.apply(&mut std::iter::empty(), Some(&Mark { entry: 8, ..Mark::default() })).unwrap();
+        older
+            .apply(&mut std::iter::empty(), Some(&LogPosition { entry: 8, ..LogPosition::default() }))
+            .unwrap();
         drop(older);
         std::fs::create_dir(data.path().join("log")).unwrap();
         std::fs::write(data.path().join(REPAIRED), "1").unwrap();

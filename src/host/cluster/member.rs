@@ -24,7 +24,7 @@ use fogfun_cluster::{
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminReply, AdminRequest, AlarmKind};
 use fogfun_core::compute::message::Message as ComputeMessage;
-use fogfun_core::support::Support;
+use fogfun_core::support::ClusterCapabilities;
 use fogfun_process::clock::{monotonic_micros, now, wall_ms};
 use fogfun_process::inbox::Inbox;
 use fogfun_store::StoreStatus;
@@ -101,7 +101,7 @@ pub enum MemberReport {
     Routes(Routes),
     /// The features and size limits that all members support. Sent when they change, and before this board
     /// becomes the leader.
-    Support(Support),
+    Support(ClusterCapabilities),
 }
 
 /// The member thread's channels to the other threads, and the data that it needs from them.

@@ -19,11 +19,11 @@ use fogfun_core::backoff::Backoff;
 use fogfun_core::limits::Limit;
 use fogfun_engine::Delivery;
 use fogfun_module::{Application, Specification};
-use fogfun_mqtt::client::former_session::Former;
+use fogfun_mqtt::client::former_session::SessionToDiscard;
 use fogfun_mqtt::config::Broker;
 use fogfun_mqtt::listener::ListenerConfig;
 use fogfun_process::inbox::Inbox;
-use fogfun_worker::io::{Leaving, WorkerIndex, WorkerInput};
+use fogfun_worker::io::{SessionCleanupRequest, WorkerIndex, WorkerInput};
 use smol::{LocalExecutor, Task, Timer};
 
 use super::dial;
@@ -78,7 +78,7 @@ impl SessionCleanup {
     pub(crate) fn begin(
         &mut self,
         worker: WorkerIndex,
-        leaving: Box<Leaving>,
+        leaving: Box<SessionCleanupRequest>,
         module: &Arc<Application>,
         executor: &Rc<LocalExecutor<'static>>,
         inbox: &Arc<Inbox<Event>>,
@@ -89,7 +89,7 @@ impl SessionCleanup {
         let relay = self.relay.clone();
 
         let task = async move {
-            for former in leaving.formers.get::<Vec<Former>>().into_iter().flatten() {
+            for former in leaving.formers.get::<Vec<SessionToDiscard>>().into_iter().flatten() {
                 let key = (former.name.clone(), former.broker.place());
                 let on_error =
                     |error: ClientError| drop(failing.borrow_mut().insert(key.clone(), error.to_string()));
@@ -133,7 +133,7 @@ impl SessionCleanup {
 }
 
 async fn end(
-    former: &Former,
+    former: &SessionToDiscard,
     module: &Specification,
     relay: Option<&Relay>,
     mut on_error: impl FnMut(ClientError),
@@ -197,7 +197,7 @@ fn is_of_this_board(at: SocketAddr) -> bool {
     source.is_ok_and(|source| source.ip() == at.ip())
 }
 
-async fn attempt(former: &Former, dialer: Dialer<'_>) -> Result<Outcome, ClientError> {
+async fn attempt(former: &SessionToDiscard, dialer: Dialer<'_>) -> Result<Outcome, ClientError> {
     if former.is_shared
         && dialer.connect(former.connect()).await?.0.wait_for_takeover(TAKEN_BACK_WITHIN.get()).await
     {
@@ -216,10 +216,10 @@ mod tests {
     use crate::cluster::routes::ListenerRoutes;
     use crate::connections::mqtt_client::tests::{ACCEPTED, MockBroker, NOT_AUTHORIZED, RESUMED, run};
 
-    fn former(mock: &MockBroker) -> Former {
+    fn former(mock: &MockBroker) -> SessionToDiscard {
         let broker = mock.broker.clone();
         let login = Some(("me".into(), Secret("old".into())));
-        Former { name: "a/old".into(), broker, client_id: "old".into(), login, is_shared: false }
+        SessionToDiscard { name: "a/old".into(), broker, client_id: "old".into(), login, is_shared: false }
     }
 
     #[test]
@@ -255,7 +255,7 @@ mod tests {
     #[test]
     fn a_session_that_lives_at_another_address_of_its_broker_is_left_alone() {
         let mock = MockBroker::new(Protocol::V5);
-        let former = Former { is_shared: true, ..former(&mock) };
+        let former = SessionToDiscard { is_shared: true, ..former(&mock) };
         let module = mock.module(&["me"]);
         // The connection closes at once: the session's owner takes the client id back.
         let (connect, outcome) =
@@ -286,7 +286,7 @@ mod tests {
     #[test]
     fn a_client_id_that_is_not_taken_back_is_free() {
         let mock = MockBroker::new(Protocol::V311);
-        let former = Former { is_shared: true, ..former(&mock) };
+        let former = SessionToDiscard { is_shared: true, ..former(&mock) };
         let module = mock.module(&["me"]);
         let broker = async { [mock.short_login(RESUMED).await, mock.short_login(ACCEPTED).await] };
         let (connects, outcome) = run(zip(broker, end(&former, &module, None, drop)));

@@ -27,8 +27,8 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::question::BODY_BYTES_MAX;
 use fogfun_disk::files::read_small;
 use fogfun_http::egress::{
-    AbortRequest, Answered, BodyFormat, EgressConfig, FailureCause, FilledRequest, OWN_HEADERS, Outcome,
-    REPLY_BYTES_MAX, Reply, Request, SecretMask,
+    AbortRequest, BodyFormat, EgressConfig, FailureCause, FilledRequest, OWN_HEADERS, Outcome,
+    REPLY_BYTES_MAX, Reply, Request, RequestReport, SecretMask,
 };
 use fogfun_module::Specification;
 use fogfun_process::clock::wall_ms;
@@ -172,8 +172,9 @@ impl Egress {
         }
     }
 
-    async fn perform(&self, request: &Request) -> Answered {
-        let unsent = |outcome| Answered { number: request.number, outcome, reply: None, see_other: None };
+    async fn perform(&self, request: &Request) -> RequestReport {
+        let unsent =
+            |outcome| RequestReport { number: request.number, outcome, reply: None, see_other: None };
         let secrets = match before_timeout(request, self.secrets()).await {
             Some(Ok(secrets)) => secrets,
             Some(Err(text)) => return unsent(Outcome::failed(FailureCause::Denied, text)),
@@ -228,7 +229,7 @@ impl Egress {
         }
 
         let reply = if request.is_question() { response.as_ref().map(Reply::of) } else { None };
-        Answered { number: request.number, outcome, reply, see_other: filled.see_other }
+        RequestReport { number: request.number, outcome, reply, see_other: filled.see_other }
     }
 
     fn judge(&self, request: &Request, response: &Response<Bytes>, mask: &SecretMask) -> Outcome {

@@ -23,7 +23,7 @@ use fogfun_cluster::{
     BoardId, LeaderHandoff, Member, MemberInput, MemberSettings, RaftInput, ReplicatedInput, membership,
 };
 use fogfun_core::backoff::ticks;
-use fogfun_core::support::Support;
+use fogfun_core::support::ClusterCapabilities;
 use fogfun_core::value::key_group::Placement;
 use fogfun_disk::base::{LmdbBase, LmdbReader};
 use fogfun_disk::files::FileDisk;
@@ -157,7 +157,7 @@ struct LeaderStart {
     up_to: u64,
     handoff: LeaderHandoff,
     suspects: Vec<Suspect>,
-    support: Support,
+    support: ClusterCapabilities,
     is_takeover: bool,
 }
 

@@ -21,7 +21,7 @@ use fogfun_core::connector::io::{
     ClockSource, ConnectionNumber, ConnectorInput, ConnectorNotice, DriverParcel, SocketRequest,
 };
 use fogfun_core::limits::SizeLimits;
-use fogfun_core::support::Support;
+use fogfun_core::support::ClusterCapabilities;
 use fogfun_core::value::key_group::Placement;
 use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_disk::base::LmdbReader;
@@ -125,7 +125,7 @@ pub struct FollowerHandover {
     /// crashes.
     pub suspects: Vec<Suspect>,
     /// The features and size limits that all members of the cluster support.
-    pub support: Support,
+    pub support: ClusterCapabilities,
     /// Whether another board was active a moment ago.
     pub is_takeover: bool,
     /// The cluster's monotonic clock (runtime time); `None` if all boards have just started.

@@ -30,7 +30,7 @@ use fogfun_process::clock::wall_ms;
 use fogfun_process::spawn_thread;
 use fogfun_store::audit::{self, weight};
 use fogfun_store::part::{PART_BYTES, Part};
-use fogfun_store::{Mark, StoreStatus, sealed_block};
+use fogfun_store::{LogPosition, StoreStatus, sealed_block};
 
 use super::snapshot_status::SnapshotStatus;
 use super::threads::{StoreHandle, StoreJob};
@@ -217,7 +217,7 @@ pub struct IncomingSnapshot<'r> {
     /// The last block read, still encoded.
     block: Vec<u8>,
     pub head: Header,
-    pub mark: Mark,
+    pub mark: LogPosition,
 }
 
 impl<'r> IncomingSnapshot<'r> {
@@ -228,7 +228,7 @@ impl<'r> IncomingSnapshot<'r> {
         if head.format != FORMAT {
             return Err(ReadError::Format(head.format));
         }
-        let mark = if head.mark.is_empty() { Some(Mark::default()) } else { decode_mark(&head.mark) };
+        let mark = if head.mark.is_empty() { Some(LogPosition::default()) } else { decode_mark(&head.mark) };
         let mark = mark.ok_or(ReadError::HeaderUnreadable)?;
         Ok(Self { input, block, head, mark })
     }

@@ -23,7 +23,7 @@ use fogfun_core::admin::status::HostStatus;
 use fogfun_core::admin::wording::with_data;
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest};
 use fogfun_core::state::base::BaseError;
-use fogfun_core::support::Support;
+use fogfun_core::support::ClusterCapabilities;
 use fogfun_core::value::key_group::Placement;
 use fogfun_disk::base::{DATA, LmdbBase, LmdbReader};
 use fogfun_disk::dev_mark;
@@ -387,7 +387,8 @@ impl Services {
             application.connectors().iter().map(|config| placement.owner_of(config.home_id())).collect();
         let mut suspects = markers.suspects();
         suspects.extend(member.iter().flat_map(|joined| &joined.suspects));
-        let support = member.as_ref().map_or(Support::newest(board.sizes()), |joined| joined.support);
+        let support =
+            member.as_ref().map_or(ClusterCapabilities::newest(board.sizes()), |joined| joined.support);
 
         let config = ShellConfig {
             connector_workers,

@@ -30,7 +30,7 @@ use fogfun_module::{RestoreImpact, renew};
 use fogfun_process::platform::platform;
 use fogfun_process::spawn_thread;
 use fogfun_store::audit::GroupChecksums;
-use fogfun_store::{Base, Disk, Mark, OpenError, found, set_aside};
+use fogfun_store::{Base, Disk, LogPosition, OpenError, found, set_aside};
 
 use self::place::{Destination, PlaceError, name_end};
 use self::writers::delay_in;
@@ -256,7 +256,7 @@ pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<RestoreO
     files::become_owner(data)?;
     let identity = incoming.head.identity;
     // Clear the Raft term and the member list, so that the restored node starts as a single board.
-    let mark = Mark { term: 0, members: Default::default(), ..incoming.mark.clone() };
+    let mark = LogPosition { term: 0, members: Default::default(), ..incoming.mark.clone() };
     let mut disk = FileDisk::open(&log)?;
     let failed = |error| RestoreError::Directory(PathError::at(data)(error));
 
@@ -318,7 +318,7 @@ fn fill(
     incoming: IncomingSnapshot<'_>,
     file: &str,
     directory: &Path,
-    mark: &Mark,
+    mark: &LogPosition,
 ) -> Result<RestoreOutcome, RestoreError> {
     let of_base = |source| RestoreError::Base { directory: directory.to_owned(), source };
     let failed = |error: BaseError| of_base(io::Error::other(error));

@@ -31,7 +31,7 @@ use super::expiry::Expiry;
 use super::lanes::{
     Deadline, FailureContext, NumberedRecord, RecordDisposition, RemovedRecords, SendTurn, SenderLanes,
 };
-use super::outcome::{Answered, Failure, FailureCause, Outcome};
+use super::outcome::{Failure, FailureCause, Outcome, RequestReport};
 use super::pace::RequestPacer;
 use super::point_times::PointTimes;
 use super::questions::{Questions, RecordOutcome};
@@ -68,7 +68,7 @@ pub(super) struct Egress {
     times: PointTimes,
     /// The time at which the worker last called `flush`.
     now: Instant,
-    answers: Vec<Answered>,
+    answers: Vec<RequestReport>,
     stop: Option<ShutdownDeadlines>,
     /// The problem to report if the outbox has stored results that this egress cannot read.
     stranded: Option<ConnectorProblem>,
@@ -153,7 +153,7 @@ impl Egress {
         self.lanes.push(number, record);
     }
 
-    fn on_answer(&mut self, answered: Answered, worker: &mut dyn WorkerApi) {
+    fn on_answer(&mut self, answered: RequestReport, worker: &mut dyn WorkerApi) {
         self.expiry.on_request_ended(self.now);
         if !matches!(answered.outcome, Outcome::Failed(Failure { status: None, .. })) {
             self.lanes.on_response(self.now, answered.number);
@@ -164,7 +164,7 @@ impl Egress {
         let Some(sender) = self.lanes.sender_of(answered.number) else { return };
         self.questions.on_attempt_ended(self.now, self.lanes.records_of(sender)[0].0, &answered);
 
-        let Answered { number, outcome, reply, .. } = answered;
+        let RequestReport { number, outcome, reply, .. } = answered;
         let disposition = match (sender, outcome) {
             (SenderKey::Points, Outcome::Failed(failure)) if failure.may_be_of_point() => {
                 if !self.lanes.has_suspects() {
@@ -410,7 +410,7 @@ impl Connector for Egress {
     }
 
     fn handle_parcel(&mut self, parcel: &DriverParcel, _: &mut dyn WorkerApi) {
-        let Some(answered) = parcel.get::<Answered>() else { unreachable!("the shell sends only this") };
+        let Some(answered) = parcel.get::<RequestReport>() else { unreachable!("the shell sends only this") };
         self.answers.push(answered.clone());
     }
 

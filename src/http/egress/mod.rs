@@ -3,7 +3,7 @@
 //! ```text
 //! value ─▶ record in the outbox ─ commit ─▶ lane of its sender ─ Request ─▶ shell ─▶ server
 //!                  ▲                               │
-//!                  └─ deleted by the next frame ───┴─ Answered ◀─────────── shell ◀─┘
+//!                  └─ deleted by the next frame ───┴─ RequestReport ◀────── shell ◀─┘
 //! ```
 //! | part | decides |
 //! |---|---|
@@ -68,7 +68,7 @@ use serde_json::json;
 pub use self::config::{BodyFormat, EgressConfig, InvalidSecret};
 pub use self::mask::{SecretMask, secrets_in};
 pub use self::meaning::{Field, ResponseRules, Statuses};
-pub use self::outcome::{Answered, FailureCause, Outcome};
+pub use self::outcome::{FailureCause, Outcome, RequestReport};
 pub use self::places::{InFlightLimit, REQUESTS_MAX};
 use self::record::Record;
 pub use self::reply::{REPLY_BYTES_MAX, Reply};

@@ -17,7 +17,7 @@ use super::reply::{Reply, decompressed};
 
 /// The host's report to the connector on how one HTTP request ended.
 #[derive(Debug, Clone)]
-pub struct Answered {
+pub struct RequestReport {
     pub number: u64,
     pub outcome: Outcome,
     /// The server's response. Set only if the record is a question and the server responded.

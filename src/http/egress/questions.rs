@@ -16,7 +16,7 @@ use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::question::RawAnswer;
 
 use super::answer_times::AnswerTimes;
-use super::outcome::{Answered, Failure, FailureCause, Outcome};
+use super::outcome::{Failure, FailureCause, Outcome, RequestReport};
 use super::record::Record;
 use super::reply::Reply;
 
@@ -115,7 +115,7 @@ impl Questions {
         progress.see_other.clone()
     }
 
-    pub(super) fn on_attempt_ended(&mut self, now: Instant, number: u64, answered: &Answered) {
+    pub(super) fn on_attempt_ended(&mut self, now: Instant, number: u64, answered: &RequestReport) {
         let Some(progress) = self.open.get_mut(&number) else { return };
         let began = progress.attempt.take().unwrap_or(now);
         let took = now.saturating_duration_since(began);

@@ -26,8 +26,8 @@ use super::template::{FillError, PlaceholderValues, Template};
 use crate::FullBody;
 use crate::client::location;
 
-/// The connector's order to the host to send one HTTP request. The host replies with one `Answered`, unless
-/// the request is aborted.
+/// The connector's order to the host to send one HTTP request. The host replies with one `RequestReport`,
+/// unless the request is aborted.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Request {
     pub number: u64,

@@ -10,7 +10,7 @@ use crate::config::Broker;
 
 /// A broker session that the module no longer uses and the node must discard, and how to reach its broker.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Former {
+pub struct SessionToDiscard {
     /// The ingress or egress that owned the session.
     pub name: String,
     pub broker: Broker,
@@ -20,7 +20,7 @@ pub struct Former {
     pub is_shared: bool,
 }
 
-impl Former {
+impl SessionToDiscard {
     /// Builds the CONNECT that resumes this session. It asks that the session never expire, because a current
     /// ingress or egress may be using the same session; that one's next CONNECT sets its own expiry again.
     pub fn connect(&self) -> Connect {

@@ -14,7 +14,7 @@ use fogfun_core::connector::{AllConfigs, LeftoverKeys, RetiredSession};
 use fogfun_core::state::key::Key;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 
-use crate::client::former_session::Former;
+use crate::client::former_session::SessionToDiscard;
 use crate::client::session::{AbandonedSession, Location, RecoveredSession};
 use crate::config::{Broker, Protocol, SessionConfig};
 use crate::listener::ListenerConfig;
@@ -62,13 +62,13 @@ impl CurrentSessions {
         }
     }
 
-    pub(super) fn formers(&self, name: &str, locations: &[Location]) -> Vec<Former> {
+    pub(super) fn formers(&self, name: &str, locations: &[Location]) -> Vec<SessionToDiscard> {
         locations.iter().filter_map(|location| self.former(name, location)).collect()
     }
 
     /// Returns how to reach the broker at `location` to discard a former session. Returns `None` if a current
     /// ingress or egress uses that session, or if the node's own listener now has that address.
-    fn former(&self, name: &str, location: &Location) -> Option<Former> {
+    fn former(&self, name: &str, location: &Location) -> Option<SessionToDiscard> {
         if self.configs::<ListenerConfig>().any(|listener| listener.is_at(&location.host, location.port)) {
             return None;
         }
@@ -94,7 +94,7 @@ impl CurrentSessions {
         });
         let web_socket_path = location.web_socket_path.clone();
 
-        Some(Former {
+        Some(SessionToDiscard {
             name: name.to_owned(),
             broker: Broker {
                 host: location.host.clone(),

@@ -11,7 +11,7 @@ use fogfun_core::connector::io::SocketRequest;
 use fogfun_core::journal::{Entry, GapCause};
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::limits::channel_bytes_max;
-use fogfun_core::support::{Features, Support};
+use fogfun_core::support::{ClusterCapabilities, Features};
 use fogfun_core::value::key_group::Placement;
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_engine::start::{EngineConfig, LogReplay, WorkerSeed};
@@ -221,7 +221,7 @@ impl Simulation {
         self.plan.limits.sizes = sizes;
         for board in self.all_boards() {
             for worker in (0..self.boards[board.0].workers()).map(WorkerIndex) {
-                let input = WorkerInput::Broadcast(Broadcast::Support(Support::newest(sizes)));
+                let input = WorkerInput::Broadcast(Broadcast::Support(ClusterCapabilities::newest(sizes)));
                 self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
             }
         }

@@ -6,7 +6,7 @@ use embassy_time::Duration;
 use fogfun_cluster::{BoardId, MemberInput};
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::part::{IncomingCopy, Part};
-use fogfun_store::{Base, Mark};
+use fogfun_store::{Base, LogPosition};
 
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
 use super::sabotage::Sabotage;
@@ -80,7 +80,7 @@ impl Simulation {
         index: BoardIndex,
         from: BoardId,
         from_key: &[u8],
-        mark: Option<Mark>,
+        mark: Option<LogPosition>,
         part: Part,
     ) {
         let own = entry_of(&self.boards[index.0].base);

@@ -6,7 +6,7 @@ use fogfun_core::compute::message::Message;
 use fogfun_core::remote::call::Call;
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_store::part::Part;
-use fogfun_store::{Mark, StoreCommand};
+use fogfun_store::{LogPosition, StoreCommand};
 use fogfun_supervisor::{AttemptNumber, Input, ProcessNumber};
 use fogfun_worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
 
@@ -81,7 +81,7 @@ pub(super) enum PeerMessage {
     },
     Part {
         from_key: Vec<u8>,
-        mark: Option<Mark>,
+        mark: Option<LogPosition>,
         part: Part,
     },
 }

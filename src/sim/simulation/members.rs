@@ -396,7 +396,9 @@ impl Simulation {
                 connector.0 < self.application.at_brokers.len()
                     && cluster_machines.leadership_check.holds(*connector, input)
             }
-            BoardEvent::Worker { input: WorkerInput::Admin { question, .. }, .. } => question.only_reads(),
+            BoardEvent::Worker { input: WorkerInput::Admin { admin_request, .. }, .. } => {
+                admin_request.only_reads()
+            }
             _ => false,
         }
     }

@@ -8,7 +8,7 @@ use fogfun_cluster::{
     Frame, MemberInput, MemberOutput, MemberStart, Message, ReplicatedInput, ReplicatedOutput, RestartReason,
 };
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_store::{Ballot, Base, LogFill, StoreCommand, StoreEvent};
+use fogfun_store::{Base, LogFill, StoreCommand, StoreEvent, TermAndVote};
 use fogfun_worker::io::WorkerInput;
 
 use super::Simulation;
@@ -21,7 +21,7 @@ impl Simulation {
         match self.plan.sabotage {
             Sabotage::MarkWithoutTerm => start.raft.folded.position.term = 1,
             Sabotage::ForgetsLogEnd => start.raft.lost_end = None,
-            Sabotage::VoteFreed => start.raft.ballot = Ballot::default(),
+            Sabotage::VoteFreed => start.raft.ballot = TermAndVote::default(),
             _ => {}
         }
     }

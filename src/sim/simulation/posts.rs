@@ -12,7 +12,7 @@ use fogfun_core::connector::{OfferOutcome, REPLY_TYPE};
 use fogfun_core::value::key_group::Placement;
 use fogfun_core::value::{Address, TypedValue};
 use fogfun_http::config::HttpConfig;
-use fogfun_http::connector::{CommitNotice, Take, TakenRecord};
+use fogfun_http::connector::{CommitNotice, TakeRecord, TakenRecord};
 use fogfun_worker::io::WorkerInput;
 
 use super::sabotage::Sabotage;
@@ -62,7 +62,7 @@ impl Simulation {
         let Some((connector, _)) = self.application.of_kind::<HttpConfig>().pop() else {
             unreachable!("a workload that posts has an HTTP ingress")
         };
-        let parcel = DriverParcel::new(Take { request: number, record });
+        let parcel = DriverParcel::new(TakeRecord { request: number, record });
         let input = WorkerInput::Parcel { connector, parcel };
         self.schedule_for(board, self.now + after, BoardEvent::Worker { worker, input });
     }

@@ -28,7 +28,7 @@ impl Simulation {
             self.answers.clear();
             self.next_request += 1;
             for &worker in &asked {
-                let input = WorkerInput::Admin { request: self.next_request, question: request.clone() };
+                let input = WorkerInput::Admin { request: self.next_request, admin_request: request.clone() };
                 self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
             }
             while self.answers.len() < asked.len() && self.boards[board.0].start == start && self.step(until)

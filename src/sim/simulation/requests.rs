@@ -9,7 +9,7 @@ use fogfun_core::backoff::ticks;
 use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
 use fogfun_core::value::credentials::Secret;
 use fogfun_http::egress::{
-    Answered, EgressConfig, FailureCause, Outcome, Reply, Request, ResponseRules, SecretMask,
+    EgressConfig, FailureCause, Outcome, Reply, Request, RequestReport, ResponseRules, SecretMask,
 };
 use fogfun_worker::io::WorkerInput;
 use hyper::{Response, StatusCode};
@@ -141,7 +141,7 @@ impl Simulation {
         }
         let input = WorkerInput::Parcel {
             connector,
-            parcel: DriverParcel::new(Answered { number, outcome, reply, see_other: None }),
+            parcel: DriverParcel::new(RequestReport { number, outcome, reply, see_other: None }),
         };
         self.schedule_for(board, at, BoardEvent::Worker { worker: self.owner(board, connector), input });
     }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use embassy_time::Duration;
 use fogfun_module::Application;
-use fogfun_mqtt::client::former_session::Former;
+use fogfun_mqtt::client::former_session::SessionToDiscard;
 use fogfun_mqtt::codec::{Packet, read, write};
-use fogfun_worker::io::{ConnectorIndex, Leaving, WorkerIndex, WorkerInput};
+use fogfun_worker::io::{ConnectorIndex, SessionCleanupRequest, WorkerIndex, WorkerInput};
 
 use super::event::{BoardEvent, BoardIndex};
 use super::sabotage::Sabotage;
@@ -87,11 +87,16 @@ impl Simulation {
     }
 
     /// Ends former sessions at a worker's request. Half of the attempts fail to reach the broker.
-    pub(super) fn leave(&mut self, board: BoardIndex, worker: WorkerIndex, leaving: Box<Leaving>) {
+    pub(super) fn leave(
+        &mut self,
+        board: BoardIndex,
+        worker: WorkerIndex,
+        leaving: Box<SessionCleanupRequest>,
+    ) {
         if self.plan.sabotage == Sabotage::TrustsFormer || self.random.bool() {
             return;
         }
-        for former in leaving.formers.get::<Vec<Former>>().into_iter().flatten() {
+        for former in leaving.formers.get::<Vec<SessionToDiscard>>().into_iter().flatten() {
             self.broker.lose_session(self.now, &former.client_id);
         }
         let input = WorkerInput::Left(leaving);

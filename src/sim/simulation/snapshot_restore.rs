@@ -11,14 +11,14 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::renew;
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
-use fogfun_store::{Base, Mark, Recovered, Store, found, set_aside};
+use fogfun_store::{Base, LogPosition, Recovered, Store, found, set_aside};
 
 use super::copies::Digests;
 use super::event::BoardIndex;
 use super::losses::TRIES_MAX;
 use super::{Event, Simulation, below};
 
-type Snapshot = (BTreeMap<Vec<u8>, Vec<u8>>, Mark);
+type Snapshot = (BTreeMap<Vec<u8>, Vec<u8>>, LogPosition);
 
 impl Simulation {
     /// Takes a snapshot and restores it, with faults suspended. Returns whether the board became active.
@@ -84,13 +84,13 @@ impl Simulation {
                 continue;
             };
             let Recovered { entry, epoch, view, time, .. } = store.read(status.committed, &mut |_, _| ());
-            return Some((values, Mark { entry, epoch, view, time, ..Mark::default() }));
+            return Some((values, LogPosition { entry, epoch, view, time, ..LogPosition::default() }));
         }
         None
     }
 
     /// Writes a snapshot to a new disk, as `fogfun snapshot restore` does.
-    fn fill(&mut self, index: BoardIndex, values: &BTreeMap<Vec<u8>, Vec<u8>>, mark: &Mark) {
+    fn fill(&mut self, index: BoardIndex, values: &BTreeMap<Vec<u8>, Vec<u8>>, mark: &LogPosition) {
         let identity = self.cluster;
         let random = self.random.u32(..);
         let mut disk = SimDisk::default();

@@ -90,7 +90,7 @@ fn started(in_base: &[u64], in_log: &[(u64, bool)]) -> Worker<SimBase, NoMonitor
 }
 
 fn status(worker: &mut Worker<SimBase, NoMonitor>) -> WorkerStatus {
-    let input = WorkerInput::Admin { request: 1, question: AdminRequest::Status };
+    let input = WorkerInput::Admin { request: 1, admin_request: AdminRequest::Status };
     worker.handle_input(Instant::from_millis(1), input);
     loop {
         match worker.poll_output() {

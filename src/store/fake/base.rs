@@ -11,7 +11,7 @@ use fogfun_core::value::key_group::KeyGroup;
 
 use super::disk::{Fault, SimDisk};
 use crate::audit::{ChecksumTally, Damage, GroupChecksums, fails_checksum, seal, seek_checked, unseal};
-use crate::{Base, Mark};
+use crate::{Base, LogPosition};
 
 /// An in-memory base. Clones share their content, as the writer and its readers do.
 ///
@@ -42,7 +42,7 @@ struct Content {
     /// Values with their checksums, as they are stored on disk.
     values: BTreeMap<Vec<u8>, Vec<u8>>,
     audit: GroupChecksums,
-    mark: Option<Mark>,
+    mark: Option<LogPosition>,
     transactions: u64,
     keys_max: usize,
     space: Option<usize>,
@@ -204,7 +204,7 @@ impl Base for SimBase {
     fn apply(
         &mut self,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
-        mark: Option<&Mark>,
+        mark: Option<&LogPosition>,
     ) -> Result<(), BaseError> {
         let failed = |error: std::io::Error| BaseError::Failed(error.to_string());
         let fault = self.disk.begin_operation().map_err(failed)?;
@@ -250,7 +250,7 @@ impl Base for SimBase {
         Ok(())
     }
 
-    fn mark(&self) -> Result<Option<Mark>, BaseError> {
+    fn mark(&self) -> Result<Option<LogPosition>, BaseError> {
         Ok(self.content.borrow().mark.clone())
     }
 

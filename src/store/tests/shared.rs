@@ -4,17 +4,17 @@ mod ends;
 
 use super::*;
 use crate::audit::{GroupChecksums, seal};
-use crate::{Ballot, Entry, ReplicatedLog};
+use crate::{Entry, ReplicatedLog, TermAndVote};
 
 /// A model of what a cluster member expects on its disk.
 #[derive(Clone, Default, Debug)]
 struct Model {
     entries: Vec<Entry>,
-    ballot: Ballot,
+    ballot: TermAndVote,
     /// The number of entries that are never truncated and may be folded.
     committed: usize,
     /// The unacknowledged write: the number of entries it keeps, and the resulting log and ballot.
-    asked: Option<(usize, Vec<Entry>, Ballot)>,
+    asked: Option<(usize, Vec<Entry>, TermAndVote)>,
     steps: u64,
     /// The number of starts at which the base had a digest.
     digests: u64,
@@ -38,7 +38,7 @@ fn entry(term: u64, number: u64) -> Entry {
     Entry::new(term, &LogEntry::Frame { view: 1, epoch: Epoch(number), time, sections: vec![sections] })
 }
 
-fn write(store: &mut SimStore, follows: usize, entries: &[Entry], ballot: Option<Ballot>) -> StoreEvent {
+fn write(store: &mut SimStore, follows: usize, entries: &[Entry], ballot: Option<TermAndVote>) -> StoreEvent {
     store.handle(StoreCommand::Write { follows: follows as u64, entries: entries.to_vec(), ballot })
 }
 
@@ -95,7 +95,7 @@ impl Model {
             return Err(format!("the base is said to be as at entry {folded}, and is not"));
         }
         found.extend(entries);
-        let is_asked = |(kept, asked, _): &(usize, Vec<Entry>, Ballot)| {
+        let is_asked = |(kept, asked, _): &(usize, Vec<Entry>, TermAndVote)| {
             // An append may be torn; a write that replaces entries is atomic.
             let is_whole = found.len() == asked.len() || *kept == self.entries.len();
             is_whole && *kept <= found.len() && asked.starts_with(&found)
@@ -129,7 +129,7 @@ impl Model {
             let follows = if step.is_multiple_of(4) { self.committed } else { last };
             let count = if step % 5 == 2 && follows == last { 0 } else { 1 + step % 2 };
             let new: Vec<Entry> = (0..count).map(|at| entry(term, 2 * step + at)).collect();
-            let ballot = Ballot { term, vote: if step % 4 < 2 { 0 } else { 7 } };
+            let ballot = TermAndVote { term, vote: if step % 4 < 2 { 0 } else { 7 } };
             let asked = [&self.entries[..follows], &new].concat();
             self.asked = Some((follows, asked.clone(), ballot));
             let mut event = write(&mut store, follows, &new, Some(ballot));
@@ -356,7 +356,7 @@ fn a_node_begins_with_the_entries_that_it_is_told_to() {
 #[test]
 fn no_fold_frees_a_vote() {
     let (disk, base, mut store) = with_entries(1);
-    let ballot = Ballot { term: 9, vote: u64::MAX };
+    let ballot = TermAndVote { term: 9, vote: u64::MAX };
     write(&mut store, 1, &[], Some(ballot));
     for number in 2..80 {
         write(&mut store, usize::try_from(number - 1).unwrap(), &[entry(9, number)], None);
@@ -371,7 +371,7 @@ fn no_fold_frees_a_vote() {
 fn a_damaged_ballot_costs_no_entry() {
     let (disk, base, mut store) = with_entries(1);
     let (name, offset, size, _) = entries(&disk).pop().unwrap();
-    write(&mut store, 1, &[entry(2, 2), entry(2, 3)], Some(Ballot { term: 2, vote: 7 }));
+    write(&mut store, 1, &[entry(2, 2), entry(2, 3)], Some(TermAndVote { term: 2, vote: 7 }));
     drop(store);
     assert!(disk.flip(&name, (offset + size).next_multiple_of(8) + 9, 1));
     assert_eq!(open_shared(&disk, &base).unwrap().shared_log().entries.len(), 3);
@@ -381,7 +381,7 @@ fn a_damaged_ballot_costs_no_entry() {
 fn the_end_of_a_damaged_log_stays_on_record_until_it_is_repaired() {
     let (disk, base, mut store) = with_entries(1);
     let (name, offset, ..) = entries(&disk).pop().unwrap();
-    write(&mut store, 1, &[entry(2, 2), entry(2, 3)], Some(Ballot { term: 2, vote: 7 }));
+    write(&mut store, 1, &[entry(2, 2), entry(2, 3)], Some(TermAndVote { term: 2, vote: 7 }));
     drop(store);
     let at_rest = || {
         let opened = Store::open_read_only(disk.clone(), base.clone(), TINY, &mut |_, _| ());

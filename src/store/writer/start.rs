@@ -22,7 +22,7 @@ use crate::manifest::{LostEpochs, Manifest};
 use crate::recovery::{ChangeVisitor, Scan, scan};
 use crate::segment::DirectoryListing;
 use crate::{
-    Base, Disk, Entry, LogEntry, LogFill, Mark, OpenError, StoreCommand, StoreEvent, StoreFailure,
+    Base, Disk, Entry, LogEntry, LogFill, LogPosition, OpenError, StoreCommand, StoreEvent, StoreFailure,
     StoreLimits,
 };
 
@@ -255,7 +255,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         (store, scan)
     }
 
-    pub(super) fn recovered(&self, last: &Mark, damaged_entries: u64) -> Recovered {
+    pub(super) fn recovered(&self, last: &LogPosition, damaged_entries: u64) -> Recovered {
         Recovered {
             entry: last.entry,
             epoch: last.epoch,
@@ -279,7 +279,7 @@ impl<D: Disk, B: Base> Store<D, B> {
 /// What a start finds, before it writes anything.
 struct DirectoryContents {
     listing: DirectoryListing,
-    mark: Option<Mark>,
+    mark: Option<LogPosition>,
     /// The manifest, updated with any data loss that this start has found.
     manifest: Manifest,
     is_manifest_whole: bool,
@@ -374,7 +374,7 @@ fn compare_with_last_stop(scan: &mut Scan, manifest: &mut Manifest, listing: &Di
 
 /// Creates the new log segment that is begun each time the store is opened. It repeats the entries that are
 /// not proven to be synced, and adds the MQTT session entries salvaged after a corruption.
-fn begin_log<D: Disk>(log: &mut Log<D>, scan: &Scan) -> io::Result<(Mark, u64)> {
+fn begin_log<D: Disk>(log: &mut Log<D>, scan: &Scan) -> io::Result<(LogPosition, u64)> {
     let records = scan.salvage.iter().map(|(key, value)| (key.clone(), value.clone())).collect::<Vec<_>>();
     let mut entries: Vec<Entry> = scan.tail.iter().cloned().collect();
     assert_eq!(scan.proven + entries.len() as u64, scan.last.entry, "the tail begins behind what is proven");

@@ -13,7 +13,7 @@ use std::ops::ControlFlow;
 
 use embassy_time::Instant;
 use fogfun_core::connector::flink_move::{
-    Census, FAILED, GATEWAY, MovePhase, MoveQuery, MoveReport, OPERATION, PHASE_KEY, RELAYED, TIMER,
+    FAILED, GATEWAY, MovePhase, MoveQuery, MoveReport, OPERATION, PHASE_KEY, RELAYED, RemainingCounts, TIMER,
     is_phase_key,
 };
 use fogfun_core::connector::io::ConnectorIndex;
@@ -117,9 +117,10 @@ impl MoveState {
     ) {
         let mut asked: Vec<_> = placement.workers().filter(|worker| *worker != own).collect();
         match &query {
-            MoveQuery::Census(phase) => {
+            MoveQuery::Remaining(phase) => {
                 self.phase = *phase;
-                self.gathering = Some((placement.worker_count(), MoveReport::Census(Census::default())));
+                self.gathering =
+                    Some((placement.worker_count(), MoveReport::Remaining(RemainingCounts::default())));
             }
             MoveQuery::States(after) => {
                 let owner = group_of(after).map_or(WorkerIndex(0), |group| placement.owner(group));
@@ -137,7 +138,7 @@ impl MoveState {
     /// Queues a query or report about the move to Flink. A new phase in it applies at once, because the
     /// messages that follow may depend on it.
     pub(crate) fn receive(&mut self, now: Instant, from: WorkerIndex, item: MoveItem) {
-        if let MoveItem::Query(MoveQuery::Census(phase)) = item {
+        if let MoveItem::Query(MoveQuery::Remaining(phase)) = item {
             self.phase = phase;
         }
         self.inbox.push_back((from, item));
@@ -167,18 +168,18 @@ impl MoveState {
     fn gather(&mut self, now: Instant, own: WorkerIndex, report: MoveReport) -> Option<MoveReport> {
         let Some((awaited, all)) = &mut self.gathering else { return Some(report) };
         match (all, report) {
-            (MoveReport::Census(sum), MoveReport::Census(one)) => {
+            (MoveReport::Remaining(sum), MoveReport::Remaining(one)) => {
                 sum.waiting += one.waiting;
                 sum.undelivered += one.undelivered;
                 sum.sent += one.sent;
                 sum.received += one.received;
             }
-            (_, MoveReport::Census(_)) => {}
+            (_, MoveReport::Remaining(_)) => {}
             (all, obstacle) => *all = obstacle,
         }
         *awaited -= 1;
         if *awaited == 1 {
-            self.receive(now, own, MoveItem::Query(MoveQuery::Census(self.phase)));
+            self.receive(now, own, MoveItem::Query(MoveQuery::Remaining(self.phase)));
         }
         self.gathering.take_if(|(awaited, _)| *awaited == 0).map(|(_, all)| all)
     }

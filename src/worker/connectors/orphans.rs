@@ -13,7 +13,7 @@ use fogfun_core::value::key_group::KeyGroup;
 use super::backlog::Backlog;
 use super::{Connectors, StoredConnectors};
 use crate::damage::unless_damaged;
-use crate::io::{Leaving, LeftBy, ShellRequest};
+use crate::io::{LeftBy, SessionCleanupRequest, ShellRequest};
 use crate::storage::Storage;
 use crate::{InvocationMonitor, Worker, WorkerConfig};
 
@@ -104,7 +104,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         if let Some((formers, value)) = orphan.retired.to_delete {
             let of = LeftBy::Unnamed { key, value };
-            self.outputs.request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
+            self.outputs.request(ShellRequest::Leave(Box::new(SessionCleanupRequest { formers, of })));
         }
     }
 }

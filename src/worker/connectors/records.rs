@@ -40,7 +40,7 @@ use super::flink_move::relayed;
 use super::{ConnectorSlot, Connectors};
 use crate::channels::credit_of;
 use crate::deduplication::DeduplicationEntry;
-use crate::io::{Broadcast, ConnectorIndex, Leaving, LeftBy, ShellRequest, WorkerOutput};
+use crate::io::{Broadcast, ConnectorIndex, LeftBy, SessionCleanupRequest, ShellRequest, WorkerOutput};
 use crate::outputs::Outputs;
 use crate::storage::Storage;
 use crate::{InvocationMonitor, Worker};
@@ -268,7 +268,7 @@ impl<B: BaseRead, N: InvocationMonitor> PeerApi for ConnectorContext<'_, B, N> {
 
     fn leave(&mut self, formers: DriverParcel) {
         let of = LeftBy::Session(self.index);
-        self.worker.outputs.request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
+        self.worker.outputs.request(ShellRequest::Leave(Box::new(SessionCleanupRequest { formers, of })));
     }
 }
 

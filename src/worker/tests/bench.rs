@@ -19,14 +19,14 @@ use fogfun_core::remote::call::{Call, CallOutcome};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::read_sections;
 use fogfun_core::state::key::Key;
-use fogfun_core::support::{Features, Support};
+use fogfun_core::support::{ClusterCapabilities, Features};
 use fogfun_core::value::key_group::Placement;
 use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use fogfun_core::wiring::WhenFull;
 use fogfun_core::wiring::Wiring;
 use fogfun_http::config::HttpConfig;
-use fogfun_http::connector::{Take, TakenRecord};
+use fogfun_http::connector::{TakeRecord, TakenRecord};
 use fogfun_module::{Application, Module, Specification};
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput, ReceivedPublish, SessionStart};
 use fogfun_mqtt::config::{DiscoveryEntity, EgressConfig, Format, Qos, Role, TopicTemplate};
@@ -333,7 +333,7 @@ impl Bench {
         let connector = self.application.of_kind::<HttpConfig>()[1].0;
         self.tell(
             worker,
-            WorkerInput::Parcel { connector, parcel: DriverParcel::new(Take { request, record }) },
+            WorkerInput::Parcel { connector, parcel: DriverParcel::new(TakeRecord { request, record }) },
         );
         request
     }
@@ -395,7 +395,7 @@ impl Bench {
     }
 
     pub(super) fn tell_features(&mut self, worker: usize, features: Features) {
-        let support = Support { features, sizes: self.limits.sizes };
+        let support = ClusterCapabilities { features, sizes: self.limits.sizes };
         self.tell(worker, WorkerInput::Broadcast(Broadcast::Support(support)));
     }
 
@@ -597,28 +597,31 @@ impl Bench {
     }
 
     /// Asks the owner of `id`. Returns the answer if it comes at once.
-    pub(super) fn ask(&mut self, id: &str, question: AdminRequest) -> Option<AdminReply> {
+    pub(super) fn ask(&mut self, id: &str, admin_request: AdminRequest) -> Option<AdminReply> {
         let worker = self.placement().owner_of(id).0;
-        self.ask_worker(worker, question)
+        self.ask_worker(worker, admin_request)
     }
 
-    pub(super) fn ask_worker(&mut self, worker: usize, question: AdminRequest) -> Option<AdminReply> {
+    pub(super) fn ask_worker(&mut self, worker: usize, admin_request: AdminRequest) -> Option<AdminReply> {
         self.requests += 1;
-        self.tell(worker, WorkerInput::Admin { request: self.requests, question });
+        self.tell(worker, WorkerInput::Admin { request: self.requests, admin_request });
         self.answer()
     }
 
     /// Asks every worker, commits, and merges the answers as a node does.
-    pub(super) fn ask_all(&mut self, question: AdminRequest) -> AdminReply {
+    pub(super) fn ask_all(&mut self, admin_request: AdminRequest) -> AdminReply {
         self.answers.clear();
         self.requests += 1;
         for worker in 0..self.workers.len() {
-            self.tell(worker, WorkerInput::Admin { request: self.requests, question: question.clone() });
+            self.tell(
+                worker,
+                WorkerInput::Admin { request: self.requests, admin_request: admin_request.clone() },
+            );
         }
         self.settle();
         self.commit();
         assert_eq!(self.answers.len(), self.workers.len());
-        question.merge(std::mem::take(&mut self.answers))
+        admin_request.merge(std::mem::take(&mut self.answers))
     }
 
     pub(super) fn answer(&mut self) -> Option<AdminReply> {

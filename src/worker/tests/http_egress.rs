@@ -13,7 +13,7 @@ use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
 use fogfun_core::value::TypeName;
 use fogfun_http::egress::{
-    Answered, EgressConfig, FailureCause, Outcome, REQUESTS_MAX, Request, ResponseRules, SecretMask,
+    EgressConfig, FailureCause, Outcome, REQUESTS_MAX, Request, RequestReport, ResponseRules, SecretMask,
 };
 use fogfun_module::{Module, Specification};
 use hyper::Response;
@@ -110,8 +110,12 @@ impl Rig {
 
     /// Ends a request, and returns the requests that start then.
     fn end(&mut self, request: &Request, outcome: Outcome) -> Vec<Request> {
-        let parcel =
-            DriverParcel::new(Answered { number: request.number, outcome, reply: None, see_other: None });
+        let parcel = DriverParcel::new(RequestReport {
+            number: request.number,
+            outcome,
+            reply: None,
+            see_other: None,
+        });
         self.bench.tell(0, WorkerInput::Parcel { connector: self.connector, parcel });
         self.requests()
     }

@@ -2,7 +2,7 @@
 
 use fogfun_core::function::{Context, FunctionError, PersistedValue};
 use fogfun_core::limits::{SizeLimits, WorkerLimits};
-use fogfun_core::support::Support;
+use fogfun_core::support::ClusterCapabilities;
 
 use super::bench::*;
 use crate::instances::SchedulingState;
@@ -36,7 +36,7 @@ fn send(bench: &mut Bench, id: &str, text: &str) {
 }
 
 fn change_sizes(bench: &mut Bench, sizes: SizeLimits) {
-    bench.tell(0, WorkerInput::Broadcast(Broadcast::Support(Support::newest(sizes))));
+    bench.tell(0, WorkerInput::Broadcast(Broadcast::Support(ClusterCapabilities::newest(sizes))));
     bench.settle();
 }
 

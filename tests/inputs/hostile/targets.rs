@@ -42,7 +42,9 @@ use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::FrameBuilder;
 use fogfun::state::{key::Key, value};
 use fogfun::store::sealed_block::{HEAD_BYTES, length};
-use fogfun::store::{Base, Compression, Disk, LogEntry, Mark, Store, StoreCommand, StoreEvent, StoreLimits};
+use fogfun::store::{
+    Base, Compression, Disk, LogEntry, LogPosition, Store, StoreCommand, StoreEvent, StoreLimits,
+};
 use fogfun::{Address, Context, Expiration, FunctionError, StatefulFunction, TypeName, TypedValue};
 pub use journal::run as journal;
 pub use listener::run as mqtt_listener;
@@ -609,7 +611,7 @@ impl Base for Nothing {
     fn apply(
         &mut self,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
-        _: Option<&Mark>,
+        _: Option<&LogPosition>,
     ) -> Result<(), BaseError> {
         changes.for_each(drop);
         Ok(())
@@ -617,7 +619,7 @@ impl Base for Nothing {
     fn first_key(&self, _: &[u8]) -> Result<Option<Vec<u8>>, BaseError> {
         Ok(None)
     }
-    fn mark(&self) -> Result<Option<Mark>, BaseError> {
+    fn mark(&self) -> Result<Option<LogPosition>, BaseError> {
         Ok(None)
     }
     fn audit(&mut self, _: usize) -> Result<Vec<String>, BaseError> {

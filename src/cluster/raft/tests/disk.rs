@@ -4,8 +4,8 @@ use super::*;
 
 #[derive(Clone, Default)]
 pub(super) struct Disk {
-    pub(super) ballot: Ballot,
-    pub(super) folded: Folded,
+    pub(super) ballot: TermAndVote,
+    pub(super) folded: FoldedPrefix,
     /// A checksum of all folded entries.
     pub(super) sum: u64,
     pub(super) entries: Vec<Entry>,

@@ -68,8 +68,8 @@ impl State {
     fn new(left: Budget) -> Self {
         let members = Members::of((1..=3).map(BoardId));
         let disk = Disk {
-            folded: Folded { position: Position { term: 1, index: 1 }, members },
-            ballot: Ballot { term: 1, vote: 0 },
+            folded: FoldedPrefix { position: Position { term: 1, index: 1 }, members },
+            ballot: TermAndVote { term: 1, vote: 0 },
             ..Disk::default()
         };
         let boards = [0, 1, 2].map(|index| Board::start(index, disk.clone()));

@@ -103,8 +103,8 @@ impl World {
         let now = Instant::from_secs(1000);
         let members = Members::of((1..=plan.members).map(BoardId));
         let founded = Disk {
-            folded: Folded { position: Position { term: 1, index: 1 }, members },
-            ballot: Ballot { term: 1, vote: 0 },
+            folded: FoldedPrefix { position: Position { term: 1, index: 1 }, members },
+            ballot: TermAndVote { term: 1, vote: 0 },
             ..Disk::default()
         };
         let board = |index: u64| Board {
@@ -402,7 +402,7 @@ impl World {
         let up_to = bound.saturating_sub(self.random.u64(..20)).max(before);
         board.disk.fold(up_to);
         match self.plan.plant {
-            Some(Plant::VoteFreed) => board.disk.ballot = Ballot::default(),
+            Some(Plant::VoteFreed) => board.disk.ballot = TermAndVote::default(),
             Some(Plant::MarkWithoutTerm) => board.disk.folded.position.term = 1,
             _ => {}
         }

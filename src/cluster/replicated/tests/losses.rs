@@ -12,8 +12,8 @@ fn found(at: usize, frames: usize) -> MemberStart {
     entries.resize(1 + frames, entry(Entry::FRAME));
     let raft = RaftStart {
         id: BoardId(at as u64 + 1),
-        ballot: Ballot { term: TERM, vote: 1 },
-        folded: Folded {
+        ballot: TermAndVote { term: TERM, vote: 1 },
+        folded: FoldedPrefix {
             position: Position { term: 1, index: 1 },
             members: Members::of([1, 2, 3].map(BoardId)),
         },
@@ -34,7 +34,7 @@ fn found(at: usize, frames: usize) -> MemberStart {
 fn without_log(at: usize) -> MemberStart {
     let mut start = found(at, 0);
     start.raft.entries.clear();
-    start.raft.ballot = Ballot::default();
+    start.raft.ballot = TermAndVote::default();
     start.raft.lost_end = Some(Position::ANY);
     start
 }

@@ -1,7 +1,7 @@
 //! The status of boards that ask to join: the leader gossips whether there is room, and every board shows it.
 
 use fogfun_cluster::BoardId;
-use fogfun_cluster::peer_info::{Admission, ReplacementInfo};
+use fogfun_cluster::peer_info::{JoinPlan, ReplacementInfo};
 use fogfun_core::admin::status::Replacement;
 
 use super::now;
@@ -10,7 +10,7 @@ use super::view::StatusView;
 impl StatusView<'_> {
     /// Returns the leader's plan for boards that ask to join: whether the cluster is full, and which lost
     /// board is replaced next. `None` unless this board leads and another one asks to join.
-    pub(super) fn own_admission(&self) -> Option<Admission> {
+    pub(super) fn own_admission(&self) -> Option<JoinPlan> {
         let membership = self.member.membership();
         let voters = &self.member.members_to_change().ok()?.voters;
         if membership.joining().is_subset(voters) {
@@ -22,7 +22,7 @@ impl StatusView<'_> {
             has_returned: self.name_of(lost) == self.name_of(new),
             in_seconds: at.saturating_duration_since(now()).as_millis().div_ceil(1000),
         });
-        Some(Admission { is_complete: voters.len() >= membership.boards(), replacement })
+        Some(JoinPlan { is_complete: voters.len() >= membership.boards(), replacement })
     }
 
     pub(super) fn replacement(&self) -> Option<Replacement> {
@@ -40,7 +40,7 @@ impl StatusView<'_> {
         outsiders.map(|board| self.name_of(board)).collect()
     }
 
-    pub(super) fn admission(&self) -> Option<Admission> {
+    pub(super) fn admission(&self) -> Option<JoinPlan> {
         self.own_admission().or_else(|| self.connected().find_map(|(_, row)| row.admission.clone()))
     }
 }

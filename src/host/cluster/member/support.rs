@@ -8,13 +8,13 @@
 use std::path::{Path, PathBuf};
 
 use fogfun_core::limits::SizeLimits;
-use fogfun_core::support::{Feature, Features, Support};
+use fogfun_core::support::{ClusterCapabilities, Feature, Features};
 use fogfun_process::detach;
 
 use crate::cluster::exclusion_markers;
 
 pub struct LastSupport {
-    support: Support,
+    support: ClusterCapabilities,
     data: PathBuf,
 }
 
@@ -28,16 +28,16 @@ impl LastSupport {
             count => count.parse().map_or(Features::NONE, Features),
         };
         let sizes = SizeLimits::of_memory(read(MEMORY_FILE).parse().unwrap_or(0));
-        Self { support: Support { features, sizes }, data: data.to_owned() }
+        Self { support: ClusterCapabilities { features, sizes }, data: data.to_owned() }
     }
 
-    pub(super) fn get(&self) -> Support {
+    pub(super) fn get(&self) -> ClusterCapabilities {
         self.support
     }
 
     /// Returns whether `support` differs from the previous value. Another thread saves a change, because the
     /// disk may hang.
-    pub(super) fn replace(&mut self, support: Support) -> bool {
+    pub(super) fn replace(&mut self, support: ClusterCapabilities) -> bool {
         if support == self.support {
             return false;
         }
@@ -48,7 +48,7 @@ impl LastSupport {
     }
 }
 
-fn save(data: &Path, Support { features, sizes }: Support) {
+fn save(data: &Path, ClusterCapabilities { features, sizes }: ClusterCapabilities) {
     exclusion_markers::note(&data.join(FEATURES_FILE), &features.0.to_string());
     exclusion_markers::note(&data.join(MEMORY_FILE), &sizes.memory_bytes().to_string());
 }
@@ -64,7 +64,7 @@ mod tests {
     fn what_this_version_or_the_last_release_has_saved_is_read() {
         let data = tempfile::tempdir().unwrap();
         for memory_bytes in [0, 200_000_007, u64::MAX] {
-            let support = Support::newest(SizeLimits::of_memory(memory_bytes));
+            let support = ClusterCapabilities::newest(SizeLimits::of_memory(memory_bytes));
             save(data.path(), support);
             assert_eq!(LastSupport::read(data.path()).get(), support);
         }

@@ -4,9 +4,11 @@ use std::time::Instant as WallInstant;
 use fogfun_cluster::checkpoint::Checkpoint;
 use fogfun_cluster::peer_info::PeerInfo;
 use fogfun_cluster::repair::RepairHistory;
-use fogfun_cluster::{Folded, MemberSettings, MemberStart, Position, RaftStart, ReplicatedInput, membership};
+use fogfun_cluster::{
+    FoldedPrefix, MemberSettings, MemberStart, Position, RaftStart, ReplicatedInput, membership,
+};
 use fogfun_core::state::epoch::{Epoch, TimeStamp};
-use fogfun_store::{Ballot, Entry, LogEntry, LogFill, StoreCommand, StoreEvent};
+use fogfun_store::{Entry, LogEntry, LogFill, StoreCommand, StoreEvent, TermAndVote};
 
 use super::*;
 use crate::cluster::key::ClusterKey;
@@ -14,8 +16,8 @@ use crate::cluster::key::ClusterKey;
 /// An in-memory disk that syncs immediately and outlives the process.
 #[derive(Clone, Default)]
 struct Disk {
-    folded: Folded,
-    ballot: Ballot,
+    folded: FoldedPrefix,
+    ballot: TermAndVote,
     entries: Vec<Entry>,
     checkpoint: Option<Checkpoint>,
     repaired_ms: Option<u64>,
@@ -298,7 +300,10 @@ fn a_board_stops_when_the_others_can_go_on_and_at_once_if_they_stop_too() {
 #[test]
 fn two_boards_with_state_stay_apart_and_a_third_waits_for_the_operator() {
     let disk = |id| Disk {
-        folded: Folded { members: fogfun_cluster::Members::founder(BoardId(id), 0, 0), ..Folded::default() },
+        folded: FoldedPrefix {
+            members: fogfun_cluster::Members::founder(BoardId(id), 0, 0),
+            ..FoldedPrefix::default()
+        },
         ..Disk::default()
     };
     let (mut boards, _) = three([disk(5), disk(3), Disk::default()]);

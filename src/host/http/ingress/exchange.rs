@@ -12,7 +12,7 @@ use fogfun_core::limits::{MEMORY_SETTING, SizeLimits};
 use fogfun_core::value::{TypedValue, suggest};
 use fogfun_http::FullBody;
 use fogfun_http::config::{HttpConfig, HttpIngress, HttpRole};
-use fogfun_http::connector::{Take, TakenRecord};
+use fogfun_http::connector::{TakeRecord, TakenRecord};
 use fogfun_http::server::body::PartialBody;
 use fogfun_http::server::request::{self, Refusal, RequestHead};
 use fogfun_http::server::{REQUESTS_MAX, answer};
@@ -201,7 +201,7 @@ fn hand_over(
     };
     let group = target.key_group();
     let record = TakenRecord { target, value, headers: headers.map(Arc::new), idempotency, reply_to };
-    let parcel = DriverParcel::new(Take { request, record });
+    let parcel = DriverParcel::new(TakeRecord { request, record });
     shared.inbox.push(Event::Parcel { connector, group, parcel });
     Ok((WaitingClient { shared: Rc::clone(shared), request }, answers))
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::OfferOutcome;
 use fogfun_core::function::testing::Nothing;
-use fogfun_http::connector::{Take, TakenRecord};
+use fogfun_http::connector::{TakeRecord, TakenRecord};
 use fogfun_http::server::{HEAD_BYTES_MAX, Timeouts};
 use fogfun_module::{Module, Specification};
 use smol::Timer;
@@ -80,7 +80,7 @@ impl Rig {
         self.run_until(|rig| {
             while let Some(event) = rig.events.pop_front() {
                 if let Event::Parcel { parcel, .. } = event {
-                    let Take { request, record } = parcel.get().unwrap();
+                    let TakeRecord { request, record } = parcel.get().unwrap();
                     found = Some((*request, record.clone()));
                     return true;
                 }

@@ -14,7 +14,7 @@ use fogfun_cluster::{MemberOutput, ReplicatedInput};
 use fogfun_core::admin::status::{ClusterStatus, HostStatus};
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, AlarmKind, Status};
 use fogfun_core::limits::SizeLimits;
-use fogfun_core::support::{Features, Support};
+use fogfun_core::support::{ClusterCapabilities, Features};
 use fogfun_engine::Delivery;
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_journal::Journal;
@@ -89,7 +89,7 @@ impl Follower {
     pub(super) async fn wait_for_lead(self) -> Result<Option<LeaderStart>, String> {
         let mut events = VecDeque::new();
         let mut alarms = Alarms::default();
-        let mut support = Support { features: Features::NONE, sizes: SizeLimits::DEFAULT };
+        let mut support = ClusterCapabilities { features: Features::NONE, sizes: SizeLimits::DEFAULT };
         loop {
             alarms.handle_timeout(Instant::now()).iter().for_each(|alarm| log::warn!("{alarm}"));
             // There are no workers yet, so report progress to the watchdog for them.

@@ -74,7 +74,7 @@ impl Shell {
         let asked = request.workers(Placement::new(self.worker_count()));
         let answers_due = asked.len();
         for worker in asked {
-            let input = WorkerInput::Admin { request: number, question: request.clone() };
+            let input = WorkerInput::Admin { request: number, admin_request: request.clone() };
             self.deliver(now, Delivery::Worker(worker, input));
         }
         let answers = BTreeMap::new();

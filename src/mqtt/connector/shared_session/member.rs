@@ -18,7 +18,7 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
 use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, DriverParcel, SocketRequest};
-use fogfun_core::connector::shared_session::{Amount, OutboxLoad, SessionUpdate, SessionView};
+use fogfun_core::connector::shared_session::{OutboxLoad, RecordTotals, SessionUpdate, SessionView};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorStart, MemoryUse, OutgoingValue, RetiredSession, SendError,
     WorkerApi,
@@ -49,7 +49,7 @@ pub(in crate::connector) struct Member {
     view: SessionView,
     /// The number and size of the results that this egress has passed to the session's owner since the node
     /// started.
-    posted: Amount,
+    posted: RecordTotals,
     received_by_qos: [u64; 3],
     /// The keys (session generation and entry number) of former outbox entries that the next commit deletes.
     stale: Vec<(u64, u64)>,
@@ -114,7 +114,7 @@ impl Member {
             results: ResultPreparer::default(),
             phase: Phase::Damaged { is_told: false },
             view: SessionView::default(),
-            posted: Amount::default(),
+            posted: RecordTotals::default(),
             received_by_qos: [0; 3],
             stale: Vec::new(),
             ended: None,
@@ -198,9 +198,9 @@ impl Member {
     }
 
     /// This egress's results that are on their way to the shared session, or wait in its outbox.
-    fn outstanding(&self) -> Amount {
+    fn outstanding(&self) -> RecordTotals {
         let SessionView { taken, unsent, .. } = self.view;
-        Amount {
+        RecordTotals {
             records: self.posted.records - taken.records + unsent.records,
             bytes: self.posted.bytes - taken.bytes + unsent.bytes,
         }

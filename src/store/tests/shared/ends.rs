@@ -2,7 +2,7 @@
 
 use super::*;
 
-const VOTE: Ballot = Ballot { term: 2, vote: 7 };
+const VOTE: TermAndVote = TermAndVote { term: 2, vote: 7 };
 
 /// The storage of a member that has stopped cleanly after entry 8, which is of term 2. Entry 6 has members.
 fn stopped() -> (SimDisk, SimBase) {
@@ -43,7 +43,7 @@ fn entries_that_a_leader_truncates_after_the_next_start_are_no_loss() {
     let (disk, base) = stopped();
     let mut store = open_shared(&disk, &base).unwrap();
     assert_eq!(store.shared_log().lost_end, None);
-    write(&mut store, 6, &[entry(3, 9)], Some(Ballot { term: 3, vote: 0 }));
+    write(&mut store, 6, &[entry(3, 9)], Some(TermAndVote { term: 3, vote: 0 }));
     drop(store);
     assert_eq!(open_shared(&disk, &base).unwrap().shared_log().lost_end, None);
 }
@@ -98,7 +98,7 @@ fn a_noted_commit_counts_only_while_the_log_has_that_entry() {
     open_shared(&disk, &base).unwrap().note_committed(8);
     let mut store = open_shared(&disk, &base).unwrap();
     assert_eq!(store.shared_log().committed, 8);
-    write(&mut store, 7, &[entry(3, 9)], Some(Ballot { term: 3, vote: 0 }));
+    write(&mut store, 7, &[entry(3, 9)], Some(TermAndVote { term: 3, vote: 0 }));
     drop(store);
     assert_eq!(open_shared(&disk, &base).unwrap().shared_log().committed, 0);
 }

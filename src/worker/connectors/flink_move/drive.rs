@@ -2,7 +2,9 @@
 //! the gateway, and the messages to and from functions that have moved to Flink.
 
 use embassy_time::Instant;
-use fogfun_core::connector::flink_move::{Census, HAS_MOVED, MovePhase, MoveQuery, MoveReport, NO_GATEWAY};
+use fogfun_core::connector::flink_move::{
+    HAS_MOVED, MovePhase, MoveQuery, MoveReport, NO_GATEWAY, RemainingCounts,
+};
 use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::CONNECTOR_TYPE;
@@ -24,7 +26,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let Some((from, item)) = self.connectors.moving.pop() else { return };
         let report = match item {
             MoveItem::Report(report) => report,
-            MoveItem::Query(MoveQuery::Census(_)) => self.count_remaining(now),
+            MoveItem::Query(MoveQuery::Remaining(_)) => self.count_remaining(now),
             MoveItem::Query(MoveQuery::States(after)) => {
                 read_page(now, &self.storage, &self.instances, &after, self.account.page_bytes())
             }
@@ -65,7 +67,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let backlog = self.connectors.moving.gateway().map_or(0, |gateway| slots[gateway].backlog.records());
         let undelivered = self.timers.count() as u64 + unsent + backlog;
         let (sent, received) = self.channels.traffic();
-        MoveReport::Census(Census { waiting, undelivered, sent, received })
+        MoveReport::Remaining(RemainingCounts { waiting, undelivered, sent, received })
     }
 
     /// Passes an address's first message to the gateway, because its function has moved to Flink.

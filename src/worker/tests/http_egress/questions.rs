@@ -79,7 +79,7 @@ impl Rig {
         let reply = Some(Reply::of(&Response::builder().status(code).body(body.into()).unwrap()));
         let outcome = answer(Response::builder().status(code), body);
         let see_other = see_other.map(|path| Secret(path.to_owned()));
-        let parcel = DriverParcel::new(Answered { number: request.number, outcome, reply, see_other });
+        let parcel = DriverParcel::new(RequestReport { number: request.number, outcome, reply, see_other });
         let worker = self.bench.owner(&address("test/a", WEB.as_str()));
         self.bench.tell(worker, WorkerInput::Parcel { connector: self.connector, parcel });
         self.requests()

@@ -49,8 +49,9 @@ impl World {
         self.crash(leader);
         self.crash(emptied);
         let members = self.boards[emptied].disk.folded.members.clone();
-        let folded = Folded { position: Position { term: 1, index: 1 }, members };
-        self.boards[emptied].disk = Disk { folded, ballot: Ballot { term: 1, vote: 0 }, ..Disk::default() };
+        let folded = FoldedPrefix { position: Position { term: 1, index: 1 }, members };
+        self.boards[emptied].disk =
+            Disk { folded, ballot: TermAndVote { term: 1, vote: 0 }, ..Disk::default() };
         self.boards[leader].sleeps_until = self.now + Duration::from_secs(5);
         self.blocked.iter_mut().for_each(|row| row.fill(false));
         self.run(Duration::from_secs(5));
