@@ -50,7 +50,7 @@ with Bed() as bed:
     shutil.copy(Path(__file__).with_name("shared_app.py"), bed.directory / "app.py")
     bed.write("password", "secret").chmod(0o600)
     node = Node(bed, PROGRAM, "node", bed.write("module.yaml", MODULE))
-    until("the node is well", lambda: "All is well" in node.ask("status"), pause=1)
+    until("the node has subscribed", node.is_subscribed, pause=1)
 
     for level in range(21):
         device.publish("level/well", str(level).encode())

@@ -79,13 +79,6 @@ def read_slowly(hub: Connection) -> None:
     claim("the listener keeps a client that is silent while it reads a large record")
 
 
-def is_subscribed(site: Node) -> bool:
-    sessions = site.sessions().values()
-    return bool(sessions) and all(
-        it["connection"] == "connected" and not it.get("subscribing") for it in sessions
-    )
-
-
 with Bed() as bed:
     network = bed.run("sh", "-ec", NETWORK)
     assert network.returncode == 0, network.stderr
@@ -97,7 +90,7 @@ with Bed() as bed:
     read_slowly(hub)
     inside = ["ip", "netns", "exec", "site", "env", "SITE=1"]
     site = Node(bed, PROGRAM, "site", bed.write("site.yaml", APP + SITE), through=inside)
-    until("the site has subscribed", lambda: is_subscribed(site), pause=1)
+    until("the site has subscribed", site.is_subscribed, pause=1)
     cross("a large record has gone up", hub, site, [LARGE_BYTES, 10])
     cross("a large record has come down", hub, site, [10], padding=LARGE_BYTES)
     cross("a backlog has drained", hub, site, [150] * 1_000)

@@ -35,7 +35,7 @@ class House:
         shutil.copy(Path(__file__).with_name("shared_app.py"), bed.directory / "app.py")
         options = [self.write_module(""), "--board", "rpi3bplus"]
         self.node = Node(bed, PROGRAM, "node", *options, through=[*SLOW_CARD, "-o/dev/null"])
-        until("the node is well", lambda: "All is well" in self.node.ask("status"), pause=1)
+        until("the node has subscribed", self.node.is_subscribed, pause=1)
 
     def start_broker(self, settings: str) -> None:
         # The long queue is for the trial's subscriber, which must miss nothing.
@@ -47,7 +47,9 @@ class House:
 
     def write_module(self, keys: str) -> Path:
         broker = f"kind: fogfun.mqtt.v1/broker\nspec: {{address: 'mqtt://127.0.0.1:{self.port}'{keys}}}\n"
-        return self.bed.write("module.yaml", "kind: fogfun.python.v1/app\nspec: {file: app.py}\n---\n" + broker)
+        return self.bed.write(
+            "module.yaml", "kind: fogfun.python.v1/app\nspec: {file: app.py}\n---\n" + broker
+        )
 
     def report(self, seconds: int = 5) -> str:
         """Lets the meters report for a while, and returns the status."""
@@ -78,7 +80,9 @@ with Bed() as bed:
         house.write_module(", oneSession: false")
         house.node.crash()
 
-    until("they catch up", lambda: "All is well" in house.report() and house.seconds_behind() < 3, seconds=400)
+    until(
+        "they catch up", lambda: "All is well" in house.report() and house.seconds_behind() < 3, seconds=400
+    )
     until("all values have arrived", lambda: house.seconds_behind() == 0)
 
     values = defaultdict(list)

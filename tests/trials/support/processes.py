@@ -141,6 +141,12 @@ class Node:
         workers = status.get("workers", []) if status.get("node", {}).get("serving") else []
         return {session["name"]: session for worker in workers for session in worker["sessions"]}
 
+    def is_subscribed(self):
+        sessions = self.sessions().values()
+        return bool(sessions) and all(
+            it["connection"] == "connected" and not it.get("subscribing") for it in sessions
+        )
+
     def figure(self, file, name):
         """Returns a figure of the process from /proc, such as `RssAnon` in `status`, in bytes."""
         assert self.process.poll() is None, f"{self.name} has ended with {self.process.returncode}"
