@@ -2,7 +2,7 @@
 //!
 //! These ticks wait in the schedule's progress instead of in mailboxes, so they can count as missed for one
 //! id while all others get them. The connector sends an id's next tick once that id has handled the previous
-//! one, as it does for a schedule with an id.
+//! one, as it does for a schedule with an id, or when a later tick of another schedule goes to that id.
 //!
 //! Invariant: each tick that was offered for an id is returned once and in order, or is counted in the
 //! `missed` of the id's next tick. Only the count of an id that has lost its state is dropped.
@@ -82,6 +82,19 @@ impl BusyIds {
         None
     }
 
+    pub(super) fn first_of(&self, id: &str) -> Option<Tick> {
+        self.0.get(id)?.first()
+    }
+
+    /// Takes an id's first waiting tick, in order to send it.
+    pub(super) fn take_first(&mut self, id: &str) -> Option<Tick> {
+        let waiting = self.0.get_mut(id)?;
+        if waiting.readiness == Readiness::Ready {
+            waiting.readiness = Readiness::Unknown;
+        }
+        waiting.pop()
+    }
+
     pub(super) fn note_ready(&mut self, id: &str) {
         if let Some(waiting) = self.0.get_mut(id) {
             waiting.readiness = Readiness::Ready;
@@ -103,9 +116,13 @@ impl BusyIds {
 }
 
 impl WaitingTicks {
+    pub(super) fn first(&self) -> Option<Tick> {
+        self.runs.front().map(|run| run.first)
+    }
+
     /// When the first waiting tick was due. That is at most `now_ms`, even if the clock was set back.
     pub(super) fn overdue_ms(&self, now_ms: u64) -> Option<u64> {
-        Some(self.runs.front()?.first.time_ms.min(now_ms))
+        Some(self.first()?.time_ms.min(now_ms))
     }
 
     /// Counts the ticks before `missed_before_ms` that get no message.
@@ -124,7 +141,7 @@ impl WaitingTicks {
     }
 
     /// Takes the first tick, whose `missed` includes the ticks that were skipped for this id.
-    pub(super) fn pop(&mut self) -> Option<Tick> {
+    fn pop(&mut self) -> Option<Tick> {
         let TickRun { first, count, step_ms } = self.runs.pop_front()?;
         if count > 1 {
             let second = Tick { time_ms: first.time_ms + step_ms, missed: 0 };

@@ -166,7 +166,7 @@ impl Schedules {
     /// Sends the due tick of one schedule to one target, or to its next page of ids. Returns the time at
     /// which to call this again.
     fn advance(&mut self, number: usize, moment: TickCutoffs, worker: &mut dyn WorkerApi) -> Option<Instant> {
-        let config = &*self.config;
+        let config = &*Arc::clone(&self.config);
         let lane = &mut self.lanes[number];
         let schedule = &config.schedules[lane.schedule];
         let clock = moment.clock;
@@ -178,11 +178,11 @@ impl Schedules {
 
         match std::mem::replace(&mut lane.query, QueryState::Asked) {
             QueryState::Asked => return None,
-            QueryState::Answered(page) => lane.send_to_page(config, page, worker),
+            QueryState::Answered(page) => self.send_to_page(number, page, worker),
             QueryState::None => {}
         }
 
-        let TargetProgress { target, ticks, query, .. } = lane;
+        let TargetProgress { ticks, query, .. } = &mut self.lanes[number];
         let ids = if let Some(TickInProgress { after, .. }) = &ticks.progress.sending {
             Ids::After(after.clone())
         } else {
@@ -192,7 +192,8 @@ impl Schedules {
                     return ticks.next_ms(schedule, clock).map(|next_ms| clock.instant(next_ms));
                 }
                 (Some(tick), Some(id)) => {
-                    accept(target, id, &config.message(schedule, tick), worker);
+                    self.send_earlier_ticks(number, id, tick, worker);
+                    accept(&self.lanes[number].target, id, &config.message(schedule, tick), worker);
                     Ids::Only(id.clone())
                 }
                 (Some(tick), None) => {
@@ -202,40 +203,114 @@ impl Schedules {
                 }
             }
         };
-        worker.functions().list_ids(id_query(number, schedule, target, ids));
+        worker.functions().list_ids(id_query(number, schedule, &self.lanes[number].target, ids));
         None
+    }
+
+    /// Sends the tick that is on its way to all ids, if there is one, to the ids of a page.
+    fn send_to_page(&mut self, number: usize, page: IdPage, worker: &mut dyn WorkerApi) {
+        let config = Arc::clone(&self.config);
+        let lane = &self.lanes[number];
+        let schedule = &config.schedules[lane.schedule];
+        let Some(TickInProgress { tick, .. }) = lane.ticks.progress.sending else { return };
+
+        // A tick that can never count as missed goes straight to the mailboxes.
+        let is_requested = tick.time_ms != lane.ticks.progress.last_ms;
+        let may_wait = schedule.missed != MissedTickPolicy::All
+            && !page.busy.is_empty()
+            && worker.shared().features().has(Feature::WaitingTicks);
+        let message = config.message(schedule, tick);
+        for address in &page.addresses {
+            let id = address.id();
+            let busy_ids = &mut self.lanes[number].ticks.progress.busy_ids;
+            let due = if is_requested {
+                Some(tick)
+            } else if may_wait && page.busy.contains(address) {
+                busy_ids.offer_to_busy(id, tick)
+            } else {
+                busy_ids.offer_to_idle(id, tick)
+            };
+            let Some(due) = due else { continue };
+
+            let message = if due == tick { &message } else { &config.message(schedule, due) };
+            self.send_earlier_ticks(number, id, due, worker);
+            accept(&self.lanes[number].target, id, message, worker);
+        }
+
+        if !page.damaged.is_empty() {
+            let name = &schedule.name;
+            let groups = named(&page.damaged);
+            let text =
+                format!("the schedule `{name}` does not reach the ids in {groups}, whose storage is damaged");
+            worker.event(AlarmKind::TickIncomplete, &text);
+        }
+
+        let ticks = &mut self.lanes[number].ticks;
+        ticks.progress.sending = page.next.map(|after| TickInProgress { tick, after });
+        if ticks.progress.sending.is_none() && !is_requested {
+            ticks.progress.busy_ids.forget_removed(tick);
+        }
+        ticks.is_dirty = true;
     }
 
     /// Sends the next waiting tick to each busy id that has handled its previous one.
     fn advance_busy_ids(&mut self, number: usize, moment: TickCutoffs, worker: &mut dyn WorkerApi) {
-        let TargetProgress { schedule, target, ticks, .. } = &mut self.lanes[number];
-        let schedule = &self.config.schedules[*schedule];
-
-        for (id, waiting) in ticks.progress.busy_ids.iter_mut() {
-            waiting.skip_missed(schedule.missed, moment.missed_before_ms);
-
+        let mut ready = Vec::new();
+        for (id, waiting) in self.lanes[number].ticks.progress.busy_ids.iter() {
             if waiting.readiness == Readiness::Ready
                 && waiting.overdue_ms(moment.now_ms).is_some_and(|time_ms| moment.releases(time_ms))
-                && let Some(tick) = waiting.pop()
             {
-                accept(target, id, &self.config.message(schedule, tick), worker);
-                waiting.readiness = Readiness::Unknown;
-                ticks.is_dirty = true;
+                ready.extend(waiting.first().map(|tick| (id.clone(), tick)));
             }
+        }
 
-            if waiting.readiness == Readiness::Unknown && waiting.overdue_ms(moment.now_ms).is_some() {
-                worker.functions().list_ids(id_query(number, schedule, target, Ids::Only(id.into())));
-                waiting.readiness = Readiness::Asked;
+        for (id, tick) in ready {
+            self.send_earlier_ticks(number, &id, tick, worker);
+            self.lanes[number].send_waiting_tick(&self.config, &id, worker);
+        }
+    }
+
+    /// Sends the ticks of other schedules that wait for this id, and were due before `tick`. So a busy id
+    /// gets "on" and "off" in the order of their times.
+    fn send_earlier_ticks(&mut self, number: usize, id: &str, tick: Tick, worker: &mut dyn WorkerApi) {
+        loop {
+            let first_waiting = |(other, lane): (usize, &TargetProgress)| {
+                let first = lane.ticks.progress.busy_ids.first_of(id)?;
+                (other != number && lane.target == self.lanes[number].target)
+                    .then_some((first.time_ms, other))
+            };
+            let earliest = self.lanes.iter().enumerate().filter_map(first_waiting).min();
+            let Some((_, other)) = earliest.filter(|earliest| *earliest < (tick.time_ms, number)) else {
+                return;
+            };
+
+            self.lanes[other].send_waiting_tick(&self.config, id, worker);
+        }
+    }
+
+    /// Asks the worker to report when each id for which a tick waits has handled its previous one.
+    fn watch_busy_ids(&mut self, worker: &mut dyn WorkerApi) {
+        for (number, TargetProgress { schedule, target, ticks, .. }) in self.lanes.iter_mut().enumerate() {
+            let schedule = &self.config.schedules[*schedule];
+            for (id, waiting) in ticks.progress.busy_ids.iter_mut() {
+                if waiting.readiness == Readiness::Unknown && waiting.first().is_some() {
+                    worker.functions().list_ids(id_query(number, schedule, target, Ids::Only(id.into())));
+                    waiting.readiness = Readiness::Asked;
+                }
             }
         }
     }
 
-    /// Counts and skips the missed ticks of each schedule that is neither sending a tick nor waiting for the
-    /// worker.
+    /// Counts and skips the missed ticks of the busy ids, and of each schedule that is neither sending a tick
+    /// nor waiting for the worker.
     fn skip_missed(&mut self, moment: TickCutoffs) {
         for TargetProgress { schedule, ticks, query, .. } in &mut self.lanes {
+            let schedule = &self.config.schedules[*schedule];
+            for (_, waiting) in ticks.progress.busy_ids.iter_mut() {
+                waiting.skip_missed(schedule.missed, moment.missed_before_ms);
+            }
+
             if !matches!(query, QueryState::Asked) && ticks.progress.sending.is_none() {
-                let schedule = &self.config.schedules[*schedule];
                 self.is_counting |= !ticks.skip_missed(schedule, &self.config.zone, moment);
             }
         }
@@ -252,47 +327,11 @@ impl Schedules {
 }
 
 impl TargetProgress {
-    /// Sends the tick that is on its way to all ids, if there is one, to the ids of a page.
-    fn send_to_page(&mut self, config: &SchedulesConfig, page: IdPage, worker: &mut dyn WorkerApi) {
-        let schedule = &config.schedules[self.schedule];
-        let Progress { last_ms, sending, busy_ids, .. } = &mut self.ticks.progress;
-        let Some(TickInProgress { tick, .. }) = *sending else { return };
-
-        // A tick that can never count as missed goes straight to the mailboxes.
-        let is_requested = tick.time_ms != *last_ms;
-        let may_wait = schedule.missed != MissedTickPolicy::All
-            && !page.busy.is_empty()
-            && worker.shared().features().has(Feature::WaitingTicks);
-        let message = config.message(schedule, tick);
-        for address in &page.addresses {
-            let id = address.id();
-            let due = if is_requested {
-                Some(tick)
-            } else if may_wait && page.busy.contains(address) {
-                busy_ids.offer_to_busy(id, tick)
-            } else {
-                busy_ids.offer_to_idle(id, tick)
-            };
-            match due {
-                Some(due) if due == tick => accept(&self.target, id, &message, worker),
-                Some(due) => accept(&self.target, id, &config.message(schedule, due), worker),
-                None => {}
-            }
+    fn send_waiting_tick(&mut self, config: &SchedulesConfig, id: &str, worker: &mut dyn WorkerApi) {
+        if let Some(tick) = self.ticks.progress.busy_ids.take_first(id) {
+            accept(&self.target, id, &config.message(&config.schedules[self.schedule], tick), worker);
+            self.ticks.is_dirty = true;
         }
-
-        if !page.damaged.is_empty() {
-            let name = &schedule.name;
-            let groups = named(&page.damaged);
-            let text =
-                format!("the schedule `{name}` does not reach the ids in {groups}, whose storage is damaged");
-            worker.event(AlarmKind::TickIncomplete, &text);
-        }
-
-        *sending = page.next.map(|after| TickInProgress { tick, after });
-        if sending.is_none() && !is_requested {
-            busy_ids.forget_removed(tick);
-        }
-        self.ticks.is_dirty = true;
     }
 
     /// The time of the first tick that waits for a busy id whose messages are not failing.
@@ -367,9 +406,11 @@ impl Connector for Schedules {
         if !self.is_intake_open || self.are_functions_away {
             return;
         }
+
         let moment = self.lateness.moment(now, clock);
         self.skip_missed(moment);
         self.due = self.is_counting.then(|| now + PAUSE);
+
         // Send to at most one page of ids per call, because the worker can stop accepting records only
         // between two calls.
         let mut has_sent_page = false;
@@ -382,6 +423,7 @@ impl Connector for Schedules {
             self.advance_busy_ids(number, moment, worker);
             self.due = self.due.into_iter().chain(due.map(|due| due.max(now + PAUSE))).min();
         }
+        self.watch_busy_ids(worker);
     }
 
     fn accept_again(&mut self, undecoded: &Envelope, worker: &mut dyn WorkerApi) {

@@ -122,12 +122,16 @@ fn poll_meter(context: &mut Context<'_>, message: &TypedValue) -> Result<(), Fun
     let Ok(tick) = serde_json::from_slice::<serde_json::Value>(message.bytes()) else {
         return COUNT.set(context, 0);
     };
-    let second: i64 = tick["time"].as_str().unwrap()[17..19].parse().unwrap();
+    let second = second_of(&tick);
     let missed = tick["missed"].as_i64().unwrap();
     assert_eq!(second, COUNT.get(context)?.unwrap() + 1 + missed);
 
     MISSED.update(context, |total| total.unwrap_or(0) + missed)?;
     COUNT.set(context, second)
+}
+
+fn second_of(tick: &serde_json::Value) -> i64 {
+    tick["time"].as_str().unwrap()[17..19].parse().unwrap()
 }
 
 impl Meters {
@@ -229,5 +233,29 @@ fn the_missed_ticks_of_a_busy_id_are_counted_through_a_crash() {
 
         meters.live(10);
         assert!(meters.missed_by(SLOW, 32) >= 8);
+    }
+}
+
+#[test]
+fn a_busy_id_gets_the_ticks_of_two_schedules_in_the_order_of_their_times() {
+    fn check_order(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
+        let second = second_of(&serde_json::from_slice(message.bytes()).unwrap());
+        assert!(second >= COUNT.get(context)?.unwrap());
+        COUNT.set(context, second)
+    }
+
+    for (missed, stall_seconds) in [("one", 8), ("one", 25), ("all", 8)] {
+        let mut meters = Meters::new(1, "one", Features::ALL);
+        meters.endpoint = Endpoint::new(
+            |_| Some(Box::new(check_order) as Box<dyn StatefulFunction>),
+            vec![("count", "io.statefun.types/long")],
+        );
+        let second_schedule = format!("targets: [{METER}], every: 3 s, ids: all, missed: {missed}");
+        schedule(&mut meters.bench, METER, &format!("every: 1 s, ids: all}}, {{{second_schedule}"));
+        set_clock(&mut meters.bench, 3_000);
+
+        meters.hang(stall_seconds);
+        meters.live(5);
+        assert!(meters.state(SLOW, "count").unsigned_abs() >= stall_seconds + 5);
     }
 }
