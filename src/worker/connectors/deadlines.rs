@@ -36,6 +36,11 @@ impl Connectors {
 
         let deadline = slot.connector.as_ref().and_then(|egress| egress.deadline_of(result));
         let Some((deadline, load)) = deadline.zip(self.outbox_load(slot)) else { return false };
+        let is_paced = load.spacing > Duration::MIN || now < load.paused_until;
+        if !is_paced && load.queued < QUEUED_WINDOWS_MIN * load.window {
+            return false;
+        }
+
         now < deadline && load.next_turn(now) > deadline.max(now + QUEUED_TIME_MIN)
     }
 
@@ -102,3 +107,6 @@ impl Connectors {
 /// A result whose turn comes within this time may always enter the outbox. Under overload each result is
 /// about to expire, and the outbox would otherwise run empty during every commit.
 const QUEUED_TIME_MIN: Duration = Duration::from_secs(1);
+/// For the same reason, this many windows may always be queued in a session that does not pause. A result is
+/// published two commits after it could enter, and each commit can free a window.
+const QUEUED_WINDOWS_MIN: u64 = 4;

@@ -52,6 +52,13 @@ fn o13_it_keeps_its_place_if_the_flood_ends_in_time() {
 }
 
 #[test]
+fn o13_a_short_limit_still_lets_four_windows_queue() {
+    let mut plant = start_narrow(&with_valve(DEFAULT, "giveUpAfter: 1 s"), 1);
+    send(&mut plant, 0..20, |_| "valve");
+    assert_eq!(plant.connector("test/valve").outbox_in_flight, 1 + 4);
+}
+
+#[test]
 fn o13_a_rate_sends_only_the_results_whose_turn_comes_in_time() {
     for of_broker in [DEFAULT, ONE] {
         let mut plant = start_narrow(&with_valve(of_broker, "giveUpAfter: 5 s, rate: 30/min"), 1);
