@@ -1,4 +1,4 @@
-//! Schedules that do not fire because the system clock is not set, or was set back.
+//! Schedules and timers that are late because the system clock was not set in time, or was set back.
 
 use super::{AlarmKind, Problem, Status};
 
@@ -18,5 +18,31 @@ pub(super) fn of_schedules(status: &Status) -> Vec<Problem> {
             a new `name` (in Python and Rust, rename its method).";
         Some(Problem::new(AlarmKind::ClockSetBack, text, advice))
     });
-    waiting.into_iter().chain(ahead).collect()
+    waiting.into_iter().chain(ahead).chain(of_uncounted_downtime(status)).collect()
+}
+
+fn of_uncounted_downtime(status: &Status) -> Option<Problem> {
+    let kind = AlarmKind::DowntimeNotCounted;
+    if !status.node.events.contains_key(&kind.to_string()) {
+        return None;
+    }
+
+    let text = "Some timers may fire late, because the time for which the board was off is not counted";
+    let advice = "Check the timers that matter. To prevent this, enable `systemd-time-wait-sync`. This \
+        notice clears with a restart.";
+    Some(Problem::new(kind, text.to_owned(), advice).with_command("fogfun timers"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_downtime_that_was_not_counted_is_a_problem() {
+        let status = Status::from(json!({ "node": { "events": { "downtime-not-counted": 1 } } }));
+        assert_eq!(of_schedules(&status)[0].kind, AlarmKind::DowntimeNotCounted);
+        assert_eq!(of_schedules(&Status::default()), []);
+    }
 }

@@ -62,7 +62,7 @@ fn of_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Problem
             "Set `max_inflight_messages 1000` in mosquitto.conf, and restart Mosquitto. That helps only with \
              MQTT 5, the default. If you cannot change the broker, write `oneSession: false` in the broker's \
              document in module.yaml, and restart the node. Each output and field then has its own \
-             connection, and keeps only its own order."
+             connection, and keeps only its own order. That helps only if several of them are busy."
         } else {
             "Send less, or set `max_inflight_messages 1000` in mosquitto.conf and restart Mosquitto. That \
              setting helps only with MQTT 5, the default."
