@@ -63,7 +63,7 @@ pub enum MembershipOutput {
     LeftBehind {
         why: String,
     },
-    /// This board is [`StartupHold`] because peers had the same state, and no connected peer has it now.
+    /// This board is in a [`StartupHold`] because peers had the same state, and no connected peer has it now.
     /// Restart, and check again.
     Recheck,
     /// The operator recovered this board although the others never stopped serving. Set its data aside, then

@@ -1,4 +1,4 @@
-//! Adds up the memory of a worker's parts, and applies the [stages](Watermark) of its memory budget to them.
+//! Adds up the memory of a worker's parts, and applies the [watermarks](Watermark) of its memory budget.
 //!
 //! Each part counts its own bytes. Debug builds recount at each commit.
 

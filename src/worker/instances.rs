@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - An instance is in the run queue, among the retries or among the memory waiters only if its
-//!   [`SchedulingState`] says so. Only this module changes a status.
+//!   [`SchedulingState`] says so. Only this module changes that state.
 //! - An instance with messages or states that the working epoch must store is listed as touched.
 //! - Only an idle instance that is not listed is evicted, so every index in a list stays valid.
 //!

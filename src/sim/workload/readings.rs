@@ -4,7 +4,7 @@
 //! [`RoundEvent`], more readings follow, and the active board is killed. The seed draws whether the meters
 //! use the broker or the listener, and whether the function is remote.
 //!
-//! With an even seed nothing else fails. A reading may then be lost only if it came after the occasion, and
+//! With an even seed nothing else fails. A reading may then be lost only if it came after that event, and
 //! within the plan's `late` before the crash. An odd seed adds all faults that it draws, which lose QoS 0 on
 //! the way too. No reading may count twice then, and no count that has left the node may be taken back.
 
