@@ -1,6 +1,7 @@
 """Runs the code of the guide's recipes in the harness."""
 
 import unittest
+from contextlib import nullcontext
 from datetime import datetime
 
 import fogfun
@@ -104,6 +105,25 @@ class Recipes(unittest.TestCase):
                 harness.publish("zigbee2mqtt/x/plug", {"energy": kwh})
             self.assertEqual(harness.state("home/appliance", "fridge", "total"), expected, readings)
 
+    def test_an_implausible_step_is_not_consumption(self) -> None:
+        for readings, expected in [
+            ([500, 501, 0.01, 0.02, 502, 503], 2.01),
+            ([0.01, 500, 501], 1),
+            ([500, 9999, 501, 502], 2),
+            ([9999, 500, 501], 1),
+            ([500, 519, 539, 540], 20),
+            ([0, 1, 2], 1),
+        ]:
+            daily = harness_of("Energy per day")
+            lasting = harness_of("A new device with the old history")
+            lasting.call("home/plug", "x", "assign", "fridge")
+            for kwh in readings:
+                daily.publish("zigbee2mqtt/x/plug", {"energy": kwh})
+                lasting.publish("zigbee2mqtt/x/plug", {"energy": kwh})
+
+            self.assertEqual(daily.state("home/plug", "x", "today"), expected, readings)
+            self.assertEqual(lasting.state("home/appliance", "fridge", "total"), expected, readings)
+
     def test_a_record_without_a_reading_adds_no_energy(self):
         steps = [{"energy": 10}, *without_a_reading("energy"), {"energy": 10.5}]
         self.assertEqual(published("Energy per day", steps), [[0]] + [[]] * (len(steps) - 2) + [[0.5]])
@@ -176,19 +196,30 @@ class Recipes(unittest.TestCase):
             commands = [value for to, value in results if not to.startswith("home/")]
             self.assertEqual(commands, expected, title)
 
-    def test_two_switches_that_follow_each_other_come_to_rest_only_with_the_check(self) -> None:
-        source = block("Set a timer", "python")
-        for check, flickers in [("self.record.queued", False), ("False", True)]:
-            harness = Harness(load(source, ("self.record.queued", check)))
-            with harness.downtime(600):
-                effects = [harness.publish("stairs/x/upper", state) for state in ["ON", "OFF"]]
-            effects.append(harness.advance(1))
+    def test_a_device_gets_only_the_last_command_that_has_waited_in_the_node(self) -> None:
+        harness = harness_of("A command that the device confirms")
+        received = harness.now
+        harness.advance(2)
+        for state in ["ON", "OFF", "ON"]:
+            self.assertEqual(values(harness.publish("home/x/set", state, time=received)), [])
+        self.assertEqual(values(harness.advance(1)), [{"state": "ON"}])
 
-            # Each switch reports the state that it was sent.
-            for _ in range(10):
-                commands = [command for each in effects for command in each.published]
-                effects = [harness.publish(topic[: -len("/set")], state) for topic, state in commands]
-            self.assertEqual(bool(effects), flickers)
+    def test_two_switches_that_follow_each_other_come_to_rest_only_with_the_timer(self) -> None:
+        source = block("Set a timer", "python")
+        for call, flickers in [("self.after(delay).follow()", False), ("self.follow()", True)]:
+            for is_queued in [True, False]:
+                harness = Harness(load(source, ("self.after(delay).follow()", call)))
+                with harness.downtime(600) if is_queued else nullcontext():
+                    effects = [harness.publish("stairs/x/upper", state) for state in ["ON", "OFF"]]
+                effects.append(harness.advance(1))
+                self.assertEqual(values(effects[-1]), [] if flickers else ["OFF", "OFF"])
+
+                # Each switch reports the state that it was sent.
+                for _ in range(10):
+                    commands = [command for each in effects for command in each.published]
+                    effects = [harness.publish(topic[: -len("/set")], state) for topic, state in commands]
+                    effects.append(harness.advance(1))
+                self.assertEqual(bool(commands), flickers)
 
     def test_a_record_that_has_waited_in_the_node_switches_nothing_on(self) -> None:
         harness = harness_of("A motion light")
