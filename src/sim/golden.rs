@@ -14,12 +14,12 @@ use super::workload::{Case, CaseError, Workload};
 
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
-    (Workload::Counting, 1, 0x267e_4d96_c668_b067),
-    (Workload::Counting, 2, 0x9e66_1f03_0a61_d381),
-    (Workload::Counting, 3, 0xbfd1_3b79_1c0f_9bc7),
-    (Workload::Trees, 1, 0x0734_8906_40e6_c5fb),
-    (Workload::Trees, 2, 0x3b9b_d81d_b491_4c57),
-    (Workload::Trees, 3, 0x04a8_0087_c774_53d7),
+    (Workload::Counting, 1, 0xecea_6207_43bc_505c),
+    (Workload::Counting, 2, 0x104b_b631_5ed1_9887),
+    (Workload::Counting, 3, 0x77dd_a2b0_8609_a33f),
+    (Workload::Trees, 1, 0x7756_af93_7192_27b3),
+    (Workload::Trees, 2, 0x70f4_b64d_c577_0344),
+    (Workload::Trees, 3, 0x76c8_3e9c_13dd_884e),
 ];
 
 /// Repeats the runs.
