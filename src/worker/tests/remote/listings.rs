@@ -136,6 +136,13 @@ fn second_of(tick: &serde_json::Value) -> i64 {
 
 impl Meters {
     fn new(workers: usize, missed: &str, features: Features) -> Self {
+        let mut meters = Self::without_schedule(workers, features);
+        schedule(&mut meters.bench, METER, &format!("every: 1 s, ids: all, missed: {missed}"));
+        meters.live(3);
+        meters
+    }
+
+    fn without_schedule(workers: usize, features: Features) -> Self {
         let endpoint = Endpoint::new(
             |_| Some(Box::new(poll_meter) as Box<dyn StatefulFunction>),
             vec![("count", "io.statefun.types/long"), ("missed", "io.statefun.types/long")],
@@ -147,9 +154,6 @@ impl Meters {
             meters.bench.send(&address(METER, id), "count");
         }
         meters.live(1);
-
-        schedule(&mut meters.bench, METER, &format!("every: 1 s, ids: all, missed: {missed}"));
-        meters.live(3);
         meters
     }
 
@@ -240,19 +244,20 @@ fn the_missed_ticks_of_a_busy_id_are_counted_through_a_crash() {
 fn a_busy_id_gets_the_ticks_of_two_schedules_in_the_order_of_their_times() {
     fn check_order(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
         let second = second_of(&serde_json::from_slice(message.bytes()).unwrap());
-        assert!(second >= COUNT.get(context)?.unwrap());
+        let previous = COUNT.get(context)?.unwrap();
+        assert!(second >= previous, "{} gets {second} after {previous}", context.self_address());
         COUNT.set(context, second)
     }
 
     for (missed, stall_seconds) in [("one", 8), ("one", 25), ("all", 8)] {
-        let mut meters = Meters::new(1, "one", Features::ALL);
+        let mut meters = Meters::without_schedule(1, Features::ALL);
         meters.endpoint = Endpoint::new(
             |_| Some(Box::new(check_order) as Box<dyn StatefulFunction>),
             vec![("count", "io.statefun.types/long")],
         );
         let second_schedule = format!("targets: [{METER}], every: 3 s, ids: all, missed: {missed}");
         schedule(&mut meters.bench, METER, &format!("every: 1 s, ids: all}}, {{{second_schedule}"));
-        set_clock(&mut meters.bench, 3_000);
+        meters.live(3);
 
         meters.hang(stall_seconds);
         meters.live(5);
