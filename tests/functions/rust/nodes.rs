@@ -141,6 +141,16 @@ fn an_operator_imports_a_local_time_and_gets_a_renamed_field_by_either_name() {
 }
 
 #[test]
+fn a_float_field_accepts_the_word_that_an_export_writes_for_infinity() {
+    let Some(home) = Home::new("#") else { return };
+    let mut node = node_of(&home);
+    start(&mut node, &[]);
+
+    expect(&node, &import_of(&node, "id,tariff\na,inf\n"), 0, "new: 1 object");
+    expect(&node, "state export city/meter", 0, ",inf");
+}
+
+#[test]
 fn each_language_continues_the_timers_windows_and_questions_of_the_other() {
     let Some(home) = Home::new("out/#") else { return };
     let depot = WebService::default();
