@@ -6,6 +6,7 @@ becomes `fogfun replica`, which listens on a port and starts the processes as a 
 
 from __future__ import annotations
 
+import errno
 import importlib.util
 import json
 import linecache
@@ -20,6 +21,10 @@ from ._checks.idle_code import refuse_idle_code
 from ._classes.declarations import DeclarationError
 from ._serving import logs
 from ._serving.server import serve
+
+_BUSY_ERRORS = (errno.EBUSY, errno.EAGAIN, errno.EADDRINUSE)
+# The errors of these packages often have no number.
+_DEVICE_PACKAGES = {"gpiozero", "lgpio", "gpiod", "RPi", "serial"}
 
 
 def main(arguments: list[str]) -> None:
@@ -87,13 +92,27 @@ def _load(file: str) -> App:
 
 
 def _remedy(error: Exception) -> str:
-    """Explains two errors that Python raises within the body of a class."""
+    """Explains two errors that Python raises within the body of a class, and those of devices."""
     *_, (frame, number) = traceback.walk_tb(error.__traceback__)
     if "on" in frame.f_locals and "@on(" in linecache.getline(frame.f_code.co_filename, number):
         return "\nThe class's own `on` hides the decorator `on`: rename it, for example to `is_on`."
     if sys.version_info < (3, 10) and "operand type(s) for |" in str(error):
         return "\nIn this Python, begin the file with `from __future__ import annotations`."
+    if _is_of_device(error):
+        return (
+            "\nOpen a pin or a port in a method, not at the top level: FogFun also imports this file while"
+            " the running version holds the device. See docs/guide/pins.md."
+        )
     return ""
+
+
+def _is_of_device(error: Exception) -> bool:
+    if isinstance(error, OSError) and error.errno in _BUSY_ERRORS:
+        return True
+
+    modules = [frame.f_globals.get("__name__") for frame, _ in traceback.walk_tb(error.__traceback__)]
+    packages = {str(module).partition(".")[0] for module in modules}
+    return not isinstance(error, ImportError) and not packages.isdisjoint(_DEVICE_PACKAGES)
 
 
 def _fail(text: str) -> NoReturn:

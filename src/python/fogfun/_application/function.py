@@ -87,7 +87,10 @@ class Function:
             raise TypeError(f"{cls.__name__} is in no application: add `app=app` after its base class")
         sender = RUNNING.get(None)
         if sender is None:
-            raise RuntimeError("only a running method can send a message. In a test, use `harness.publish`")
+            raise RuntimeError(
+                "only a running method can send a message. In a test, use `harness.publish`. In a callback or"
+                " a thread, send an HTTP request, as docs/guide/pins.md shows"
+            )
         id = cls._served.id if id is None else id
         if not id or not isinstance(id, str):
             raise TypeError(f"`{cls.__name__}.of` needs a text as the id, not {id!r}")

@@ -282,7 +282,7 @@ def lost(effect: str, typename: str) -> RuntimeError:
     """Prints the error too."""
     error = RuntimeError(
         f"{effect} is lost, because the call of {typename} has ended: await the task or join the thread"
-        " before the function returns, or use `fogfun.send_after`"
+        " before the function returns, or use `fogfun.send_after`. For a callback, see docs/guide/pins.md"
     )
     report_outside_call(error)
     return error

@@ -31,6 +31,14 @@ def guarded(connection: socket.socket) -> socket.socket:
     return connection
 
 
+def shut_down_sockets() -> None:
+    """Disconnects this process from the node, even while other threads use the sockets."""
+    for connection in list(_SOCKETS):
+        # A socket may be closed already.
+        with contextlib.suppress(OSError):
+            connection.shutdown(socket.SHUT_RDWR)
+
+
 def end_child(error: BaseException | None) -> NoReturn:
     """Ends the child as Python ends a script, but leaves the program's `atexit` handlers to the parent."""
     code = 0 if error is None else 1

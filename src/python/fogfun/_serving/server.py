@@ -8,7 +8,7 @@ from typing import Any, Callable, Optional
 
 from statefun import StatefulFunctions
 
-from . import forks, logs
+from . import forks, logs, stop
 from .batch import Handler
 from .frames import Link, offered_path
 from .http import READ_BYTES, Requests, response_to
@@ -30,6 +30,7 @@ def serve(functions: StatefulFunctions, path: Optional[str] = None) -> None:
             f"`module.yaml` names it with `program: python3 {program}`."
         )
     forks.watch()
+    stop.handle_sigterm()
     logs.before_serving()
     start_serving = _serving(functions)
     # The node looks for this socket as soon as the other one accepts.
@@ -71,7 +72,13 @@ def _listen(path: str) -> socket.socket:
 
 def _accept_frames(listener: socket.socket, handler: Handler) -> None:
     with listener:
-        _serve_frames(forks.guarded(listener.accept()[0]), handler)
+        try:
+            connection = listener.accept()[0]
+        except OSError:
+            if stop.has_begun():
+                return
+            raise
+        _serve_frames(forks.guarded(connection), handler)
 
 
 def _serve_frames(connection: socket.socket, handler: Handler) -> None:

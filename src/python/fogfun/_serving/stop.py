@@ -1,0 +1,64 @@
+"""Runs the program's `atexit` handlers at SIGTERM, because libraries release their pins and ports there.
+
+`sys.exit` would first wait for the application's threads, and would go on answering calls meanwhile.
+"""
+
+from __future__ import annotations
+
+import atexit
+import os
+import signal
+import sys
+import threading
+
+from . import forks
+
+_STOPPING = threading.Lock()
+_FORKING_THREAD = threading.local()
+
+
+def handle_sigterm() -> None:
+    """Does nothing if the application has a handler of its own. Only the main thread can set one."""
+    if threading.current_thread() is not threading.main_thread():
+        return
+    if signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
+        return
+
+    os.register_at_fork(before=_block_signal, after_in_parent=_restore_mask, after_in_child=_reset_in_child)
+    signal.signal(signal.SIGTERM, _stop)
+
+
+def has_begun() -> bool:
+    return _STOPPING.locked()
+
+
+def _stop(*_: object) -> None:
+    # A service manager and the node may both send the signal.
+    if not _STOPPING.acquire(blocking=False):
+        return
+
+    try:
+        # A call may fail because a handler has closed its device. The node must not count that attempt.
+        forks.shut_down_sockets()
+        atexit._run_exitfuncs()
+        sys.stdout.flush()
+        sys.stderr.flush()
+    finally:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        signal.raise_signal(signal.SIGTERM)
+
+
+def _block_signal() -> None:
+    """Python discards a handled signal that reaches a child just after the fork, so it has to wait."""
+    _FORKING_THREAD.mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+
+
+def _restore_mask() -> None:
+    signal.pthread_sigmask(signal.SIG_SETMASK, _FORKING_THREAD.mask)
+
+
+def _reset_in_child() -> None:
+    """Leaves the `atexit` handlers to the parent."""
+    if signal.getsignal(signal.SIGTERM) is _stop:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    _restore_mask()
