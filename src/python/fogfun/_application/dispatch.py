@@ -19,7 +19,7 @@ import inspect
 from functools import partial
 from typing import Any, Awaitable, Callable
 
-from .._calls.context import RUNNING, SERVED, CallContext
+from .._calls.context import FORGET, RUNNING, SERVED, CallContext
 from .._calls.errors import Reject, Skipped
 from .._calls.headers import encode_headers, find_header, is_from_function
 from .._calls.records import tick
@@ -121,13 +121,18 @@ class Dispatcher:
     def _finish(self, instance: Any) -> None:
         for field in self._mutable:
             field.store_change_in_place(instance)
+
         context = instance.context
-        if not context.written and is_new(context) and self._has_only_read(instance, context):
+        if not context.written and self._published and self._has_only_read(instance, context):
             return
+
+        stays = FORGET not in context.written
         for field in self._published:
-            field.publish_change(instance)
-        if self._has_empty_control and is_new(context):
+            if stays or field.has_or_had_state(instance):
+                field.publish_change(instance)
+        if stays and self._has_empty_control and is_new(context):
             announce_controls(self.members, instance)
+
         if ASKING in instance.__dict__:
             instance.__dict__[ASKING].finish()
 

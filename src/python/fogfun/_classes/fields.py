@@ -241,6 +241,9 @@ class StoredField:
     def is_published(self, instance: Any) -> bool:
         return any(_present(instance.context.stored(spec.name)) for spec in self.specs)
 
+    def has_or_had_state(self, instance: Any) -> bool:
+        return bool(self.stored(instance) or _present(instance.context.states_before[self._state]))
+
     def announce(self, instance: Any, replaced: Sequence[str] = ()) -> None:
         """`replaced` has the discovery topics of the entities that the egress must withdraw."""
         if self.output:

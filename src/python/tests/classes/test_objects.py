@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import unittest
-from typing import Any
+from typing import Any, Callable
 
 from fogfun._application.wiring import wiring
 from fogfun.testing import Harness
@@ -112,17 +112,36 @@ def reader(effect: str = "pass") -> Harness:
     return Harness(load(READER.replace("EFFECT", effect)))
 
 
-def published_by_reads(effect: str) -> list[Any]:
+def imported_reader(effect: str = "pass") -> Harness:
+    """Returns a harness whose meter exists, but has no total yet."""
+    home = reader(effect)
+    home.set_state("home/meter", "m1", "seen", [1])
+    return home
+
+
+def published_by_reads(effect: str, harness_with: Callable[[str], Harness] = reader) -> list[Any]:
     return [
-        reader(effect).publish("sum", "").published,
-        reader(effect).request("/home/meter/m1/read").published,
-        reader(effect).publish("text/m1", "").published,
+        harness_with(effect).publish("sum", "").published,
+        harness_with(effect).request("/home/meter/m1/read").published,
+        harness_with(effect).publish("text/m1", "").published,
     ]
 
 
 class Reading(unittest.TestCase):
     def test_a_call_that_only_reads_creates_no_object(self) -> None:
         self.assertEqual(published_by_reads("pass"), [[], [], []])
+
+    def test_a_call_that_only_reads_an_existing_object_publishes_no_default(self) -> None:
+        self.assertEqual(published_by_reads("pass", imported_reader), [[], [], []])
+
+    def test_a_call_that_forgets_its_object_publishes_no_default(self) -> None:
+        for home in [reader(), imported_reader()]:
+            published = home.call("home/meter", "m1", "forget").published
+            self.assertEqual(published, [("total/m1", None), ("limit/m1", None)])
+
+    def test_a_call_that_forgets_its_object_still_publishes_its_assignments(self) -> None:
+        published = reader("self.total = 7; self.forget()").publish("text/m1", "last").published
+        self.assertEqual(published, [("total/m1", 7), ("total/m1", None), ("limit/m1", None)])
 
     def test_a_call_that_writes_sends_or_schedules_creates_its_object(self) -> None:
         for effect in ["self.seen.append(1)", "self.echo(1)", "self.after(5).ping()"]:
