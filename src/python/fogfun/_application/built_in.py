@@ -93,7 +93,9 @@ class BuiltInCall:
         for state, text in values.items():
             field = self._field(state)
             stored = field.stored(self._instance)
-            field.assign(self._instance, read_text(field, text, stored))
+            # An export must fill a new object as it was written, whatever zone the default has.
+            held = None if self._answer["is_new"] else stored or field.default
+            field.assign(self._instance, read_text(field, text, held))
             if _content(field.stored(self._instance)) != _content(stored or field.default):
                 self._answer["changed"].append(state)
             elif not stored and not self._answer["is_new"]:

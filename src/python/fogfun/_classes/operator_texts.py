@@ -1,8 +1,14 @@
 """Reads the text that an operator gives for a field, with `state set`, `state import` or on the page.
 
-A time without an offset gets the application's zone, so that a method can compare it with `self.now`. It
-stays naive if the field works with naive times, or if an export has written it, which must come back as it
-was. Both rules also hold for the times within a list or a dataclass.
+A time without an offset gets the application's zone, so that a method can compare it with `self.now`. The
+exceptions serve fields that work with naive times, and exports, which must come back as they were:
+
+    the field's value has     the new time stays naive
+    a naive time              always
+    only times with a zone    if it is the default, which `state delete` sends
+    no time                   if the default is naive, or if the time has the form that an export writes
+
+This also holds for the times within a list or a dataclass.
 """
 
 from __future__ import annotations
@@ -14,7 +20,7 @@ from functools import lru_cache
 from typing import Any, Callable, Iterator
 
 from .._codecs.codec import Mismatch, convert, parse_text
-from .._codecs.stored import ON_NAIVE
+from .._codecs.stored import ON_TIME
 from .._values.json import read_json
 from .._values.typed import ValueParts
 from .fields import StoredField
@@ -25,40 +31,54 @@ _EXPORTED_TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d([.,]\d+)?"
 
 
 def read_text(field: StoredField, text: str | None, held: ValueParts | None) -> Any:
-    """`held` is the field's stored value."""
+    """`held` is the value that the text replaces."""
 
     @lru_cache(maxsize=1)
-    def is_naive_field() -> bool:
-        return _has_naive_time(field, held) or _has_naive_time(field, field.default)
+    def known_times() -> tuple[_StoredTimes, _StoredTimes]:
+        return _StoredTimes(field, held), _StoredTimes(field, field.default)
+
+    def stays_naive(written: str) -> bool:
+        value, default = known_times()
+        if value.naive_texts:
+            return True
+        if value.has_zone:
+            return written in default.naive_texts
+        return bool(default.naive_texts or re.fullmatch(_EXPORTED_TIME, written))
 
     def with_zone(written: str, time: datetime) -> datetime:
-        return time if re.fullmatch(_EXPORTED_TIME, written) or is_naive_field() else localise(time)
+        return time if time.tzinfo or stays_naive(written) else localise(time)
 
-    with _on_naive(with_zone):
+    with _on_time(with_zone):
         return _value_of(field, text)
 
 
-def _has_naive_time(field: StoredField, stored: ValueParts | None) -> bool:
-    """Ignores a time in another form than a class stores. An unchecked edit of the state has left it."""
-    texts = []
+class _StoredTimes:
+    """The kinds of time within one stored value."""
 
-    def note(written: str, time: datetime) -> datetime:
-        texts.append(written)
+    def __init__(self, field: StoredField, stored: ValueParts | None) -> None:
+        self.has_zone = False
+        self.naive_texts: set[str] = set()
+        if stored:
+            # An operator must be able to replace a value that no longer loads.
+            with _on_time(self._note), suppress(Exception):
+                field.load(stored)
+
+    def _note(self, written: str, time: datetime) -> datetime:
+        """Ignores a naive time in another form than a class stores. An unchecked edit has left it."""
+        if time.tzinfo:
+            self.has_zone = True
+        elif re.fullmatch(_EXPORTED_TIME, written):
+            self.naive_texts.add(written)
         return time
-
-    # An operator must be able to replace a value that no longer loads.
-    with _on_naive(note), suppress(Exception):
-        field.load(stored)
-    return any(re.fullmatch(_EXPORTED_TIME, text) for text in texts)
 
 
 @contextmanager
-def _on_naive(function: Callable[[str, datetime], datetime]) -> Iterator[None]:
-    outer = ON_NAIVE.set(function)
+def _on_time(function: Callable[[str, datetime], datetime]) -> Iterator[None]:
+    outer = ON_TIME.set(function)
     try:
         yield
     finally:
-        ON_NAIVE.reset(outer)
+        ON_TIME.reset(outer)
 
 
 def _value_of(field: StoredField, text: str | None) -> Any:

@@ -29,8 +29,8 @@ from .codec import (
 from .hints import signature
 from .unused import UNUSED
 
-ON_NAIVE: ContextVar[Callable[[str, datetime], datetime]] = ContextVar("fogfun.on_naive")
-"""If set, it gets the text and the value of each time that has no offset, and returns the time to load."""
+ON_TIME: ContextVar[Callable[[str, datetime], datetime]] = ContextVar("fogfun.on_time")
+"""If set, it gets the text and the value of each `datetime`, and returns the time to load."""
 
 
 class StoredCodecs(Codecs):
@@ -72,8 +72,8 @@ def _read_datetime(plain: Any) -> datetime:
         loaded = read_datetime(plain)
     except TypeError:
         loaded = datetime.fromisoformat(plain)
-    if loaded.tzinfo is None and (on_naive := ON_NAIVE.get(None)):
-        return on_naive(plain, loaded)
+    if on_time := ON_TIME.get(None):
+        return on_time(plain, loaded)
     return loaded
 
 

@@ -14,7 +14,7 @@ from tests.support import load
 
 CARD = """from __future__ import annotations
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timezone
 from fogfun import *
 app = App("city", zone="Europe/Berlin")
 @dataclass
@@ -23,6 +23,7 @@ class Visit:
 class Card(Function, app=app):
     until: datetime | None = None
     naive: datetime = datetime(2000, 1, 1)
+    zoned: datetime = datetime(2000, 1, 1, tzinfo=timezone.utc)
     visits: list[Visit] = []
     @on("shown/{id}")
     def shown(self): pass
@@ -64,7 +65,34 @@ class Times(unittest.TestCase):
         self.assertIsNone(after("naive", "2099-03-04 17:05").tzinfo)
         self.assertIsNone(after("until", "2000-01-01T00:00:00", "2099-03-04 17:05").tzinfo)
 
+    def test_a_time_that_replaces_one_with_a_zone_gets_the_applications_zone(self) -> None:
+        for state in ["until", "naive", "zoned"]:
+            for text in ["2099-03-04T17:05:00", "2099-03-04 17:05"]:
+                time = after(state, "2001-01-01T00:00:00Z", text)
+                self.assertEqual(time.isoformat(), "2099-03-04T17:05:00+01:00")
+
+    def test_a_field_with_a_zone_can_return_to_its_naive_default(self) -> None:
+        self.assertIsNone(after("naive", "2001-01-01T00:00:00Z", "2000-01-01T00:00:00").tzinfo)
+
+    def test_the_zone_of_a_default_counts_unless_an_import_creates_the_object(self) -> None:
+        text = "2099-03-04T17:05:00"
+        corrected, existing, new = homes = [Harness(load(CARD)) for _ in range(3)]
+        existing.set_state("city/card", "a", "visits", [])
+
+        operate(corrected, "fogfun.correct", state="zoned", text=text)
+        operate(existing, "fogfun.import", values={"zoned": text})
+        operate(new, "fogfun.import", values={"zoned": text})
+
+        times = [home.state("city/card", "a", "zoned").isoformat() for home in homes]
+        self.assertEqual(times, [f"{text}+01:00", f"{text}+01:00", text])
+
+    def test_an_export_with_both_kinds_of_time_leaves_its_object_unchanged(self) -> None:
+        times = ["2001-01-01T00:00:00", "2002-01-01T00:00:00-05:00"]
+        exported = json.dumps([{"at": time} for time in times])
+        self.assertEqual([visit.at.isoformat() for visit in after("visits", exported, exported)], times)
+
     def test_the_rules_hold_within_a_list_of_dataclasses(self) -> None:
         typed = '[{"at": "2099-03-04 17:05"}]'
         self.assertEqual(after("visits", typed)[0].at.isoformat(), "2099-03-04T17:05:00+01:00")
         self.assertIsNone(after("visits", '[{"at": "2000-01-01T00:00:00"}]', typed)[0].at.tzinfo)
+        self.assertIsNotNone(after("visits", typed, '[{"at": "2000-01-01T00:00:00"}]')[0].at.tzinfo)
