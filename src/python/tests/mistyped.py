@@ -27,6 +27,10 @@ class Door(Function, app=app):
         self.after(10).moved()  # type: ignore
         Door.of("back").moved(1)  # type: ignore
         self.cancel("moved")  # type: ignore
+        self.after(10, key=17).moved(event)
+        self.at(self.now, key=17).moved(event)
+        self.cancel(self.moved, key=17)
+        self.cancel(self.moved, key=[17])  # type: ignore
 
 
 class Order(Function, app=app):

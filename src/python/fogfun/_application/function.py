@@ -96,17 +96,17 @@ class Function:
             raise TypeError(f"`{cls.__name__}.of` needs a text as the id, not {id!r}")
         return cast(Self, cls._proxy(sender.context, id))
 
-    def after(self: Self, delay: timedelta | float, *, key: str = "") -> Self:
+    def after(self: Self, delay: timedelta | float, *, key: str | int = "") -> Self:
         """Sets a timer: `self.after(10).check()`. It replaces the last one for that method and `key`."""
         context = self.context
         proxy: Self = self._proxy(context, context.address.id, milliseconds(delay), key)
         return proxy
 
-    def at(self: Self, time: datetime | TimeOfDay, *, key: str = "") -> Self:
+    def at(self: Self, time: datetime | TimeOfDay, *, key: str | int = "") -> Self:
         """Sets a timer for a datetime, or for the next occurrence of a time of day."""
         return self.after(delay_until(time, self.context), key=key)
 
-    def cancel(self, method: Callable[..., object], *, key: str = "") -> None:
+    def cancel(self, method: Callable[..., object], *, key: str | int = "") -> None:
         """Cancels the timer that this object has set for a method, if there is one."""
         if key == "" and type(method) is MethodType and method.__self__ is self:
             cancellation = self._cancellations.get(method.__func__)

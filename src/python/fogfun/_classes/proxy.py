@@ -28,17 +28,17 @@ class Proxy:
     __slots__ = ("__route__",)
     _served: ClassVar[Members]
 
-    def __init__(self, context: Any, id: str, delay_ms: int | None = None, key: str = "") -> None:
+    def __init__(self, context: Any, id: str, delay_ms: int | None = None, key: str | int = "") -> None:
         self.__route__ = (context, id, delay_ms, key)
 
     @property
     def id(self) -> str:
         return self.__route__[1]
 
-    def after(self, delay: timedelta | float, *, key: str = "") -> Proxy:
+    def after(self, delay: timedelta | float, *, key: str | int = "") -> Proxy:
         return type(self)(self.__route__[0], self.id, milliseconds(delay), key)
 
-    def at(self, time: datetime | TimeOfDay, *, key: str = "") -> Proxy:
+    def at(self, time: datetime | TimeOfDay, *, key: str | int = "") -> Proxy:
         return self.after(delay_until(time, self.__route__[0]), key=key)
 
     def __getattr__(self, name: str) -> NoReturn:
@@ -60,7 +60,7 @@ def is_timer(target: Any) -> bool:
     return isinstance(target, Proxy) and target.__route__[2] is not None
 
 
-def cancel_timer(context: Any, bound: Any, key: str) -> None:
+def cancel_timer(context: Any, bound: Any, key: str | int) -> None:
     """`bound` is a method of an object or of a proxy."""
     try:
         target = bound.__self__
@@ -123,7 +123,7 @@ def _stand_in(members: Members, method: Method) -> Callable[..., Sent]:
     return send
 
 
-def _claim_token(context: Any, typename: str, id: str, method: Method, key: str) -> str:
+def _claim_token(context: Any, typename: str, id: str, method: Method, key: str | int) -> str:
     """Returns a timer's token, and cancels the timers that older code may have set in its place."""
     sender = context.address
     if sender.id != id or sender.typename != typename:

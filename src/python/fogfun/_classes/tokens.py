@@ -20,7 +20,7 @@ _DIGEST_CHARACTERS = 24
 
 
 @lru_cache(maxsize=256)
-def tokens(types: str, id: str, method: str, key: str) -> tuple[str, str | None]:
+def tokens(types: str, id: str, method: str, key: str | int) -> tuple[str, str | None]:
     """Returns the token, and the token that earlier versions have given that timer, if it differs."""
     rest = f"{id}.{method}" if key == "" else f"{id}.{method}:{key}"
     former = _bounded(types + rest)

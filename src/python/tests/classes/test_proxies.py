@@ -72,6 +72,11 @@ class Timers(Home):
         self.run_in_hall("self.cancel(Lamp.of('attic').off)")
         self.assertEqual(self.harness.advance(60).published, [])
 
+    def test_an_integer_is_a_key(self) -> None:
+        self.run_in_hall("self.after(5).off(); self.after(5, key=0).off(); self.after(5, key=17).off()")
+        self.run_in_hall("self.cancel(self.off, key=17)")
+        self.assertEqual(self.harness.advance(60).published, [("lamp/hall", "off")] * 2)
+
     def test_each_method_of_another_object_has_its_own_timer(self) -> None:
         self.run_in_hall("Lamp.of('attic').after(5).dim(); Lamp.of('attic').after(6).off()")
         self.assertEqual(self.harness.advance(60).published, [("lamp/attic", "dim"), ("lamp/attic", "off")])
