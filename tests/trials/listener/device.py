@@ -51,12 +51,12 @@ class Device(asyncio.Protocol):
         self.unanswered = {}
         self.unreleased = set()
 
-    async def run(self, port):
+    async def run(self, port, host="127.0.0.1"):
         loop = asyncio.get_running_loop()
         while True:
             self.ended = loop.create_future()
-            with contextlib.suppress(ConnectionError):
-                await loop.create_connection(lambda: self, "127.0.0.1", port)
+            with contextlib.suppress(OSError):
+                await loop.create_connection(lambda: self, host, port)
                 await self.ended
             await asyncio.sleep(random.uniform(0.1, 1))
 

@@ -81,8 +81,8 @@ class Bed:
             self.processes.append(subprocess.Popen(list(map(str, command)), cwd=self.directory, **streams))
         return self.processes[-1]
 
-    def run(self, *command):
-        options = {"capture_output": True, "text": True, "timeout": PATIENCE_SECONDS}
+    def run(self, *command, seconds=PATIENCE_SECONDS):
+        options = {"capture_output": True, "text": True, "timeout": seconds}
         return subprocess.run(list(map(str, command)), cwd=self.directory, check=False, **options)
 
 
