@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use fogfun_core::remote::config::UrlTemplate;
 use fogfun_disk::base::is_of_first_version;
-use fogfun_host::node::embedded::Embedded;
+use fogfun_host::node::embedded::EmbeddedNode;
 use fogfun_host::node::start::StartOptions;
 use fogfun_host::operator::admin;
 use fogfun_module::{AUTO_BOARD, Module};
@@ -34,7 +34,7 @@ use crate::loading::review::{Review, keep_declarations};
 /// itself panics. The next start recovers from the last commit.
 #[derive(Debug)]
 #[must_use = "dropping the node stops it"]
-pub struct Node(Option<Embedded>);
+pub struct Node(Option<EmbeddedNode>);
 
 /// The settings of a [`Node`].
 #[must_use]
@@ -63,20 +63,20 @@ impl Node {
 
     /// Returns `false` if the node has stopped because of an error, which [`stop`](Self::stop) returns.
     pub fn is_running(&self) -> bool {
-        self.0.as_ref().is_some_and(Embedded::is_running)
+        self.0.as_ref().is_some_and(EmbeddedNode::is_running)
     }
 
     /// Commits, disconnects, and waits until the ports and the data directory are free again.
     ///
     /// Asynchronous operations in progress are not awaited. The next start reports their outcome as unknown.
     pub fn stop(mut self) -> Result<(), NodeError> {
-        self.0.take().map_or(Ok(()), Embedded::stop).map_err(|error| NodeError(error.to_string()))
+        self.0.take().map_or(Ok(()), EmbeddedNode::stop).map_err(|error| NodeError(error.to_string()))
     }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
-        if let Some(Err(error)) = self.0.take().map(Embedded::stop) {
+        if let Some(Err(error)) = self.0.take().map(EmbeddedNode::stop) {
             log::error!("{error}");
         }
     }
@@ -113,7 +113,7 @@ impl NodeBuilder {
     pub fn start(self) -> Result<Node, NodeError> {
         fogfun_process::open_files::raise_limit();
         let start = self.load().map_err(NodeError)?;
-        Ok(Node(Some(Embedded::start(start).map_err(|error| NodeError(error.to_string()))?)))
+        Ok(Node(Some(EmbeddedNode::start(start).map_err(|error| NodeError(error.to_string()))?)))
     }
 
     fn load(self) -> Result<StartOptions, String> {

@@ -4,21 +4,21 @@
 
 #![cfg(target_pointer_width = "64")]
 
-use fogfun::sim::workload::{Case, Workload};
+use fogfun::sim::workload::{SimulationCase, Workload};
 
 #[test]
 fn what_once_failed_holds() {
     // Deadlock: every address waited for memory while it held a reply and the messages of that call.
-    assert!(Case::new(Workload::Counting, 46_437).run().is_ok());
+    assert!(SimulationCase::new(Workload::Counting, 46_437).run().is_ok());
     // A worker granted credit for more than its memory could hold.
-    assert!(Case::new(Workload::Growth, 157).run().is_ok());
-    assert!(Case::new(Workload::Counting, 4_354).run().is_ok());
+    assert!(SimulationCase::new(Workload::Growth, 157).run().is_ok());
+    assert!(SimulationCase::new(Workload::Counting, 4_354).run().is_ok());
     // The simulated broker forgot its subscriptions in the middle of a publication.
-    assert!(Case::new(Workload::Counting, 1_589).run().is_ok());
+    assert!(SimulationCase::new(Workload::Counting, 1_589).run().is_ok());
     // The simulated broker dropped results in a run that plans no drops.
-    assert!(Case::new(Workload::Counting, 6_508).run().is_ok());
+    assert!(SimulationCase::new(Workload::Counting, 6_508).run().is_ok());
     // A simulated board that was elected while it exited never ended, and virtual time stood still.
-    let mut case = Case::new(Workload::Hangs, 333);
+    let mut case = SimulationCase::new(Workload::Hangs, 333);
     case.boards = 3;
     assert!(case.run().is_ok());
 }

@@ -21,12 +21,12 @@ use fogfun::Module;
 use fogfun::connector::io::SocketRequest;
 use fogfun::engine::coordinator::CoordinatorInput;
 use fogfun::engine::start::{EngineConfig, LogReplay};
-use fogfun::engine::{Delivery, Engine};
+use fogfun::engine::{Engine, RoutedInput};
 use fogfun::module::{self, Application, Specification};
 use fogfun::mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use fogfun::mqtt::codec::{ConnAck, Packet, PublishRef, write, write_publish};
 use fogfun::mqtt::config::{Protocol, Qos};
-use fogfun::remote::call::{Call, CallNumber, CallOutcome};
+use fogfun::remote::call::{CallAttempt, CallNumber, CallOutcome};
 use fogfun::store::{Store, StoreCommand, StoreEvent, StoreLimits};
 use fogfun::value::key_group::Placement;
 use fogfun::worker::NoMonitor;
@@ -68,7 +68,7 @@ pub struct Bed {
     is_real_time: bool,
     pub counts: Counts,
     /// Calls that workers have requested, for a benchmark with an HTTP client.
-    pub calls: Vec<(WorkerIndex, Call)>,
+    pub calls: Vec<(WorkerIndex, CallAttempt)>,
 }
 
 pub fn application(module: Module, yaml: &str) -> Arc<Application> {
@@ -107,13 +107,13 @@ impl Bed {
             application: Arc::clone(&application) as _,
             placement: Placement::new(plan.workers),
             limits,
-            features: fogfun_core::support::Features::ALL,
+            features: fogfun_core::support::DataFeatures::ALL,
             pause: plan.pause,
             late: Duration::MIN,
             epoch_age: Duration::from_micros(board.epoch_age_us),
             seed: 1,
             suspects: Vec::new(),
-            compute: fogfun::compute::Mode::Leader,
+            compute: fogfun::compute::ComputeMode::Leader,
             is_served: true,
         };
         let mut replay = LogReplay::new(blueprint.placement);
@@ -217,20 +217,20 @@ impl Bed {
 
     pub fn drain(&mut self) {
         while let Some(delivery) = self.board.poll_delivery() {
-            if let Delivery::Coordinator(CoordinatorInput::Section { sections, .. }) = &delivery {
+            if let RoutedInput::Coordinator(CoordinatorInput::Section { sections, .. }) = &delivery {
                 self.counts.section_bytes += sections.len() as u64;
             }
             match self.board.deliver(self.now, delivery) {
-                Some(Delivery::EveryWorker(Broadcast::Committed(_))) => self.counts.committed += 1,
-                Some(Delivery::EveryWorker(Broadcast::Folded(_))) => self.counts.folds += 1,
-                Some(Delivery::Store(command)) => match &mut self.store {
+                Some(RoutedInput::EveryWorker(Broadcast::Committed(_))) => self.counts.committed += 1,
+                Some(RoutedInput::EveryWorker(Broadcast::Folded(_))) => self.counts.folds += 1,
+                Some(RoutedInput::Store(command)) => match &mut self.store {
                     StoreSide::Thread(commands, _) => commands.send(command).unwrap(),
                     StoreSide::Here(store) => {
                         let event = store.handle(command);
                         self.hear_store(event);
                     }
                 },
-                Some(Delivery::ShellRequest(worker, shell_request)) => {
+                Some(RoutedInput::ShellRequest(worker, shell_request)) => {
                     self.run_request(worker, shell_request)
                 }
                 _ => {}
@@ -260,7 +260,7 @@ impl Bed {
     }
 
     fn tell(&mut self, worker: WorkerIndex, input: WorkerInput) {
-        let outside = self.board.deliver(self.now, Delivery::Worker(worker, input));
+        let outside = self.board.deliver(self.now, RoutedInput::Worker(worker, input));
         assert!(outside.is_none(), "every worker lives here");
     }
 }

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fogfun::TypeName;
-use fogfun::engine::Delivery;
-use fogfun::host::event::Event;
+use fogfun::engine::RoutedInput;
+use fogfun::host::event::ShellEvent;
 use fogfun::host::http::client::HttpClient;
-use fogfun::remote::call::{Call, CallKind, CallNumber, CallOutcome, EndpointIndex};
+use fogfun::remote::call::{CallAttempt, CallKind, CallNumber, CallOutcome, EndpointIndex};
 use fogfun::worker::io::{WorkerIndex, WorkerInput};
 use fogfun_process::inbox::Inbox;
 
@@ -36,10 +36,10 @@ pub fn ask(port: u16, bodies: &[Bytes], warm_up: u64, calls: u64, mut told: impl
     let window = u64::from(endpoints[0].transport.pool_size);
     let url = endpoints[0].url.url(&TypeName::from_static("bench/count")).unwrap();
     let executor = Rc::new(smol::LocalExecutor::new());
-    let inbox: Arc<Inbox<Event>> = Arc::default();
+    let inbox: Arc<Inbox<ShellEvent>> = Arc::default();
     let client = HttpClient::new(endpoints, &executor, Arc::clone(&inbox));
     let mut bodies = bodies.iter().cycle();
-    let mut call = |number| Call {
+    let mut call = |number| CallAttempt {
         reply_bytes_max: None,
         number: CallNumber(number),
         endpoint: EndpointIndex(0),
@@ -60,7 +60,7 @@ pub fn ask(port: u16, bodies: &[Bytes], warm_up: u64, calls: u64, mut told: impl
                 .await;
             inbox.take(&mut events);
             for event in events.drain(..) {
-                let Event::Deliver(Delivery::Worker(_, input)) = event else { panic!("{event:?}") };
+                let ShellEvent::Deliver(RoutedInput::Worker(_, input)) = event else { panic!("{event:?}") };
                 let WorkerInput::Called { outcome: CallOutcome::Answered { status: 200, body, .. }, .. } =
                     input
                 else {

@@ -9,8 +9,8 @@ use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use embassy_time::{Duration, Instant};
-use fogfun::engine::Delivery;
-use fogfun::host::event::Event;
+use fogfun::engine::RoutedInput;
+use fogfun::host::event::ShellEvent;
 use fogfun::host::http::client::HttpClient;
 use fogfun::mqtt::config::Qos;
 use fogfun::value::{Address, TypeName};
@@ -37,7 +37,7 @@ const INVOCATIONS_PER_TURN: usize = 256;
 /// One run, and the requests that it made.
 pub fn run(endpoint: &Endpoint, load: Load) -> (Figures, Vec<Bytes>) {
     let directory = tempfile::tempdir().unwrap();
-    let inbox: Arc<Inbox<Event>> = Arc::default();
+    let inbox: Arc<Inbox<ShellEvent>> = Arc::default();
     let plan = Plan { workers: 1, pause: Duration::from_ticks(0), is_real_time: true };
     let module = Module::new().function("bench/source", Source::new);
     let application = application(module, &module_yaml(endpoint.port, load.batch));
@@ -77,12 +77,12 @@ pub fn run(endpoint: &Endpoint, load: Load) -> (Figures, Vec<Bytes>) {
 struct Drive<'a> {
     bed: Bed,
     client: HttpClient,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
     endpoint: &'a Endpoint,
     invocations_before: u64,
     load: Load,
     ticks: u64,
-    events: VecDeque<Event>,
+    events: VecDeque<ShellEvent>,
     kept: Vec<Bytes>,
     timer: Option<(Instant, smol::Timer)>,
 }
@@ -108,7 +108,8 @@ impl Drive<'_> {
         while !is_done(self) {
             self.inbox.take(&mut self.events);
             while let Some(event) = self.events.pop_front() {
-                let Event::Deliver(Delivery::Worker(worker, WorkerInput::Called { call, outcome })) = event
+                let ShellEvent::Deliver(RoutedInput::Worker(worker, WorkerInput::Called { call, outcome })) =
+                    event
                 else {
                     panic!("{event:?}")
                 };

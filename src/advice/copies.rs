@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::judgement::{THIS_BOARD, is_damaged, is_stuck, keeps_no_copy};
 
 #[derive(Serialize, Debug, Clone, PartialEq, Eq, Default)]
-pub struct BoardCopy {
+pub struct ReplicaSummary {
     pub name: String,
     /// Whether this entry describes the board that reported this status.
     pub is_here: bool,
@@ -32,7 +32,7 @@ pub struct BoardCopy {
 }
 
 /// Returns one entry per voter, and none outside a cluster.
-pub fn copies(node: &HostStatus) -> Vec<BoardCopy> {
+pub fn copies(node: &HostStatus) -> Vec<ReplicaSummary> {
     // A board that was excluded from the cluster has no current data on the other boards, so list none.
     let Some(cluster) = node.cluster.as_ref().filter(|cluster| cluster.outside.is_none()) else {
         return Vec::new();
@@ -41,7 +41,7 @@ pub fn copies(node: &HostStatus) -> Vec<BoardCopy> {
     let copy = |board: &BoardStatus| {
         let behind = board.synced.map(|synced| cluster.committed.saturating_sub(synced));
         let lacks = board.lacks.or(behind).unwrap_or(0);
-        BoardCopy {
+        ReplicaSummary {
             name: board.name.clone(),
             is_here: board.name == THIS_BOARD,
             serves: cluster.serves.as_ref() == Some(&board.name),

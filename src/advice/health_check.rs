@@ -8,11 +8,11 @@
 
 use fogfun_core::admin::{AlarmKind, Status};
 
-use super::judgement::{Judgement, Problem};
+use super::judgement::{HealthReport, Problem};
 
 /// Decides `status --healthy` for a node that is running or belongs to a cluster. Lost data alone does not
 /// fail the check.
-pub fn check(status: &Status, judgement: &Judgement) -> Result<(), FailedCheck> {
+pub fn check(status: &Status, judgement: &HealthReport) -> Result<(), FailedCheck> {
     let is_broker = status.listener().is_some();
     for program in &status.node.programs {
         if program.is_unproven {

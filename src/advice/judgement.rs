@@ -52,10 +52,10 @@ use serde::Serialize;
 
 use crate::methods::only_skipping;
 use crate::session_problems::in_backticks;
-use crate::sites::{self, Health};
+use crate::sites::{self, SiteHealth};
 
 #[derive(Serialize, Debug, Clone, PartialEq, Eq)]
-pub struct Judgement {
+pub struct HealthReport {
     /// The overall verdict in one sentence, such as "All is well", without a full stop.
     pub headline: String,
     /// The problems that need attention. Those that halt the node come first.
@@ -63,7 +63,7 @@ pub struct Judgement {
     pub problems: Vec<Problem>,
 }
 
-impl Judgement {
+impl HealthReport {
     /// Whether any problem stops the node from accepting input or sending results.
     pub fn is_stalled(&self) -> bool {
         self.problems.iter().any(|problem| problem.halts)
@@ -136,7 +136,7 @@ impl Problem {
 
 /// Returns the problems that a status shows, and a headline. `wall_ms` is the current Unix time in
 /// milliseconds.
-pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
+pub fn judge(status: &Status, wall_ms: u64) -> HealthReport {
     let node = &status.node;
     let clock = UnixClock::of(node, wall_ms);
     let alone = ClusterStatus::default();
@@ -208,7 +208,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     listener::mention_qos_0(status, &mut problems);
     let (mut problems, others): (Vec<_>, Vec<_>) = problems.into_iter().partition(|problem| problem.halts);
     problems.extend(others);
-    Judgement { headline: headline(status, cluster, &problems, &clock), problems }
+    HealthReport { headline: headline(status, cluster, &problems, &clock), problems }
 }
 
 fn headline(status: &Status, cluster: &ClusterStatus, problems: &[Problem], clock: &UnixClock) -> String {
@@ -267,7 +267,7 @@ fn awaited(status: &Status, clock: &UnixClock) -> Option<String> {
     let away = || status.connectors().find(|connector| !connector.is_connected());
     let behind = || status.functions().find(|function| function.lag_seconds.saturating_mul(1000) >= GRACE_MS);
     let retried = || status.functions().find(|it| it.ids_failing > 0 && it.num_backlog > 0);
-    let skipping = || sites::of(status)?.into_iter().find(|site| site.health() == Health::Skipping);
+    let skipping = || sites::of(status)?.into_iter().find(|site| site.health() == SiteHealth::Skipping);
     let unreceived = || status.listener()?.sites.as_ref()?.awaited_topic.as_deref().map(in_backticks);
     let moving = status.flink().filter(|flink| !flink.is_here() && !flink.has_moved());
     let unheard = || status.flink().filter(|flink| flink.has_moved() && flink.round_trip_ms.is_none());
@@ -521,7 +521,7 @@ mod tests {
     const WALL_MS: u64 = 1_700_000_000_000;
 
     /// Judges a node that has run for 1,000 s and committed something.
-    fn judged(control: NodeStatus, workers: Vec<WorkerStatus>) -> Judgement {
+    fn judged(control: NodeStatus, workers: Vec<WorkerStatus>) -> HealthReport {
         let control = NodeStatus { epoch_committed: 7, clock: "proven".into(), ..control };
         let node = json!({ "serving": true, "runtime_ms": 1_000_000, "control": control, "store": {} });
         judge(&json!({ "node": node, "workers": workers }).into(), WALL_MS)
@@ -586,7 +586,7 @@ mod tests {
         }
     }
 
-    fn texts(judgement: &Judgement) -> Vec<&str> {
+    fn texts(judgement: &HealthReport) -> Vec<&str> {
         judgement.problems.iter().map(|problem| &problem.text[..]).collect()
     }
 
@@ -595,7 +595,7 @@ mod tests {
         let well =
             WorkerStatus { connectors: vec![connector("a/in", "connected", None)], ..Default::default() };
         let judgement = judged(NodeStatus::default(), vec![well]);
-        assert_eq!(judgement, Judgement { headline: "All is well".to_owned(), problems: Vec::new() });
+        assert_eq!(judgement, HealthReport { headline: "All is well".to_owned(), problems: Vec::new() });
         let new = json!({ "node": { "serving": true, "control": NodeStatus::default() } });
         assert_eq!(judge(&new.into(), 0).headline, "Running, and waiting for a first message");
         assert_eq!(judge(&Status::default(), 0).headline, "The node is starting or stopping");

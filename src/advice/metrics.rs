@@ -24,7 +24,7 @@ use fogfun_core::admin::{
     RefusalStatus, Status, WorkerStatus,
 };
 
-use super::copies::{BoardCopy, copies};
+use super::copies::{ReplicaSummary, copies};
 use super::judgement::THIS_BOARD;
 
 pub fn page(status: &Status, board: &HostSensors) -> String {
@@ -96,7 +96,7 @@ const NODE: &[MetricRow<HostStatus>] = &[
 ];
 
 #[rustfmt::skip]
-const BOARD: &[MetricRow<BoardCopy>] = &[
+const BOARD: &[MetricRow<ReplicaSummary>] = &[
     ("fogfun_board_here", |of| of.away_ms.is_none().into(), "1 if this board can reach the board in the label."),
     ("fogfun_board_lacks", |of| of.lacks, "Committed log entries that the board in the label has not stored yet."),
 ];
@@ -306,7 +306,7 @@ impl Exporter<'_> {
         let copies = copies(node);
         let own_name = node.cluster.as_ref().map_or("", |cluster| &cluster.own_name);
         let own_name = self.sink.own_board(own_name);
-        let name = |copy: &BoardCopy| if copy.is_here { own_name.to_owned() } else { copy.name.clone() };
+        let name = |copy: &ReplicaSummary| if copy.is_here { own_name.to_owned() } else { copy.name.clone() };
         let boards: Vec<_> = copies.iter().map(|copy| (vec![("board", name(copy))], copy)).collect();
         self.rows(BOARD, &boards);
         let compared = node.cluster.as_ref().and_then(|cluster| cluster.compared.as_ref());

@@ -7,27 +7,27 @@ use serde::Serialize;
 
 /// A local process of a program, or a `fogfun replica` that runs the programs on another machine.
 #[derive(Serialize, Debug, PartialEq, Eq)]
-pub struct Server {
+pub struct FunctionServer {
     pub name: String,
     /// Its current state, worded to follow its name, as in "uses 12 % of a core".
     pub state: String,
 }
 
-pub fn servers(node: &HostStatus) -> Vec<Server> {
+pub fn servers(node: &HostStatus) -> Vec<FunctionServer> {
     node.programs.iter().map(of_process).chain(node.replicas.iter().map(of_replica)).collect()
 }
 
-fn of_process(process: &ProgramStatus) -> Server {
+fn of_process(process: &ProgramStatus) -> FunctionServer {
     let state = match (&process.state, process.cpu_percent) {
         (ProgramState::Serving, Some(percent)) => format!("uses {percent} % of a core"),
         (ProgramState::Serving, None) => "serves".to_owned(),
         (ProgramState::Starting, _) => "is starting".to_owned(),
         _ => "exited".to_owned(),
     };
-    Server { name: process.program.clone(), state }
+    FunctionServer { name: process.program.clone(), state }
 }
 
-fn of_replica(replica: &ReplicaStatus) -> Server {
+fn of_replica(replica: &ReplicaStatus) -> FunctionServer {
     let state = match &replica.trouble {
         Some(trouble) => format!("is not used: {trouble}"),
         None => format!(
@@ -36,7 +36,7 @@ fn of_replica(replica: &ReplicaStatus) -> Server {
             replica.in_flight
         ),
     };
-    Server { name: replica.url.clone(), state }
+    FunctionServer { name: replica.url.clone(), state }
 }
 
 /// Sums the processes up in one line, if there are several.

@@ -13,7 +13,7 @@ use crate::methods;
 use crate::session_problems::{ProblemKind, SessionProblem, first_of, in_backticks};
 
 #[derive(Debug, Default)]
-pub struct Site<'s> {
+pub struct SiteSummary<'s> {
     pub name: &'s str,
     /// The site's problems, worst first.
     pub problems: Vec<SessionProblem>,
@@ -37,7 +37,7 @@ pub struct Site<'s> {
 
 /// The overall condition of a site. The variants are ordered from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Health {
+pub enum SiteHealth {
     Sick,
     Skipping,
     Unknown,
@@ -46,7 +46,7 @@ pub enum Health {
 }
 
 /// Returns the sites, the worst first; `None` unless the node is a hub that serves.
-pub fn of(status: &Status) -> Option<Vec<Site<'_>>> {
+pub fn of(status: &Status) -> Option<Vec<SiteSummary<'_>>> {
     let listener = status.listener()?;
     let hub = listener.sites.as_ref()?;
 
@@ -63,7 +63,7 @@ pub fn of(status: &Status) -> Option<Vec<Site<'_>>> {
     for (name, sessions) in sessions {
         let undeclared: Vec<_> =
             listener.undeclared.iter().filter(|it| it.user.as_deref() == Some(name)).collect();
-        let mut site = Site::of(name, &sessions, &undeclared, status.node.runtime_ms, hub.away_max_ms);
+        let mut site = SiteSummary::of(name, &sessions, &undeclared, status.node.runtime_ms, hub.away_max_ms);
 
         let of_site = |method| Some((method, MethodStatus::skipped_id(method, name)?));
         if let Some((method, skipped)) = methods.iter().filter_map(of_site).max_by_key(|(_, it)| it.is_kept)
@@ -91,18 +91,18 @@ pub fn of(status: &Status) -> Option<Vec<Site<'_>>> {
 
 /// Summarises the sites in one line: "97 of 100 sites are well, 1 is unknown, 2 need attention: `north`,
 /// `south`"
-pub fn summary(sites: &[Site<'_>]) -> String {
+pub fn summary(sites: &[SiteSummary<'_>]) -> String {
     let with = |health| sites.iter().filter(move |site| site.health() == health);
     let number = |health| with(health).count() as u64;
-    let well = number(Health::Well);
-    let all = sites.len() as u64 - number(Health::Removed);
+    let well = number(SiteHealth::Well);
+    let all = sites.len() as u64 - number(SiteHealth::Removed);
     let verb = if well == 1 || all == 1 { "is" } else { "are" };
     let mut text = format!("{} of {} {verb} well", grouped(well), count(all, "site"));
     for (health, one, more) in [
-        (Health::Skipping, "has its records skipped", "have their records skipped"),
-        (Health::Unknown, "is unknown", "are unknown"),
-        (Health::Removed, "more was removed", "more were removed"),
-        (Health::Sick, "needs attention: ", "need attention: "),
+        (SiteHealth::Skipping, "has its records skipped", "have their records skipped"),
+        (SiteHealth::Unknown, "is unknown", "are unknown"),
+        (SiteHealth::Removed, "more was removed", "more were removed"),
+        (SiteHealth::Sick, "needs attention: ", "need attention: "),
     ] {
         match number(health) {
             0 => {}
@@ -110,30 +110,30 @@ pub fn summary(sites: &[Site<'_>]) -> String {
             many => text += &format!(", {} {more}", grouped(many)),
         }
     }
-    let sick: Vec<_> = with(Health::Sick).map(|site| in_backticks(site.name)).collect();
+    let sick: Vec<_> = with(SiteHealth::Sick).map(|site| in_backticks(site.name)).collect();
     text + &first_of(&sick, NAMED_MAX, ", ")
 }
 
 /// Returns the sites as JSON, for `sites --json` and the web page.
-pub fn to_json(sites: &[Site<'_>]) -> Value {
+pub fn to_json(sites: &[SiteSummary<'_>]) -> Value {
     let mut json = json!({ "summary": summary(sites) });
-    json["sites"] = sites.iter().map(Site::to_json).collect();
+    json["sites"] = sites.iter().map(SiteSummary::to_json).collect();
     json
 }
 
-impl<'s> Site<'s> {
+impl<'s> SiteSummary<'s> {
     /// A site without a recent report is unknown. An offline site keeps the health that it last reported.
-    pub fn health(&self) -> Health {
+    pub fn health(&self) -> SiteHealth {
         if !self.problems.is_empty() {
-            Health::Sick
+            SiteHealth::Sick
         } else if self.expires_in_ms.is_some() {
-            Health::Removed
+            SiteHealth::Removed
         } else if self.skipping.is_some() {
-            Health::Skipping
+            SiteHealth::Skipping
         } else if self.report.is_some_and(|(_, age_ms)| age_ms <= REPORT_AGE_MAX_MS || !self.is_connected) {
-            Health::Well
+            SiteHealth::Well
         } else {
-            Health::Unknown
+            SiteHealth::Unknown
         }
     }
 
@@ -150,7 +150,7 @@ impl<'s> Site<'s> {
             .collect();
         match self.report {
             _ if !parts.is_empty() => parts.join("; "),
-            Some((report, _)) if self.health() == Health::Well => report.headline.clone(),
+            Some((report, _)) if self.health() == SiteHealth::Well => report.headline.clone(),
             Some((_, age_ms)) => format!("has not reported for {}", duration(age_ms)),
             None if self.has_invalid_report => format!("sent {}", SiteReport::INVALID),
             None => "has not reported".to_owned(),
@@ -236,7 +236,7 @@ impl<'s> Site<'s> {
     }
 }
 
-impl Health {
+impl SiteHealth {
     pub const ALL: [Self; 5] = [Self::Sick, Self::Skipping, Self::Unknown, Self::Removed, Self::Well];
 
     pub fn as_str(self) -> &'static str {

@@ -9,7 +9,7 @@ mod journal;
 use std::path::PathBuf;
 
 use argh::FromArgs;
-use fogfun_core::compute::Mode;
+use fogfun_core::compute::ComputeMode;
 
 pub(super) use self::data::*;
 pub(super) use self::deploy::*;
@@ -18,7 +18,7 @@ pub(super) use self::journal::*;
 
 /// Run stateful functions on small boards, with MQTT in and out, exactly once.
 #[derive(FromArgs)]
-pub(super) struct Program {
+pub(super) struct CommandLine {
     #[argh(subcommand)]
     pub(super) command: Command,
 }
@@ -133,8 +133,8 @@ pub(super) struct Run {
     #[argh(option)]
     pub(super) workers: Option<u16>,
     /// where Rust functions run: `leader` (default), on `all` boards and cores, or `auto` by their cost
-    #[argh(option, default = "Mode::Leader")]
-    pub(super) compute: Mode,
+    #[argh(option, default = "ComputeMode::Leader")]
+    pub(super) compute: ComputeMode,
     /// call the module's programs at these URLs of `replica`, comma-separated, instead of starting them
     #[argh(option)]
     pub(super) replicas: Option<String>,
@@ -644,7 +644,7 @@ pub(super) struct Sim {
     pub(super) boards: Option<usize>,
     /// where functions run: leader, all or auto (default: leader)
     #[argh(option)]
-    pub(super) compute: Option<Mode>,
+    pub(super) compute: Option<ComputeMode>,
     /// only this workload: counting, trees, growth, timers, damage, hangs, programs, schedules, downtime,
     /// kafka, listener, lamps, http, questions, readings, sizes, bursts or order
     #[argh(option)]

@@ -86,7 +86,7 @@ fn describe(error: &std::io::Error) -> String {
 
 /// Answers from the data directory of a stopped node.
 fn at_rest(data: &Path, request: &AdminRequest) -> Result<(String, bool), Failure> {
-    let answer = start::ask_at_rest(BoardProfile::default(), data, request.clone());
+    let answer = start::ask_offline(BoardProfile::default(), data, request.clone());
     answer.map_err(|error| match under_way(data) {
         Some(upgrade) => format!("the node is starting: {upgrade} ({error})").into(),
         None if repair::is_damaged(data) => Failure(Exit::Degraded, error.to_string()),

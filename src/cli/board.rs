@@ -7,7 +7,7 @@ use fogfun_host::hardware;
 use fogfun_module::{AUTO_BOARD, Hardware};
 use fogfun_process::platform::platform;
 
-use super::arguments::{Command, Doctor, Program};
+use super::arguments::{Command, CommandLine, Doctor};
 use super::check_result::CheckResult;
 use super::launch::LaunchSettings;
 use crate::loading::board::describe_auto;
@@ -20,7 +20,7 @@ pub(super) fn check(arguments: &Doctor) -> CheckResult {
 
 fn board_of_node(data: &Path) -> Option<String> {
     let launch = LaunchSettings::of_node(data)?;
-    match Program::from_args(&["fogfun"], &launch.arguments()).ok()?.command {
+    match CommandLine::from_args(&["fogfun"], &launch.arguments()).ok()?.command {
         Command::Run(run) => Some(run.board),
         _ => None,
     }
@@ -44,7 +44,7 @@ const FOR_SERVICE: &str = "; for the service, set `FOGFUN_BOARD=auto` in /etc/de
 #[cfg(test)]
 mod tests {
     use fogfun_module::{BoardProfile, Disk};
-    use fogfun_store::Compression;
+    use fogfun_store::CompressionMode;
 
     use super::*;
     use crate::cli::check_result::Severity;
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn auto_is_the_default_and_differs_from_generic_only_in_pause_and_compression() {
-        let Command::Run(run) = Program::from_args(&["fogfun"], &["run"]).unwrap().command else {
+        let Command::Run(run) = CommandLine::from_args(&["fogfun"], &["run"]).unwrap().command else {
             panic!("another command")
         };
         assert_eq!(run.board, AUTO_BOARD);
@@ -67,7 +67,7 @@ mod tests {
         let auto = |disk| with_pause_of(&pi_3_on(disk), board::load(&run.board).unwrap());
         assert_eq!(auto("sda"), generic);
         assert_eq!(auto("mmcblk0"), BoardProfile { epoch_pause_ms: 40, ..generic });
-        assert!(matches!(auto("mmcblk0").log_compression(), Compression::Lz4));
+        assert!(matches!(auto("mmcblk0").log_compression(), CompressionMode::Lz4));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use fogfun_core::admin::objects::{ArgumentTexts, Class, Method, ObjectAsk, ObjectRequest, OperatorCall};
 use fogfun_core::admin::wording::{count, shell_quoted};
 use fogfun_core::admin::{AdminRequest, AdminValue, StateFilter};
-use fogfun_host::operator::calls::{self, Outcome};
+use fogfun_host::operator::calls::{self, OperatorCallOutcome};
 use fogfun_process::logger::printable;
 
 use super::arguments::Call;
@@ -76,22 +76,24 @@ fn call_one(command: &Call, class: &Class, id: &str, call: OperatorCall) -> Resu
     let answer =
         ask_object(data, [function_type, id], ObjectRequest::Call(OperatorCall { may_create, ..call }))
             .map_err(|Failure(exit, text)| {
-                Failure(exit, format!("{text}\n{}. See: {why}", Outcome::Unknown))
+                Failure(exit, format!("{text}\n{}. See: {why}", OperatorCallOutcome::Unknown))
             })?;
-    let outcome = Outcome::of(answer);
+    let outcome = OperatorCallOutcome::of(answer);
     Err(match &outcome {
-        Outcome::Returned(value) => {
+        OperatorCallOutcome::Returned(value) => {
             print(&shown(value));
             return Ok(Exit::Done);
         }
-        Outcome::NoObject => Failure(
+        OperatorCallOutcome::NoObject => Failure(
             Exit::NotFound,
             format!("not found: {address} has no state. To call it anyway, which may create it, add --yes"),
         ),
-        Outcome::Invalid(_) => Failure::usage(outcome.to_string()),
-        Outcome::Deferred => Failure(Exit::Degraded, format!("{outcome}. See: {why}")),
-        Outcome::Unknown => format!("{outcome}. See: {why}").into(),
-        Outcome::Failed(_) | Outcome::FailedLater(_) | Outcome::NotDelivered(_) => outcome.to_string().into(),
+        OperatorCallOutcome::Invalid(_) => Failure::usage(outcome.to_string()),
+        OperatorCallOutcome::Deferred => Failure(Exit::Degraded, format!("{outcome}. See: {why}")),
+        OperatorCallOutcome::Unknown => format!("{outcome}. See: {why}").into(),
+        OperatorCallOutcome::Failed(_)
+        | OperatorCallOutcome::FailedLater(_)
+        | OperatorCallOutcome::NotDelivered(_) => outcome.to_string().into(),
     })
 }
 
@@ -101,7 +103,7 @@ fn check_node(Call { function_type, data, .. }: &Call) -> Result<(), Failure> {
     let states = StateFilter { function_type: Some(function_type.clone()), ..StateFilter::default() };
     let read = AdminRequest::StateList { states, after: None, entries_max: 1 };
     let Some(line) = ask::running(data, &read)? else {
-        return Err(Outcome::NotDelivered("the node is stopped".to_owned()).to_string().into());
+        return Err(OperatorCallOutcome::NotDelivered("the node is stopped".to_owned()).to_string().into());
     };
     ask::decode_reply(&line, &read, &mut ask::ReplyCaveats::default()).map(drop)
 }
@@ -151,14 +153,19 @@ fn call_batch(command: &Call, call: &OperatorCall, ids: &[String]) -> Result<usi
     let ask = |id: &String| ObjectAsk { id: id.clone(), request: ObjectRequest::Call(call.clone()) };
     let span = format!("the ids from `{}` to `{}`", ids[0], ids[ids.len() - 1]);
     let mut answers = ask_objects(&command.data, &command.function_type, ids.iter().map(ask).collect())
-        .map_err(|Failure(exit, text)| Failure(exit, format!("{text}\nFor {span}, {}.", Outcome::Unknown)))?;
+        .map_err(|Failure(exit, text)| {
+            Failure(exit, format!("{text}\nFor {span}, {}.", OperatorCallOutcome::Unknown))
+        })?;
     answers.sort_by(|one, other| one.id.cmp(&other.id));
-    let outcomes: Vec<_> = answers.into_iter().map(|it| (it.id.clone(), Outcome::of(it))).collect();
+    let outcomes: Vec<_> =
+        answers.into_iter().map(|it| (it.id.clone(), OperatorCallOutcome::of(it))).collect();
     match outcomes.first() {
-        Some((_, first)) if outcomes.iter().all(|(_, it)| matches!(it, Outcome::Invalid(_))) => {
+        Some((_, first)) if outcomes.iter().all(|(_, it)| matches!(it, OperatorCallOutcome::Invalid(_))) => {
             return Err(Failure::usage(first.to_string()));
         }
-        Some((_, first)) if outcomes.iter().all(|(_, it)| matches!(it, Outcome::NotDelivered(_))) => {
+        Some((_, first))
+            if outcomes.iter().all(|(_, it)| matches!(it, OperatorCallOutcome::NotDelivered(_))) =>
+        {
             return Err(format!("For {span}, {first}.").into());
         }
         _ => {}
@@ -166,7 +173,7 @@ fn call_batch(command: &Call, call: &OperatorCall, ids: &[String]) -> Result<usi
     let mut returned = 0;
     for (id, outcome) in outcomes {
         let id = printable(&id, &[]);
-        if let Outcome::Returned(value) = &outcome {
+        if let OperatorCallOutcome::Returned(value) = &outcome {
             print(&format!("{id}: {}", shown(value)));
             returned += 1;
         } else {

@@ -1,6 +1,6 @@
 //! One line of the report of `doctor`: what was checked, the verdict, and the advice.
 
-use fogfun_core::connector::probe::{Grade, ProbeVerdict};
+use fogfun_core::connector::probe::{ProbeGrade, ProbeVerdict};
 use serde::Serialize;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -52,9 +52,9 @@ impl CheckResult {
 impl From<ProbeVerdict> for CheckResult {
     fn from(ProbeVerdict { check, text, grade }: ProbeVerdict) -> Self {
         match grade {
-            Grade::Ok => Self::ok(&check, text),
-            Grade::Warn { advice } => Self::warn(&check, text, advice),
-            Grade::Fail { advice } => Self::fail(&check, text, advice),
+            ProbeGrade::Ok => Self::ok(&check, text),
+            ProbeGrade::Warn { advice } => Self::warn(&check, text, advice),
+            ProbeGrade::Fail { advice } => Self::fail(&check, text, advice),
         }
     }
 }

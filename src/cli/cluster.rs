@@ -2,8 +2,8 @@
 
 use std::io::{self, ErrorKind, IsTerminal as _};
 
-use fogfun_advice::copies::{BoardCopy, copies};
-use fogfun_cluster::LifeWatch;
+use fogfun_advice::copies::{ReplicaSummary, copies};
+use fogfun_cluster::MissingMemberWatch;
 use fogfun_core::admin::AdminRequest;
 use fogfun_core::admin::status::LinksStatus;
 use fogfun_host::cluster::key::ClusterKey;
@@ -54,7 +54,7 @@ fn recover(arguments: &ClusterRecover) -> Result<(), Failure> {
         if !arguments.yes {
             confirm(&recover_warning(&boards, &node.cluster.unwrap_or_default().links))?;
         }
-        let seconds = LifeWatch::TIME.as_secs();
+        let seconds = MissingMemberWatch::TIME.as_secs();
         print(&format!("Checking for {seconds} s whether another board is still running. Ctrl-C cancels."));
     }
 
@@ -85,7 +85,7 @@ fn remove(arguments: &ClusterRemove) -> Result<Exit, Failure> {
 }
 
 /// The warning before `recover`.
-fn recover_warning(boards: &[BoardCopy], links: &LinksStatus) -> String {
+fn recover_warning(boards: &[ReplicaSummary], links: &LinksStatus) -> String {
     let away = boards.iter().filter(|board| board.away_ms.is_some()).map(|board| &board.name);
     let mut away: Vec<&str> = away.map(String::as_str).collect();
     // Before the cluster is formed there are no members, so the warning lists the unreachable peers.
@@ -122,7 +122,7 @@ fn confirm(question: &str) -> Result<(), Failure> {
 
 /// While no board is active, returns a missing board that may still be booting: after a power cut, boards
 /// come back at different times.
-fn recently_lost(boards: &[BoardCopy]) -> Option<&BoardCopy> {
+fn recently_lost(boards: &[ReplicaSummary]) -> Option<&ReplicaSummary> {
     let is_served = boards.iter().any(|board| board.serves);
     boards.iter().find(|board| !is_served && board.away_ms.is_some_and(|away| away < STARTS_MS_MAX))
 }
@@ -133,7 +133,7 @@ const STARTS_MS_MAX: u64 = 300_000;
 
 /// Returns why `names` should not be removed. With `is_meant` (`--yes`), the remaining cluster need not
 /// survive another failure, but it still needs a reachable majority.
-fn risk_without(copies: &[BoardCopy], names: &[String], is_meant: bool) -> Option<String> {
+fn risk_without(copies: &[ReplicaSummary], names: &[String], is_meant: bool) -> Option<String> {
     let left: Vec<_> = copies.iter().filter(|copy| !names.contains(&copy.name)).collect();
     // The node itself refuses an unknown board name, and a removal that leaves an even number of boards.
     let is_known = |name: &String| copies.iter().any(|copy| copy.name == *name);
@@ -161,8 +161,8 @@ fn risk_without(copies: &[BoardCopy], names: &[String], is_meant: bool) -> Optio
 mod tests {
     use super::*;
 
-    fn board(name: &str, away_ms: Option<u64>) -> BoardCopy {
-        BoardCopy { name: name.to_owned(), away_ms, ..BoardCopy::default() }
+    fn board(name: &str, away_ms: Option<u64>) -> ReplicaSummary {
+        ReplicaSummary { name: name.to_owned(), away_ms, ..ReplicaSummary::default() }
     }
 
     #[test]
@@ -189,7 +189,7 @@ mod tests {
             |away_ms| [board("attic", Some(9_000_000)), board("cellar", away_ms), board("this board", None)];
         assert_eq!(recently_lost(&boards(Some(20_000))).unwrap().name, "cellar");
         assert_eq!(recently_lost(&boards(Some(400_000))), None);
-        let served = BoardCopy { serves: true, ..board("shed", None) };
+        let served = ReplicaSummary { serves: true, ..board("shed", None) };
         assert_eq!(
             recently_lost(&[board("cellar", Some(1)), served]),
             None,

@@ -173,12 +173,12 @@ mod tests {
     use argh::FromArgs;
 
     use super::*;
-    use crate::cli::arguments::Program;
+    use crate::cli::arguments::CommandLine;
 
     /// Returns whether the command takes `service`, where `local` stands for the default.
     fn takes(line: &str, local: &Path, service: &Path) -> Result<bool, String> {
         let words: Vec<&str> = line.split(' ').chain(["--data", local.to_str().unwrap()]).collect();
-        let mut command = Program::from_args(&["fogfun"], &words).unwrap().command;
+        let mut command = CommandLine::from_args(&["fogfun"], &words).unwrap().command;
         let note = choose(&mut command, service).map_err(|failure| failure.1)?;
         let takes = data_of(&mut command).is_some_and(|(data, _)| data == service);
         let note = note.unwrap_or_default();

@@ -8,9 +8,9 @@ use fogfun_core::remote::extension::NamedZone;
 use fogfun_core::state::key::Direction;
 use fogfun_core::value::TypeName;
 use fogfun_module::Specification;
-use fogfun_mqtt::config::{Format, IdPart, IdSource, Retained, Role, Subscription};
+use fogfun_mqtt::config::{IdPart, IdSource, PayloadFormat, RetainedPolicy, Role, Subscription};
 use fogfun_schedule::SchedulesConfig;
-use fogfun_schedule::rule::Rule;
+use fogfun_schedule::rule::ScheduleRule;
 use fogfun_schedule::zone::Zone;
 use serde_json::{Value, json};
 
@@ -93,7 +93,7 @@ fn describe_schedules(config: &SchedulesConfig, span: Option<&Range<u64>>) -> Ve
             "name": schedule.name,
             "targets": schedule.targets.iter().map(|target| target.as_str()).collect::<Vec<_>>(),
             "id": schedule.id.as_deref(),
-            "atStart": matches!(schedule.rule, Rule::Start),
+            "atStart": matches!(schedule.rule, ScheduleRule::Start),
             "zoneFile": zone.file.as_ref().and_then(|file| file.to_str()),
             "timeZone": named.as_ref().map(describe_zone),
         });
@@ -108,7 +108,7 @@ fn describe_schedules(config: &SchedulesConfig, span: Option<&Range<u64>>) -> Ve
     described
 }
 
-fn ticks_in(span: &Range<u64>, rule: &Rule, zone: &Zone) -> Vec<u64> {
+fn ticks_in(span: &Range<u64>, rule: &ScheduleRule, zone: &Zone) -> Vec<u64> {
     let next = |after_ms: &u64| rule.next(*after_ms, zone);
     let times = std::iter::successors(next(&span.start), next);
     times.take_while(|time_ms| *time_ms <= span.end).take(TICKS_MAX).collect()
@@ -122,7 +122,7 @@ fn mqtt_topic(ingress: &TypeName, topic: &Subscription) -> Value {
     let mut entry = topic_in(&topic.pattern.text, &topic.targets, topic.format, topic.value_type.as_deref());
     entry["ingress"] = ingress.as_str().into();
     entry["method"] = topic.method.as_deref().into();
-    entry["retained"] = (topic.retained == Retained::Taken).into();
+    entry["retained"] = (topic.retained == RetainedPolicy::Taken).into();
     entry["id"] = id_parts(&topic.id).into();
     entry
 }
@@ -144,12 +144,12 @@ fn id_parts(source: &IdSource) -> Vec<Value> {
     }
 }
 
-fn topic_in(topic: &str, targets: &[TypeName], format: Format, value_type: Option<&str>) -> Value {
+fn topic_in(topic: &str, targets: &[TypeName], format: PayloadFormat, value_type: Option<&str>) -> Value {
     let targets: Vec<_> = targets.iter().map(|target| target.as_str()).collect();
     json!({"topic": topic, "targets": targets, "format": format.name(), "valueType": value_type})
 }
 
-fn topic_out(egress: &TypeName, topic: Option<&str>, format: Format) -> Value {
+fn topic_out(egress: &TypeName, topic: Option<&str>, format: PayloadFormat) -> Value {
     json!({"id": egress.as_str(), "topic": topic, "format": format.name()})
 }
 

@@ -5,16 +5,16 @@ use argh::{EarlyExit, FromArgs, SubCommands};
 use fogfun_core::value::suggest;
 
 use super::addresses::takes_value;
-use super::arguments::{Command, Program, STANDARD_STREAM};
+use super::arguments::{Command, CommandLine, STANDARD_STREAM};
 
 /// Returns the command, or the help or error to print. `name` is that of the running program.
-pub(super) fn parse(name: &str, words: &[&str]) -> Result<Program, EarlyExit> {
+pub(super) fn parse(name: &str, words: &[&str]) -> Result<CommandLine, EarlyExit> {
     match words {
         [] => return Err(EarlyExit { output: overview(name), status: Err(()) }),
         ["--help" | "-h" | "help"] => return Err(EarlyExit { output: overview(name), status: Ok(()) }),
         _ => {}
     }
-    let error = match Program::from_args(&[name], &with_negative_value(with_dash_as_file(words))) {
+    let error = match CommandLine::from_args(&[name], &with_negative_value(with_dash_as_file(words))) {
         Err(EarlyExit { output, status: Err(()) }) => output,
         parsed => return parsed,
     };
@@ -75,7 +75,7 @@ fn with_negative_value(mut words: Vec<&str>) -> Vec<&str> {
 
 /// Returns the `--help` text of the command that `words` name, or `None` if they do not parse.
 fn help_of(name: &str, words: &[&str]) -> Option<String> {
-    let exit = Program::from_args(&[name], &[words, &["--help"]].concat()).err()?;
+    let exit = CommandLine::from_args(&[name], &[words, &["--help"]].concat()).err()?;
     exit.status.is_ok().then_some(exit.output)
 }
 

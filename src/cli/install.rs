@@ -13,7 +13,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use fogfun_advice::judgement::{Judgement, judge};
+use fogfun_advice::judgement::{HealthReport, judge};
 use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{AlarmKind, ConnectorStatus, Status};
 use fogfun_host::ram;
@@ -158,7 +158,7 @@ fn is_still_looking(status: &Status) -> bool {
 
 /// Drops the problem that a new board has no majority. The other boards are not installed yet, so it is not a
 /// failure of `install`.
-fn without_expected(mut judgement: Judgement, status: &Status) -> Judgement {
+fn without_expected(mut judgement: HealthReport, status: &Status) -> HealthReport {
     if is_new_board(status) {
         judgement.problems.retain(|problem| problem.kind != AlarmKind::NoMajority);
     }

@@ -23,14 +23,14 @@ use fogfun_host::snapshots::place::Destination;
 use fogfun_host::{compute, dry_run};
 use fogfun_module::{Application, BoardProfile, BuiltIn, Specification, parse_duration, without_sources};
 use fogfun_mqtt::config::IDENTITY;
-use fogfun_process::NoThread;
+use fogfun_process::SpawnError;
 use fogfun_process::clock::wall_ms;
 use fogfun_process::signals::ReloadCheck;
 use fogfun_schedule::SchedulesConfig;
-use fogfun_schedule::rule::Rule;
+use fogfun_schedule::rule::ScheduleRule;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::arguments::{Check, Command, Program, Run, SNAPSHOT_INTERVAL_VARIABLE};
+use super::arguments::{Check, Command, CommandLine, Run, SNAPSHOT_INTERVAL_VARIABLE};
 use super::describe::describe;
 use super::harness::serve_harness;
 use super::launch::LaunchSettings;
@@ -92,7 +92,7 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
         keep_declarations(&data, &review);
     }
 
-    let compute = compute::Options { mode: arguments.compute, module_text: text };
+    let compute = compute::ComputeOptions { mode: arguments.compute, module_text: text };
     let start = StartOptions {
         reload: Some(reload),
         metrics,
@@ -124,7 +124,7 @@ fn keep_snapshots(arguments: &Run) -> Result<SnapshotStatus, Failure> {
         let data = arguments.data.clone();
         let place = Destination::parse(place)?;
         let task = SnapshotTask { data, place, every, keep: arguments.keep };
-        task.spawn(kept.clone()).map_err(NoThread)?;
+        task.spawn(kept.clone()).map_err(SpawnError)?;
     }
     Ok(kept)
 }
@@ -332,7 +332,7 @@ fn print_next_ticks(application: &Application) {
             let times = std::iter::successors(next(&wall_ms()), next).take(3);
             let times = match times.map(|time_ms| config.zone.format(time_ms)).collect::<Vec<_>>().join(", ")
             {
-                _ if matches!(schedule.rule, Rule::Start) => "at each start".to_owned(),
+                _ if matches!(schedule.rule, ScheduleRule::Start) => "at each start".to_owned(),
                 none if none.is_empty() => "never again".to_owned(),
                 times => times,
             };
@@ -405,7 +405,7 @@ fn print_warnings(application: &Application, review: &Review) {
 /// Returns how the node on a data directory was started, if this process can see that.
 pub(super) fn run_of_node(data: &Path) -> Option<(LaunchSettings, Run)> {
     let launch = LaunchSettings::of_node(data)?;
-    match Program::from_args(&["fogfun"], &launch.arguments()).ok()?.command {
+    match CommandLine::from_args(&["fogfun"], &launch.arguments()).ok()?.command {
         Command::Run(run) => Some((launch, run)),
         _ => None,
     }

@@ -213,7 +213,7 @@ fn follow(
     command: &str,
     ask: &dyn Fn(AdminRequest) -> Result<String, Failure>,
 ) -> Result<MigrationStatus, Failure> {
-    let mut progress = Progress::new();
+    let mut progress = ProgressDisplay::new();
     let mut status = decode(&ask(begin)?, command)?;
     while status.is_running {
         if let Some(problem) = &status.problem {
@@ -244,12 +244,12 @@ fn decode(line: &str, command: &str) -> Result<MigrationStatus, Failure> {
 
 /// Shows a migration's progress: on a terminal as one line that is redrawn and finally erased, and otherwise
 /// as a new line every few seconds.
-struct Progress {
+struct ProgressDisplay {
     shown_at: Instant,
     is_drawn: bool,
 }
 
-impl Progress {
+impl ProgressDisplay {
     fn new() -> Self {
         Self { shown_at: Instant::now(), is_drawn: false }
     }
@@ -265,7 +265,7 @@ impl Progress {
     }
 }
 
-impl Drop for Progress {
+impl Drop for ProgressDisplay {
     fn drop(&mut self) {
         if self.is_drawn {
             put(&redraw(&[], 1));

@@ -72,7 +72,7 @@ mod words;
 use std::error::Error;
 use std::process::ExitCode;
 
-use fogfun_core::support::Features;
+use fogfun_core::support::DataFeatures;
 use fogfun_host::compute::helper::{self, HELPER_COMMAND};
 use fogfun_host::programs::shim::{SHIM_COMMAND, shim};
 use fogfun_process::logger::printable;
@@ -168,7 +168,7 @@ fn main(binary: BinaryKind, module: Module, arguments: &[String]) -> Exit {
         return Exit::Done;
     }
     if rest == [FORMATS_COMMAND] {
-        print(&format!("{VERSION} features {}", Features::ALL.0));
+        print(&format!("{VERSION} features {}", DataFeatures::ALL.0));
         return Exit::Done;
     }
 

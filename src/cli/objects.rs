@@ -149,7 +149,7 @@ fn entry_of(
 pub(super) fn remove(data: &Path, address: [&str; 2], yes: bool) -> Result<Exit, Failure> {
     let [function_type, id] = address;
     let class = class_of(data, function_type);
-    let preview = Preview::read(data, address, class.as_ref())?;
+    let preview = RemovalPreview::read(data, address, class.as_ref())?;
     if preview.is_empty() {
         warn_of_unknown_type(data, function_type);
         let mut text = format!("not found: {function_type}/{id} has no state and no timer");
@@ -191,14 +191,14 @@ pub(super) fn remove(data: &Path, address: [&str; 2], yes: bool) -> Result<Exit,
     Ok(Exit::Done)
 }
 
-struct Preview {
+struct RemovalPreview {
     states: Vec<String>,
     timers: Vec<String>,
     topics: Vec<String>,
     staying: Vec<String>,
 }
 
-impl Preview {
+impl RemovalPreview {
     fn read(data: &Path, [function_type, id]: [&str; 2], class: Option<&Class>) -> Result<Self, Failure> {
         let mut lacks = ask::ReplyCaveats::default();
         let entries = states_of(data, [function_type, id])?;

@@ -21,12 +21,12 @@ use fogfun_disk::files::{
 };
 use fogfun_disk::salvage::{Salvage, SalvageError};
 use fogfun_disk::survey::{BoardCount, DamageSurvey, survey};
-use fogfun_host::node::error::NoData;
+use fogfun_host::node::error::MissingDataError;
 use fogfun_host::node::{start, threads};
 use fogfun_module::BoardProfile;
 use fogfun_module::renew;
 use fogfun_process::clock::{utc, wall_ms};
-use fogfun_store::{Base, Store, give_up_log};
+use fogfun_store::{BaseWriter, Store, give_up_log};
 
 /// What `doctor` finds in the database of a stopped node.
 pub(crate) enum DatabaseCondition {
@@ -222,7 +222,7 @@ pub(crate) enum ExamineError {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AcceptError {
     #[error(transparent)]
-    NoData(#[from] NoData),
+    NoData(#[from] MissingDataError),
     #[error(transparent)]
     Owner(#[from] OwnerError),
     #[error(transparent)]

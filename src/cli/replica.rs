@@ -4,16 +4,16 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use fogfun_core::remote::call::{Call, CallNumber};
-use fogfun_core::remote::program::{Process, ProcessIndex};
+use fogfun_core::remote::call::{CallAttempt, CallNumber};
+use fogfun_core::remote::program::{ProcessIndex, ProgramProcess};
 use fogfun_core::remote::url::Url;
 use fogfun_host::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
-use fogfun_host::programs::{Programs, Role, fingerprint};
+use fogfun_host::programs::{HostProcessKind, Programs, fingerprint};
 use fogfun_http::FullBody;
 use fogfun_http::replicas::Credentials;
 use fogfun_http::replicas::wire::{self, ReplicaRequest};
 use fogfun_http::server::answer;
-use fogfun_http::server::request::Refusal;
+use fogfun_http::server::request::ErrorResponse;
 use fogfun_module::Specification;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
@@ -41,7 +41,7 @@ pub(super) fn replica(module: Module, arguments: &arguments::Replica) -> Result<
     let credentials = credentials(&application, arguments.secret.as_deref())?;
 
     let inbox = Arc::default();
-    with_programs(&application, Role::Replica, &inbox, |executor, programs| {
+    with_programs(&application, HostProcessKind::Replica, &inbox, |executor, programs| {
         let server =
             HttpServer::with_bodies(CONNECTIONS_MAX, RequestsPerConnection::Many, BODIES_BYTES_MAX, &inbox);
         let replica = Rc::new(Replica {
@@ -79,25 +79,29 @@ struct Replica {
 }
 
 impl Replica {
-    async fn respond(&self, mut request: Request<Incoming>) -> Result<Response<FullBody>, Refusal> {
+    async fn respond(&self, mut request: Request<Incoming>) -> Result<Response<FullBody>, ErrorResponse> {
         let ReplicaRequest::Call { endpoint, kind, reply_bytes_max } =
             wire::read_request(&self.credentials, &request)?
         else {
             self.check_code()?;
             return match self.programs.obstacle() {
-                Some(why) => Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why)),
+                Some(why) => Err(ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, why)),
                 None => Ok(wire::probe_response()),
             };
         };
         let Some(program) = self.module.endpoints.get(endpoint.0).and_then(|endpoint| endpoint.program())
         else {
-            return Err(Refusal::new(StatusCode::BAD_REQUEST, "that endpoint has no program"));
+            return Err(ErrorResponse::new(StatusCode::BAD_REQUEST, "that endpoint has no program"));
         };
         let mut held = self.server.read_body(request.body_mut(), BODIES_BYTES_MAX).await?;
         // Process 0 is only a placeholder: the supervisor chooses which of the program's processes gets the
         // call.
-        let url = Arc::new(Url::of_process(Process { program: Arc::clone(program), index: ProcessIndex(0) }));
-        let call = Call { number: CallNumber(0), endpoint, url, body: held.bytes(), kind, reply_bytes_max };
+        let url = Arc::new(Url::of_process(ProgramProcess {
+            program: Arc::clone(program),
+            index: ProcessIndex(0),
+        }));
+        let call =
+            CallAttempt { number: CallNumber(0), endpoint, url, body: held.bytes(), kind, reply_bytes_max };
         self.check_code()?;
         let outcome = self.programs.perform(&call).await;
         // Checks again, because the program may have restarted with changed code and run the call with it.
@@ -107,14 +111,14 @@ impl Replica {
 
     /// Refuses calls once the code on disk differs from the replica's version, because a restarted process
     /// loads the files as they are then.
-    fn check_code(&self) -> Result<(), Refusal> {
+    fn check_code(&self) -> Result<(), ErrorResponse> {
         let listens = self.programs.listens();
         if listens > self.checked_listens.replace(listens) && !self.has_other_code.get() {
             self.has_other_code.set(fingerprint::of_code(&self.module) != self.credentials.version);
         }
         if self.has_other_code.get() {
             let why = "the replica's code has changed since it started: restart the replica";
-            return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why));
+            return Err(ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, why));
         }
         Ok(())
     }

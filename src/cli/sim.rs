@@ -6,12 +6,12 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use fogfun_cluster::members::MEMBERS_MAX;
-use fogfun_core::compute::Mode;
+use fogfun_core::compute::ComputeMode;
 use fogfun_host::operator::admin::to_line;
 use fogfun_sim::hunt::{self, ShrunkCase};
-use fogfun_sim::simulation::sabotage::Sabotage;
+use fogfun_sim::simulation::sabotage::PlantedBug;
 use fogfun_sim::swarm::Trouble;
-use fogfun_sim::workload::{Case, PassedRun, Workload};
+use fogfun_sim::workload::{PassedRun, SimulationCase, Workload};
 use serde::Serialize;
 
 use super::arguments::Sim;
@@ -19,7 +19,7 @@ use super::{Exit, Failure, print, print_error};
 
 /// The totals of all runs so far.
 #[derive(Clone, Default, Serialize)]
-struct Sum {
+struct RunTotals {
     runs: u64,
     seeds: u64,
     seconds: f64,
@@ -49,14 +49,14 @@ struct FailedSeed {
 }
 
 pub(super) fn sim(arguments: &Sim) -> Result<Exit, Failure> {
-    let cases = Cases::new(arguments)?;
+    let cases = CaseGenerator::new(arguments)?;
     // The simulated nodes log hundreds of lines for each seed, which would hide the report.
     if std::env::var_os("FOGFUN_LOG").is_none() {
         log::set_max_level(log::LevelFilter::Off);
     }
     let golden = if cfg!(target_pointer_width = "64") { fogfun_sim::golden::check() } else { Ok(()) };
     let end = arguments.minutes.map(|minutes| Instant::now() + Duration::from_secs(60) * minutes);
-    let mut sum = Sum::default();
+    let mut sum = RunTotals::default();
     keep_panics_quiet();
     let found = search(&cases, end, arguments.json, &mut sum);
     let _hook = std::panic::take_hook();
@@ -78,18 +78,18 @@ pub(super) fn sim(arguments: &Sim) -> Result<Exit, Failure> {
     Ok(if found.is_some() { Exit::Failed } else { Exit::Done })
 }
 
-struct Cases {
+struct CaseGenerator {
     first: u64,
     seeds: Option<u64>,
     boards: Option<usize>,
-    compute: Option<Mode>,
+    compute: Option<ComputeMode>,
     workloads: Vec<Workload>,
     records: Option<u64>,
     without: BTreeSet<Trouble>,
-    sabotage: Sabotage,
+    sabotage: PlantedBug,
 }
 
-impl Cases {
+impl CaseGenerator {
     fn new(arguments: &Sim) -> Result<Self, Failure> {
         let usage = |what: &str, name: &str, known: Vec<&str>| {
             Failure::usage(format!("unknown {what} `{name}`; choose from {}", known.join(", ")))
@@ -112,9 +112,9 @@ impl Cases {
             .collect::<Result<_, _>>()?;
 
         let sabotage = match &arguments.plant {
-            None => Sabotage::None,
-            Some(name) => Sabotage::named(name).ok_or_else(|| {
-                usage("mistake", name, Sabotage::NAMED.iter().map(|(name, _)| *name).collect())
+            None => PlantedBug::None,
+            Some(name) => PlantedBug::named(name).ok_or_else(|| {
+                usage("mistake", name, PlantedBug::NAMED.iter().map(|(name, _)| *name).collect())
             })?,
         };
 
@@ -135,8 +135,8 @@ impl Cases {
         Ok(Self { first, seeds, boards, compute, workloads, records: arguments.records, without, sabotage })
     }
 
-    fn of(&self, seed: u64) -> Vec<Case> {
-        let adjust = |case: Case| Case {
+    fn of(&self, seed: u64) -> Vec<SimulationCase> {
+        let adjust = |case: SimulationCase| SimulationCase {
             boards: self.boards.unwrap_or(case.boards),
             compute: self.compute.unwrap_or(case.compute),
             records: self.records.unwrap_or(case.records),
@@ -144,16 +144,21 @@ impl Cases {
             ..case
         };
         match self.sabotage {
-            Sabotage::None => {
-                self.workloads.iter().map(|&workload| adjust(Case::new(workload, seed))).collect()
+            PlantedBug::None => {
+                self.workloads.iter().map(|&workload| adjust(SimulationCase::new(workload, seed))).collect()
             }
-            sabotage => vec![adjust(Case::planted(seed, sabotage))],
+            sabotage => vec![adjust(SimulationCase::planted(seed, sabotage))],
         }
     }
 }
 
 /// Runs the cases in order, prints progress periodically, and returns the first case that fails.
-fn search(cases: &Cases, end: Option<Instant>, is_json: bool, sum: &mut Sum) -> Option<(Case, String)> {
+fn search(
+    cases: &CaseGenerator,
+    end: Option<Instant>,
+    is_json: bool,
+    sum: &mut RunTotals,
+) -> Option<(SimulationCase, String)> {
     let begin = Instant::now();
     let is_terminal = std::io::stderr().is_terminal();
     let mut reported_at = begin;
@@ -181,7 +186,7 @@ fn search(cases: &Cases, end: Option<Instant>, is_json: bool, sum: &mut Sum) -> 
     None
 }
 
-impl Sum {
+impl RunTotals {
     fn add(&mut self, passed: &PassedRun) {
         let counts = passed.counts;
         self.virtual_hours += passed.virtual_time.as_micros() as f64 / 3.6e9;
@@ -196,7 +201,7 @@ impl Sum {
     }
 }
 
-fn line(sum: &Sum, has_failed: bool) -> String {
+fn line(sum: &RunTotals, has_failed: bool) -> String {
     let seconds = sum.seconds.max(0.001);
     format!(
         "{} seeds, {} runs, {:.0} runs/s, {:.1} virtual hours ({:.0} times real time), {} crashes, {} broken \
@@ -221,7 +226,7 @@ fn progress(line: &str, is_terminal: bool) {
 }
 
 /// Shrinks the failing case and collects the details for the report.
-fn failed(case: &Case, reason: &str) -> FailedSeed {
+fn failed(case: &SimulationCase, reason: &str) -> FailedSeed {
     print_error(&format!("seed {} fails; shrinking the case", case.seed));
     let found = hunt::shrink(case).unwrap_or_else(|| ShrunkCase {
         case: case.clone(),

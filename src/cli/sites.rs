@@ -1,6 +1,6 @@
 //! The command `sites`: lists the sites that connect to this node (their hub), the worst first.
 
-use fogfun_advice::sites::{self, Site};
+use fogfun_advice::sites::{self, SiteSummary};
 use fogfun_core::admin::Status;
 
 use super::words::{bytes, duration, grouped};
@@ -31,7 +31,7 @@ fn why_none(status: &Status) -> Failure {
     Failure(Exit::NotFound, "this node is not a hub: its listener has no `sites`".to_owned())
 }
 
-fn row(site: &Site<'_>) -> Vec<String> {
+fn row(site: &SiteSummary<'_>) -> Vec<String> {
     let report = site.report.map(|(report, _)| report);
     let link = match site.away_ms {
         _ if site.is_connected => "connected".to_owned(),

@@ -14,7 +14,7 @@ use super::words::clock_with_seconds;
 
 /// Reads `--since` and `--until` as Unix milliseconds, in this machine's time zone.
 pub(super) fn parse(since: Option<&str>, until: Option<&str>) -> Result<[Option<u64>; 2], Failure> {
-    Calendar { zone: zone().rules(), now_ms: wall_ms() }.span(since, until).map_err(Failure::usage)
+    LocalCalendar { zone: zone().rules(), now_ms: wall_ms() }.span(since, until).map_err(Failure::usage)
 }
 
 fn zone() -> Zone {
@@ -41,12 +41,12 @@ pub(super) fn gap(from_unix_ms: u64, until_unix_ms: u64, cause: &str) -> String 
     format!("Gap from {} to {}: {cause}.", time(from_unix_ms), time(until_unix_ms))
 }
 
-struct Calendar<'a> {
+struct LocalCalendar<'a> {
     zone: &'a TimeZone,
     now_ms: u64,
 }
 
-impl Calendar<'_> {
+impl LocalCalendar<'_> {
     fn span(&self, since: Option<&str>, until: Option<&str>) -> Result<[Option<u64>; 2], String> {
         let read = |option: &str, text: Option<&str>, after_ms| {
             let forms = "02:00, today, yesterday, \"yesterday 22:00\", 3h or 2026-12-24T18:00";
@@ -118,7 +118,7 @@ mod tests {
     fn span(since: &str, until: Option<&str>) -> Result<Vec<String>, String> {
         let zone = Zone::named("Europe/Berlin").unwrap();
         let now: Timestamp = "2026-10-25T08:00+01:00".parse().unwrap();
-        let calendar = Calendar { zone: zone.rules(), now_ms: now.as_millisecond().cast_unsigned() };
+        let calendar = LocalCalendar { zone: zone.rules(), now_ms: now.as_millisecond().cast_unsigned() };
         Ok(calendar.span(Some(since), until)?.into_iter().flatten().map(|at_ms| zone.format(at_ms)).collect())
     }
 

@@ -9,18 +9,18 @@ use std::time::Duration;
 use std::{fs, iter};
 
 use fogfun_core::admin::{NameCheck, Rename};
-use fogfun_core::remote::call::{Call, CallKind, CallNumber, CallOutcome};
+use fogfun_core::remote::call::{CallAttempt, CallKind, CallNumber, CallOutcome};
 use fogfun_core::remote::config::UrlTemplate;
 use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::request::encode_request;
 use fogfun_core::value::Address;
-use fogfun_core::wiring::Binding;
+use fogfun_core::wiring::FunctionBinding;
 use fogfun_core::wiring::Wiring;
 use fogfun_disk::files::PathError;
 use fogfun_host::connections::timeout::timeout;
-use fogfun_host::event::Event;
+use fogfun_host::event::ShellEvent;
 use fogfun_host::programs::declaration::check_name;
-use fogfun_host::programs::{NotStarted, Programs, Role, role_of};
+use fogfun_host::programs::{HostProcessKind, ProgramStartError, Programs, role_of};
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::runtime;
@@ -46,8 +46,8 @@ pub(crate) fn try_programs(application: &Application) -> Result<(), ProgramsErro
 /// Runs the programs while `work` lasts, with their sockets in a temporary directory.
 pub(crate) fn with_programs<T, E: From<PathError>>(
     application: &Application,
-    role: Role,
-    inbox: &Arc<Inbox<Event>>,
+    role: HostProcessKind,
+    inbox: &Arc<Inbox<ShellEvent>>,
     work: impl FnOnce(&Rc<LocalExecutor<'static>>, &Rc<Programs>) -> Result<T, E>,
 ) -> Result<T, E> {
     let sockets = std::env::temp_dir().join(format!("fogfun-{:08x}", fastrand::u32(..)));
@@ -58,8 +58,8 @@ pub(crate) fn with_programs<T, E: From<PathError>>(
 pub(crate) fn with_programs_in<T, E: From<PathError>>(
     sockets: &Path,
     application: &Application,
-    role: Role,
-    inbox: &Arc<Inbox<Event>>,
+    role: HostProcessKind,
+    inbox: &Arc<Inbox<ShellEvent>>,
     work: impl FnOnce(&Rc<LocalExecutor<'static>>, &Rc<Programs>) -> Result<T, E>,
 ) -> Result<T, E> {
     let created = fs::DirBuilder::new().mode(0o700).create(sockets);
@@ -91,7 +91,7 @@ async fn probe_renames(application: &Application, programs: &Programs) -> Result
 /// Sends a request without messages for each target in a program. An SDK refuses it if it lacks the function.
 async fn probe_targets(application: &Application, programs: &Programs) -> Result<(), ProgramsError> {
     for target in application.target_functions() {
-        let Some(Binding::Remote(endpoint)) = application.binding(&target) else { continue };
+        let Some(FunctionBinding::Remote(endpoint)) = application.binding(&target) else { continue };
         let config = &application.endpoints[endpoint.0];
         let (UrlTemplate::Program(program), Some(url), Ok(address)) =
             (&config.url, config.url.url(&target), Address::new(target.clone(), "check"))
@@ -99,8 +99,14 @@ async fn probe_targets(application: &Application, programs: &Programs) -> Result
             continue;
         };
         let body = encode_request(&address, iter::empty(), iter::empty());
-        let call =
-            Call { number: CallNumber(0), endpoint, url, body, kind: CallKind::Probe, reply_bytes_max: None };
+        let call = CallAttempt {
+            number: CallNumber(0),
+            endpoint,
+            url,
+            body,
+            kind: CallKind::Probe,
+            reply_bytes_max: None,
+        };
         let outcome = programs.perform(&call).await;
         let why = match judge(&outcome, &config.retry) {
             Ok(_) => continue,
@@ -125,7 +131,7 @@ pub(crate) enum ProgramsError {
     #[error(transparent)]
     Sockets(#[from] PathError),
     #[error(transparent)]
-    NotStarted(#[from] NotStarted),
+    NotStarted(#[from] ProgramStartError),
     #[error("{}; use the same new name in module.yaml and in the code", .0.mismatch())]
     NameMismatch(Rename),
     #[error(

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 
-use fogfun_host::event::Event;
+use fogfun_host::event::ShellEvent;
 use fogfun_host::operator::alarms::Alarms;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::notify::ServiceManager;
@@ -26,12 +26,12 @@ pub(super) fn listen(address: SocketAddr) -> Result<Async<TcpListener>, Failure>
 /// `inbox`.
 pub(super) fn run(
     executor: &Rc<LocalExecutor<'static>>,
-    inbox: &Arc<Inbox<Event>>,
+    inbox: &Arc<Inbox<ShellEvent>>,
     start: impl Future<Output = Result<Task<()>, Failure>>,
 ) -> Result<(), Failure> {
     let supervisor = ServiceManager::from_environment();
     let stopped = Arc::clone(inbox);
-    let watching = signals::watch(executor, move || stopped.push(Event::Stop), &supervisor, None);
+    let watching = signals::watch(executor, move || stopped.push(ShellEvent::Stop), &supervisor, None);
     watching.map_err(|error| format!("cannot handle signals: {error}"))?;
     let serve = async {
         let _listening = start.await?;
@@ -53,7 +53,7 @@ pub(super) fn announce(listener: &Async<TcpListener>) {
     }
 }
 
-async fn log_until_stop(inbox: &Inbox<Event>) {
+async fn log_until_stop(inbox: &Inbox<ShellEvent>) {
     let mut alarms = Alarms::default();
     let mut events = VecDeque::new();
     loop {
@@ -63,8 +63,8 @@ async fn log_until_stop(inbox: &Inbox<Event>) {
         alarms.handle_timeout(clock::now()).iter().for_each(|line| log::warn!("{line}"));
         for event in events.drain(..) {
             match event {
-                Event::Stop => return,
-                Event::Alarm { kind, text } if alarms.count_event(clock::now(), kind, &text) => {
+                ShellEvent::Stop => return,
+                ShellEvent::Alarm { kind, text } if alarms.count_event(clock::now(), kind, &text) => {
                     log::warn!("{kind}: {text}");
                 }
                 _ => {}

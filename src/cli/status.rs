@@ -3,9 +3,9 @@
 
 use std::path::Path;
 
-use fogfun_advice::copies::{BoardCopy, computes, copies};
+use fogfun_advice::copies::{ReplicaSummary, computes, copies};
 use fogfun_advice::health_check;
-use fogfun_advice::judgement::{Judgement, Problem, THIS_BOARD, judge};
+use fogfun_advice::judgement::{HealthReport, Problem, THIS_BOARD, judge};
 use fogfun_advice::methods::describe_skips;
 use fogfun_advice::probes::{StatusOutcome, readiness};
 use fogfun_advice::processes::{of_processes, of_replicas};
@@ -19,7 +19,7 @@ use fogfun_process::logger::printable;
 use serde_json::Value;
 
 use super::data::with_data;
-use super::terminal::{BOLD, Colour, FAINT, RED, paint, put, size, wrap};
+use super::terminal::{BOLD, ColourMode, FAINT, RED, paint, put, size, wrap};
 use super::words::{bytes, clock, count, duration, grouped, is_or_are};
 use super::{Exit, Failure, arguments, ask, print};
 
@@ -55,7 +55,7 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     if !is_running {
         judgement.headline = headline_without_node(&arguments.data);
     }
-    let colour = Colour::choose();
+    let colour = ColourMode::choose();
     let problems_max = if arguments.all { usize::MAX } else { PROBLEMS_MAX };
     let mut lines = answer_for_terminal(&judgement, &arguments.data, problems_max);
 
@@ -88,17 +88,17 @@ pub(super) fn headline_without_node(data: &Path) -> String {
     format!("No node runs on the directory `{}`", data.display())
 }
 
-pub(super) fn answer_for_terminal(judgement: &Judgement, data: &Path, problems_max: usize) -> Vec<String> {
-    answer(judgement, data, problems_max, size().0.min(LINE_CHARS_MAX), Colour::choose())
+pub(super) fn answer_for_terminal(judgement: &HealthReport, data: &Path, problems_max: usize) -> Vec<String> {
+    answer(judgement, data, problems_max, size().0.min(LINE_CHARS_MAX), ColourMode::choose())
 }
 
 /// Formats the headline and each problem: what is wrong, since when, and what to do.
 pub(super) fn answer(
-    judgement: &Judgement,
+    judgement: &HealthReport,
     data: &Path,
     problems_max: usize,
     width: usize,
-    colour: Colour,
+    colour: ColourMode,
 ) -> Vec<String> {
     let mut lines = vec![paint(&judgement.headline, BOLD, colour), String::new()];
     let now = LocalTime::of(wall_ms());
@@ -280,7 +280,8 @@ fn boards(status: &Status) -> Option<(&'static str, String)> {
     let copies = copies(&status.node);
     let (away, here): (Vec<_>, Vec<_>) = copies.iter().partition(|copy| copy.away_ms.is_some());
     let behind = here.iter().filter(|copy| copy.lacks > 0 || copy.keeps_no_copy || copy.flaw.is_some());
-    let describe = |copy: &&BoardCopy| match copy.flaw.or(copy.keeps_no_copy.then_some("keeps no copy")) {
+    let describe = |copy: &&ReplicaSummary| match copy.flaw.or(copy.keeps_no_copy.then_some("keeps no copy"))
+    {
         Some(flaw) => format!("{} {flaw}", copy.name),
         None => format!("{} is {} behind", copy.name, count(copy.lacks, "epoch")),
     };
@@ -380,7 +381,7 @@ mod tests {
     fn a_command_has_its_own_line_even_if_it_would_fit_behind_the_advice() {
         let worker = serde_json::json!({ "messages_unbound": [["a/f", 1]] });
         let status = serde_json::json!({ "node": { "serving": true }, "workers": [worker] }).into();
-        let lines = answer(&judge(&status, 0), Path::new("data"), usize::MAX, 500, Colour::choose());
+        let lines = answer(&judge(&status, 0), Path::new("data"), usize::MAX, 500, ColourMode::choose());
         assert!(lines.iter().any(|line| line.contains("1 message waits for a/f")), "{lines:?}");
         let command = lines.iter().find(|line| line.contains("fogfun messages drop")).unwrap();
         assert!(!command.contains("Add the function"), "{command}");

@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal as _};
 use fogfun_process::logger::printable;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Colour {
+pub(super) enum ColourMode {
     On,
     Off,
 }
@@ -16,7 +16,7 @@ pub(super) const FAINT: &str = "2";
 pub(super) const RED: &str = "1;31";
 pub(super) const YELLOW: &str = "33";
 
-impl Colour {
+impl ColourMode {
     /// Colour is off without a terminal, and if `NO_COLOR` is set.
     pub(super) fn choose() -> Self {
         let is_refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
@@ -41,10 +41,10 @@ pub(super) fn size() -> (usize, usize) {
 /// The size assumed for a pipe or file. Longer lines are hard to read.
 const NO_TERMINAL: (usize, usize) = (100, 50);
 
-pub(super) fn paint(text: &str, style: &str, colour: Colour) -> String {
+pub(super) fn paint(text: &str, style: &str, colour: ColourMode) -> String {
     match colour {
-        Colour::On => format!("\x1b[{style}m{text}\x1b[0m"),
-        Colour::Off => text.to_owned(),
+        ColourMode::On => format!("\x1b[{style}m{text}\x1b[0m"),
+        ColourMode::Off => text.to_owned(),
     }
 }
 

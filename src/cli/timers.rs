@@ -50,7 +50,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     }
 
     let mut lacks = ask::ReplyCaveats::default();
-    let Page { now_ms, timers, next } =
+    let TimerPage { now_ms, timers, next } =
         read(&data, function_type.as_deref(), id.as_deref(), after, max, &mut lacks)?;
     if timers.is_empty()
         && schedules.is_empty()
@@ -88,7 +88,8 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
 /// Cancels the one timer for this address that `which` names.
 fn cancel(data: &Path, [function_type, id]: [&str; 2], which: Option<&str>) -> Result<Exit, Failure> {
     let mut lacks = ask::ReplyCaveats::default();
-    let Page { now_ms, timers, .. } = read(data, Some(function_type), Some(id), None, OF_ID_MAX, &mut lacks)?;
+    let TimerPage { now_ms, timers, .. } =
+        read(data, Some(function_type), Some(id), None, OF_ID_MAX, &mut lacks)?;
     let named: Vec<_> =
         timers.iter().filter(|timer| which.is_none_or(|which| is_named(timer, which))).collect();
     let [timer] = named[..] else {
@@ -141,7 +142,7 @@ fn is_named(timer: &TimerEntry, which: &str) -> bool {
 /// The most timers of one id that `cancel` searches.
 const OF_ID_MAX: u32 = 10_000;
 
-pub(super) struct Page {
+pub(super) struct TimerPage {
     now_ms: u64,
     pub(super) timers: Vec<TimerEntry>,
     /// The key after which there may be more timers.
@@ -155,7 +156,7 @@ pub(super) fn read(
     mut after: Option<String>,
     max: u32,
     lacks: &mut ask::ReplyCaveats,
-) -> Result<Page, Failure> {
+) -> Result<TimerPage, Failure> {
     let mut timers = Vec::new();
     // The node scans a limited number of timers per request, and may find no match among them.
     loop {
@@ -168,7 +169,7 @@ pub(super) fn read(
         };
         timers.extend(more);
         if next.is_none() || timers.len() >= max as usize {
-            return Ok(Page { now_ms, timers, next });
+            return Ok(TimerPage { now_ms, timers, next });
         }
         after = next;
     }

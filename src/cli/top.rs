@@ -6,8 +6,8 @@ use std::io::{self, IsTerminal as _, Read as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use fogfun_advice::judgement::{Judgement, judge};
-use fogfun_advice::processes::{Server, servers};
+use fogfun_advice::judgement::{HealthReport, judge};
+use fogfun_advice::processes::{FunctionServer, servers};
 use fogfun_advice::referral;
 use fogfun_core::admin::{AdminRequest, FunctionStatus, Status};
 use fogfun_process::clock::wall_ms;
@@ -16,13 +16,13 @@ use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr
 
 use super::arguments::Top;
 use super::status::{answer, headline_without_node};
-use super::terminal::{BOLD, Colour, FAINT, can_draw, fit, paint, put, redraw, size};
+use super::terminal::{BOLD, ColourMode, FAINT, can_draw, fit, paint, put, redraw, size};
 use super::words::{count, grouped};
 use super::{Exit, Failure, ask};
 
 pub(super) fn top(arguments: &Top) -> Result<Exit, Failure> {
-    let colour = Colour::choose();
-    let mut history = History::default();
+    let colour = ColourMode::choose();
+    let mut history = CounterHistory::default();
     if !can_draw() {
         put(&format!("{}\n", frame(&arguments.data, &mut history, colour)?.join("\n")));
         return Ok(Exit::Done);
@@ -47,12 +47,12 @@ pub(super) fn top(arguments: &Top) -> Result<Exit, Failure> {
     }
 }
 
-fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<String>, Failure> {
+fn frame(data: &Path, history: &mut CounterHistory, colour: ColourMode) -> Result<Vec<String>, Failure> {
     let width = size().0;
     let Some(line) = ask::running(data, &AdminRequest::Status)? else {
         history.moments.clear();
         let headline = headline_without_node(data);
-        return Ok(answer(&Judgement { headline, problems: Vec::new() }, data, 0, width, colour));
+        return Ok(answer(&HealthReport { headline, problems: Vec::new() }, data, 0, width, colour));
     };
 
     let status = Status::decode(&line)?;
@@ -64,7 +64,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
         return Ok(lines);
     }
 
-    for (name, at) in [("come in", Series::In), ("go out", Series::Out)] {
+    for (name, at) in [("come in", CounterKey::In), ("go out", CounterKey::Out)] {
         let line = format!("{:>9} a minute {name:<7}  {}", grouped(history.rate(&at)), history.line(&at));
         lines.push(fit(&line, width));
     }
@@ -78,7 +78,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
     );
     lines.push(paint(&fit(&head, width), FAINT, colour));
     for (name, function) in &now.functions {
-        let rate = grouped(history.rate(&Series::Into(name.clone())));
+        let rate = grouped(history.rate(&CounterKey::Into(name.clone())));
         let FunctionStatus { num_backlog: waiting, ids_failing: failing, ids, .. } = function;
         let row = format!("{:<names$} {rate:>9} {waiting:>8} {failing:>8} {ids:>10}", fit(name, names));
         lines.push(if *failing > 0 { paint(&fit(&row, width), BOLD, colour) } else { fit(&row, width) });
@@ -88,7 +88,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
     }
 
     lines.push(String::new());
-    for Server { name, state } in servers(&status.node) {
+    for FunctionServer { name, state } in servers(&status.node) {
         lines.push(fit(&format!("`{name}` {state}"), width));
     }
     let end = if can_draw() { " · q quits" } else { "" };
@@ -107,7 +107,7 @@ struct CounterSample {
     functions: BTreeMap<String, FunctionStatus>,
 }
 
-enum Series {
+enum CounterKey {
     In,
     Out,
     Into(String),
@@ -128,22 +128,22 @@ impl CounterSample {
         Self { at: Some(Instant::now()), records_in, records_out: status.records_out(), timers, functions }
     }
 
-    fn total(&self, series: &Series) -> u64 {
+    fn total(&self, series: &CounterKey) -> u64 {
         match series {
-            Series::In => self.records_in,
-            Series::Out => self.records_out,
-            Series::Into(name) => self.functions.get(name).map_or(0, |function| function.r#in),
+            CounterKey::In => self.records_in,
+            CounterKey::Out => self.records_out,
+            CounterKey::Into(name) => self.functions.get(name).map_or(0, |function| function.r#in),
         }
     }
 }
 
 /// The node's counters, sampled once a second for the last minute.
 #[derive(Default)]
-struct History {
+struct CounterHistory {
     moments: VecDeque<CounterSample>,
 }
 
-impl History {
+impl CounterHistory {
     fn add(&mut self, now: CounterSample, uptime_ms: u64) {
         // A restarted node counts from zero.
         if self
@@ -164,13 +164,13 @@ impl History {
     }
 
     /// Messages per minute over the last minute, or since the node's start during the first minute of `top`.
-    fn rate(&self, series: &Series) -> u64 {
+    fn rate(&self, series: &CounterKey) -> u64 {
         let (Some(first), Some(last)) = (self.moments.front(), self.moments.back()) else { return 0 };
         a_minute(first, last, series)
     }
 
     /// A sparkline of the last minute: one character per second, scaled to the maximum.
-    fn line(&self, series: &Series) -> String {
+    fn line(&self, series: &CounterKey) -> String {
         // Until the history is full, its first sample is the node's start. That one is skipped, because it is
         // not one second before the next.
         let seconds = self.moments.iter().skip(usize::from(self.moments.len() < MOMENTS_MAX));
@@ -186,7 +186,7 @@ impl History {
     }
 }
 
-fn a_minute(first: &CounterSample, last: &CounterSample, series: &Series) -> u64 {
+fn a_minute(first: &CounterSample, last: &CounterSample, series: &CounterKey) -> u64 {
     let (Some(begin), Some(end)) = (first.at, last.at) else { return 0 };
     let passed_ms = u64::try_from((end - begin).as_millis()).unwrap_or(u64::MAX).max(1);
     (last.total(series) - first.total(series)).saturating_mul(60_000) / passed_ms
@@ -258,18 +258,18 @@ mod tests {
     #[test]
     fn a_rate_is_that_of_the_last_minute_or_since_the_start() {
         let start = Instant::now();
-        let mut history = History::default();
+        let mut history = CounterHistory::default();
         history.add(CounterSample { at: Some(start), records_in: 600, ..CounterSample::default() }, 600_000);
-        assert_eq!(history.rate(&Series::In), 60, "since the start");
+        assert_eq!(history.rate(&CounterKey::In), 60, "since the start");
         for second in 1..=100 {
             let at = Some(start + Duration::from_secs(second));
             history.add(CounterSample { at, records_in: 600 + 2 * second, ..CounterSample::default() }, 0);
         }
-        assert_eq!(history.rate(&Series::In), 120);
-        assert_eq!(history.line(&Series::In), "█".repeat(60));
-        assert_eq!(history.line(&Series::Out), " ".repeat(60));
+        assert_eq!(history.rate(&CounterKey::In), 120);
+        assert_eq!(history.line(&CounterKey::In), "█".repeat(60));
+        assert_eq!(history.line(&CounterKey::Out), " ".repeat(60));
         history
             .add(CounterSample { at: Some(start + Duration::from_secs(101)), ..CounterSample::default() }, 0);
-        assert_eq!(history.rate(&Series::In), 0, "it was started anew");
+        assert_eq!(history.rate(&CounterKey::In), 0, "it was started anew");
     }
 }

@@ -8,9 +8,9 @@ use fogfun_core::admin::{AdminReply, AdminRequest, CallQuery, IdCalls, Period};
 use fogfun_host::node::start::require_data;
 use fogfun_host::operator::admin::to_line;
 
-use self::screen::{Screen, address_of};
+use self::screen::{EntryFormatter, address_of};
 use super::arguments::Why;
-use super::terminal::{Colour, put, size};
+use super::terminal::{ColourMode, put, size};
 use super::{Exit, Failure, ask, print, span};
 
 pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
@@ -55,9 +55,9 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
             return Ok(Exit::Done);
         }
 
-        let screen = Screen {
+        let screen = EntryFormatter {
             width: if full { usize::MAX } else { size().0 },
-            colour: Colour::choose(),
+            colour: ColourMode::choose(),
             now_ms: history.now_ms,
             is_of_one: id.is_some(),
             is_full: full,

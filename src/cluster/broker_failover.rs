@@ -24,7 +24,7 @@ use std::collections::{BTreeSet, VecDeque};
 use embassy_time::{Duration, Instant};
 
 use super::members::BoardId;
-use super::peer_info::{GossipTable, ReachInfo};
+use super::peer_info::{BrokerFailoverInfo, GossipTable};
 
 /// This board's view of the cluster at a round of gossip.
 pub struct ClusterView<'a> {
@@ -51,7 +51,7 @@ pub struct BrokerFailover {
     /// The number of the module's MQTT sessions and Kafka connectors.
     sessions: usize,
     lead: Option<LeaderState>,
-    info: ReachInfo,
+    info: BrokerFailoverInfo,
     outputs: VecDeque<BrokerFailoverOutput>,
 }
 
@@ -69,7 +69,7 @@ struct LeaderState {
 
 impl BrokerFailover {
     pub fn new(sessions: usize) -> Self {
-        Self { sessions, lead: None, info: ReachInfo::default(), outputs: VecDeque::new() }
+        Self { sessions, lead: None, info: BrokerFailoverInfo::default(), outputs: VecDeque::new() }
     }
 
     /// Starts to watch the broker sessions. Call it when this board, as the new leader, has built its node.
@@ -134,8 +134,8 @@ impl BrokerFailover {
     }
 
     /// What this board gossips; `None` while there is nothing to report.
-    pub fn peer_info(&self) -> Option<ReachInfo> {
-        Some(self.info).filter(|info| *info != ReachInfo::default())
+    pub fn peer_info(&self) -> Option<BrokerFailoverInfo> {
+        Some(self.info).filter(|info| *info != BrokerFailoverInfo::default())
     }
 
     pub fn poll_output(&mut self) -> Option<BrokerFailoverOutput> {
@@ -215,7 +215,7 @@ impl BrokerFailover {
     }
 }
 
-impl ReachInfo {
+impl BrokerFailoverInfo {
     /// Whether leadership may be transferred again, because the pause after the last transfer is over.
     fn is_over(&self, runtime_ms: u64) -> bool {
         self.since_move(runtime_ms).is_none_or(|since| since >= self.pause_ms)

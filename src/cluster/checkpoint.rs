@@ -12,14 +12,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use minicbor::{Decode, Encode};
 
-use super::log::Position;
+use super::log::EntryPosition;
 use super::members::{BoardId, Members};
 
 /// A hash of a board's database (its base) at one log entry. Boards compare these to detect divergence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Checkpoint {
+pub struct CheckpointHash {
     #[n(0)]
-    pub position: Position,
+    pub position: EntryPosition,
     /// A hash of all keys and values in the board's database.
     #[n(1)]
     pub digest: u64,
@@ -30,23 +30,23 @@ pub struct Checkpoint {
 
 /// The checkpoints that each board has reported recently.
 #[derive(Default)]
-pub struct Checkpoints {
-    reports: BTreeMap<BoardId, VecDeque<Checkpoint>>,
+pub struct ReportedCheckpoints {
+    reports: BTreeMap<BoardId, VecDeque<CheckpointHash>>,
 }
 
 /// The latest checkpoint at which a majority reported the same digest.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AgreedCheckpoint {
-    pub checkpoint: Checkpoint,
+    pub checkpoint: CheckpointHash,
     pub same: BTreeSet<BoardId>,
     /// Voters that reported a different digest. A voter that has not reported yet is in neither set.
     pub other: BTreeSet<BoardId>,
 }
 
-impl Checkpoints {
+impl ReportedCheckpoints {
     /// Records the checkpoint that `board` gossips. `None` deletes the board's earlier reports, for example
     /// because its database was replaced by a copy.
-    pub fn note(&mut self, board: BoardId, checkpoint: Option<Checkpoint>) {
+    pub fn note(&mut self, board: BoardId, checkpoint: Option<CheckpointHash>) {
         let Some(checkpoint) = checkpoint else {
             self.reports.remove(&board);
             return;
@@ -92,7 +92,7 @@ impl Checkpoints {
     /// The boards that report conflicting digests, with no majority for any, at a checkpoint after the last
     /// agreed one. Empty until all connected voters have reported that checkpoint.
     pub fn disputed(&self, members: &Members, is_here: impl Fn(BoardId) -> bool) -> BTreeSet<BoardId> {
-        let whole = self.whole(members).map_or(Position::default(), |whole| whole.checkpoint.position);
+        let whole = self.whole(members).map_or(EntryPosition::default(), |whole| whole.checkpoint.position);
         let later = self.positions().into_iter().rev().take_while(|position| whole < *position);
         let different = later.map(|position| self.at(position, members)).find(|reports| {
             let digests: BTreeSet<u64> = reports.values().map(|of| of.digest).collect();
@@ -102,12 +102,12 @@ impl Checkpoints {
         different.into_iter().flat_map(BTreeMap::into_keys).collect()
     }
 
-    fn positions(&self) -> BTreeSet<Position> {
+    fn positions(&self) -> BTreeSet<EntryPosition> {
         self.reports.values().flatten().map(|checkpoint| checkpoint.position).collect()
     }
 
     /// The digest that each voter has reported for the checkpoint at `position`.
-    fn at(&self, position: Position, members: &Members) -> BTreeMap<BoardId, Checkpoint> {
+    fn at(&self, position: EntryPosition, members: &Members) -> BTreeMap<BoardId, CheckpointHash> {
         let of = |board: &BoardId| {
             let reports =
                 self.reports.get(board)?.iter().find(|checkpoint| checkpoint.position == position)?;
@@ -126,17 +126,17 @@ mod tests {
 
     const MEMBERS: [BoardId; 3] = [BoardId(1), BoardId(2), BoardId(3)];
 
-    fn reports(digests: &[(u64, u64, u64)]) -> Checkpoints {
-        let mut checkpoints = Checkpoints::default();
+    fn reports(digests: &[(u64, u64, u64)]) -> ReportedCheckpoints {
+        let mut checkpoints = ReportedCheckpoints::default();
         for (board, index, digest) in digests.iter().copied() {
-            let position = Position { term: 1, index };
-            checkpoints.note(BoardId(board), Some(Checkpoint { position, digest, runtime_ms: index }));
+            let position = EntryPosition { term: 1, index };
+            checkpoints.note(BoardId(board), Some(CheckpointHash { position, digest, runtime_ms: index }));
         }
         checkpoints
     }
 
     /// Returns the index, the boards that agree, and the boards that differ.
-    fn whole(checkpoints: &Checkpoints) -> Option<(u64, Vec<u64>, Vec<u64>)> {
+    fn whole(checkpoints: &ReportedCheckpoints) -> Option<(u64, Vec<u64>, Vec<u64>)> {
         let boards = |boards: BTreeSet<BoardId>| boards.into_iter().map(|board| board.0).collect();
         let whole = checkpoints.whole(&Members::of(MEMBERS))?;
         Some((whole.checkpoint.position.index, boards(whole.same), boards(whole.other)))

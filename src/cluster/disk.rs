@@ -4,15 +4,15 @@
 //! disk gets few large writes.
 
 use embassy_time::{Duration, Instant};
-use fogfun_store::{Entry, TermAndVote};
+use fogfun_store::{ReplicatedEntry, TermAndVote};
 
-use super::log::Log;
+use super::log::RaftLog;
 
 /// Entries to write after index `follows`. They replace whatever the disk has after that index.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogWrite {
     pub follows: u64,
-    pub entries: Vec<Entry>,
+    pub entries: Vec<ReplicatedEntry>,
     /// The term and vote, if they have changed.
     pub ballot: Option<TermAndVote>,
 }
@@ -25,12 +25,12 @@ pub(super) struct DiskState {
     /// The last log index that has been handed to the disk. `synced` reaches it when the write in flight
     /// completes.
     given: u64,
-    write: Option<InFlight>,
+    write: Option<WriteInFlight>,
     slowest: Duration,
 }
 
 #[derive(Clone, Debug)]
-struct InFlight {
+struct WriteInFlight {
     /// The index of this write's last entry. It is lowered if the log is truncated during the write.
     last: u64,
     ballot: TermAndVote,
@@ -45,12 +45,12 @@ impl DiskState {
     /// The state of a disk that is only known to have the entries up to `folded`. The write of the rest, up
     /// to `last`, and of the ballot (term and vote) is in flight.
     pub(super) fn unwritten(now: Instant, folded: u64, last: u64, ballot: TermAndVote) -> Self {
-        let write = Some(InFlight { last, ballot, began: now });
+        let write = Some(WriteInFlight { last, ballot, began: now });
         Self { synced: folded, ballot: TermAndVote::default(), given: last, write, slowest: Duration::MIN }
     }
 
     /// Starts the next write, if there is something to write and no write is in flight.
-    pub(super) fn begin(&mut self, now: Instant, log: &Log, ballot: TermAndVote) -> Option<LogWrite> {
+    pub(super) fn begin(&mut self, now: Instant, log: &RaftLog, ballot: TermAndVote) -> Option<LogWrite> {
         let is_new = log.last().index != self.given || ballot != self.ballot;
         if !is_new || self.write.is_some() {
             return None;
@@ -59,7 +59,7 @@ impl DiskState {
         let entries =
             if follows < log.last().index { log.from(follows + 1, WRITE_BYTES_MAX) } else { Vec::new() };
         self.given += entries.len() as u64;
-        self.write = Some(InFlight { last: self.given, ballot, began: now });
+        self.write = Some(WriteInFlight { last: self.given, ballot, began: now });
         Some(LogWrite { follows, entries, ballot: (ballot != self.ballot).then_some(ballot) })
     }
 

@@ -30,14 +30,14 @@ use fogfun_core::admin::FaultKind;
 
 use super::broker_failover::{BrokerFailover, ClusterView};
 use super::members::BoardId;
-use super::peer_info::{Fault, GossipTable};
+use super::peer_info::{BoardFault, GossipTable};
 
 /// Tracks what would keep this board from serving, and makes a leader hand over to a healthier board. Each
 /// process has one. After each call, drain [`poll_output`](Self::poll_output).
 pub struct FitnessTracker {
-    probes: Probes,
+    probes: ProbeSchedule,
     /// The faults of this board's programs and function calls that would keep it from serving.
-    seen: Vec<Fault>,
+    seen: Vec<BoardFault>,
     /// Whether calls fail only because the functions were unreachable, so that the failure is not reported as
     /// a second fault. It stays set while calls fail, since they may do so until their next retry.
     is_failure_explained: bool,
@@ -61,13 +61,13 @@ pub enum FitnessOutput {
 }
 
 /// The schedule and the results of this board's probes.
-struct Probes {
+struct ProbeSchedule {
     due: Instant,
     /// When the probe in progress began.
     began: Option<Instant>,
     /// Since when every probe has failed; `None` if the last probe succeeded.
     failing_since: Option<Instant>,
-    obstacles: Vec<Fault>,
+    obstacles: Vec<BoardFault>,
 }
 
 /// The functions failed on every message when this board last led.
@@ -98,7 +98,7 @@ impl FitnessTracker {
     /// [`failure`](Self::failure).
     pub fn new(now: Instant, failed: Option<String>) -> Self {
         Self {
-            probes: Probes { due: now, began: None, failing_since: None, obstacles: Vec::new() },
+            probes: ProbeSchedule { due: now, began: None, failing_since: None, obstacles: Vec::new() },
             seen: Vec::new(),
             is_failure_explained: false,
             failed: failed.map(|text| FunctionsFailure { text, shared_with: None }),
@@ -117,12 +117,12 @@ impl FitnessTracker {
 
     /// Records the current faults of this board's programs and function calls, which would keep it from
     /// serving.
-    pub fn handle_seen(&mut self, obstacles: Vec<Fault>) {
+    pub fn handle_seen(&mut self, obstacles: Vec<BoardFault>) {
         self.seen = obstacles;
     }
 
     /// Handles the result of [`FitnessOutput::Probe`]: the brokers and endpoints that this board cannot use.
-    pub fn handle_probed(&mut self, now: Instant, obstacles: Vec<Fault>) {
+    pub fn handle_probed(&mut self, now: Instant, obstacles: Vec<BoardFault>) {
         let probes = &mut self.probes;
         let began = probes.began.take().unwrap_or(now);
         probes.failing_since = if obstacles.is_empty() { None } else { probes.failing_since.or(Some(began)) };
@@ -165,12 +165,12 @@ impl FitnessTracker {
 
     /// The faults that would keep this board from serving, for its gossip. `damage` describes what is wrong
     /// with its database.
-    pub fn obstacles(&self, damage: Option<&str>) -> Vec<Fault> {
+    pub fn obstacles(&self, damage: Option<&str>) -> Vec<BoardFault> {
         let probed =
             self.probes.obstacles.iter().filter(|it| it.kind != FaultKind::NoBroker || !self.is_connected);
         let programs = self.seen.iter().filter(|it| it.kind != FaultKind::FunctionsFail);
-        let damage = damage.map(|text| Fault::new(FaultKind::Damaged, text));
-        let failure = self.failure().map(|text| Fault::new(FaultKind::FunctionsFail, text));
+        let damage = damage.map(|text| BoardFault::new(FaultKind::Damaged, text));
+        let failure = self.failure().map(|text| BoardFault::new(FaultKind::FunctionsFail, text));
         damage.into_iter().chain(failure).chain(programs.chain(probed).cloned()).take(OBSTACLES_MAX).collect()
     }
 
@@ -186,7 +186,7 @@ impl FitnessTracker {
         self.outputs.pop_front()
     }
 
-    fn compare_failure(&mut self, leader: BoardId, of_leader: &[Fault]) {
+    fn compare_failure(&mut self, leader: BoardId, of_leader: &[BoardFault]) {
         let Some(failed) = &mut self.failed else { return };
         if has(of_leader, &FaultKind::FunctionsFail) {
             failed.shared_with = Some(leader);
@@ -249,11 +249,11 @@ pub fn fitter(own: BoardId, table: &GossipTable, candidates: &BTreeSet<BoardId>)
 }
 
 /// The faults that keep `board` from serving, from its gossip. Empty if its version does not gossip them.
-pub fn obstacles_of(table: &GossipTable, board: BoardId) -> &[Fault] {
+pub fn obstacles_of(table: &GossipTable, board: BoardId) -> &[BoardFault] {
     table.of(board).and_then(|peer_info| peer_info.obstacles.as_deref()).unwrap_or_default()
 }
 
-pub(super) fn has(faults: &[Fault], kind: &FaultKind) -> bool {
+pub(super) fn has(faults: &[BoardFault], kind: &FaultKind) -> bool {
     faults.iter().any(|fault| fault.kind == *kind)
 }
 

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 
 use super::founding::MemberList;
-use super::message::{MalformedMessage, Message};
+use super::message::{MalformedMessage, RaftMessage};
 
 #[derive(Clone, Debug)]
 pub enum Frame {
     MemberList(MemberList),
-    Raft(Message),
+    Raft(RaftMessage),
     /// A message of the protocol by which one board copies another's database.
     Copy(Bytes),
     /// The sender asks to join.
@@ -41,7 +41,7 @@ impl Frame {
         let rest = bytes.slice(1..);
         Ok(match kind {
             MEMBER_LIST => MemberList::decode(&rest).map(Self::MemberList),
-            RAFT => Some(Self::Raft(Message::decode(rest)?)),
+            RAFT => Some(Self::Raft(RaftMessage::decode(rest)?)),
             COPY => Some(Self::Copy(rest)),
             JOIN => Some(Self::Join),
             LEAVE => Some(Self::Leave),

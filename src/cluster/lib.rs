@@ -44,13 +44,14 @@ pub mod twins;
 
 pub use disk::LogWrite;
 pub use frame::Frame;
-pub use log::{FoldedPrefix, Position};
+pub use log::{EntryPosition, FoldedPrefix};
 pub use member::{
-    LifeWatch, Member, MemberInput, MemberOutput, MemberSettings, OperatorNotice, Refusal, RestartReason,
+    CommandRefusal, Member, MemberInput, MemberOutput, MemberSettings, MissingMemberWatch, OperatorNotice,
+    RestartReason,
 };
 pub use members::{BoardId, Members};
 pub use membership::Membership;
-pub use message::{MalformedMessage, Message, Rpc};
+pub use message::{MalformedMessage, RaftMessage, Rpc};
 pub use raft::{RaftEvent, RaftInput, RaftStart};
 pub use replicated::{
     LeaderHandoff, MemberStart, MemberStatus, ReplicatedInput, ReplicatedOutput, ReplicatedStore,

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use fogfun_store::{ANY_END, Entry};
+use fogfun_store::{ANY_END, ReplicatedEntry};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
@@ -14,14 +14,14 @@ use super::members::Members;
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize, Encode, Decode,
 )]
-pub struct Position {
+pub struct EntryPosition {
     #[n(0)]
     pub term: u64,
     #[n(1)]
     pub index: u64,
 }
 
-impl Position {
+impl EntryPosition {
     /// Stands for the unknown last position of a log that was lost completely. It compares greater than every
     /// real position.
     pub const ANY: Self = Self { term: ANY_END.0, index: ANY_END.1 };
@@ -31,15 +31,15 @@ impl Position {
 /// base).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FoldedPrefix {
-    pub position: Position,
+    pub position: EntryPosition,
     /// The members at `position`. Empty if the board has never been a member.
     pub members: Members,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Log {
+pub(super) struct RaftLog {
     /// The entry that precedes the first one in `entries`.
-    before: Position,
+    before: EntryPosition,
     entries: VecDeque<CachedEntry>,
     /// The members at `before`, with the index of the entry that set them.
     members_before: (u64, Members),
@@ -51,13 +51,13 @@ pub(super) struct Log {
 
 #[derive(Clone, Debug)]
 struct CachedEntry {
-    entry: Entry,
+    entry: ReplicatedEntry,
     /// Cumulative size of all entries up to and including this one.
     bytes: u64,
 }
 
-impl Log {
-    pub(super) fn new(folded: FoldedPrefix, entries: Vec<Entry>) -> Self {
+impl RaftLog {
+    pub(super) fn new(folded: FoldedPrefix, entries: Vec<ReplicatedEntry>) -> Self {
         let mut log = Self {
             before: folded.position,
             entries: VecDeque::new(),
@@ -71,21 +71,23 @@ impl Log {
         log
     }
 
-    pub(super) fn before(&self) -> Position {
+    pub(super) fn before(&self) -> EntryPosition {
         self.before
     }
 
-    pub(super) fn last(&self) -> Position {
+    pub(super) fn last(&self) -> EntryPosition {
         let last = self.before.index + self.entries.len() as u64;
-        self.entries.back().map_or(self.before, |cached| Position { term: cached.entry.term, index: last })
+        self.entries
+            .back()
+            .map_or(self.before, |cached| EntryPosition { term: cached.entry.term, index: last })
     }
 
     /// `None` if the entry is not in memory.
-    pub(super) fn position(&self, index: u64) -> Option<Position> {
+    pub(super) fn position(&self, index: u64) -> Option<EntryPosition> {
         if index == self.before.index {
             return Some(self.before);
         }
-        self.cached(index).map(|cached| Position { term: cached.entry.term, index })
+        self.cached(index).map(|cached| EntryPosition { term: cached.entry.term, index })
     }
 
     /// The latest members in the log, committed or not.
@@ -104,8 +106,9 @@ impl Log {
     pub(super) fn is_new_branch(&self) -> bool {
         let branch = self.members().branch();
         let begins = self.changes.iter().find(|(_, members)| members.branch() == branch);
-        let has_frame =
-            |index| self.entries.range(self.place(index)..).any(|cached| cached.entry.kind == Entry::FRAME);
+        let has_frame = |index| {
+            self.entries.range(self.place(index)..).any(|cached| cached.entry.kind == ReplicatedEntry::FRAME)
+        };
         branch != self.members_before.1.branch() && begins.is_some_and(|(index, _)| !has_frame(*index))
     }
 
@@ -114,17 +117,17 @@ impl Log {
         self.checkpoints.get(self.checkpoints.partition_point(|checkpoint| *checkpoint <= index)).copied()
     }
 
-    pub(super) fn push(&mut self, entry: Entry) {
+    pub(super) fn push(&mut self, entry: ReplicatedEntry) {
         assert!(self.last().term <= entry.term, "terms ascend in a log");
         let bytes = self.bytes_up_to(self.last().index) + entry.payload.len() as u64 + ENTRY_BYTES;
         let index = self.last().index + 1;
-        if entry.kind == Entry::MEMBERS {
+        if entry.kind == ReplicatedEntry::MEMBERS {
             let Some(members) = Members::decode(&entry.payload) else {
                 unreachable!("entry {index} has a member list that a newer version wrote: upgrade this board")
             };
             self.changes.push((index, members));
         }
-        self.checkpoints.extend((entry.kind == Entry::CHECKPOINT).then_some(index));
+        self.checkpoints.extend((entry.kind == ReplicatedEntry::CHECKPOINT).then_some(index));
         self.entries.push_back(CachedEntry { entry, bytes });
     }
 
@@ -137,7 +140,7 @@ impl Log {
     }
 
     /// Returns entries from this index on, up to `bytes_max` but at least one.
-    pub(super) fn from(&self, index: u64, bytes_max: u64) -> Vec<Entry> {
+    pub(super) fn from(&self, index: u64, bytes_max: u64) -> Vec<ReplicatedEntry> {
         let bytes_max = self.bytes_up_to(index - 1) + bytes_max;
         let rest = self.entries.range(self.place(index).min(self.entries.len())..).enumerate();
         rest.take_while(|(at, cached)| *at == 0 || cached.bytes <= bytes_max)
@@ -198,18 +201,21 @@ mod tests {
 
     #[test]
     fn a_branch_is_new_until_its_first_frame() {
-        let entry = |kind, payload: Vec<u8>| Entry { term: 1, kind, payload: payload.into() };
+        let entry = |kind, payload: Vec<u8>| ReplicatedEntry { term: 1, kind, payload: payload.into() };
         let first = Members::of([1, 2, 3].map(BoardId));
         let recovered = first.recovered(BoardId(1), 1, 0, 7);
-        let mut log = Log::new(
+        let mut log = RaftLog::new(
             FoldedPrefix { members: first, ..FoldedPrefix::default() },
-            vec![entry(Entry::FRAME, Vec::new())],
+            vec![entry(ReplicatedEntry::FRAME, Vec::new())],
         );
         assert!(!log.is_new_branch());
-        log.push(entry(Entry::MEMBERS, recovered.encode()));
-        log.push(entry(Entry::MEMBERS, Members { learners: [BoardId(4)].into(), ..recovered }.encode()));
+        log.push(entry(ReplicatedEntry::MEMBERS, recovered.encode()));
+        log.push(entry(
+            ReplicatedEntry::MEMBERS,
+            Members { learners: [BoardId(4)].into(), ..recovered }.encode(),
+        ));
         assert!(log.is_new_branch());
-        log.push(entry(Entry::FRAME, Vec::new()));
+        log.push(entry(ReplicatedEntry::FRAME, Vec::new()));
         assert!(!log.is_new_branch());
     }
 
@@ -217,10 +223,10 @@ mod tests {
     fn raising_the_generation_starts_no_new_branch() {
         let first = Members::of([1, 2, 3].map(BoardId));
         let mut log =
-            Log::new(FoldedPrefix { members: first.clone(), ..FoldedPrefix::default() }, Vec::new());
-        log.push(Entry {
+            RaftLog::new(FoldedPrefix { members: first.clone(), ..FoldedPrefix::default() }, Vec::new());
+        log.push(ReplicatedEntry {
             term: 1,
-            kind: Entry::MEMBERS,
+            kind: ReplicatedEntry::MEMBERS,
             payload: first.raised_above(7 << 32).encode().into(),
         });
         assert!(!log.is_new_branch());

@@ -30,9 +30,9 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::FaultKind;
 use fogfun_store::StoreStatus;
 
-pub use self::io::{MemberInput, MemberOutput, OperatorNotice, Refusal, RestartReason};
+pub use self::io::{CommandRefusal, MemberInput, MemberOutput, OperatorNotice, RestartReason};
 use self::lag::LaggingVoters;
-pub use self::life_watch::LifeWatch;
+pub use self::life_watch::MissingMemberWatch;
 use self::stop_delay::StopDelay;
 use self::takeovers::TakeoverStreak;
 use super::broker_failover::{BrokerFailover, BrokerFailoverOutput, ClusterView};
@@ -40,14 +40,14 @@ use super::fitness::{FitnessOutput, FitnessTracker, fitter, obstacles_of};
 use super::frame::Frame;
 use super::members::{BoardId, MEMBERS_MAX, Members};
 use super::membership::{self, Membership, MembershipInput, MembershipOutput, MembershipStage};
-use super::peer_info::{Fault, GossipTable, PeerInfo};
+use super::peer_info::{BoardFault, GossipTable, PeerInfo};
 use super::raft::{RaftEvent, RaftInput};
-use super::repair::{Repair, RepairHistory, RepairOutput, RepairView};
+use super::repair::{RepairHistory, RepairOutput, RepairPolicy, RepairView};
 use super::replicated::{MemberStart, MemberStatus, ReplicatedInput, ReplicatedOutput};
 
 /// The operator's options, and what earlier processes have recorded.
 pub struct MemberSettings {
-    pub membership: membership::Settings,
+    pub membership: membership::MembershipSettings,
     /// When and how often this board's database was repaired, from the last [`RestartReason::Copied`].
     pub repairs: RepairHistory,
     /// How the functions failed when this board last led: the previous process's [`Member::failure`].
@@ -73,7 +73,7 @@ pub struct Member {
     table: GossipTable,
     broker_failover: BrokerFailover,
     fitness: FitnessTracker,
-    repair: Repair,
+    repair: RepairPolicy,
     leaving: StopDelay,
     lag: LaggingVoters,
     takeovers: TakeoverStreak,
@@ -105,7 +105,7 @@ impl Member {
             about,
             broker_failover: BrokerFailover::new(sessions),
             fitness: FitnessTracker::new(now, failure),
-            repair: Repair::new(repairs),
+            repair: RepairPolicy::new(repairs),
             leaving: StopDelay::default(),
             lag: LaggingVoters::default(),
             takeovers: TakeoverStreak::new(now, takeovers),
@@ -270,37 +270,37 @@ impl Member {
     }
 
     /// The current members, for a command that changes them. Fails unless this board leads.
-    pub fn members_to_change(&self) -> Result<&Members, Refusal> {
-        let member = self.membership.member().ok_or(Refusal::NotMember)?;
-        if self.leads() { Ok(member.members()) } else { Err(Refusal::NotLeader) }
+    pub fn members_to_change(&self) -> Result<&Members, CommandRefusal> {
+        let member = self.membership.member().ok_or(CommandRefusal::NotMember)?;
+        if self.leads() { Ok(member.members()) } else { Err(CommandRefusal::NotLeader) }
     }
 
     /// Admits the boards that ask to join. Returns their number.
-    pub fn add_boards(&mut self, now: Instant) -> Result<usize, Refusal> {
+    pub fn add_boards(&mut self, now: Instant) -> Result<usize, CommandRefusal> {
         let wanted = self.members_to_change()?.with_new(MEMBERS_MAX, &self.membership.joining(), |_| false);
-        self.set_voters(now, wanted.ok_or(Refusal::NoNewBoards)?)
+        self.set_voters(now, wanted.ok_or(CommandRefusal::NoNewBoards)?)
     }
 
     /// Asks Raft to change the voters to `wanted`, whose number must be odd. Returns how many boards join or
     /// leave.
-    pub fn set_voters(&mut self, now: Instant, wanted: BTreeSet<BoardId>) -> Result<usize, Refusal> {
+    pub fn set_voters(&mut self, now: Instant, wanted: BTreeSet<BoardId>) -> Result<usize, CommandRefusal> {
         let count = wanted.symmetric_difference(&self.members_to_change()?.voters).count();
         if wanted.len().is_multiple_of(2) {
-            return Err(Refusal::EvenNumber);
+            return Err(CommandRefusal::EvenNumber);
         }
         self.pass(now, RaftInput::Members { wanted }.into());
         Ok(count)
     }
 
     /// Starts to transfer the leadership to `board`, if that could serve and would not pass it on.
-    pub fn hand_over(&mut self, now: Instant, board: BoardId) -> Result<(), Refusal> {
+    pub fn hand_over(&mut self, now: Instant, board: BoardId) -> Result<(), CommandRefusal> {
         self.members_to_change()?;
         let mut candidates = self.candidates();
         let has_all = self.membership.status().is_some_and(|status| status.has_all(board));
         let is_able = has_all && candidates.contains(&board);
         candidates.insert(self.own);
         if !is_able || !fitter(board, &self.table, &candidates).is_empty() {
-            return Err(Refusal::CannotLead { board });
+            return Err(CommandRefusal::CannotLead { board });
         }
         let why = "the operator asked for it".to_owned();
         self.emit(MemberOutput::Notice(OperatorNotice::HandsOver { to: board, why }));
@@ -310,10 +310,10 @@ impl Member {
 
     /// Continues without the other boards, unless a majority is alive. Returns the number of boards given up.
     /// `at_seconds` is the Unix time.
-    pub fn recover(&mut self, now: Instant, at_seconds: u32) -> Result<usize, Refusal> {
+    pub fn recover(&mut self, now: Instant, at_seconds: u32) -> Result<usize, CommandRefusal> {
         let boards = match self.membership.stage() {
             MembershipStage::Founding(_) | MembershipStage::LeftBehind { .. } => {
-                return Err(Refusal::NotMember);
+                return Err(CommandRefusal::NotMember);
             }
             MembershipStage::Waiting(_) => self.membership.boards(),
             MembershipStage::Member(member) => {
@@ -321,13 +321,16 @@ impl Member {
                 let (here, mut away): (Vec<_>, Vec<_>) = voters.partition(|it| self.membership.is_here(*it));
                 away.retain(|board| self.heard_by(*board).next().is_some());
                 if !away.is_empty() && here.len() + away.len() >= member.members().majority() {
-                    return Err(Refusal::HeardByOthers { away: away[0] });
+                    return Err(CommandRefusal::HeardByOthers { away: away[0] });
                 }
                 member.members().voters.len()
             }
         };
         if !self.membership.recover(now, at_seconds) {
-            return Err(self.membership.leader().map_or(Refusal::MajorityMayRun, |_| Refusal::HasLeader));
+            return Err(self
+                .membership
+                .leader()
+                .map_or(CommandRefusal::MajorityMayRun, |_| CommandRefusal::HasLeader));
         }
         self.drain(now);
         Ok(boards - 1)
@@ -445,7 +448,7 @@ impl Member {
         }
     }
 
-    fn obstacles(&self, store: Option<&StoreStatus>, members: &Members) -> Vec<Fault> {
+    fn obstacles(&self, store: Option<&StoreStatus>, members: &Members) -> Vec<BoardFault> {
         let whole = self.table.checkpoints().whole(members);
         let differs = whole.is_some_and(|whole| whole.other.contains(&self.own));
         let found = store.and_then(|store| store.damaged.as_deref());

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::reasons::Exclusion;
-use fogfun_store::{Entry, StoreCommand, StoreEvent, TermAndVote};
+use fogfun_store::{ReplicatedEntry, StoreCommand, StoreEvent, TermAndVote};
 use waiting::StartupHold;
 
 use super::founding::{Founding, MemberList};
@@ -74,7 +74,7 @@ pub enum MembershipOutput {
 }
 
 /// The operator's options, and what earlier processes have recorded.
-pub struct Settings {
+pub struct MembershipSettings {
     /// The wanted number of voters. This many empty boards found a cluster.
     pub boards: usize,
     /// A new board may replace a member that has been away for this long.
@@ -132,7 +132,7 @@ pub struct Membership {
 /// This board's standing in the cluster.
 pub enum MembershipStage {
     /// The disk has no cluster data yet.
-    Founding(Newcomer),
+    Founding(JoiningBoard),
     Member(Box<ReplicatedStore>),
     Waiting(StartupHold),
     /// The other boards continue without this one, which keeps its data for the operator to inspect but never
@@ -152,7 +152,7 @@ struct BranchConflict {
     until: Instant,
 }
 
-pub struct Newcomer {
+pub struct JoiningBoard {
     pub founding: Founding,
     start: Box<MemberStart>,
     /// The write of the cluster's first entry has been requested.
@@ -160,7 +160,7 @@ pub struct Newcomer {
 }
 
 impl Membership {
-    pub fn new(now: Instant, start: MemberStart, settings: Settings) -> Self {
+    pub fn new(now: Instant, start: MemberStart, settings: MembershipSettings) -> Self {
         let own = start.raft.id;
         let is_member = !start.raft.entries.is_empty() || !start.raft.folded.members.voters.is_empty();
         let stage = if let Some(why) = settings.left_behind {
@@ -172,7 +172,7 @@ impl Membership {
             MembershipStage::Member(Box::new(ReplicatedStore::new(now, start)))
         } else {
             let founding = Founding::new(own, settings.boards);
-            MembershipStage::Founding(Newcomer { founding, start: Box::new(start), is_written: false })
+            MembershipStage::Founding(JoiningBoard { founding, start: Box::new(start), is_written: false })
         };
 
         let mut membership = Self {
@@ -376,7 +376,8 @@ impl Membership {
                 // A leader sends entries only to members, so this board has been admitted.
                 if matches!(message.rpc, Rpc::AppendEntries { .. }) {
                     self.omitted_by.clear();
-                    if matches!(self.stage, MembershipStage::Founding(Newcomer { is_written: false, .. })) {
+                    if matches!(self.stage, MembershipStage::Founding(JoiningBoard { is_written: false, .. }))
+                    {
                         self.become_member(now);
                     }
                 }
@@ -428,7 +429,7 @@ impl Membership {
 
     fn on_member_list(&mut self, now: Instant, from: BoardId, member_list: MemberList) {
         match &mut self.stage {
-            MembershipStage::Founding(Newcomer { founding, .. }) => {
+            MembershipStage::Founding(JoiningBoard { founding, .. }) => {
                 let is_outside = member_list.is_founded && !member_list.members.contains(self.own);
                 founding.handle_member_list(from, member_list);
                 if is_outside && founding.may_join() {
@@ -542,14 +543,18 @@ impl Membership {
 
     /// Writes the cluster's first entry once all boards agree. Every founder writes the same entry.
     fn found(&mut self) {
-        let MembershipStage::Founding(Newcomer { founding, start, is_written: is_written @ false }) =
+        let MembershipStage::Founding(JoiningBoard { founding, start, is_written: is_written @ false }) =
             &mut self.stage
         else {
             return;
         };
         let Some(members) = founding.founded() else { return };
         *is_written = true;
-        let entries = vec![Entry { term: 1, kind: Entry::MEMBERS, payload: members.encode().into() }];
+        let entries = vec![ReplicatedEntry {
+            term: 1,
+            kind: ReplicatedEntry::MEMBERS,
+            payload: members.encode().into(),
+        }];
         start.raft.ballot = TermAndVote { term: 1, vote: 0 };
         start.raft.entries.clone_from(&entries);
         let write = StoreCommand::Write { follows: 0, entries, ballot: Some(start.raft.ballot) };
@@ -628,7 +633,7 @@ impl Membership {
         while let Some(output) = member.poll_output() {
             match &output {
                 ReplicatedOutput::Store(StoreCommand::Write { entries, .. })
-                    if entries.iter().any(|entry| entry.kind == Entry::MEMBERS) =>
+                    if entries.iter().any(|entry| entry.kind == ReplicatedEntry::MEMBERS) =>
                 {
                     self.member_list_at.get_or_insert(now + MEMBER_LIST_AFTER);
                     is_raised = self.refused.is_some_and(|refused| refused < member.members().generation);

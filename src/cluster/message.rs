@@ -12,14 +12,14 @@
 //! members can read it.
 
 use bytes::Bytes;
-use fogfun_store::Entry;
+use fogfun_store::ReplicatedEntry;
 use serde::{Deserialize, Serialize};
 
-use super::log::Position;
+use super::log::EntryPosition;
 use super::members::{BoardId, Members};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Message {
+pub struct RaftMessage {
     /// The sender's term. In a pre-vote request and its response, the term that the candidate would use.
     pub term: u64,
     pub rpc: Rpc,
@@ -29,14 +29,20 @@ pub struct Message {
 pub enum Rpc {
     /// Requests a pre-vote or a vote. A request for a vote is sent only once the sender's own vote and its
     /// whole log are durable.
-    RequestVote { ballot: BallotKind, last: Position },
+    RequestVote { ballot: BallotKind, last: EntryPosition },
     /// Grants a pre-vote, or a vote once the vote is durable. `last` is the end of the sender's log, and
     /// `committed` the highest commit index that it knows of. `runtime_ms` is the sender's copy of the
     /// runtime clock, which it got from the leader of `runtime_term`.
-    VoteGranted { ballot: BallotKind, last: Position, committed: u64, runtime_ms: u64, runtime_term: u64 },
+    VoteGranted {
+        ballot: BallotKind,
+        last: EntryPosition,
+        committed: u64,
+        runtime_ms: u64,
+        runtime_term: u64,
+    },
     /// The leader's entries after `previous`. Without entries, a heartbeat.
     AppendEntries {
-        previous: Position,
+        previous: EntryPosition,
         /// Set if the leader has no entries before these. A follower whose log does not match `previous` must
         /// then copy the leader's database.
         is_oldest: bool,
@@ -49,7 +55,7 @@ pub enum Rpc {
         /// notice if that member loses data.
         had: Option<(BoardId, u64)>,
         #[serde(skip)]
-        entries: Vec<Entry>,
+        entries: Vec<ReplicatedEntry>,
     },
     /// The follower has the leader's log up to `synced` on disk, and up to `held` in memory.
     AppendAck { synced: u64, held: u64, round: u64 },
@@ -72,7 +78,7 @@ pub enum BallotKind {
     HandedOver,
 }
 
-impl Message {
+impl RaftMessage {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = pack(vec![0], &(self.term, &self.rpc));
         let Ok(length) = u8::try_from(out.len() - 1) else {
@@ -108,9 +114,9 @@ impl Message {
                 if bytes.len() < length {
                     return Err(MalformedMessage);
                 }
-                let entry = Entry { term, kind, payload: bytes.split_to(length) };
+                let entry = ReplicatedEntry { term, kind, payload: bytes.split_to(length) };
                 if !entry.is_understood()
-                    || kind == Entry::MEMBERS && Members::decode(&entry.payload).is_none()
+                    || kind == ReplicatedEntry::MEMBERS && Members::decode(&entry.payload).is_none()
                 {
                     return Err(MalformedMessage);
                 }
@@ -149,14 +155,14 @@ const FIELDS_BYTES_MAX: usize = 100;
 mod tests {
     use super::*;
 
-    fn entries(payloads: &[&'static [u8]]) -> Message {
-        let entries = payloads.iter().map(|payload| Entry {
+    fn entries(payloads: &[&'static [u8]]) -> RaftMessage {
+        let entries = payloads.iter().map(|payload| ReplicatedEntry {
             term: 300,
-            kind: Entry::LEADS,
+            kind: ReplicatedEntry::LEADS,
             payload: Bytes::from_static(payload),
         });
         let rpc = Rpc::AppendEntries {
-            previous: Position { term: 7, index: 1 << 40 },
+            previous: EntryPosition { term: 7, index: 1 << 40 },
             is_oldest: true,
             committed: 5,
             round: 9,
@@ -164,12 +170,12 @@ mod tests {
             had: Some((BoardId(u64::MAX), 4)),
             entries: entries.collect(),
         };
-        Message { term: 301, rpc }
+        RaftMessage { term: 301, rpc }
     }
 
     #[test]
     fn messages_come_back_from_their_bytes() {
-        let last = Position { term: 1, index: 2 };
+        let last = EntryPosition { term: 1, index: 2 };
         let rpcs = [
             Rpc::RequestVote { ballot: BallotKind::PreVote, last },
             Rpc::VoteGranted {
@@ -184,40 +190,40 @@ mod tests {
             Rpc::StaleTerm,
             Rpc::TimeoutNow,
         ];
-        let messages = rpcs.map(|rpc| Message { term: 1 << 55, rpc });
+        let messages = rpcs.map(|rpc| RaftMessage { term: 1 << 55, rpc });
         for message in messages.into_iter().chain([entries(&[]), entries(&[b"one", b"", b"three"])]) {
-            assert_eq!(Message::decode(message.encode().into()), Ok(message));
+            assert_eq!(RaftMessage::decode(message.encode().into()), Ok(message));
         }
     }
 
     #[test]
     fn an_rpc_with_more_or_fewer_fields_is_understood() {
-        let message = Message { term: 5, rpc: Rpc::AppendAck { synced: 1, held: 2, round: 0 } };
+        let message = RaftMessage { term: 5, rpc: Rpc::AppendAck { synced: 1, held: 2, round: 0 } };
         let mut bytes = message.encode();
         assert_eq!(bytes, [5, 5, 3, 1, 2, 0]);
         let older = [4, 5, 3, 1, 2];
-        assert_eq!(Message::decode(older.to_vec().into()).as_ref(), Ok(&message));
+        assert_eq!(RaftMessage::decode(older.to_vec().into()).as_ref(), Ok(&message));
         bytes[0] += 2;
         bytes.extend([8, 9]);
-        assert_eq!(Message::decode(bytes.into()), Ok(message));
+        assert_eq!(RaftMessage::decode(bytes.into()), Ok(message));
     }
 
     #[test]
     fn what_only_a_newer_version_knows_is_refused_with_all_beside_it() {
         let unknown_rpc = [2, 5, 200];
-        assert_eq!(Message::decode(unknown_rpc.to_vec().into()), Err(MalformedMessage));
+        assert_eq!(RaftMessage::decode(unknown_rpc.to_vec().into()), Err(MalformedMessage));
         let with = |kind, payload: Vec<u8>| {
             let mut message = entries(&[b"one"]);
             if let Rpc::AppendEntries { entries, .. } = &mut message.rpc {
-                entries.push(Entry { term: 300, kind, payload: payload.into() });
+                entries.push(ReplicatedEntry { term: 300, kind, payload: payload.into() });
             }
-            Message::decode(message.encode().into()).is_ok()
+            RaftMessage::decode(message.encode().into()).is_ok()
         };
-        assert!(with(Entry::CHECKPOINT, Vec::new()));
+        assert!(with(ReplicatedEntry::CHECKPOINT, Vec::new()));
         assert!(!with(200, Vec::new()), "a kind of entry");
-        assert!(!with(Entry::FRAME, vec![0xFF; 80]), "another form of frame");
-        assert!(with(Entry::MEMBERS, Members::of([BoardId(1)]).encode()));
-        assert!(!with(Entry::MEMBERS, vec![7]), "another form of members");
+        assert!(!with(ReplicatedEntry::FRAME, vec![0xFF; 80]), "another form of frame");
+        assert!(with(ReplicatedEntry::MEMBERS, Members::of([BoardId(1)]).encode()));
+        assert!(!with(ReplicatedEntry::MEMBERS, vec![7]), "another form of members");
     }
 
     #[test]
@@ -225,16 +231,16 @@ mod tests {
         let message = entries(&[b"one", b"two"]);
         let bytes = message.encode();
         for length in 0..bytes.len() {
-            assert_ne!(Message::decode(bytes[..length].to_vec().into()).as_ref(), Ok(&message));
+            assert_ne!(RaftMessage::decode(bytes[..length].to_vec().into()).as_ref(), Ok(&message));
         }
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 0x41;
-            assert_ne!(Message::decode(changed.into()).as_ref(), Ok(&message));
+            assert_ne!(RaftMessage::decode(changed.into()).as_ref(), Ok(&message));
         }
         // An entry whose length exceeds the message.
         let mut greedy = entries(&[]).encode();
         greedy.extend_from_slice(&[1, 1, 0xFF, 0xFF, 0xFF, 0xFF, 0x0F]);
-        assert_eq!(Message::decode(greedy.into()), Err(MalformedMessage));
+        assert_eq!(RaftMessage::decode(greedy.into()), Err(MalformedMessage));
     }
 }

@@ -21,10 +21,10 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::FaultKind;
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::state::value::to_cbor;
-use fogfun_core::support::{ClusterCapabilities, Feature, Features};
+use fogfun_core::support::{ClusterCapabilities, DataFeature, DataFeatures};
 use minicbor::{Decode, Encode};
 
-use super::checkpoint::{Checkpoint, Checkpoints};
+use super::checkpoint::{CheckpointHash, ReportedCheckpoints};
 use super::members::{BoardId, MEMBERS_MAX, Members};
 
 /// What a board reports about itself, as a CBOR array. Later versions append optional fields.
@@ -54,13 +54,13 @@ pub struct PeerInfo {
     pub hears: BTreeSet<BoardId>,
     /// The hash of the board's database at the last checkpoint.
     #[n(7)]
-    pub checkpoint: Option<Checkpoint>,
+    pub checkpoint: Option<CheckpointHash>,
     /// The leader's request to probe the brokers, or a follower's result, and when leadership last moved.
     #[n(8)]
-    pub reach: Option<ReachInfo>,
+    pub reach: Option<BrokerFailoverInfo>,
     /// Faults that need the operator; `None` if there are none.
     #[n(9)]
-    pub faults: Option<Vec<Fault>>,
+    pub faults: Option<Vec<BoardFault>>,
     /// The board's `--boards` option.
     #[n(10)]
     pub boards: Option<u64>,
@@ -69,7 +69,7 @@ pub struct PeerInfo {
     pub compute: Option<ComputeInfo>,
     /// What would keep the board from [serving](super::fitness); `None` if its version does not say.
     #[n(12)]
-    pub obstacles: Option<Vec<Fault>>,
+    pub obstacles: Option<Vec<BoardFault>>,
     /// Names and fingerprints of the binary and the programs that the board runs.
     #[n(13)]
     pub code: Option<Vec<(String, u64)>>,
@@ -135,7 +135,7 @@ pub struct PeerInfo {
     /// Set if the board's version can fill the named placeholders of an HTTP egress.
     #[n(31)]
     pub fills_parameters: Option<bool>,
-    /// The [`Features`] that the board's version supports. Older versions omit this, and set one field per
+    /// The [`DataFeatures`] that the board's version supports. Older versions omit this, and set one field per
     /// feature, such as `has_migrations`.
     #[n(32)]
     pub features: Option<u8>,
@@ -149,7 +149,7 @@ impl PeerInfo {
             renames_windows: Some(true),
             answers_questions: Some(true),
             fills_parameters: Some(true),
-            features: Some(Features::ALL.0),
+            features: Some(DataFeatures::ALL.0),
             worker_memory_bytes: Some(worker_memory_bytes),
             ..Self::default()
         }
@@ -157,12 +157,12 @@ impl PeerInfo {
 
     pub fn support(&self) -> ClusterCapabilities {
         let features = match self {
-            Self { features: Some(count), .. } => Features(*count),
-            Self { fills_parameters: Some(_), .. } => Features::before(Feature::SharedSessions),
-            Self { answers_questions: Some(_), .. } => Features::before(Feature::Parameters),
-            Self { renames_windows: Some(_), .. } => Features::before(Feature::Questions),
-            Self { has_migrations: Some(_), .. } => Features::before(Feature::WindowRenames),
-            _ => Features::NONE,
+            Self { features: Some(count), .. } => DataFeatures(*count),
+            Self { fills_parameters: Some(_), .. } => DataFeatures::before(DataFeature::SharedSessions),
+            Self { answers_questions: Some(_), .. } => DataFeatures::before(DataFeature::Parameters),
+            Self { renames_windows: Some(_), .. } => DataFeatures::before(DataFeature::Questions),
+            Self { has_migrations: Some(_), .. } => DataFeatures::before(DataFeature::WindowRenames),
+            _ => DataFeatures::NONE,
         };
         ClusterCapabilities { features, sizes: SizeLimits::of_memory(self.worker_memory_bytes.unwrap_or(0)) }
     }
@@ -260,7 +260,7 @@ pub struct ComputeInfo {
 /// A board's part in the [`broker_failover`](super::broker_failover) protocol, as a CBOR array in its
 /// [`PeerInfo`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
-pub struct ReachInfo {
+pub struct BrokerFailoverInfo {
     /// Identifies the leader's request to probe the brokers, by the runtime time at which it was made. A
     /// follower repeats it in its answer. 0 if there is no request.
     #[n(0)]
@@ -279,7 +279,7 @@ pub struct ReachInfo {
 
 /// A board's storage fault, or an obstacle that keeps it from serving, as a CBOR array.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Fault {
+pub struct BoardFault {
     /// The fault's name in `status`. A board that does not know the kind shows `text`.
     #[n(0)]
     pub kind: FaultKind,
@@ -288,7 +288,7 @@ pub struct Fault {
     pub text: String,
 }
 
-impl Fault {
+impl BoardFault {
     /// Shortens the text, to keep gossip messages small.
     pub fn new(kind: FaultKind, text: &str) -> Self {
         let mut short: String = text.chars().take(Self::TEXT_CHARS_MAX).collect();
@@ -303,7 +303,7 @@ impl Fault {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-struct Row {
+struct PeerEntry {
     #[n(0)]
     board: BoardId,
     #[n(1)]
@@ -315,8 +315,8 @@ struct Row {
 /// The gossip table. After each call, drain [`poll_output`](Self::poll_output).
 pub struct GossipTable {
     own: BoardId,
-    rows: BTreeMap<BoardId, Row>,
-    checkpoints: Checkpoints,
+    rows: BTreeMap<BoardId, PeerEntry>,
+    checkpoints: ReportedCheckpoints,
     /// The boards whose rows have changed since the last round.
     changed: BTreeSet<BoardId>,
     turn_at: Instant,
@@ -332,11 +332,11 @@ impl GossipTable {
     /// Creates a table with only this board's row. `number` is that row's first version: the wall clock's
     /// milliseconds.
     pub fn new(now: Instant, own: BoardId, number: u64, peer_info: PeerInfo) -> Self {
-        let rows = BTreeMap::from([(own, Row { board: own, number, peer_info })]);
+        let rows = BTreeMap::from([(own, PeerEntry { board: own, number, peer_info })]);
         Self {
             own,
             rows,
-            checkpoints: Checkpoints::default(),
+            checkpoints: ReportedCheckpoints::default(),
             changed: BTreeSet::new(),
             turn_at: now,
             turns: 0,
@@ -356,7 +356,8 @@ impl GossipTable {
     /// The bytes are malformed or too long. The table is unchanged.
     pub fn handle_gossip(&mut self, bytes: &[u8]) -> Result<(), MalformedPeerInfo> {
         let rows = Some(bytes).filter(|bytes| bytes.len() <= TABLE_BYTES_MAX);
-        let rows: Vec<Row> = rows.and_then(|bytes| minicbor::decode(bytes).ok()).ok_or(MalformedPeerInfo)?;
+        let rows: Vec<PeerEntry> =
+            rows.and_then(|bytes| minicbor::decode(bytes).ok()).ok_or(MalformedPeerInfo)?;
         for row in rows {
             let has_room = self.rows.len() < BOARDS_MAX;
             match self.rows.get_mut(&row.board) {
@@ -409,7 +410,7 @@ impl GossipTable {
         let whole_for = hears.iter().nth(self.turns / TURNS_PER_TABLE % hears.len().max(1));
         let whole_for = if self.turns.is_multiple_of(TURNS_PER_TABLE) { whole_for } else { None };
         for board in &hears {
-            let is_wanted = |row: &&Row| {
+            let is_wanted = |row: &&PeerEntry| {
                 let is_heard = row.board != self.own && row.peer_info.hears.contains(board);
                 self.changed.contains(&row.board) && row.board != *board && !is_heard
             };
@@ -438,7 +439,7 @@ impl GossipTable {
         members.all().map(of_board).fold(of_board(self.own), ClusterCapabilities::common)
     }
 
-    pub fn checkpoints(&self) -> &Checkpoints {
+    pub fn checkpoints(&self) -> &ReportedCheckpoints {
         &self.checkpoints
     }
 
@@ -458,7 +459,7 @@ impl GossipTable {
     }
 }
 
-fn encode<'s>(rows: impl Iterator<Item = &'s Row>) -> Vec<u8> {
+fn encode<'s>(rows: impl Iterator<Item = &'s PeerEntry>) -> Vec<u8> {
     to_cbor(&rows.collect::<Vec<_>>())
 }
 

@@ -36,14 +36,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use election::Candidate;
 use embassy_time::{Duration, Instant};
 use fogfun_core::limits::Limit;
-use fogfun_store::{Entry, TermAndVote};
+use fogfun_store::{ReplicatedEntry, TermAndVote};
 use follower::Follower;
 use leader::Leader;
 
 use super::disk::{DiskState, LogWrite};
-use super::log::{FoldedPrefix, Log, Position};
+use super::log::{EntryPosition, FoldedPrefix, RaftLog};
 use super::members::{BoardId, Members};
-use super::message::{BallotKind, Message, Rpc};
+use super::message::{BallotKind, RaftMessage, Rpc};
 use super::runtime::RuntimeClock;
 
 /// The persistent state, as read from disk at startup.
@@ -55,10 +55,10 @@ pub struct RaftStart {
     /// member.
     pub folded: FoldedPrefix,
     /// The log entries after the compacted prefix, `folded`.
-    pub entries: Vec<Entry>,
-    /// If damage has shortened the log: the last position that it may have had. [`Position::ANY`] if the
+    pub entries: Vec<ReplicatedEntry>,
+    /// If damage has shortened the log: the last position that it may have had. [`EntryPosition::ANY`] if the
     /// whole log is lost, and the term and vote with it.
-    pub lost_end: Option<Position>,
+    pub lost_end: Option<EntryPosition>,
     /// Seeds the randomised election timeouts.
     pub seed: u64,
 }
@@ -67,7 +67,7 @@ pub struct RaftStart {
 pub enum RaftInput {
     Message {
         from: BoardId,
-        message: Message,
+        message: RaftMessage,
     },
     /// A link to the peer `board` has opened, possibly replacing an earlier link.
     Opened {
@@ -135,7 +135,7 @@ pub enum RaftOutput {
 pub enum RaftEvent {
     Send {
         to: BoardId,
-        message: Message,
+        message: RaftMessage,
     },
     /// Another board leads, or the leader is unknown. This board's leadership, if any, is over.
     Follows {
@@ -166,13 +166,13 @@ pub struct Raft {
     id: BoardId,
     random: fastrand::Rng,
     ballot: TermAndVote,
-    log: Log,
+    log: RaftLog,
     /// The last position that the log may have had before damage shortened it. Until the durable log reaches
     /// it again, the board votes as if its log ended there.
-    lost_end: Option<Position>,
+    lost_end: Option<EntryPosition>,
     /// Set while this board, having lost its whole log, asks the others for their terms: the boards that have
     /// answered.
-    recalled_from: Option<BTreeSet<BoardId>>,
+    term_reporters: Option<BTreeSet<BoardId>>,
     disk: DiskState,
     role: Role,
     committed: u64,
@@ -211,8 +211,8 @@ enum Role {
 impl Raft {
     pub fn new(now: Instant, start: RaftStart) -> Self {
         let folded = start.folded.position.index;
-        let log = Log::new(start.folded, start.entries);
-        let is_log_lost = start.lost_end == Some(Position::ANY);
+        let log = RaftLog::new(start.folded, start.entries);
+        let is_log_lost = start.lost_end == Some(EntryPosition::ANY);
 
         // The term is at least that of the last entry, even a lost one: the entry proves that this board has
         // seen its term.
@@ -227,7 +227,7 @@ impl Raft {
             disk: DiskState::new(log.last().index, start.ballot),
             log,
             lost_end: start.lost_end,
-            recalled_from: is_log_lost.then(BTreeSet::new),
+            term_reporters: is_log_lost.then(BTreeSet::new),
             role: Role::Follower(Follower::new(None, now, folded)),
             committed: folded,
             committed_earlier: folded,
@@ -245,7 +245,7 @@ impl Raft {
             outputs: VecDeque::new(),
         };
 
-        raft.end_recall_if_answered();
+        raft.end_term_recovery_if_answered();
         // A single voter starts its election immediately.
         if raft.log.members().majority() > 1 {
             raft.postpone_election(now);
@@ -268,8 +268,8 @@ impl Raft {
     pub fn handle_input(&mut self, now: Instant, input: RaftInput) {
         self.discount_suspension(now);
         match input {
-            RaftInput::Message { from, message } if self.recalled_from.is_some() => {
-                self.on_message_while_recalling(now, from, &message);
+            RaftInput::Message { from, message } if self.term_reporters.is_some() => {
+                self.on_message_in_term_recovery(now, from, &message);
             }
             RaftInput::Message { from, message } => self.on_message(now, from, message),
             RaftInput::Opened { board } => self.on_opened(now, board),
@@ -310,7 +310,7 @@ impl Raft {
 
     /// Appends entries and returns the index of the last. `None` if this board does not lead in their term,
     /// or is transferring leadership; in the latter case the caller may retry.
-    pub fn propose(&mut self, now: Instant, entries: Vec<Entry>) -> Option<u64> {
+    pub fn propose(&mut self, now: Instant, entries: Vec<ReplicatedEntry>) -> Option<u64> {
         let may_propose = matches!(&self.role, Role::Leader(lead) if lead.may_propose());
         if !may_propose || entries.iter().any(|entry| entry.term != self.ballot.term) {
             return None;
@@ -354,7 +354,7 @@ impl Raft {
         matches!(&self.role, Role::Follower(Follower { leader: Some(_), .. }))
     }
 
-    pub fn last(&self) -> Position {
+    pub fn last(&self) -> EntryPosition {
         self.log.last()
     }
 
@@ -422,7 +422,7 @@ impl Raft {
     }
 
     /// The term and index of the entry at `index`; `None` if that entry is not in memory.
-    pub fn position(&self, index: u64) -> Option<Position> {
+    pub fn position(&self, index: u64) -> Option<EntryPosition> {
         self.log.position(index)
     }
 
@@ -474,7 +474,7 @@ impl Raft {
         }
     }
 
-    fn on_message(&mut self, now: Instant, from: BoardId, Message { term, rpc }: Message) {
+    fn on_message(&mut self, now: Instant, from: BoardId, RaftMessage { term, rpc }: RaftMessage) {
         match rpc {
             Rpc::RequestVote { ballot, last } => return self.on_request_vote(now, from, term, ballot, last),
             Rpc::VoteGranted { ballot, last, committed, runtime_ms, runtime_term } => {
@@ -582,12 +582,12 @@ impl Raft {
         voters.contains(&self.id) && (self.lost_end.is_none() || voters.len() == 1)
     }
 
-    fn last_durable(&self) -> Position {
+    fn last_durable(&self) -> EntryPosition {
         self.log.position(self.disk.synced).unwrap_or(self.log.before())
     }
 
     fn send(&mut self, to: BoardId, rpc: Rpc) {
-        let message = Message { term: self.ballot.term, rpc };
+        let message = RaftMessage { term: self.ballot.term, rpc };
         self.emit(RaftEvent::Send { to, message });
     }
 }

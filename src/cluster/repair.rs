@@ -24,7 +24,7 @@ use super::members::{BoardId, Members};
 use super::peer_info::GossipTable;
 
 /// Decides when this board copies another board's database, and which board's. Each process has one.
-pub struct Repair {
+pub struct RepairPolicy {
     history: RepairHistory,
     /// The board whose database this one is copying to repair its own.
     from: Option<BoardId>,
@@ -63,7 +63,7 @@ pub enum RepairOutput {
     Fold,
 }
 
-impl Repair {
+impl RepairPolicy {
     pub fn new(history: RepairHistory) -> Self {
         Self { history, from: None, catches_up_from: None }
     }
@@ -183,9 +183,9 @@ mod tests {
     use embassy_time::Instant;
 
     use super::*;
-    use crate::Position;
-    use crate::checkpoint::Checkpoint;
-    use crate::peer_info::{Fault, PeerInfo};
+    use crate::EntryPosition;
+    use crate::checkpoint::CheckpointHash;
+    use crate::peer_info::{BoardFault, PeerInfo};
 
     const WALL_MS: u64 = 1_700_000_000_000;
 
@@ -194,11 +194,16 @@ mod tests {
     }
 
     fn damaged(folded: u64) -> PeerInfo {
-        PeerInfo { obstacles: Some(vec![Fault::new(FaultKind::Damaged, "")]), ..sound(folded) }
+        PeerInfo { obstacles: Some(vec![BoardFault::new(FaultKind::Damaged, "")]), ..sound(folded) }
     }
 
     /// A turn of board 1, with the rows of boards 1, 2 and 3.
-    fn turn(repair: &mut Repair, leader: u64, rows: [PeerInfo; 3], wall_ms: u64) -> Option<RepairOutput> {
+    fn turn(
+        repair: &mut RepairPolicy,
+        leader: u64,
+        rows: [PeerInfo; 3],
+        wall_ms: u64,
+    ) -> Option<RepairOutput> {
         let own = BoardId(1);
         let members = Members::of([1, 2, 3].map(BoardId));
         let mut table = GossipTable::new(Instant::MIN, own, 1, PeerInfo::default());
@@ -214,7 +219,7 @@ mod tests {
     }
 
     fn first(leader: u64, rows: [PeerInfo; 3]) -> Option<RepairOutput> {
-        turn(&mut Repair::new(RepairHistory::default()), leader, rows, WALL_MS)
+        turn(&mut RepairPolicy::new(RepairHistory::default()), leader, rows, WALL_MS)
     }
 
     fn copy(from: u64) -> RepairOutput {
@@ -226,8 +231,11 @@ mod tests {
         assert_eq!(first(2, [damaged(5), sound(5), sound(5)]), Some(copy(3)));
         assert_eq!(first(2, [damaged(5), sound(5), sound(4)]), Some(copy(2)));
         assert_eq!(first(2, [damaged(5), sound(5), damaged(5)]), Some(copy(2)));
-        let older =
-            PeerInfo { obstacles: None, faults: Some(vec![Fault::new(FaultKind::Degraded, "")]), ..sound(5) };
+        let older = PeerInfo {
+            obstacles: None,
+            faults: Some(vec![BoardFault::new(FaultKind::Degraded, "")]),
+            ..sound(5)
+        };
         assert_eq!(first(2, [damaged(5), damaged(5), older]), None);
         assert_eq!(first(1, [damaged(5), sound(5), sound(5)]), None, "a leader hands over first");
     }
@@ -240,7 +248,7 @@ mod tests {
 
     #[test]
     fn a_board_behind_a_damaged_leader_copies_a_sound_base_that_is_not_older() {
-        let mut repair = Repair::new(RepairHistory::default());
+        let mut repair = RepairPolicy::new(RepairHistory::default());
         repair.handle_behind(Some(BoardId(2)));
         let mut with = |third| turn(&mut repair, 2, [sound(1), damaged(5), sound(third)], WALL_MS);
         let fold = RepairOutput::Fold;
@@ -250,7 +258,7 @@ mod tests {
 
     #[test]
     fn a_copy_begins_anew_only_if_its_source_turns_out_damaged() {
-        let mut repair = Repair::new(RepairHistory::default());
+        let mut repair = RepairPolicy::new(RepairHistory::default());
         let mut with = |third| turn(&mut repair, 2, [damaged(5), sound(5), third], WALL_MS);
         assert_eq!([with(sound(5)), with(sound(6)), with(damaged(6))], [Some(copy(3)), None, Some(copy(2))]);
     }
@@ -258,8 +266,8 @@ mod tests {
     #[test]
     fn a_board_that_differs_from_the_majority_is_no_source() {
         let with = |digest, row| {
-            let position = Position { term: 1, index: 5 };
-            PeerInfo { checkpoint: Some(Checkpoint { position, digest, runtime_ms: 0 }), ..row }
+            let position = EntryPosition { term: 1, index: 5 };
+            PeerInfo { checkpoint: Some(CheckpointHash { position, digest, runtime_ms: 0 }), ..row }
         };
         assert_eq!(first(2, [with(7, damaged(5)), with(7, sound(5)), with(8, sound(5))]), Some(copy(2)));
     }
@@ -269,7 +277,7 @@ mod tests {
         let mut history = RepairHistory::default();
         let mut seconds = Vec::new();
         for second in 0..40 {
-            let mut repair = Repair::new(history);
+            let mut repair = RepairPolicy::new(history);
             let wall_ms = WALL_MS + second * 1_000;
             if turn(&mut repair, 2, [damaged(5), sound(5), sound(5)], wall_ms).is_some() {
                 history = repair.handle_copied(wall_ms).unwrap();

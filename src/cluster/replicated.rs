@@ -36,13 +36,13 @@ use fogfun_core::limits::ENTRIES_UNDER_WAY;
 use fogfun_core::limits::Limit;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_store::{
-    Entry, LogEntry, LogFill, LostEpochs, Recovered, ReplicatedLog, StoreCommand, StoreEvent,
+    LogEntry, LogFill, LostEpochs, RecoveredState, ReplicatedEntry, ReplicatedLog, StoreCommand, StoreEvent,
 };
 
-use super::checkpoint::Checkpoint;
+use super::checkpoint::CheckpointHash;
 use super::commit_index::proven_committed;
 use super::disk::LogWrite;
-use super::log::{FoldedPrefix, Position};
+use super::log::{EntryPosition, FoldedPrefix};
 use super::members::{BoardId, Members};
 use super::raft::{Raft, RaftEvent, RaftInput, RaftOutput, RaftStart};
 use super::runtime::RuntimeClock;
@@ -101,7 +101,7 @@ pub struct MemberStart {
     pub raft: RaftStart,
     pub log: LogFill,
     /// The hash of the database at startup, if known.
-    pub checkpoint: Option<Checkpoint>,
+    pub checkpoint: Option<CheckpointHash>,
     /// Interval between checkpoints. An idle cluster skips them.
     pub checkpoint_every: Duration,
     /// An index that an earlier process knew to be committed; 0 if there is none.
@@ -113,16 +113,16 @@ pub struct MemberStart {
 impl MemberStart {
     /// Builds the start state from a store that was opened with a replicated log. `None` if a newer version
     /// wrote the member list.
-    pub fn new(recovered: &Recovered, log: ReplicatedLog, seed: u64) -> Option<Self> {
+    pub fn new(recovered: &RecoveredState, log: ReplicatedLog, seed: u64) -> Option<Self> {
         let ReplicatedLog { ballot, mark, digest, entries, committed, lost_end, write_blocked } = log;
-        let lost_end = lost_end.map(|(term, index)| Position { term, index });
+        let lost_end = lost_end.map(|(term, index)| EntryPosition { term, index });
         let members =
             if mark.members.is_empty() { Members::default() } else { Members::decode(&mark.members)? };
-        let position = Position { term: mark.term, index: mark.entry };
+        let position = EntryPosition { term: mark.term, index: mark.entry };
         let folded = FoldedPrefix { position, members };
         let raft = RaftStart { id: BoardId(recovered.identity), ballot, folded, entries, lost_end, seed };
         let runtime_ms = mark.time.runtime_ms;
-        let checkpoint = digest.map(|digest| Checkpoint { position, digest, runtime_ms });
+        let checkpoint = digest.map(|digest| CheckpointHash { position, digest, runtime_ms });
         Some(Self {
             raft,
             log: recovered.log,
@@ -135,7 +135,7 @@ impl MemberStart {
 
     /// The id of the cluster that this board last belonged to; 0 if none.
     pub fn cluster(&self) -> u64 {
-        let entries = self.raft.entries.iter().rev().filter(|entry| entry.kind == Entry::MEMBERS);
+        let entries = self.raft.entries.iter().rev().filter(|entry| entry.kind == ReplicatedEntry::MEMBERS);
         let newest = entries.filter_map(|entry| Members::decode(&entry.payload)).next();
         newest.map_or(self.raft.folded.members.cluster, |members| members.cluster)
     }
@@ -157,7 +157,7 @@ pub struct LeaderHandoff {
 impl LeaderHandoff {
     /// Sets the cluster's id, and whether entries may have been lost, in the state that was read from the
     /// local store.
-    pub fn adopt(&self, recovered: &mut Recovered) {
+    pub fn adopt(&self, recovered: &mut RecoveredState) {
         recovered.identity = self.members.cluster;
         recovered.ids = self.members.ids(self.term);
         recovered.is_alone = self.members.is_alone();
@@ -181,7 +181,7 @@ pub struct MemberStatus {
     /// The last index that has been applied to this board's database.
     pub folded: u64,
     /// The hash of this board's database at the last checkpoint.
-    pub checkpoint: Option<Checkpoint>,
+    pub checkpoint: Option<CheckpointHash>,
     /// The last durable index of each member, as far as this board knows.
     pub synced: BTreeMap<BoardId, u64>,
     /// On a follower: how many committed entries each member lacks, as the leader sees it.
@@ -218,7 +218,7 @@ pub struct ReplicatedStore {
     log: LogFill,
     /// While the log is being folded into the database: the index at which that fold ends.
     fold: Option<u64>,
-    checkpoint: Option<Checkpoint>,
+    checkpoint: Option<CheckpointHash>,
     checkpoint_every: Duration,
     is_fold_wanted: bool,
     /// Set while this board's damaged database is being replaced by a copy of another board's.
@@ -251,7 +251,7 @@ struct LeaderState {
     /// For each uncommitted append, its last entry's Raft index and the node's number for that entry.
     proposed: VecDeque<(u64, u64)>,
     /// Entries from the node that Raft has not accepted yet, for example during a leadership transfer.
-    waiting: Option<Vec<Entry>>,
+    waiting: Option<Vec<ReplicatedEntry>>,
     wants_fold: bool,
     /// When to append the next checkpoint entry, at which the boards compare their databases.
     checkpoint_at: Instant,
@@ -368,7 +368,7 @@ impl ReplicatedStore {
     }
 
     /// The hash of this board's database at the last checkpoint.
-    pub fn checkpoint(&self) -> Option<Checkpoint> {
+    pub fn checkpoint(&self) -> Option<CheckpointHash> {
         self.checkpoint
     }
 
@@ -444,7 +444,8 @@ impl ReplicatedStore {
                     }
                 }
                 lead.entry += entries.len() as u64;
-                lead.waiting = Some(entries.iter().map(|entry| Entry::new(lead.term, entry)).collect());
+                lead.waiting =
+                    Some(entries.iter().map(|entry| ReplicatedEntry::new(lead.term, entry)).collect());
             }
             StoreCommand::Fold => lead.wants_fold = true,
             StoreCommand::Rewrite => {
@@ -476,7 +477,8 @@ impl ReplicatedStore {
         }
         if lead.checkpoint_at <= now {
             lead.checkpoint_at = now + self.checkpoint_every;
-            let entry = Entry { term: lead.term, kind: Entry::CHECKPOINT, payload: Bytes::new() };
+            let entry =
+                ReplicatedEntry { term: lead.term, kind: ReplicatedEntry::CHECKPOINT, payload: Bytes::new() };
             let has_others = self.raft.members().majority() > 1;
             if has_others
                 && lead.checkpoint < self.raft.last().index
@@ -599,7 +601,8 @@ impl ReplicatedStore {
                         && let Some(position) = self.raft.position(index)
                     {
                         let runtime_ms = self.raft.runtime_ms(now);
-                        self.checkpoint = digest.map(|digest| Checkpoint { position, digest, runtime_ms });
+                        self.checkpoint =
+                            digest.map(|digest| CheckpointHash { position, digest, runtime_ms });
                     }
                     self.raft.handle_folded(now, index);
                 }

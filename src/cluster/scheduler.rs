@@ -11,9 +11,9 @@ use std::collections::VecDeque;
 
 use dispatcher::Dispatcher;
 use embassy_time::Instant;
-use fogfun_core::compute::message::Message;
-use io::{ComputeInput, ComputeOutput, Settings};
-use runner::Runner;
+use fogfun_core::compute::message::SchedulerMessage;
+use io::{ComputeInput, ComputeOutput, SchedulerSettings};
+use runner::HelperPool;
 
 use crate::BoardId;
 
@@ -23,16 +23,20 @@ use crate::BoardId;
 /// After each call of [`handle_input`](Self::handle_input) or [`handle_timeout`](Self::handle_timeout), drain
 /// [`poll_output`](Self::poll_output). Messages from the board to itself never reach the shell.
 pub struct Scheduler {
-    settings: Settings,
-    runner: Runner,
+    settings: SchedulerSettings,
+    runner: HelperPool,
     dispatcher: Option<Dispatcher>,
     outputs: VecDeque<ComputeOutput>,
 }
 
 impl Scheduler {
-    pub fn new(now: Instant, settings: Settings) -> Self {
-        let mut scheduler =
-            Self { runner: Runner::new(now, settings), dispatcher: None, outputs: VecDeque::new(), settings };
+    pub fn new(now: Instant, settings: SchedulerSettings) -> Self {
+        let mut scheduler = Self {
+            runner: HelperPool::new(now, settings),
+            dispatcher: None,
+            outputs: VecDeque::new(),
+            settings,
+        };
         scheduler.route(now);
         scheduler
     }
@@ -75,15 +79,17 @@ impl Scheduler {
         self.dispatcher.as_ref().map_or(0, |dispatcher| dispatcher.replies_ignored)
     }
 
-    fn receive(&mut self, now: Instant, from: BoardId, message: Message) {
+    fn receive(&mut self, now: Instant, from: BoardId, message: SchedulerMessage) {
         match (message, &mut self.dispatcher) {
-            (Message::Probe(probe), _) => self.runner.handle_probe(now, from, probe),
-            (Message::Call(ticket, request), _) => self.runner.handle_call(now, from, ticket, request),
-            (Message::Offer(offer), Some(dispatcher)) => dispatcher.handle_offer(from, &offer),
-            (Message::Reply(ticket, outcome), Some(dispatcher)) => {
+            (SchedulerMessage::Probe(probe), _) => self.runner.handle_probe(now, from, probe),
+            (SchedulerMessage::Call(ticket, request), _) => {
+                self.runner.handle_call(now, from, ticket, request)
+            }
+            (SchedulerMessage::Offer(offer), Some(dispatcher)) => dispatcher.handle_offer(from, &offer),
+            (SchedulerMessage::Reply(ticket, outcome), Some(dispatcher)) => {
                 dispatcher.handle_reply(from, ticket, outcome);
             }
-            (Message::Offer(_) | Message::Reply(..), None) => {}
+            (SchedulerMessage::Offer(_) | SchedulerMessage::Reply(..), None) => {}
         }
     }
 

@@ -13,7 +13,7 @@ use crate::state::value::{Envelope, StateValue, cbor};
 use crate::value::{Address, TypedValue};
 
 /// The duration of a segment of the call journal. Before an address's first call in each segment, the journal
-/// records its states and timers as a [`Baseline`]. A longer segment saves bytes, but makes a replay read
+/// records its states and timers as a [`StateBaseline`]. A longer segment saves bytes, but makes a replay read
 /// further back.
 pub const SEGMENT_MS: u64 = 15 * 60 * 1000;
 
@@ -25,29 +25,29 @@ pub const EARLIER_VALUES_MAX: usize = 32;
 pub const TIME_MS_MAX: u64 = 253_402_300_799_999;
 
 #[derive(Encode, Decode, Clone)]
-pub struct Entry {
+pub struct JournalEntry {
     /// The entry's runtime time in microseconds. The entries of all workers are sorted by it.
     #[n(0)]
     pub runtime_us: u64,
     #[n(1)]
     pub unix_ms: u64,
     #[n(2)]
-    pub event: Event,
+    pub event: JournalEvent,
 }
 
 #[derive(Encode, Decode, Clone)]
 #[cbor(flat)]
-pub enum Event {
+pub enum JournalEvent {
     #[n(0)]
-    Call(#[n(0)] Call),
+    Call(#[n(0)] RecordedCall),
     #[n(1)]
-    Baseline(#[n(0)] Baseline),
+    Baseline(#[n(0)] StateBaseline),
     #[n(2)]
-    Gap(#[n(0)] Gap),
+    Gap(#[n(0)] JournalGap),
 }
 
 #[derive(Encode, Decode, Clone)]
-pub struct Call {
+pub struct RecordedCall {
     #[cbor(n(0), with = "cbor::address")]
     pub address: Address,
     /// One message, or a whole batch if the SDK does not report the effects per message.
@@ -64,7 +64,7 @@ pub struct Call {
     #[n(5)]
     pub attempt: u32,
     #[n(6)]
-    pub outcome: Outcome,
+    pub outcome: RecordedOutcome,
     /// Why a Python class called no method for the message. Set only if the call has one message.
     #[n(7)]
     pub skipped: Option<String>,
@@ -72,7 +72,7 @@ pub struct Call {
     /// reason, the message is left undecoded unless it is a duplicate, and no state snapshot (`Baseline`)
     /// precedes the entry.
     #[n(8)]
-    pub refusal: Option<Refusal>,
+    pub refusal: Option<RecordRefusal>,
     /// Why the function could not decode the answer to a request that it had sent, if this call delivered
     /// one.
     #[n(9)]
@@ -81,7 +81,7 @@ pub struct Call {
 
 #[derive(Encode, Decode, Clone, Copy, PartialEq, Eq, Debug)]
 #[cbor(index_only)]
-pub enum Refusal {
+pub enum RecordRefusal {
     /// The record cannot be decoded as the ingress's settings demand, and is a dead letter.
     #[n(0)]
     Undecodable,
@@ -95,9 +95,9 @@ pub enum Refusal {
 
 #[derive(Encode, Decode, Clone)]
 #[cbor(flat)]
-pub enum Outcome {
+pub enum RecordedOutcome {
     #[n(0)]
-    Applied(#[n(0)] Vec<Effect>),
+    Applied(#[n(0)] Vec<RecordedEffect>),
     /// The attempt failed, and the message is still in its mailbox.
     #[n(1)]
     Failed(#[n(0)] String),
@@ -108,7 +108,7 @@ pub enum Outcome {
 
 #[derive(Encode, Decode, Clone)]
 #[cbor(flat)]
-pub enum Effect {
+pub enum RecordedEffect {
     #[n(0)]
     State {
         #[n(0)]
@@ -126,7 +126,7 @@ pub enum Effect {
     #[n(2)]
     Cancel(#[n(0)] String),
     #[n(3)]
-    Output(#[n(0)] Output),
+    Output(#[n(0)] RecordedOutput),
 }
 
 /// A message to a function, or a timer.
@@ -145,7 +145,7 @@ pub struct SentMessage {
 
 /// A value that a function sends to an egress, an operation or a waiting HTTP client.
 #[derive(Encode, Decode, Clone)]
-pub struct Output {
+pub struct RecordedOutput {
     #[n(0)]
     pub to: String,
     #[cbor(n(1), with = "cbor::value")]
@@ -157,7 +157,7 @@ pub struct Output {
 
 /// A snapshot of an address's states and timers before its next call, from which a replay can start.
 #[derive(Encode, Decode, Clone)]
-pub struct Baseline {
+pub struct StateBaseline {
     #[cbor(n(0), with = "cbor::address")]
     pub address: Address,
     /// The address's states. `None` if they are too large to record, or cannot be read.
@@ -180,18 +180,18 @@ pub struct StoredState {
 
 /// Marks that the journal may be missing function calls, from the time of this entry on.
 #[derive(Encode, Decode, Clone, Debug)]
-pub struct Gap {
+pub struct JournalGap {
     #[n(0)]
     pub until_unix_ms: u64,
     #[n(1)]
     pub cause: GapCause,
     /// Set if the gap in the call journal concerns only one address.
     #[n(2)]
-    pub busy: Option<Busy>,
+    pub busy: Option<OmittedAddress>,
 }
 
 #[derive(Encode, Decode, Clone, Debug)]
-pub struct Busy {
+pub struct OmittedAddress {
     #[cbor(n(0), with = "cbor::address")]
     pub address: Address,
     /// Set if a call of the address was too large to record. Otherwise its calls were omitted to leave room
@@ -223,18 +223,23 @@ impl GapCause {
     }
 }
 
-impl Entry {
+impl JournalEntry {
     /// Makes a gap entry for a period that is missing from the call journal and that no worker has marked as
     /// a gap. It has only Unix times, and no runtime time.
     pub fn gap(unix_ms: u64, until_unix_ms: u64, cause: GapCause) -> Self {
-        Self { runtime_us: 0, unix_ms, event: Event::Gap(Gap { until_unix_ms, cause, busy: None }) }
+        Self {
+            runtime_us: 0,
+            unix_ms,
+            event: JournalEvent::Gap(JournalGap { until_unix_ms, cause, busy: None }),
+        }
     }
 
     /// The address that the entry concerns. `None` for a gap in the journal that concerns all addresses.
     pub fn address(&self) -> Option<&Address> {
         match &self.event {
-            Event::Call(Call { address, .. }) | Event::Baseline(Baseline { address, .. }) => Some(address),
-            Event::Gap(gap) => gap.busy.as_ref().map(|busy| &busy.address),
+            JournalEvent::Call(RecordedCall { address, .. })
+            | JournalEvent::Baseline(StateBaseline { address, .. }) => Some(address),
+            JournalEvent::Gap(gap) => gap.busy.as_ref().map(|busy| &busy.address),
         }
     }
 
@@ -266,7 +271,7 @@ impl Entry {
     /// message.
     fn is_plausible(&self) -> bool {
         self.runtime_ms().max(self.unix_ms) <= TIME_MS_MAX
-            && !matches!(&self.event, Event::Call(call) if call.messages.is_empty())
+            && !matches!(&self.event, JournalEvent::Call(call) if call.messages.is_empty())
     }
 
     /// Inserts the entry by its time. Each worker hands over the entries of a whole epoch at once, so the
@@ -281,9 +286,15 @@ impl Entry {
     }
 }
 
-impl Call {
+impl RecordedCall {
     /// The call journal's entry for a record that the ingress did not pass to any function.
-    pub fn refused(address: Address, record: Envelope, unix_us: u64, refusal: Refusal, reason: &str) -> Self {
+    pub fn refused(
+        address: Address,
+        record: Envelope,
+        unix_us: u64,
+        refusal: RecordRefusal,
+        reason: &str,
+    ) -> Self {
         Self {
             address,
             messages: vec![record],
@@ -291,17 +302,17 @@ impl Call {
             unix_us: vec![unix_us],
             took_us: None,
             attempt: 1,
-            outcome: Outcome::Failed(reason.to_owned()),
+            outcome: RecordedOutcome::Failed(reason.to_owned()),
             skipped: None,
             refusal: Some(refusal),
             unread: None,
         }
     }
 
-    pub fn effects(&self) -> &[Effect] {
+    pub fn effects(&self) -> &[RecordedEffect] {
         match &self.outcome {
-            Outcome::Applied(effects) => effects,
-            Outcome::Failed(_) | Outcome::GivenUp(_) => &[],
+            RecordedOutcome::Applied(effects) => effects,
+            RecordedOutcome::Failed(_) | RecordedOutcome::GivenUp(_) => &[],
         }
     }
 }

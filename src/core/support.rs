@@ -4,14 +4,14 @@ use crate::limits::SizeLimits;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClusterCapabilities {
-    pub features: Features,
+    pub features: DataFeatures,
     pub sizes: SizeLimits,
 }
 
 impl ClusterCapabilities {
     /// What a board with this version and these limits supports.
     pub const fn newest(sizes: SizeLimits) -> Self {
-        Self { features: Features::ALL, sizes }
+        Self { features: DataFeatures::ALL, sizes }
     }
 
     #[must_use]
@@ -27,7 +27,7 @@ impl ClusterCapabilities {
 /// A kind of stored data that older versions do not understand. A board gossips only how many of these
 /// variants it knows, so their order must never change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Feature {
+pub enum DataFeature {
     Migrations,
     /// A rename of a state that holds windows, which must also rewrite the windows' pending messages.
     WindowRenames,
@@ -54,19 +54,19 @@ pub enum Feature {
     End,
 }
 
-/// The kinds of stored data that a board understands: the first n variants of [`Feature`].
+/// The kinds of stored data that a board understands: the first n variants of [`DataFeature`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Features(pub u8);
+pub struct DataFeatures(pub u8);
 
-impl Features {
-    pub const ALL: Self = Self::before(Feature::End);
+impl DataFeatures {
+    pub const ALL: Self = Self::before(DataFeature::End);
     pub const NONE: Self = Self(0);
 
-    pub const fn before(feature: Feature) -> Self {
+    pub const fn before(feature: DataFeature) -> Self {
         Self(feature as u8)
     }
 
-    pub fn has(self, feature: Feature) -> bool {
+    pub fn has(self, feature: DataFeature) -> bool {
         self > Self::before(feature)
     }
 }

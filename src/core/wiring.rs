@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::admin::Rename;
-use crate::compute::helper::Provider;
+use crate::compute::helper::FunctionSource;
 use crate::connector::{ConnectorConfig, RetiredSession, StoredEntries};
 use crate::function::router::Router;
 use crate::remote::call::EndpointIndex;
@@ -13,10 +13,10 @@ use crate::remote::extension::NamedZone;
 use crate::value::{Address, TypeName, TypedValue};
 
 /// The functions, connectors and policies of an application.
-pub trait Wiring: Provider + Send + Sync {
+pub trait Wiring: FunctionSource + Send + Sync {
     /// Returns where a function type runs, if it is bound. A binding of the type overrides one of its
     /// namespace.
-    fn binding(&self, function_type: &TypeName) -> Option<Binding>;
+    fn binding(&self, function_type: &TypeName) -> Option<FunctionBinding>;
 
     /// Returns whether the function type or its namespace is bound, in this process or at an endpoint.
     fn binds(&self, function_type: &str) -> bool {
@@ -76,8 +76,8 @@ pub trait Wiring: Provider + Send + Sync {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Binding {
-    /// The function runs in this process. [`Provider::make_function`] creates it.
+pub enum FunctionBinding {
+    /// The function runs in this process. [`FunctionSource::make_function`] creates it.
     Embedded,
     /// The function runs in another process, at this endpoint.
     Remote(EndpointIndex),

@@ -23,21 +23,21 @@ use fogfun_core::state::base::BaseError;
 use fogfun_core::state::base::{bounds_of, group_in};
 use fogfun_core::state::value::encode;
 use fogfun_core::value::key_group::KeyGroup;
-use fogfun_process::failpoint::{self, Point};
+use fogfun_process::failpoint::{self, FailPoint};
 use fogfun_process::inbox::Inbox;
 use fogfun_process::thread_bytes_written;
 use fogfun_store::audit::{CheckError, GroupChecksums, seal, unseal};
-use fogfun_store::{Base, LogPosition};
+use fogfun_store::{BaseWriter, LogPosition};
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
 use rustix::fs::{StatVfs, statvfs};
 
 use self::checks::GroupChecks;
 use self::guard::LmdbGuard;
-use self::mark::MarkOnDisk;
+use self::mark::LogPositionOnDisk;
 use self::pages::{DataFile, KeyRange, PageSource};
 pub use self::scrubber::Scrubber;
-use self::upgrade::{Progress, remember_first_version};
+use self::upgrade::{UpgradeProgress, remember_first_version};
 pub use self::upgrade::{is_of_first_version, under_way};
 use super::files::{allocate, create_directory, private, sync_directory};
 use super::page::{Page, SIGNED_BYTES};
@@ -57,7 +57,7 @@ pub const MAP_ALIGNMENT: usize = 64 * 1024;
 /// The only writer of the LMDB base. It runs on the store's thread.
 #[derive(Debug)]
 pub struct LmdbBase {
-    shared: Arc<Shared>,
+    shared: Arc<SharedDatabase>,
     audit: GroupChecksums,
     /// Whether `audit` holds the key groups' sums. A database of format 1 stores none, so a read-only one
     /// computes them on demand.
@@ -77,13 +77,13 @@ type OnProgress<'t> = dyn FnMut(u64, u64) + 't;
 /// Reads the LMDB base; each worker has a clone. Each call runs in its own short transaction.
 #[derive(Clone, Debug)]
 pub struct LmdbReader {
-    shared: Arc<Shared>,
+    shared: Arc<SharedDatabase>,
     /// The fixed transaction of a reader from [`hold`](LmdbReader::hold).
     moment: Option<Arc<ReadSnapshot>>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct SharedDatabase {
     env: Env<WithoutTls>,
     values: Values,
     meta: Values,
@@ -119,7 +119,7 @@ impl LmdbBase {
     /// rounded up to 64 KiB, bounds the base and takes that much address space, which matters on a 32-bit
     /// board.
     pub fn open(directory: &Path, map_bytes: usize) -> Result<(Self, LmdbReader), BaseError> {
-        let mut progress = Progress::of(directory);
+        let mut progress = UpgradeProgress::of(directory);
         Self::open_reporting(directory, map_bytes, &mut |done, all| progress.step(done, all))
     }
 
@@ -184,7 +184,7 @@ impl LmdbBase {
     fn new(env: Env<WithoutTls>) -> Result<(Self, LmdbReader), BaseError> {
         let pages = checked_pages(&env)?;
         let (values, meta) = open_databases(&env).map_err(base_error)?;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SharedDatabase {
             env,
             values,
             meta,
@@ -251,7 +251,7 @@ impl LmdbBase {
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
         mark: Option<&LogPosition>,
     ) -> Result<(), BaseError> {
-        failpoint::pass(Point::DuringFold);
+        failpoint::pass(FailPoint::DuringFold);
         let _guard = LmdbGuard::enter();
         let shared = Arc::clone(&self.shared);
         let mut transaction = shared.env.write_txn().map_err(base_error)?;
@@ -327,7 +327,7 @@ impl LmdbBase {
     ) -> heed::Result<()> {
         let meta = self.shared.meta;
         if let Some(mark) = mark {
-            let mark = MarkOnDisk::from(mark);
+            let mark = LogPositionOnDisk::from(mark);
             sealed(&mut self.buffer, MARK, |buffer| encode(&mark, buffer));
             meta.put(transaction, MARK, &self.buffer)?;
         }
@@ -357,7 +357,10 @@ fn checked_pages(env: &Env<WithoutTls>) -> Result<DataFile, BaseError> {
 }
 
 /// Reads each key group's sum of entry hashes; `None` in a database of format 1, which stores none.
-fn stored_sums(shared: &Shared, transaction: &RoTxn<'_>) -> Result<Option<GroupChecksums>, BaseError> {
+fn stored_sums(
+    shared: &SharedDatabase,
+    transaction: &RoTxn<'_>,
+) -> Result<Option<GroupChecksums>, BaseError> {
     match shared.meta.get(transaction, SUMS).map_err(base_error)? {
         Some(stored) => GroupChecksums::decode(unseal(SUMS, stored)?).ok_or_else(|| damaged(SUMS)).map(Some),
         None if shared.values.is_empty(transaction).map_err(base_error)? => {
@@ -368,7 +371,7 @@ fn stored_sums(shared: &Shared, transaction: &RoTxn<'_>) -> Result<Option<GroupC
 }
 
 fn add_up(
-    shared: &Shared,
+    shared: &SharedDatabase,
     transaction: &RoTxn<'_>,
     report: &mut OnProgress<'_>,
 ) -> Result<GroupChecksums, BaseError> {
@@ -512,7 +515,7 @@ fn open_databases(env: &Env<WithoutTls>) -> heed::Result<(Values, Values)> {
     Ok(created.unwrap_commit())
 }
 
-impl Base for LmdbBase {
+impl BaseWriter for LmdbBase {
     fn apply(
         &mut self,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
@@ -585,7 +588,7 @@ impl Base for LmdbBase {
     }
 }
 
-impl Shared {
+impl SharedDatabase {
     fn held(&self) -> MutexGuard<'_, Weak<ReadSnapshot>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -654,12 +657,12 @@ impl LmdbReader {
 
 pub fn encode_mark(mark: &LogPosition) -> Vec<u8> {
     let mut bytes = Vec::new();
-    encode(&MarkOnDisk::from(mark), &mut bytes);
+    encode(&LogPositionOnDisk::from(mark), &mut bytes);
     bytes
 }
 
 pub fn decode_mark(bytes: &[u8]) -> Option<LogPosition> {
-    minicbor::decode::<MarkOnDisk>(bytes).ok().map(LogPosition::from)
+    minicbor::decode::<LogPositionOnDisk>(bytes).ok().map(LogPosition::from)
 }
 
 fn damaged(key: &[u8]) -> BaseError {

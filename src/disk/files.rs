@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::wording::without_error_number;
 use fogfun_core::limits::MODULE_BYTES_MAX;
-use fogfun_process::failpoint::{self, Point};
+use fogfun_process::failpoint::{self, FailPoint};
 use fogfun_process::notify::ServiceManager;
 use fogfun_process::platform::platform;
-use fogfun_store::Disk;
+use fogfun_store::LogDirectory;
 use rustix::fs::{CWD, Gid, RenameFlags, Uid, renameat_with};
 
 /// How long a starting node waits for a directory that another node has locked. An exiting process releases
@@ -312,7 +312,7 @@ pub fn hash(path: &Path, mut seed: u64) -> io::Result<u64> {
     Ok(seed)
 }
 
-impl Disk for FileDisk {
+impl LogDirectory for FileDisk {
     type File = File;
 
     fn list(&mut self) -> io::Result<Vec<String>> {
@@ -350,15 +350,15 @@ impl Disk for FileDisk {
     }
 
     fn sync(&mut self, file: &mut File) -> io::Result<()> {
-        failpoint::pass(Point::AfterWrite);
+        failpoint::pass(FailPoint::AfterWrite);
         file.sync_data()?;
-        failpoint::pass(Point::AfterSync);
+        failpoint::pass(FailPoint::AfterSync);
         Ok(())
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
         if from.starts_with("log-") {
-            failpoint::pass(Point::AtSegmentRelease);
+            failpoint::pass(FailPoint::AtSegmentRelease);
         }
         let from = self.path.join(from);
         let to = self.path.join(to);
@@ -376,7 +376,7 @@ impl Disk for FileDisk {
     }
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
-        failpoint::pass(Point::AtSegmentRelease);
+        failpoint::pass(FailPoint::AtSegmentRelease);
         fs::remove_file(self.path.join(name))
     }
 

@@ -20,7 +20,7 @@
 pub(super) struct Page<'p>(pub(super) &'p [u8]);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum PageKind {
     Branch = 1,
     Leaf = 2,
     Overflow = 4,
@@ -36,9 +36,9 @@ pub(super) struct PageEntry<'p> {
     rest: &'p [u8],
 }
 
-pub(super) enum Value<'p> {
+pub(super) enum LeafValue<'p> {
     Here(&'p [u8]),
-    /// A value in LMDB's main database, which describes a named database. Decode it with [`Database::named`].
+    /// A value in LMDB's main database, which describes a named database. Decode it with [`DatabaseRecord::named`].
     Database(&'p [u8]),
     /// A large value of `bytes` bytes, stored in overflow pages. It begins after the head of the page
     /// `first`.
@@ -54,15 +54,15 @@ pub(super) struct MetaPage {
     pub(super) commit: usize,
     pub(super) last_page: usize,
     /// Lists the pages that this commit does not use.
-    pub(super) free_list: Database,
+    pub(super) free_list: DatabaseRecord,
     /// The database that lists the other databases by name.
-    pub(super) directory: Database,
+    pub(super) directory: DatabaseRecord,
     /// Whether magic, version and page size are those that LMDB expects when it opens the file.
     pub(super) is_signed: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Database {
+pub(super) struct DatabaseRecord {
     /// The number of the B-tree's root page; `None` if the database is empty.
     pub(super) root: Option<usize>,
     pub(super) depth: usize,
@@ -80,7 +80,7 @@ impl<'p> Page<'p> {
         word_at(self.0, 0)
     }
 
-    pub(super) fn is(self, kind: Kind) -> bool {
+    pub(super) fn is(self, kind: PageKind) -> bool {
         u16_at(self.0, WORD + 2) == Some(kind as usize)
     }
 
@@ -89,7 +89,7 @@ impl<'p> Page<'p> {
         let pointers = self.pointers()?;
         let first = self.first_node()?;
         let count = pointers.len();
-        let is_tree = self.is(Kind::Leaf) && count > 0 || self.is(Kind::Branch) && count > 1;
+        let is_tree = self.is(PageKind::Leaf) && count > 0 || self.is(PageKind::Branch) && count > 1;
         if !is_tree || first < HEAD_BYTES + 2 * count {
             return None;
         }
@@ -118,15 +118,15 @@ impl<'p> Page<'p> {
     /// The length in pages of the run of overflow pages that this page begins; `None` for any other kind of
     /// page.
     pub(super) fn overflow_pages(self) -> Option<usize> {
-        if self.is(Kind::Overflow) { u32_at(self.0, WORD + 4) } else { None }
+        if self.is(PageKind::Overflow) { u32_at(self.0, WORD + 4) } else { None }
     }
 
     pub(super) fn header(self) -> Option<MetaPage> {
         let bytes = self.0.get(HEAD_BYTES..)?;
         let databases = bytes.get(8 + 2 * WORD..)?;
         Some(MetaPage {
-            free_list: Database::decode(databases, FREE_LIST_FLAGS)?,
-            directory: Database::named(databases.get(DATABASE_BYTES..2 * DATABASE_BYTES)?)?,
+            free_list: DatabaseRecord::decode(databases, FREE_LIST_FLAGS)?,
+            directory: DatabaseRecord::named(databases.get(DATABASE_BYTES..2 * DATABASE_BYTES)?)?,
             last_page: word_at(databases, 2 * DATABASE_BYTES)?,
             commit: word_at(databases, 2 * DATABASE_BYTES + WORD)?,
             is_signed: bytes.starts_with(&MAGIC)
@@ -150,17 +150,17 @@ impl<'p> PageEntry<'p> {
     }
 
     /// The value of this entry of a leaf page.
-    pub(super) fn value(&self) -> Option<Value<'p>> {
+    pub(super) fn value(&self) -> Option<LeafValue<'p>> {
         match self.flags {
-            0 => self.rest.get(..self.size).map(Value::Here),
-            NODE_IS_DATABASE => self.rest.get(..self.size).map(Value::Database),
-            NODE_OVERFLOWS => Some(Value::Overflow { first: word_at(self.rest, 0)?, bytes: self.size }),
+            0 => self.rest.get(..self.size).map(LeafValue::Here),
+            NODE_IS_DATABASE => self.rest.get(..self.size).map(LeafValue::Database),
+            NODE_OVERFLOWS => Some(LeafValue::Overflow { first: word_at(self.rest, 0)?, bytes: self.size }),
             _ => None,
         }
     }
 }
 
-impl Database {
+impl DatabaseRecord {
     /// Decodes the description (root page, depth, size) of LMDB's main database, or of a named database that
     /// it lists.
     pub(super) fn named(bytes: &[u8]) -> Option<Self> {

@@ -19,14 +19,14 @@ use fogfun_core::state::base::BaseError;
 use fogfun_core::state::frame::encode_record;
 use fogfun_core::state::key::{Key, describe, group_number};
 use fogfun_core::value::key_group::KeyGroup;
-use fogfun_store::audit::{Damage, SUM_DIFFERS, unseal};
+use fogfun_store::audit::{KnownDamage, SUM_DIFFERS, unseal};
 use fogfun_store::coverage::LogCoverage;
-use fogfun_store::part::Part;
-use fogfun_store::{Base, Disk, LogPosition, OpenError};
+use fogfun_store::part::BaseChunk;
+use fogfun_store::{BaseWriter, LogDirectory, LogPosition, OpenError};
 
-use self::pages::{Entries, Pages};
-use self::plan::Plan;
-use self::tree::{KeyRange, Leaf};
+use self::pages::{Entries, PageReader};
+use self::plan::SalvagePlan;
+use self::tree::{KeyRange, LeafSummary};
 
 mod pages;
 mod plan;
@@ -34,8 +34,8 @@ mod tree;
 
 /// A damaged base, and the plan for its repair.
 pub struct Salvage {
-    pages: Pages,
-    plan: Plan,
+    pages: PageReader,
+    plan: SalvagePlan,
     /// The broker sessions that appear in the log, with their key groups. They are reported as possibly
     /// outdated if their group is damaged, even if the database has lost all their keys.
     sessions: BTreeSet<(u16, String)>,
@@ -60,12 +60,15 @@ pub enum SalvageError {
 
 impl Salvage {
     /// Reads the whole LMDB file and plans its repair. Returns `None` if it is undamaged.
-    pub fn survey<D: Disk>(file: &Path, log: &mut LogCoverage<'_, D>) -> Result<Option<Self>, SalvageError> {
-        let pages = Pages::open(file)?;
+    pub fn survey<D: LogDirectory>(
+        file: &Path,
+        log: &mut LogCoverage<'_, D>,
+    ) -> Result<Option<Self>, SalvageError> {
+        let pages = PageReader::open(file)?;
         if pages.is_of_other_word_size() {
             return Err(SalvageError::OtherWordSize);
         }
-        let Some(plan) = Plan::make(&pages, log)? else { return Ok(None) };
+        let Some(plan) = SalvagePlan::make(&pages, log)? else { return Ok(None) };
         let mut sessions = BTreeSet::new();
         log.keys(&mut |key| sessions.extend(session(key).map(|name| (group_number(key), name))))?;
         Ok(Some(Self { pages, plan, sessions }))
@@ -83,7 +86,7 @@ impl Salvage {
 
     /// Describes the loss: a line for each cause, with its key groups. Empty if the repair loses nothing.
     pub fn losses(&self) -> Vec<String> {
-        let mut damage = Damage::default();
+        let mut damage = KnownDamage::default();
         for group in self.doubtful_groups().filter_map(KeyGroup::from_number) {
             match self.loss_of(group.number()) {
                 // Skip this key group's line: `ALL_DOUBTFUL` already says that any entry of any group may be
@@ -110,8 +113,8 @@ impl Salvage {
     /// Copies the readable entries into the empty database `base`, without setting its log position. Writes a
     /// line to `ids` for each address or session of a doubtful key group that appears in any page, and for
     /// each such session in the log.
-    pub fn copy(&self, base: &mut impl Base, ids: &mut impl Write) -> Result<(), SalvageError> {
-        let mut part = Part { records: Vec::new(), next_key: Vec::new() };
+    pub fn copy(&self, base: &mut impl BaseWriter, ids: &mut impl Write) -> Result<(), SalvageError> {
+        let mut part = BaseChunk { records: Vec::new(), next_key: Vec::new() };
         let mut put = |entries: &Entries| {
             for (key, sealed) in entries {
                 encode_record(&mut part.records, key, Some(unseal(key, sealed)?));
@@ -163,7 +166,7 @@ impl Salvage {
         Ok(kept.iter().try_for_each(|address| writeln!(ids, "doubtful  {address}  (key group {group})"))?)
     }
 
-    fn entries(&self, leaf: &Leaf, group: u16) -> Result<Entries, SalvageError> {
+    fn entries(&self, leaf: &LeafSummary, group: u16) -> Result<Entries, SalvageError> {
         leaf.entries(&self.pages, group, self.plan.hidden()).ok_or(SalvageError::Unsteady)
     }
 }

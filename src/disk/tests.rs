@@ -11,7 +11,7 @@ use fogfun_core::state::epoch::{Epoch, TimeStamp};
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_kafka::values::{position_of, topic_number};
-use fogfun_store::{Base, Compression, LogEntry, LogPosition, Recovered, Store, StoreLimits};
+use fogfun_store::{BaseWriter, CompressionMode, LogEntry, LogPosition, RecoveredState, Store, StoreLimits};
 use fogfun_store::{StoreCommand, StoreEvent};
 
 use super::base::{LmdbBase, LmdbReader};
@@ -22,10 +22,10 @@ const LIMITS: StoreLimits = StoreLimits {
     segment_bytes: 256 * 1024,
     log_bytes_max: 1024 * 1024,
     fold_keys: 50,
-    compression: Compression::Lz4,
+    compression: CompressionMode::Lz4,
 };
 
-fn open(path: &Path) -> (Store<FileDisk, LmdbBase>, LmdbReader, Recovered, usize) {
+fn open(path: &Path) -> (Store<FileDisk, LmdbBase>, LmdbReader, RecoveredState, usize) {
     // A process that another test is starting holds a copy of the last lock until it executes its program.
     let disk = FileDisk::open_waiting(&path.join("log"), HANG).unwrap();
     let (base, reader) = LmdbBase::open(&path.join("base"), 16 << 20).unwrap();

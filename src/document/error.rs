@@ -29,7 +29,7 @@ pub struct LoadErrors {
 impl LoadErrors {
     /// Creates a single error without a position, for example for an unreadable file.
     pub fn of_file(file: &str, message: impl Into<String>, help: Option<String>) -> Self {
-        let mut report = ErrorCollector::new(Arc::new(Source::new(file, "")));
+        let mut report = ErrorCollector::new(Arc::new(SourceFile::new(file, "")));
         report.add(Span::NOWHERE, message, help);
         report.into_errors()
     }
@@ -122,12 +122,12 @@ impl Span {
 }
 
 #[derive(Debug, PartialEq, Eq, Default)]
-pub struct Source {
+pub struct SourceFile {
     file: String,
     text: String,
 }
 
-impl Source {
+impl SourceFile {
     pub fn new(file: &str, text: &str) -> Self {
         Self { file: file.to_owned(), text: text.to_owned() }
     }
@@ -152,7 +152,7 @@ impl Source {
 /// Gathers errors while a file is read.
 #[derive(Debug)]
 pub struct ErrorCollector {
-    source: Arc<Source>,
+    source: Arc<SourceFile>,
     errors: Vec<LoadError>,
     omitted: usize,
     /// The warnings found so far. They need no limit, because the number of values in the file bounds them.
@@ -164,7 +164,7 @@ pub struct ErrorCollector {
 }
 
 impl ErrorCollector {
-    pub fn new(source: Arc<Source>) -> Self {
+    pub fn new(source: Arc<SourceFile>) -> Self {
         Self {
             source,
             errors: Vec::new(),

@@ -12,11 +12,11 @@ use fogfun_core::value::TypeName;
 
 use super::error::{ErrorCollector, Span};
 use super::suggest;
-use super::yaml::{Entry, Value, Yaml, quotes};
+use super::yaml::{MappingEntry, Value, Yaml, quotes};
 
 /// A mapping that is being read.
 pub struct MappingReader<'n> {
-    entries: &'n [Entry],
+    entries: &'n [MappingEntry],
     place: Span,
     what: &'static str,
     known: Vec<&'static str>,
@@ -117,7 +117,7 @@ impl<'n> MappingReader<'n> {
             self.reject_others(hint, report);
             return;
         }
-        for Entry { key, key_place, .. } in self.others() {
+        for MappingEntry { key, key_place, .. } in self.others() {
             let message =
                 format!("unknown key `{key}` in {} is ignored, as in Stateful Functions", self.what);
             report.warn(*key_place, message, self.help(key, hint));
@@ -126,7 +126,7 @@ impl<'n> MappingReader<'n> {
 
     fn reject_others(&self, hint: MisplacedKeyHint, report: &mut ErrorCollector) {
         let mut misspelt = Vec::new();
-        for Entry { key, key_place, .. } in self.others() {
+        for MappingEntry { key, key_place, .. } in self.others() {
             let unused = self.known.iter().copied().filter(|known| self.key_place(known).is_none());
             misspelt.extend(suggest::nearest(key, unused));
             report.add(*key_place, format!("unknown key `{key}` in {}", self.what), self.help(key, hint));
@@ -135,7 +135,7 @@ impl<'n> MappingReader<'n> {
     }
 
     /// The entries whose keys have not been requested so far.
-    fn others(&self) -> impl Iterator<Item = &Entry> {
+    fn others(&self) -> impl Iterator<Item = &MappingEntry> {
         self.entries.iter().filter(|entry| !self.known.contains(&entry.key.as_str()))
     }
 
@@ -177,7 +177,7 @@ pub fn text<'n>(node: &'n Yaml, report: &mut ErrorCollector) -> Option<&'n str> 
         Value::Text(text) => Some(text),
         other => {
             // YAML reads an unquoted `{name}` as a mapping.
-            if let [Entry { key, value: Yaml { value: Value::Null, .. }, .. }] = node.entries() {
+            if let [MappingEntry { key, value: Yaml { value: Value::Null, .. }, .. }] = node.entries() {
                 let message = format!("expected a string, found {}", other.describe());
                 return report.reject(node.place, message, quotes(&format!("{{{key}}}")));
             }

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fogfun_core::connector::format::{Format, JSON_TYPENAME, RECORD_TYPENAME};
+use fogfun_core::connector::format::{JSON_TYPENAME, PayloadFormat, RECORD_TYPENAME};
 use fogfun_core::limits::FUNCTION_TYPE_BYTES_MAX;
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::credentials::TlsFiles;
@@ -17,54 +17,61 @@ use crate::fields::{self, MappingReader, parse_duration};
 use crate::settings::{FileUse, NamedFile};
 use crate::yaml::Yaml;
 
-pub fn format(node: &Yaml, report: &mut ErrorCollector) -> Option<Format> {
-    let words =
-        [("raw", Format::Raw), ("text", Format::Text), ("json", Format::Json), ("number", Format::Number)];
+pub fn format(node: &Yaml, report: &mut ErrorCollector) -> Option<PayloadFormat> {
+    let words = [
+        ("raw", PayloadFormat::Raw),
+        ("text", PayloadFormat::Text),
+        ("json", PayloadFormat::Json),
+        ("number", PayloadFormat::Number),
+    ];
     fields::one_of(node, &words, report)
 }
 
 pub fn value_type(
     fields: &mut MappingReader<'_>,
-    format: Option<Format>,
+    format: Option<PayloadFormat>,
     report: &mut ErrorCollector,
 ) -> Option<SmolStr> {
     let says_nothing = fields.key_place("format").is_none() && fields.key_place("valueType").is_none();
     let node = match format {
-        Some(Format::Raw) if says_nothing => {
+        Some(PayloadFormat::Raw) if says_nothing => {
             let help = "add `format: number`, `json` or `text`; for bytes, `valueType: example/reading`";
             report.add(fields.place(), "a topic is missing `format`", help.to_owned());
             fields.optional("valueType")
         }
-        Some(Format::Raw) => fields.required("valueType", "example/reading"),
+        Some(PayloadFormat::Raw) => fields.required("valueType", "example/reading"),
         _ => fields.optional("valueType"),
     };
     let Some(node) = node else {
-        return (format == Some(Format::Json)).then(|| JSON_TYPENAME.into());
+        return (format == Some(PayloadFormat::Json)).then(|| JSON_TYPENAME.into());
     };
     let text = fields::text(node, report)?;
 
     let allowed: &[&str] = match format? {
-        Format::Raw => &BUILTINS,
-        Format::Text => &[String::TYPENAME],
-        Format::Number => &[f64::TYPENAME, f32::TYPENAME, i32::TYPENAME, i64::TYPENAME, JSON_TYPENAME],
-        Format::Json => &[],
+        PayloadFormat::Raw => &BUILTINS,
+        PayloadFormat::Text => &[String::TYPENAME],
+        PayloadFormat::Number => &[f64::TYPENAME, f32::TYPENAME, i32::TYPENAME, i64::TYPENAME, JSON_TYPENAME],
+        PayloadFormat::Json => &[],
     };
     let is_builtin = text.starts_with(BUILTIN_NAMESPACE);
-    if text == RECORD_TYPENAME || allowed.contains(&text) || !is_builtin && format != Some(Format::Number) {
+    if text == RECORD_TYPENAME
+        || allowed.contains(&text)
+        || !is_builtin && format != Some(PayloadFormat::Number)
+    {
         return Some(text.into());
     }
 
     let (message, help) = match format? {
-        Format::Raw => (format!("there is no built-in type `{text}`"), suggest::help(text, BUILTINS)),
-        Format::Number => (
+        PayloadFormat::Raw => (format!("there is no built-in type `{text}`"), suggest::help(text, BUILTINS)),
+        PayloadFormat::Number => (
             format!("`format: number` cannot produce `{text}`"),
             suggest::help(text, allowed.iter().copied()),
         ),
-        Format::Text => (
+        PayloadFormat::Text => (
             format!("`format: text` cannot produce `{text}`"),
             format!("leave `valueType` out for `{}`, or use a custom type name", String::TYPENAME),
         ),
-        Format::Json => (
+        PayloadFormat::Json => (
             format!("`format: json` cannot produce `{text}`"),
             "use a custom type name; the value is the unchanged JSON text".into(),
         ),

@@ -8,7 +8,7 @@ use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, RetiredSession};
 use fogfun_core::state::key::Key;
 
 use crate::error::ErrorCollector;
-use crate::protocol::Protocol;
+use crate::protocol::ConnectorProtocol;
 use crate::settings::DeclaredSettings;
 use crate::yaml::Yaml;
 
@@ -19,7 +19,7 @@ pub struct MissingFeature {
     pub owns: fn(&Key<'_>) -> bool,
 }
 
-impl Protocol for MissingFeature {
+impl ConnectorProtocol for MissingFeature {
     fn kinds(&self) -> &[&'static str] {
         self.kinds
     }
@@ -60,7 +60,7 @@ mod tests {
     use fogfun_core::state::key::HASHED_INCARNATIONS;
 
     use super::*;
-    use crate::error::Source;
+    use crate::error::SourceFile;
 
     const KAFKA: MissingFeature = MissingFeature { feature: "kafka", kinds: &["a/ingress"], owns: |_| true };
     const OFFSET: Key<'static> = Key::Accepted { id: "a/b", incarnation: HASHED_INCARNATIONS, number: 0 };
@@ -74,7 +74,7 @@ mod tests {
     #[test]
     fn a_document_is_refused_with_the_name_of_the_feature() {
         let text = "id: a/b";
-        let mut report = ErrorCollector::new(Arc::new(Source::new("m", text)));
+        let mut report = ErrorCollector::new(Arc::new(SourceFile::new("m", text)));
         let documents = crate::yaml::read(text, None, &mut report);
         assert!(KAFKA.read("a/ingress", &documents[0], &mut report).is_none());
         let error = report.finish(()).unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! The trait [`Protocol`], through which the crate `module` uses a protocol such as Kafka or HTTP.
+//! The trait [`ConnectorProtocol`], through which the crate `module` uses a protocol such as Kafka or HTTP.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::yaml::Yaml;
 
 /// The kinds of ingress and egress of one protocol. Most protocols need only the first two methods.
 #[expect(unused_variables, reason = "the names document the parameters")]
-pub trait Protocol {
+pub trait ConnectorProtocol {
     /// The values of `kind:`.
     fn kinds(&self) -> &[&'static str];
 

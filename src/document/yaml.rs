@@ -32,13 +32,13 @@ pub enum Value {
     /// Any other scalar, variables replaced.
     Text(String),
     Sequence(Vec<Yaml>),
-    Mapping(Vec<Entry>),
+    Mapping(Vec<MappingEntry>),
     /// A value that already has an error. Callers report no further errors for it.
     Broken,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct Entry {
+pub struct MappingEntry {
     pub key: String,
     pub key_place: Span,
     pub value: Yaml,
@@ -46,7 +46,7 @@ pub struct Entry {
 
 impl Yaml {
     /// The entries of a mapping; none for another value.
-    pub fn entries(&self) -> &[Entry] {
+    pub fn entries(&self) -> &[MappingEntry] {
         if let Value::Mapping(entries) = &self.value { entries } else { &[] }
     }
 
@@ -60,14 +60,14 @@ impl Yaml {
     }
 
     /// Removes a key from a mapping, and returns its entry.
-    pub fn remove(&mut self, key: &str) -> Option<Entry> {
+    pub fn remove(&mut self, key: &str) -> Option<MappingEntry> {
         let Value::Mapping(entries) = &mut self.value else { return None };
         let index = entries.iter().position(|entry| entry.key == key)?;
         Some(entries.remove(index))
     }
 
     /// The entries of a document's `spec`, if that is a mapping.
-    pub fn spec_mut(&mut self) -> Option<&mut Vec<Entry>> {
+    pub fn spec_mut(&mut self) -> Option<&mut Vec<MappingEntry>> {
         let Value::Mapping(parts) = &mut self.value else { return None };
         let spec = parts.iter_mut().find(|part| part.key == "spec")?;
         if let Value::Mapping(entries) = &mut spec.value.value { Some(entries) } else { None }
@@ -125,14 +125,14 @@ pub fn read(
         report.add(Span::NOWHERE, message, None);
         return Vec::new();
     }
-    let mut builder = Builder {
+    let mut builder = TreeBuilder {
         environment,
         report,
         documents: Vec::new(),
         open: Vec::new(),
         anchors: BTreeMap::new(),
-        read: Size::default(),
-        anchored: Size::default(),
+        read: SubtreeSize::default(),
+        anchored: SubtreeSize::default(),
     };
     let mut parser = Parser::new_from_str(text);
     while let Some(event) = parser.next_event() {
@@ -152,30 +152,30 @@ pub fn read(
 }
 
 /// Parsing must stop. The reason is in the report.
-struct GiveUp;
+struct ParseAborted;
 
-struct Builder<'a> {
+struct TreeBuilder<'a> {
     environment: Option<&'a dyn Fn(&str) -> Option<String>>,
     report: &'a mut ErrorCollector,
     documents: Vec<Yaml>,
     open: Vec<OpenCollection>,
     /// Anchored values and how large they are.
-    anchors: BTreeMap<usize, Rc<(Yaml, Size)>>,
+    anchors: BTreeMap<usize, Rc<(Yaml, SubtreeSize)>>,
     /// The size read so far, with aliases expanded.
-    read: Size,
+    read: SubtreeSize,
     /// The size of the copies kept in `anchors`.
-    anchored: Size,
+    anchored: SubtreeSize,
 }
 
 /// The size of a value, including its descendants.
 #[derive(Clone, Copy, Default)]
-struct Size {
+struct SubtreeSize {
     nodes: usize,
     /// The bytes of all texts in it.
     bytes: usize,
 }
 
-impl Size {
+impl SubtreeSize {
     fn of_text(text: &Value) -> Self {
         Self { nodes: 1, bytes: if let Value::Text(text) = text { text.len() } else { 0 } }
     }
@@ -190,40 +190,41 @@ struct OpenCollection {
     place: Span,
     anchor: usize,
     /// The size read before this collection began.
-    read_before: Size,
-    collection: Collection,
+    read_before: SubtreeSize,
+    collection: CollectionKind,
 }
 
-enum Collection {
+enum CollectionKind {
     Sequence(Vec<Yaml>),
-    Mapping { entries: Vec<Entry>, merges: Vec<Yaml>, key: Option<(Option<String>, Span)> },
+    Mapping { entries: Vec<MappingEntry>, merges: Vec<Yaml>, key: Option<(Option<String>, Span)> },
 }
 
-impl Builder<'_> {
-    fn take(&mut self, event: Event<'_>, place: Span) -> Result<(), GiveUp> {
+impl TreeBuilder<'_> {
+    fn take(&mut self, event: Event<'_>, place: Span) -> Result<(), ParseAborted> {
         match event {
             Event::Scalar(text, style, anchor, tag) => {
                 let is_key = self.awaits_key();
                 let quoted = style != ScalarStyle::Plain || self.check_tag(tag.as_deref(), place);
                 let value = self.scalar(&text, quoted, is_key, place);
-                let size = Size::of_text(&value);
+                let size = SubtreeSize::of_text(&value);
                 self.count(size, place)?;
                 self.add(Yaml { place, value }, anchor, size)?;
             }
             Event::SequenceStart(anchor, tag) => {
                 self.check_tag(tag.as_deref(), place);
-                self.begin(Collection::Sequence(Vec::new()), anchor, place)?;
+                self.begin(CollectionKind::Sequence(Vec::new()), anchor, place)?;
             }
             Event::MappingStart(anchor, tag) => {
                 self.check_tag(tag.as_deref(), place);
-                let collection = Collection::Mapping { entries: Vec::new(), merges: Vec::new(), key: None };
+                let collection =
+                    CollectionKind::Mapping { entries: Vec::new(), merges: Vec::new(), key: None };
                 self.begin(collection, anchor, place)?;
             }
             Event::SequenceEnd | Event::MappingEnd => self.end()?,
             Event::Alias(anchor) => {
                 let Some(anchored) = self.anchors.get(&anchor).cloned() else {
                     self.report.add(place, "this alias refers to a value that contains it", None);
-                    return Err(GiveUp);
+                    return Err(ParseAborted);
                 };
                 let (node, size) = &*anchored;
                 self.count(*size, place)?;
@@ -232,19 +233,19 @@ impl Builder<'_> {
             }
             Event::DocumentEnd => {
                 self.anchors.clear();
-                self.anchored = Size::default();
+                self.anchored = SubtreeSize::default();
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn count(&mut self, size: Size, place: Span) -> Result<(), GiveUp> {
+    fn count(&mut self, size: SubtreeSize, place: Span) -> Result<(), ParseAborted> {
         self.read = self.read.and(size);
         self.check_size(place)
     }
 
-    fn check_size(&mut self, place: Span) -> Result<(), GiveUp> {
+    fn check_size(&mut self, place: Span) -> Result<(), ParseAborted> {
         let held = self.read.and(self.anchored);
         let too_much = if held.nodes > MODULE_NODES_MAX {
             format!("{MODULE_NODES_MAX} values")
@@ -255,28 +256,28 @@ impl Builder<'_> {
         };
         let message = format!("the file has more than {too_much}, with its aliases expanded");
         self.report.add(place, message, None);
-        Err(GiveUp)
+        Err(ParseAborted)
     }
 
-    fn begin(&mut self, collection: Collection, anchor: usize, place: Span) -> Result<(), GiveUp> {
+    fn begin(&mut self, collection: CollectionKind, anchor: usize, place: Span) -> Result<(), ParseAborted> {
         if self.open.len() >= MODULE_DEPTH_MAX {
             too_deep(place, self.report);
-            return Err(GiveUp);
+            return Err(ParseAborted);
         }
         let read_before = self.read;
-        self.count(Size { nodes: 1, bytes: 0 }, place)?;
+        self.count(SubtreeSize { nodes: 1, bytes: 0 }, place)?;
         self.open.push(OpenCollection { place, anchor, read_before, collection });
         Ok(())
     }
 
-    fn end(&mut self) -> Result<(), GiveUp> {
+    fn end(&mut self) -> Result<(), ParseAborted> {
         let Some(open) = self.open.pop() else { return Ok(()) };
         let value = match open.collection {
-            Collection::Sequence(items) => Value::Sequence(items),
-            Collection::Mapping { entries, merges, .. } => Value::Mapping(self.merged(entries, merges)),
+            CollectionKind::Sequence(items) => Value::Sequence(items),
+            CollectionKind::Mapping { entries, merges, .. } => Value::Mapping(self.merged(entries, merges)),
         };
         let node = Yaml { place: open.place, value };
-        let size = Size {
+        let size = SubtreeSize {
             nodes: self.read.nodes - open.read_before.nodes,
             bytes: self.read.bytes - open.read_before.bytes,
         };
@@ -284,7 +285,7 @@ impl Builder<'_> {
     }
 
     /// Adds a finished value to its parent, or to the documents.
-    fn add(&mut self, node: Yaml, anchor: usize, size: Size) -> Result<(), GiveUp> {
+    fn add(&mut self, node: Yaml, anchor: usize, size: SubtreeSize) -> Result<(), ParseAborted> {
         if anchor > 0 {
             self.anchored = self.anchored.and(size);
             self.check_size(node.place)?;
@@ -294,8 +295,8 @@ impl Builder<'_> {
         match self.open.last_mut().map(|open| &mut open.collection) {
             None if node.value == Value::Null => {}
             None => self.documents.push(node),
-            Some(Collection::Sequence(items)) => items.push(node),
-            Some(Collection::Mapping { entries, merges, key }) => match key.take() {
+            Some(CollectionKind::Sequence(items)) => items.push(node),
+            Some(CollectionKind::Mapping { entries, merges, key }) => match key.take() {
                 None => *key = Some(key_of(node, self.report)),
                 Some((None, _)) => {}
                 Some((Some(name), _)) if name == MERGE_KEY => merges.push(node),
@@ -309,14 +310,14 @@ impl Builder<'_> {
                         self.report.add(key_place, message, help);
                         return Ok(());
                     }
-                    entries.push(Entry { key: name, key_place, value: node });
+                    entries.push(MappingEntry { key: name, key_place, value: node });
                 }
             },
         }
         Ok(())
     }
 
-    fn merged(&mut self, mut entries: Vec<Entry>, merges: Vec<Yaml>) -> Vec<Entry> {
+    fn merged(&mut self, mut entries: Vec<MappingEntry>, merges: Vec<Yaml>) -> Vec<MappingEntry> {
         for merge in merges {
             let sources = match merge.value {
                 Value::Sequence(items) => items,
@@ -345,7 +346,7 @@ impl Builder<'_> {
     fn awaits_key(&self) -> bool {
         matches!(
             self.open.last(),
-            Some(OpenCollection { collection: Collection::Mapping { key: None, .. }, .. })
+            Some(OpenCollection { collection: CollectionKind::Mapping { key: None, .. }, .. })
         )
     }
 

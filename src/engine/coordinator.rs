@@ -35,10 +35,10 @@ use fogfun_core::admin::{AlarmKind, ClockState, NodeStatus};
 use fogfun_core::backoff::Backoff;
 use fogfun_core::state::epoch::{Epoch, TimeStamp};
 use fogfun_store::{LogEntry, LogFill, StoreCommand, StoreEvent};
-use fogfun_worker::io::{Activity, Broadcast, ConnectorIndex, QUICK_CALL, WorkerIndex};
+use fogfun_worker::io::{Broadcast, ConnectorIndex, QUICK_CALL, WorkerActivity, WorkerIndex};
 pub use io::{CoordinatorInput, CoordinatorOutput};
 pub use pace::Pacing;
-use pace::{CutPacer, LateCuts};
+use pace::{CutPacer, DeferrableEpochLimiter};
 
 use super::time::downtime_ms;
 
@@ -71,7 +71,7 @@ pub struct CoordinatorConfig {
 pub struct EpochCoordinator {
     config: CoordinatorConfig,
     outputs: VecDeque<CoordinatorOutput>,
-    activities: Vec<Activity>,
+    activities: Vec<WorkerActivity>,
     phase: CommitPhase,
     store: StorePhase,
     /// The index of the last entry passed to the store.
@@ -81,7 +81,7 @@ pub struct EpochCoordinator {
     /// The changes of connectors' sessions that are not in the log yet: the newest one for each key.
     records: BTreeMap<Vec<u8>, PendingRecord>,
     pace: CutPacer,
-    late_cuts: LateCuts,
+    late_cuts: DeferrableEpochLimiter,
     last_cut: Option<Instant>,
     last_sync: Option<Instant>,
     last_stamp: Instant,
@@ -147,14 +147,14 @@ impl EpochCoordinator {
         let log = config.log;
         let mut coordinator = Self {
             outputs: VecDeque::new(),
-            activities: vec![Activity::default(); config.workers],
+            activities: vec![WorkerActivity::default(); config.workers],
             phase: CommitPhase::None,
             store: StorePhase::Idle,
             entry: config.entry,
             proposed: VecDeque::new(),
             records: BTreeMap::new(),
             pace: CutPacer::new(config.pacing, config.pause),
-            late_cuts: LateCuts::new(config.late),
+            late_cuts: DeferrableEpochLimiter::new(config.late),
             last_cut: None,
             last_sync: None,
             last_stamp: now,
@@ -297,7 +297,7 @@ impl EpochCoordinator {
     /// The earliest time to end an epoch whose first change happened at `first_effect`. It stays open for
     /// busy workers and for quick remote calls, so that the work caused by a change joins the same epoch.
     fn ripe_at(&self, first_effect: Instant) -> Instant {
-        let ripe = if self.is_at_rest() { first_effect } else { first_effect + self.config.epoch_age };
+        let ripe = if self.are_workers_idle() { first_effect } else { first_effect + self.config.epoch_age };
         let waits_for_reply = self.activities.iter().any(|activity| activity.expects_reply)
             && !self.activities.iter().any(|activity| activity.has_result);
         // While a remote function works through queued messages, the workers are idle between its replies.
@@ -307,8 +307,8 @@ impl EpochCoordinator {
     }
 
     /// Whether the workers' last reports show nothing runnable and no message in transit.
-    fn is_at_rest(&self) -> bool {
-        let total = |count: fn(&Activity) -> u64| self.activities.iter().map(count).sum::<u64>();
+    fn are_workers_idle(&self) -> bool {
+        let total = |count: fn(&WorkerActivity) -> u64| self.activities.iter().map(count).sum::<u64>();
         !self.activities.iter().any(|activity| activity.runnable)
             && total(|activity| activity.sent) == total(|activity| activity.handled)
     }

@@ -7,7 +7,7 @@ use fogfun_worker::io::{Broadcast, ShellRequest, WorkerInput, WorkerOutput};
 use crate::coordinator::{CoordinatorInput, CoordinatorOutput};
 
 #[derive(Debug)]
-pub enum Delivery {
+pub enum RoutedInput {
     Worker(WorkerIndex, WorkerInput),
     EveryWorker(Broadcast),
     Coordinator(CoordinatorInput),
@@ -17,7 +17,7 @@ pub enum Delivery {
     ShellRequest(WorkerIndex, ShellRequest),
 }
 
-impl Delivery {
+impl RoutedInput {
     pub fn of_worker(from: WorkerIndex, output: WorkerOutput) -> Self {
         match output {
             WorkerOutput::Channel { to, items } => Self::Worker(to, WorkerInput::Channel { from, items }),

@@ -1,6 +1,6 @@
 //! The engine: the workers and the coordinator of one board, joined into one state machine.
 //!
-//! Each state machine emits outputs, and [`Delivery`] names their receiver. The engine delivers outputs for
+//! Each state machine emits outputs, and [`RoutedInput`] names their receiver. The engine delivers outputs for
 //! its own thread directly and returns the others to the shell (the I/O code around the engine):
 //!
 //! ```text
@@ -23,7 +23,7 @@ pub mod leadership_check;
 pub mod start;
 pub mod time;
 
-pub use delivery::Delivery;
+pub use delivery::RoutedInput;
 use embassy_time::Instant;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::key_group::WorkerIndex;
@@ -45,18 +45,18 @@ pub struct Engine<B, N> {
 
 impl<B: BaseRead, N: InvocationMonitor> Engine<B, N> {
     /// Passes a delivery to its receiver, or returns it if the receiver is on another thread.
-    pub fn deliver(&mut self, now: Instant, delivery: Delivery) -> Option<Delivery> {
+    pub fn deliver(&mut self, now: Instant, delivery: RoutedInput) -> Option<RoutedInput> {
         match delivery {
-            Delivery::Coordinator(input) => self.coordinator.handle_input(now, input),
-            Delivery::Worker(WorkerIndex(index), input) => match self.workers.get_mut(index) {
+            RoutedInput::Coordinator(input) => self.coordinator.handle_input(now, input),
+            RoutedInput::Worker(WorkerIndex(index), input) => match self.workers.get_mut(index) {
                 Some(worker) => worker.handle_input(now, input),
-                None => return Some(Delivery::Worker(WorkerIndex(index), input)),
+                None => return Some(RoutedInput::Worker(WorkerIndex(index), input)),
             },
-            Delivery::EveryWorker(broadcast) => {
+            RoutedInput::EveryWorker(broadcast) => {
                 for worker in &mut self.workers {
                     worker.handle_input(now, WorkerInput::Broadcast(broadcast));
                 }
-                return Some(Delivery::EveryWorker(broadcast));
+                return Some(RoutedInput::EveryWorker(broadcast));
             }
             outside => return Some(outside),
         }
@@ -64,18 +64,18 @@ impl<B: BaseRead, N: InvocationMonitor> Engine<B, N> {
     }
 
     /// Returns the next output of any state machine, whatever its receiver.
-    pub fn poll_delivery(&mut self) -> Option<Delivery> {
+    pub fn poll_delivery(&mut self) -> Option<RoutedInput> {
         if let Some(output) = self.coordinator.poll_output() {
-            return Some(Delivery::of_coordinator(output));
+            return Some(RoutedInput::of_coordinator(output));
         }
         self.workers.iter_mut().enumerate().find_map(|(index, worker)| {
-            worker.poll_output().map(|output| Delivery::of_worker(WorkerIndex(index), output))
+            worker.poll_output().map(|output| RoutedInput::of_worker(WorkerIndex(index), output))
         })
     }
 
     /// Returns the next output that leaves this thread. A returned broadcast has already reached the local
     /// workers.
-    pub fn poll_output(&mut self, now: Instant) -> Option<Delivery> {
+    pub fn poll_output(&mut self, now: Instant) -> Option<RoutedInput> {
         loop {
             let delivery = self.poll_delivery()?;
             let outside = self.deliver(now, delivery);

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::compute::Mode;
+use fogfun_core::compute::ComputeMode;
 use fogfun_core::connector::flink_move::is_phase_key;
 use fogfun_core::connector::io::SessionStart;
 use fogfun_core::limits::WorkerLimits;
@@ -20,10 +20,10 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame;
 use fogfun_core::state::key::group_of;
 use fogfun_core::state::migration::is_migration_key;
-use fogfun_core::support::Features;
+use fogfun_core::support::DataFeatures;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_core::wiring::Wiring;
-use fogfun_store::{LogFill, Recovered, StoreEvent, StoreFailure};
+use fogfun_store::{LogFill, RecoveredState, StoreEvent, StoreFailure};
 use fogfun_worker::{InvocationMonitor, Suspect, Worker, WorkerConfig, WorkerStart};
 
 use super::coordinator::{CoordinatorConfig, CoordinatorInput, EpochCoordinator, Pacing};
@@ -33,14 +33,14 @@ pub struct EngineConfig {
     pub application: Arc<dyn Wiring>,
     pub placement: Placement,
     pub limits: WorkerLimits,
-    pub features: Features,
+    pub features: DataFeatures,
     pub pause: Duration,
     pub late: Duration,
     pub epoch_age: Duration,
     /// Seeds jitter; differs at each start.
     pub seed: u64,
     pub suspects: Vec<Suspect>,
-    pub compute: Mode,
+    pub compute: ComputeMode,
     /// False for a CLI command on a stopped node's directory: the engine then only answers admin requests.
     pub is_served: bool,
 }
@@ -82,7 +82,7 @@ impl EncodedRecords {
 }
 
 impl EngineConfig {
-    pub fn coordinator(&self, recovered: &Recovered, now: Instant) -> EpochCoordinator {
+    pub fn coordinator(&self, recovered: &RecoveredState, now: Instant) -> EpochCoordinator {
         let config = CoordinatorConfig {
             workers: self.placement.worker_count(),
             pause: self.pause,
@@ -105,7 +105,11 @@ impl EngineConfig {
         coordinator
     }
 
-    pub fn workers(self, recovered: &Recovered, replay: LogReplay) -> impl Iterator<Item = WorkerSeed> {
+    pub fn workers(
+        self,
+        recovered: &RecoveredState,
+        replay: LogReplay,
+    ) -> impl Iterator<Item = WorkerBlueprint> {
         let sessions = match recovered.degraded {
             _ if recovered.is_alone => SessionStart::Alone { is_clean: recovered.degraded.is_some() },
             // After data loss, start clean MQTT sessions, because the brokers' sessions may be ahead of the
@@ -137,14 +141,14 @@ impl EngineConfig {
                 compute: self.compute,
                 renames: self.application.renames(),
             };
-            WorkerSeed { awaits_downtime, is_shared, config, start, records }
+            WorkerBlueprint { awaits_downtime, is_shared, config, start, records }
         })
     }
 }
 
 /// Everything that is needed to build a worker, except its reader of the LMDB base. It can be sent to the
 /// worker's thread.
-pub struct WorkerSeed {
+pub struct WorkerBlueprint {
     awaits_downtime: bool,
     /// Whether the log is replicated to other boards.
     is_shared: bool,
@@ -153,7 +157,7 @@ pub struct WorkerSeed {
     records: EncodedRecords,
 }
 
-impl WorkerSeed {
+impl WorkerBlueprint {
     pub fn index(&self) -> WorkerIndex {
         self.config.index
     }

@@ -16,14 +16,14 @@
 //! **Invariant.** A frame has a proven pair (runtime time and synchronised Unix time, read together) only if
 //! the process that wrote the frame read that pair. With an older pair, a later start would subtract a
 //! downtime from durations that began after that downtime. So a node that writes a frame, and ends before its
-//! clock is synchronised, [loses the downtime](ClockReadings::has_lost_downtime).
+//! clock is synchronised, [loses the downtime](StartupClocks::has_lost_downtime).
 
 use embassy_time::Instant;
 use fogfun_core::state::epoch::TimeStamp;
 
 /// The clock readings that are available when a node starts, apart from the time stamp in the log.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ClockReadings {
+pub struct StartupClocks {
     /// The current runtime time, according to a clock that kept running while the node was down.
     pub continued: Option<Instant>,
     /// A value that the node's own clock (runtime time) had reached before a reboot, in milliseconds; 0 if
@@ -37,7 +37,7 @@ pub struct ClockReadings {
     pub was_synchronised: bool,
 }
 
-impl ClockReadings {
+impl StartupClocks {
     /// Returns the runtime time at which the node resumes, and sets the last frame's `stamp` to it. The stamp
     /// keeps its wall-clock reading (`proven`) only if the downtime is unknown and must be computed later.
     pub fn resume(self, stamp: &mut TimeStamp) -> Instant {
@@ -89,14 +89,14 @@ mod tests {
     const WALL_MS: u64 = 1_700_000_000_000;
     const PROVEN: Option<(u64, u64)> = Some((400, WALL_MS));
 
-    fn resumed(readings: ClockReadings, proven: Option<(u64, u64)>) -> (u64, Option<(u64, u64)>) {
+    fn resumed(readings: StartupClocks, proven: Option<(u64, u64)>) -> (u64, Option<(u64, u64)>) {
         let mut stamp = TimeStamp { runtime_ms: 900, proven };
         assert_eq!(readings.resume(&mut stamp).as_millis(), stamp.runtime_ms);
         (stamp.runtime_ms, stamp.proven)
     }
 
-    fn synchronised(wall_ms: u64) -> ClockReadings {
-        ClockReadings { wall_ms: Some(wall_ms), ..ClockReadings::default() }
+    fn synchronised(wall_ms: u64) -> StartupClocks {
+        StartupClocks { wall_ms: Some(wall_ms), ..StartupClocks::default() }
     }
 
     #[test]
@@ -114,7 +114,7 @@ mod tests {
     fn a_clock_that_ran_on_overrules_the_wall_clock() {
         for (continued_ms, expected_ms) in [(5_000, 5_000), (100, 900)] {
             let continued = Some(Instant::from_millis(continued_ms));
-            let readings = ClockReadings { continued, ..synchronised(WALL_MS + 60_000) };
+            let readings = StartupClocks { continued, ..synchronised(WALL_MS + 60_000) };
             assert_eq!(resumed(readings, PROVEN), (expected_ms, None));
         }
     }
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn a_restart_awaits_the_downtime_of_a_start_that_has_written_no_frame() {
         let continued = Some(Instant::from_millis(5_000));
-        let readings = ClockReadings { continued, awaited: PROVEN, ..ClockReadings::default() };
+        let readings = StartupClocks { continued, awaited: PROVEN, ..StartupClocks::default() };
 
         assert_eq!(resumed(readings, PROVEN), (5_000, PROVEN));
         assert_eq!(resumed(readings, Some((800, WALL_MS + 60_000))), (5_000, None));
@@ -130,17 +130,17 @@ mod tests {
 
     #[test]
     fn a_downtime_is_lost_if_a_run_has_ended_before_its_clock_was_synchronised() {
-        let reboot = ClockReadings { was_synchronised: true, ..synchronised(WALL_MS) };
-        let restart = ClockReadings { continued: Some(Instant::from_millis(5_000)), ..reboot };
+        let reboot = StartupClocks { was_synchronised: true, ..synchronised(WALL_MS) };
+        let restart = StartupClocks { continued: Some(Instant::from_millis(5_000)), ..reboot };
 
         for (case, readings, proven, is_lost) in [
-            ("a second power cut", ClockReadings { awaited: PROVEN, ..reboot }, None, true),
+            ("a second power cut", StartupClocks { awaited: PROVEN, ..reboot }, None, true),
             ("a second power cut, and another leader", reboot, None, true),
-            ("a restart before the clock is set", ClockReadings { awaited: PROVEN, ..restart }, None, true),
-            ("the clock was set in time", ClockReadings { awaited: Some((1, 1)), ..reboot }, PROVEN, false),
+            ("a restart before the clock is set", StartupClocks { awaited: PROVEN, ..restart }, None, true),
+            ("the clock was set in time", StartupClocks { awaited: Some((1, 1)), ..reboot }, PROVEN, false),
             ("a restart while the time server is away", restart, None, false),
             ("a new directory", synchronised(WALL_MS), None, false),
-            ("a clock that was never synchronised", ClockReadings::default(), None, false),
+            ("a clock that was never synchronised", StartupClocks::default(), None, false),
         ] {
             assert_eq!(readings.has_lost_downtime(TimeStamp { runtime_ms: 900, proven }), is_lost, "{case}");
         }
@@ -148,9 +148,9 @@ mod tests {
 
     #[test]
     fn an_unsynchronised_start_continues_where_the_node_stopped_and_awaits_the_downtime() {
-        assert_eq!(resumed(ClockReadings::default(), PROVEN), (900, PROVEN));
+        assert_eq!(resumed(StartupClocks::default(), PROVEN), (900, PROVEN));
         assert_eq!(
-            resumed(ClockReadings { reached_ms: 7_000, ..ClockReadings::default() }, PROVEN),
+            resumed(StartupClocks { reached_ms: 7_000, ..StartupClocks::default() }, PROVEN),
             (7_000, PROVEN)
         );
     }

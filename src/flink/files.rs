@@ -5,13 +5,15 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use fogfun_core::remote::url::{Server, Url, UrlError};
+use fogfun_core::remote::url::{ServerAddress, Url, UrlError};
 use fogfun_core::state::epoch::utc;
-use fogfun_kafka::config::{Cluster, EARLIEST, Ingress, KafkaConfig, LATEST, Mechanism, Role, Start};
+use fogfun_kafka::config::{
+    ClusterConfig, EARLIEST, IngressConfig, KafkaConfig, LATEST, Role, SaslMechanism, StartPosition,
+};
 
 use super::parcel::Parcel;
 use super::topics::{WANTED, own_cluster};
-use super::{DOOR, Deployment, RECORD_OF, RecordPath};
+use super::{DOOR, FlinkApplication, RECORD_OF, RecordPath};
 
 /// The file name of the module for Flink. `fogfun flink files` overwrites this file at each run, while the
 /// user may edit the others.
@@ -36,12 +38,12 @@ pub struct ServeSettings<'a> {
 /// Generates the files with which Flink runs the application, and returns each one's name and text.
 /// `offset_ms` is Unix time minus runtime time.
 pub fn files(
-    deployment: &Deployment,
+    deployment: &FlinkApplication,
     serving: &ServeSettings<'_>,
     offset_ms: i64,
     read: &dyn Fn(&Path) -> io::Result<String>,
 ) -> Result<Vec<(&'static str, String)>, FilesError> {
-    let Server::Tcp { host, port } = Url::parse(serving.url)?.server else {
+    let ServerAddress::Tcp { host, port } = Url::parse(serving.url)?.server else {
         return Err(FilesError::NotTcp);
     };
     let tags: String = deployment.outline.namespaces.iter().map(|namespace| tag_of(namespace)).collect();
@@ -87,7 +89,7 @@ pub fn tag_of(namespace: &str) -> String {
 }
 
 /// The topics that must exist before the job starts.
-pub fn topics(deployment: &Deployment) -> Vec<String> {
+pub fn topics(deployment: &FlinkApplication) -> Vec<String> {
     let mut topics = match &deployment.edge {
         RecordPath::Node(config) => vec![config.topic_in()],
         RecordPath::Kafka(all) => all.iter().flat_map(|config| config.topics()).map(str::to_owned).collect(),
@@ -97,7 +99,7 @@ pub fn topics(deployment: &Deployment) -> Vec<String> {
 }
 
 fn module(
-    deployment: &Deployment,
+    deployment: &FlinkApplication,
     url: &str,
     read: &dyn Fn(&Path) -> io::Result<String>,
 ) -> io::Result<String> {
@@ -113,7 +115,7 @@ fn module(
         ));
     }
 
-    let head = |direction: &str, id: &str, cluster: &Cluster, first: &str| {
+    let head = |direction: &str, id: &str, cluster: &ClusterConfig, first: &str| {
         let id = json_string(id);
         let address = json_string(&cluster.place());
         let properties = properties(cluster, read)?;
@@ -122,7 +124,7 @@ fn module(
              properties:\n    - {first}\n{properties}"
         ))
     };
-    let egress = |id: &str, cluster: &Cluster| {
+    let egress = |id: &str, cluster: &ClusterConfig| {
         let semantic = "  deliverySemantic: {type: exactly-once, transactionTimeout: 15min}\n";
         head("egress", id, cluster, "acks: all").map(|head| head + semantic)
     };
@@ -168,16 +170,16 @@ fn module(
 
 /// Generates the YAML keys of Flink's ingress that say what it reads. The value type contains the topic's
 /// name, so that `serve` can find the topic's `format`.
-fn reading(ingress: &Ingress, job: &str) -> String {
+fn reading(ingress: &IngressConfig, job: &str) -> String {
     let end = |time: i64| if time == EARLIEST { "earliest" } else { "latest" };
     let start = match &ingress.start {
-        Start::Time(time @ (EARLIEST | LATEST)) => end(*time).to_owned(),
-        Start::Time(time) => {
+        StartPosition::Time(time @ (EARLIEST | LATEST)) => end(*time).to_owned(),
+        StartPosition::Time(time) => {
             let date = utc(time.cast_unsigned()).replace(" UTC", "");
             format!("date, date: \"{date}.{:03} +0000\"", time % 1000)
         }
-        Start::Offsets(all) if all.is_empty() => "group-offsets".to_owned(),
-        Start::Offsets(all) => {
+        StartPosition::Offsets(all) if all.is_empty() => "group-offsets".to_owned(),
+        StartPosition::Offsets(all) => {
             let all: Vec<_> = all.iter().map(|it| format!("{{\"{}/{}\": {}}}", it.0, it.1, it.2)).collect();
             format!("specific-offsets, offsets: [{}]", all.join(", "))
         }
@@ -198,7 +200,7 @@ fn reading(ingress: &Ingress, job: &str) -> String {
 
 /// Generates the TLS and login properties for Flink's Kafka client. Passwords and certificates are inlined,
 /// so Flink needs no files.
-fn properties(cluster: &Cluster, read: &dyn Fn(&Path) -> io::Result<String>) -> io::Result<String> {
+fn properties(cluster: &ClusterConfig, read: &dyn Fn(&Path) -> io::Result<String>) -> io::Result<String> {
     let mut text = String::new();
     let mut set = |name: &str, value: &str| text += &format!("    - {name}: {}\n", json_string(value));
 
@@ -213,7 +215,7 @@ fn properties(cluster: &Cluster, read: &dyn Fn(&Path) -> io::Result<String>) -> 
         let password = in_file.as_deref().map(|text| text.trim_end_matches(['\r', '\n']));
         let password =
             password.or(login.password.as_ref().map(|secret| secret.0.as_str())).unwrap_or_default();
-        let module = if login.mechanism == Mechanism::Plain { "plain.Plain" } else { "scram.Scram" };
+        let module = if login.mechanism == SaslMechanism::Plain { "plain.Plain" } else { "scram.Scram" };
         let user = json_string(&login.user);
         let password = json_string(password);
         set("sasl.mechanism", login.mechanism.name());

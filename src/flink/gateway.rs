@@ -10,7 +10,7 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ConnectorStatus, DeadLetterKind};
 use fogfun_core::connector::flink_move::{
-    FAILED, FunctionsLeft, GATEWAY, LaggingBoards, OPERATION, PHASE_KEY, RELAYED, TIMER,
+    FAILED, FunctionsMovedNotice, GATEWAY, LaggingBoards, OPERATION, PHASE_KEY, RELAYED, TIMER,
 };
 use fogfun_core::connector::io::{self, ConnectorInput, ConnectorNotice, IntakeState, SessionStart};
 use fogfun_core::connector::{
@@ -74,8 +74,8 @@ enum StartupScan {
 }
 
 impl Gateway {
-    pub(super) fn new(now: Instant, config: Arc<FlinkConfig>, opening: ConnectorStart<'_>) -> Self {
-        let ConnectorStart { mut stored, start, identity, memory_bytes, seed, .. } = opening;
+    pub(super) fn new(now: Instant, config: Arc<FlinkConfig>, connector_start: ConnectorStart<'_>) -> Self {
+        let ConnectorStart { mut stored, start, identity, memory_bytes, seed, .. } = connector_start;
         let progress = stored.iter().position(|(key, _)| Key::decode(key) == Some(PHASE_KEY));
         let progress = progress.map(|position| stored.remove(position).1).unwrap_or_default();
         let mut gateway = Self {
@@ -223,7 +223,7 @@ impl Connector for Gateway {
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &io::DriverParcel, _: &mut dyn WorkerApi) {
+    fn handle_parcel(&mut self, parcel: &io::DriverMessage, _: &mut dyn WorkerApi) {
         match parcel.get() {
             Some(LaggingBoards(boards)) => self.steps.lagging = Some(boards.clone()),
             None => self.steps.report = parcel.get().cloned(),
@@ -274,7 +274,7 @@ impl Connector for Gateway {
         }
 
         if steps.has_left() && !std::mem::replace(&mut self.has_told_shell, true) {
-            worker.send_now(io::DriverParcel::new(FunctionsLeft));
+            worker.send_now(io::DriverMessage::new(FunctionsMovedNotice));
         }
         let is_away = steps.is_flink_away(now);
         if std::mem::replace(&mut self.is_flink_away, is_away) != is_away {

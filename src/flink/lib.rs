@@ -33,7 +33,7 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 use fogfun_core::connector::flink_move::GATEWAY;
-use fogfun_core::connector::format::Format;
+use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::connector::probe::{PeerProbe, ProbePurpose};
 use fogfun_core::connector::{BrokerAddress, Connector, ConnectorConfig, ConnectorRole, ConnectorStart};
 use fogfun_core::limits::Limit;
@@ -41,7 +41,7 @@ use fogfun_core::remote::config::{EndpointConfig, RetryPolicy};
 use fogfun_core::remote::extension::NamedZone;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::TlsFiles;
-use fogfun_kafka::config::{Cluster, Egress, KafkaConfig, Role};
+use fogfun_kafka::config::{ClusterConfig, EgressConfig, KafkaConfig, Role};
 pub use gateway::outdated;
 
 /// The settings of `fogfun.flink.v1/cluster`.
@@ -49,7 +49,7 @@ pub use gateway::outdated;
 pub struct FlinkConfig {
     /// The name of Flink's job. The two topics are called `NAME.in` and `NAME.out`.
     pub name: String,
-    pub cluster: Cluster,
+    pub cluster: ClusterConfig,
     /// The URL at which Flink reaches `serve`.
     pub functions: String,
     pub outline: ApplicationSummary,
@@ -70,7 +70,7 @@ pub struct ApplicationSummary {
 }
 
 /// An application as it runs on Flink.
-pub struct Deployment {
+pub struct FlinkApplication {
     /// The name of the job, with which the names of its own topics begin.
     pub name: String,
     pub outline: ApplicationSummary,
@@ -96,7 +96,7 @@ pub enum RecordPath {
     Kafka(Vec<Arc<KafkaConfig>>),
 }
 
-impl Deployment {
+impl FlinkApplication {
     /// The timeout of Flink's requests to `serve`. It is eight times the longest call timeout, and at least
     /// 300 s, because finding a message that hangs its program takes several timeouts.
     fn call_seconds(&self) -> u64 {
@@ -143,8 +143,12 @@ fn topic_out(name: &str) -> String {
     format!("{name}.out")
 }
 
-fn probe(cluster: &Cluster, topic: String) -> Arc<KafkaConfig> {
-    let role = Role::Egress(Egress { topic: Some(topic.into()), format: Format::Raw, batch_bytes_max: 0 });
+fn probe(cluster: &ClusterConfig, topic: String) -> Arc<KafkaConfig> {
+    let role = Role::Egress(EgressConfig {
+        topic: Some(topic.into()),
+        format: PayloadFormat::Raw,
+        batch_bytes_max: 0,
+    });
     Arc::new(KafkaConfig { name: GATEWAY, cluster: cluster.clone(), role })
 }
 
@@ -187,8 +191,8 @@ impl ConnectorConfig for FlinkConfig {
         true
     }
 
-    fn open(self: Arc<Self>, now: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
-        Box::new(gateway::Gateway::new(now, self, opening))
+    fn open(self: Arc<Self>, now: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {
+        Box::new(gateway::Gateway::new(now, self, start))
     }
 
     fn tls_files(&self) -> Option<&TlsFiles> {

@@ -19,14 +19,14 @@ pub enum Parcel {
     #[n(1)]
     Hello(#[n(0)] Hello),
     #[n(2)]
-    Welcome(#[n(0)] Welcome),
+    Welcome(#[n(0)] HelloReply),
     #[n(3)]
-    States(#[n(0)] States),
+    States(#[n(0)] MovedStates),
     /// A timer that moves to Flink: the move's id, the due time, and the delayed message.
     #[n(4)]
     Timer(#[n(0)] u64, #[n(1)] u64, #[n(2)] ByteVec),
     #[n(5)]
-    Receipt(#[n(0)] Receipt),
+    Receipt(#[n(0)] TransferReceipt),
 }
 
 /// A test record that the node sends through Kafka and Flink to `serve`, whose answer shows that the whole
@@ -45,7 +45,7 @@ pub struct Hello {
 }
 
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
-pub struct Welcome {
+pub struct HelloReply {
     #[n(0)]
     pub hello: Hello,
     /// The id of the move that has claimed Flink's job as its own; `None` if no move has.
@@ -63,7 +63,7 @@ pub struct Welcome {
 
 /// State entries of one address, which the node sends to Flink during a move.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
-pub struct States {
+pub struct MovedStates {
     #[n(0)]
     pub number: u64,
     /// If set, this is a dry run, and Flink stores nothing. Its receipt repeats this number, and says whether
@@ -78,11 +78,11 @@ pub struct States {
     #[n(4)]
     pub now_ms: u64,
     #[n(5)]
-    pub entries: Vec<Entry>,
+    pub entries: Vec<StateEntry>,
 }
 
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
-pub struct Entry {
+pub struct StateEntry {
     #[n(0)]
     pub name: String,
     #[n(1)]
@@ -93,7 +93,7 @@ pub struct Entry {
 
 /// Flink's acknowledgement, or refusal, of the states or the timer that the node has sent.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
-pub struct Receipt {
+pub struct TransferReceipt {
     #[n(0)]
     pub number: u64,
     #[n(1)]
@@ -124,13 +124,13 @@ impl Parcel {
     }
 
     /// Decodes a Kafka record's value. Fails if it is malformed or has another format version.
-    pub fn decode(bytes: &[u8]) -> Result<Self, NotParcel> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, ParcelDecodeError> {
         let parcel = bytes.strip_prefix(&[VERSION]).and_then(|rest| minicbor::decode(rest).ok());
-        parcel.ok_or(NotParcel)
+        parcel.ok_or(ParcelDecodeError)
     }
 }
 
-impl Entry {
+impl StateEntry {
     pub fn new(name: &str, subkey: &[u8], value: &StateValue) -> Self {
         let mut bytes = Vec::new();
         encode_state(value, &mut bytes);
@@ -142,16 +142,16 @@ impl Entry {
     }
 }
 
-impl States {
+impl MovedStates {
     /// Builds the acknowledgement of these entries for the node. `refusal` says why they were refused, if
     /// they were.
-    pub fn receipt(&self, refusal: Option<&str>) -> Receipt {
+    pub fn receipt(&self, refusal: Option<&str>) -> TransferReceipt {
         let what = match self.entries.first() {
             Some(entry) => format!("the state `{}` of {}", entry.name, self.function_type),
             None => self.function_type.clone(),
         };
         let refusal = refusal.map(|why| format!("{what}: {why}"));
-        Receipt { number: self.number, trial: self.trial, refusal, first_mark: None }
+        TransferReceipt { number: self.number, trial: self.trial, refusal, first_mark: None }
     }
 }
 
@@ -169,4 +169,4 @@ const VERSION: u8 = 1;
 /// A record has another version, or does not decode.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the record is not a parcel of this version of FogFun")]
-pub struct NotParcel;
+pub struct ParcelDecodeError;

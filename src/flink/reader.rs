@@ -6,11 +6,11 @@ use fogfun_core::remote::url::Url;
 use fogfun_core::state::key::Key;
 use fogfun_document::error::ErrorCollector;
 use fogfun_document::fields::{self, MappingReader};
-use fogfun_document::protocol::Protocol;
+use fogfun_document::protocol::ConnectorProtocol;
 use fogfun_document::settings::DeclaredSettings;
 use fogfun_document::yaml::Yaml;
 use fogfun_kafka::reader::cluster;
-use fogfun_kafka::reader::properties::Properties;
+use fogfun_kafka::reader::properties::UnreadProperties;
 
 use crate::{ApplicationSummary, FlinkConfig, is_name};
 
@@ -18,7 +18,7 @@ const KIND: &str = "fogfun.flink.v1/cluster";
 
 pub struct FlinkProtocol;
 
-impl Protocol for FlinkProtocol {
+impl ConnectorProtocol for FlinkProtocol {
     fn kinds(&self) -> &[&'static str] {
         &[KIND]
     }
@@ -43,7 +43,7 @@ impl Protocol for FlinkProtocol {
 
 fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<FlinkConfig>> {
     let mut fields = MappingReader::of(spec, "`spec` of `fogfun.flink.v1/cluster`", report)?;
-    let mut properties = Properties::read(fields.optional("properties"), report);
+    let mut properties = UnreadProperties::read(fields.optional("properties"), report);
     let name = fields.required("name", "home").and_then(|node| name(node, report));
     let functions = fields.required("functions", "http://functions:8000").and_then(|node| {
         let text = fields::text(node, report)?;

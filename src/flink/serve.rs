@@ -11,20 +11,20 @@
 //! - A message that keeps failing becomes a dead letter, and its batch goes on.
 //! - Only an endpoint that is down, or a function that fails for every id, makes Flink repeat a request.
 //!
-//! The HTTP server makes an `Exchange` for each request, and does what its `advance` asks for.
+//! The HTTP server makes an `OpenRequest` for each request, and does what its `advance` asks for.
 
 use std::sync::{Arc, Weak};
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::reasons::NAMESPACE_NOT_IN_FLINK;
 use fogfun_core::admin::{AlarmKind, EventText};
-use fogfun_core::compute::helper::{Helper, Provider};
+use fogfun_core::compute::helper::{FunctionSource, HelperFunctions};
 use fogfun_core::remote::call::{CallOutcome, EndpointIndex};
-use fogfun_core::remote::server::Request;
+use fogfun_core::remote::server::BatchRequest;
 use fogfun_core::value::{Address, TypeName};
 
 use super::files::{JOB, NAMESPACES};
-use super::{DOOR, Deployment, is_name};
+use super::{DOOR, FlinkApplication, is_name};
 
 mod answer;
 mod batch;
@@ -35,20 +35,20 @@ mod state;
 
 use batch::Batch;
 pub use batch::ServerAction;
-use state::State;
+use state::AddressState;
 
 /// What `fogfun serve` needs to know about the application's functions.
-pub trait Functions: Provider {
+pub trait ServedFunctions: FunctionSource {
     /// The endpoint of a function that is not written in Rust.
     fn endpoint_of(&self, function_type: &TypeName) -> Option<EndpointIndex>;
 }
 
 /// The state of `fogfun serve` that all of Flink's requests share. It holds no durable data, so a restart may
 /// discard it.
-pub struct Endpoint {
-    functions: Arc<dyn Functions>,
-    deployment: Arc<Deployment>,
-    helper: Helper,
+pub struct EndpointState {
+    functions: Arc<dyn ServedFunctions>,
+    deployment: Arc<FlinkApplication>,
+    helper: HelperFunctions,
     remotes: remote::RemoteFunctions,
     /// The time, address and reason of a request that was refused with 503. Cleared when a request for that
     /// address succeeds.
@@ -60,12 +60,12 @@ pub struct Endpoint {
     pub events: Vec<(AlarmKind, EventText)>,
 }
 
-impl Endpoint {
-    pub fn new(functions: Arc<dyn Functions>, deployment: Deployment) -> Self {
+impl EndpointState {
+    pub fn new(functions: Arc<dyn ServedFunctions>, deployment: FlinkApplication) -> Self {
         Self {
             functions,
             deployment: Arc::new(deployment),
-            helper: Helper::default(),
+            helper: HelperFunctions::default(),
             remotes: remote::RemoteFunctions::default(),
             refused: None,
             waiting: Vec::new(),
@@ -106,18 +106,18 @@ impl Endpoint {
 }
 
 /// One request from Flink, from its arrival until it is answered.
-pub struct Exchange<'a> {
+pub struct OpenRequest<'a> {
     batch: Batch<'a>,
     /// When `advance` was first called for this request, and the request's target address.
     begun: Option<Arc<(Instant, Address)>>,
-    embedded: Option<State>,
+    embedded: Option<AddressState>,
     remote: Option<remote::RemoteExchange>,
 }
 
-impl<'a> Exchange<'a> {
+impl<'a> OpenRequest<'a> {
     /// Starts handling a request from Flink. `now_ms` is the monotonic time (runtime time) that functions
     /// see.
-    pub fn new(endpoint: &Endpoint, request: Request<'a>, now_ms: u64) -> Self {
+    pub fn new(endpoint: &EndpointState, request: BatchRequest<'a>, now_ms: u64) -> Self {
         let batch = Batch::new(Arc::clone(&endpoint.deployment), request, now_ms);
         Self { batch, begun: None, embedded: None, remote: None }
     }
@@ -141,7 +141,7 @@ impl<'a> Exchange<'a> {
     /// result of the call that the previous `advance` asked for.
     pub fn advance(
         &mut self,
-        endpoint: &mut Endpoint,
+        endpoint: &mut EndpointState,
         now: Instant,
         outcome: Option<CallOutcome>,
     ) -> ServerAction {
@@ -161,7 +161,7 @@ impl<'a> Exchange<'a> {
 
     fn dispatch(
         &mut self,
-        endpoint: &mut Endpoint,
+        endpoint: &mut EndpointState,
         now: Instant,
         outcome: Option<CallOutcome>,
     ) -> ServerAction {
@@ -177,7 +177,7 @@ impl<'a> Exchange<'a> {
             return door::welcome(batch, endpoint.trouble(now).or(lacking));
         }
 
-        let Endpoint { functions, helper, remotes, .. } = endpoint;
+        let EndpointState { functions, helper, remotes, .. } = endpoint;
         let functions = &**functions;
         if function_type == DOOR {
             return door::pass_on(batch, functions);
@@ -187,7 +187,7 @@ impl<'a> Exchange<'a> {
             return remote.advance(now, batch, remotes, functions, outcome);
         }
 
-        let state = match self.embedded.take().map_or_else(|| State::open(batch), Ok) {
+        let state = match self.embedded.take().map_or_else(|| AddressState::open(batch), Ok) {
             Ok(state) => state,
             Err(next) => return next,
         };

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use fogfun_kafka::config::{Cluster, KafkaConfig};
+use fogfun_kafka::config::{ClusterConfig, KafkaConfig};
 use fogfun_kafka::{NewTopic, PreparedTopic};
 
-use super::{Deployment, RecordPath, probe};
+use super::{FlinkApplication, RecordPath, probe};
 
 /// The settings of the topics that FogFun creates. The number of partitions limits how many Flink tasks read
 /// a topic, and must never change. The retention limits how long Flink or the node may be down (chosen:
@@ -14,7 +14,7 @@ pub const WANTED: NewTopic = NewTopic { partitions: 8, retention_ms: 30 * DAY_MS
 const DAY_MS: i64 = 24 * 3_600 * 1_000;
 
 /// The topics that only FogFun and Flink use, each with the Kafka settings for probing it.
-pub fn own(deployment: &Deployment) -> Vec<(String, Arc<KafkaConfig>)> {
+pub fn own(deployment: &FlinkApplication) -> Vec<(String, Arc<KafkaConfig>)> {
     let names = match &deployment.edge {
         RecordPath::Node(config) => vec![config.topic_in(), config.topic_out()],
         RecordPath::Kafka(_) => vec![deployment.own_topic()],
@@ -24,7 +24,7 @@ pub fn own(deployment: &Deployment) -> Vec<(String, Arc<KafkaConfig>)> {
 
 /// The Kafka cluster that has the topics which only FogFun and Flink use. Without a node, it is that of the
 /// first ingress or egress; a module always has one.
-pub fn own_cluster(deployment: &Deployment) -> &Cluster {
+pub fn own_cluster(deployment: &FlinkApplication) -> &ClusterConfig {
     match &deployment.edge {
         RecordPath::Node(config) => &config.cluster,
         RecordPath::Kafka(all) => &all[0].cluster,
@@ -33,7 +33,7 @@ pub fn own_cluster(deployment: &Deployment) -> &Cluster {
 
 /// Describes a topic for the operator, with a further line for each risky setting. Fails if the topic is
 /// compacted, since it would lose records.
-pub fn judge(name: &str, topic: &PreparedTopic) -> Result<Vec<String>, CompactedTopic> {
+pub fn judge(name: &str, topic: &PreparedTopic) -> Result<Vec<String>, CompactedTopicError> {
     let PreparedTopic { is_new, partitions, replicas, replicas_wanted, settings } = topic;
     let shape = format!("partitions: {partitions}, replicas: {replicas}");
     let days = WANTED.retention_ms / DAY_MS;
@@ -44,7 +44,7 @@ pub fn judge(name: &str, topic: &PreparedTopic) -> Result<Vec<String>, Compacted
     let setting = |key: &str| settings.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str());
     let bound = |key: &str| setting(key).and_then(|value| value.parse::<i64>().ok()).filter(|it| *it >= 0);
     if setting("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
-        return Err(CompactedTopic { name: name.to_owned() });
+        return Err(CompactedTopicError { name: name.to_owned() });
     }
 
     let mut lines = vec![format!("found the topic {name} ({shape})")];
@@ -88,7 +88,7 @@ pub fn judge(name: &str, topic: &PreparedTopic) -> Result<Vec<String>, Compacted
     "The topic {name} is compacted, so Kafka would keep only the last message of each id. Set its \
      `cleanup.policy` to `delete`, and run this again."
 )]
-pub struct CompactedTopic {
+pub struct CompactedTopicError {
     name: String,
 }
 
@@ -96,7 +96,11 @@ pub struct CompactedTopic {
 mod tests {
     use super::*;
 
-    fn found(partitions: usize, replicas: usize, setting: (&str, &str)) -> Result<String, CompactedTopic> {
+    fn found(
+        partitions: usize,
+        replicas: usize,
+        setting: (&str, &str),
+    ) -> Result<String, CompactedTopicError> {
         let settings = vec![(setting.0.to_owned(), setting.1.to_owned())];
         let topic = PreparedTopic { is_new: false, partitions, replicas, replicas_wanted: 3, settings };
         judge("home.in", &topic).map(|lines| lines[1..].concat())

@@ -14,8 +14,8 @@ use std::sync::{Mutex, PoisonError};
 
 use embassy_time::Instant;
 use fogfun_disk::files::{private, read_small};
-use fogfun_engine::time::ClockReadings;
-use fogfun_process::clock::{Clock, boot_name, proven_wall_ms};
+use fogfun_engine::time::StartupClocks;
+use fogfun_process::clock::{ClockAnchor, boot_name, proven_wall_ms};
 use fogfun_process::spawn_thread;
 use fogfun_store::sealed_block::{seal, unseal};
 
@@ -28,8 +28,8 @@ struct SavedClock {
     #[n(1)]
     boot: Option<String>,
     #[n(2)]
-    clock: Clock,
-    /// See [`ClockReadings::awaited`].
+    clock: ClockAnchor,
+    /// See [`StartupClocks::awaited`].
     #[n(3)]
     awaited: Option<(u64, u64)>,
     #[cbor(n(4), default)]
@@ -50,11 +50,11 @@ impl SavedClock {
 
 /// Reads the saved runtime time from the clock file. Returns no readings if the file is missing, damaged, or
 /// belongs to another node than `identity`.
-pub fn read(data: &Path, identity: u64) -> ClockReadings {
+pub fn read(data: &Path, identity: u64) -> StartupClocks {
     let Some(saved) = SavedClock::load(data).filter(|saved| saved.identity == identity) else {
-        return ClockReadings::default();
+        return StartupClocks::default();
     };
-    ClockReadings {
+    StartupClocks {
         continued: saved.now(),
         reached_ms: saved.clock.started().as_millis(),
         wall_ms: None,
@@ -64,7 +64,7 @@ pub fn read(data: &Path, identity: u64) -> ClockReadings {
 }
 
 /// `awaited` is the proven pair from which this start has yet to compute its downtime.
-pub fn save(data: &Path, identity: u64, clock: Clock, awaited: Option<(u64, u64)>) {
+pub fn save(data: &Path, identity: u64, clock: ClockAnchor, awaited: Option<(u64, u64)>) {
     let was_synchronised =
         awaited.is_some() || proven_wall_ms().is_some() || read(data, identity).was_synchronised;
     let path = data.join(NAME);
@@ -87,7 +87,7 @@ pub fn note_stop(data: &Path) {
     if let Some(saved) = SavedClock::load(data)
         && let Some(now) = saved.now()
     {
-        save(data, saved.identity, Clock::start(now), saved.awaited);
+        save(data, saved.identity, ClockAnchor::start(now), saved.awaited);
     }
 }
 
@@ -95,7 +95,7 @@ pub fn note_stop(data: &Path) {
 /// leader after all boards restart.
 pub struct ClockFileUpdater {
     data: PathBuf,
-    saved: Mutex<Option<Clock>>,
+    saved: Mutex<Option<ClockAnchor>>,
     has_seen_synchronised: AtomicBool,
 }
 
@@ -116,7 +116,7 @@ impl ClockFileUpdater {
 
         if saved.is_none_or(|saved| saved.now().as_millis().abs_diff(runtime.as_millis()) > DRIFT_MS_MAX) {
             let data = self.data.clone();
-            let clock = Clock::start(runtime);
+            let clock = ClockAnchor::start(runtime);
             *saved = spawn_thread(NAME, move || save(&data, identity, clock, None)).ok().map(|_| clock);
         }
     }
@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn time_continues_within_a_boot_and_only_for_the_same_node() {
         let data = tempfile::tempdir().unwrap();
-        let clock = Clock::start(HOUR);
+        let clock = ClockAnchor::start(HOUR);
         save(data.path(), 7, clock, None);
         let before = clock.now();
         let continued = read(data.path(), 7).continued.unwrap();
@@ -149,11 +149,11 @@ mod tests {
     #[test]
     fn an_awaited_downtime_outlasts_a_stop_and_a_synchronisation_outlasts_all_starts() {
         let data = tempfile::tempdir().unwrap();
-        save(data.path(), 7, Clock::start(HOUR), Some((1, 2)));
+        save(data.path(), 7, ClockAnchor::start(HOUR), Some((1, 2)));
         note_stop(data.path());
         assert_eq!(read(data.path(), 7).awaited, Some((1, 2)));
 
-        save(data.path(), 7, Clock::start(HOUR), None);
+        save(data.path(), 7, ClockAnchor::start(HOUR), None);
         let readings = read(data.path(), 7);
         assert_eq!((readings.awaited, readings.was_synchronised), (None, true));
     }
@@ -169,7 +169,7 @@ mod tests {
             &SavedClock {
                 identity: 7,
                 boot,
-                clock: Clock::start(HOUR),
+                clock: ClockAnchor::start(HOUR),
                 awaited: None,
                 was_synchronised: false,
             },

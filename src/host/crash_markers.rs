@@ -25,7 +25,7 @@ use std::sync::{Arc, Mutex};
 
 use fogfun_core::limits::WORKERS_MAX;
 use fogfun_disk::files::{allocate, private};
-use fogfun_process::clock::{Clock, monotonic_micros};
+use fogfun_process::clock::{ClockAnchor, monotonic_micros};
 use fogfun_worker::io::WorkerIndex;
 use fogfun_worker::{InvocationMonitor, Suspect};
 
@@ -171,7 +171,7 @@ impl CrashMarkerFile {
 /// system call.
 #[derive(Debug)]
 pub struct WorkerMonitor {
-    clock: Option<Clock>,
+    clock: Option<ClockAnchor>,
     file: Arc<CrashMarkerFile>,
     worker: usize,
     /// For each function number, whether its name is already registered in the shared `names`.
@@ -185,7 +185,7 @@ pub struct WorkerMonitor {
 }
 
 impl WorkerMonitor {
-    pub fn with_clock(self, clock: Clock) -> Self {
+    pub fn with_clock(self, clock: ClockAnchor) -> Self {
         Self { clock: Some(clock), ..self }
     }
 }
@@ -229,7 +229,7 @@ impl InvocationMonitor for WorkerMonitor {
     }
 
     fn runtime(&self) -> Option<embassy_time::Instant> {
-        self.clock.as_ref().map(Clock::now)
+        self.clock.as_ref().map(ClockAnchor::now)
     }
 
     fn wall_ms(&self) -> Option<u64> {

@@ -6,16 +6,16 @@ use fogfun_module::Specification;
 
 use crate::connections::driver::{ConnectorDriver, DriverStart};
 
-pub struct Driver {
+pub struct ProtocolDriver {
     pub start: fn(&DriverStart<'_>) -> Box<dyn ConnectorDriver>,
     /// For `doctor`: tests the connections to the servers that this driver's connectors use.
     pub examine: Option<fn(&Specification) -> Vec<ProbeVerdict>>,
 }
 
-pub const DRIVERS: &[Driver] = &[
+pub const DRIVERS: &[ProtocolDriver] = &[
     #[cfg(feature = "http")]
-    Driver { start: crate::http::ingress::start, examine: None },
+    ProtocolDriver { start: crate::http::ingress::start, examine: None },
     #[cfg(feature = "http")]
-    Driver { start: crate::http::egress::start, examine: Some(crate::http::egress::examine) },
-    Driver { start: crate::dry_run::start, examine: None },
+    ProtocolDriver { start: crate::http::egress::start, examine: Some(crate::http::egress::examine) },
+    ProtocolDriver { start: crate::dry_run::start, examine: None },
 ];

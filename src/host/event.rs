@@ -6,19 +6,19 @@ use std::sync::Arc;
 use fogfun_cluster::MemberOutput;
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminAnswer, AdminRequest, AlarmKind, EventText};
-use fogfun_core::compute::message::Outcome;
-use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, DriverParcel};
+use fogfun_core::compute::message::HelperOutcome;
+use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, DriverMessage};
 use fogfun_core::value::key_group::KeyGroup;
-use fogfun_engine::Delivery;
+use fogfun_engine::RoutedInput;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
 
 #[derive(Debug)]
-pub enum Event {
+pub enum ShellEvent {
     /// A worker on another thread has processed a batch of inputs, and passes its outputs to thread 0.
     Worker {
         /// The worker's outputs in order, except those that it sent directly to other workers.
-        deliveries: Vec<Delivery>,
+        deliveries: Vec<RoutedInput>,
         /// The number of bytes that the worker's connectors consumed, per connection.
         taken: Vec<(ConnectorIndex, ConnectionNumber, usize)>,
     },
@@ -28,7 +28,7 @@ pub enum Event {
         text: String,
     },
     /// An input for a state machine, from a task or from the store's thread.
-    Deliver(Delivery),
+    Deliver(RoutedInput),
     /// An output of the cluster thread.
     Member(MemberOutput),
     /// A broker connection was opened or closed.
@@ -38,19 +38,19 @@ pub enum Event {
     },
     /// Helper processes have finished these function calls. Each entry has the worker that asked, the number
     /// of its request, and the outcome.
-    Computed(Vec<(WorkerIndex, u64, Outcome)>),
+    Computed(Vec<(WorkerIndex, u64, HelperOutcome)>),
     /// A value that a driver sends to `connector`, on the worker that owns `group`. That is the key group of
     /// the connector's name, or of the record's id if the connector runs on every worker.
     Parcel {
         connector: ConnectorIndex,
         group: KeyGroup,
-        parcel: DriverParcel,
+        parcel: DriverMessage,
     },
     /// A value that a driver sends to a connector on worker 0. It is delivered only after a majority of the
     /// boards has confirmed that this board still leads.
     Confirm {
         connector: ConnectorIndex,
-        parcel: DriverParcel,
+        parcel: DriverMessage,
     },
     /// A driver has finished with a client. Sent only while the node is stopping.
     Served,
@@ -81,7 +81,7 @@ pub enum Event {
 #[derive(Debug, Clone)]
 pub struct Inboxes {
     /// The inbox of thread 0.
-    pub main: Arc<Inbox<Event>>,
+    pub main: Arc<Inbox<ShellEvent>>,
     /// The inboxes of workers 1 and above.
     pub workers: Vec<Arc<Inbox<WorkerInput>>>,
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use fogfun_disk::files::{self, OwnerError, PathError, become_owner, create_directory};
-use fogfun_module::users::{InvalidLogin, InvalidUsers, PasswordStrength, SALT_BYTES, Users};
+use fogfun_module::users::{InvalidLogin, InvalidUsers, PasswordFile, PasswordStrength, SALT_BYTES};
 
 /// The name of the live page's password file in the data directory.
 pub(crate) const USERS_FILE: &str = "users";
@@ -39,19 +39,19 @@ pub fn random_password() -> Result<String, PathError> {
 }
 
 /// Reads a file of users. A missing file counts as one without users.
-pub fn read(path: &Path) -> Result<Users, UsersError> {
+pub fn read(path: &Path) -> Result<PasswordFile, UsersError> {
     match files::read_provided(path) {
         Ok(bytes) => {
-            Users::read(&bytes).map_err(|source| UsersError::Content { path: path.to_owned(), source })
+            PasswordFile::read(&bytes).map_err(|source| UsersError::Content { path: path.to_owned(), source })
         }
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Users::default()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(PasswordFile::default()),
         Err(error) => Err(PathError::at(path)(error).into()),
     }
 }
 
 fn change(
     path: &Path,
-    change: &mut dyn FnMut(&mut Users) -> Result<bool, UsersError>,
+    change: &mut dyn FnMut(&mut PasswordFile) -> Result<bool, UsersError>,
 ) -> Result<bool, UsersError> {
     // Follow a symbolic link first, because replacing the link itself would leave the real file unchanged.
     let target = if path.is_symlink() { fs::canonicalize(path).ok() } else { None };

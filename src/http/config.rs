@@ -35,7 +35,7 @@ pub struct HttpIngress {
     pub dialect: RequestFormat,
     /// The prefix before `/<namespace>/<name>/<id>`: empty, or with a leading and no trailing slash.
     pub path: String,
-    pub targets: Targets,
+    pub targets: AllowedTargets,
     /// Functions, each with one of its methods. A path to such a function ends with a method's name.
     pub function_methods: Vec<(TypeName, String)>,
     /// Origins whose web pages may send records (`https://panel.example`). Other origins are refused, because
@@ -76,13 +76,13 @@ pub enum RequestFormat {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Targets {
+pub enum AllowedTargets {
     Every,
     /// Clients may address only these functions and namespaces. The list is not empty.
     Listed(Vec<ServedTypes>),
 }
 
-impl Targets {
+impl AllowedTargets {
     /// The function types that are listed by their full names.
     pub fn functions(&self) -> impl Iterator<Item = &TypeName> {
         let listed = match self {
@@ -118,10 +118,10 @@ mod tests {
     fn a_listed_namespace_allows_its_functions_only() {
         let fridge = TypeName::from_static("example/fridge");
         let oven = TypeName::from_static("other/oven");
-        assert!(Targets::Every.allow(&fridge));
-        let exact = Targets::Listed(vec![ServedTypes::Function(fridge.clone())]);
+        assert!(AllowedTargets::Every.allow(&fridge));
+        let exact = AllowedTargets::Listed(vec![ServedTypes::Function(fridge.clone())]);
         assert!(exact.allow(&fridge) && !exact.allow(&oven));
-        let namespace = Targets::Listed(vec![ServedTypes::Namespace("other".into())]);
+        let namespace = AllowedTargets::Listed(vec![ServedTypes::Namespace("other".into())]);
         assert!(namespace.allow(&oven) && !namespace.allow(&fridge));
     }
 }

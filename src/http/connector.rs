@@ -9,28 +9,28 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 use fogfun_core::admin::{ConnectorStatus, flow_keys};
-use fogfun_core::connector::id::RepeatKey;
-use fogfun_core::connector::io::DriverParcel;
+use fogfun_core::connector::id::DeduplicationKey;
+use fogfun_core::connector::io::DriverMessage;
 use fogfun_core::connector::{
     Connector, ConnectorConfig, ConnectorPlacement, ConnectorRole, ConnectorStart, DecodedRecord,
-    OfferOutcome, OutgoingValue, SendError, StandIn, WorkerApi,
+    DryRunSubstitute, OfferOutcome, OutgoingValue, SendError, WorkerApi,
 };
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 
-use super::config::{HttpConfig, HttpIngress, HttpRole, Targets};
+use super::config::{AllowedTargets, HttpConfig, HttpIngress, HttpRole};
 
 /// The HTTP server's request to a worker to accept a client's record. [`CommitNotice::Taken`] answers it
 /// once.
 #[derive(Debug)]
-pub struct TakeRecord {
+pub struct AcceptRequest {
     pub request: u64,
-    pub record: TakenRecord,
+    pub record: PostedRecord,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct TakenRecord {
+pub struct PostedRecord {
     pub target: Address,
     pub value: TypedValue,
     pub headers: Option<Arc<Headers>>,
@@ -74,7 +74,7 @@ impl ConnectorConfig for HttpConfig {
 
     fn targets(&self) -> Vec<ServedTypes> {
         match &self.role {
-            HttpRole::Ingress(HttpIngress { targets: Targets::Listed(listed), .. }) => listed.clone(),
+            HttpRole::Ingress(HttpIngress { targets: AllowedTargets::Listed(listed), .. }) => listed.clone(),
             _ => Vec::new(),
         }
     }
@@ -91,25 +91,26 @@ impl ConnectorConfig for HttpConfig {
         1
     }
 
-    fn stand_in(&self, free_port: Option<SocketAddr>) -> StandIn {
-        StandIn::Other(Arc::new(Self { listen: free_port.unwrap_or(self.listen), ..self.clone() }))
+    fn stand_in(&self, free_port: Option<SocketAddr>) -> DryRunSubstitute {
+        DryRunSubstitute::Other(Arc::new(Self { listen: free_port.unwrap_or(self.listen), ..self.clone() }))
     }
 }
 
 struct HttpConnector;
 
 impl Connector for HttpConnector {
-    fn handle_parcel(&mut self, parcel: &DriverParcel, worker: &mut dyn WorkerApi) {
-        let Some(TakeRecord { request, record }) = parcel.get() else {
+    fn handle_parcel(&mut self, parcel: &DriverMessage, worker: &mut dyn WorkerApi) {
+        let Some(AcceptRequest { request, record }) = parcel.get() else {
             unreachable!("the server sends only this")
         };
-        let TakenRecord { target, value, headers, idempotency, reply_to } = record.clone();
+        let PostedRecord { target, value, headers, idempotency, reply_to } = record.clone();
         let scope = || [SCOPE_PREFIX, target.function_type().as_str().as_bytes()].concat();
-        let repeat_key = idempotency.map(|(id, remembered)| RepeatKey { scope: scope(), id, remembered });
+        let repeat_key =
+            idempotency.map(|(id, remembered)| DeduplicationKey { scope: scope(), id, remembered });
         let targets = std::slice::from_ref(target.function_type());
         let id = Some(target.id().into());
         let taken = worker.offer(DecodedRecord { targets, id, value, headers, repeat_key, reply_to });
-        worker.send_after_commit(DriverParcel::new(CommitNotice::Taken { request: *request, taken }));
+        worker.send_after_commit(DriverMessage::new(CommitNotice::Taken { request: *request, taken }));
     }
 
     fn handle_outgoing(
@@ -118,7 +119,7 @@ impl Connector for HttpConnector {
         value: OutgoingValue<'_>,
         worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
-        worker.send_after_commit(DriverParcel::new(CommitNotice::Fetchable(value.envelope.value.clone())));
+        worker.send_after_commit(DriverMessage::new(CommitNotice::Fetchable(value.envelope.value.clone())));
         Ok(())
     }
 

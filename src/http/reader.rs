@@ -5,7 +5,7 @@ mod ports;
 
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_document::error::ErrorCollector;
-use fogfun_document::protocol::Protocol;
+use fogfun_document::protocol::ConnectorProtocol;
 use fogfun_document::settings::DeclaredSettings;
 use fogfun_document::yaml::Yaml;
 
@@ -16,7 +16,7 @@ const PLAYGROUND_EGRESS: &str = "io.statefun.playground.v1/egress";
 
 pub struct HttpProtocol;
 
-impl Protocol for HttpProtocol {
+impl ConnectorProtocol for HttpProtocol {
     fn kinds(&self) -> &[&'static str] {
         &[INGRESS, EGRESS, PLAYGROUND_INGRESS, PLAYGROUND_EGRESS]
     }

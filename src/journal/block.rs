@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
-use fogfun_core::journal::{Entry, Event, GapCause, TIME_MS_MAX};
+use fogfun_core::journal::{GapCause, JournalEntry, JournalEvent, TIME_MS_MAX};
 use fogfun_core::state::value::to_cbor;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
@@ -32,7 +32,7 @@ const MAGIC: &[u8] = b"FogJ\x01";
 #[derive(Encode, Decode, Clone, Default)]
 pub(super) struct Block {
     #[n(0)]
-    pub(super) head: Header,
+    pub(super) head: BlockHeader,
     /// A Bloom filter of the ids and function types that were called. `None` until the body is compressed.
     #[n(1)]
     filter: Option<ByteVec>,
@@ -41,7 +41,7 @@ pub(super) struct Block {
 }
 
 #[derive(Encode, Decode, Clone, Copy, Default)]
-pub(super) struct Header {
+pub(super) struct BlockHeader {
     /// Identifies the run that wrote the block. A run lasts from a start of the node until its stop.
     #[n(0)]
     pub(super) run: u64,
@@ -62,14 +62,15 @@ pub(super) struct Header {
 }
 
 impl Block {
-    pub(super) fn empty(head: Header) -> Self {
+    pub(super) fn empty(head: BlockHeader) -> Self {
         Self { head, ..Self::default() }
     }
 
     /// Closes this block and returns it. `self` becomes the next block, which is empty.
     pub(super) fn seal(&mut self, unix_ms: u64) -> Self {
         self.head.until_unix_ms = unix_ms;
-        let next = Header { number: self.head.number + 1, from_unix_ms: unix_ms, extent: None, ..self.head };
+        let next =
+            BlockHeader { number: self.head.number + 1, from_unix_ms: unix_ms, extent: None, ..self.head };
         std::mem::replace(self, Self::empty(next))
     }
 
@@ -79,16 +80,17 @@ impl Block {
 
     /// Returns the block's header, with `extent` set to the earliest and the latest time of the block and its
     /// `entries`.
-    pub(super) fn measured(&self, entries: impl IntoIterator<Item = Entry>) -> Header {
-        let Header { from_unix_ms, until_unix_ms, .. } = self.head;
+    pub(super) fn measured(&self, entries: impl IntoIterator<Item = JournalEntry>) -> BlockHeader {
+        let BlockHeader { from_unix_ms, until_unix_ms, .. } = self.head;
         let mut earliest = from_unix_ms.min(until_unix_ms);
         let mut latest = from_unix_ms.max(until_unix_ms);
         for entry in entries {
-            let end_ms = if let Event::Gap(gap) = &entry.event { gap.until_unix_ms } else { entry.unix_ms };
+            let end_ms =
+                if let JournalEvent::Gap(gap) = &entry.event { gap.until_unix_ms } else { entry.unix_ms };
             earliest = earliest.min(entry.unix_ms);
             latest = latest.max(end_ms);
         }
-        Header { extent: Some((earliest, latest)), ..self.head }
+        BlockHeader { extent: Some((earliest, latest)), ..self.head }
     }
 
     pub(super) fn packed(&self) -> Self {
@@ -114,7 +116,7 @@ impl Block {
     }
 
     /// Decodes the block's entries. If the body is damaged, returns a single gap entry instead.
-    pub(super) fn entries(&self) -> Vec<Entry> {
+    pub(super) fn entries(&self) -> Vec<JournalEntry> {
         self.decode().unwrap_or_else(|| vec![self.lost()])
     }
 
@@ -123,21 +125,21 @@ impl Block {
     /// One long epoch can put a worker's whole burst into a block, and decoded entries take several times
     /// their bytes. The node's memory budget does not cover the journal's writer, so it never holds all
     /// decoded entries at once.
-    pub(super) fn plain_entries(&self) -> impl Iterator<Item = Entry> {
-        Entry::decode_each(&self.body).map(|entry| entry.unwrap_or_else(|| self.lost()))
+    pub(super) fn plain_entries(&self) -> impl Iterator<Item = JournalEntry> {
+        JournalEntry::decode_each(&self.body).map(|entry| entry.unwrap_or_else(|| self.lost()))
     }
 
-    fn lost(&self) -> Entry {
-        Entry::gap(self.head.from_unix_ms, self.head.until_unix_ms, GapCause::Lost)
+    fn lost(&self) -> JournalEntry {
+        JournalEntry::gap(self.head.from_unix_ms, self.head.until_unix_ms, GapCause::Lost)
     }
 
-    fn decode(&self) -> Option<Vec<Entry>> {
+    fn decode(&self) -> Option<Vec<JournalEntry>> {
         if !self.is_packed() {
-            return Entry::decode_all(&self.body);
+            return JournalEntry::decode_all(&self.body);
         }
         let mut bytes = Vec::new();
         DeflateDecoder::new(&self.body[..]).take(UNPACKED_BYTES_MAX).read_to_end(&mut bytes).ok()?;
-        Entry::decode_all(&bytes)
+        JournalEntry::decode_all(&bytes)
     }
 
     /// The range of Unix milliseconds in which the block's entries lie. It may be wider than necessary.
@@ -199,16 +201,16 @@ impl Block {
     }
 }
 
-impl Header {
+impl BlockHeader {
     /// Returns the gap between this block and `next`, the next surviving block, if there is a gap.
-    pub(super) fn gap_before(&self, next: &Self) -> Option<Entry> {
+    pub(super) fn gap_before(&self, next: &Self) -> Option<JournalEntry> {
         let cause = match next.number {
             0 if self.is_last => return None,
             0 => GapCause::Interrupted,
             _ if self.is_followed_by(next) => return None,
             _ => GapCause::Lost,
         };
-        Some(Entry::gap(self.until_unix_ms, next.from_unix_ms.max(self.until_unix_ms), cause))
+        Some(JournalEntry::gap(self.until_unix_ms, next.from_unix_ms.max(self.until_unix_ms), cause))
     }
 
     /// By how many milliseconds the wall clock jumped between this block and `next`, the next surviving

@@ -15,40 +15,40 @@
 
 use std::collections::HashMap;
 
-use fogfun_core::journal::{Busy, Entry, Event, Gap, GapCause, SEGMENT_MS};
+use fogfun_core::journal::{GapCause, JournalEntry, JournalEvent, JournalGap, OmittedAddress, SEGMENT_MS};
 use fogfun_core::value::Address;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::files::{DAY_MS, File};
+use super::files::{DAY_MS, JournalFile};
 
 /// The most addresses whose use of the journal's budget is tracked (400 KB). Beyond this, all counts are
 /// reset.
 const ADDRESSES_MAX: usize = 14_000;
 
-pub(super) struct Budget {
+pub(super) struct WriteBudget {
     bytes_a_day: f64,
     /// The bytes in the bucket.
     level: f64,
     /// When the level was last lowered for the elapsed time, by the boot clock.
     boot_ms: u64,
     /// How much of the budget each address has used, by the hash of the address.
-    shares: HashMap<u64, Share>,
+    shares: HashMap<u64, AddressShare>,
     /// The compression ratio (stored size divided by plain size) of the last block that compression made
     /// smaller.
     compression: f64,
 }
 
 #[derive(Default)]
-struct Share {
+struct AddressShare {
     bytes: f64,
     /// The runtime time until which the journal omits the calls of this address.
     left_out_until_ms: u64,
 }
 
-impl Budget {
+impl WriteBudget {
     /// Creates the budget, and estimates from the existing files how much of it is spent, so that a restart
     /// does not grant a fresh budget.
-    pub(super) fn new(bytes_max: u64, files: &[File], unix_ms: u64, boot_ms: u64) -> Self {
+    pub(super) fn new(bytes_max: u64, files: &[JournalFile], unix_ms: u64, boot_ms: u64) -> Self {
         let bytes_a_day = bytes_max as f64 / 2.0;
         let mut budget = Self { bytes_a_day, level: 0.0, boot_ms, shares: HashMap::new(), compression: 0.2 };
         for (position, file) in files.iter().enumerate() {
@@ -68,7 +68,7 @@ impl Budget {
 
     /// Encodes the entries to store, and omits those of addresses that use too much of the budget. The caller
     /// must then call [`spend`](Self::spend).
-    pub(super) fn thin(&mut self, entries: impl Iterator<Item = Entry>) -> Vec<u8> {
+    pub(super) fn thin(&mut self, entries: impl Iterator<Item = JournalEntry>) -> Vec<u8> {
         let mut kept = Vec::new();
         if self.shares.len() > ADDRESSES_MAX {
             self.shares.clear();
@@ -116,11 +116,15 @@ impl Budget {
     }
 }
 
-fn gap(first_left_out: &Entry, address: &Address, until_runtime_ms: u64) -> Entry {
-    let &Entry { runtime_us, unix_ms, .. } = first_left_out;
+fn gap(first_left_out: &JournalEntry, address: &Address, until_runtime_ms: u64) -> JournalEntry {
+    let &JournalEntry { runtime_us, unix_ms, .. } = first_left_out;
     let until_unix_ms = unix_ms + (until_runtime_ms - first_left_out.runtime_ms());
-    let busy = Some(Busy { address: address.clone(), is_too_large: None });
-    Entry { runtime_us, unix_ms, event: Event::Gap(Gap { until_unix_ms, cause: GapCause::Overload, busy }) }
+    let busy = Some(OmittedAddress { address: address.clone(), is_too_large: None });
+    JournalEntry {
+        runtime_us,
+        unix_ms,
+        event: JournalEvent::Gap(JournalGap { until_unix_ms, cause: GapCause::Overload, busy }),
+    }
 }
 
 fn hash(address: &Address) -> u64 {

@@ -15,7 +15,7 @@ pub(super) struct ClockReading {
     pub(super) boot_ms: u64,
 }
 
-pub(super) struct StepWatch {
+pub(super) struct ClockJumpDetector {
     last: ClockReading,
     steady_since_boot_ms: u64,
 }
@@ -26,7 +26,7 @@ impl ClockReading {
     }
 }
 
-impl StepWatch {
+impl ClockJumpDetector {
     pub(super) fn new(now: ClockReading) -> Self {
         Self { last: now, steady_since_boot_ms: now.boot_ms }
     }

@@ -12,10 +12,10 @@ use fogfun_core::journal::SEGMENT_MS;
 use fogfun_disk::files::PathError;
 use fogfun_process::clock::wall_ms;
 
-use super::block::{Block, Header};
-use super::files::{File, Files};
+use super::block::{Block, BlockHeader};
+use super::files::{JournalDirectory, JournalFile};
 use super::recording::{Recording, RecordingWriter};
-use super::timeline::{ContinuousSection, Timeline};
+use super::timeline::{ContinuousSection, SectionIndex};
 
 pub struct Excerpt {
     /// The period that the excerpt covers, in Unix milliseconds. The end is earlier than the start if the
@@ -25,13 +25,13 @@ pub struct Excerpt {
     pub is_at_beginning: bool,
     /// Whether the journal ends within the requested time span, and not with a clean stop of the node.
     pub is_open_ended: bool,
-    files: Vec<File>,
+    files: Vec<JournalFile>,
     sections: Vec<ContinuousSection>,
     /// The first section's blocks before this time are left out.
     from_unix_ms: u64,
     /// The header of the first block after the excerpt. Its number shows whether blocks are missing at the
     /// end.
-    next: Option<Header>,
+    next: Option<BlockHeader>,
 }
 
 impl Excerpt {
@@ -41,18 +41,18 @@ impl Excerpt {
         since_unix_ms: Option<u64>,
         until_unix_ms: Option<u64>,
     ) -> Result<Option<Self>, PathError> {
-        let files = Files::of(data);
+        let files = JournalDirectory::of(data);
         let listed = files.list().map_err(PathError::at(&files.directory()))?;
         Ok(Self::of_files(listed, since_unix_ms, until_unix_ms, wall_ms()))
     }
 
     pub(super) fn of_files(
-        files: Vec<File>,
+        files: Vec<JournalFile>,
         since: Option<u64>,
         until: Option<u64>,
         now_ms: u64,
     ) -> Option<Self> {
-        let mut timeline = Timeline::default();
+        let mut timeline = SectionIndex::default();
         timeline.update(&files, &[]);
         timeline.select(since, until, now_ms);
         let mut sections = timeline.sections;

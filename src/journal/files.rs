@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use fogfun_disk::files::{private, unless_missing};
 
-use super::block::{BLOCK_BYTES, Block, Header};
+use super::block::{BLOCK_BYTES, Block, BlockHeader};
 
 pub(super) const DAY_MS: u64 = 24 * 3600 * 1000;
 /// A journal file is deleted this long after its last block was written. A file spans at most one day.
@@ -19,11 +19,11 @@ const FILE_BYTES: u64 = 1024 * 1024;
 /// store's log is full by default).
 const RESERVE_BYTES: u64 = 128 * 1024 * 1024;
 
-pub(super) struct Files {
+pub(super) struct JournalDirectory {
     data: PathBuf,
 }
 
-pub(super) struct File {
+pub(super) struct JournalFile {
     pub(super) number: u64,
     path: PathBuf,
     pub(super) bytes: u64,
@@ -32,7 +32,7 @@ pub(super) struct File {
 
 /// Why a block is not stored.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NotStored {
+pub(super) enum BlockWriteError {
     #[error("`journal_bytes` is 0")]
     Off,
     #[error("the disk is nearly full")]
@@ -43,7 +43,7 @@ pub(super) enum NotStored {
     Io(#[from] io::Error),
 }
 
-impl Files {
+impl JournalDirectory {
     pub(super) fn of(data: &Path) -> Self {
         Self { data: data.to_owned() }
     }
@@ -53,40 +53,44 @@ impl Files {
     }
 
     /// Returns the files, oldest first.
-    pub(super) fn list(&self) -> io::Result<Vec<File>> {
-        let mut files = Vec::<File>::new();
+    pub(super) fn list(&self) -> io::Result<Vec<JournalFile>> {
+        let mut files = Vec::<JournalFile>::new();
         let entries = match fs::read_dir(self.directory()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(files),
             entries => entries?,
         };
-        for file in entries.flatten().filter_map(|entry| File::of(&entry)) {
+        for file in entries.flatten().filter_map(|entry| JournalFile::of(&entry)) {
             files.insert(files.partition_point(|other| other.number < file.number), file);
         }
         Ok(files)
     }
 
-    pub(super) fn check_room(&self, bytes_max: u64) -> Result<(), NotStored> {
+    pub(super) fn check_room(&self, bytes_max: u64) -> Result<(), BlockWriteError> {
         if bytes_max == 0 {
-            return Err(NotStored::Off);
+            return Err(BlockWriteError::Off);
         }
-        if self.is_disk_full() { Err(NotStored::DiskFull) } else { Ok(()) }
+        if self.is_disk_full() { Err(BlockWriteError::DiskFull) } else { Ok(()) }
     }
 
     /// Appends encoded blocks, and keeps the list of `files` up to date.
     pub(super) fn append(
         &self,
-        files: &mut Vec<File>,
+        files: &mut Vec<JournalFile>,
         bytes: &[u8],
         bytes_max: u64,
         now_ms: u64,
     ) -> io::Result<()> {
-        let takes_more = |file: &mut File| {
+        let takes_more = |file: &mut JournalFile| {
             file.written_unix_ms / DAY_MS == now_ms / DAY_MS && file.bytes < FILE_BYTES.min(bytes_max / 16)
         };
         let number = files.last().map_or(1, |last| last.number.saturating_add(1));
         let path = self.directory().join(format!("{number:08}"));
-        let mut file =
-            files.pop_if(takes_more).unwrap_or(File { number, path, bytes: 0, written_unix_ms: now_ms });
+        let mut file = files.pop_if(takes_more).unwrap_or(JournalFile {
+            number,
+            path,
+            bytes: 0,
+            written_unix_ms: now_ms,
+        });
         if !self.directory().is_dir() {
             DirBuilder::new().mode(0o700).create(self.directory())?;
         }
@@ -101,7 +105,7 @@ impl Files {
     /// Returns the remaining bytes. Age is ignored unless `settled_unix_ms` gives a trustworthy time.
     pub(super) fn prune(
         &self,
-        files: &[File],
+        files: &[JournalFile],
         bytes_max: u64,
         settled_unix_ms: Option<u64>,
     ) -> io::Result<u64> {
@@ -128,7 +132,7 @@ impl Files {
 
 /// Returns how many files have expired, counted from the first. Files expire only in order: a file with an
 /// old date is kept while an earlier file is young, and a file dated in the future expires with the next.
-fn count_expired(files: &[File], now_ms: u64) -> usize {
+fn count_expired(files: &[JournalFile], now_ms: u64) -> usize {
     let mut count = 0;
     for (position, file) in files.iter().enumerate() {
         match now_ms.checked_sub(file.written_unix_ms) {
@@ -140,7 +144,7 @@ fn count_expired(files: &[File], now_ms: u64) -> usize {
     count
 }
 
-impl File {
+impl JournalFile {
     fn of(entry: &fs::DirEntry) -> Option<Self> {
         let number = entry.file_name().to_str()?.parse().ok()?;
         let metadata = entry.metadata().ok().filter(fs::Metadata::is_file)?;
@@ -149,7 +153,7 @@ impl File {
     }
 
     /// Returns the header of the first intact block. Usually this reads only the start of the file.
-    pub(super) fn first_head(&self) -> Option<Header> {
+    pub(super) fn first_head(&self) -> Option<BlockHeader> {
         let first = |bytes_max| Some(self.blocks_within(bytes_max).first()?.head);
         first(BLOCK_BYTES as u64).or_else(|| first(self.bytes))
     }

@@ -1,7 +1,7 @@
 //! Collects the gaps in the call journal and the jumps of the wall clock that a search finds, newest first.
 
 use fogfun_core::admin::GapEntry;
-use fogfun_core::journal::Gap;
+use fogfun_core::journal::JournalGap;
 
 /// The most gaps that are listed. Beyond this, the last listed gap is extended to cover all older ones.
 const GAPS_MAX: usize = 100;
@@ -10,15 +10,15 @@ const GAPS_MAX: usize = 100;
 const SAME_END_MS_MAX: u64 = 1_000;
 
 #[derive(Default)]
-pub(super) struct Gaps {
+pub(super) struct GapCollector {
     pub(super) found: Vec<GapEntry>,
     /// How many addresses the last gap covers, if their calls were omitted because they were too frequent.
     busy: u64,
 }
 
-impl Gaps {
+impl GapCollector {
     /// Adds a gap. `newer_calls` is the number of calls that the search has found so far.
-    pub(super) fn add(&mut self, from_unix_ms: u64, gap: &Gap, newer_calls: usize) {
+    pub(super) fn add(&mut self, from_unix_ms: u64, gap: &JournalGap, newer_calls: usize) {
         let Some(busy) = &gap.busy else {
             return self.push(entry(from_unix_ms, gap.until_unix_ms, gap.cause.text(), newer_calls));
         };

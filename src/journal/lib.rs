@@ -41,16 +41,16 @@ use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, Rename};
 use fogfun_disk::files::PathError;
 use fogfun_process::clock::wall_ms;
 use fogfun_process::inbox::Inbox;
-use fogfun_process::{NoThread, detach, spawn_thread};
+use fogfun_process::{SpawnError, detach, spawn_thread};
 use fogfun_worker::io::JournalEntries;
 use smol::channel::Sender;
 
 use self::block::Block;
 use self::clock::ClockReading;
-use self::files::Files;
+use self::files::JournalDirectory;
 use self::search::Search;
-use self::timeline::Timeline;
-use self::writer::{Job, Reply, Writer};
+use self::timeline::SectionIndex;
+use self::writer::{JournalWriter, Reply, WriterCommand};
 
 /// How long a stopping node waits until the journal's last block is written. It waits equally long for its
 /// child processes to exit.
@@ -65,16 +65,16 @@ const SEARCHES_MAX: usize = CLIENTS_MAX / 2;
 /// A handle to the board's journal of calls; clones share the journal. Before [`keep`](Self::keep) or
 /// [`start`](Self::start) is called, the journal can only be searched.
 #[derive(Clone)]
-pub struct Journal(Arc<Shared>);
+pub struct Journal(Arc<JournalState>);
 
-struct Shared {
+struct JournalState {
     data: PathBuf,
     renames: Vec<Rename>,
-    writer: Writer,
+    writer: JournalWriter,
     has_thread: OnceLock<bool>,
     /// The index of the journal's times. Its lock also makes searches run one at a time, because each needs a
     /// core and a few megabytes.
-    timeline: Mutex<Timeline>,
+    timeline: Mutex<SectionIndex>,
     /// Counts the searches that run or wait: each holds a clone of this `Arc`.
     searches: Arc<()>,
 }
@@ -83,10 +83,10 @@ impl Journal {
     /// Creates the journal of the data directory `data`. `renames` are the module's renames, with which a
     /// search also finds calls under a function's former name.
     pub fn new(data: &Path, bytes_max: u64, renames: Vec<Rename>) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(JournalState {
             data: data.to_owned(),
             renames,
-            writer: Writer::new(Files::of(data), bytes_max, Box::new(ClockReading::read)),
+            writer: JournalWriter::new(JournalDirectory::of(data), bytes_max, Box::new(ClockReading::read)),
             has_thread: OnceLock::new(),
             timeline: Mutex::default(),
             searches: Arc::default(),
@@ -99,7 +99,7 @@ impl Journal {
         *self.0.has_thread.get_or_init(|| {
             let shared = Arc::clone(&self.0);
             let spawned = spawn_thread("journal", move || shared.writer.run());
-            spawned.map_err(|error| log::warn!("there is no journal: {}", NoThread(error))).is_ok()
+            spawned.map_err(|error| log::warn!("there is no journal: {}", SpawnError(error))).is_ok()
         })
     }
 
@@ -118,7 +118,7 @@ impl Journal {
     /// store.
     pub fn prune(&self) {
         if self.has_thread() {
-            self.0.writer.jobs.push((Job::Flush, Box::new(drop)));
+            self.0.writer.jobs.push((WriterCommand::Flush, Box::new(drop)));
         }
     }
 
@@ -147,10 +147,10 @@ impl Journal {
 
         match (request, reply) {
             (AdminRequest::JournalFlush, _) if self.has_thread() => {
-                self.0.writer.jobs.push((Job::Flush, send))
+                self.0.writer.jobs.push((WriterCommand::Flush, send))
             }
             (AdminRequest::JournalErase, _) if self.has_thread() => {
-                self.0.writer.jobs.push((Job::Erase, send))
+                self.0.writer.jobs.push((WriterCommand::Erase, send))
             }
             (AdminRequest::Why { function_type, id, query }, AdminReply::Why(calls))
                 if query.as_ref().is_none_or(|query| query.calls_max != Some(0)) =>
@@ -178,7 +178,7 @@ impl Journal {
 
     fn search(&self, search: Search, is_abandoned: &dyn Fn() -> bool) -> AdminReply {
         let mut timeline = self.0.timeline.lock().unwrap_or_else(PoisonError::into_inner);
-        let files = Files::of(&self.0.data);
+        let files = JournalDirectory::of(&self.0.data);
         // Memory is read before the files, so a block that is written in between is found at least once.
         let in_memory: Vec<Block> = self.0.writer.unwritten().into_iter().map(Arc::unwrap_or_clone).collect();
         match files.list() {
@@ -195,17 +195,17 @@ impl Journal {
     /// Writes the journal's last block while the closure `meanwhile` runs. `is_last` says that no board will
     /// call a function before this node starts again.
     pub fn close(&self, is_last: bool, meanwhile: impl FnOnce()) {
-        self.wait_for(Job::Close { is_last }, CLOSE_TIME_MAX, meanwhile);
+        self.wait_for(WriterCommand::Close { is_last }, CLOSE_TIME_MAX, meanwhile);
     }
 
     /// Writes the buffered calls to disk when the active board steps down, before its process is replaced.
     pub fn step_down(&self) {
         if self.status().is_some() {
-            self.wait_for(Job::Flush, STEP_DOWN_TIME_MAX, || ());
+            self.wait_for(WriterCommand::Flush, STEP_DOWN_TIME_MAX, || ());
         }
     }
 
-    fn wait_for(&self, job: Job, time_max: Duration, meanwhile: impl FnOnce()) {
+    fn wait_for(&self, job: WriterCommand, time_max: Duration, meanwhile: impl FnOnce()) {
         if !self.has_thread() {
             return meanwhile();
         }
@@ -225,7 +225,7 @@ impl Journal {
 /// Deletes the journal's files. A node that is recording calls must also be sent
 /// [`AdminRequest::JournalErase`], for those in its memory.
 pub fn erase(data: &Path) -> Result<(), PathError> {
-    let files = Files::of(data);
+    let files = JournalDirectory::of(data);
     files.erase().map_err(PathError::at(&files.directory()))
 }
 

@@ -7,11 +7,11 @@ use std::io::{self, Write};
 use std::ops::RangeInclusive;
 
 use fogfun_core::admin::{CallQuery, IdCalls};
-use fogfun_core::journal::{Entry, TIME_MS_MAX};
+use fogfun_core::journal::{JournalEntry, TIME_MS_MAX};
 
-use super::block::{BLOCK_BYTES, Block, Header};
+use super::block::{BLOCK_BYTES, Block, BlockHeader};
 use super::search::Search;
-use super::timeline::Timeline;
+use super::timeline::SectionIndex;
 
 const MAGIC: &[u8] = b"FogFun stretch\0";
 const VERSION: u8 = 1;
@@ -56,7 +56,7 @@ impl Recording {
     }
 
     /// Adds an entry for [`save`](Self::save).
-    pub fn push(&mut self, entry: &Entry) {
+    pub fn push(&mut self, entry: &JournalEntry) {
         entry.append_to(&mut self.open.body);
         if self.open.body.len() >= BLOCK_BYTES {
             self.seal();
@@ -77,9 +77,9 @@ impl Recording {
     }
 
     /// Returns the entries block by block, each after the gap before it, up to the end of the span.
-    pub fn entries(&self) -> impl ExactSizeIterator<Item = Vec<Entry>> {
+    pub fn entries(&self) -> impl ExactSizeIterator<Item = Vec<JournalEntry>> {
         let (last_begun, end) = self.last_begun();
-        let mut earlier: Option<Header> = None;
+        let mut earlier: Option<BlockHeader> = None;
         self.blocks.iter().enumerate().map(move |(position, block)| {
             let mut entries = block.entries();
             if last_begun.is_none_or(|last_begun| position >= last_begun) {
@@ -90,7 +90,7 @@ impl Recording {
             }
             let gap = earlier.replace(block.head).and_then(|earlier| earlier.gap_before(&block.head));
             let is_within =
-                |gap: &Entry| gap.unix_ms <= end || last_begun.is_some_and(|last| position <= last);
+                |gap: &JournalEntry| gap.unix_ms <= end || last_begun.is_some_and(|last| position <= last);
             if let Some(gap) = gap.filter(is_within) {
                 entries.insert(0, gap);
             }
@@ -131,7 +131,7 @@ impl Recording {
         let (function_type, id) = address.unzip();
         let found = IdCalls { now_ms: TIME_MS_MAX, ..IdCalls::default() };
         let search = Search::new(function_type, id, query, found, *self.span.end());
-        search.run(self.blocks.clone(), &[], &mut Timeline::default(), &|| false)
+        search.run(self.blocks.clone(), &[], &mut SectionIndex::default(), &|| false)
     }
 }
 

@@ -4,17 +4,19 @@ use std::collections::VecDeque;
 
 use fogfun_core::admin::{CallQuery, IdCalls, Rename};
 use fogfun_core::connector::REPLY_TYPE;
-use fogfun_core::journal::{Call, Effect, Entry, Event, Gap, Outcome, SentMessage};
+use fogfun_core::journal::{
+    JournalEntry, JournalEvent, JournalGap, RecordedCall, RecordedEffect, RecordedOutcome, SentMessage,
+};
 use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::value::{Address, TypedValue};
 
-use super::block::{Block, COMMIT_MS_MAX, Header};
-use super::expiries::Expiries;
-use super::files::File;
-use super::gaps::Gaps;
-use super::series::Chart;
+use super::block::{Block, BlockHeader, COMMIT_MS_MAX};
+use super::expiries::ExpirySearch;
+use super::files::JournalFile;
+use super::gaps::GapCollector;
+use super::series::ChartBuilder;
 use super::shown_call::{CallFormatter, has_text, searched};
-use super::timeline::{ContinuousSection, IN_MEMORY, Timeline, WantedTimes};
+use super::timeline::{ContinuousSection, IN_MEMORY, SectionIndex, WantedTimes};
 
 /// The most calls in one reply to `why`. With [`VALUE_BYTES_MAX`], this bounds the time that the node's main
 /// loop needs to encode the reply.
@@ -31,17 +33,17 @@ pub(super) struct Search {
     now_unix_ms: u64,
     found: IdCalls,
     shown: CallFormatter,
-    chart: Option<Chart>,
-    gaps: Gaps,
+    chart: Option<ChartBuilder>,
+    gaps: GapCollector,
     /// The expired states. Only a search for a single address collects them.
-    expiries: Option<Expiries>,
+    expiries: Option<ExpirySearch>,
     /// The time, on the node's monotonic clock, of the newest call that did not fit into the reply.
     left_out_ms: Option<u64>,
     /// The messages whose sending call the search is still looking for, the newest first.
     clues: Vec<UntracedMessage>,
     /// The header and the wanted times of the block that was read last. The search reads backwards, so that
     /// block is later than the current one.
-    later: Option<(Header, WantedTimes)>,
+    later: Option<(BlockHeader, WantedTimes)>,
     /// Whether the search, which reads backwards, has reached the period that was asked for.
     has_reached_span: bool,
 }
@@ -72,16 +74,16 @@ impl Search {
         // that would require reading back to the id's previous call.
         let is_poll = query.calls_max == Some(1);
         Self {
-            chart: (query.has_series && id.is_some()).then(|| Chart::new(span_ms)),
+            chart: (query.has_series && id.is_some()).then(|| ChartBuilder::new(span_ms)),
             shown: CallFormatter { is_whole: query.is_whole, bytes: 0 },
             expiries: (function_type.is_some() && id.is_some() && !is_poll)
-                .then(|| Expiries::new(found.now_ms)),
+                .then(|| ExpirySearch::new(found.now_ms)),
             function_types: Vec::from_iter(function_type),
             id,
             query,
             now_unix_ms,
             found,
-            gaps: Gaps::default(),
+            gaps: GapCollector::default(),
             left_out_ms: None,
             clues: Vec::new(),
             later: None,
@@ -104,8 +106,8 @@ impl Search {
     pub(super) fn run(
         mut self,
         mut in_memory: Vec<Block>,
-        files: &[File],
-        timeline: &mut Timeline,
+        files: &[JournalFile],
+        timeline: &mut SectionIndex,
         is_abandoned: &dyn Fn() -> bool,
     ) -> IdCalls {
         let is_active = !in_memory.is_empty();
@@ -126,8 +128,10 @@ impl Search {
         if !is_active {
             // The board is not recording. A placeholder header for the present makes the time since the last
             // block show as a gap, unless the node stopped cleanly.
-            self.later =
-                Some((Header { from_unix_ms: self.now_unix_ms, ..Header::default() }, WantedTimes::NONE));
+            self.later = Some((
+                BlockHeader { from_unix_ms: self.now_unix_ms, ..BlockHeader::default() },
+                WantedTimes::NONE,
+            ));
         }
 
         let sections = |file| has_span.then(|| timeline.of_file(file));
@@ -149,7 +153,8 @@ impl Search {
             self.found.active = timeline.periods();
         }
 
-        let oldest = files.iter().find_map(File::first_head).or(in_memory.first().map(|block| block.head));
+        let oldest =
+            files.iter().find_map(JournalFile::first_head).or(in_memory.first().map(|block| block.head));
         self.finish(oldest.map(|head| head.from_unix_ms))
     }
 
@@ -159,7 +164,7 @@ impl Search {
         found.since_unix_ms = since_unix_ms;
         found.since_ms =
             since_unix_ms.map(|since| found.now_ms.saturating_sub(now_unix_ms.saturating_sub(since)));
-        found.series = chart.map(Chart::finish).unwrap_or_default();
+        found.series = chart.map(ChartBuilder::finish).unwrap_or_default();
         found.gaps = gaps.found;
         let span = query.since_unix_ms.unwrap_or(0)..=query.until_unix_ms.unwrap_or(u64::MAX);
         for expiry in expiries.map(|it| it.found).unwrap_or_default() {
@@ -206,13 +211,13 @@ impl Search {
 
     /// Moves the backward search past the blocks from `first` to `last`. Notes any gap or clock jump between
     /// `last` and the block after it.
-    fn pass(&mut self, first: Header, last: Header, wanted: &WantedTimes) {
+    fn pass(&mut self, first: BlockHeader, last: BlockHeader, wanted: &WantedTimes) {
         let Some((later, wanted_later)) = self.later.replace((first, wanted.clone())) else { return };
         let is_in_span = wanted.contains(last.until_unix_ms) || wanted_later.contains(later.from_unix_ms);
         if is_in_span && !self.found.has_more && last.step_before(&later).is_some() {
             self.gaps.add_step(last.until_unix_ms, later.from_unix_ms, self.found.calls.len());
         }
-        if let Some(Entry { unix_ms, event: Event::Gap(gap), .. }) = last.gap_before(&later) {
+        if let Some(JournalEntry { unix_ms, event: JournalEvent::Gap(gap), .. }) = last.gap_before(&later) {
             self.take_gap(unix_ms, &gap, if is_in_span { &WantedTimes::ALL } else { wanted });
         }
     }
@@ -233,7 +238,7 @@ impl Search {
         }
         // If a call's time is far from that of its block, the wall clock was set between the call and its
         // commit.
-        let Header { from_unix_ms, until_unix_ms, .. } = block.head;
+        let BlockHeader { from_unix_ms, until_unix_ms, .. } = block.head;
         let usual = from_unix_ms.saturating_sub(COMMIT_MS_MAX)..=until_unix_ms + COMMIT_MS_MAX;
         for entry in entries.iter().rev() {
             let is_displaced = !usual.contains(&entry.unix_ms) && wanted.contains(from_unix_ms);
@@ -241,19 +246,20 @@ impl Search {
         }
     }
 
-    fn take(&mut self, entry: &Entry, wanted: &WantedTimes) {
+    fn take(&mut self, entry: &JournalEntry, wanted: &WantedTimes) {
         match &entry.event {
             // Skip the entry for a message that became a dead letter, because the failed attempt before it
             // shows the reason.
-            Event::Baseline(_) | Event::Call(Call { outcome: Outcome::GivenUp(_), .. }) => {}
-            Event::Call(call) => {
+            JournalEvent::Baseline(_)
+            | JournalEvent::Call(RecordedCall { outcome: RecordedOutcome::GivenUp(_), .. }) => {}
+            JournalEvent::Call(call) => {
                 let mut calls = self.resolve_clues(entry, call);
                 if wanted.contains(entry.unix_ms) {
                     calls.extend(self.add_if_wanted(entry, call));
                 }
                 self.add_clue(entry, call, calls);
             }
-            Event::Gap(gap) => self.take_gap(entry.unix_ms, gap, wanted),
+            JournalEvent::Gap(gap) => self.take_gap(entry.unix_ms, gap, wanted),
         }
         if self.looks_for_expiries()
             && entry.address().is_some_and(|address| self.is_asked(address))
@@ -264,7 +270,7 @@ impl Search {
         }
     }
 
-    fn take_gap(&mut self, from_unix_ms: u64, gap: &Gap, wanted: &WantedTimes) {
+    fn take_gap(&mut self, from_unix_ms: u64, gap: &JournalGap, wanted: &WantedTimes) {
         let busy = gap.busy.as_ref().map(|busy| &busy.address);
         // Stop looking for causes that may lie in the gap, or an earlier call would be mistaken for the
         // cause.
@@ -294,7 +300,7 @@ impl Search {
 
     /// Adds a call to the results if it matches the query and the reply has room. Returns its position in
     /// them.
-    fn add_if_wanted(&mut self, entry: &Entry, call: &Call) -> Option<usize> {
+    fn add_if_wanted(&mut self, entry: &JournalEntry, call: &RecordedCall) -> Option<usize> {
         let is_early_enough =
             self.query.until_runtime_ms.is_none_or(|until_ms| entry.runtime_ms() <= until_ms);
         if !(self.wants_calls() && is_early_enough && self.is_asked(&call.address)) {
@@ -319,10 +325,10 @@ impl Search {
 
     /// If this call sent a message whose origin the search is looking for, lists it as a cause of the found
     /// calls that the message led to. Returns the positions of those whose chain of causes may still grow.
-    fn resolve_clues(&mut self, entry: &Entry, call: &Call) -> Vec<usize> {
+    fn resolve_clues(&mut self, entry: &JournalEntry, call: &RecordedCall) -> Vec<usize> {
         let mut following = Vec::new();
         for effect in call.effects() {
-            if let Effect::Send(sent) = effect
+            if let RecordedEffect::Send(sent) = effect
                 && let Some(position) = self.clues.iter().position(|clue| clue.is(entry, call, sent))
             {
                 following.extend(self.clues.remove(position).calls);
@@ -338,7 +344,7 @@ impl Search {
         following
     }
 
-    fn add_clue(&mut self, entry: &Entry, call: &Call, calls: Vec<usize>) {
+    fn add_clue(&mut self, entry: &JournalEntry, call: &RecordedCall, calls: Vec<usize>) {
         let Some(message) = call.messages.last() else { return };
         let is_function = |caller: &Address| ![REPLY_TYPE, CONNECTOR_TYPE].contains(caller.function_type());
         let Some(sender) = message.caller.clone().filter(is_function) else { return };
@@ -349,7 +355,7 @@ impl Search {
         let is_same = |clue: &&mut UntracedMessage| {
             clue.target == call.address && clue.sender == sender && clue.value == message.value
         };
-        if matches!(call.outcome, Outcome::Failed(_))
+        if matches!(call.outcome, RecordedOutcome::Failed(_))
             && let Some(clue) = self.clues.iter_mut().rfind(is_same)
         {
             return clue.calls.extend(calls);
@@ -366,7 +372,7 @@ impl Search {
 }
 
 impl UntracedMessage {
-    fn is(&self, entry: &Entry, call: &Call, sent: &SentMessage) -> bool {
+    fn is(&self, entry: &JournalEntry, call: &RecordedCall, sent: &SentMessage) -> bool {
         self.sender == call.address
             && self.target == sent.target
             && self.value == sent.value

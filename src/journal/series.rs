@@ -1,8 +1,8 @@
-//! Charts the numeric states of one function instance over time. Each time bucket (`Step`) keeps its lowest
+//! Charts the numeric states of one function instance over time. Each time bucket (`ChartBucket`) keeps its lowest
 //! and its highest value, so that a single spike stays visible in the chart of a week.
 
 use fogfun_core::admin::{Point, Series};
-use fogfun_core::journal::{Call, Effect};
+use fogfun_core::journal::{RecordedCall, RecordedEffect};
 
 use super::shown_call::text_of;
 
@@ -12,32 +12,32 @@ const STEPS_PER_SPAN: u64 = 200;
 /// its steps is only a millisecond.
 const STEPS_MAX: usize = 500;
 
-pub(super) struct Chart {
+pub(super) struct ChartBuilder {
     step_ms: u64,
     /// Each state's name and its time buckets, the newest first.
-    states: Vec<(String, Vec<Step>)>,
+    states: Vec<(String, Vec<ChartBucket>)>,
 }
 
 /// Unix milliseconds and a value.
 type Sample = (u64, f64);
 
-struct Step {
+struct ChartBucket {
     low: Sample,
     high: Sample,
     /// The last sample in this time step. The state keeps that value until the next step.
     last: Sample,
 }
 
-impl Chart {
+impl ChartBuilder {
     pub(super) fn new(span_ms: u64) -> Self {
         Self { step_ms: (span_ms / STEPS_PER_SPAN).max(1), states: Vec::new() }
     }
 
     /// Adds the numeric values that a call wrote to the chart. Calls must be passed from the newest to the
     /// oldest.
-    pub(super) fn add(&mut self, unix_ms: u64, call: &Call) {
+    pub(super) fn add(&mut self, unix_ms: u64, call: &RecordedCall) {
         for effect in call.effects().iter().rev() {
-            if let Effect::State { name, subkey: Some(subkey), after: Some(state), .. } = effect
+            if let RecordedEffect::State { name, subkey: Some(subkey), after: Some(state), .. } = effect
                 && subkey.is_empty()
                 && let Ok(number) = text_of(&state.typename, &state.value).parse::<f64>()
                 && number.is_finite()
@@ -62,7 +62,7 @@ impl Chart {
                 step.high = sample;
             }
         } else if steps.len() < STEPS_MAX {
-            steps.push(Step { low: sample, high: sample, last: sample });
+            steps.push(ChartBucket { low: sample, high: sample, last: sample });
         }
     }
 
@@ -70,7 +70,7 @@ impl Chart {
         let mut all = Vec::new();
         for (name, steps) in self.states {
             let mut points = Vec::new();
-            for Step { low, high, last } in steps {
+            for ChartBucket { low, high, last } in steps {
                 let samples = if low.0 > high.0 { [last, low, high] } else { [last, high, low] };
                 points.extend(samples.map(|(unix_ms, number)| Point { unix_ms, number: number.to_string() }));
             }

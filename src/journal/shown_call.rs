@@ -8,14 +8,16 @@ use fogfun_core::admin::{
     AdminValue, CallEntry, ChangeEntry, ExpiryEntry, FieldChange, SentEntry, questions, windows,
 };
 use fogfun_core::function::effects::StateValue;
-use fogfun_core::journal::{Call, EARLIER_VALUES_MAX, Effect, Entry, Outcome, Output};
+use fogfun_core::journal::{
+    EARLIER_VALUES_MAX, JournalEntry, RecordedCall, RecordedEffect, RecordedOutcome, RecordedOutput,
+};
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::message::METHOD;
 use fogfun_core::value::topic_records;
 use fogfun_core::value::{Builtin, TypedValue};
 
-use super::expiries::Expiry;
+use super::expiries::StateExpiry;
 use super::fields;
 
 /// The most items that `why` shows in each list of a call: state changes, sent values, cancellations, and
@@ -32,13 +34,13 @@ pub(super) struct CallFormatter {
 }
 
 impl CallFormatter {
-    pub(super) fn call(&mut self, entry: &Entry, call: &Call) -> Option<CallEntry> {
+    pub(super) fn call(&mut self, entry: &JournalEntry, call: &RecordedCall) -> Option<CallEntry> {
         let mut shown = self.message(entry, call)?;
         if call.messages.len() > 1 {
             shown.batch = call.messages.iter().take(SHOWN_MAX).map(|it| self.typed(&it.value)).collect();
             shown.batch_size = u32::try_from(call.messages.len()).ok();
         }
-        if let Outcome::Failed(reason) = &call.outcome {
+        if let RecordedOutcome::Failed(reason) = &call.outcome {
             let field = if call.refusal.is_some() { &mut shown.refused } else { &mut shown.failed };
             *field = Some(AdminValue::beginning(reason).to_owned());
         }
@@ -50,13 +52,13 @@ impl CallFormatter {
         Some(shown)
     }
 
-    pub(super) fn expiry(&mut self, Expiry { runtime_ms, unix_ms, state }: Expiry) -> ExpiryEntry {
+    pub(super) fn expiry(&mut self, StateExpiry { runtime_ms, unix_ms, state }: StateExpiry) -> ExpiryEntry {
         let subkey = BASE64_STANDARD.encode(&state.subkey[..]);
         ExpiryEntry { at_ms: runtime_ms, unix_ms, value: self.state(&state.value), name: state.name, subkey }
     }
 
     /// Formats a call and its last message for `why`, without the call's effects.
-    pub(super) fn message(&mut self, entry: &Entry, call: &Call) -> Option<CallEntry> {
+    pub(super) fn message(&mut self, entry: &JournalEntry, call: &RecordedCall) -> Option<CallEntry> {
         let message = call.messages.last()?;
         Some(CallEntry {
             function_type: call.address.function_type().to_string(),
@@ -77,13 +79,13 @@ impl CallFormatter {
         })
     }
 
-    fn add(&mut self, effect: &Effect, shown: &mut CallEntry) {
+    fn add(&mut self, effect: &RecordedEffect, shown: &mut CallEntry) {
         match effect {
             // Hide the delete of a state that did not exist. Removing an object deletes each declared state,
             // whether it is stored or not.
-            Effect::State { name, before: None, after: None, .. }
+            RecordedEffect::State { name, before: None, after: None, .. }
                 if shown.changes.iter().all(|it| it.name != *name) => {}
-            Effect::State { name, subkey, before, after } if shown.changes.len() < SHOWN_MAX => {
+            RecordedEffect::State { name, subkey, before, after } if shown.changes.len() < SHOWN_MAX => {
                 let subkey =
                     subkey.as_ref().map(|subkey| BASE64_STANDARD.encode(&subkey[..])).unwrap_or_default();
                 let fields = changed_fields(before.as_ref(), after.as_ref());
@@ -104,18 +106,20 @@ impl CallFormatter {
                 }
             }
             // The answer to an operator's request is shown only if it is a refusal.
-            Effect::Output(sent) if sent.value.typename == OBJECT_ANSWER_TYPENAME => {
+            RecordedEffect::Output(sent) if sent.value.typename == OBJECT_ANSWER_TYPENAME => {
                 let error =
                     serde_json::from_slice(sent.value.bytes()).ok().and_then(|it: ObjectAnswer| it.error);
                 shown.refused = error.map(|error| AdminValue::beginning(&error).to_owned());
             }
-            Effect::Send(sent) if shown.sent.len() < SHOWN_MAX => shown.sent.push(SentEntry {
+            RecordedEffect::Send(sent) if shown.sent.len() < SHOWN_MAX => shown.sent.push(SentEntry {
                 to: sent.target.to_string(),
                 value: self.typed(&sent.value),
                 delay_ms: sent.delay_us.map(|delay_us| delay_us / 1000),
                 ..SentEntry::default()
             }),
-            Effect::Output(Output { to, value, published }) if shown.sent.len() < SHOWN_MAX => {
+            RecordedEffect::Output(RecordedOutput { to, value, published })
+                if shown.sent.len() < SHOWN_MAX =>
+            {
                 shown.sent.push(SentEntry {
                     to: to.clone(),
                     value: self.typed(value),
@@ -124,7 +128,9 @@ impl CallFormatter {
                     payload: published.as_ref().map(|(_, payload)| self.value("", payload)),
                 });
             }
-            Effect::Cancel(token) if shown.cancelled.len() < SHOWN_MAX => shown.cancelled.push(token.clone()),
+            RecordedEffect::Cancel(token) if shown.cancelled.len() < SHOWN_MAX => {
+                shown.cancelled.push(token.clone())
+            }
             _ => shown.left_out += 1,
         }
     }
@@ -170,7 +176,7 @@ pub(super) fn searched(text: &str) -> String {
 
 /// Whether a line that `why` shows for the call contains `wanted`, which has been passed through
 /// [`searched`].
-pub(super) fn has_text(call: &Call, wanted: &str) -> bool {
+pub(super) fn has_text(call: &RecordedCall, wanted: &str) -> bool {
     let is_in = |name: &str, text: &str| searched(&format!("{name}: {text}")).contains(wanted);
     let is_in_value = |name: &str, value: &TypedValue| is_in(name, &text_of(&value.typename, value.bytes()));
     let is_in_message = |message: &Envelope| {
@@ -188,8 +194,8 @@ pub(super) fn has_text(call: &Call, wanted: &str) -> bool {
         is_in(name, after) || wanted.contains('→') && is_in(name, &format!("{before} → {after}"))
     };
 
-    let is_in_effect = |effect: &Effect| match effect {
-        Effect::State { name, before, after, .. } => {
+    let is_in_effect = |effect: &RecordedEffect| match effect {
+        RecordedEffect::State { name, before, after, .. } => {
             let is_in_field = |FieldChange { path, before, after }: &FieldChange| {
                 is_in_change(&format!("{name}{path}"), before.as_deref(), after.as_deref())
             };
@@ -200,16 +206,16 @@ pub(super) fn has_text(call: &Call, wanted: &str) -> bool {
                 || wanted.contains(['.', '[', '→'])
                     && changed_fields(before.as_ref(), after.as_ref()).iter().any(is_in_field)
         }
-        Effect::Send(sent) => is_in_value(&sent.target.to_string(), &sent.value),
-        Effect::Cancel(token) => is_in("timer cancelled", token),
-        Effect::Output(Output { published: Some((topic, payload)), .. }) => {
+        RecordedEffect::Send(sent) => is_in_value(&sent.target.to_string(), &sent.value),
+        RecordedEffect::Cancel(token) => is_in("timer cancelled", token),
+        RecordedEffect::Output(RecordedOutput { published: Some((topic, payload)), .. }) => {
             is_in(topic, &text_of("", payload))
         }
-        Effect::Output(output) => is_in_value(&output.to, &output.value),
+        RecordedEffect::Output(output) => is_in_value(&output.to, &output.value),
     };
 
     let word = if call.refusal.is_some() { "refused" } else { "failed" };
-    matches!(&call.outcome, Outcome::Failed(reason) if is_in(word, reason))
+    matches!(&call.outcome, RecordedOutcome::Failed(reason) if is_in(word, reason))
         || call.skipped.as_ref().is_some_and(|reason| is_in("skipped", reason))
         || call.unread.as_ref().is_some_and(|reason| is_in("not read", reason))
         || call.messages.iter().any(is_in_message)

@@ -6,15 +6,16 @@ use std::os::unix::fs::PermissionsExt;
 use fogfun_core::admin::{CallQuery, IdCalls};
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::journal::{
-    Baseline, Busy, Call, Effect, Entry, Event, Gap, GapCause, Outcome, SEGMENT_MS, SentMessage,
+    GapCause, JournalEntry, JournalEvent, JournalGap, OmittedAddress, RecordedCall, RecordedEffect,
+    RecordedOutcome, SEGMENT_MS, SentMessage, StateBaseline,
 };
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypeName, TypedValue, UnknownFields};
 use tempfile::TempDir;
 
-use super::block::Header;
+use super::block::BlockHeader;
 use super::excerpt::Excerpt;
-use super::files::{DAY_MS, NotStored};
+use super::files::{BlockWriteError, DAY_MS};
 use super::recording::{Recording, RecordingError};
 use super::*;
 
@@ -25,21 +26,21 @@ fn address(id: &str) -> Address {
 }
 
 /// A call at this second of both clocks.
-fn call(second: u64, from: Option<&str>, id: &str, text: &str, effects: Vec<Effect>) -> Vec<u8> {
-    let call = Call {
+fn call(second: u64, from: Option<&str>, id: &str, text: &str, effects: Vec<RecordedEffect>) -> Vec<u8> {
+    let call = RecordedCall {
         address: address(id),
         messages: vec![Envelope { caller: from.map(address), value: text.into(), headers: None }],
         is_timer: false,
         unix_us: vec![0],
         took_us: None,
         attempt: 1,
-        outcome: Outcome::Applied(effects),
+        outcome: RecordedOutcome::Applied(effects),
         skipped: None,
         refusal: None,
         unread: None,
     };
     let mut bytes = Vec::new();
-    Entry { runtime_us: second * 1_000_000, unix_ms: second * 1000, event: Event::Call(call) }
+    JournalEntry { runtime_us: second * 1_000_000, unix_ms: second * 1000, event: JournalEvent::Call(call) }
         .append_to(&mut bytes);
     bytes
 }
@@ -48,8 +49,8 @@ fn reading(second: u64) -> Vec<u8> {
     call(second, None, "x", &format!("Reading {second}"), Vec::new())
 }
 
-fn sends(id: &str, text: &str, delay_us: Option<u64>) -> Vec<Effect> {
-    vec![Effect::Send(SentMessage { target: address(id), value: text.into(), delay_us, token: None })]
+fn sends(id: &str, text: &str, delay_us: Option<u64>) -> Vec<RecordedEffect> {
+    vec![RecordedEffect::Send(SentMessage { target: address(id), value: text.into(), delay_us, token: None })]
 }
 
 /// A stopped node's directory with a block for each second, from 0 on.
@@ -59,7 +60,7 @@ fn stored(bodies: Vec<Vec<u8>>) -> Data {
     for (number, body) in (0..).zip(bodies) {
         let from_unix_ms = number * 1000;
         let is_last = number + 1 == count;
-        let mut block = Block::empty(Header {
+        let mut block = Block::empty(BlockHeader {
             run: 1,
             number,
             from_unix_ms,
@@ -68,12 +69,12 @@ fn stored(bodies: Vec<Vec<u8>>) -> Data {
             extent: None,
         });
         block.body = body;
-        append(&Files::of(data.path()), &block, wall_ms());
+        append(&JournalDirectory::of(data.path()), &block, wall_ms());
     }
     data
 }
 
-fn append(files: &Files, block: &Block, now_ms: u64) {
+fn append(files: &JournalDirectory, block: &Block, now_ms: u64) {
     let mut bytes = Vec::new();
     block.packed().append_to(&mut bytes);
     files.append(&mut files.list().unwrap(), &bytes, BYTES_MAX, now_ms).unwrap();
@@ -108,9 +109,13 @@ impl Data {
     }
 }
 
-fn begin(data: &Data, bytes_max: u64, run: u64) -> Writer {
+fn begin(data: &Data, bytes_max: u64, run: u64) -> JournalWriter {
     let now = Arc::clone(&data.now);
-    let writer = Writer::new(Files::of(data.path()), bytes_max, Box::new(move || *now.lock().unwrap()));
+    let writer = JournalWriter::new(
+        JournalDirectory::of(data.path()),
+        bytes_max,
+        Box::new(move || *now.lock().unwrap()),
+    );
     writer.begin(run);
     writer
 }
@@ -123,20 +128,20 @@ fn entries(bytes: Vec<u8>) -> JournalEntries {
 fn at_present(data: &Data, bytes: &[u8]) -> JournalEntries {
     let ClockReading { unix_ms, boot_ms } = data.now();
     let mut present = Vec::new();
-    for entry in Entry::decode_all(bytes).unwrap() {
-        Entry { runtime_us: boot_ms * 1000, unix_ms, ..entry }.append_to(&mut present);
+    for entry in JournalEntry::decode_all(bytes).unwrap() {
+        JournalEntry { runtime_us: boot_ms * 1000, unix_ms, ..entry }.append_to(&mut present);
     }
     entries(present)
 }
 
-fn state(name: &str, value: &str, expires_at_ms: Option<u64>, before: Option<&str>) -> Effect {
+fn state(name: &str, value: &str, expires_at_ms: Option<u64>, before: Option<&str>) -> RecordedEffect {
     let of = |text: &str| StateValue {
         typename: "a/json".into(),
         value: text.as_bytes().into(),
         expires_at_ms,
         unknown_fields: UnknownFields::NONE,
     };
-    Effect::State {
+    RecordedEffect::State {
         name: name.into(),
         subkey: Some(Vec::new().into()),
         before: before.map(of),
@@ -145,25 +150,28 @@ fn state(name: &str, value: &str, expires_at_ms: Option<u64>, before: Option<&st
 }
 
 fn baseline(id: &str) -> Vec<u8> {
-    let event =
-        Event::Baseline(Baseline { address: address(id), states: Some(Vec::new()), timers: Vec::new() });
+    let event = JournalEvent::Baseline(StateBaseline {
+        address: address(id),
+        states: Some(Vec::new()),
+        timers: Vec::new(),
+    });
     let mut bytes = Vec::new();
-    Entry { runtime_us: 0, unix_ms: 0, event }.append_to(&mut bytes);
+    JournalEntry { runtime_us: 0, unix_ms: 0, event }.append_to(&mut bytes);
     bytes
 }
 
-fn search(data: &Data, writer: Option<&Writer>, query: CallQuery) -> IdCalls {
+fn search(data: &Data, writer: Option<&JournalWriter>, query: CallQuery) -> IdCalls {
     search_for("x", data, writer, query)
 }
 
-fn search_for(id: &str, data: &Data, writer: Option<&Writer>, query: CallQuery) -> IdCalls {
-    let unwritten = writer.map(Writer::unwritten).unwrap_or_default();
+fn search_for(id: &str, data: &Data, writer: Option<&JournalWriter>, query: CallQuery) -> IdCalls {
+    let unwritten = writer.map(JournalWriter::unwritten).unwrap_or_default();
     let in_memory = unwritten.into_iter().map(Arc::unwrap_or_clone).collect();
-    let files = Files::of(data.path()).list().unwrap_or_default();
+    let files = JournalDirectory::of(data.path()).list().unwrap_or_default();
     let ClockReading { unix_ms, boot_ms } = data.now();
     let found = IdCalls { now_ms: boot_ms, ..IdCalls::default() };
     let search = Search::new(Some("a/f".into()), Some(id.into()), query, found, unix_ms);
-    search.run(in_memory, &files, &mut Timeline::default(), &|| false)
+    search.run(in_memory, &files, &mut SectionIndex::default(), &|| false)
 }
 
 fn seconds(found: &IdCalls) -> Vec<u64> {
@@ -214,7 +222,7 @@ fn a_series_keeps_a_spike_among_thousands_of_values() {
             None,
             "x",
             "",
-            vec![Effect::State { name: "watts".into(), subkey, before: None, after: Some(after) }],
+            vec![RecordedEffect::State { name: "watts".into(), subkey, before: None, after: Some(after) }],
         )
     });
     let span = CallQuery { since_unix_ms: Some(0), until_unix_ms: Some(3_000_000), ..CallQuery::default() };
@@ -227,8 +235,11 @@ fn a_series_keeps_a_spike_among_thousands_of_values() {
 #[test]
 fn a_crash_leaves_a_gap_and_a_clean_stop_does_not() {
     let data = Data::new();
-    for (run, end) in [(1, Job::Close { is_last: true }), (2, Job::Flush), (3, Job::Close { is_last: true })]
-    {
+    for (run, end) in [
+        (1, WriterCommand::Close { is_last: true }),
+        (2, WriterCommand::Flush),
+        (3, WriterCommand::Close { is_last: true }),
+    ] {
         let writer = begin(&data, BYTES_MAX, run);
         writer.append(&entries(reading(run)));
         writer.carry_out(end).unwrap();
@@ -244,7 +255,7 @@ fn damage_costs_only_its_own_block() {
     let mut whole = Vec::new();
     let mut ends = Vec::new();
     for number in 0..3 {
-        let mut block = Block::empty(Header { number, is_last: number == 2, ..Header::default() });
+        let mut block = Block::empty(BlockHeader { number, is_last: number == 2, ..BlockHeader::default() });
         block.body = reading(number);
         block.packed().append_to(&mut whole);
         ends.push(whole.len());
@@ -267,7 +278,7 @@ fn calls_that_cannot_be_stored_stay_in_bounded_memory() {
         let writer = begin(&data, bytes_max, 1);
         for second in 0..200 {
             writer.append(&entries(reading(second)));
-            let _mostly_refused = writer.carry_out(Job::Flush);
+            let _mostly_refused = writer.carry_out(WriterCommand::Flush);
         }
         let found = search(&data, Some(&writer), CallQuery::default());
         assert_eq!(seconds(&found)[..3], [199, 198, 197]);
@@ -276,7 +287,7 @@ fn calls_that_cannot_be_stored_stay_in_bounded_memory() {
         assert!(
             status.not_stored.is_some() && status.stored_bytes <= bytes_max && status.waiting_bytes < 5_000
         );
-        writer.carry_out(Job::Erase).unwrap();
+        writer.carry_out(WriterCommand::Erase).unwrap();
         assert_eq!(seconds(&search(&data, Some(&writer), CallQuery::default())), [0; 0]);
     }
 }
@@ -284,10 +295,10 @@ fn calls_that_cannot_be_stored_stay_in_bounded_memory() {
 #[test]
 fn files_are_private_and_go_by_size_and_by_age() {
     let data = stored(vec![reading(0)]);
-    let files = Files::of(data.path());
+    let files = JournalDirectory::of(data.path());
     let mode = |path| fs::metadata(data.path().join(path)).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode("journal"), mode("journal/00000001")), (0o700, 0o600));
-    assert!(matches!(files.check_room(0), Err(NotStored::Off)));
+    assert!(matches!(files.check_room(0), Err(BlockWriteError::Off)));
     append(&files, &Block::default(), wall_ms() + DAY_MS);
     let prune = |bytes_max, now_ms| files.prune(&files.list().unwrap(), bytes_max, Some(now_ms)).unwrap();
     let both = prune(BYTES_MAX, wall_ms() + 6 * DAY_MS);
@@ -330,7 +341,8 @@ fn a_failed_call_is_written_soon_and_lasting_failures_do_not_wear_the_card() {
         writer.write_due();
         assert!(second > 10 || stored() as u64 == second + 1);
     }
-    let blocks: usize = Files::of(data.path()).list().unwrap().iter().map(|file| file.blocks().len()).sum();
+    let blocks: usize =
+        JournalDirectory::of(data.path()).list().unwrap().iter().map(|file| file.blocks().len()).sum();
     assert!((30..=42).contains(&blocks), "{blocks}");
 }
 
@@ -366,10 +378,14 @@ fn busy_ids_give_way_to_a_door_all_day_within_the_bound() {
 #[test]
 fn the_gaps_of_calls_that_are_too_large_are_shown_as_one_and_only_for_their_id() {
     let too_large = |second: u64| {
-        let busy = Some(Busy { address: address("large"), is_too_large: Some(true) });
-        let event = Event::Gap(Gap { until_unix_ms: (second + 1) * 1000, cause: GapCause::Overload, busy });
+        let busy = Some(OmittedAddress { address: address("large"), is_too_large: Some(true) });
+        let event = JournalEvent::Gap(JournalGap {
+            until_unix_ms: (second + 1) * 1000,
+            cause: GapCause::Overload,
+            busy,
+        });
         let mut bytes = Vec::new();
-        Entry { runtime_us: second * 1_000_000, unix_ms: second * 1000, event }.append_to(&mut bytes);
+        JournalEntry { runtime_us: second * 1_000_000, unix_ms: second * 1000, event }.append_to(&mut bytes);
         bytes
     };
     let data = stored(vec![too_large(0), reading(1), too_large(2)]);
@@ -389,7 +405,7 @@ fn a_restart_does_not_renew_the_budget() {
         let writer = begin(&data, BYTES_MAX, run);
         let noise: String = std::iter::repeat_with(|| random.alphanumeric()).take(10_000).collect();
         writer.append(&at_present(&data, &call(0, None, "x", &noise, Vec::new())));
-        let _refused_at_last = writer.carry_out(Job::Close { is_last: true });
+        let _refused_at_last = writer.carry_out(WriterCommand::Close { is_last: true });
         stored_bytes = writer.status().unwrap().stored_bytes;
     }
     assert!(stored_bytes < BYTES_MAX / 6, "{stored_bytes}");
@@ -438,7 +454,7 @@ fn an_empty_answer_says_when_the_board_was_active() {
         let from_unix_ms = data.now().unix_ms;
         let writer = begin(&data, BYTES_MAX, run);
         data.pass(5_000);
-        writer.carry_out(Job::Flush).unwrap();
+        writer.carry_out(WriterCommand::Flush).unwrap();
         expected.insert(0, fogfun_core::admin::Period { from_unix_ms, until_unix_ms: from_unix_ms + 5_000 });
         data.pass(DAY_MS);
     }
@@ -474,11 +490,15 @@ fn searches_beyond_the_bound_are_refused_as_busy() {
 #[test]
 fn a_search_finds_the_calls_under_a_former_name() {
     let data = stored(vec![reading(0), reading(1)]);
-    let files = Files::of(data.path()).list().unwrap();
+    let files = JournalDirectory::of(data.path()).list().unwrap();
     let count = |renames: &[Rename]| {
         let query = CallQuery::default();
         let search = Search::new(Some("a/g".into()), Some("x".into()), query, IdCalls::default(), 2000);
-        search.with_renames(renames).run(Vec::new(), &files, &mut Timeline::default(), &|| false).calls.len()
+        search
+            .with_renames(renames)
+            .run(Vec::new(), &files, &mut SectionIndex::default(), &|| false)
+            .calls
+            .len()
     };
     let rename = Rename { function_type: "a/f".into(), name: None, to: "a/g".into() };
     assert_eq!((count(&[]), count(&[rename])), (0, 2));

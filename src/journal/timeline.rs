@@ -13,8 +13,8 @@ use std::ops::RangeInclusive;
 
 use fogfun_core::admin::Period;
 
-use super::block::{Block, Header};
-use super::files::{DAY_MS, File};
+use super::block::{Block, BlockHeader};
+use super::files::{DAY_MS, JournalFile};
 
 /// The file number used for the blocks that are still in memory. It sorts after all real files.
 pub(super) const IN_MEMORY: u64 = u64::MAX;
@@ -26,7 +26,7 @@ const PERIODS_MAX: usize = 20;
 /// An index of the call journal's sections (stretches without a gap or clock jump), in order. Those of
 /// unchanged files are cached for the next search.
 #[derive(Default)]
-pub(super) struct Timeline {
+pub(super) struct SectionIndex {
     pub(super) sections: Vec<ContinuousSection>,
 }
 
@@ -37,8 +37,8 @@ pub(super) struct ContinuousSection {
     version: [u64; 2],
     /// The positions of the blocks in their file.
     pub(super) blocks: RangeInclusive<usize>,
-    pub(super) first: Header,
-    pub(super) last: Header,
+    pub(super) first: BlockHeader,
+    pub(super) last: BlockHeader,
     pub(super) times: RangeInclusive<u64>,
     pub(super) wanted: WantedTimes,
 }
@@ -47,9 +47,9 @@ pub(super) struct ContinuousSection {
 #[derive(Clone)]
 pub(super) struct WantedTimes([RangeInclusive<u64>; 2]);
 
-impl Timeline {
+impl SectionIndex {
     /// Reads the files that have changed, one at a time.
-    pub(super) fn update(&mut self, files: &[File], in_memory: &[Block]) {
+    pub(super) fn update(&mut self, files: &[JournalFile], in_memory: &[Block]) {
         let known = std::mem::take(&mut self.sections);
         for file in files {
             let version = [file.bytes, file.written_unix_ms];
@@ -94,7 +94,7 @@ impl Timeline {
         let until = until_unix_ms.unwrap_or(u64::MAX);
 
         let mut correction_ms: i64 = 0;
-        let mut later: Option<Header> = None;
+        let mut later: Option<BlockHeader> = None;
         for section in self.sections.iter_mut().rev() {
             match later
                 .replace(section.first)
@@ -170,7 +170,7 @@ impl ContinuousSection {
         Some(*one.start().min(other.start())..=*one.end().max(other.end()))
     }
 
-    fn is_continued_by(&self, next: &Header) -> bool {
+    fn is_continued_by(&self, next: &BlockHeader) -> bool {
         self.last.is_followed_by(next) && self.last.step_before(next).is_none()
     }
 }

@@ -19,10 +19,10 @@ use fogfun_core::limits::Limit;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::JournalEntries;
 
-use super::block::{BLOCK_BYTES, Block, Header};
-use super::budget::Budget;
-use super::clock::{ClockReading, StepWatch};
-use super::files::{File, Files, NotStored};
+use super::block::{BLOCK_BYTES, Block, BlockHeader};
+use super::budget::WriteBudget;
+use super::clock::{ClockJumpDetector, ClockReading};
+use super::files::{BlockWriteError, JournalDirectory, JournalFile};
 
 /// The longest time that a block stays in memory; a crash loses its calls. Each write costs an SD card about
 /// 16 KB.
@@ -39,23 +39,23 @@ const PRUNE_INTERVAL_MS: u64 = 3600 * 1000;
 /// for one burst of entries from the workers).
 const SEALED_BYTES_MAX: Limit<usize> = Limit { real: 2 * 1024 * 1024, tiny: 4 * 1024 };
 
-pub(super) struct Writer {
-    files: Files,
+pub(super) struct JournalWriter {
+    files: JournalDirectory,
     bytes_max: u64,
     clock: Clock,
     /// No thread holds this lock during I/O.
-    buffer: Mutex<Buffer>,
+    buffer: Mutex<BlockBuffer>,
     /// The journal's daily budget of bytes, used only by the writer thread. `None` until the first block.
-    budget: Mutex<Option<Budget>>,
+    budget: Mutex<Option<WriteBudget>>,
     /// The queue needs no limit, because the number of the admin socket's clients is limited.
-    pub(super) jobs: Inbox<(Job, Reply)>,
+    pub(super) jobs: Inbox<(WriterCommand, Reply)>,
 }
 
 pub(super) type Clock = Box<dyn Fn() -> ClockReading + Send + Sync>;
 pub(super) type Reply = Box<dyn FnOnce(AdminReply) + Send>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Job {
+pub(super) enum WriterCommand {
     Flush,
     Erase,
     /// Ends the thread. `is_last` says that no board will call a function until this node starts again.
@@ -64,7 +64,7 @@ pub(super) enum Job {
     },
 }
 
-struct Buffer {
+struct BlockBuffer {
     sealed: VecDeque<Arc<Block>>,
     /// The block that new entries are appended to. `None` until the board starts to record calls.
     open: Option<Block>,
@@ -74,19 +74,19 @@ struct Buffer {
     has_failure: bool,
     /// Rate-limits the early writes for failed calls: each such write advances this boot-clock time.
     failures_until_ms: u64,
-    steps: StepWatch,
+    steps: ClockJumpDetector,
     status: JournalStatus,
 }
 
-impl Writer {
-    pub(super) fn new(files: Files, bytes_max: u64, clock: Clock) -> Self {
-        let buffer = Mutex::new(Buffer {
+impl JournalWriter {
+    pub(super) fn new(files: JournalDirectory, bytes_max: u64, clock: Clock) -> Self {
+        let buffer = Mutex::new(BlockBuffer {
             sealed: VecDeque::new(),
             open: None,
             due_ms: None,
             has_failure: false,
             failures_until_ms: 0,
-            steps: StepWatch::new(clock()),
+            steps: ClockJumpDetector::new(clock()),
             status: JournalStatus::default(),
         });
         Self { files, bytes_max, clock, buffer, budget: Mutex::default(), jobs: Inbox::default() }
@@ -95,7 +95,8 @@ impl Writer {
     /// Starts to record calls, now that this board is the active one (the leader).
     pub(super) fn begin(&self, run: u64) {
         let (mut buffer, now) = self.buffer();
-        buffer.open = Some(Block::empty(Header { run, from_unix_ms: now.unix_ms, ..Header::default() }));
+        buffer.open =
+            Some(Block::empty(BlockHeader { run, from_unix_ms: now.unix_ms, ..BlockHeader::default() }));
         // Write an empty block at once, so that even a run that crashes in its first minute appears in the
         // journal.
         buffer.seal(now.unix_ms);
@@ -145,7 +146,7 @@ impl Writer {
                     Ok(()) => AdminReply::Done { count: 1 },
                     Err(why) => AdminReply::Error { text: why.to_string() },
                 });
-                if matches!(job, Job::Close { .. }) {
+                if matches!(job, WriterCommand::Close { .. }) {
                     return;
                 }
             }
@@ -170,13 +171,13 @@ impl Writer {
         Duration::from_millis(buffer.due_ms.map_or(PRUNE_INTERVAL_MS, |due| due.saturating_sub(now.boot_ms)))
     }
 
-    pub(super) fn carry_out(&self, job: Job) -> Result<(), NotStored> {
+    pub(super) fn carry_out(&self, job: WriterCommand) -> Result<(), BlockWriteError> {
         let (mut buffer, now) = self.buffer();
         if let Some(open) = &mut buffer.open {
-            open.head.is_last = job == Job::Close { is_last: true };
+            open.head.is_last = job == WriterCommand::Close { is_last: true };
         }
         buffer.seal(now.unix_ms);
-        if job == Job::Erase {
+        if job == WriterCommand::Erase {
             buffer.sealed.clear();
             drop(buffer);
             return Ok(self.files.erase()?);
@@ -185,9 +186,9 @@ impl Writer {
         self.write()
     }
 
-    fn write(&self) -> Result<(), NotStored> {
+    fn write(&self) -> Result<(), BlockWriteError> {
         let mut files = Vec::new();
-        let written = self.files.list().map_err(NotStored::from).and_then(|listed| {
+        let written = self.files.list().map_err(BlockWriteError::from).and_then(|listed| {
             files = listed;
             self.write_sealed(&mut files)
         });
@@ -198,7 +199,7 @@ impl Writer {
         written
     }
 
-    fn write_sealed(&self, files: &mut Vec<File>) -> Result<(), NotStored> {
+    fn write_sealed(&self, files: &mut Vec<JournalFile>) -> Result<(), BlockWriteError> {
         loop {
             let Some(mut block) = self.buffer().0.sealed.front().cloned() else { return Ok(()) };
             self.files.check_room(self.bytes_max)?;
@@ -220,13 +221,13 @@ impl Writer {
     }
 
     /// Returns the block as it is stored, and takes its bytes from the budget.
-    fn pack(&self, block: &Block, files: &[File]) -> Result<Block, NotStored> {
+    fn pack(&self, block: &Block, files: &[JournalFile]) -> Result<Block, BlockWriteError> {
         let now = (self.clock)();
         let mut budget = self.budget.lock().unwrap_or_else(PoisonError::into_inner);
         let budget =
-            budget.get_or_insert_with(|| Budget::new(self.bytes_max, files, now.unix_ms, now.boot_ms));
+            budget.get_or_insert_with(|| WriteBudget::new(self.bytes_max, files, now.unix_ms, now.boot_ms));
         if !budget.has_room(now.boot_ms) {
-            return Err(NotStored::OverBudget);
+            return Err(BlockWriteError::OverBudget);
         }
         let mut thin = Block::empty(block.head);
         thin.body = budget.thin(block.plain_entries());
@@ -238,7 +239,7 @@ impl Writer {
     }
 
     /// Locks the buffer and reads the clock. If the clock was set, the open block ends first.
-    fn buffer(&self) -> (MutexGuard<'_, Buffer>, ClockReading) {
+    fn buffer(&self) -> (MutexGuard<'_, BlockBuffer>, ClockReading) {
         let mut buffer = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
         let now = (self.clock)();
         if let Some(former_unix_ms) = buffer.steps.note(now) {
@@ -254,7 +255,7 @@ impl Writer {
     }
 }
 
-impl Buffer {
+impl BlockBuffer {
     /// Schedules an early, rate-limited write because a call failed. Returns the boot-clock time of that
     /// write.
     fn plan_write_of_failure(&mut self, boot_ms: u64) -> u64 {

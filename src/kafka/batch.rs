@@ -249,13 +249,13 @@ fn take_bytes(bytes: &mut Bytes) -> Option<Option<Bytes>> {
 
 /// Collects the records of a batch.
 #[derive(Default)]
-pub struct Writer {
+pub struct BatchWriter {
     pub records: Vec<u8>,
     count: u32,
     record: Vec<u8>,
 }
 
-impl Writer {
+impl BatchWriter {
     pub fn push(&mut self, key: Option<&[u8]>, value: Option<&[u8]>, (name, header): (&str, &[u8])) {
         let record = &mut self.record;
         record.clear();

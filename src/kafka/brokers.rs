@@ -15,16 +15,16 @@ use fogfun_core::connector::WorkerApi;
 use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
 use smol_str::SmolStr;
 
-use super::channel::{BrokerChannel, RequestOutcome, Sockets};
+use super::channel::{BrokerChannel, ChannelContext, RequestOutcome};
 use super::config::{BrokerAddress, KafkaConfig, Role};
 use super::quota::ThrottledPeriod;
 use super::wire::{
-    Action, AuthorizedOperations, PartitionEntry, Request, Response, TopicMetadata, TopicPartition, code,
-    describe,
+    AuthorizedOperations, PartitionEntry, PartitionRequestKind, Request, Response, TopicMetadata,
+    TopicPartition, code, describe,
 };
 
 pub(super) struct Brokers {
-    pub(super) sockets: Sockets,
+    pub(super) sockets: ChannelContext,
     /// The connection to each broker, by broker id. The bootstrap addresses have ids below -1.
     pub(super) channels: BTreeMap<i32, BrokerChannel>,
     /// The topics that the connector uses. One that has no metadata yet has no error and no partitions.
@@ -52,11 +52,11 @@ pub(super) struct Brokers {
     /// The current problems, each with a flag that says whether it was logged. A topic's problem is keyed by
     /// partition -1, and the cluster's problem by an empty topic.
     problems: BTreeMap<TopicPartition, (ConnectorProblem, bool)>,
-    answers: VecDeque<Answer>,
+    answers: VecDeque<BrokerResponse>,
     events: Vec<(AlarmKind, String)>,
 }
 
-pub(super) enum Answer {
+pub(super) enum BrokerResponse {
     /// New metadata has arrived, and [`Brokers::topics`] has been updated from it.
     Metadata,
     ProducerId(i64, i16),
@@ -66,7 +66,7 @@ pub(super) enum Answer {
     Topic(i16, Option<Response>),
     /// A broker's answer for one partition. `asked` is the offset or time that the request specified.
     Part {
-        action: Action,
+        action: PartitionRequestKind,
         asked: i64,
         part: PartitionEntry,
     },
@@ -98,7 +98,7 @@ impl Brokers {
             problems: BTreeMap::new(),
             answers: VecDeque::new(),
             events: Vec::new(),
-            sockets: Sockets {
+            sockets: ChannelContext {
                 config: Arc::clone(&config),
                 password,
                 answer_bytes_max,
@@ -174,7 +174,7 @@ impl Brokers {
         }
     }
 
-    pub(super) fn poll_answer(&mut self) -> Option<Answer> {
+    pub(super) fn poll_answer(&mut self) -> Option<BrokerResponse> {
         self.answers.pop_front()
     }
 
@@ -256,7 +256,7 @@ impl Brokers {
         &mut self,
         now: Instant,
         id: i32,
-        action: Action,
+        action: PartitionRequestKind,
         mut parts: Vec<PartitionEntry>,
     ) {
         for part in &mut parts {
@@ -490,23 +490,29 @@ impl Brokers {
                     };
                     let part =
                         PartitionEntry { of, ..found.map_or(missing, |index| parts.swap_remove(index)) };
-                    self.answers.push_back(Answer::Part { action: action.clone(), asked: offset, part });
+                    self.answers.push_back(BrokerResponse::Part {
+                        action: action.clone(),
+                        asked: offset,
+                        part,
+                    });
                 }
             }
             (Request::CreateTopic { .. } | Request::DescribeTopic(_), response) => {
-                self.answers.push_back(Answer::Topic(error, response));
+                self.answers.push_back(BrokerResponse::Topic(error, response));
             }
             (_, Some(Response::Metadata { brokers, topics })) => self.on_metadata(now, brokers, topics),
             (_, Some(Response::ProducerId(id, epoch))) if error == 0 => {
                 self.clear_problem(&TopicPartition::default());
-                self.answers.push_back(Answer::ProducerId(id, epoch));
+                self.answers.push_back(BrokerResponse::ProducerId(id, epoch));
             }
             (_, Some(Response::Coordinator(id)))
                 if error == 0 && id >= 0 && self.channels.contains_key(&id) =>
             {
                 self.coordinator = Some(id);
             }
-            (_, Some(Response::GroupRights(rights))) => self.answers.push_back(Answer::GroupRights(rights)),
+            (_, Some(Response::GroupRights(rights))) => {
+                self.answers.push_back(BrokerResponse::GroupRights(rights))
+            }
             (Request::InitProducerId, _) if error == code::UNSUPPORTED_VERSION => {
                 let text =
                     "the broker offers no producer ids (InitProducerId), so the egress cannot write to it";
@@ -574,7 +580,7 @@ impl Brokers {
         if self.topics.values().any(|topic| topic.error == 0 && topic.leaders.is_empty()) {
             self.refresh();
         }
-        self.answers.push_back(Answer::Metadata);
+        self.answers.push_back(BrokerResponse::Metadata);
     }
 
     /// Closes the channels to brokers that have left or moved, and the bootstrap ones once others are open.

@@ -10,8 +10,8 @@ use fogfun_core::value::credentials::Secret;
 use ring::digest::{SHA256, digest};
 
 use super::config::{BrokerAddress, KafkaConfig};
-use super::sasl::Sasl;
-use super::wire::{Action, Reply, Request, Response, code, describe};
+use super::sasl::SaslExchange;
+use super::wire::{DecodedResponse, PartitionRequestKind, Request, Response, code, describe};
 
 pub(super) struct BrokerChannel {
     pub(super) address: BrokerAddress,
@@ -21,10 +21,10 @@ pub(super) struct BrokerChannel {
     pub(super) failures: u32,
     /// The broker reads no request before this time, because the client is over a quota.
     pub(super) throttled_until: Option<Instant>,
-    state: State,
+    state: ChannelState,
 }
 
-enum State {
+enum ChannelState {
     Closed,
     /// Closed after a failure, until this time.
     Waiting(Instant),
@@ -35,7 +35,7 @@ enum State {
 struct Connection {
     number: ConnectionNumber,
     versions: Vec<(i16, i16, i16)>,
-    sasl: Option<Sasl>,
+    sasl: Option<SaslExchange>,
     is_ready: bool,
     /// When to replace the connection. The broker closes it at the first request after its login has expired.
     renew_at: Option<Instant>,
@@ -54,7 +54,7 @@ struct RequestInFlight {
 }
 
 /// The settings and socket state that all broker connections of one connector share.
-pub(super) struct Sockets {
+pub(super) struct ChannelContext {
     pub(super) config: Arc<KafkaConfig>,
     pub(super) password: Option<Secret>,
     pub(super) answer_bytes_max: usize,
@@ -68,7 +68,7 @@ pub(super) type RequestOutcome = (Request, i16, Option<Response>);
 
 impl BrokerChannel {
     pub(super) fn new(address: BrokerAddress) -> Self {
-        Self { address, failure: None, failures: 0, throttled_until: None, state: State::Closed }
+        Self { address, failure: None, failures: 0, throttled_until: None, state: ChannelState::Closed }
     }
 
     /// Whether a request may be sent now: the channel is idle, and the broker is not throttling it.
@@ -83,7 +83,7 @@ impl BrokerChannel {
 
     /// Whether [`open`](Self::open) would connect.
     pub(super) fn is_closed(&self) -> bool {
-        matches!(self.state, State::Closed)
+        matches!(self.state, ChannelState::Closed)
     }
 
     /// Whether the connected broker knows a version of the request that this client knows too.
@@ -111,9 +111,9 @@ impl BrokerChannel {
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let of_state = match &self.state {
-            State::Closed => None,
-            State::Waiting(until) => Some(*until),
-            State::Open(connection) => {
+            ChannelState::Closed => None,
+            ChannelState::Waiting(until) => Some(*until),
+            ChannelState::Open(connection) => {
                 connection.asked.as_ref().map(|asked| asked.deadline).or(connection.renew_at)
             }
         };
@@ -122,7 +122,11 @@ impl BrokerChannel {
 
     /// Handles the timeout that is due. If this or any other method returns an error, the caller must close
     /// the connection.
-    pub(super) fn handle_timeout(&mut self, now: Instant, sockets: &mut Sockets) -> Result<(), String> {
+    pub(super) fn handle_timeout(
+        &mut self,
+        now: Instant,
+        sockets: &mut ChannelContext,
+    ) -> Result<(), String> {
         if self.throttled_until.take_if(|until| *until <= now).is_some() {
             return Ok(());
         }
@@ -133,7 +137,7 @@ impl BrokerChannel {
         Ok(())
     }
 
-    pub(super) fn open(&mut self, sockets: &mut Sockets) {
+    pub(super) fn open(&mut self, sockets: &mut ChannelContext) {
         if !self.is_closed() {
             return;
         }
@@ -152,24 +156,31 @@ impl BrokerChannel {
             password_file,
         });
         sockets.requests.push(SocketRequest::Open { connection: number, peer });
-        self.state = State::Open(Box::new(Connection { number, ..Connection::default() }));
+        self.state = ChannelState::Open(Box::new(Connection { number, ..Connection::default() }));
     }
 
     /// Closes the connection. Returns the request that was in flight.
-    pub(super) fn close(&mut self, sockets: &mut Sockets) -> Option<Request> {
-        let State::Open(connection) = std::mem::replace(&mut self.state, State::Closed) else { return None };
+    pub(super) fn close(&mut self, sockets: &mut ChannelContext) -> Option<Request> {
+        let ChannelState::Open(connection) = std::mem::replace(&mut self.state, ChannelState::Closed) else {
+            return None;
+        };
         sockets.requests.push(SocketRequest::Close { connection: connection.number });
         connection.asked.map(|asked| asked.request)
     }
 
     /// Like [`close`](Self::close), and keeps the channel closed for a while.
-    pub(super) fn fail(&mut self, now: Instant, cause: String, sockets: &mut Sockets) -> Option<Request> {
+    pub(super) fn fail(
+        &mut self,
+        now: Instant,
+        cause: String,
+        sockets: &mut ChannelContext,
+    ) -> Option<Request> {
         let request = self.close(sockets);
         self.failures = self.failures.saturating_add(1);
         self.failure = Some(cause);
         let pause = RECONNECT.nth(self.failures).as_micros();
         let pause = fastrand::Rng::with_seed(sockets.seed ^ sockets.connections).u64(pause / 2..=pause);
-        self.state = State::Waiting(now + Duration::from_micros(pause));
+        self.state = ChannelState::Waiting(now + Duration::from_micros(pause));
         request
     }
 
@@ -189,9 +200,11 @@ impl BrokerChannel {
         &mut self,
         now: Instant,
         request: Request,
-        sockets: &mut Sockets,
+        sockets: &mut ChannelContext,
     ) -> Result<(), String> {
-        let State::Open(connection) = &mut self.state else { unreachable!("only an open channel is asked") };
+        let ChannelState::Open(connection) = &mut self.state else {
+            unreachable!("only an open channel is asked")
+        };
 
         let api = request.api();
         let known = connection.versions.iter().find(|(key, ..)| *key == api.key);
@@ -235,9 +248,9 @@ impl BrokerChannel {
         &mut self,
         now: Instant,
         bytes: &[u8],
-        sockets: &mut Sockets,
+        sockets: &mut ChannelContext,
     ) -> Result<Option<RequestOutcome>, String> {
-        let State::Open(connection) = &mut self.state else { return Ok(None) };
+        let ChannelState::Open(connection) = &mut self.state else { return Ok(None) };
         let asked = connection.asked.as_mut().ok_or(NOT_KAFKA)?;
         asked.silent_since = now;
         asked.deadline = asked.deadline.max(now + HANDSHAKE_TIME_MAX);
@@ -254,7 +267,7 @@ impl BrokerChannel {
         }
 
         if length > sockets.answer_bytes_max {
-            if !matches!(asked.request, Request::Partitions(Action::Fetch { .. }, _)) {
+            if !matches!(asked.request, Request::Partitions(PartitionRequestKind::Fetch { .. }, _)) {
                 return Err(format!(
                     "the broker's answer has {length} bytes, more than the node has memory for"
                 ));
@@ -269,7 +282,7 @@ impl BrokerChannel {
 
         let frame = std::mem::take(&mut connection.received).freeze().slice(4..);
         let decoded = (frame.len() == length).then(|| asked.request.decode(asked.version, frame));
-        let Reply { error, throttle_ms, response } = decoded.flatten().ok_or(NOT_KAFKA)?;
+        let DecodedResponse { error, throttle_ms, response } = decoded.flatten().ok_or(NOT_KAFKA)?;
         let asked = connection.asked.take();
 
         if connection.is_ready {
@@ -296,7 +309,7 @@ impl BrokerChannel {
 
     fn connection(&self) -> Option<&Connection> {
         match &self.state {
-            State::Open(connection) => Some(connection),
+            ChannelState::Open(connection) => Some(connection),
             _ => None,
         }
     }
@@ -310,7 +323,7 @@ impl Connection {
         now: Instant,
         error: i16,
         response: Response,
-        sockets: &Sockets,
+        sockets: &ChannelContext,
     ) -> Result<Option<Request>, String> {
         let password = sockets.password.as_ref().map_or("", |password| &password.0);
         match (response, &sockets.config.cluster.login, &mut self.sasl) {
@@ -323,7 +336,7 @@ impl Connection {
                 // broker from learning the seed and predicting later nonces.
                 let unique = format!("{} {} {}", sockets.seed, self.number.0, sockets.config.name);
                 let nonce = hex::encode(digest(&SHA256, unique.as_bytes()).as_ref());
-                let (begun, message) = Sasl::begin(login.mechanism, &login.user, password, nonce);
+                let (begun, message) = SaslExchange::begin(login.mechanism, &login.user, password, nonce);
                 *sasl = Some(begun);
                 Ok(Some(Request::SaslAuthenticate(message)))
             }
@@ -361,12 +374,12 @@ const UPLOAD_BYTES_PER_MS: u64 = 4;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Login, Mechanism};
+    use crate::config::{SaslCredentials, SaslMechanism};
 
     /// A channel whose login holds for four seconds.
-    fn logged_in() -> (BrokerChannel, Sockets) {
-        let login = Login {
-            mechanism: Mechanism::Plain,
+    fn logged_in() -> (BrokerChannel, ChannelContext) {
+        let login = SaslCredentials {
+            mechanism: SaslMechanism::Plain,
             user: "u".to_owned(),
             password: None,
             password_file: Some("p".into()),
@@ -375,7 +388,7 @@ mod tests {
         config.cluster.login = Some(login);
         let config = Arc::new(config);
         let mut channel = BrokerChannel::new(config.cluster.bootstrap[0].clone());
-        let mut sockets = Sockets {
+        let mut sockets = ChannelContext {
             config,
             password: None,
             answer_bytes_max: 99,
@@ -397,7 +410,7 @@ mod tests {
         channel: &mut BrokerChannel,
         at_secs: u64,
         words: &[u16],
-        sockets: &mut Sockets,
+        sockets: &mut ChannelContext,
     ) -> Option<RequestOutcome> {
         let head =
             [0, 4 + 2 * words.len() as u64, 0, channel.connection().unwrap().correlation.try_into().unwrap()];

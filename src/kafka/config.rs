@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 pub use fogfun_core::connector::BrokerAddress;
-use fogfun_core::connector::format::Format;
+use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use smol_str::SmolStr;
@@ -11,11 +11,11 @@ use smol_str::SmolStr;
 #[derive(Clone, Debug)]
 pub struct KafkaConfig {
     pub name: TypeName,
-    pub cluster: Cluster,
+    pub cluster: ClusterConfig,
     pub role: Role,
 }
 
-impl Cluster {
+impl ClusterConfig {
     /// The settings for a single broker at `host:port`, without TLS and login.
     pub fn plain(host: &str, port: u16) -> Self {
         let bootstrap = vec![BrokerAddress { host: host.to_owned(), port }];
@@ -39,29 +39,33 @@ impl KafkaConfig {
     }
 
     /// The topics of an ingress; none for an egress.
-    pub fn topics_read(&self) -> &[Topic] {
+    pub fn topics_read(&self) -> &[TopicConfig] {
         if let Role::Ingress(ingress) = &self.role { &ingress.topics } else { &[] }
     }
 
     /// The id under which the connector's keys are stored.
     pub fn stored_id(&self) -> &TypeName {
-        if let Role::Ingress(Ingress { stored_as: Some(id), .. }) = &self.role { id } else { &self.name }
+        if let Role::Ingress(IngressConfig { stored_as: Some(id), .. }) = &self.role {
+            id
+        } else {
+            &self.name
+        }
     }
 }
 
 /// How to reach the brokers.
 #[derive(Clone, Debug)]
-pub struct Cluster {
+pub struct ClusterConfig {
     /// The brokers that the connector contacts first, to discover the others.
     pub bootstrap: Vec<BrokerAddress>,
     pub client_id: String,
     pub tls: Option<TlsFiles>,
-    pub login: Option<Login>,
+    pub login: Option<SaslCredentials>,
 }
 
 #[derive(Clone, Debug)]
-pub struct Login {
-    pub mechanism: Mechanism,
+pub struct SaslCredentials {
+    pub mechanism: SaslMechanism,
     pub user: String,
     /// The password from `sasl.jaas.config`.
     pub password: Option<Secret>,
@@ -70,13 +74,13 @@ pub struct Login {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mechanism {
+pub enum SaslMechanism {
     Plain,
     ScramSha256,
     ScramSha512,
 }
 
-impl Mechanism {
+impl SaslMechanism {
     pub const ALL: [Self; 3] = [Self::Plain, Self::ScramSha256, Self::ScramSha512];
 
     pub fn name(self) -> &'static str {
@@ -90,18 +94,18 @@ impl Mechanism {
 
 #[derive(Clone, Debug)]
 pub enum Role {
-    Ingress(Ingress),
-    Egress(Egress),
+    Ingress(IngressConfig),
+    Egress(EgressConfig),
 }
 
 #[derive(Clone, Debug)]
-pub struct Ingress {
+pub struct IngressConfig {
     /// The topics that the ingress reads. If a topic is listed several times, its last entry counts.
-    pub topics: Vec<Topic>,
+    pub topics: Vec<TopicConfig>,
     /// The consumer group to which the ingress commits its offsets. It never joins the group.
     pub group: Option<String>,
     /// Where reading begins in a topic that has no stored offsets.
-    pub start: Start,
+    pub start: StartPosition,
     /// The id under which the ingress stores its offsets and dead letters, if that is not its own.
     pub stored_as: Option<TypeName>,
     /// Where reading begins if the group has no offset: [`EARLIEST`] or [`LATEST`].
@@ -115,9 +119,9 @@ pub struct Ingress {
 }
 
 #[derive(Clone, Debug)]
-pub struct Topic {
+pub struct TopicConfig {
     pub name: SmolStr,
-    pub format: Format,
+    pub format: PayloadFormat,
     pub value_type: Option<SmolStr>,
     pub targets: Vec<TypeName>,
     /// `ignoreOffsetsOf`: ids whose stored offsets for this topic are ignored. Otherwise offsets that are
@@ -131,7 +135,7 @@ pub struct Topic {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Start {
+pub enum StartPosition {
     /// The first record at or after this Unix time in milliseconds; or [`EARLIEST`], or [`LATEST`].
     Time(i64),
     /// These offsets, each with its topic and partition. Other partitions begin at the group's offset.
@@ -144,10 +148,10 @@ pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
 
 #[derive(Clone, Debug)]
-pub struct Egress {
+pub struct EgressConfig {
     /// The default topic, for values that do not specify one.
     pub topic: Option<SmolStr>,
-    pub format: Format,
+    pub format: PayloadFormat,
     /// The size limit of a batch that the egress writes. A single larger record forms a batch by itself.
     pub batch_bytes_max: usize,
 }
@@ -173,19 +177,19 @@ pub struct InvalidTopic {
 impl KafkaConfig {
     /// An ingress for tests, which reads the topic `t` as the consumer group `g`.
     pub(crate) fn sample_ingress() -> Self {
-        let topic = Topic {
+        let topic = TopicConfig {
             name: "t".into(),
-            format: Format::Text,
+            format: PayloadFormat::Text,
             value_type: None,
             targets: Vec::new(),
             ignored: Vec::new(),
             skip_to: Vec::new(),
             ignores_tombstones: false,
         };
-        let ingress = Ingress {
+        let ingress = IngressConfig {
             topics: vec![topic],
             group: Some("g".to_owned()),
-            start: Start::Time(LATEST),
+            start: StartPosition::Time(LATEST),
             stored_as: None,
             reset: LATEST,
             skips_after_gap: false,
@@ -194,17 +198,18 @@ impl KafkaConfig {
         };
         Self {
             name: TypeName::from_static("a/in"),
-            cluster: Cluster::plain("k", 1),
+            cluster: ClusterConfig::plain("k", 1),
             role: Role::Ingress(ingress),
         }
     }
 
     /// An egress for tests, which writes to the topic `t`.
     pub(crate) fn sample_egress() -> Self {
-        let egress = Egress { topic: Some("t".into()), format: Format::Text, batch_bytes_max: 1024 };
+        let egress =
+            EgressConfig { topic: Some("t".into()), format: PayloadFormat::Text, batch_bytes_max: 1024 };
         Self {
             name: TypeName::from_static("a/out"),
-            cluster: Cluster::plain("k", 1),
+            cluster: ClusterConfig::plain("k", 1),
             role: Role::Egress(egress),
         }
     }

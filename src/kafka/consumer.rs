@@ -23,11 +23,11 @@ use fogfun_core::value::TypeName;
 use smol_str::SmolStr;
 
 use super::batch::{BatchError, FetchedRecords, Record};
-use super::brokers::{Answer, Brokers};
-use super::config::{EARLIEST, Ingress, LATEST, Start, Topic};
+use super::brokers::{BrokerResponse, Brokers};
+use super::config::{EARLIEST, IngressConfig, LATEST, StartPosition, TopicConfig};
 use super::offsets::describe_gap;
-use super::values::{Witness, partition_key, position_of, topic_number};
-use super::wire::{Action, PartitionEntry, TopicPartition, code};
+use super::values::{RecordFingerprint, partition_key, position_of, topic_number};
+use super::wire::{PartitionEntry, PartitionRequestKind, TopicPartition, code};
 
 mod identity;
 mod lag;
@@ -40,9 +40,9 @@ mod skip;
 mod tests;
 
 use identity::TopicIdentity;
-use lag::{Backlog, MEASURE_EVERY};
-use pace::{IngressThrottle, TopicTurns};
-use partition::{EndOffsetKind, Partition, Seek};
+use lag::{LagMonitor, MEASURE_EVERY};
+use pace::{IngressThrottle, TopicScheduler};
+use partition::{EndOffsetKind, Partition, SeekTarget};
 
 /// Where and how a record was read.
 #[derive(Clone, Copy)]
@@ -55,12 +55,12 @@ pub(super) struct RecordOrigin {
 
 /// A callback that consumes one fetched record, given its topic and origin. Returns about how many bytes of
 /// memory the record now uses.
-type RecordHandler<'a> = dyn FnMut(&Topic, RecordOrigin, &Record, &mut dyn WorkerApi) -> usize + 'a;
+type RecordHandler<'a> = dyn FnMut(&TopicConfig, RecordOrigin, &Record, &mut dyn WorkerApi) -> usize + 'a;
 
 pub(super) struct Consumer {
     /// The id under which the offsets are stored.
     name: TypeName,
-    config: Ingress,
+    config: IngressConfig,
     brokers: Brokers,
     partitions: BTreeMap<TopicPartition, Partition>,
     /// The partitions that no longer exist, whose stored offsets the next commit deletes.
@@ -73,7 +73,7 @@ pub(super) struct Consumer {
     cuts: VecDeque<(Epoch, TopicPartition, i64)>,
     intake: IntakeState,
     pace: IngressThrottle,
-    turns: TopicTurns,
+    turns: TopicScheduler,
     /// The time of the last `flush` call, for methods that are not passed the time.
     now: Instant,
     /// The earliest time for the next offset commit to the consumer group; `None` once it has passed.
@@ -83,7 +83,7 @@ pub(super) struct Consumer {
     repeat_at: Option<Instant>,
     /// The earliest time at which to query the partitions' end offsets again, to measure the lag.
     measure_at: Option<Instant>,
-    backlog: Backlog,
+    backlog: LagMonitor,
     /// Randomly chooses the partition that comes first in a fetch.
     random: fastrand::Rng,
     stop_deadline: Option<Instant>,
@@ -98,7 +98,7 @@ impl Consumer {
     pub(super) fn new(
         now: Instant,
         name: TypeName,
-        config: Ingress,
+        config: IngressConfig,
         brokers: Brokers,
         stored: StoredEntries,
     ) -> Self {
@@ -130,7 +130,7 @@ impl Consumer {
         let intake = IntakeState::Open;
         let random = fastrand::Rng::with_seed(0);
         Self {
-            turns: TopicTurns::new(config.topics.len()),
+            turns: TopicScheduler::new(config.topics.len()),
             name,
             config,
             brokers,
@@ -144,7 +144,7 @@ impl Consumer {
             report_at: None,
             repeat_at: None,
             measure_at: None,
-            backlog: Backlog::default(),
+            backlog: LagMonitor::default(),
             random,
             stop_deadline: None,
             gap,
@@ -162,9 +162,11 @@ impl Consumer {
         self.now = now;
         while let Some(answer) = self.brokers.poll_answer() {
             match answer {
-                Answer::Metadata => self.discover(worker),
-                Answer::Part { action, asked, part } => self.on_part(&action, asked, part, worker),
-                Answer::ProducerId(..) | Answer::GroupRights(_) | Answer::Topic(..) => {}
+                BrokerResponse::Metadata => self.discover(worker),
+                BrokerResponse::Part { action, asked, part } => self.on_part(&action, asked, part, worker),
+                BrokerResponse::ProducerId(..)
+                | BrokerResponse::GroupRights(_)
+                | BrokerResponse::Topic(..) => {}
             }
         }
         self.observe_backlog();
@@ -227,7 +229,7 @@ impl Consumer {
             let of = |partition| TopicPartition { topic: topic.clone(), partition };
             let is_new = self.partitions.get(&of(0)).map(|first| first.is_new);
             let is_missing = [code::UNKNOWN_TOPIC, code::LEADER_NOT_AVAILABLE].contains(&metadata.error);
-            if is_missing && is_new.is_none() && !matches!(self.config.start, Start::Time(0..)) {
+            if is_missing && is_new.is_none() && !matches!(self.config.start, StartPosition::Time(0..)) {
                 self.partitions.insert(of(0), Partition { is_dirty: true, ..Partition::at(EARLIEST) });
             }
 
@@ -283,19 +285,25 @@ impl Consumer {
         }
     }
 
-    fn on_part(&mut self, action: &Action, asked: i64, part: PartitionEntry, worker: &mut dyn WorkerApi) {
+    fn on_part(
+        &mut self,
+        action: &PartitionRequestKind,
+        asked: i64,
+        part: PartitionEntry,
+        worker: &mut dyn WorkerApi,
+    ) {
         let now = self.now;
-        let reset = Some(Seek::Time(self.config.reset));
+        let reset = Some(SeekTarget::Time(self.config.reset));
         let Some(partition) = self.partitions.get_mut(&part.of) else { return };
 
-        if let Action::OffsetCommit(_) = action {
+        if let PartitionRequestKind::OffsetCommit(_) = action {
             // Do not blame the consumer group for a missing or forbidden topic: the metadata or a fetch
             // reports that. The offsets are committed again later.
             let error = if code::OF_TOPIC.contains(&part.error) { 0 } else { part.error };
             partition.reported = (error == 0).then_some(asked);
             return self.brokers.note_group(now, error);
         }
-        if let Action::ListOffsets { .. } = action
+        if let PartitionRequestKind::ListOffsets { .. } = action
             && let Some(end) = partition.asked_end.take()
         {
             return self.on_end(end, &part);
@@ -309,58 +317,64 @@ impl Consumer {
         }
 
         match (action, part.error, partition.seek) {
-            (Action::OffsetFetch(_), error, seek) => {
+            (PartitionRequestKind::OffsetFetch(_), error, seek) => {
                 self.brokers.note_group(now, error);
                 match (error, seek) {
-                    (0, Some(Seek::Group)) if part.offset < 0 => {
+                    (0, Some(SeekTarget::Group)) if part.offset < 0 => {
                         partition.seek = reset;
                         warn_if_left_out(&self.config, &part.of, worker);
                     }
-                    (0, Some(Seek::Group)) => self.move_to(&part.of, part.offset, worker),
+                    (0, Some(SeekTarget::Group)) => self.move_to(&part.of, part.offset, worker),
                     _ => {}
                 }
             }
-            (Action::ListOffsets { .. }, 0, Some(Seek::Time(time))) if time == asked => match part.offset {
-                // The offset `next` was out of range, but not below the partition's start. So the partition
-                // may have shrunk: look up its end.
-                start @ 0.. if time == EARLIEST && start <= partition.next => {
-                    partition.seek = Some(Seek::Back)
+            (PartitionRequestKind::ListOffsets { .. }, 0, Some(SeekTarget::Time(time))) if time == asked => {
+                match part.offset {
+                    // The offset `next` was out of range, but not below the partition's start. So the partition
+                    // may have shrunk: look up its end.
+                    start @ 0.. if time == EARLIEST && start <= partition.next => {
+                        partition.seek = Some(SeekTarget::Back)
+                    }
+                    0.. if time == EARLIEST && partition.next >= 0 && self.config.skips_after_gap => {
+                        partition.seek = Some(SeekTarget::Time(LATEST));
+                    }
+                    0.. => self.move_to(&part.of, part.offset, worker),
+                    // No record is at or after the start date, so reading begins at the end.
+                    _ if time >= 0 => partition.seek = Some(SeekTarget::Time(LATEST)),
+                    _ => self.brokers.retry(now, &part),
                 }
-                0.. if time == EARLIEST && partition.next >= 0 && self.config.skips_after_gap => {
-                    partition.seek = Some(Seek::Time(LATEST));
-                }
-                0.. => self.move_to(&part.of, part.offset, worker),
-                // No record is at or after the start date, so reading begins at the end.
-                _ if time >= 0 => partition.seek = Some(Seek::Time(LATEST)),
-                _ => self.brokers.retry(now, &part),
-            },
-            (Action::ListOffsets { .. }, 0, Some(Seek::Back)) if asked == LATEST && part.offset >= 0 => {
+            }
+            (PartitionRequestKind::ListOffsets { .. }, 0, Some(SeekTarget::Back))
+                if asked == LATEST && part.offset >= 0 =>
+            {
                 partition.end = Some(part.offset);
                 let offset = part.offset.min(partition.next);
                 self.move_to(&part.of, offset, worker);
             }
             // Ignore an offset that is no longer wanted, because its topic was replaced after the request.
-            (Action::ListOffsets { .. }, 0, _) => {}
-            (Action::Fetch { .. }, _, None) if partition.identity.unchecked_offset() == Some(asked) => {
+            (PartitionRequestKind::ListOffsets { .. }, 0, _) => {}
+            (PartitionRequestKind::Fetch { .. }, _, None)
+                if partition.identity.unchecked_offset() == Some(asked) =>
+            {
                 self.check_witness(part, worker);
             }
-            (Action::Fetch { .. }, _, seek) if seek.is_some() || asked != partition.next => {}
-            (Action::Fetch { .. }, 0, _) if part.last_epoch.is_some() => {
+            (PartitionRequestKind::Fetch { .. }, _, seek) if seek.is_some() || asked != partition.next => {}
+            (PartitionRequestKind::Fetch { .. }, 0, _) if part.last_epoch.is_some() => {
                 partition.last_epoch = part.last_epoch;
                 let offset = part.offset.min(partition.next);
                 self.move_to(&part.of, offset, worker);
             }
-            (Action::Fetch { .. }, 0, _) => self.on_fetched(part),
-            (Action::Fetch { .. }, code::OFFSET_OUT_OF_RANGE, _) => {
-                partition.seek = Some(Seek::Time(EARLIEST));
+            (PartitionRequestKind::Fetch { .. }, 0, _) => self.on_fetched(part),
+            (PartitionRequestKind::Fetch { .. }, code::OFFSET_OUT_OF_RANGE, _) => {
+                partition.seek = Some(SeekTarget::Time(EARLIEST));
                 partition.last_epoch = None;
                 // Refresh the metadata, because the topic may have been deleted and created again.
                 self.brokers.forget_leader(&part.of);
             }
-            (Action::Fetch { .. }, code::MESSAGE_TOO_LARGE, _) if !partition.is_suspect => {
+            (PartitionRequestKind::Fetch { .. }, code::MESSAGE_TOO_LARGE, _) if !partition.is_suspect => {
                 partition.is_suspect = true
             }
-            (Action::Fetch { .. }, code::MESSAGE_TOO_LARGE, _) => {
+            (PartitionRequestKind::Fetch { .. }, code::MESSAGE_TOO_LARGE, _) => {
                 let error = BatchError::TooLarge(self.brokers.sockets.answer_bytes_max);
                 self.on_unreadable_batch(&part.of, &error, None, worker);
             }
@@ -429,7 +443,7 @@ impl Consumer {
     /// Updates the backlog. It begins anew after an outage of Kafka, which has its own alarm.
     fn observe_backlog(&mut self) {
         if self.brokers.failure().is_some() {
-            self.backlog = Backlog::default();
+            self.backlog = LagMonitor::default();
         } else {
             self.backlog.observe(self.now, self.partitions.values());
         }
@@ -555,7 +569,7 @@ impl Consumer {
                 partition.last_epoch = fetched.leader_epoch;
             }
             if let Some(last) = last {
-                let witness = (partition.topic_id == 0).then(|| Witness::of(&last));
+                let witness = (partition.topic_id == 0).then(|| RecordFingerprint::of(&last));
                 partition.identity = TopicIdentity::just_read(witness);
             }
             partition.is_busy = end.is_none();
@@ -598,24 +612,26 @@ fn half(id: u128) -> u64 {
 
 /// The initial state of a partition whose topic the ingress sees for the first time: it starts at the
 /// configured `startupPosition`.
-fn start_of(config: &Ingress, of: &TopicPartition, worker: &mut dyn WorkerApi) -> Partition {
+fn start_of(config: &IngressConfig, of: &TopicPartition, worker: &mut dyn WorkerApi) -> Partition {
     let seek = match &config.start {
-        Start::Time(time) => Seek::Time(*time),
-        Start::Offsets(all) => match all.iter().rfind(|it| (&it.0, it.1) == (&of.topic, of.partition)) {
-            Some((.., offset)) => return Partition::at(*offset),
-            None if config.group.is_some() => Seek::Group,
-            None => {
-                warn_if_left_out(config, of, worker);
-                Seek::Time(config.reset)
+        StartPosition::Time(time) => SeekTarget::Time(*time),
+        StartPosition::Offsets(all) => {
+            match all.iter().rfind(|it| (&it.0, it.1) == (&of.topic, of.partition)) {
+                Some((.., offset)) => return Partition::at(*offset),
+                None if config.group.is_some() => SeekTarget::Group,
+                None => {
+                    warn_if_left_out(config, of, worker);
+                    SeekTarget::Time(config.reset)
+                }
             }
-        },
+        }
     };
     Partition { seek: Some(seek), ..Partition::at(EARLIEST) }
 }
 
 /// Reports a partition that has an offset neither in `specific-offsets` nor in the group.
-fn warn_if_left_out(config: &Ingress, of: &TopicPartition, worker: &mut dyn WorkerApi) {
-    if matches!(&config.start, Start::Offsets(all) if !all.is_empty()) {
+fn warn_if_left_out(config: &IngressConfig, of: &TopicPartition, worker: &mut dyn WorkerApi) {
+    if matches!(&config.start, StartPosition::Offsets(all) if !all.is_empty()) {
         let place = if config.reset == LATEST { "end, and skips its existing records" } else { "beginning" };
         let text = format!(
             "`specific-offsets` leaves out partition {} of `{}`, so the ingress starts at its {place}",

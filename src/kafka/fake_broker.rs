@@ -11,11 +11,11 @@ use bytes::{Buf, BufMut, Bytes};
 
 mod log;
 
-pub use log::Log;
+pub use log::PartitionLog;
 
 #[derive(Default)]
 pub struct FakeKafka {
-    pub topics: BTreeMap<String, Vec<Log>>,
+    pub topics: BTreeMap<String, Vec<PartitionLog>>,
     /// The offsets of the one consumer group, by topic and partition.
     pub group: BTreeMap<(String, i32), i64>,
     pub mistake: Option<PlantedMistake>,
@@ -71,13 +71,13 @@ pub enum PlantedMistake {
 
 /// Who asks, and when.
 #[derive(Clone, Copy)]
-pub struct Caller {
+pub struct RequestContext {
     pub broker: i32,
     pub link: u64,
     pub wall_ms: u64,
 }
 
-pub struct Answer {
+pub struct DelayedResponse {
     pub frame: Bytes,
     /// How long a broker would hold the answer back, since it has no records.
     pub wait_ms: u32,
@@ -94,12 +94,14 @@ const VERSIONS: [(i16, i16); 9] =
 
 impl FakeKafka {
     /// Creates the topic with two partitions, if it is missing.
-    pub fn topic(&mut self, name: &str) -> &mut Vec<Log> {
-        self.topics.entry(name.to_owned()).or_insert_with(|| vec![Log::led_by(0), Log::led_by(1)])
+    pub fn topic(&mut self, name: &str) -> &mut Vec<PartitionLog> {
+        self.topics
+            .entry(name.to_owned())
+            .or_insert_with(|| vec![PartitionLog::led_by(0), PartitionLog::led_by(1)])
     }
 
     /// Handles one whole request. A malformed one is a bug, and panics.
-    pub fn answer(&mut self, caller: Caller, mut request: Bytes) -> Answer {
+    pub fn answer(&mut self, caller: RequestContext, mut request: Bytes) -> DelayedResponse {
         let request = &mut request;
         let mut out = vec![0; 4];
         let mut wait_ms = 0;
@@ -143,7 +145,7 @@ impl FakeKafka {
         assert!(request.is_empty(), "request {key} has further bytes");
         let length = u32::try_from(out.len() - 4).unwrap_or(0);
         out[..4].copy_from_slice(&length.to_be_bytes());
-        Answer { frame: out.into(), wait_ms }
+        DelayedResponse { frame: out.into(), wait_ms }
     }
 
     fn metadata(&mut self, request: &mut Bytes, out: &mut Vec<u8>) {
@@ -171,7 +173,7 @@ impl FakeKafka {
         request.advance(1);
     }
 
-    fn produce(&mut self, caller: Caller, request: &mut Bytes, out: &mut Vec<u8>) {
+    fn produce(&mut self, caller: RequestContext, request: &mut Bytes, out: &mut Vec<u8>) {
         assert_eq!((request.get_i16(), request.get_i16()), (-1, -1), "no transaction, and all replicas");
         request.advance(4);
         let mistake = self.mistake;
@@ -197,7 +199,7 @@ impl FakeKafka {
         }
     }
 
-    fn fetch(&mut self, caller: Caller, request: &mut Bytes, out: &mut Vec<u8>) -> u32 {
+    fn fetch(&mut self, caller: RequestContext, request: &mut Bytes, out: &mut Vec<u8>) -> u32 {
         let _replica = request.get_i32();
         let mut wait_ms = request.get_u32();
         let _least = request.get_i32();
@@ -216,7 +218,7 @@ impl FakeKafka {
             let read = log.and_then(|log| log.fetch(offset, (bytes_max, is_first), is_committed, mistake));
             out.put_i16(read.as_ref().err().copied().unwrap_or(0));
             wait_ms = if read.as_ref().is_ok_and(|read| read.records.is_empty()) { wait_ms } else { 0 };
-            let log::Read { end, stable_end, aborted, records } = read.unwrap_or_default();
+            let log::FetchResult { end, stable_end, aborted, records } = read.unwrap_or_default();
             room = room.saturating_sub(records.len());
             is_first = is_first && records.is_empty();
             out.put_i64(end);
@@ -229,10 +231,11 @@ impl FakeKafka {
         wait_ms
     }
 
-    fn list_offsets(&mut self, caller: Caller, request: &mut Bytes, out: &mut Vec<u8>) {
+    fn list_offsets(&mut self, caller: RequestContext, request: &mut Bytes, out: &mut Vec<u8>) {
         request.advance(4);
         let is_committed = request.get_u8() == 1;
-        let end_of = |log: &Log| if is_committed { log.open_from.unwrap_or(log.end) } else { log.end };
+        let end_of =
+            |log: &PartitionLog| if is_committed { log.open_from.unwrap_or(log.end) } else { log.end };
         out.put_i32(0);
         let starts_late = self.mistake == Some(PlantedMistake::StartsLate);
         each_partition(request, out, &mut |topic, index, request, out| {
@@ -269,7 +272,7 @@ impl FakeKafka {
     }
 
     /// The partition, or the error code of a broker that does not lead it.
-    fn led(&mut self, caller: Caller, topic: &str, index: i32) -> Result<&mut Log, i16> {
+    fn led(&mut self, caller: RequestContext, topic: &str, index: i32) -> Result<&mut PartitionLog, i16> {
         let log = self.topics.get_mut(topic).and_then(|logs| logs.get_mut(usize::try_from(index).ok()?));
         log.ok_or(3).and_then(|log| if log.leader == caller.broker { Ok(log) } else { Err(6) })
     }

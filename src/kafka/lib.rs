@@ -38,19 +38,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use brokers::Brokers;
-use config::{Ingress, KafkaConfig, LATEST, Role, Start};
+use config::{IngressConfig, KafkaConfig, LATEST, Role, StartPosition};
 use embassy_time::Instant;
 use fogfun_core::admin::WorkerStatus;
 use fogfun_core::connector::probe::{PeerProbe, ProbePurpose};
 use fogfun_core::connector::{
-    BrokerAddress, Connector, ConnectorConfig, ConnectorRole, ConnectorStart, NOT_AN_EGRESS, OutgoingValue,
-    StandIn, TopicSource,
+    BrokerAddress, Connector, ConnectorConfig, ConnectorRole, ConnectorStart, DryRunSubstitute,
+    NOT_AN_EGRESS, OutgoingValue, TopicSource,
 };
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_core::value::{Address, TypeName};
-pub use probe::{PrepareError, Probe, ProbeError, ProbeFindings};
+pub use probe::{ClusterProbe, PrepareError, ProbeError, ProbeFindings};
 pub use producer::{RecordError, producer_record};
 use serde_json::json;
 pub use topics::{NewTopic, PreparedTopic, TopicRefusal};
@@ -79,8 +79,8 @@ impl ConnectorConfig for KafkaConfig {
         })
     }
 
-    fn open(self: Arc<Self>, now: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
-        let ConnectorStart { stored, seed, memory_bytes, .. } = opening;
+    fn open(self: Arc<Self>, now: Instant, connector_start: ConnectorStart<'_>) -> Box<dyn Connector> {
+        let ConnectorStart { stored, seed, memory_bytes, .. } = connector_start;
         let batch_bytes_max = (memory_bytes / 8).clamp(BATCH_BYTES_LEAST, BATCH_BYTES_MOST);
         let brokers = Brokers::new(now, Arc::clone(&self), batch_bytes_max, seed);
         match &self.role {
@@ -177,7 +177,7 @@ impl ConnectorConfig for KafkaConfig {
     }
 
     fn probes(self: Arc<Self>, purpose: ProbePurpose<'_>, seed: u64) -> Vec<Box<dyn PeerProbe>> {
-        let probe = Probe::new(self, seed);
+        let probe = ClusterProbe::new(self, seed);
         vec![Box::new(match purpose {
             ProbePurpose::Login => probe,
             ProbePurpose::Doctor(_) => probe.with_rights(),
@@ -186,10 +186,10 @@ impl ConnectorConfig for KafkaConfig {
 
     /// What replaces this connector in a dry run: an ingress reads from the end of its topics, without a
     /// consumer group, and an egress prints its records.
-    fn stand_in(&self, _: Option<SocketAddr>) -> StandIn {
-        let Role::Ingress(ingress) = &self.role else { return StandIn::Printer };
-        let ingress = Ingress { group: None, start: Start::Time(LATEST), ..ingress.clone() };
-        StandIn::Other(Arc::new(Self { role: Role::Ingress(ingress), ..self.clone() }))
+    fn stand_in(&self, _: Option<SocketAddr>) -> DryRunSubstitute {
+        let Role::Ingress(ingress) = &self.role else { return DryRunSubstitute::Printer };
+        let ingress = IngressConfig { group: None, start: StartPosition::Time(LATEST), ..ingress.clone() };
+        DryRunSubstitute::Other(Arc::new(Self { role: Role::Ingress(ingress), ..self.clone() }))
     }
 
     fn show(&self, value: &OutgoingValue<'_>) -> Result<(String, Vec<u8>), String> {

@@ -12,8 +12,8 @@ use fogfun_core::admin::WorkerStatus;
 use fogfun_core::connector::{ConnectorConfig, KeptKeys, LeftoverKeys, RetiredSession, StoredEntries};
 use fogfun_core::state::value::encode;
 
-use super::config::{KafkaConfig, Topic};
-use super::values::{Position, position_of, topic_number};
+use super::config::{KafkaConfig, TopicConfig};
+use super::values::{ConsumerPosition, position_of, topic_number};
 
 /// Handles the stored keys of a Kafka ingress or egress that the module no longer uses. Offsets are kept, and
 /// may make the node refuse to start.
@@ -52,7 +52,7 @@ impl UnusedOffsets {
             }
             if let Some(count) = position.missed {
                 let mut accepted = Vec::new();
-                encode(&Position { missed: None, ..position }, &mut accepted);
+                encode(&ConsumerPosition { missed: None, ..position }, &mut accepted);
                 unused.accepted.push((key.clone(), accepted));
                 missed = missed.saturating_add(count);
             }
@@ -93,8 +93,9 @@ pub fn refusals(module: &[Arc<dyn ConnectorConfig>], stored: &[(String, u64)]) -
             continue;
         }
         for config in &module {
-            let is_unanswered = |topic: &&Topic| topic.ignored.iter().all(|ignored| ignored.as_str() != id);
-            let Some(Topic { name: topic, .. }) = config.read(*number).filter(is_unanswered) else {
+            let is_unanswered =
+                |topic: &&TopicConfig| topic.ignored.iter().all(|ignored| ignored.as_str() != id);
+            let Some(TopicConfig { name: topic, .. }) = config.read(*number).filter(is_unanswered) else {
                 continue;
             };
             refusals.push(format!(
@@ -112,7 +113,7 @@ pub fn refusals(module: &[Arc<dyn ConnectorConfig>], stored: &[(String, u64)]) -
 impl KafkaConfig {
     /// The settings of the topic whose name hashes to `number`, if this connector is an ingress that reads
     /// it.
-    pub(super) fn read(&self, number: u64) -> Option<&Topic> {
+    pub(super) fn read(&self, number: u64) -> Option<&TopicConfig> {
         self.topics_read().iter().rfind(|topic| topic_number(&topic.name) == number)
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 use fogfun_core::admin::ConnectorStatus;
-use fogfun_core::connector::format::Format;
+use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::connector::io::ConnectorInput;
 use fogfun_core::connector::{Connector, ConnectorCondition, MemoryUse, MessageId, StoredEntries, WorkerApi};
 use fogfun_core::state::epoch::Epoch;
@@ -19,7 +19,9 @@ use smol_str::SmolStr;
 
 use super::batch::Record;
 use super::brokers::Brokers;
-use super::config::{Cluster, EARLIEST, Egress, Ingress, KafkaConfig, Role, Start, Topic};
+use super::config::{
+    ClusterConfig, EARLIEST, EgressConfig, IngressConfig, KafkaConfig, Role, StartPosition, TopicConfig,
+};
 use super::consumer::Consumer;
 use super::producer::Producer;
 pub use super::producer::partition_of;
@@ -34,7 +36,7 @@ pub struct ProducerConsumer {
 
 pub struct PairConfig<'a> {
     pub name: TypeName,
-    pub cluster: &'a Cluster,
+    pub cluster: &'a ClusterConfig,
     pub written: SmolStr,
     /// The topic to read. Reading starts at its beginning, and leaves out the records of open and aborted
     /// transactions.
@@ -63,12 +65,15 @@ impl ProducerConsumer {
             brokers
         };
 
-        let egress =
-            Egress { topic: Some(written.clone()), format: Format::Raw, batch_bytes_max: 512 * 1024 };
-        let ingress = Ingress {
-            topics: vec![Topic {
+        let egress = EgressConfig {
+            topic: Some(written.clone()),
+            format: PayloadFormat::Raw,
+            batch_bytes_max: 512 * 1024,
+        };
+        let ingress = IngressConfig {
+            topics: vec![TopicConfig {
                 name: read,
-                format: Format::Raw,
+                format: PayloadFormat::Raw,
                 value_type: None,
                 targets: Vec::new(),
                 ignored: Vec::new(),
@@ -77,7 +82,7 @@ impl ProducerConsumer {
             }],
             group: None,
             stored_as: None,
-            start: Start::Time(EARLIEST),
+            start: StartPosition::Time(EARLIEST),
             reset: EARLIEST,
             skips_after_gap: false,
             is_read_committed: true,

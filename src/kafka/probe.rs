@@ -6,17 +6,17 @@ use std::sync::Arc;
 use embassy_time::Instant;
 use fogfun_core::connector::flink_move::GATEWAY;
 use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
-use fogfun_core::connector::probe::{Grade, PeerProbe, ProbeVerdict};
+use fogfun_core::connector::probe::{PeerProbe, ProbeGrade, ProbeVerdict};
 
 use super::BATCH_BYTES_MOST;
-use super::brokers::{Answer, Brokers};
+use super::brokers::{BrokerResponse, Brokers};
 use super::config::{KafkaConfig, Role};
 use super::topics::{NewTopic, PreparedTopic, TopicRefusal, TopicSetup};
-use super::wire::{AuthorizedOperations, Operation, TopicPartition, is_retriable};
+use super::wire::{AclOperation, AuthorizedOperations, TopicPartition, is_retriable};
 
 /// Asks for the metadata, and logs in at each broker. The probe's clock never advances, so nothing is
 /// retried.
-pub struct Probe {
+pub struct ClusterProbe {
     brokers: Brokers,
     has_producer_id: bool,
     group_rights: Option<AuthorizedOperations>,
@@ -33,7 +33,7 @@ pub struct ProbeFindings {
 
 const NOW: Instant = Instant::MIN;
 
-impl Probe {
+impl ClusterProbe {
     pub fn new(config: Arc<KafkaConfig>, seed: u64) -> Self {
         let mut brokers = Brokers::new(NOW, config, BATCH_BYTES_MOST, seed);
         brokers.may_create = false;
@@ -57,9 +57,11 @@ impl Probe {
     fn take_answers(&mut self) {
         while let Some(answer) = self.brokers.poll_answer() {
             match (answer, &mut self.preparation) {
-                (Answer::ProducerId(..), _) => self.has_producer_id = true,
-                (Answer::GroupRights(rights), _) => self.group_rights = Some(rights),
-                (Answer::Topic(error, response), Some(preparation)) => preparation.on_reply(error, response),
+                (BrokerResponse::ProducerId(..), _) => self.has_producer_id = true,
+                (BrokerResponse::GroupRights(rights), _) => self.group_rights = Some(rights),
+                (BrokerResponse::Topic(error, response), Some(preparation)) => {
+                    preparation.on_reply(error, response)
+                }
                 _ => {}
             }
         }
@@ -96,16 +98,16 @@ impl Probe {
         let mut warnings = Vec::new();
         match &self.brokers.sockets.config.role {
             Role::Ingress(ingress) => {
-                errors.extend(self.lacks(Operation::Read));
+                errors.extend(self.lacks(AclOperation::Read));
                 if let (Some(group), Some(rights)) = (&ingress.group, self.group_rights)
-                    && rights.lack(Operation::Read)
+                    && rights.lack(AclOperation::Read)
                 {
                     errors.push(format!("the user has no Read permission on the group `{group}`"));
                 }
             }
             Role::Egress(_) => {
-                errors.extend(self.lacks(Operation::Write));
-                let lacks = self.lacks(Operation::Read);
+                errors.extend(self.lacks(AclOperation::Write));
+                let lacks = self.lacks(AclOperation::Read);
                 warnings.extend(lacks.map(|text| text + ", so results may arrive twice after a crash"));
             }
         }
@@ -118,13 +120,13 @@ impl Probe {
     }
 
     /// Describes each topic on which the user lacks this right.
-    fn lacks(&self, operation: Operation) -> impl Iterator<Item = String> {
+    fn lacks(&self, operation: AclOperation) -> impl Iterator<Item = String> {
         let topics = self.brokers.topics.iter().filter(move |(_, topic)| topic.rights.lack(operation));
         topics.map(move |(name, _)| format!("the user has no {operation:?} permission on the topic `{name}`"))
     }
 }
 
-impl PeerProbe for Probe {
+impl PeerProbe for ClusterProbe {
     fn take_requests(&mut self) -> Vec<SocketRequest> {
         let brokers = &mut self.brokers;
         brokers.channels.values_mut().for_each(|channel| channel.throttled_until = None);
@@ -171,15 +173,15 @@ impl PeerProbe for Probe {
         let config = Arc::clone(&self.brokers.sockets.config);
         let (text, grade) = match self.finish() {
             Ok(ProbeFindings { brokers, warnings }) if warnings.is_empty() => {
-                (format!("reached all brokers ({brokers}) and topics"), Grade::Ok)
+                (format!("reached all brokers ({brokers}) and topics"), ProbeGrade::Ok)
             }
             Ok(ProbeFindings { warnings, .. }) => {
-                (warnings.join("; "), Grade::Warn { advice: ADVICE_FOR_RIGHTS })
+                (warnings.join("; "), ProbeGrade::Warn { advice: ADVICE_FOR_RIGHTS })
             }
             Err(error) if config.name == GATEWAY => {
-                (error.to_string(), Grade::Fail { advice: ADVICE_FOR_GATEWAY })
+                (error.to_string(), ProbeGrade::Fail { advice: ADVICE_FOR_GATEWAY })
             }
-            Err(error) => (error.to_string(), Grade::Fail { advice: ADVICE }),
+            Err(error) => (error.to_string(), ProbeGrade::Fail { advice: ADVICE }),
         };
         let text = format!("{}: {text}", config.cluster.place());
         ProbeVerdict { check: format!("kafka {}", config.name), text, grade }
@@ -212,15 +214,15 @@ pub enum PrepareError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fake_broker::{Caller, FakeKafka};
+    use crate::fake_broker::{FakeKafka, RequestContext};
     use crate::wire::{AuthorizedOperations, TopicMetadata};
 
     const DESCRIBE: i32 = 1 << 8;
     const READ: i32 = DESCRIBE | 1 << 3;
     const WRITE: i32 = DESCRIBE | 1 << 4;
 
-    fn probed(config: &KafkaConfig, mut kafka: FakeKafka) -> Probe {
-        let mut probe = Probe::new(Arc::new(config.clone()), 0).with_rights();
+    fn probed(config: &KafkaConfig, mut kafka: FakeKafka) -> ClusterProbe {
+        let mut probe = ClusterProbe::new(Arc::new(config.clone()), 0).with_rights();
         let mut requests = probe.take_requests();
         while let Some(request) = requests.pop() {
             match request {
@@ -228,7 +230,7 @@ mod tests {
                     probe.handle_input(ConnectorInput::Connected { connection });
                 }
                 SocketRequest::Transmit { connection, bytes } => {
-                    let bytes = kafka.answer(Caller { broker: 0, link: 0, wall_ms: 0 }, bytes).frame;
+                    let bytes = kafka.answer(RequestContext { broker: 0, link: 0, wall_ms: 0 }, bytes).frame;
                     probe.handle_input(ConnectorInput::Received { connection, bytes });
                 }
                 _ => {}

@@ -26,11 +26,11 @@ use fogfun_core::value::TypeName;
 use smol_str::SmolStr;
 
 use super::batch::ProducerStamp;
-use super::brokers::{Answer, Brokers};
-use super::config::{Egress, LATEST};
+use super::brokers::{BrokerResponse, Brokers};
+use super::config::{EgressConfig, LATEST};
 use super::quota::ThrottledPeriod;
 use super::values::{OUTBOX, StoredBatch, partition_key};
-use super::wire::{Action, PartitionEntry, TopicPartition, code, describe};
+use super::wire::{PartitionEntry, PartitionRequestKind, TopicPartition, code, describe};
 
 mod lane;
 mod record;
@@ -42,7 +42,7 @@ pub use record::{RecordError, partition_of, producer_record};
 
 pub(super) struct Producer {
     name: TypeName,
-    config: Egress,
+    config: EgressConfig,
     brokers: Brokers,
     /// The records of topics whose partitions are not known, oldest first.
     unsorted: BTreeMap<SmolStr, VecDeque<Record>>,
@@ -80,7 +80,7 @@ impl Producer {
     pub(super) fn new(
         now: Instant,
         name: TypeName,
-        config: Egress,
+        config: EgressConfig,
         brokers: Brokers,
         stored: StoredEntries,
     ) -> Self {
@@ -281,7 +281,7 @@ impl Producer {
         }
     }
 
-    fn on_part(&mut self, action: &Action, part: PartitionEntry, worker: &mut dyn WorkerApi) {
+    fn on_part(&mut self, action: &PartitionRequestKind, part: PartitionEntry, worker: &mut dyn WorkerApi) {
         let now = self.now;
         let of = &part.of;
         let Some(lane) = self.lanes.get_mut(of) else { return };
@@ -289,20 +289,26 @@ impl Producer {
 
         let mut delivered = Vec::new();
         match (action, part.error) {
-            (Action::ListOffsets { .. }, 0) if part.offset >= 0 => lane.set_floor(now, part.offset),
-            (Action::Fetch { .. }, 0) => delivered = lane.read_back(now, part.records.clone(), part.offset),
+            (PartitionRequestKind::ListOffsets { .. }, 0) if part.offset >= 0 => {
+                lane.set_floor(now, part.offset)
+            }
+            (PartitionRequestKind::Fetch { .. }, 0) => {
+                delivered = lane.read_back(now, part.records.clone(), part.offset)
+            }
             (
-                Action::Fetch { .. },
+                PartitionRequestKind::Fetch { .. },
                 code::OFFSET_OUT_OF_RANGE | code::TOPIC_FORBIDDEN | code::MESSAGE_TOO_LARGE,
             ) => {
                 lane.give_up_reading(now);
             }
-            (Action::Fetch { .. }, code::THROTTLED) => {
+            (PartitionRequestKind::Fetch { .. }, code::THROTTLED) => {
                 let free_at = self.brokers.quota.as_ref().map_or(now, |quota| quota.until);
                 lane.on_read_refused(now, free_at);
             }
-            (Action::Produce, 0 | code::DUPLICATE_SEQUENCE) => delivered = lane.acknowledge(now, part.offset),
-            (Action::Produce, code::INVALID_TIMESTAMP) if !self.is_time_refused => {
+            (PartitionRequestKind::Produce, 0 | code::DUPLICATE_SEQUENCE) => {
+                delivered = lane.acknowledge(now, part.offset)
+            }
+            (PartitionRequestKind::Produce, code::INVALID_TIMESTAMP) if !self.is_time_refused => {
                 worker.event(
                     AlarmKind::KafkaClock,
                     "Kafka refuses this board's timestamps, so records are sent without a timestamp",
@@ -310,17 +316,17 @@ impl Producer {
                 self.is_time_refused = true;
                 lane.refuse(part.error);
             }
-            (Action::Produce, error) if lane.is_unfit(error) => {
+            (PartitionRequestKind::Produce, error) if lane.is_unfit(error) => {
                 if let Some(record) = lane.split() {
                     self.dead_letter(&record, of, error, worker);
                 }
             }
-            (Action::Produce, error) if code::STAMP_REFUSED.contains(&error) => {
+            (PartitionRequestKind::Produce, error) if code::STAMP_REFUSED.contains(&error) => {
                 lane.dissolve();
                 self.producer = None;
                 self.brokers.retry(now, &part);
             }
-            (Action::Produce, error) => {
+            (PartitionRequestKind::Produce, error) => {
                 lane.refuse(error);
                 self.brokers.retry(now, &part);
             }
@@ -406,9 +412,9 @@ impl Producer {
             parts.sort_by(|one, other| one.of.cmp(&other.of));
 
             let action = match urgent {
-                LaneRequest::Floor => Action::ListOffsets { is_read_committed: false },
-                LaneRequest::Send => Action::Produce,
-                LaneRequest::ReadBack => Action::Fetch {
+                LaneRequest::Floor => PartitionRequestKind::ListOffsets { is_read_committed: false },
+                LaneRequest::Send => PartitionRequestKind::Produce,
+                LaneRequest::ReadBack => PartitionRequestKind::Fetch {
                     wait_ms: 0,
                     bytes_max,
                     partition_bytes_max: bytes_max,
@@ -448,10 +454,10 @@ impl Connector for Producer {
         self.now = now;
         while let Some(answer) = self.brokers.poll_answer() {
             match answer {
-                Answer::Metadata => self.on_metadata(worker),
-                Answer::ProducerId(id, epoch) => self.producer = Some((id, epoch)),
-                Answer::Part { action, part, .. } => self.on_part(&action, part, worker),
-                Answer::GroupRights(_) | Answer::Topic(..) => {}
+                BrokerResponse::Metadata => self.on_metadata(worker),
+                BrokerResponse::ProducerId(id, epoch) => self.producer = Some((id, epoch)),
+                BrokerResponse::Part { action, part, .. } => self.on_part(&action, part, worker),
+                BrokerResponse::GroupRights(_) | BrokerResponse::Topic(..) => {}
             }
         }
         self.brokers.advance(now);
@@ -569,17 +575,19 @@ const TOPICS_KEPT: usize = 256;
 mod tests {
     use std::sync::Arc;
 
-    use fogfun_core::connector::format::Format;
+    use fogfun_core::connector::format::PayloadFormat;
 
     use super::*;
-    use crate::config::{Cluster, KafkaConfig, Role};
+    use crate::config::{ClusterConfig, KafkaConfig, Role};
 
     #[test]
     fn a_deleted_topic_is_forgotten_unless_the_module_names_it_or_results_wait() {
-        let egress = Egress { topic: Some("named".into()), format: Format::Raw, batch_bytes_max: 1 };
+        let egress =
+            EgressConfig { topic: Some("named".into()), format: PayloadFormat::Raw, batch_bytes_max: 1 };
         let name = TypeName::from_static("a/out");
         let now = Instant::MIN;
-        let cluster = Cluster { bootstrap: Vec::new(), client_id: String::new(), tls: None, login: None };
+        let cluster =
+            ClusterConfig { bootstrap: Vec::new(), client_id: String::new(), tls: None, login: None };
         let config = KafkaConfig { name: name.clone(), cluster, role: Role::Egress(egress.clone()) };
         let mut producer =
             Producer::new(now, name, egress, Brokers::new(now, Arc::new(config), 1, 0), Vec::new());

@@ -4,35 +4,37 @@
 
 use std::sync::Arc;
 
-use fogfun_core::connector::format::{Format, RECORD_TYPENAME};
+use fogfun_core::connector::format::{PayloadFormat, RECORD_TYPENAME};
 use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, RetiredSession};
 use fogfun_core::limits::INGRESS_TOPICS_MAX;
 use fogfun_core::state::key::{ConnectorKind, Key};
 use fogfun_document::error::ErrorCollector;
 use fogfun_document::fields::{self, MappingReader};
 use fogfun_document::keys;
-use fogfun_document::protocol::Protocol;
+use fogfun_document::protocol::ConnectorProtocol;
 use fogfun_document::settings::DeclaredSettings;
 use fogfun_document::yaml::{Value, Yaml};
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use smol_str::SmolStr;
 
-use crate::config::{EARLIEST, Egress, Ingress, KafkaConfig, LATEST, Role, Start, Topic, check_topic};
+use crate::config::{
+    EARLIEST, EgressConfig, IngressConfig, KafkaConfig, LATEST, Role, StartPosition, TopicConfig, check_topic,
+};
 use crate::offsets;
 
 pub mod cluster;
 pub mod properties;
 mod stored_ids;
 
-use properties::Properties;
+use properties::UnreadProperties;
 
 pub const INGRESS: &str = "io.statefun.kafka.v1/ingress";
 pub const EGRESS: &str = "io.statefun.kafka.v1/egress";
 
 pub struct KafkaProtocol;
 
-impl Protocol for KafkaProtocol {
+impl ConnectorProtocol for KafkaProtocol {
     fn kinds(&self) -> &[&'static str] {
         &[INGRESS, EGRESS]
     }
@@ -70,7 +72,7 @@ impl Protocol for KafkaProtocol {
 
 fn read_ingress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<KafkaConfig>> {
     let mut fields = MappingReader::of(spec, "`spec` of `io.statefun.kafka.v1/ingress`", report)?;
-    let mut properties = Properties::read(fields.optional("properties"), report);
+    let mut properties = UnreadProperties::read(fields.optional("properties"), report);
     let group = fields.optional("consumerGroupId").or(properties.take("group.id"));
     let group = group.and_then(|node| cluster::name(node, report));
     let reset = fields.optional("autoOffsetResetPosition").or(properties.take("auto.offset.reset"));
@@ -80,10 +82,10 @@ fn read_ingress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSett
     let start = fields.optional("startupPosition").and_then(|node| start(node, group.is_some(), report));
     let topics =
         fields.required("topics", "[{topic: names, valueType: example/name, targets: [example/greeter]}]");
-    let ingress = Ingress {
+    let ingress = IngressConfig {
         topics: topics.map(|node| self::topics(node, report)).unwrap_or_default(),
         group,
-        start: start.unwrap_or(Start::Time(LATEST)),
+        start: start.unwrap_or(StartPosition::Time(LATEST)),
         stored_as: fields.optional("storedAs").and_then(|node| fields::type_name(node, report)),
         reset: reset.unwrap_or(LATEST),
         skips_after_gap: reset == Some(LATEST),
@@ -95,7 +97,7 @@ fn read_ingress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSett
 
 fn read_egress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<KafkaConfig>> {
     let mut fields = MappingReader::of(spec, "`spec` of `io.statefun.kafka.v1/egress`", report)?;
-    let mut properties = Properties::read(fields.optional("properties"), report);
+    let mut properties = UnreadProperties::read(fields.optional("properties"), report);
     // Delivery is exactly once whichever semantic is set, and uses no transaction that could time out.
     if let Some(node) = fields.optional("deliverySemantic")
         && let Some(mut semantic) = MappingReader::of(node, "`deliverySemantic`", report)
@@ -106,9 +108,12 @@ fn read_egress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSetti
         semantic.finish_leniently(hint, report);
     }
     let bytes_max = properties.size("max.request.size", report).unwrap_or(usize::MAX);
-    let egress = Egress {
+    let egress = EgressConfig {
         topic: fields.optional("topic").and_then(|node| topic_name(node, report)),
-        format: fields.optional("format").and_then(|node| keys::format(node, report)).unwrap_or(Format::Raw),
+        format: fields
+            .optional("format")
+            .and_then(|node| keys::format(node, report))
+            .unwrap_or(PayloadFormat::Raw),
         batch_bytes_max: bytes_max.min(BATCH_BYTES_MAX),
     };
     finish(spec, fields, properties, Role::Egress(egress), report)
@@ -119,7 +124,7 @@ fn read_egress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSetti
 fn finish<'n>(
     spec: &Yaml,
     mut fields: MappingReader<'n>,
-    mut properties: Properties<'n>,
+    mut properties: UnreadProperties<'n>,
     role: Role,
     report: &mut ErrorCollector,
 ) -> Option<DeclaredSettings<KafkaConfig>> {
@@ -153,11 +158,11 @@ fn separate_ids(documents: &mut [Yaml], report: &mut ErrorCollector) {
     }
 }
 
-fn topics(node: &Yaml, report: &mut ErrorCollector) -> Vec<Topic> {
+fn topics(node: &Yaml, report: &mut ErrorCollector) -> Vec<TopicConfig> {
     let Some(nodes) = fields::items(node, report) else {
         return Vec::new();
     };
-    let mut topics = Vec::<Topic>::new();
+    let mut topics = Vec::<TopicConfig>::new();
     if !(1..=INGRESS_TOPICS_MAX).contains(&nodes.len()) {
         report.add(node.place, format!("an ingress needs 1 to {INGRESS_TOPICS_MAX} topics"), None);
     }
@@ -175,10 +180,11 @@ fn topics(node: &Yaml, report: &mut ErrorCollector) -> Vec<Topic> {
     topics
 }
 
-fn topic(node: &Yaml, report: &mut ErrorCollector) -> Option<Topic> {
+fn topic(node: &Yaml, report: &mut ErrorCollector) -> Option<TopicConfig> {
     let mut fields = MappingReader::of(node, "a topic", report)?;
     let name = fields.required("topic", "names").and_then(|node| topic_name(node, report));
-    let format = fields.optional("format").map_or(Some(Format::Raw), |node| keys::format(node, report));
+    let format =
+        fields.optional("format").map_or(Some(PayloadFormat::Raw), |node| keys::format(node, report));
     let value_type = keys::value_type(&mut fields, format, report);
     if value_type.as_deref() == Some(RECORD_TYPENAME) {
         report.add(fields.place(), format!("`{RECORD_TYPENAME}` describes MQTT records only"), None);
@@ -196,7 +202,15 @@ fn topic(node: &Yaml, report: &mut ErrorCollector) -> Option<Topic> {
     } else {
         fields.finish_leniently(hint, report);
     }
-    Some(Topic { name: name?, format: format?, value_type, targets, ignored, skip_to, ignores_tombstones })
+    Some(TopicConfig {
+        name: name?,
+        format: format?,
+        value_type,
+        targets,
+        ignored,
+        skip_to,
+        ignores_tombstones,
+    })
 }
 
 fn skip_to(node: &Yaml, report: &mut ErrorCollector) -> Vec<(i32, i64)> {
@@ -222,7 +236,7 @@ fn topic_name(node: &Yaml, report: &mut ErrorCollector) -> Option<SmolStr> {
         .map(|()| name.into())
 }
 
-fn start(node: &Yaml, has_group: bool, report: &mut ErrorCollector) -> Option<Start> {
+fn start(node: &Yaml, has_group: bool, report: &mut ErrorCollector) -> Option<StartPosition> {
     if let Some(word @ ("earliest" | "latest" | "group-offsets")) = node.text() {
         let help = format!("write `startupPosition: {{type: {word}}}`");
         return report.reject(node.place, "`startupPosition` must be a mapping", Some(help));
@@ -230,17 +244,17 @@ fn start(node: &Yaml, has_group: bool, report: &mut ErrorCollector) -> Option<St
     let mut fields = MappingReader::of(node, "`startupPosition`", report)?;
     let types = ["earliest", "latest", "group-offsets", "specific-offsets", "date"].map(|name| (name, name));
     let start = match fields.required("type", "earliest").and_then(|node| word(node, &types, report)) {
-        Some("earliest") => Some(Start::Time(EARLIEST)),
-        Some("latest") => Some(Start::Time(LATEST)),
-        Some("group-offsets") if has_group => Some(Start::Offsets(Vec::new())),
+        Some("earliest") => Some(StartPosition::Time(EARLIEST)),
+        Some("latest") => Some(StartPosition::Time(LATEST)),
+        Some("group-offsets") if has_group => Some(StartPosition::Offsets(Vec::new())),
         Some("group-offsets") => {
             report.reject(node.begin(), "`group-offsets` requires a `consumerGroupId`", None)
         }
-        Some("specific-offsets") => {
-            fields.required("offsets", "[{names/0: 91}]").map(|node| Start::Offsets(offsets(node, report)))
-        }
+        Some("specific-offsets") => fields
+            .required("offsets", "[{names/0: 91}]")
+            .map(|node| StartPosition::Offsets(offsets(node, report))),
         Some(_) => fields.required("date", DATE).and_then(|node| {
-            let time = unix_ms(fields::text(node, report)?).map(Start::Time);
+            let time = unix_ms(fields::text(node, report)?).map(StartPosition::Time);
             time.or_else(|| {
                 fields::expected(node.place, &format!("a date like `{DATE}`"), &node.value, report)
             })

@@ -6,14 +6,14 @@ use std::num::NonZeroU32;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ring::{digest, hmac, pbkdf2};
 
-use super::config::Mechanism;
+use super::config::SaslMechanism;
 
 /// A login that waits for the broker's next message.
-pub(super) enum Sasl {
+pub(super) enum SaslExchange {
     Plain,
     /// SCRAM has sent its first message, which ends with the nonce.
     Greeted {
-        mechanism: Mechanism,
+        mechanism: SaslMechanism,
         first: String,
         nonce: String,
     },
@@ -23,10 +23,15 @@ pub(super) enum Sasl {
     },
 }
 
-impl Sasl {
+impl SaslExchange {
     /// Starts a login. Returns its state, and the first message for the broker.
-    pub(super) fn begin(mechanism: Mechanism, user: &str, password: &str, nonce: String) -> (Self, String) {
-        if mechanism == Mechanism::Plain {
+    pub(super) fn begin(
+        mechanism: SaslMechanism,
+        user: &str,
+        password: &str,
+        nonce: String,
+    ) -> (Self, String) {
+        if mechanism == SaslMechanism::Plain {
             return (Self::Plain, format!("\0{user}\0{password}"));
         }
         let first = format!("n={},r={nonce}", user.replace('=', "=3D").replace(',', "=2C"));
@@ -54,14 +59,14 @@ impl Sasl {
 
 /// Returns the client's final message, and the signature that the broker must send.
 fn prove(
-    mechanism: Mechanism,
+    mechanism: SaslMechanism,
     first: &str,
     nonce: &str,
     challenge: &str,
     password: &str,
 ) -> Option<(String, String)> {
     let (derivation, algorithm) = match mechanism {
-        Mechanism::ScramSha512 => (pbkdf2::PBKDF2_HMAC_SHA512, hmac::HMAC_SHA512),
+        SaslMechanism::ScramSha512 => (pbkdf2::PBKDF2_HMAC_SHA512, hmac::HMAC_SHA512),
         _ => (pbkdf2::PBKDF2_HMAC_SHA256, hmac::HMAC_SHA256),
     };
     let nonces = field(challenge, "r=").filter(|nonces| nonces.starts_with(nonce))?;
@@ -95,9 +100,9 @@ mod tests {
 
     const NONCES: &str = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
 
-    fn challenged(nonces: &str, iterations: u32) -> (Sasl, Result<Option<String>, &'static str>) {
+    fn challenged(nonces: &str, iterations: u32) -> (SaslExchange, Result<Option<String>, &'static str>) {
         let (mut sasl, first) =
-            Sasl::begin(Mechanism::ScramSha256, "user", "", "rOprNGfwEbeRWgbNEkqO".into());
+            SaslExchange::begin(SaslMechanism::ScramSha256, "user", "", "rOprNGfwEbeRWgbNEkqO".into());
         assert_eq!(first, "n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
         let challenge = format!("{nonces},s=W22ZaJ0SNY7soEsUEjb6gQ==,i={iterations}");
         let answer = sasl.answer(challenge.as_bytes(), "pencil");

@@ -14,7 +14,7 @@ use super::wire::TopicPartition;
 /// The constant that fills the `incarnation` field in the storage keys of a Kafka egress's outbox.
 pub(super) const OUTBOX: u64 = u64::MAX;
 
-/// The storage key under which an ingress stores a partition's [`Position`], or an egress its `StoredBatch`.
+/// The storage key under which an ingress stores a partition's [`ConsumerPosition`], or an egress its `StoredBatch`.
 pub fn partition_key<'a>(id: &'a str, of: &TopicPartition) -> Key<'a> {
     Key::Accepted { id, incarnation: topic_number(&of.topic), number: of.partition.cast_unsigned().into() }
 }
@@ -25,13 +25,13 @@ pub fn topic_number(topic: &str) -> u64 {
 
 /// Decodes a stored entry as an ingress's offset: the hash of the topic's name, the partition and the
 /// position. `None` for any other entry.
-pub fn position_of(key: &[u8], value: &[u8]) -> Option<(u64, i32, Position)> {
+pub fn position_of(key: &[u8], value: &[u8]) -> Option<(u64, i32, ConsumerPosition)> {
     let Key::Accepted { incarnation, number, .. } = Key::decode(key)? else { return None };
     Some((incarnation, number.try_into().ok()?, minicbor::decode(value).ok()?))
 }
 
 #[derive(Default, Encode, Decode)]
-pub struct Position {
+pub struct ConsumerPosition {
     /// The offset of the next record, or -2 for the partition's beginning.
     #[n(0)]
     pub next: i64,
@@ -47,7 +47,7 @@ pub struct Position {
     /// The offset and hash of the last record that was read. If the brokers have no topic ids, it reveals a
     /// topic that was created again.
     #[n(4)]
-    pub(super) witness: Option<Witness>,
+    pub(super) witness: Option<RecordFingerprint>,
     /// Whether the partition has lost records that were read, until the operator accepts that.
     #[n(5)]
     pub(super) has_shrunk: Option<bool>,
@@ -56,14 +56,14 @@ pub struct Position {
 /// The offset and hash of a record that an ingress has read. Kafka never changes the record at an offset, so
 /// a different one there means that the topic was created again or has lost records.
 #[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub(super) struct Witness {
+pub(super) struct RecordFingerprint {
     #[n(0)]
     pub(super) offset: i64,
     #[n(1)]
     hash: u64,
 }
 
-impl Witness {
+impl RecordFingerprint {
     pub(super) fn of(record: &Record) -> Self {
         let mut hash = record.time_ms.unwrap_or(-1).cast_unsigned();
         for bytes in [&record.key, &record.value] {
@@ -110,8 +110,9 @@ mod tests {
     fn an_offset_with_a_witness_is_read_by_the_position_of_638647f() {
         #[derive(Debug, PartialEq, Decode)]
         struct Released(#[n(0)] i64, #[n(1)] u64, #[n(2)] Option<i32>, #[n(3)] Option<i64>);
-        let witness = Some(Witness { offset: 8, hash: 7 });
-        let position = Position { next: 9, witness, has_shrunk: Some(true), ..Position::default() };
+        let witness = Some(RecordFingerprint { offset: 8, hash: 7 });
+        let position =
+            ConsumerPosition { next: 9, witness, has_shrunk: Some(true), ..ConsumerPosition::default() };
         let bytes = minicbor::to_vec(position).unwrap();
         assert_eq!(bytes, b"\x86\x09\x00\xf6\xf6\x82\x08\x07\xf5");
         assert_eq!(minicbor::decode::<Released>(&bytes).unwrap(), Released(9, 0, None, None));
@@ -120,7 +121,7 @@ mod tests {
     #[test]
     fn offsets_are_told_from_batches() {
         let key = partition_key("a/b", &TopicPartition::default()).to_vec();
-        let position = minicbor::to_vec(Position { next: 1, ..Position::default() }).unwrap();
+        let position = minicbor::to_vec(ConsumerPosition { next: 1, ..ConsumerPosition::default() }).unwrap();
         assert!(position_of(&key, &position).is_some());
         assert!(position_of(&key, b"\x86\x61t\x01\x02\x03\x04\x82\x05\x06").is_none());
     }
@@ -128,11 +129,18 @@ mod tests {
     #[test]
     fn stored_values_have_golden_bytes() {
         let position = |last_epoch| {
-            minicbor::to_vec(Position { next: 300, topic_id: 7, last_epoch, ..Position::default() }).unwrap()
+            minicbor::to_vec(ConsumerPosition {
+                next: 300,
+                topic_id: 7,
+                last_epoch,
+                ..ConsumerPosition::default()
+            })
+            .unwrap()
         };
         assert_eq!(position(None), b"\x82\x19\x01\x2c\x07");
         assert_eq!(position(Some(2)), b"\x83\x19\x01\x2c\x07\x02");
-        let missed = Position { next: 1, topic_id: 7, missed: Some(9), ..Position::default() };
+        let missed =
+            ConsumerPosition { next: 1, topic_id: 7, missed: Some(9), ..ConsumerPosition::default() };
         assert_eq!(minicbor::to_vec(missed).unwrap(), b"\x84\x01\x07\xf6\x09");
         let record = StoredRecord { topic: "t", key: None, value: Some(b"v"[..].into()), message_id: "m" };
         assert_eq!(minicbor::to_vec(record).unwrap(), b"\x84\x61t\xf6\x41v\x61m");

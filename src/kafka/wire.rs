@@ -47,11 +47,11 @@ pub(super) enum Request {
     },
     /// Asks for a topic's settings.
     DescribeTopic(SmolStr),
-    Partitions(Action, Vec<PartitionEntry>),
+    Partitions(PartitionRequestKind, Vec<PartitionEntry>),
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum PartitionRequestKind {
     Produce,
     Fetch { wait_ms: i32, bytes_max: usize, partition_bytes_max: usize, is_read_committed: bool },
     ListOffsets { is_read_committed: bool },
@@ -122,7 +122,7 @@ pub(super) enum Response {
 }
 
 /// A decoded answer.
-pub(super) struct Reply {
+pub(super) struct DecodedResponse {
     pub(super) error: i16,
     /// How long the client must send nothing to this broker, because it is over a quota.
     pub(super) throttle_ms: u32,
@@ -146,7 +146,7 @@ pub(super) struct TopicMetadata {
 pub(super) struct AuthorizedOperations(pub(super) i32);
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Operation {
+pub(super) enum AclOperation {
     Read = 3,
     Write = 4,
     Describe = 8,
@@ -155,14 +155,14 @@ pub(super) enum Operation {
 impl AuthorizedOperations {
     /// Whether the broker reported the user's permissions, and `operation` is not among them. A real report
     /// always includes Describe, so a set without Describe means that the broker reported nothing.
-    pub(super) fn lack(self, operation: Operation) -> bool {
-        let has = |operation: Operation| self.0 & (1 << (operation as u8)) != 0;
-        has(Operation::Describe) && !has(operation)
+    pub(super) fn lack(self, operation: AclOperation) -> bool {
+        let has = |operation: AclOperation| self.0 & (1 << (operation as u8)) != 0;
+        has(AclOperation::Describe) && !has(operation)
     }
 }
 
 /// A request type's API key, and the range of its versions that this client supports.
-pub(super) struct Api {
+pub(super) struct ApiVersionRange {
     pub(super) name: &'static str,
     pub(super) key: i16,
     pub(super) oldest: i16,
@@ -172,16 +172,16 @@ pub(super) struct Api {
 }
 
 impl Request {
-    pub(super) fn api(&self) -> Api {
+    pub(super) fn api(&self) -> ApiVersionRange {
         let (name, key, oldest, newest, flexible) = match self {
-            Self::Partitions(Action::Produce, _) => ("Produce", 0, 3, 11, 9),
-            Self::Partitions(Action::Fetch { .. }, parts) => {
+            Self::Partitions(PartitionRequestKind::Produce, _) => ("Produce", 0, 3, 11, 9),
+            Self::Partitions(PartitionRequestKind::Fetch { .. }, parts) => {
                 ("Fetch", 1, 4, 12 + i16::from(parts.iter().all(|part| part.topic_id != 0)), 12)
             }
-            Self::Partitions(Action::ListOffsets { .. }, _) => ("ListOffsets", 2, 2, 7, 6),
+            Self::Partitions(PartitionRequestKind::ListOffsets { .. }, _) => ("ListOffsets", 2, 2, 7, 6),
             Self::Metadata { .. } => ("Metadata", 3, 4, 12, 9),
-            Self::Partitions(Action::OffsetCommit(_), _) => ("OffsetCommit", 8, 2, 8, 8),
-            Self::Partitions(Action::OffsetFetch(_), _) => ("OffsetFetch", 9, 2, 7, 6),
+            Self::Partitions(PartitionRequestKind::OffsetCommit(_), _) => ("OffsetCommit", 8, 2, 8, 8),
+            Self::Partitions(PartitionRequestKind::OffsetFetch(_), _) => ("OffsetFetch", 9, 2, 7, 6),
             Self::FindCoordinator(_) => ("FindCoordinator", 10, 0, 3, 3),
             // Use at most version 5: from version 6 on, asking about a group that does not exist yet is an
             // error.
@@ -193,7 +193,7 @@ impl Request {
             Self::InitProducerId => ("InitProducerId", 22, 0, 4, 2),
             Self::SaslAuthenticate(_) => ("SaslAuthenticate", 36, 0, 2, 2),
         };
-        Api { name, key, oldest, newest, flexible }
+        ApiVersionRange { name, key, oldest, newest, flexible }
     }
 
     /// Encodes the request, including its length prefix and header.
@@ -274,10 +274,13 @@ impl Request {
     /// broker has held the answer back for that time.
     fn first_version_that_waits(&self) -> i16 {
         match self {
-            Self::Partitions(Action::Produce, _) | Self::Metadata { .. } => 6,
-            Self::Partitions(Action::Fetch { .. }, _) => 8,
-            Self::Partitions(Action::ListOffsets { .. }, _) => 3,
-            Self::Partitions(Action::OffsetCommit(_) | Action::OffsetFetch(_), _) => 4,
+            Self::Partitions(PartitionRequestKind::Produce, _) | Self::Metadata { .. } => 6,
+            Self::Partitions(PartitionRequestKind::Fetch { .. }, _) => 8,
+            Self::Partitions(PartitionRequestKind::ListOffsets { .. }, _) => 3,
+            Self::Partitions(
+                PartitionRequestKind::OffsetCommit(_) | PartitionRequestKind::OffsetFetch(_),
+                _,
+            ) => 4,
             Self::FindCoordinator(_) | Self::DescribeGroup(_) => 2,
             Self::InitProducerId => 1,
             Self::CreateTopic { .. } => 3,
@@ -287,7 +290,7 @@ impl Request {
     }
 
     /// Decodes the answer to this request. `frame` excludes the length prefix.
-    pub(super) fn decode(&self, version: i16, mut frame: Bytes) -> Option<Reply> {
+    pub(super) fn decode(&self, version: i16, mut frame: Bytes) -> Option<DecodedResponse> {
         let bytes = &mut frame;
         let mut throttle_ms = 0;
         kafka::ResponseHeader::decode(bytes, i16::from(version >= self.api().flexible)).ok()?;
@@ -354,11 +357,11 @@ impl Request {
 
         let must_wait = version >= self.first_version_that_waits();
         let throttle_ms = if must_wait { throttle_ms.try_into().unwrap_or(0) } else { 0 };
-        Some(Reply { error, throttle_ms, response })
+        Some(DecodedResponse { error, throttle_ms, response })
     }
 }
 
-impl Action {
+impl PartitionRequestKind {
     fn encode(&self, parts: &[PartitionEntry], version: i16, out: &mut BytesMut) -> Option<()> {
         let topics = parts.chunk_by(|one, other| one.of.topic == other.of.topic);
         let topics = topics.map(|parts| (TopicName(text(&parts[0].of.topic)), parts.iter()));
@@ -621,8 +624,12 @@ mod tests {
 
     fn fetch(topic_id: u128) -> Request {
         let of = TopicPartition { topic: "names".into(), partition: 1 };
-        let action =
-            Action::Fetch { wait_ms: 0, bytes_max: 1, partition_bytes_max: 1, is_read_committed: true };
+        let action = PartitionRequestKind::Fetch {
+            wait_ms: 0,
+            bytes_max: 1,
+            partition_bytes_max: 1,
+            is_read_committed: true,
+        };
         let part = PartitionEntry { topic_id, last_epoch: Some(0x4550_4f43), ..PartitionEntry::at(&of, 9) };
         Request::Partitions(action, vec![part])
     }
@@ -662,7 +669,7 @@ mod tests {
 
     #[test]
     fn a_throttle_time_counts_unless_the_broker_has_waited_itself() {
-        let request = Request::Partitions(Action::Produce, Vec::new());
+        let request = Request::Partitions(PartitionRequestKind::Produce, Vec::new());
         for (version, expected) in [(5, 0), (6, 9)] {
             let frame = vec![0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9];
             assert_eq!(request.decode(version, frame.into()).unwrap().throttle_ms, expected);

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use fogfun_disk::files::read_small_text;
-use fogfun_module::{App, BuiltIn, OwnDocuments};
+use fogfun_module::{BuiltIn, PythonApp, UserDocumentFacts};
 
 use super::review::Review;
 
@@ -22,8 +22,8 @@ pub(crate) const OBJECTS_MARK: &str = "--- # The objects in Rust have declared t
 pub(crate) struct ModuleFile {
     pub(crate) name: String,
     pub(crate) text: String,
-    pub(crate) app: Option<App>,
-    pub(crate) own_documents: OwnDocuments,
+    pub(crate) app: Option<PythonApp>,
+    pub(crate) own_documents: UserDocumentFacts,
     /// The ingresses, egresses, declarations and warnings of the program's Rust objects, if it has any.
     pub(crate) objects: Option<Review>,
 }
@@ -97,11 +97,11 @@ impl ModuleFile {
             let module = Self::of_yaml(&beside)?;
             // If the module cannot be parsed, search its text for the file, so that its errors are still
             // shown.
-            if module.app.as_ref().map_or(App::is_mentioned_in(&module.text), |app| app.file == file) {
+            if module.app.as_ref().map_or(PythonApp::is_mentioned_in(&module.text), |app| app.file == file) {
                 return Ok(module);
             }
         }
-        Ok(Self::new(path, App::document(&file)))
+        Ok(Self::new(path, PythonApp::document(&file)))
     }
 
     fn of_yaml(path: &Path) -> Result<Self, String> {
@@ -113,8 +113,9 @@ impl ModuleFile {
         })?;
         // Refuse a `module.yaml` that omits the `app.py` beside it: the node would run without the
         // application's ingress, and delete that ingress's session at the broker.
-        if path.ends_with(MODULE) && App::is_missing_in(&text) && defines_app(&path.with_file_name(APP)) {
-            let document = App::document(APP);
+        if path.ends_with(MODULE) && PythonApp::is_missing_in(&text) && defines_app(&path.with_file_name(APP))
+        {
+            let document = PythonApp::document(APP);
             return Err(format!("{shown} does not refer to {APP}. Add these lines to it:\n---\n{document}"));
         }
         Ok(Self::new(path, text))
@@ -123,8 +124,8 @@ impl ModuleFile {
     fn new(path: &Path, text: String) -> Self {
         Self {
             name: path.display().to_string(),
-            app: App::named_in(&text),
-            own_documents: OwnDocuments::of(&text),
+            app: PythonApp::named_in(&text),
+            own_documents: UserDocumentFacts::of(&text),
             text,
             objects: None,
         }

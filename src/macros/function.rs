@@ -41,7 +41,7 @@ pub(crate) fn expand(TextAndKeys { text: name, keys }: TextAndKeys, mut item: It
 
             generated::inventory::submit!(generated::Compiled { name: #name, title: #title, place: #place });
 
-            pub struct #handle(generated::Target);
+            pub struct #handle(generated::CallTarget);
 
             #[allow(dead_code, private_interfaces, private_bounds, clippy::all)]
             impl #handle {
@@ -54,7 +54,7 @@ pub(crate) fn expand(TextAndKeys { text: name, keys }: TextAndKeys, mut item: It
                 type Ref = #handle;
 
                 fn of(id: impl ::core::convert::AsRef<str>) -> #handle {
-                    #handle(generated::Target::new(<Self as ::fogfun::objects::Object>::NAME, id.as_ref()))
+                    #handle(generated::CallTarget::new(<Self as ::fogfun::objects::Object>::NAME, id.as_ref()))
                 }
 
                 fn class() -> generated::Class {

@@ -22,10 +22,10 @@ pub(crate) struct Method<'a> {
 struct Parameter {
     name: Ident,
     written: Type,
-    role: Role,
+    role: ParameterRole,
 }
 
-enum Role {
+enum ParameterRole {
     /// A parameter that is deserialised from a call's argument, a record's payload, or a level of its topic.
     Value,
     Answer,
@@ -64,11 +64,12 @@ impl<'a> Method<'a> {
 
         let mut method = Self { function, own, stored, inputs, takes_cx, parameters };
         if let Some(attribute) = thens.first() {
-            method.first_parameter(attribute, "the answer, as in `answer: Answer<u32>`")?.role = Role::Answer;
+            method.first_parameter(attribute, "the answer, as in `answer: Answer<u32>`")?.role =
+                ParameterRole::Answer;
         }
         if let Some(attribute) = windows.first() {
             method.first_parameter(attribute, "the window, as in `hour: Window`")?.role =
-                Role::Window(attribute.parse_args()?);
+                ParameterRole::Window(attribute.parse_args()?);
         }
         Ok(Some(method))
     }
@@ -124,18 +125,19 @@ impl<'a> Method<'a> {
     /// Generates the stub for senders: a method with the same name and arguments, which builds the message
     /// instead of handling it.
     pub(crate) fn stand_in(&self) -> TokenStream {
-        if self.parameters.iter().any(|it| matches!(it.role, Role::Tick | Role::Window(_))) {
+        if self.parameters.iter().any(|it| matches!(it.role, ParameterRole::Tick | ParameterRole::Window(_)))
+        {
             return TokenStream::new();
         }
         let Self { function, own, stored, .. } = self;
         let visibility = &function.vis;
         let ident = &function.sig.ident;
         let returned = ReturnShape::of(&function.sig.output).value;
-        let made = match self.parameters.iter().find(|it| matches!(it.role, Role::Answer)) {
+        let made = match self.parameters.iter().find(|it| matches!(it.role, ParameterRole::Answer)) {
             Some(Parameter { written, .. }) => quote!(::fogfun::objects::Then<#own, #written, #returned>),
             None => quote!(::fogfun::objects::Call<#returned>),
         };
-        let values = || self.parameters.iter().filter(|it| matches!(it.role, Role::Value));
+        let values = || self.parameters.iter().filter(|it| matches!(it.role, ParameterRole::Value));
         let names: Vec<&Ident> = values().map(|it| &it.name).collect();
         let types: Vec<&Type> = values().map(|it| &it.written).collect();
         // `for<'any>` defers the bound: a payload that cannot be serialised is an error only where this stub
@@ -196,7 +198,7 @@ fn parameters_of(signature: &Signature) -> Vec<Parameter> {
             Pat::Ident(pattern) => pattern.ident.clone(),
             _ => format_ident!("argument{position}"),
         };
-        let role = if last_name(&input.ty) == "Tick" { Role::Tick } else { Role::Value };
+        let role = if last_name(&input.ty) == "Tick" { ParameterRole::Tick } else { ParameterRole::Value };
         parameters.push(Parameter { name, written: (*input.ty).clone(), role });
     }
     parameters
@@ -219,10 +221,10 @@ impl Parameter {
         let name = self.name.unraw().to_string();
         let written = &self.written;
         let role = match &self.role {
-            Role::Value => quote_spanned!(written.span()=> generated::Role::value::<#written>()),
-            Role::Answer => quote!(generated::Role::Answer),
-            Role::Tick => quote!(generated::Role::Tick),
-            Role::Window(windows) => quote!(generated::Role::window(&#windows)),
+            ParameterRole::Value => quote_spanned!(written.span()=> generated::Role::value::<#written>()),
+            ParameterRole::Answer => quote!(generated::Role::Answer),
+            ParameterRole::Tick => quote!(generated::Role::Tick),
+            ParameterRole::Window(windows) => quote!(generated::Role::window(&#windows)),
         };
         quote!(generated::Parameter::new(#name, #role))
     }
@@ -231,10 +233,12 @@ impl Parameter {
         let [cx, arguments] = ["cx", "arguments"].map(local);
         let written = &self.written;
         match &self.role {
-            Role::Value => quote_spanned!(written.span()=> #arguments.take::<#written>(#cx)?),
-            Role::Answer => quote_spanned!(written.span()=> #arguments.answer::<#written>(#cx)?),
-            Role::Tick => quote_spanned!(written.span()=> #arguments.tick()?),
-            Role::Window(windows) => quote_spanned!(written.span()=> #arguments.window(#cx, &#windows)?),
+            ParameterRole::Value => quote_spanned!(written.span()=> #arguments.take::<#written>(#cx)?),
+            ParameterRole::Answer => quote_spanned!(written.span()=> #arguments.answer::<#written>(#cx)?),
+            ParameterRole::Tick => quote_spanned!(written.span()=> #arguments.tick()?),
+            ParameterRole::Window(windows) => {
+                quote_spanned!(written.span()=> #arguments.window(#cx, &#windows)?)
+            }
         }
     }
 }

@@ -12,9 +12,9 @@ use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::key::Direction;
 use fogfun_core::value::{TypeName, TypedValue};
-use fogfun_core::wiring::{Binding, RESERVED_NAMESPACE, Wiring};
-use fogfun_http::config::{HttpConfig, HttpRole, Targets};
-use fogfun_http::server::request::Functions;
+use fogfun_core::wiring::{FunctionBinding, RESERVED_NAMESPACE, Wiring};
+use fogfun_http::config::{AllowedTargets, HttpConfig, HttpRole};
+use fogfun_http::server::request::BoundFunctions;
 use fogfun_mqtt::config::Role;
 use smol_str::SmolStr;
 
@@ -142,8 +142,8 @@ impl fmt::Debug for Module {
 #[derive(Default)]
 pub struct Application {
     pub specification: Specification,
-    functions: BTreeMap<TypeName, BoundTo>,
-    namespaces: BTreeMap<String, BoundTo>,
+    functions: BTreeMap<TypeName, BindingTarget>,
+    namespaces: BTreeMap<String, BindingTarget>,
     /// The function types that are objects in Rust.
     object_types: Vec<TypeName>,
     routers: BTreeMap<TypeName, Vec<RouterProvider>>,
@@ -164,7 +164,7 @@ impl Deref for Application {
     }
 }
 
-enum BoundTo {
+enum BindingTarget {
     Embedded(FunctionProvider),
     Remote(EndpointIndex),
 }
@@ -217,7 +217,7 @@ impl Application {
         })
     }
 
-    fn bound(&self, function_type: &TypeName) -> Option<&BoundTo> {
+    fn bound(&self, function_type: &TypeName) -> Option<&BindingTarget> {
         self.functions.get(function_type).or_else(|| self.namespaces.get(function_type.namespace()))
     }
 
@@ -229,7 +229,7 @@ impl Application {
             };
             if name.namespace() == RESERVED_NAMESPACE {
                 reserved(text, report);
-            } else if self.functions.insert(name, BoundTo::Embedded(provider)).is_some() {
+            } else if self.functions.insert(name, BindingTarget::Embedded(provider)).is_some() {
                 let message = format!("the application binds the function `{text}` twice");
                 report.add(Span::NOWHERE, message, None);
             }
@@ -244,7 +244,11 @@ impl Application {
             } else if namespace.is_empty() || namespace.contains('/') {
                 let message = format!("the application binds the invalid namespace `{namespace}`");
                 report.add(Span::NOWHERE, message, "a namespace is the part before the slash".to_owned());
-            } else if self.namespaces.insert(namespace.to_owned(), BoundTo::Embedded(provider)).is_some() {
+            } else if self
+                .namespaces
+                .insert(namespace.to_owned(), BindingTarget::Embedded(provider))
+                .is_some()
+            {
                 let message = format!("the application binds the namespace `{namespace}` twice");
                 report.add(Span::NOWHERE, message, None);
             }
@@ -271,7 +275,7 @@ impl Application {
     /// Binds the endpoints. Parsing has already reported two endpoints for the same function.
     fn bind_endpoints(&mut self, report: &mut ErrorCollector) {
         for (index, endpoint) in self.specification.endpoints.iter().enumerate() {
-            let bound = BoundTo::Remote(EndpointIndex(index));
+            let bound = BindingTarget::Remote(EndpointIndex(index));
             let (what, name, earlier) = match &endpoint.functions {
                 ServedTypes::Function(name) => {
                     ("function", name.as_str(), self.functions.insert(name.clone(), bound))
@@ -280,7 +284,7 @@ impl Application {
                     ("namespace", name.as_str(), self.namespaces.insert(name.clone(), bound))
                 }
             };
-            if let Some(BoundTo::Embedded(_)) = earlier {
+            if let Some(BindingTarget::Embedded(_)) = earlier {
                 let message =
                     format!("the {what} `{name}` has an endpoint, and the application binds it as well");
                 report.add(endpoint.place(&["functions"]), message, "leave one of them out".to_owned());
@@ -343,7 +347,8 @@ impl Application {
         let binds_nothing = self.functions.is_empty() && self.namespaces.is_empty();
         if binds_nothing {
             for http in self.others.iter().filter_map(|other| other.downcast::<HttpConfig>()) {
-                if matches!(&http.role, HttpRole::Ingress(ingress) if ingress.targets == Targets::Every) {
+                if matches!(&http.role, HttpRole::Ingress(ingress) if ingress.targets == AllowedTargets::Every)
+                {
                     let message =
                         format!("records of `{}` go nowhere: the module has no functions", http.name);
                     report.add(http.place(&["port"]), message, None);
@@ -384,18 +389,21 @@ impl Application {
             None => {
                 let message = format!("unknown function `{target}`");
                 let is_any = !self.functions.is_empty() || !self.namespaces.is_empty();
-                let help =
-                    if is_any { self.suggest(target, &Targets::Every) } else { NO_FUNCTIONS.to_owned() };
+                let help = if is_any {
+                    self.suggest(target, &AllowedTargets::Every)
+                } else {
+                    NO_FUNCTIONS.to_owned()
+                };
                 report.add(place, message, help);
             }
-            Some(Binding::Remote(EndpointIndex(index))) => {
+            Some(FunctionBinding::Remote(EndpointIndex(index))) => {
                 let url = self.endpoints.get(index).and_then(|endpoint| endpoint.url.url(target));
                 if url.is_none() {
                     let message = format!("the name of `{target}` is not valid in its endpoint's URL");
                     report.add(place, message, None);
                 }
             }
-            Some(Binding::Embedded) => {}
+            Some(FunctionBinding::Embedded) => {}
         }
     }
 
@@ -410,14 +418,14 @@ impl Application {
     }
 }
 
-impl Functions for Application {
+impl BoundFunctions for Application {
     fn is_bound(&self, function_type: &TypeName) -> bool {
         self.bound(function_type).is_some()
     }
 
     /// Suggests a similar name. For a namespace that is bound as a whole, the only candidates are its name
     /// and the functions in `targets`.
-    fn suggest(&self, unbound: &TypeName, targets: &Targets) -> String {
+    fn suggest(&self, unbound: &TypeName, targets: &AllowedTargets) -> String {
         let has_name = |namespace: &&str| {
             TypeName::parse(&format!("{namespace}/{}", unbound.name())).is_ok_and(|name| targets.allow(&name))
         };

@@ -10,10 +10,10 @@ use fogfun_core::limits::{
     DEAD_LETTER_BYTES_MAX, DEAD_LETTERS_MAX, EFFECTS_BYTES_DEFAULT, MQTT_PAYLOAD_BYTES_MAX,
     PUBLISH_RESERVE_BYTES, SizeLimits, WORKERS_MAX, WorkerLimits, channel_bytes_max,
 };
-use fogfun_store::Compression;
+use fogfun_store::CompressionMode;
 use toml::de::{DeTable, DeValue};
 
-use super::error::{ErrorCollector, LoadErrors, Source, Span};
+use super::error::{ErrorCollector, LoadErrors, SourceFile, Span};
 use super::suggest;
 
 /// Generates the struct, its defaults and the parser's field table from one list, so that they cannot
@@ -36,8 +36,8 @@ macro_rules! board {
             }
         }
 
-        const FIELDS: &[Field] = &[$(
-            Field {
+        const FIELDS: &[NumericSetting] = &[$(
+            NumericSetting {
                 name: stringify!($name),
                 least: $least,
                 most: $most,
@@ -50,7 +50,7 @@ macro_rules! board {
     };
 }
 
-struct Field {
+struct NumericSetting {
     name: &'static str,
     least: u64,
     most: u64,
@@ -142,7 +142,7 @@ impl BoardProfile {
 
     /// Parses a board file. Omitted keys have their defaults.
     pub fn parse(file: &str, text: &str) -> Result<Self, LoadErrors> {
-        let source = Arc::new(Source::new(file, text));
+        let source = Arc::new(SourceFile::new(file, text));
         let mut report = ErrorCollector::new(Arc::clone(&source));
         if text.len() > BOARD_BYTES_MAX {
             let message = format!("the file has {} bytes; the limit is {BOARD_BYTES_MAX}", text.len());
@@ -196,7 +196,7 @@ impl BoardProfile {
             return Err(LoadErrors::of_file("--workers", message, None));
         }
         let board = Self { workers, ..self };
-        let mut report = ErrorCollector::new(Arc::new(Source::new("--workers", "")));
+        let mut report = ErrorCollector::new(Arc::new(SourceFile::new("--workers", "")));
         board.check(&[], &mut report);
         report.finish(board)
     }
@@ -212,8 +212,8 @@ impl BoardProfile {
 
     /// The log's compression: LZ4 if the board pauses between commits, which it does to reduce the wear of
     /// its storage.
-    pub fn log_compression(&self) -> Compression {
-        if self.epoch_pause_ms == 0 { Compression::None } else { Compression::Lz4 }
+    pub fn log_compression(&self) -> CompressionMode {
+        if self.epoch_pause_ms == 0 { CompressionMode::None } else { CompressionMode::Lz4 }
     }
 
     pub fn invocation_max(&self) -> Duration {

@@ -5,10 +5,10 @@
 
 use fogfun_core::connector::{LeftoverKeys, RetiredSession};
 use fogfun_core::state::key::{ConnectorKind, Key};
-use fogfun_document::protocol::Protocol;
+use fogfun_document::protocol::ConnectorProtocol;
 
 /// A stored key belongs to the first protocol that owns it.
-pub(crate) const PROTOCOLS: &[&dyn Protocol] = &[
+pub(crate) const PROTOCOLS: &[&dyn ConnectorProtocol] = &[
     cfg_select! {
         feature = "http" => &fogfun_http::reader::HttpProtocol,
         _ => &fogfun_document::missing_feature::MissingFeature {

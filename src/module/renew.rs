@@ -3,12 +3,12 @@
 use fogfun_core::connector::flink_move::PHASE_KEY;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame::encode_record;
-use fogfun_core::state::key::{Key, Kind, kind_prefix};
+use fogfun_core::state::key::{Key, KeyKind, kind_prefix};
 use fogfun_core::state::value::{decode_counter, encode_counter};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_mqtt::client::session;
-use fogfun_store::Base;
-use fogfun_store::part::Part;
+use fogfun_store::BaseWriter;
+use fogfun_store::part::BaseChunk;
 
 use crate::protocols::PROTOCOLS;
 
@@ -17,7 +17,7 @@ use crate::protocols::PROTOCOLS;
 /// listener's clients. The stored phase of a migration to Flink is marked as outdated, so that the migration
 /// waits for the operator.
 pub fn renew(
-    base: &mut impl Base,
+    base: &mut impl BaseWriter,
     reader: &impl BaseRead,
     groups: impl Iterator<Item = KeyGroup>,
     random: u32,
@@ -43,9 +43,9 @@ pub fn renew(
             encode_record(&mut records, &key, Some(&value));
         }
 
-        for kind in [Kind::Session, Kind::Client] {
+        for kind in [KeyKind::Session, KeyKind::Client] {
             reader.visit_prefix(&kind_prefix(group, kind), &mut |key, value| {
-                if kind == Kind::Client {
+                if kind == KeyKind::Client {
                     // CBOR's null is not a valid session, so the listener deletes the session and logs that.
                     encode_record(&mut records, key, Some(&[0xf6]));
                 } else if let Some(value) = session::outdated(value) {
@@ -55,7 +55,7 @@ pub fn renew(
         }
     }
 
-    Part { records, next_key: Vec::new() }.put(base, None)
+    BaseChunk { records, next_key: Vec::new() }.put(base, None)
 }
 
 /// A restore advances the message ids into one of this many ranges, at random, so that two restores rarely

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame::encode_record;
-use fogfun_core::state::key::{CONNECTOR_TYPE, Key, Kind, kind_prefix};
+use fogfun_core::state::key::{CONNECTOR_TYPE, Key, KeyKind, kind_prefix};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_mqtt::client::session::{self, RecoveredSession};
 use fogfun_mqtt::listener::LostQueue;
-use fogfun_store::Base;
-use fogfun_store::part::Part;
+use fogfun_store::BaseWriter;
+use fogfun_store::part::BaseChunk;
 
 pub struct RestoreImpact {
     pub lost: Vec<LostQueue>,
@@ -30,7 +30,7 @@ impl RestoreImpact {
         let mut repeated = 0;
         visit_kinds(
             reader,
-            &[Kind::Session, Kind::Progress, Kind::Outbox, Kind::Mailbox],
+            &[KeyKind::Session, KeyKind::Progress, KeyKind::Outbox, KeyKind::Mailbox],
             |bytes, value| match Key::decode(bytes) {
                 Some(Key::Mailbox { function_type, .. }) => {
                     repeated += u64::from(function_type == CONNECTOR_TYPE.as_str());
@@ -57,18 +57,18 @@ impl RestoreImpact {
     }
 
     /// Stores the restore's effects for `status` to report. Call it after [`renew`](crate::renew).
-    pub fn store(&self, base: &mut impl Base) -> Result<(), BaseError> {
+    pub fn store(&self, base: &mut impl BaseWriter) -> Result<(), BaseError> {
         let mut records = Vec::new();
         for (key, value) in self.lost.iter().map(LostQueue::entry).chain(self.of_site.clone()) {
             encode_record(&mut records, &key, Some(&value));
         }
-        Part { records, next_key: Vec::new() }.put(base, None)
+        BaseChunk { records, next_key: Vec::new() }.put(base, None)
     }
 }
 
 fn visit_kinds(
     reader: &impl BaseRead,
-    kinds: &[Kind],
+    kinds: &[KeyKind],
     mut visit: impl FnMut(&[u8], &[u8]),
 ) -> Result<(), BaseError> {
     for group in KeyGroup::all() {

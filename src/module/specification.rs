@@ -13,10 +13,10 @@ use fogfun_core::limits::PUBLISH_RESERVE_BYTES;
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::credentials::Secret;
 use fogfun_mqtt::client::metrics::status_topic;
-use fogfun_mqtt::config::{Broker, EgressConfig, Level, Role};
+use fogfun_mqtt::config::{BrokerConfig, EgressConfig, PatternLevel, Role};
 
 use super::board::BoardProfile;
-use super::error::{ErrorCollector, LoadErrors, Source, Span};
+use super::error::{ErrorCollector, LoadErrors, SourceFile, Span};
 use super::fields::{self, MappingReader};
 use super::kinds::{
     KINDS, Specification, TIME_KIND, TimeSettings, kind_names, merge_wiring, read_zone_file, share_broker,
@@ -37,7 +37,7 @@ impl Specification {
         text: &str,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, LoadErrors> {
-        let source = Arc::new(Source::new(file_name, text));
+        let source = Arc::new(SourceFile::new(file_name, text));
         let mut report = ErrorCollector::new(Arc::clone(&source));
         report.time_zone = environment("TZ");
         let time = TimeSettings::of_system(report.time_zone.as_deref());
@@ -264,7 +264,7 @@ impl Specification {
 
     /// Rejects duplicate client ids: a broker disconnects a client when another connects with its id.
     fn check_client_ids(&self, report: &mut ErrorCollector) {
-        let address = |broker: &Broker| (broker.host.clone(), broker.port);
+        let address = |broker: &BrokerConfig| (broker.host.clone(), broker.port);
         let mut add_error = |place, who: String, client_id: &str| {
             let message = format!("{who} have the same client id `{client_id}` at the same broker");
             let help = "each would keep disconnecting the other at the broker";
@@ -298,7 +298,7 @@ impl Specification {
                 let pattern = &subscription.pattern;
                 for egress in &self.at_brokers {
                     if let Role::Egress(EgressConfig { topic: Some(topic), .. }) = &egress.role
-                        && matches!(pattern.levels.last(), Some(Level::Rest(Some(_))))
+                        && matches!(pattern.levels.last(), Some(PatternLevel::Rest(Some(_))))
                         && egress.broker.place() == ingress.broker.place()
                         && pattern.captures(&topic.text).is_some()
                     {

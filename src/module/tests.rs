@@ -133,7 +133,7 @@ fn every_key_means_what_it_says() {
     let fridge = TypeName::from_static("example/fridge");
     let expected = SessionConfig {
         name: TypeName::from_static("example/fridges"),
-        broker: Broker {
+        broker: BrokerConfig {
             host: "broker.example".into(),
             port: 8883,
             protocol: Protocol::V5,
@@ -159,8 +159,8 @@ fn every_key_means_what_it_says() {
                 Subscription {
                     pattern: pattern("fridge/{id}/temperature"),
                     qos: Qos::AtLeastOnce,
-                    retained: Retained::Ignored,
-                    format: Format::Number,
+                    retained: RetainedPolicy::Ignored,
+                    format: PayloadFormat::Number,
                     value_type: Some("io.statefun.types/float".into()),
                     targets: vec![fridge, TypeName::from_static("example/house")],
                     method: None,
@@ -174,8 +174,8 @@ fn every_key_means_what_it_says() {
                 Subscription {
                     pattern: pattern("$share/g/door/+/#"),
                     qos: Qos::ExactlyOnce,
-                    retained: Retained::Taken,
-                    format: Format::Json,
+                    retained: RetainedPolicy::Taken,
+                    format: PayloadFormat::Json,
                     value_type: Some("example/door".into()),
                     targets: vec![TypeName::from_static("example/door")],
                     method: None,
@@ -197,7 +197,7 @@ fn every_key_means_what_it_says() {
             topic: TopicTemplate::parse("alarm/{caller.id}").ok(),
             qos: Qos::AtMostOnce,
             retain: true,
-            format: Format::Text,
+            format: PayloadFormat::Text,
             home_assistant: Vec::new(),
             give_up_after: None,
             spacing: Duration::ZERO
@@ -241,9 +241,9 @@ spec:
     assert_eq!(
         read,
         [
-            ("a/{id}", Qos::AtLeastOnce, Format::Number),
-            ("b/{id}", Qos::AtMostOnce, Format::Number),
-            ("c/{id}", Qos::AtLeastOnce, Format::Number),
+            ("a/{id}", Qos::AtLeastOnce, PayloadFormat::Number),
+            ("b/{id}", Qos::AtMostOnce, PayloadFormat::Number),
+            ("c/{id}", Qos::AtLeastOnce, PayloadFormat::Number),
         ]
     );
 }
@@ -442,7 +442,7 @@ fn every_key_of_the_metrics_means_what_it_says() {
         .and_then(|specification| specification.with_files(&read))
         .unwrap_or_else(|errors| panic!("{errors}"));
     let expected = MetricsConfig {
-        broker: Broker {
+        broker: BrokerConfig {
             host: "broker.example".into(),
             port: 8883,
             protocol: Protocol::V311,

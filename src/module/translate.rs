@@ -10,25 +10,25 @@ use std::sync::Arc;
 
 use fogfun_core::state::key::Direction;
 
-use super::error::{ErrorCollector, LoadErrors, Source, Span};
+use super::error::{ErrorCollector, LoadErrors, SourceFile, Span};
 use super::yaml::{self, Value, Yaml};
 
 mod legacy;
 mod yaml_text;
 
-use legacy::Version;
+use legacy::LegacyVersion;
 use yaml_text::{lines, scalar};
 
 /// Translates a `module.yaml`. Variables in it stay as they are written.
 pub fn translate(file_name: &str, text: &str) -> Result<String, LoadErrors> {
-    let mut report = ErrorCollector::new(Arc::new(Source::new(file_name, text)));
+    let mut report = ErrorCollector::new(Arc::new(SourceFile::new(file_name, text)));
     let read = yaml::read(text, None, &mut report);
     if let [only] = read.as_slice()
         && is_old_form(only)
     {
         let version = legacy::version(only, &mut report);
         let modern = version.map(|version| legacy::documents(only, version, &mut report));
-        let mut omitted = Lines::default();
+        let mut omitted = YamlWriter::default();
         for warning in report.take_warnings() {
             omitted.comment(0, &format!("Omitted from line {}: {}.", warning.place.line, warning.message));
         }
@@ -67,11 +67,11 @@ pub(super) fn is_old_form(document: &Yaml) -> bool {
 pub(super) fn modern(document: &Yaml, report: &mut ErrorCollector) -> Vec<Yaml> {
     match legacy::version(document, report) {
         None => Vec::new(),
-        Some(Version::V3) => legacy::documents(document, Version::V3, report),
-        Some(Version::V2) => {
+        Some(LegacyVersion::V3) => legacy::documents(document, LegacyVersion::V3, report),
+        Some(LegacyVersion::V2) => {
             let place = document.find("version").map_or(document.place, |node| node.place);
             let mut unheard = ErrorCollector::new(Arc::default());
-            let modern = legacy::documents(document, Version::V2, &mut unheard);
+            let modern = legacy::documents(document, LegacyVersion::V2, &mut unheard);
             let help = format!(
                 "move the functions to an SDK of Stateful Functions 3.x, which declares their states, and write:\n{}",
                 documents(&modern, true).trim_end()
@@ -166,7 +166,7 @@ fn kafka_topics(documents: &[Yaml]) -> Vec<&str> {
 fn ours((system, direction): (&MessagingSystem, Direction), spec: Option<&Yaml>, module: &[Yaml]) -> String {
     let nothing = Yaml { place: Span::NOWHERE, value: Value::Null };
     let spec = spec.unwrap_or(&nothing);
-    let mut yaml = Lines::default();
+    let mut yaml = YamlWriter::default();
     match direction {
         Direction::In => ingress(system, spec, &egress_ids(module), &mut yaml),
         Direction::Out => egress(system, spec, &kafka_topics(module), &mut yaml),
@@ -178,7 +178,7 @@ fn ingress(
     &MessagingSystem { list, stream, .. }: &MessagingSystem,
     spec: &Yaml,
     egresses: &[&str],
-    yaml: &mut Lines,
+    yaml: &mut YamlWriter,
 ) {
     yaml.line(0, "kind: fogfun.mqtt.v1/ingress");
     yaml.line(0, "spec:");
@@ -220,7 +220,7 @@ fn ingress(
     }
 }
 
-fn egress(system: &MessagingSystem, spec: &Yaml, own_topics: &[&str], yaml: &mut Lines) {
+fn egress(system: &MessagingSystem, spec: &Yaml, own_topics: &[&str], yaml: &mut YamlWriter) {
     yaml.line(0, "kind: fogfun.mqtt.v1/egress");
     yaml.line(0, "spec:");
     yaml.field(2, "id", spec.find("id").and_then(Yaml::text).unwrap_or("example/out"));
@@ -258,7 +258,7 @@ fn egress(system: &MessagingSystem, spec: &Yaml, own_topics: &[&str], yaml: &mut
 }
 
 /// Writes the part that ingress and egress share: the broker's address, and a list of omitted keys.
-fn session(spec: &Yaml, translated: &[&str], yaml: &mut Lines) {
+fn session(spec: &Yaml, translated: &[&str], yaml: &mut YamlWriter) {
     let was = ["address", "awsRegion"].iter().find_map(|key| spec.find(key)).and_then(Yaml::text);
     let was = was.map(|was| format!(" It was `{was}`.")).unwrap_or_default();
     yaml.comment(2, &format!("Fill in, or set BROKER: where the MQTT broker is.{was}"));
@@ -294,11 +294,11 @@ fn distinct<'n>(nodes: impl IntoIterator<Item = &'n Yaml>) -> Vec<&'n str> {
 }
 
 #[derive(Default)]
-struct Lines {
+struct YamlWriter {
     text: String,
 }
 
-impl Lines {
+impl YamlWriter {
     fn line(&mut self, indent: usize, line: &str) {
         self.text.push_str(&format!("{:indent$}{line}\n", ""));
     }

@@ -28,21 +28,21 @@ const NAME_BYTES_MAX: usize = 64;
 const PASSWORD_BYTES_MAX: usize = 1_024;
 
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
-pub struct Users(Vec<Line>);
+pub struct PasswordFile(Vec<PasswordFileLine>);
 
 /// The users who have logged in, each with every password hash that has admitted it.
 #[derive(Default, Debug)]
-pub struct AdmittedUsers(Vec<User>);
+pub struct AdmittedUsers(Vec<PasswordEntry>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Line {
+struct PasswordFileLine {
     text: String,
     /// The user that this line of the file defines; `None` if the line is a comment.
-    user: Option<User>,
+    user: Option<PasswordEntry>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct User {
+struct PasswordEntry {
     name: String,
     method: HashMethod,
     salt: Vec<u8>,
@@ -64,14 +64,14 @@ pub enum PasswordStrength {
     Random,
 }
 
-impl Users {
+impl PasswordFile {
     /// Parses a users file. The error names the invalid line.
     pub fn read(bytes: &[u8]) -> Result<Self, InvalidUsers> {
         let text = str::from_utf8(bytes).map_err(InvalidUsers::NotUtf8)?;
         let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_end);
         let lines = lines.enumerate().filter(|(_, line)| !line.is_empty());
         let read_line = |(at, text): (usize, &str)| {
-            Line::read(text).ok_or_else(|| {
+            PasswordFileLine::read(text).ok_or_else(|| {
                 let line = at + 1;
                 if text.contains(":$argon2") {
                     InvalidUsers::Argon2 { line }
@@ -124,13 +124,13 @@ impl Users {
         pbkdf2::derive(PBKDF2_HMAC_SHA256, iterations, &salt, password.as_bytes(), &mut hash);
         self.remove(name);
         let text = format!("{name}:{iterations}:{}:{}", hex::encode(salt), hex::encode(&hash));
-        let user = User {
+        let user = PasswordEntry {
             name: name.to_owned(),
             method: HashMethod::Pbkdf2Sha256(iterations),
             salt: salt.to_vec(),
             hash,
         };
-        self.0.push(Line { text, user: Some(user) });
+        self.0.push(PasswordFileLine { text, user: Some(user) });
         Ok(())
     }
 
@@ -143,7 +143,7 @@ impl Users {
 
     /// Whether checking this user's password takes no noticeable time.
     pub fn is_quick(&self, name: &str) -> bool {
-        self.user(name).is_some_and(User::is_quick)
+        self.user(name).is_some_and(PasswordEntry::is_quick)
     }
 
     /// Checks a name and password. An unknown name takes as long as a wrong password.
@@ -154,11 +154,11 @@ impl Users {
     }
 
     /// If two lines have the same name, the later one applies, as in Mosquitto.
-    fn user(&self, name: &str) -> Option<&User> {
+    fn user(&self, name: &str) -> Option<&PasswordEntry> {
         self.users().rfind(|user| user.name == name)
     }
 
-    fn users(&self) -> impl DoubleEndedIterator<Item = &User> {
+    fn users(&self) -> impl DoubleEndedIterator<Item = &PasswordEntry> {
         self.0.iter().filter_map(|line| line.user.as_ref())
     }
 }
@@ -166,25 +166,25 @@ impl Users {
 impl AdmittedUsers {
     /// Records that `name` has logged in, with its current password hash in `users`, to detect a later
     /// change.
-    pub fn insert(&mut self, users: &Users, name: &str) {
+    pub fn insert(&mut self, users: &PasswordFile, name: &str) {
         if let Some(user) = users.user(name).filter(|user| !self.0.contains(user)) {
             self.0.push(user.clone());
         }
     }
 
     /// Forgets each user that is missing in `users` or has another password there. Returns their names.
-    pub fn take_revoked(&mut self, users: &Users) -> Vec<String> {
+    pub fn take_revoked(&mut self, users: &PasswordFile) -> Vec<String> {
         let revoked = self.0.extract_if(.., |user| users.user(&user.name) != Some(user));
         revoked.map(|user| user.name).collect()
     }
 }
 
-impl Line {
+impl PasswordFileLine {
     fn read(text: &str) -> Option<Self> {
         let user = if is_comment(text) {
             None
         } else {
-            Some(User::read(text).or_else(|| User::read_of_mosquitto(text))?)
+            Some(PasswordEntry::read(text).or_else(|| PasswordEntry::read_of_mosquitto(text))?)
         };
         Some(Self { text: text.to_owned(), user })
     }
@@ -194,7 +194,7 @@ fn is_comment(line: &str) -> bool {
     line.trim_start().starts_with('#')
 }
 
-impl User {
+impl PasswordEntry {
     fn read(line: &str) -> Option<Self> {
         let [name, iterations, salt, hash] = line.split(':').collect::<Vec<_>>()[..] else { return None };
         let method = HashMethod::Pbkdf2Sha256(iterations.parse().ok()?);
@@ -288,27 +288,27 @@ mod tests {
 
     #[test]
     fn a_user_is_known_by_the_password_alone_that_was_set_last() {
-        let mut users = Users::default();
+        let mut users = PasswordFile::default();
         assert!(!users.verified("ada", ""));
         users.set("ada", "first", PasswordStrength::Random, [1; SALT_BYTES]).unwrap();
         users.set("ada", "se:cond", PasswordStrength::Chosen, [2; SALT_BYTES]).unwrap();
-        let mut read = Users::read(users.to_text().as_bytes()).unwrap();
+        let mut read = PasswordFile::read(users.to_text().as_bytes()).unwrap();
         assert_eq!(read, users);
         assert!(!read.to_text().contains("se:cond"));
         assert!(read.verified("ada", "se:cond"));
         assert!(!read.verified("ada", "first") && !read.verified("bob", "se:cond"));
         assert!(read.remove("ada") && read.is_empty());
         assert!(users.set("a:b", "x", PasswordStrength::Chosen, [0; SALT_BYTES]).is_err());
-        assert!(Users::read(b"ada:secret\n").unwrap_err().to_string().contains("line 1"));
-        assert!(Users::read(b"\xff\xfea\0").unwrap_err().to_string().contains("not UTF-8: save it"));
+        assert!(PasswordFile::read(b"ada:secret\n").unwrap_err().to_string().contains("line 1"));
+        assert!(PasswordFile::read(b"\xff\xfea\0").unwrap_err().to_string().contains("not UTF-8: save it"));
     }
 
     #[test]
     fn blanks_at_the_end_of_a_line_are_ignored() {
-        let mut users = Users::default();
+        let mut users = PasswordFile::default();
         users.set("ada", "first", PasswordStrength::Random, [1; SALT_BYTES]).unwrap();
         let edited = users.to_text().replace('\n', " \t\r\n  \n");
-        assert_eq!(Users::read(edited.as_bytes()), Ok(users));
+        assert_eq!(PasswordFile::read(edited.as_bytes()), Ok(users));
     }
 
     /// Written by `mosquitto_passwd` 2.0.11, the second line with `-H sha512`.
@@ -320,7 +320,7 @@ old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhB
     #[test]
     fn the_hashes_of_mosquitto_are_checked_and_kept() {
         let text = format!("# The house\n  # and its lamps\n{OF_MOSQUITTO}");
-        let mut users = Users::read(text.as_bytes()).unwrap();
+        let mut users = PasswordFile::read(text.as_bytes()).unwrap();
         assert!(users.verified("lamp", "sésame") && users.verified("old plug", "a:b"));
         assert!(!users.verified("lamp", "a:b") && !users.verified("old plug", "sésame"));
         assert!(users.is_quick("lamp") && users.is_quick("old plug"));
@@ -330,18 +330,18 @@ old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhB
 
     #[test]
     fn a_user_of_mosquitto_that_is_commented_out_has_no_login() {
-        let users = Users::read(format!("#{OF_MOSQUITTO}").as_bytes()).unwrap();
+        let users = PasswordFile::read(format!("#{OF_MOSQUITTO}").as_bytes()).unwrap();
         assert!(!users.verified("#lamp", "sésame") && !users.verified("lamp", "sésame"));
     }
 
     #[test]
     fn a_user_of_passwd_that_is_commented_out_has_no_login() {
-        let mut users = Users::default();
+        let mut users = PasswordFile::default();
         users.set("ada", "first", PasswordStrength::Random, [1; SALT_BYTES]).unwrap();
         for mark in ["#", "# ", " \t#"] {
             let name = format!("{mark}ada");
             let text = format!("{mark}{}", users.to_text());
-            let mut read = Users::read(text.as_bytes()).unwrap();
+            let mut read = PasswordFile::read(text.as_bytes()).unwrap();
             assert!(!read.verified(&name, "first") && !read.verified("ada", "first"));
             assert!(read.set(&name, "first", PasswordStrength::Random, [1; SALT_BYTES]).is_err());
             assert_eq!(read.to_text(), text);
@@ -350,8 +350,8 @@ old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhB
 
     #[test]
     fn the_later_of_two_lines_counts_and_revokes_the_earlier() {
-        let before = Users::read(OF_MOSQUITTO.as_bytes()).unwrap();
-        let twice = Users::read(OF_MOSQUITTO.replace("old plug", "lamp").as_bytes()).unwrap();
+        let before = PasswordFile::read(OF_MOSQUITTO.as_bytes()).unwrap();
+        let twice = PasswordFile::read(OF_MOSQUITTO.replace("old plug", "lamp").as_bytes()).unwrap();
         assert!(twice.verified("lamp", "a:b") && !twice.verified("lamp", "sésame"));
         let mut admitted = AdmittedUsers::default();
         admitted.insert(&before, "lamp");
@@ -362,7 +362,7 @@ old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhB
 
     #[test]
     fn a_password_that_was_valid_only_for_a_moment_is_revoked() {
-        let before = Users::read(OF_MOSQUITTO.as_bytes()).unwrap();
+        let before = PasswordFile::read(OF_MOSQUITTO.as_bytes()).unwrap();
         let mut meanwhile = before.clone();
         meanwhile.set("lamp", "other", PasswordStrength::Random, [1; SALT_BYTES]).unwrap();
         let mut admitted = AdmittedUsers::default();
@@ -376,7 +376,7 @@ old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhB
     fn a_password_is_any_bytes_but_not_none() {
         let users_with = |password: &[u8]| {
             let hash = BASE64_STANDARD.encode(digest(&SHA512, &[password, b"salt"].concat()));
-            Users::read(format!("ada:$6$c2FsdA==${hash}").as_bytes()).unwrap()
+            PasswordFile::read(format!("ada:$6$c2FsdA==${hash}").as_bytes()).unwrap()
         };
         for password in [b"s\xe9same".as_slice(), &[b'x'; 1_500]] {
             assert!(users_with(password).verified("ada", password));
@@ -386,16 +386,19 @@ old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhB
 
     #[test]
     fn a_line_that_is_cut_short_anywhere_is_refused() {
-        let mut own = Users::default();
+        let mut own = PasswordFile::default();
         own.set("ada", "first", PasswordStrength::Random, [1; SALT_BYTES]).unwrap();
         for line in own.to_text().lines().chain(OF_MOSQUITTO.lines()) {
             for length in 1..line.len() {
-                let error = Users::read(&line.as_bytes()[..length]).unwrap_err().to_string();
+                let error = PasswordFile::read(&line.as_bytes()[..length]).unwrap_err().to_string();
                 assert!(error.starts_with("line 1 is invalid or cut short"), "{error}");
             }
         }
         assert!(
-            Users::read(b"ada:$argon2id$v=19$m=1$c2FsdA$aGFzaA").unwrap_err().to_string().contains("Argon2")
+            PasswordFile::read(b"ada:$argon2id$v=19$m=1$c2FsdA$aGFzaA")
+                .unwrap_err()
+                .to_string()
+                .contains("Argon2")
         );
     }
 

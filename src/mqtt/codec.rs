@@ -20,7 +20,7 @@ mod publish;
 pub(crate) mod reader;
 mod translate;
 
-use cursor::{Cursor, Refusal, Version};
+use cursor::{DisconnectReason, PacketCursor, ProtocolVersion};
 use fields::{OverlongNumber, kind, put_variable, read_variable};
 use publish::read_publish;
 pub use publish::{
@@ -155,8 +155,8 @@ pub enum CodecError {
     Malformed(String),
 }
 
-impl From<Refusal> for CodecError {
-    fn from(refusal: Refusal) -> Self {
+impl From<DisconnectReason> for CodecError {
+    fn from(refusal: DisconnectReason) -> Self {
         malformed(refusal.text)
     }
 }
@@ -188,9 +188,9 @@ pub fn read(stream: &mut BytesMut, protocol: Protocol, bytes_max: u32) -> Result
         5 => acknowledgement(&body(frame), |id, reason| Packet::PubRec { id, reason })?,
         6 => acknowledgement(&body(frame), |id, reason| Packet::PubRel { id, reason })?,
         7 => acknowledgement(&body(frame), |id, reason| Packet::PubComp { id, reason })?,
-        8 => subscribe(Cursor(&body(frame)), protocol)?,
+        8 => subscribe(PacketCursor(&body(frame)), protocol)?,
         9 => reasons(&body(frame), protocol, |id, reasons| Packet::SubAck { id, reasons })?,
-        10 => unsubscribe(Cursor(&body(frame)), protocol)?,
+        10 => unsubscribe(PacketCursor(&body(frame)), protocol)?,
         11 => reasons(&body(frame), protocol, |id, reasons| Packet::UnsubAck { id, reasons })?,
         12 => Packet::PingReq,
         13 => Packet::PingResp,
@@ -231,7 +231,7 @@ fn reasons(
     protocol: Protocol,
     packet: impl FnOnce(u16, Vec<u8>) -> Packet,
 ) -> Result<Packet, CodecError> {
-    let mut body = Cursor(body);
+    let mut body = PacketCursor(body);
     let id = body.u16()?;
     if protocol == Protocol::V5 {
         body.unchecked_properties()?;
@@ -263,7 +263,7 @@ fn connect(frame: &[u8], start: usize, protocol: Protocol) -> Result<Packet, Cod
     }))
 }
 
-fn subscribe(mut body: Cursor<'_>, protocol: Protocol) -> Result<Packet, CodecError> {
+fn subscribe(mut body: PacketCursor<'_>, protocol: Protocol) -> Result<Packet, CodecError> {
     let id = body.packet_id()?;
     let mut filters = Vec::new();
     let mut identifier = 0;
@@ -284,7 +284,7 @@ fn subscribe(mut body: Cursor<'_>, protocol: Protocol) -> Result<Packet, CodecEr
     }
 }
 
-fn unsubscribe(mut body: Cursor<'_>, protocol: Protocol) -> Result<Packet, CodecError> {
+fn unsubscribe(mut body: PacketCursor<'_>, protocol: Protocol) -> Result<Packet, CodecError> {
     let id = body.packet_id()?;
     let mut filters = Vec::new();
     read_filters(kind::UNSUBSCRIBE, &mut body, version_of(protocol), &mut |fields| {
@@ -294,10 +294,10 @@ fn unsubscribe(mut body: Cursor<'_>, protocol: Protocol) -> Result<Packet, Codec
     Ok(Packet::Unsubscribe { id, filters })
 }
 
-fn version_of(protocol: Protocol) -> Version {
+fn version_of(protocol: Protocol) -> ProtocolVersion {
     match protocol {
-        Protocol::V5 => Version::V5,
-        Protocol::V311 => Version::V311,
+        Protocol::V5 => ProtocolVersion::V5,
+        Protocol::V311 => ProtocolVersion::V311,
     }
 }
 

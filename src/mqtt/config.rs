@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-pub use fogfun_core::connector::format::Format;
+pub use fogfun_core::connector::format::PayloadFormat;
 pub use fogfun_core::connector::id::{IdPart, IdScope, IdSource, MessageIdSource};
 use fogfun_core::connector::shared_session::ResultSource;
-use fogfun_core::support::{Feature, Features};
+use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use fogfun_core::value::{TypeName, Value as _};
 use serde_json::{Map, Value};
@@ -17,7 +17,7 @@ pub struct SessionConfig {
     /// The id of the ingress or egress, `namespace/name`. The session's address has the function type
     /// `fogfun/session` and this id.
     pub name: TypeName,
-    pub broker: Broker,
+    pub broker: BrokerConfig,
     /// The MQTT client id. [`IDENTITY`] in it is replaced by the data directory's identity.
     pub client_id: String,
     /// How long the broker keeps the session after a disconnect. MQTT 5 only: a 3.1.1 session never expires.
@@ -52,7 +52,7 @@ pub struct SharedSession {
     /// ids.
     pub has_qos_2: bool,
     /// The egress keeps a session of its own until all boards of the cluster support this feature.
-    pub separate_until: Option<Feature>,
+    pub separate_until: Option<DataFeature>,
 }
 
 /// Which connectors share a session.
@@ -106,7 +106,7 @@ impl SessionConfig {
     }
 
     /// Whether this egress cannot use its shared outbox yet, because the cluster has only these features.
-    pub(crate) fn stays_separate(&self, features: Features) -> bool {
+    pub(crate) fn stays_separate(&self, features: DataFeatures) -> bool {
         let needed = self.shared.as_ref().and_then(|shared| shared.separate_until);
         needed.is_some_and(|feature| !features.has(feature))
     }
@@ -133,7 +133,7 @@ impl SessionConfig {
 /// The settings of the metrics publisher, which has its own connection.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetricsConfig {
-    pub broker: Broker,
+    pub broker: BrokerConfig,
     /// The node's name, used as one topic level. Defaults to the host name.
     pub node: Option<String>,
     /// The client id. Defaults to `fogfun-metrics-` followed by the node's name.
@@ -160,7 +160,7 @@ pub enum MetricsRoot {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broker {
+pub struct BrokerConfig {
     pub host: String,
     /// The TCP port: that of the URL, or the default of its scheme.
     pub port: u16,
@@ -173,7 +173,7 @@ pub struct Broker {
     pub alpn: Option<String>,
 }
 
-impl Broker {
+impl BrokerConfig {
     /// Formats the address as `host:port`, for logs and `status`.
     pub fn place(&self) -> String {
         if self.is_listener() { LISTENER.to_owned() } else { format!("{}:{}", self.host, self.port) }
@@ -232,8 +232,8 @@ pub struct Subscription {
     pub pattern: TopicPattern,
     /// The maximum QoS to request in SUBSCRIBE.
     pub qos: Qos,
-    pub retained: Retained,
-    pub format: Format,
+    pub retained: RetainedPolicy,
+    pub format: PayloadFormat,
     /// The type name of the value. Defaults to the format's type.
     pub value_type: Option<SmolStr>,
     /// The function types that receive every record, in order (StateFun's auto-routing). May be empty if
@@ -265,11 +265,11 @@ pub struct TopicPattern {
     /// The filter sent to the broker, with `$share/group/` in front if the pattern has it.
     pub filter: String,
     /// The levels of the topic, without `$share/group/`.
-    pub levels: Vec<Level>,
+    pub levels: Vec<PatternLevel>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Level {
+pub enum PatternLevel {
     Literal(String),
     /// `{name}`: matches one level and captures it.
     Capture(String),
@@ -297,19 +297,19 @@ pub struct TopicTemplate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TemplatePart {
     Literal(String),
-    Caller(OfCaller),
+    Caller(CallerAddressPart),
 }
 
 /// The part of the sending function's address that a placeholder stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OfCaller {
+pub enum CallerAddressPart {
     Id,
     Type,
     Namespace,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Retained {
+pub enum RetainedPolicy {
     /// Retained records are accepted when the subscription is new (retain handling 1).
     Taken,
     /// Retained records are acknowledged and counted, but not routed.
@@ -322,7 +322,7 @@ pub struct EgressConfig {
     pub topic: Option<TopicTemplate>,
     pub qos: Qos,
     pub retain: bool,
-    pub format: Format,
+    pub format: PayloadFormat,
     /// How Home Assistant displays the values published to [`topic`](Self::topic).
     pub home_assistant: Vec<DiscoveryEntity>,
     /// If a function sends a `KafkaProducerRecord` for one of these topics, it is published to

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectorStatus, SiteReport};
 use fogfun_core::connector::io::{
-    ConnectorIndex, ConnectorInput, ConnectorNotice, DriverParcel, SocketRequest,
+    ConnectorIndex, ConnectorInput, ConnectorNotice, DriverMessage, SocketRequest,
 };
 use fogfun_core::connector::shared_session::{OrderKey, OutboxLoad, RESULT_TYPENAME, SessionUpdate};
 use fogfun_core::connector::{
@@ -19,7 +19,7 @@ use fogfun_core::connector::{
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::Features;
+use fogfun_core::support::DataFeatures;
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_core::value::{Address, TypeName};
 use smol_str::SmolStr;
@@ -87,27 +87,34 @@ impl ConnectorConfig for SessionConfig {
         }
     }
 
-    fn open(self: Arc<Self>, now: Instant, mut opening: ConnectorStart<'_>) -> Box<dyn Connector> {
+    fn open(self: Arc<Self>, now: Instant, mut connector_start: ConnectorStart<'_>) -> Box<dyn Connector> {
         if self.broker.is_listener() {
-            return local::open(self, opening);
+            return local::open(self, connector_start);
         }
         if self.owner().is_some() {
-            return Box::new(Member::open(self, now, opening));
+            return Box::new(Member::open(self, now, connector_start));
         }
-        let config = Self { client_id: self.client_id_of(opening.identity), ..Self::clone(&self) };
-        let recovered = RecoveredSession::of(std::mem::take(&mut opening.stored));
-        Box::new(MqttConnector::new(config, now, recovered, &opening))
+        let config = Self { client_id: self.client_id_of(connector_start.identity), ..Self::clone(&self) };
+        let recovered = RecoveredSession::of(std::mem::take(&mut connector_start.stored));
+        Box::new(MqttConnector::new(config, now, recovered, &connector_start))
     }
 
-    fn open_without_storage(self: Arc<Self>, opening: ConnectorStart<'_>) -> Option<Box<dyn Connector>> {
-        if self.outbox_owner().is_some() { Some(Box::new(Member::damaged(self, &opening))) } else { None }
+    fn open_without_storage(
+        self: Arc<Self>,
+        connector_start: ConnectorStart<'_>,
+    ) -> Option<Box<dyn Connector>> {
+        if self.outbox_owner().is_some() {
+            Some(Box::new(Member::damaged(self, &connector_start)))
+        } else {
+            None
+        }
     }
 
     fn outbox_owner(&self) -> Option<&TypeName> {
         if self.is_egress() { self.owner() } else { None }
     }
 
-    fn possible_former_members(&self, module: &AllConfigs, features: Features) -> Vec<ConnectorIndex> {
+    fn possible_former_members(&self, module: &AllConfigs, features: DataFeatures) -> Vec<ConnectorIndex> {
         shared_session::possible_former_members(self, module, features)
     }
 
@@ -181,9 +188,9 @@ impl MqttConnector {
         config: SessionConfig,
         now: Instant,
         recovered: RecoveredSession,
-        opening: &ConnectorStart<'_>,
+        connector_start: &ConnectorStart<'_>,
     ) -> Self {
-        let ConnectorStart { start, identity, seed, module, .. } = *opening;
+        let ConnectorStart { start, identity, seed, module, .. } = *connector_start;
         let mut members = Members::of(&config, module);
         let config = Arc::new(config);
         let mut of_session = Arc::clone(&config);
@@ -276,7 +283,7 @@ impl MqttConnector {
                 SessionOutput::GiveWay { until } => worker.peer().give_way(until),
                 SessionOutput::Leave { locations } => {
                     let formers = self.current.formers(self.config.name.as_str(), &locations);
-                    worker.peer().leave(DriverParcel::new(formers));
+                    worker.peer().leave(DriverMessage::new(formers));
                 }
                 SessionOutput::Event(event) => worker.event(event.kind, &event.text),
                 SessionOutput::Stopped => self.is_stopped = true,
@@ -295,12 +302,12 @@ impl Connector for MqttConnector {
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &DriverParcel, _: &mut dyn WorkerApi) {
+    fn handle_parcel(&mut self, parcel: &DriverMessage, _: &mut dyn WorkerApi) {
         self.report = parcel.get::<SiteReport>().cloned().map(Box::new);
     }
 
-    fn handle_news(&mut self, _: Instant, news: SessionUpdate, worker: &mut dyn WorkerApi) {
-        let SessionUpdate::FormerSession { of, is_finished } = news else { return };
+    fn handle_session_update(&mut self, _: Instant, update: SessionUpdate, worker: &mut dyn WorkerApi) {
+        let SessionUpdate::FormerSession { of, is_finished } = update else { return };
         let Some(members) = self.members.as_mut().filter(|members| !members.are_ready()) else { return };
         if !is_finished {
             // An egress is still sending its last results through its former session, so this one cannot

@@ -9,7 +9,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::config::{Qos, Retained, Subscription, TopicPattern};
+use crate::config::{Qos, RetainedPolicy, Subscription, TopicPattern};
 
 /// One subscription at the broker, which serves all of the ingress's topic entries that its filter covers.
 pub struct WidestFilter<'a> {
@@ -17,7 +17,7 @@ pub struct WidestFilter<'a> {
     pub index: usize,
     pub pattern: &'a TopicPattern,
     pub qos: Qos,
-    pub retained: Retained,
+    pub retained: RetainedPolicy,
     /// The subscription identifier, if the filter overlaps another one.
     pub identifier: Option<u32>,
 }
@@ -33,8 +33,8 @@ pub fn filters(topics: &[Subscription]) -> Vec<WidestFilter<'_>> {
         }
         for topic in topics.iter().filter(|topic| filter.pattern.contains(&topic.pattern)) {
             filter.qos = filter.qos.max(topic.qos);
-            if topic.retained == Retained::Taken {
-                filter.retained = Retained::Taken;
+            if topic.retained == RetainedPolicy::Taken {
+                filter.retained = RetainedPolicy::Taken;
             }
         }
     }
@@ -64,14 +64,14 @@ const IDENTIFIER_MAX: u32 = (1 << 28) - 1;
 
 /// One received copy of a record, with the subscription identifiers that say for which filters the broker
 /// sent it.
-pub(crate) struct Delivery<'a> {
+pub(crate) struct ReceivedCopy<'a> {
     /// The subscribed filters that match the record. It is empty if the copy has the identifier of none of
     /// them, and so counts as the only copy.
     filters: Vec<WidestFilter<'a>>,
     identifiers: &'a [u32],
 }
 
-impl<'a> Delivery<'a> {
+impl<'a> ReceivedCopy<'a> {
     pub(crate) fn of(topics: &'a [Subscription], name: &str, identifiers: &'a [u32]) -> Self {
         let mut filters = Vec::new();
         if !identifiers.is_empty() {
@@ -127,14 +127,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::config::{Format, IdSource};
+    use crate::config::{IdSource, PayloadFormat};
 
     fn topics(patterns: &[impl AsRef<str>]) -> Vec<Subscription> {
         let topic = |pattern: &str| Subscription {
             pattern: TopicPattern::parse(pattern).unwrap(),
             qos: Qos::ExactlyOnce,
-            retained: Retained::Taken,
-            format: Format::Raw,
+            retained: RetainedPolicy::Taken,
+            format: PayloadFormat::Raw,
             value_type: None,
             targets: Vec::new(),
             method: None,
@@ -159,7 +159,9 @@ mod tests {
         let topics = topics(&["z/#", "+/status"]);
         let former = [identifier_of(&TopicPattern::parse("z/+").unwrap())];
         for identifiers in [&former[..], &[]] {
-            assert!(topics.iter().all(|topic| Delivery::of(&topics, "z/status", identifiers).is_for(topic)));
+            assert!(
+                topics.iter().all(|topic| ReceivedCopy::of(&topics, "z/status", identifiers).is_for(topic))
+            );
         }
     }
 
@@ -179,7 +181,7 @@ mod tests {
                 copies = vec![copies.concat()];
             }
             for topic in matching(&topics, &name) {
-                let taken = copies.iter().filter(|copy| Delivery::of(&topics, &name, copy).is_for(topic));
+                let taken = copies.iter().filter(|copy| ReceivedCopy::of(&topics, &name, copy).is_for(topic));
                 prop_assert_eq!(taken.count(), 1, "{}", &topic.pattern.text);
             }
         }

@@ -13,15 +13,15 @@ use fogfun_core::limits::{TOPIC_BYTES_MAX, TOPIC_SLASHES_MAX};
 use fogfun_core::value::Address;
 use smol_str::{SmolStr, SmolStrBuilder};
 
-use super::config::{Level, OfCaller, TemplatePart, TopicPattern, TopicTemplate};
+use super::config::{CallerAddressPart, PatternLevel, TemplatePart, TopicPattern, TopicTemplate};
 
 impl TopicPattern {
     /// Returns a topic that matches, for advice on how to send a first record.
     pub fn example(&self) -> String {
         let levels = self.levels.iter().map(|level| match level {
-            Level::Literal(text) => text.clone(),
-            Level::Infix { prefix, suffix, .. } => format!("{prefix}kitchen{suffix}"),
-            Level::Capture(_) | Level::Any | Level::Rest(_) => "kitchen".to_owned(),
+            PatternLevel::Literal(text) => text.clone(),
+            PatternLevel::Infix { prefix, suffix, .. } => format!("{prefix}kitchen{suffix}"),
+            PatternLevel::Capture(_) | PatternLevel::Any | PatternLevel::Rest(_) => "kitchen".to_owned(),
         });
         levels.collect::<Vec<_>>().join("/")
     }
@@ -31,9 +31,9 @@ impl TopicPattern {
         if pattern.is_empty() {
             return Err(TopicError::Empty);
         }
-        let mut levels: Vec<Level> = Vec::new();
+        let mut levels: Vec<PatternLevel> = Vec::new();
         for part in pattern.split('/') {
-            if matches!(levels.last(), Some(Level::Rest(_))) {
+            if matches!(levels.last(), Some(PatternLevel::Rest(_))) {
                 return Err(TopicError::RestNotLast);
             }
             let level = parse_level(part)?;
@@ -45,9 +45,9 @@ impl TopicPattern {
             levels.push(level);
         }
         let parts = levels.iter().map(|level| match level {
-            Level::Literal(literal) => literal.as_str(),
-            Level::Capture(_) | Level::Infix { .. } | Level::Any => "+",
-            Level::Rest(_) => "#",
+            PatternLevel::Literal(literal) => literal.as_str(),
+            PatternLevel::Capture(_) | PatternLevel::Infix { .. } | PatternLevel::Any => "+",
+            PatternLevel::Rest(_) => "#",
         });
         let filter = format!("{share}{}", parts.collect::<Vec<_>>().join("/"));
         check_text(&filter)?;
@@ -67,27 +67,27 @@ impl TopicPattern {
     }
 
     pub fn capture_names(&self) -> impl Iterator<Item = &str> {
-        self.levels.iter().filter_map(Level::capture_name)
+        self.levels.iter().filter_map(PatternLevel::capture_name)
     }
 
     /// Returns the captures of a topic name from left to right, or `None` if the pattern does not match.
     pub fn captures<'p, 't>(&'p self, topic: &'t str) -> Option<impl Iterator<Item = (&'p str, &'t str)>> {
         let mut parts = TopicLevels(Some(topic));
-        let captured = move |level: &'p Level| {
-            let part = if matches!(level, Level::Rest(_)) { parts.0 } else { parts.next() };
+        let captured = move |level: &'p PatternLevel| {
+            let part = if matches!(level, PatternLevel::Rest(_)) { parts.0 } else { parts.next() };
             Some((level.capture_name()?, level.captured(part.unwrap_or_default())?))
         };
         self.matches(topic).then(|| self.levels.iter().filter_map(captured))
     }
 
     pub fn matches(&self, topic: &str) -> bool {
-        self.compare(topic) == Match::Pattern
+        self.compare(topic) == TopicMatch::Pattern
     }
 
     /// Returns whether the MQTT filter matches this topic, so that a broker delivers it. The pattern may
     /// still reject it, if a level lacks the prefix or suffix around a capture.
     pub fn filter_matches(&self, topic: &str) -> bool {
-        self.compare(topic) != Match::Nothing
+        self.compare(topic) != TopicMatch::Nothing
     }
 
     /// Returns whether a subscription to this filter brings all records of the other one.
@@ -120,53 +120,54 @@ impl TopicPattern {
             match (ours.next(), theirs.next()) {
                 (None, None) => return true,
                 // `#` also matches its parent level.
-                (None, Some(level)) | (Some(level), None) => return matches!(level, Level::Rest(_)),
-                (Some(Level::Literal(ours)), Some(Level::Literal(theirs))) if ours == theirs => {}
-                (Some(Level::Literal(_)), Some(Level::Literal(_))) => return false,
+                (None, Some(level)) | (Some(level), None) => return matches!(level, PatternLevel::Rest(_)),
+                (Some(PatternLevel::Literal(ours)), Some(PatternLevel::Literal(theirs)))
+                    if ours == theirs => {}
+                (Some(PatternLevel::Literal(_)), Some(PatternLevel::Literal(_))) => return false,
                 // A wildcard in the first level does not match a name that begins with `$`.
-                (Some(Level::Literal(name)), _) | (_, Some(Level::Literal(name)))
+                (Some(PatternLevel::Literal(name)), _) | (_, Some(PatternLevel::Literal(name)))
                     if first && name.starts_with('$') =>
                 {
                     return false;
                 }
-                (Some(Level::Rest(_)), _) | (_, Some(Level::Rest(_))) => return true,
+                (Some(PatternLevel::Rest(_)), _) | (_, Some(PatternLevel::Rest(_))) => return true,
                 _ => {}
             }
             first = false;
         }
     }
 
-    fn compare(&self, topic: &str) -> Match {
-        let mut found = Match::Pattern;
+    fn compare(&self, topic: &str) -> TopicMatch {
+        let mut found = TopicMatch::Pattern;
         let mut parts = TopicLevels(Some(topic));
         for (index, level) in self.levels.iter().enumerate() {
             let part = parts.next();
             let hidden = index == 0 && part.is_some_and(|part| part.starts_with('$'));
             match (level, part) {
-                (Level::Rest(_), _) if !hidden => return found,
-                (Level::Literal(literal), Some(part)) if literal == part => {}
-                (Level::Capture(_) | Level::Any, Some(_)) if !hidden => {}
-                (Level::Infix { .. }, Some(part)) if !hidden => {
+                (PatternLevel::Rest(_), _) if !hidden => return found,
+                (PatternLevel::Literal(literal), Some(part)) if literal == part => {}
+                (PatternLevel::Capture(_) | PatternLevel::Any, Some(_)) if !hidden => {}
+                (PatternLevel::Infix { .. }, Some(part)) if !hidden => {
                     if level.captured(part).is_none() {
-                        found = Match::FilterOnly;
+                        found = TopicMatch::FilterOnly;
                     }
                 }
-                _ => return Match::Nothing,
+                _ => return TopicMatch::Nothing,
             }
         }
-        if parts.next().is_none() { found } else { Match::Nothing }
+        if parts.next().is_none() { found } else { TopicMatch::Nothing }
     }
 }
 
 /// Whether a topic name matches the whole pattern, only its MQTT filter, or neither.
 #[derive(PartialEq)]
-enum Match {
+enum TopicMatch {
     Nothing,
     FilterOnly,
     Pattern,
 }
 
-impl Level {
+impl PatternLevel {
     /// Removes the text around the capture from a level of a topic name.
     fn captured<'t>(&self, part: &'t str) -> Option<&'t str> {
         let Self::Infix { prefix, suffix, .. } = self else { return Some(part) };
@@ -189,7 +190,7 @@ impl TopicTemplate {
         {
             let behind = placeholder.strip_prefix('{').ok_or(TopicError::Unclosed)?;
             let (name, after) = behind.split_once('}').ok_or(TopicError::Unclosed)?;
-            let of_caller = OfCaller::ALL.into_iter().find(|of_caller| of_caller.name() == name);
+            let of_caller = CallerAddressPart::ALL.into_iter().find(|of_caller| of_caller.name() == name);
             let of_caller =
                 of_caller.ok_or_else(|| TopicError::UnknownPlaceholder { name: name.to_owned() })?;
             parts.extend([TemplatePart::Literal(before.to_owned()), TemplatePart::Caller(of_caller)]);
@@ -207,22 +208,25 @@ impl TopicTemplate {
         self.filled(|of_caller| {
             let caller = caller?;
             Some(match of_caller {
-                OfCaller::Id => caller.id(),
-                OfCaller::Type => caller.function_type().name(),
-                OfCaller::Namespace => caller.function_type().namespace(),
+                CallerAddressPart::Id => caller.id(),
+                CallerAddressPart::Type => caller.function_type().name(),
+                CallerAddressPart::Namespace => caller.function_type().namespace(),
             })
         })
     }
 
     /// Returns the template's placeholders from left to right.
-    pub fn placeholders(&self) -> impl Iterator<Item = OfCaller> {
+    pub fn placeholders(&self) -> impl Iterator<Item = CallerAddressPart> {
         self.parts.iter().filter_map(|part| match part {
             TemplatePart::Caller(of_caller) => Some(*of_caller),
             TemplatePart::Literal(_) => None,
         })
     }
 
-    fn filled<'a>(&'a self, value: impl Fn(OfCaller) -> Option<&'a str>) -> Result<SmolStr, TopicError> {
+    fn filled<'a>(
+        &'a self,
+        value: impl Fn(CallerAddressPart) -> Option<&'a str>,
+    ) -> Result<SmolStr, TopicError> {
         let mut topic = SmolStrBuilder::new();
         for part in &self.parts {
             topic.push_str(match part {
@@ -236,7 +240,7 @@ impl TopicTemplate {
     }
 }
 
-impl OfCaller {
+impl CallerAddressPart {
     const ALL: [Self; 3] = [Self::Id, Self::Type, Self::Namespace];
 
     /// The placeholder's name, without braces.
@@ -345,17 +349,17 @@ fn split_share(text: &str) -> Result<(&str, &str), TopicError> {
     Ok(text.split_at_checked(prefix_bytes).unwrap_or(("", text)))
 }
 
-fn parse_level(part: &str) -> Result<Level, TopicError> {
+fn parse_level(part: &str) -> Result<PatternLevel, TopicError> {
     match part {
-        "+" => Ok(Level::Any),
-        "#" => Ok(Level::Rest(None)),
+        "+" => Ok(PatternLevel::Any),
+        "#" => Ok(PatternLevel::Rest(None)),
         _ if part.contains(['+', '#']) => Err(TopicError::WildcardInLevel { level: part.to_owned() }),
         _ if part.contains(['{', '}']) => parse_capture(part),
-        _ => Ok(Level::Literal(part.to_owned())),
+        _ => Ok(PatternLevel::Literal(part.to_owned())),
     }
 }
 
-fn parse_capture(part: &str) -> Result<Level, TopicError> {
+fn parse_capture(part: &str) -> Result<PatternLevel, TopicError> {
     let is_name = |name: &str| {
         name.starts_with(|first: char| first.is_ascii_alphabetic())
             && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_' || letter == '-')
@@ -368,10 +372,14 @@ fn parse_capture(part: &str) -> Result<Level, TopicError> {
     }
     let is_whole = prefix.is_empty() && suffix.is_empty();
     match name.strip_suffix("...") {
-        Some(name) if is_whole && is_name(name) => Ok(Level::Rest(Some(name.to_owned()))),
+        Some(name) if is_whole && is_name(name) => Ok(PatternLevel::Rest(Some(name.to_owned()))),
         _ if !is_name(name) => Err(TopicError::CaptureName { name: name.to_owned() }),
-        _ if is_whole => Ok(Level::Capture(name.to_owned())),
-        _ => Ok(Level::Infix { prefix: prefix.to_owned(), name: name.to_owned(), suffix: suffix.to_owned() }),
+        _ if is_whole => Ok(PatternLevel::Capture(name.to_owned())),
+        _ => Ok(PatternLevel::Infix {
+            prefix: prefix.to_owned(),
+            name: name.to_owned(),
+            suffix: suffix.to_owned(),
+        }),
     }
 }
 
@@ -387,7 +395,7 @@ fn check_text(topic: &str) -> Result<(), TopicError> {
 }
 
 fn placeholders() -> String {
-    OfCaller::ALL.map(|of_caller| format!("`{{{}}}`", of_caller.name())).join(", ")
+    CallerAddressPart::ALL.map(|of_caller| format!("`{{{}}}`", of_caller.name())).join(", ")
 }
 
 const SHARE: &str = "$share/";

@@ -9,15 +9,15 @@ use fogfun_module::{Module, Objects};
 
 use crate::class::Work;
 use crate::describe::declarations;
-use crate::dispatch::{Dispatcher, RunFn, run};
+use crate::dispatch::{MethodDispatcher, RunFn, run};
 use crate::egress::Egresses;
 use crate::encoding::json_value;
 use crate::object::Object;
 use crate::questions::TaskCall;
 use crate::served_class::ServedClass;
-use crate::shape::Tracer;
+use crate::shape::ShapeTracer;
 use crate::warnings;
-use crate::wiring::{Settings, Wiring};
+use crate::wiring::{AppSettings, Wiring};
 
 /// The objects of a program. `into()` makes the `Module` that `fogfun::run` takes.
 ///
@@ -25,8 +25,8 @@ use crate::wiring::{Settings, Wiring};
 /// machine. A `module.yaml` can name another broker or a listener, and add keys to what the objects declare.
 #[must_use]
 pub struct App {
-    settings: Settings,
-    tracer: Tracer,
+    settings: AppSettings,
+    tracer: ShapeTracer,
     objects: Vec<(ServedClass, RunFn)>,
 }
 
@@ -37,8 +37,8 @@ impl App {
     pub fn new(name: &str) -> Self {
         let caller = Location::caller();
         let place = format!("{}:{}", caller.file(), caller.line());
-        let settings = Settings { name: name.to_owned(), place, zone: None, position: None, port: 8090 };
-        Self { settings, tracer: Tracer::default(), objects: Vec::new() }
+        let settings = AppSettings { name: name.to_owned(), place, zone: None, position: None, port: 8090 };
+        Self { settings, tracer: ShapeTracer::default(), objects: Vec::new() }
     }
 
     /// Adds a type of object.
@@ -109,7 +109,7 @@ impl From<App> for Module {
             let served = Arc::new(served);
             let egresses = Arc::clone(&egresses);
             module = module.bind(function_type, move || {
-                Dispatcher::new(Arc::clone(&served), Arc::clone(&egresses), run)
+                MethodDispatcher::new(Arc::clone(&served), Arc::clone(&egresses), run)
             });
         }
         module

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use crate::call::{Reply, StoredCall};
 use crate::class::{Argument, Method, Parameter};
 use crate::encoding::{decode_payload, decode_text, lacks_float};
-use crate::lenient::{Respeller, json_of_payload, json_of_text};
+use crate::lenient::{JsonNormaliser, json_of_payload, json_of_text};
 use crate::questions::Answers;
 use crate::rejection::rejection;
 use crate::served_class::ServedClass;
@@ -37,13 +37,13 @@ pub enum Stop {
 pub struct Arguments<'a> {
     served: &'a ServedClass,
     method: &'a Method,
-    source: Source<'a>,
+    source: ArgumentSource<'a>,
     /// How many of the method's parameters have been read so far, which is the index of the next one.
     filled: usize,
     is_awaited: bool,
 }
 
-pub(crate) enum Source<'a> {
+pub(crate) enum ArgumentSource<'a> {
     /// A record's payload and headers. For a `…/set` topic, also the index of the field that gets the payload
     /// before the method runs.
     Record(&'a TypedValue, Option<&'a Headers>, Option<usize>),
@@ -59,19 +59,19 @@ impl<'a> Arguments<'a> {
     pub(crate) fn new(
         served: &'a ServedClass,
         method: &'a Method,
-        source: Source<'a>,
+        source: ArgumentSource<'a>,
         is_awaited: bool,
     ) -> Self {
         Self { served, method, source, filled: 0, is_awaited }
     }
 
     pub(crate) fn assigned_field(&self) -> Option<usize> {
-        if let Source::Record(.., field) = self.source { field } else { None }
+        if let ArgumentSource::Record(.., field) = self.source { field } else { None }
     }
 
     /// Whether the message is an MQTT record with an empty payload, which the method takes as a text.
     pub(crate) fn is_empty_text(&self) -> bool {
-        let Source::Record(payload, Some(headers), None) = &self.source else { return false };
+        let ArgumentSource::Record(payload, Some(headers), None) = &self.source else { return false };
         payload.bytes().is_empty()
             && headers.bytes("qos").is_some()
             && self.method.payloads().any(|parameter| parameter.shape.present().kind() == Kind::Text)
@@ -79,7 +79,7 @@ impl<'a> Arguments<'a> {
 
     /// Whether the arguments are those of a message, a timer, a question, a continuation or an operator.
     pub(crate) fn is_call(&self) -> bool {
-        matches!(self.source, Source::Call(..) | Source::Operator(_))
+        matches!(self.source, ArgumentSource::Call(..) | ArgumentSource::Operator(_))
     }
 
     pub fn take<T: Argument>(&mut self, context: &Context<'_>) -> Result<T, Stop> {
@@ -99,7 +99,7 @@ impl<'a> Arguments<'a> {
         context: &Context<'_>,
         mut error: serde_json::Error,
     ) -> Result<T, Stop> {
-        let respeller = Respeller::new(&self.served.structs, context);
+        let respeller = JsonNormaliser::new(&self.served.structs, context);
         if let Some(given) = self.given_by_device(parameter) {
             let respelled = respeller.respelled(given.clone(), &parameter.shape);
             match serde_path_to_error::deserialize(&respelled) {
@@ -121,11 +121,11 @@ impl<'a> Arguments<'a> {
     fn given_by_device(&self, parameter: &Parameter) -> Option<Value> {
         let shape = &parameter.shape;
         match (&self.source, &parameter.capture) {
-            (Source::Record(payload, ..), None) => json_of_payload(payload, shape),
-            (Source::Record(_, headers, _), Some(header)) => {
+            (ArgumentSource::Record(payload, ..), None) => json_of_payload(payload, shape),
+            (ArgumentSource::Record(_, headers, _), Some(header)) => {
                 Some(json_of_text((*headers)?.text(header)?, shape))
             }
-            (Source::Request(body), _) => {
+            (ArgumentSource::Request(body), _) => {
                 let whole = json_of_payload(body, shape)?;
                 match whole.get(parameter.name) {
                     Some(Value::String(text)) => Some(json_of_text(text, shape)),
@@ -133,29 +133,31 @@ impl<'a> Arguments<'a> {
                     None => (self.method.parameters.len() == 1).then_some(whole),
                 }
             }
-            (Source::Operator(texts), _) => Some(json_of_text(texts.get(parameter.name)?, shape)),
-            (Source::Call(..) | Source::Tick(_) | Source::Window(_), _) => None,
+            (ArgumentSource::Operator(texts), _) => Some(json_of_text(texts.get(parameter.name)?, shape)),
+            (ArgumentSource::Call(..) | ArgumentSource::Tick(_) | ArgumentSource::Window(_), _) => None,
         }
     }
 
     fn read<T: DeserializeOwned>(&self, parameter: &Parameter) -> serde_json::Result<T> {
         let absent = || T::deserialize(Value::Null).or(Err(serde::de::Error::custom("it is missing")));
         match (&self.source, &parameter.capture) {
-            (Source::Record(payload, ..), None) => decode_payload(payload, &parameter.shape),
-            (Source::Record(_, headers, _), Some(header)) => match headers.and_then(|it| it.text(header)) {
-                Some(text) => decode_text(text, &parameter.shape),
-                None => absent(),
-            },
-            (Source::Request(body), _) => self.read_request(body, parameter)?.map_or_else(absent, Ok),
-            (Source::Call(call, answers), _) => {
+            (ArgumentSource::Record(payload, ..), None) => decode_payload(payload, &parameter.shape),
+            (ArgumentSource::Record(_, headers, _), Some(header)) => {
+                match headers.and_then(|it| it.text(header)) {
+                    Some(text) => decode_text(text, &parameter.shape),
+                    None => absent(),
+                }
+            }
+            (ArgumentSource::Request(body), _) => self.read_request(body, parameter)?.map_or_else(absent, Ok),
+            (ArgumentSource::Call(call, answers), _) => {
                 let position = self.filled - 1 - usize::from(answers.is_some());
                 let argument = call.args.get(position).or_else(|| call.kwargs.get(parameter.name));
                 argument.map_or_else(absent, |json| serde_json::from_str(json.get()))
             }
-            (Source::Operator(texts), _) => {
+            (ArgumentSource::Operator(texts), _) => {
                 texts.get(parameter.name).map_or_else(absent, |text| decode_text(text, &parameter.shape))
             }
-            (Source::Tick(_) | Source::Window(_), _) => absent(),
+            (ArgumentSource::Tick(_) | ArgumentSource::Window(_), _) => absent(),
         }
     }
 
@@ -186,7 +188,7 @@ impl<'a> Arguments<'a> {
         let method = format!("{}::{}", self.served.class.title, self.method.name);
         let name = parameter.name;
         let remedy = match self.source {
-            Source::Record(payload, Some(headers), _)
+            ArgumentSource::Record(payload, Some(headers), _)
                 if is_empty(payload)
                     && parameter.capture.is_none()
                     && let Some(topic) = headers.text("topic") =>
@@ -195,14 +197,14 @@ impl<'a> Arguments<'a> {
                     "{topic}: {method} needs `{name}`, but the payload has no value"
                 ));
             }
-            Source::Record(..) if error.to_string().starts_with("missing field") => {
+            ArgumentSource::Record(..) if error.to_string().starts_with("missing field") => {
                 ". If only some records have that field, make it an `Option`"
             }
-            Source::Call(..) if lacks_float(error) => {
+            ArgumentSource::Call(..) if lacks_float(error) => {
                 ". A message has no value in place of NaN or infinity, so make that number an `Option`, and run \
                  `fogfun dlq retry`"
             }
-            Source::Call(..) => {
+            ArgumentSource::Call(..) => {
                 ". If the method has changed, make a new parameter an `Option`, and run `fogfun dlq retry`"
             }
             _ => "",
@@ -210,15 +212,17 @@ impl<'a> Arguments<'a> {
 
         let reason = format!("{method} cannot read `{name}`: {error}{remedy}");
         match self.source {
-            Source::Request(_) => Stop::Error(rejection(reason)),
-            Source::Operator(_) => Stop::Skipped(reason),
+            ArgumentSource::Request(_) => Stop::Error(rejection(reason)),
+            ArgumentSource::Operator(_) => Stop::Skipped(reason),
             _ => Stop::Fault(FunctionError::terminal(reason)),
         }
     }
 
     pub fn answer<A: Answers>(&mut self, context: &mut Context<'_>) -> Result<A, Stop> {
         self.filled += 1;
-        let Source::Call(_, Some(answers)) = &mut self.source else { return Err(self.only_for("an answer")) };
+        let ArgumentSource::Call(_, Some(answers)) = &mut self.source else {
+            return Err(self.only_for("an answer"));
+        };
         let mut answers = std::mem::take(answers).into_iter();
         let error = match A::read(&mut answers, context) {
             Ok(answer) if answers.len() == 0 => return Ok(answer),
@@ -233,7 +237,7 @@ impl<'a> Arguments<'a> {
 
     pub fn tick(&mut self) -> Result<Tick, Stop> {
         self.filled += 1;
-        let Source::Tick(message) = self.source else { return Err(self.only_for("a tick")) };
+        let ArgumentSource::Tick(message) = self.source else { return Err(self.only_for("a tick")) };
         Tick::read(message).map_err(Stop::Fault)
     }
 
@@ -243,7 +247,7 @@ impl<'a> Arguments<'a> {
         windows: &Windows<A>,
     ) -> Result<Window<A>, Stop> {
         self.filled += 1;
-        let Source::Window(message) = self.source else { return Err(self.only_for("a window")) };
+        let ArgumentSource::Window(message) = self.source else { return Err(self.only_for("a window")) };
         windows.handle(context, message).map_err(Stop::Fault)?.ok_or(Stop::NoCall)
     }
 

@@ -31,7 +31,7 @@ const DIGEST_CHARACTERS: usize = 24;
 /// Nothing happens until [`Cx`](crate::Cx) sends it, sets it as a timer, or asks it.
 #[must_use = "pass the call to `cx.send`, `cx.after`, `cx.cancel` or `cx.ask`"]
 pub struct Call<R> {
-    message: Result<Message>,
+    message: Result<CallMessage>,
     returns: PhantomData<fn() -> R>,
 }
 
@@ -47,9 +47,9 @@ pub struct Reply<T>(pub(crate) Option<T>);
 
 /// An object's address, or why its id is invalid.
 #[doc(hidden)]
-pub struct Target(Result<Address, String>);
+pub struct CallTarget(Result<Address, String>);
 
-pub(crate) struct Message {
+pub(crate) struct CallMessage {
     pub(crate) to: Address,
     pub(crate) call: StoredCall,
     pub(crate) key: SmolStr,
@@ -81,14 +81,14 @@ impl<R> Call<R> {
     /// [`with`](Self::with) adds each argument.
     pub fn to(function_type: &str, id: impl AsRef<str>, method: &'static str) -> Self {
         let address = TypeName::parse(function_type).and_then(|name| Address::new(name, id.as_ref()));
-        Self::new(&Target(address.map_err(|error| error.to_string())), method)
+        Self::new(&CallTarget(address.map_err(|error| error.to_string())), method)
     }
 
     #[doc(hidden)]
-    pub fn new(Target(address): &Target, method: &'static str) -> Self {
+    pub fn new(CallTarget(address): &CallTarget, method: &'static str) -> Self {
         let call = StoredCall { method: SmolStr::new_static(method), ..StoredCall::default() };
         let message = match address {
-            Ok(to) => Ok(Message { to: to.clone(), call, key: SmolStr::default() }),
+            Ok(to) => Ok(CallMessage { to: to.clone(), call, key: SmolStr::default() }),
             Err(error) => Err(FunctionError::terminal(format!("cannot call `{method}`: {error}"))),
         };
         Self { message, returns: PhantomData }
@@ -106,18 +106,18 @@ impl<R> Call<R> {
     /// Tells several timers of one method apart. `after` replaces only the timer with the same key, and
     /// `cancel` needs that key.
     pub fn key(self, key: impl Display) -> Self {
-        let message = self.message.map(|message| Message { key: format_smolstr!("{key}"), ..message });
+        let message = self.message.map(|message| CallMessage { key: format_smolstr!("{key}"), ..message });
         Self { message, ..self }
     }
 
-    pub(crate) fn into_message(self) -> Result<Message> {
+    pub(crate) fn into_message(self) -> Result<CallMessage> {
         self.message
     }
 }
 
 impl<F, A, R> Then<F, A, R> {
     #[doc(hidden)]
-    pub fn new(target: &Target, method: &'static str) -> Self {
+    pub fn new(target: &CallTarget, method: &'static str) -> Self {
         Self(Call::new(target, method))
     }
 
@@ -126,7 +126,7 @@ impl<F, A, R> Then<F, A, R> {
         Self(self.0.with(argument))
     }
 
-    pub(crate) fn into_message(self) -> Result<Message> {
+    pub(crate) fn into_message(self) -> Result<CallMessage> {
         self.0.message
     }
 }
@@ -138,13 +138,13 @@ impl<T> Reply<T> {
     }
 }
 
-impl Target {
+impl CallTarget {
     pub fn new(function_type: TypeName, id: &str) -> Self {
         Self(Address::new(function_type, id).map_err(|error| error.to_string()))
     }
 }
 
-impl Message {
+impl CallMessage {
     /// The token of this call as a timer of `sender`. The token does not depend on the arguments.
     pub(crate) fn token(&self, sender: &Address) -> SmolStr {
         let Self { to, call, key } = self;

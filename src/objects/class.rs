@@ -13,7 +13,7 @@ use crate::Result;
 use crate::egress::{Egress, ValueKind, placeholders_in};
 use crate::encoding::json_value;
 use crate::outputs::{Destination, Output, Service, Task, To};
-use crate::shape::{Shape, Tracer};
+use crate::shape::{Shape, ShapeTracer};
 
 /// Registers a `#[function]` at link time, so that `check` can report those that were not added to the `App`.
 pub struct Compiled {
@@ -93,13 +93,13 @@ pub enum InputKind {
 pub struct Parameter {
     pub(crate) name: &'static str,
     pub(crate) role: Role,
-    /// The parameter's type, which `Tracer` fills in when the application is built.
+    /// The parameter's type, which `ShapeTracer` fills in when the application is built.
     pub(crate) shape: Shape,
     /// The name of the header that holds the value, if a topic of the method captures this name.
     pub(crate) capture: Option<String>,
 }
 
-type Trace = fn(&mut Tracer) -> Shape;
+type Trace = fn(&mut ShapeTracer) -> Shape;
 
 pub enum Role {
     Value(Trace),
@@ -281,11 +281,11 @@ impl Parameter {
 
 impl Role {
     pub fn value<T: Argument>() -> Self {
-        Self::Value(Tracer::shape_of::<T::Read>)
+        Self::Value(ShapeTracer::shape_of::<T::Read>)
     }
 
     pub fn window<A: DeserializeOwned + 'static>(windows: &Windows<A>) -> Self {
         let is_reduced = TypeId::of::<A>() != TypeId::of::<Summary>();
-        Self::Window(windows.name(), is_reduced.then_some(Tracer::shape_of::<A>))
+        Self::Window(windows.name(), is_reduced.then_some(ShapeTracer::shape_of::<A>))
     }
 }

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::Result;
-use crate::call::{Call, Message, Reply, StoredCall, Then};
+use crate::call::{Call, CallMessage, Reply, StoredCall, Then};
 use crate::egress::Egresses;
 use crate::encoding::json_value;
 use crate::outputs::FilledOutput;
@@ -24,12 +24,12 @@ use crate::questions::{self, Ask, Part, Question, ReplyTo};
 /// It dereferences to the [`Context`], so `cx.now()` and `cx.headers()` work, and windows and tables take
 /// `cx` as their context.
 pub struct Cx<'a, 'c, F> {
-    pub(crate) effects: Effects<'a, 'c>,
+    pub(crate) effects: UntypedContext<'a, 'c>,
     object: PhantomData<fn() -> F>,
 }
 
 /// The part of a [`Cx`] that is not generic over the object's type, so that its code is compiled only once.
-pub(crate) struct Effects<'a, 'c> {
+pub(crate) struct UntypedContext<'a, 'c> {
     pub(crate) context: &'a mut Context<'c>,
     pub(crate) egresses: &'a Egresses,
     pub(crate) message: &'a TypedValue,
@@ -43,7 +43,7 @@ pub(crate) struct Effects<'a, 'c> {
 }
 
 impl<'a, 'c, F> Cx<'a, 'c, F> {
-    pub(crate) fn new(effects: Effects<'a, 'c>) -> Self {
+    pub(crate) fn new(effects: UntypedContext<'a, 'c>) -> Self {
         Self { effects, object: PhantomData }
     }
 
@@ -175,7 +175,7 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
     /// ```
     pub fn publish<T: Serialize>(&mut self, output: impl Into<FilledOutput<T>>, value: impl Into<T>) {
         let FilledOutput { destination, placeholders, .. } = output.into();
-        let Effects { context, egresses, buffer, .. } = &mut self.effects;
+        let UntypedContext { context, egresses, buffer, .. } = &mut self.effects;
         buffer.clear();
         let published =
             serde_json::to_writer(&mut **buffer, &value.into()).map_err(Into::into).and_then(|()| {
@@ -273,19 +273,19 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
     }
 }
 
-impl Effects<'_, '_> {
+impl UntypedContext<'_, '_> {
     fn note(&mut self, outcome: Result) {
         if let Err(error) = outcome {
             self.fault.get_or_insert(error);
         }
     }
 
-    fn send(&mut self, message: Message) -> Result {
+    fn send(&mut self, message: CallMessage) -> Result {
         let call = self.encode(&message.call)?;
         self.context.send(message.to, call)
     }
 
-    fn set_timer(&mut self, delay: Duration, mut message: Message) -> Result {
+    fn set_timer(&mut self, delay: Duration, mut message: CallMessage) -> Result {
         if message.call.is_removal()
             && (!message.key.is_empty() || message.to != *self.context.self_address())
         {
@@ -308,7 +308,7 @@ impl Effects<'_, '_> {
         parts: Result<Vec<Part>>,
         is_list: bool,
         timeout: Duration,
-        then: Result<Message>,
+        then: Result<CallMessage>,
         reply: Option<ReplyTo>,
     ) -> Result {
         let then = then?;

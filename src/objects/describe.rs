@@ -14,9 +14,9 @@ use crate::declarations::{
 use crate::fields::StoredField;
 use crate::served_class::ServedClass;
 use crate::shape::{Kind, Shape, Structs};
-use crate::wiring::Settings;
+use crate::wiring::AppSettings;
 
-pub(crate) fn declarations(settings: &Settings, all: &[&ServedClass], structs: Structs) -> Value {
+pub(crate) fn declarations(settings: &AppSettings, all: &[&ServedClass], structs: Structs) -> Value {
     let name_of = |served: &ServedClass| served.class.function_type.to_string();
     let mut declarations = json!(Declarations {
         version: VERSION,

@@ -31,21 +31,21 @@ use fogfun_core::wiring::RESERVED_NAMESPACE;
 use fogfun_core::{Address, Context, FunctionError, Headers, StatefulFunction, TypedValue};
 use serde::Deserialize;
 
-use crate::arguments::{Arguments, Called, Source, Stop};
+use crate::arguments::{ArgumentSource, Arguments, Called, Stop};
 use crate::built_in;
-use crate::call::{Message, StoredCall};
+use crate::call::{CallMessage, StoredCall};
 use crate::class::{InputKind, Method};
-use crate::cx::{Cx, Effects};
+use crate::cx::{Cx, UntypedContext};
 use crate::egress::Egresses;
 use crate::fields::{FieldAccess, FieldsSnapshot, State};
-use crate::lenient::{Respeller, json_of_payload};
+use crate::lenient::{JsonNormaliser, json_of_payload};
 use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
 use crate::rejection::is_rejection;
 use crate::served_class::ServedClass;
 
 /// The function that routes messages to the methods of one type of object. Each worker has its own.
-pub(crate) struct Dispatcher {
+pub(crate) struct MethodDispatcher {
     served: Arc<ServedClass>,
     egresses: Arc<Egresses>,
     run: RunFn,
@@ -63,7 +63,7 @@ pub(crate) struct MethodCall<'a, 'c> {
     index: usize,
     snapshot: &'a mut FieldsSnapshot,
     arguments: Arguments<'a>,
-    effects: Effects<'a, 'c>,
+    effects: UntypedContext<'a, 'c>,
 }
 
 pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> HandlerResult {
@@ -93,10 +93,10 @@ fn finish(
     served: &ServedClass,
     snapshot: &mut FieldsSnapshot,
     object: &mut dyn State,
-    effects: Effects<'_, '_>,
+    effects: UntypedContext<'_, '_>,
     called: Called,
 ) -> HandlerResult {
-    let Effects { context, reply, fault, is_forgotten, .. } = effects;
+    let UntypedContext { context, reply, fault, is_forgotten, .. } = effects;
     if let Some(fault) = fault {
         return Err(Stop::Fault(fault));
     }
@@ -123,7 +123,7 @@ fn assign(
     let slot = object.slot(index);
     let Err(error) = slot.assign_payload(payload, &field.shape) else { return Ok(()) };
     if let Some(given) = json_of_payload(payload, &field.shape) {
-        let respelled = Respeller::new(&served.structs, context).respelled(given, &field.shape);
+        let respelled = JsonNormaliser::new(&served.structs, context).respelled(given, &field.shape);
         if slot.load(JSON_TYPENAME, respelled.to_string().as_bytes()).is_ok() {
             return Ok(());
         }
@@ -142,7 +142,7 @@ impl From<FunctionError> for Stop {
     }
 }
 
-impl StatefulFunction for Dispatcher {
+impl StatefulFunction for MethodDispatcher {
     fn invoke(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
         match self.route(context, message) {
             Ok(()) | Err(Stop::NoCall) => Ok(()),
@@ -155,7 +155,7 @@ impl StatefulFunction for Dispatcher {
     }
 }
 
-impl Dispatcher {
+impl MethodDispatcher {
     pub(crate) fn new(served: Arc<ServedClass>, egresses: Arc<Egresses>, run: RunFn) -> Self {
         Self { served, egresses, run, snapshot: FieldsSnapshot::default(), buffer: Vec::new() }
     }
@@ -194,10 +194,16 @@ impl Dispatcher {
             return self.set_field(context, name, message);
         };
         if !self.served.class.methods[index].is_request() || headers.bytes("qos").is_some() {
-            return self.call(context, index, message, Source::Record(message, Some(headers), None), None);
+            return self.call(
+                context,
+                index,
+                message,
+                ArgumentSource::Record(message, Some(headers), None),
+                None,
+            );
         }
         let reply = context.caller().map(|client| ReplyTo::new(client, RawAnswer::default()));
-        match (self.call(context, index, message, Source::Request(message), reply.clone()), reply) {
+        match (self.call(context, index, message, ArgumentSource::Request(message), reply.clone()), reply) {
             (Err(Stop::Error(error)), Some(reply)) if is_rejection(&error) => {
                 context.forget_effects();
                 Ok(reply.send_refusal(context, &error.to_string())?)
@@ -215,7 +221,7 @@ impl Dispatcher {
                 context,
                 method,
                 message,
-                Source::Record(message, context.headers(), Some(index)),
+                ArgumentSource::Record(message, context.headers(), Some(index)),
                 None,
             );
         }
@@ -234,7 +240,7 @@ impl Dispatcher {
         if !is_directed && !self.served.exists(context)? {
             return Err(Stop::Skipped("the object was removed while its tick was under way".to_owned()));
         }
-        self.call(context, index, message, Source::Tick(message), None)
+        self.call(context, index, message, ArgumentSource::Tick(message), None)
     }
 
     fn on_message(
@@ -268,12 +274,12 @@ impl Dispatcher {
         {
             let own = context.self_address();
             let token =
-                Message { to: own.clone(), key: call.key.clone().unwrap_or_default(), call }.token(own);
+                CallMessage { to: own.clone(), key: call.key.clone().unwrap_or_default(), call }.token(own);
             return Ok(context.send_after_with_token(delay, own.clone(), message.clone(), &token)?);
         }
 
         match (self.named(&call.method), call.method.as_str()) {
-            (Ok(index), _) => self.call(context, index, message, Source::Call(&call, None), None),
+            (Ok(index), _) => self.call(context, index, message, ArgumentSource::Call(&call, None), None),
             // Every Python class has the methods `forget` and `_expired`, so accept calls to them in Rust
             // too.
             (Err(_), "forget") => Ok(self.served.forget(context)?),
@@ -304,7 +310,7 @@ impl Dispatcher {
             context,
             self.named(&call.method)?,
             message,
-            Source::Call(&call, None),
+            ArgumentSource::Call(&call, None),
             Some(reply.clone()),
         ) {
             Err(Stop::Error(error)) if error.is_terminal() => {
@@ -331,7 +337,13 @@ impl Dispatcher {
                 ObjectAnswer { is_new: true, ..refusal("the object has no state".to_owned()) }
             }
             Ok(index) => {
-                match self.call(context, index, message, Source::Operator(&arguments), Some(reply.clone())) {
+                match self.call(
+                    context,
+                    index,
+                    message,
+                    ArgumentSource::Operator(&arguments),
+                    Some(reply.clone()),
+                ) {
                     Ok(()) | Err(Stop::NoCall) => return Ok(()),
                     Err(Stop::Skipped(error)) => ObjectAnswer { is_invalid: true, ..refusal(error) },
                     Err(Stop::Error(error) | Stop::Fault(error)) => refusal(error.to_string()),
@@ -361,7 +373,7 @@ impl Dispatcher {
     /// mean that nothing has happened.
     fn on_continuation(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         let StoredQuestion { then, answers, reply, .. } = parse(message)?;
-        let source = Source::Call(&then, Some(answers.into_iter().flatten().collect()));
+        let source = ArgumentSource::Call(&then, Some(answers.into_iter().flatten().collect()));
         match (self.call(context, self.named(&then.method)?, message, source, reply.clone()), reply) {
             (Err(Stop::Error(error)), None) if is_rejection(&error) => {
                 Err(Stop::Skipped(format!("rejected, but no caller is waiting: {error}")))
@@ -391,7 +403,7 @@ impl Dispatcher {
                 "no method takes the windows `{state}`: mark one with `#[on_window(…)]`"
             ))
         })?;
-        self.call(context, index, message, Source::Window(message), None)
+        self.call(context, index, message, ArgumentSource::Window(message), None)
     }
 
     fn on_other(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
@@ -407,7 +419,7 @@ impl Dispatcher {
                 self.served.class.title
             ))
         })?;
-        self.call(context, index, message, Source::Record(message, context.headers(), None), None)
+        self.call(context, index, message, ArgumentSource::Record(message, context.headers(), None), None)
     }
 
     /// Returns the only method that handles records, if there is just one. It gets test messages from the
@@ -423,18 +435,19 @@ impl Dispatcher {
         context: &mut Context<'_>,
         index: usize,
         message: &TypedValue,
-        source: Source<'_>,
+        source: ArgumentSource<'_>,
         reply: Option<ReplyTo>,
     ) -> HandlerResult {
         let Self { served, egresses, run, snapshot, buffer } = self;
         let method = &served.class.methods[index];
-        if let Source::Call(call, answers) = &source
+        if let ArgumentSource::Call(call, answers) = &source
             && call.args.len() + usize::from(answers.is_some()) > method.parameters.len()
         {
             return Err(too_many_arguments(served.class.title, method).into());
         }
         let arguments = Arguments::new(served, method, source, reply.is_some());
-        let effects = Effects { context, egresses, message, buffer, reply, fault: None, is_forgotten: false };
+        let effects =
+            UntypedContext { context, egresses, message, buffer, reply, fault: None, is_forgotten: false };
         run(MethodCall { served, index, snapshot, arguments, effects })
     }
 

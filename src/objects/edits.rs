@@ -9,7 +9,7 @@ mod wording;
 
 use std::collections::BTreeMap;
 
-use types::Comparison;
+use types::TypeComparison;
 
 use crate::declarations::{
     Declarations, DeclaredClass, DeclaredField, DeclaredMethod, DeclaredTable, VERSION,
@@ -23,7 +23,11 @@ pub fn warnings(before: &str, now: &str, renames: &[Rename]) -> Result<Vec<Strin
     if serde_json::from_str::<serde_json::Value>(before)?["version"] != VERSION {
         return Ok(Vec::new());
     }
-    let edit = Edit { before: &serde_json::from_str(before)?, now: &serde_json::from_str(now)?, renames };
+    let edit = DeclarationChange {
+        before: &serde_json::from_str(before)?,
+        now: &serde_json::from_str(now)?,
+        renames,
+    };
     let mut warnings = Vec::new();
     for warning in edit.before.classes.iter().flat_map(|(former, class)| edit.of_class(former, class)) {
         if !warnings.contains(&warning) {
@@ -33,7 +37,7 @@ pub fn warnings(before: &str, now: &str, renames: &[Rename]) -> Result<Vec<Strin
     Ok(warnings)
 }
 
-struct Edit<'a> {
+struct DeclarationChange<'a> {
     before: &'a Declarations,
     now: &'a Declarations,
     renames: &'a [Rename],
@@ -41,13 +45,13 @@ struct Edit<'a> {
 
 /// Compares the declarations of one class before and after a change of the code.
 struct ClassEdit<'a> {
-    edit: &'a Edit<'a>,
+    edit: &'a DeclarationChange<'a>,
     function_type: &'a str,
     before: &'a DeclaredClass,
     now: &'a DeclaredClass,
 }
 
-impl Edit<'_> {
+impl DeclarationChange<'_> {
     fn of_class(&self, former: &str, before: &DeclaredClass) -> Vec<String> {
         let function_type = self.present_type(former);
         match self.now.classes.get(function_type) {
@@ -252,9 +256,9 @@ impl ClassEdit<'_> {
         renamed.map_or(former, String::as_str)
     }
 
-    fn comparison<'a>(&'a self, remedy: &'a str) -> Comparison<'a> {
+    fn comparison<'a>(&'a self, remedy: &'a str) -> TypeComparison<'a> {
         let languages = [self.before.language, self.now.language];
-        Comparison::new(&self.edit.before.dataclasses, &self.edit.now.dataclasses, languages, remedy)
+        TypeComparison::new(&self.edit.before.dataclasses, &self.edit.now.dataclasses, languages, remedy)
     }
 }
 

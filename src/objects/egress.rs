@@ -2,7 +2,7 @@
 
 use std::any::TypeId;
 
-use fogfun_core::connector::format::Format;
+use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::value::HttpRequest;
 use fogfun_core::{FunctionError, TypeName, TypedValue};
 use fogfun_mqtt::record::MqttRecord;
@@ -122,7 +122,7 @@ impl Egress {
             return Ok(value);
         }
         let Some(topic) = self.topic() else { return self.request(value, placeholders) };
-        let format = if is_bytes { Format::Raw } else { Format::Text };
+        let format = if is_bytes { PayloadFormat::Raw } else { PayloadFormat::Text };
         let payload = format.encode(&value).map_err(|error| FunctionError::terminal(error.to_string()))?;
         Ok(MqttRecord::new(self.filled(topic, id, placeholders)?, &*payload).into())
     }

@@ -16,7 +16,7 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde_json::{Error, Value};
 use smol_str::SmolStr;
 
-use crate::shape::{Kind, Shape, Tracer};
+use crate::shape::{Kind, Shape, ShapeTracer};
 
 pub(crate) const BYTES_TYPENAME: &str = "fogfun.types/bytes";
 
@@ -33,7 +33,7 @@ pub trait Slot {
     fn check(&self, json: &[u8]) -> Result<(), Error>;
     /// Returns the path of a key in the JSON that the type would ignore.
     fn unknown_key(&self, json: &str) -> Option<String>;
-    fn shape(&self, tracer: &mut Tracer) -> Shape;
+    fn shape(&self, tracer: &mut ShapeTracer) -> Shape;
 }
 
 #[diagnostic::do_not_recommend]
@@ -69,7 +69,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Slot for T {
         unknown.map(|path| path.replace("?.", ""))
     }
 
-    fn shape(&self, tracer: &mut Tracer) -> Shape {
+    fn shape(&self, tracer: &mut ShapeTracer) -> Shape {
         tracer.shape_of::<T>()
     }
 }

@@ -74,10 +74,10 @@ pub(crate) enum FieldAccess {
 pub(crate) struct FieldsSnapshot {
     access: FieldAccess,
     json: Vec<u8>,
-    fields: Vec<FieldBefore>,
+    fields: Vec<FieldSnapshot>,
 }
 
-struct FieldBefore {
+struct FieldSnapshot {
     is_stored: bool,
     /// The field's range in the snapshot's `json`. It is empty if the method cannot change the object.
     json: Range<usize>,
@@ -101,7 +101,7 @@ impl FieldsSnapshot {
             if access == FieldAccess::Change {
                 field.write(slot, &mut self.json)?;
             }
-            self.fields.push(FieldBefore { is_stored, json: start..self.json.len() });
+            self.fields.push(FieldSnapshot { is_stored, json: start..self.json.len() });
         }
         Ok(())
     }
@@ -139,7 +139,7 @@ impl FieldsSnapshot {
 
     /// Keeps [`store`](Self::store) from creating the object, unless the method has changed a field.
     pub(crate) fn skip_if_new_and_unchanged(&mut self, object: &mut dyn State) {
-        let is_unchanged = |(index, before): (usize, &FieldBefore)| {
+        let is_unchanged = |(index, before): (usize, &FieldSnapshot)| {
             let mut json = Vec::new();
             object.slot(index).write(&mut json).is_ok() && json == self.json[before.json.clone()]
         };

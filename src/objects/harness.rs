@@ -12,8 +12,8 @@ use std::time::Duration;
 use fogfun_core::admin::objects::{ANNOUNCE_TYPENAME, FORGET_TOKEN};
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::admin::windows::is_closed_window;
-use fogfun_core::compute::helper::Provider;
-use fogfun_core::connector::format::Format;
+use fogfun_core::compute::helper::FunctionSource;
+use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::connector::{FAILURE_TYPENAME, MessageId, OutgoingValue, REFUSAL_TYPENAME, REPLY_TYPE};
 use fogfun_core::function::effects::{self as of_call, DelayedEffect, OperationEffect};
 use fogfun_core::function::testing::{AnyDirectory, FIRST_UNIX_MS, MemoryState};
@@ -283,7 +283,7 @@ impl Harness {
             ));
         }
         if reply.typename != FAILURE_TYPENAME {
-            let body = Format::Text.encode(reply).map_err(|error| error.to_string())?;
+            let body = PayloadFormat::Text.encode(reply).map_err(|error| error.to_string())?;
             self.effects.reply = Some(String::from_utf8_lossy(&body).into_owned());
         }
         Ok(())

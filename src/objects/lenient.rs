@@ -26,27 +26,27 @@ const EXACT_FLOAT_MAX: f64 = 9_007_199_254_740_992.0;
 const UNIX_SECONDS_MAX: f64 = 253_402_300_799.0;
 const NS_PER_SECOND: u32 = 1_000_000_000;
 
-pub(crate) struct Respeller<'a> {
+pub(crate) struct JsonNormaliser<'a> {
     structs: &'a Structs,
     /// The zone of a time without an offset.
     zone: TimeZone,
-    scope: Scope,
+    scope: NormalisationScope,
 }
 
 #[derive(PartialEq, Eq)]
-enum Scope {
+enum NormalisationScope {
     Everything,
     /// Only a `Timestamp` is rewritten, so that an operator's mistake in another value stays an error.
     Timestamps,
 }
 
-impl<'a> Respeller<'a> {
+impl<'a> JsonNormaliser<'a> {
     pub(crate) fn new(structs: &'a Structs, context: &Context<'_>) -> Self {
-        Self { structs, zone: context.now().time_zone().clone(), scope: Scope::Everything }
+        Self { structs, zone: context.now().time_zone().clone(), scope: NormalisationScope::Everything }
     }
 
     pub(crate) fn of_timestamps(structs: &'a Structs, context: &Context<'_>) -> Self {
-        Self { scope: Scope::Timestamps, ..Self::new(structs, context) }
+        Self { scope: NormalisationScope::Timestamps, ..Self::new(structs, context) }
     }
 
     /// Returns the JSON in the spelling that a type of this shape accepts, as far as it has one.
@@ -92,12 +92,12 @@ impl<'a> Respeller<'a> {
     }
 
     fn is_absent(&self, json: &Value, shape: &Shape) -> bool {
-        self.scope == Scope::Everything && is_no_value(json, shape)
+        self.scope == NormalisationScope::Everything && is_no_value(json, shape)
     }
 
     /// Returns another spelling of a bool, a number, a text or a time; `None` if it needs or has none.
     fn scalar(&self, json: &Value, shape: &Shape) -> Option<Value> {
-        if self.scope == Scope::Timestamps && *shape != Shape::Scalar(Kind::Timestamp) {
+        if self.scope == NormalisationScope::Timestamps && *shape != Shape::Scalar(Kind::Timestamp) {
             return None;
         }
         if *shape == Shape::Scalar(Kind::CivilDateTime) {

@@ -89,7 +89,7 @@ pub mod generated {
     pub use serde_json::json;
 
     pub use crate::arguments::{Arguments, Called, succeeded};
-    pub use crate::call::Target;
+    pub use crate::call::CallTarget;
     pub use crate::class::{Class, Compiled, Field, Input, InputKind, Method, Parameter, Role};
     pub use crate::encoding::{Slot, slot};
 }

@@ -26,8 +26,8 @@ mod settings;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use attempt::{Attempt, Failure, Scope};
-pub use attempt::{Request, Response};
+use attempt::{RefreshAttempt, RefreshFailure, RefreshScope};
+pub use attempt::{RefreshRequest, RefreshResponse};
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_module::Application;
@@ -36,7 +36,7 @@ pub use retained::RetainedValues;
 /// Decides which fields are published or announced again.
 pub struct FieldRefresh {
     application: Arc<Application>,
-    state: State,
+    state: RefreshState,
     /// When the next comparison may begin, if one is needed.
     compares_at: Option<Instant>,
     /// When the stored settings are next updated without a comparison.
@@ -53,26 +53,26 @@ pub struct FieldRefresh {
     warning: Option<String>,
 }
 
-enum State {
+enum RefreshState {
     Idle,
-    Resting { attempt: Box<Attempt>, until: Instant },
-    Waiting { attempt: Box<Attempt>, since: Instant },
+    Resting { attempt: Box<RefreshAttempt>, until: Instant },
+    Waiting { attempt: Box<RefreshAttempt>, since: Instant },
 }
 
 /// What the shell reports to [`FieldRefresh`].
-pub enum Input {
+pub enum RefreshInput {
     /// An ingress or egress has reached its broker.
     Connected(ConnectorIndex),
     /// A process or a replica of a program has begun to serve.
     Serving,
-    /// The outcome of the open [`Request`].
-    Response(Response),
+    /// The outcome of the open [`RefreshRequest`].
+    Response(RefreshResponse),
 }
 
 /// What [`FieldRefresh`] needs from the shell.
-pub enum Output {
-    /// The shell must answer each request with an [`Input::Response`].
-    Request(Request),
+pub enum RefreshOutput {
+    /// The shell must answer each request with an [`RefreshInput::Response`].
+    Request(RefreshRequest),
     /// A line for the log.
     Warning(String),
 }
@@ -86,7 +86,7 @@ impl FieldRefresh {
         let is_at_listener = application.at_listener.iter().any(|it| !settings::entities_of(it).is_empty());
         Some(Self {
             application: Arc::clone(application),
-            state: State::Idle,
+            state: RefreshState::Idle,
             compares_at: is_at_listener.then_some(now + SETTLE_TIME),
             reads_settings_at: Some(now),
             owes_announcements: false,
@@ -99,45 +99,45 @@ impl FieldRefresh {
     }
 
     /// Takes an input. Call [`poll_output`](Self::poll_output) afterwards.
-    pub fn handle_input(&mut self, now: Instant, input: Input) {
+    pub fn handle_input(&mut self, now: Instant, input: RefreshInput) {
         match input {
-            Input::Connected(connector) => self.on_connected(now, connector),
-            Input::Serving => {
+            RefreshInput::Connected(connector) => self.on_connected(now, connector),
+            RefreshInput::Serving => {
                 self.serving_since = now;
                 if self.awaits_program {
                     self.compare_by(now + SETTLE_TIME);
                 }
             }
-            Input::Response(response) => self.on_response(now, response),
+            RefreshInput::Response(response) => self.on_response(now, response),
         }
     }
 
     /// Returns the next output that is due at `now`.
-    pub fn poll_output(&mut self, now: Instant) -> Option<Output> {
+    pub fn poll_output(&mut self, now: Instant) -> Option<RefreshOutput> {
         if let Some(warning) = self.warning.take() {
-            return Some(Output::Warning(warning));
+            return Some(RefreshOutput::Warning(warning));
         }
         if now < self.poll_timeout()? {
             return None;
         }
-        let mut attempt = match std::mem::replace(&mut self.state, State::Idle) {
-            State::Resting { attempt, .. } | State::Waiting { attempt, .. } => attempt,
-            State::Idle => self.begin(now),
+        let mut attempt = match std::mem::replace(&mut self.state, RefreshState::Idle) {
+            RefreshState::Resting { attempt, .. } | RefreshState::Waiting { attempt, .. } => attempt,
+            RefreshState::Idle => self.begin(now),
         };
         let Some(request) = attempt.next_request() else {
             self.finish(now, &attempt);
             return self.poll_output(now);
         };
-        self.state = State::Waiting { attempt, since: now };
-        Some(Output::Request(request))
+        self.state = RefreshState::Waiting { attempt, since: now };
+        Some(RefreshOutput::Request(request))
     }
 
     /// When the next output is due.
     pub fn poll_timeout(&self) -> Option<Instant> {
         match self.state {
-            State::Idle => self.compares_at.into_iter().chain(self.reads_settings_at).min(),
-            State::Resting { until, .. } => Some(until),
-            State::Waiting { .. } => None,
+            RefreshState::Idle => self.compares_at.into_iter().chain(self.reads_settings_at).min(),
+            RefreshState::Resting { until, .. } => Some(until),
+            RefreshState::Waiting { .. } => None,
         }
     }
 
@@ -156,20 +156,22 @@ impl FieldRefresh {
         self.compares_at = Some(self.compares_at.map_or(latest, |at| at.min(latest)));
     }
 
-    fn begin(&mut self, now: Instant) -> Box<Attempt> {
-        let mut scope = Scope::Settings;
+    fn begin(&mut self, now: Instant) -> Box<RefreshAttempt> {
+        let mut scope = RefreshScope::Settings;
         if self.compares_at.is_some_and(|at| at <= now) {
-            scope = Scope::Comparison;
+            scope = RefreshScope::Comparison;
             self.compares_at = None;
             self.awaits_program = false;
         }
-        Box::new(Attempt::new(now, &self.application, scope))
+        Box::new(RefreshAttempt::new(now, &self.application, scope))
     }
 
     /// Rests for four times the work of the request. Waiting does not count as work, neither for the broker,
     /// nor for a timeout or a program's start.
-    fn on_response(&mut self, now: Instant, response: Response) {
-        let State::Waiting { mut attempt, since } = std::mem::replace(&mut self.state, State::Idle) else {
+    fn on_response(&mut self, now: Instant, response: RefreshResponse) {
+        let RefreshState::Waiting { mut attempt, since } =
+            std::mem::replace(&mut self.state, RefreshState::Idle)
+        else {
             unreachable!("the shell responds only to a request")
         };
         let mut until = now;
@@ -177,15 +179,17 @@ impl FieldRefresh {
             until += now.saturating_duration_since(since.max(self.serving_since)) * 4;
         }
         attempt.handle_response(response);
-        self.state = State::Resting { attempt, until };
+        self.state = RefreshState::Resting { attempt, until };
     }
 
-    fn finish(&mut self, now: Instant, attempt: &Attempt) {
+    fn finish(&mut self, now: Instant, attempt: &RefreshAttempt) {
         self.reads_settings_at = (!attempt.has_settings()).then_some(now + SETTINGS_PAUSE);
         match attempt.scope {
-            Scope::Settings if self.owes_announcements && attempt.has_settings() => self.compare_by(now),
-            Scope::Settings => {}
-            Scope::Comparison => {
+            RefreshScope::Settings if self.owes_announcements && attempt.has_settings() => {
+                self.compare_by(now)
+            }
+            RefreshScope::Settings => {}
+            RefreshScope::Comparison => {
                 self.owes_announcements = !attempt.has_settings();
                 match &attempt.failure {
                     Some(failure) => self.on_failure(now, attempt.began, failure),
@@ -195,8 +199,8 @@ impl FieldRefresh {
         }
     }
 
-    fn on_failure(&mut self, now: Instant, began: Instant, failure: &Failure) {
-        self.awaits_program = matches!(failure, Failure::Unanswered(_));
+    fn on_failure(&mut self, now: Instant, began: Instant, failure: &RefreshFailure) {
+        self.awaits_program = matches!(failure, RefreshFailure::Unanswered(_));
         if self.awaits_program && self.serving_since > began {
             self.compare_by(now + SETTLE_TIME);
         }

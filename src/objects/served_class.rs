@@ -18,7 +18,7 @@ use crate::encoding::Slot;
 use crate::fields::{State, StoredField};
 use crate::outputs::Output;
 use crate::questions::{QUESTIONS_STATE, TASKS_STATE};
-use crate::shape::{Kind, Shape, Structs, Tracer};
+use crate::shape::{Kind, Shape, ShapeTracer, Structs};
 
 pub(crate) struct ServedClass {
     /// The declared class. Its egresses include those of its published fields.
@@ -35,7 +35,7 @@ impl ServedClass {
         class: Class,
         fields: Vec<Field>,
         make: fn() -> Box<dyn State>,
-        tracer: &mut Tracer,
+        tracer: &mut ShapeTracer,
     ) -> Self {
         let mut served = Self { class, fields: Vec::new(), make, structs: Arc::default() };
         let mut object = make();
@@ -52,7 +52,7 @@ impl ServedClass {
         served
     }
 
-    fn add_field(&mut self, declared: Field, slot: &dyn Slot, tracer: &mut Tracer) {
+    fn add_field(&mut self, declared: Field, slot: &dyn Slot, tracer: &mut ShapeTracer) {
         let shape = slot.shape(tracer);
         if let Some(mistake) = tracer.take_mistake() {
             self.add_mistake(declared.place, &format!("`{}` {mistake}", declared.name));
@@ -207,7 +207,7 @@ fn is_scalar(shape: &Shape) -> bool {
     matches!(shape, Shape::Scalar(_) | Shape::Choice(_)) && shape.kind() != Kind::Unit
 }
 
-fn prepare(method: &mut Method, tracer: &mut Tracer) {
+fn prepare(method: &mut Method, tracer: &mut ShapeTracer) {
     let captures: Vec<&str> = method.topics().flat_map(placeholders_in).collect();
     for parameter in &mut method.parameters {
         if let Role::Value(trace) | Role::Window(_, Some(trace)) = parameter.role {

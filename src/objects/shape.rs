@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 pub(crate) use fogfun_core::admin::objects::Kind;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-pub(crate) use tracer::Tracer;
+pub(crate) use tracer::ShapeTracer;
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(from = "Value", into = "Value")]

@@ -22,7 +22,7 @@ use crate::shape::{Kind, Shape};
 const NUMBER_MAX: i64 = 1_000_000;
 
 /// What an [`App`](crate::App) says about all its objects.
-pub(crate) struct Settings {
+pub(crate) struct AppSettings {
     pub(crate) name: String,
     pub(crate) place: String,
     pub(crate) zone: Option<String>,
@@ -190,8 +190,8 @@ impl Wiring {
         self.mistakes.push(format!("{place}: {text}"));
     }
 
-    pub(crate) fn text(&self, settings: &Settings) -> String {
-        let Settings { name, place, zone, position, port } = settings;
+    pub(crate) fn text(&self, settings: &AppSettings) -> String {
+        let AppSettings { name, place, zone, position, port } = settings;
         let mut documents = Vec::new();
         if let Some(zone) = zone {
             documents.push(document("fogfun.time.v1/settings", &json!({"timeZone": zone}), place));
@@ -221,7 +221,7 @@ impl Wiring {
     }
 
     /// Returns one `module.yaml` ingress document for each broker.
-    fn mqtt_ingresses(&self, Settings { name, place, .. }: &Settings) -> Vec<String> {
+    fn mqtt_ingresses(&self, AppSettings { name, place, .. }: &AppSettings) -> Vec<String> {
         let mut by_broker = BTreeMap::<Option<String>, Entries>::new();
         for (mut entry, place) in self.topics.clone() {
             let broker = entry["broker"].take().as_str().map(str::to_owned);

@@ -18,7 +18,7 @@ pub const CLOCK_PROOF_INTERVAL: Duration = Duration::from_secs(30);
 /// A simultaneous reading of CLOCK_BOOTTIME and runtime time, from which runtime time is computed until the
 /// next boot.
 #[derive(Clone, Copy, Debug, minicbor::Encode, minicbor::Decode)]
-pub struct Clock {
+pub struct ClockAnchor {
     /// CLOCK_BOOTTIME in microseconds.
     #[n(0)]
     boot_us: u64,
@@ -26,7 +26,7 @@ pub struct Clock {
     runtime_us: u64,
 }
 
-impl Clock {
+impl ClockAnchor {
     /// A clock that shows `runtime` now.
     pub fn start(runtime: Instant) -> Self {
         Self { boot_us: boot_micros(), runtime_us: runtime.as_micros() }
@@ -150,12 +150,12 @@ fn micros(time: Timespec) -> u64 {
 /// The driver of `embassy_time`. Thread 0 waits for its timers, so they need no thread of their own.
 #[derive(Debug)]
 pub(crate) struct ClockDriver {
-    clock: OnceLock<std::sync::Arc<Clock>>,
-    timers: Mutex<Timers>,
+    clock: OnceLock<std::sync::Arc<ClockAnchor>>,
+    timers: Mutex<TimerQueue>,
 }
 
 #[derive(Debug)]
-struct Timers {
+struct TimerQueue {
     /// Due times in microseconds, with their wakers. Unordered, because there are few.
     wakers: Vec<(u64, Waker)>,
     /// The waker of thread 0 while it sleeps. Setting a new timer wakes it, so that it recomputes its
@@ -165,7 +165,7 @@ struct Timers {
 
 embassy_time_driver::time_driver_impl!(static DRIVER: ClockDriver = ClockDriver {
     clock: OnceLock::new(),
-    timers: Mutex::new(Timers { wakers: Vec::new(), waiting: None }),
+    timers: Mutex::new(TimerQueue { wakers: Vec::new(), waiting: None }),
 });
 
 impl embassy_time_driver::Driver for ClockDriver {
@@ -205,7 +205,7 @@ mod tests {
 
     #[test]
     fn time_continues_from_the_start() {
-        let clock = Clock::start(Instant::from_millis(5_000));
+        let clock = ClockAnchor::start(Instant::from_millis(5_000));
         let first = clock.now();
         let second = clock.now();
         assert!(Instant::from_millis(5_000) <= first && first <= second);

@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Point {
+pub enum FailPoint {
     /// An entry is written to the log and not yet synced.
     AfterWrite,
     /// An entry is synced, and the store has not reported it yet.
@@ -31,7 +31,7 @@ pub const IS_BUILT_IN: bool = cfg!(any(debug_assertions, feature = "failpoints")
 static ARMED: OnceLock<Option<ArmedPoint>> = OnceLock::new();
 
 struct ArmedPoint {
-    point: Point,
+    point: FailPoint,
     name: String,
     passings_left: AtomicU64,
 }
@@ -54,25 +54,25 @@ pub fn arm() {
 }
 
 /// Kills the process if this point is armed and its count is reached.
-pub fn pass(point: Point) {
+pub fn pass(point: FailPoint) {
     let Some(Some(armed)) = IS_BUILT_IN.then(|| ARMED.get()).flatten() else { return };
     if armed.point == point && armed.passings_left.fetch_sub(1, Ordering::Relaxed) == 1 {
         die(&armed.name);
     }
 }
 
-pub fn is_armed(point: Point) -> bool {
+pub fn is_armed(point: FailPoint) -> bool {
     IS_BUILT_IN && matches!(ARMED.get(), Some(Some(armed)) if armed.point == point)
 }
 
-fn named(name: &str) -> Option<Point> {
+fn named(name: &str) -> Option<FailPoint> {
     Some(match name {
-        "after-write" => Point::AfterWrite,
-        "after-sync" => Point::AfterSync,
-        "before-pubrec" => Point::BeforePubrec,
-        "after-pubrec" => Point::AfterPubrec,
-        "during-fold" => Point::DuringFold,
-        "at-segment-release" => Point::AtSegmentRelease,
+        "after-write" => FailPoint::AfterWrite,
+        "after-sync" => FailPoint::AfterSync,
+        "before-pubrec" => FailPoint::BeforePubrec,
+        "after-pubrec" => FailPoint::AfterPubrec,
+        "during-fold" => FailPoint::DuringFold,
+        "at-segment-release" => FailPoint::AtSegmentRelease,
         _ => return None,
     })
 }

@@ -18,7 +18,7 @@ pub const BATCHES_WAITING_MAX: usize = 256;
 /// A queue with any number of producers and one consumer, which is a thread or a task.
 #[derive(Debug)]
 pub struct Inbox<T> {
-    inner: Mutex<Inner<T>>,
+    inner: Mutex<InboxState<T>>,
     /// Signals the consumer's thread that an item arrived.
     filled: Condvar,
     /// Signals blocked producers that there is room.
@@ -28,7 +28,7 @@ pub struct Inbox<T> {
 impl<T> Default for Inbox<T> {
     fn default() -> Self {
         Self {
-            inner: Mutex::new(Inner {
+            inner: Mutex::new(InboxState {
                 items: VecDeque::new(),
                 consumer: None,
                 consumer_sleeps: false,
@@ -114,7 +114,7 @@ impl<T> Inbox<T> {
         self.lock().closed
     }
 
-    fn take_all(&self, inner: &mut Inner<T>, items: &mut VecDeque<T>) {
+    fn take_all(&self, inner: &mut InboxState<T>, items: &mut VecDeque<T>) {
         inner.is_woken = false;
         if items.is_empty() {
             std::mem::swap(items, &mut inner.items);
@@ -127,7 +127,7 @@ impl<T> Inbox<T> {
     }
 
     /// Wakes the consumer once per sleep, and after unlocking: otherwise it would block on the lock at once.
-    fn wake_consumer(&self, mut inner: MutexGuard<'_, Inner<T>>) {
+    fn wake_consumer(&self, mut inner: MutexGuard<'_, InboxState<T>>) {
         let sleeps = std::mem::take(&mut inner.consumer_sleeps);
         let waker = inner.consumer.take();
         drop(inner);
@@ -139,13 +139,13 @@ impl<T> Inbox<T> {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner<T>> {
+    fn lock(&self) -> MutexGuard<'_, InboxState<T>> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[derive(Debug)]
-struct Inner<T> {
+struct InboxState<T> {
     items: VecDeque<T>,
     /// The consumer's task, while it waits.
     consumer: Option<Waker>,

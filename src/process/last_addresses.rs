@@ -32,17 +32,17 @@ pub fn keep_in(data: &Path) {
 }
 
 struct KnownAddresses {
-    table: Mutex<Table>,
+    table: Mutex<AddressCache>,
     saving: Mutex<()>,
 }
 
-struct Table {
-    names: BTreeMap<String, Name>,
+struct AddressCache {
+    names: BTreeMap<String, CachedHost>,
     file: Option<PathBuf>,
 }
 
 #[derive(Default)]
-struct Name {
+struct CachedHost {
     addresses: Vec<SocketAddr>,
     /// Whether a thread is already waiting for the name server's answer for this name. No second one is
     /// started then, so that threads do not pile up while the server is silent.
@@ -54,7 +54,10 @@ struct Name {
 
 impl KnownAddresses {
     const fn new() -> Self {
-        Self { table: Mutex::new(Table { names: BTreeMap::new(), file: None }), saving: Mutex::new(()) }
+        Self {
+            table: Mutex::new(AddressCache { names: BTreeMap::new(), file: None }),
+            saving: Mutex::new(()),
+        }
     }
 
     fn keep_in(&self, file: PathBuf) {
@@ -63,7 +66,10 @@ impl KnownAddresses {
         for line in String::from_utf8_lossy(&text).lines().take(NAMES_MAX) {
             let Some((host, words)) = line.split_once(' ') else { continue };
             let saved: Vec<SocketAddr> = words.split(' ').filter_map(|word| word.parse().ok()).collect();
-            table.names.insert(host.to_owned(), Name { addresses: saved.clone(), saved, ..Name::default() });
+            table.names.insert(
+                host.to_owned(),
+                CachedHost { addresses: saved.clone(), saved, ..CachedHost::default() },
+            );
         }
         table.file = Some(file);
     }
@@ -73,7 +79,8 @@ impl KnownAddresses {
         host: &str,
         ask: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
     ) -> io::Result<Vec<SocketAddr>> {
-        let last = |name: &mut Name| (name.addresses.clone(), std::mem::replace(&mut name.is_asked, true));
+        let last =
+            |name: &mut CachedHost| (name.addresses.clone(), std::mem::replace(&mut name.is_asked, true));
         let known = self.lock().names.get_mut(host).filter(|name| !name.addresses.is_empty()).map(last);
         let Some((last, was_asked)) = known else { return self.note(host, ask(host)) };
         if was_asked {
@@ -122,21 +129,21 @@ impl KnownAddresses {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Table> {
+    fn lock(&self) -> MutexGuard<'_, AddressCache> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Table {
+impl AddressCache {
     fn text(&self) -> String {
-        let line = |(host, name): (&String, &Name)| {
+        let line = |(host, name): (&String, &CachedHost)| {
             name.saved.iter().fold(host.clone(), |line, address| format!("{line} {address}")) + "\n"
         };
         self.names.iter().map(line).collect()
     }
 }
 
-impl Name {
+impl CachedHost {
     /// Returns whether the file must be written, because the name has a new address and its last save is long
     /// enough ago. If so, notes the addresses as saved.
     fn begin_save(&mut self) -> bool {

@@ -32,7 +32,7 @@ pub fn spawn_thread(name: &str, body: impl FnOnce() + Send + 'static) -> io::Res
 /// An error of [`spawn_thread`].
 #[derive(Debug, thiserror::Error)]
 #[error("cannot start a thread: {0}")]
-pub struct NoThread(#[source] pub io::Error);
+pub struct SpawnError(#[source] pub io::Error);
 
 /// Runs work that blocks on smol's pool of threads. The caller does not wait for it.
 pub fn detach(work: impl FnOnce() + Send + 'static) {

@@ -30,12 +30,12 @@ pub(super) struct WaitingTicks {
     #[n(2)]
     last_ms: u64,
     #[cbor(skip)]
-    pub(super) readiness: Readiness,
+    pub(super) readiness: TickReadiness,
 }
 
 /// What the connector knows about whether an id has handled its previous tick.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(super) enum Readiness {
+pub(super) enum TickReadiness {
     #[default]
     Unknown,
     Asked,
@@ -89,15 +89,15 @@ impl BusyIds {
     /// Takes an id's first waiting tick, in order to send it.
     pub(super) fn take_first(&mut self, id: &str) -> Option<Tick> {
         let waiting = self.0.get_mut(id)?;
-        if waiting.readiness == Readiness::Ready {
-            waiting.readiness = Readiness::Unknown;
+        if waiting.readiness == TickReadiness::Ready {
+            waiting.readiness = TickReadiness::Unknown;
         }
         waiting.pop()
     }
 
     pub(super) fn note_ready(&mut self, id: &str) {
         if let Some(waiting) = self.0.get_mut(id) {
-            waiting.readiness = Readiness::Ready;
+            waiting.readiness = TickReadiness::Ready;
         }
     }
 

@@ -13,7 +13,7 @@ pub enum ClockTrust {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Clock {
+pub(super) struct WallClockState {
     reading: WallClock,
     pub(super) is_trusted: bool,
     /// The Unix time since which the clock has been trusted, or untrusted, as it is now. Earlier ticks count
@@ -21,7 +21,7 @@ pub(super) struct Clock {
     pub(super) since_ms: u64,
 }
 
-impl Clock {
+impl WallClockState {
     /// Applies a new reading of the wall clock. An untrusted reading is raised to at least the time of the
     /// clock `before`, or to `reached_ms` if there is none.
     pub(super) fn follow(

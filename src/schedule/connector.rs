@@ -9,7 +9,9 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ConnectorStatus, DeadLetterKind, ScheduleStatus};
 use fogfun_core::connector::format::JSON_TYPENAME;
-use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, IdPage, IdQuery, Ids, IntakeState};
+use fogfun_core::connector::io::{
+    ConnectorInput, ConnectorNotice, IdPage, IdQuery, IdSelection, IntakeState,
+};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, DeadLetterReason,
     DecodedRecord, UNDECODED_TYPENAME, WorkerApi,
@@ -19,18 +21,18 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{Envelope, encode};
-use fogfun_core::support::Feature;
+use fogfun_core::support::DataFeature;
 use fogfun_core::value::key_group::named;
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::busy_ids::Readiness;
-use super::clock::Clock;
-use super::lateness::Lateness;
-use super::rule::Rule;
+use super::busy_ids::TickReadiness;
+use super::clock::WallClockState;
+use super::lateness::MissedTickDetector;
+use super::rule::ScheduleRule;
 use super::tick::Tick;
-use super::ticks::{Progress, TickCutoffs, TickInProgress, Ticks};
+use super::ticks::{ScheduleProgress, TickCutoffs, TickGenerator, TickInProgress};
 use super::{MissedTickPolicy, Schedule, SchedulesConfig};
 
 impl ConnectorConfig for SchedulesConfig {
@@ -46,8 +48,8 @@ impl ConnectorConfig for SchedulesConfig {
         "the clock".to_owned()
     }
 
-    fn open(self: Arc<Self>, _: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
-        Box::new(Schedules::new(self, &opening.stored))
+    fn open(self: Arc<Self>, _: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {
+        Box::new(ScheduleConnector::new(self, &start.stored))
     }
 
     fn detail(&self) -> Option<String> {
@@ -68,16 +70,16 @@ impl ConnectorConfig for SchedulesConfig {
     }
 }
 
-struct Schedules {
+struct ScheduleConnector {
     config: Arc<SchedulesConfig>,
     lanes: Vec<TargetProgress>,
     /// The stored progress of schedules that the module no longer has, by number.
-    removed: Vec<(u64, Progress)>,
+    removed: Vec<(u64, ScheduleProgress)>,
     /// Warnings that have yet to be passed to the worker.
     events: Vec<(AlarmKind, String)>,
     /// `None` until the first reading of the wall clock has arrived.
-    clock: Option<Clock>,
-    lateness: Lateness,
+    clock: Option<WallClockState>,
+    lateness: MissedTickDetector,
     /// Whether any schedule has more missed ticks to count, which can take several calls after a long
     /// downtime.
     is_counting: bool,
@@ -95,7 +97,7 @@ struct TargetProgress {
     target: TypeName,
     /// The hash of the schedule and the target, which identifies their progress in storage.
     number: u64,
-    ticks: Ticks,
+    ticks: TickGenerator,
     query: QueryState,
 }
 
@@ -107,10 +109,10 @@ enum QueryState {
     Answered(IdPage),
 }
 
-impl Schedules {
+impl ScheduleConnector {
     fn new(config: Arc<SchedulesConfig>, stored: &[(Vec<u8>, Vec<u8>)]) -> Self {
         let mut lanes = Vec::new();
-        let mut removed = Vec::<(u64, Progress)>::new();
+        let mut removed = Vec::<(u64, ScheduleProgress)>::new();
         let mut events = Vec::new();
         for (key, value) in stored {
             if let Some(Key::Accepted { incarnation: INCARNATION, number, .. }) = Key::decode(key) {
@@ -129,7 +131,8 @@ impl Schedules {
             for target in schedule.targets.iter().cloned() {
                 let number = xxh3_64_with_seed(target.as_str().as_bytes(), schedule.number);
                 let own = removed.iter().position(|(stored, _)| *stored == number);
-                let ticks = Ticks::new(schedule, &config.zone, own.map(|at| removed.swap_remove(at).1));
+                let ticks =
+                    TickGenerator::new(schedule, &config.zone, own.map(|at| removed.swap_remove(at).1));
                 lanes.push(TargetProgress {
                     schedule: index,
                     target,
@@ -154,7 +157,7 @@ impl Schedules {
             removed,
             events,
             clock: None,
-            lateness: Lateness::default(),
+            lateness: MissedTickDetector::default(),
             is_counting: false,
             is_intake_open: true,
             are_functions_away: false,
@@ -184,7 +187,7 @@ impl Schedules {
 
         let TargetProgress { ticks, query, .. } = &mut self.lanes[number];
         let ids = if let Some(TickInProgress { after, .. }) = &ticks.progress.sending {
-            Ids::After(after.clone())
+            IdSelection::After(after.clone())
         } else {
             match (ticks.poll(schedule, &config.zone, moment), &schedule.id) {
                 (None, _) => {
@@ -194,12 +197,12 @@ impl Schedules {
                 (Some(tick), Some(id)) => {
                     self.send_earlier_ticks(number, id, tick, worker);
                     accept(&self.lanes[number].target, id, &config.message(schedule, tick), worker);
-                    Ids::Only(id.clone())
+                    IdSelection::Only(id.clone())
                 }
                 (Some(tick), None) => {
                     ticks.progress.sending = Some(TickInProgress { tick, after: Vec::new() });
                     ticks.is_dirty = true;
-                    Ids::After(Vec::new())
+                    IdSelection::After(Vec::new())
                 }
             }
         };
@@ -218,7 +221,7 @@ impl Schedules {
         let is_requested = tick.time_ms != lane.ticks.progress.last_ms;
         let may_wait = schedule.missed != MissedTickPolicy::All
             && !page.busy.is_empty()
-            && worker.shared().features().has(Feature::WaitingTicks);
+            && worker.shared().features().has(DataFeature::WaitingTicks);
         let message = config.message(schedule, tick);
         for address in &page.addresses {
             let id = address.id();
@@ -257,7 +260,7 @@ impl Schedules {
     fn advance_busy_ids(&mut self, number: usize, moment: TickCutoffs, worker: &mut dyn WorkerApi) {
         let mut ready = Vec::new();
         for (id, waiting) in self.lanes[number].ticks.progress.busy_ids.iter() {
-            if waiting.readiness == Readiness::Ready
+            if waiting.readiness == TickReadiness::Ready
                 && waiting.overdue_ms(moment.now_ms).is_some_and(|time_ms| moment.releases(time_ms))
             {
                 ready.extend(waiting.first().map(|tick| (id.clone(), tick)));
@@ -293,9 +296,14 @@ impl Schedules {
         for (number, TargetProgress { schedule, target, ticks, .. }) in self.lanes.iter_mut().enumerate() {
             let schedule = &self.config.schedules[*schedule];
             for (id, waiting) in ticks.progress.busy_ids.iter_mut() {
-                if waiting.readiness == Readiness::Unknown && waiting.first().is_some() {
-                    worker.functions().list_ids(id_query(number, schedule, target, Ids::Only(id.into())));
-                    waiting.readiness = Readiness::Asked;
+                if waiting.readiness == TickReadiness::Unknown && waiting.first().is_some() {
+                    worker.functions().list_ids(id_query(
+                        number,
+                        schedule,
+                        target,
+                        IdSelection::Only(id.into()),
+                    ));
+                    waiting.readiness = TickReadiness::Asked;
                 }
             }
         }
@@ -356,15 +364,17 @@ impl TargetProgress {
     }
 }
 
-impl Connector for Schedules {
+impl Connector for ScheduleConnector {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         let schedules = &self.config.schedules;
         match input {
             ConnectorInput::Notice(ConnectorNotice::Clock(reading)) => {
-                let intervals =
-                    self.lanes.iter().filter(|it| matches!(schedules[it.schedule].rule, Rule::Every(_)));
+                let intervals = self
+                    .lanes
+                    .iter()
+                    .filter(|it| matches!(schedules[it.schedule].rule, ScheduleRule::Every(_)));
                 let reached_ms = intervals.map(|lane| lane.ticks.progress.last_ms).max().unwrap_or(0);
-                self.clock = Some(Clock::follow(self.clock, reading, self.config.trust, reached_ms));
+                self.clock = Some(WallClockState::follow(self.clock, reading, self.config.trust, reached_ms));
             }
             ConnectorInput::Notice(ConnectorNotice::Functions { are_away }) => {
                 self.are_functions_away = are_away
@@ -515,7 +525,7 @@ impl TickMessage {
     }
 }
 
-fn id_query(number: usize, schedule: &Schedule, target: &TypeName, ids: Ids) -> IdQuery {
+fn id_query(number: usize, schedule: &Schedule, target: &TypeName, ids: IdSelection) -> IdQuery {
     IdQuery { number, function_type: target.clone(), ids, header: (SCHEDULE, schedule.name.as_str().into()) }
 }
 

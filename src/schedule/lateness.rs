@@ -4,11 +4,11 @@
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::TimerHold;
 
-use super::clock::Clock;
+use super::clock::WallClockState;
 use super::ticks::TickCutoffs;
 
 #[derive(Default)]
-pub(super) struct Lateness {
+pub(super) struct MissedTickDetector {
     hold: TimerHold,
     grace: Option<GracePeriod>,
 }
@@ -22,14 +22,14 @@ struct GracePeriod {
     until: Instant,
 }
 
-impl Lateness {
+impl MissedTickDetector {
     pub(super) fn set_hold(&mut self, now: Instant, hold: TimerHold) {
         let until = if hold == TimerHold::Nothing { now + MISSED_AFTER } else { Instant::MAX };
         self.grace = Some(GracePeriod { from: self.judged_at(now), until });
         self.hold = hold;
     }
 
-    pub(super) fn moment(&self, now: Instant, clock: Clock) -> TickCutoffs {
+    pub(super) fn moment(&self, now: Instant, clock: WallClockState) -> TickCutoffs {
         let now_ms = clock.unix_ms(now);
         let allowed = now.saturating_duration_since(self.judged_at(now)) + MISSED_AFTER;
         let missed_before_ms = clock.since_ms.max(now_ms.saturating_sub(allowed.as_millis()));

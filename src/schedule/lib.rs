@@ -33,7 +33,7 @@ pub mod zone;
 
 pub use clock::{ClockTrust, EARLIEST_MS};
 use fogfun_core::value::TypeName;
-use rule::Rule;
+use rule::ScheduleRule;
 use smol_str::SmolStr;
 use zone::Zone;
 
@@ -52,7 +52,7 @@ pub struct Schedule {
     pub name: String,
     /// A hash of name, rule and id. If it changes, the schedule starts without its stored progress.
     pub number: u64,
-    pub rule: Rule,
+    pub rule: ScheduleRule,
     pub targets: Vec<TypeName>,
     /// The id that gets the ticks; `None` sends them to every id that has state.
     pub id: Option<SmolStr>,

@@ -8,24 +8,24 @@ use solar_positioning::{Horizon, Location, SolarEvents};
 use super::zone::Zone;
 
 #[derive(Clone, Debug)]
-pub enum Rule {
+pub enum ScheduleRule {
     Cron(Box<Cron>),
     /// Whenever Unix time is a multiple of this many milliseconds.
     Every(u64),
-    Sun(Sun),
+    Sun(SunRule),
     /// Each time that the node starts or takes over as a cluster's leader.
     Start,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Sun {
+pub struct SunRule {
     pub location: Location,
     pub horizon: Horizon,
     pub is_rising: bool,
     pub offset_ms: i64,
 }
 
-impl Rule {
+impl ScheduleRule {
     /// As in Vixie cron, a time without `*` or `/` fires once in an hour that is skipped or repeated. Day
     /// and weekday must both match if one of them begins with `*`, and else either. As in Quartz,
     /// `5/15` means `5-59/15`, and `/15` means `*/15`.
@@ -57,7 +57,7 @@ impl Rule {
     }
 }
 
-impl Sun {
+impl SunRule {
     /// Searches whole days of UTC, so that an event has the same time wherever a search begins.
     fn next(self, after_ms: u64) -> Option<u64> {
         let Self { location, horizon, is_rising, offset_ms } = self;

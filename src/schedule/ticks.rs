@@ -1,14 +1,14 @@
 //! The progress of one schedule: which tick is next, and which were missed.
 //!
-//! Invariant: each tick up to `last_ms` was either returned by [`poll`](Ticks::poll), or counted in the
+//! Invariant: each tick up to `last_ms` was either returned by [`poll`](TickGenerator::poll), or counted in the
 //! `missed` of a later one, or is counted in `skipped`.
 
 use fogfun_core::connector::io::TimerHold;
 use minicbor::{Decode, Encode};
 
 use super::busy_ids::BusyIds;
-use super::clock::Clock;
-use super::rule::Rule;
+use super::clock::WallClockState;
+use super::rule::ScheduleRule;
 use super::tick::Tick;
 use super::zone::Zone;
 use super::{MissedTickPolicy, Schedule};
@@ -16,7 +16,7 @@ use super::{MissedTickPolicy, Schedule};
 /// The progress of a schedule, as it is stored with each commit that changes it.
 #[derive(Encode, Decode, Clone, Default, PartialEq, Eq, Debug)]
 #[cbor(map)]
-pub(super) struct Progress {
+pub(super) struct ScheduleProgress {
     /// The Unix time of the last tick in milliseconds, or else the time at which the schedule began.
     #[n(0)]
     pub(super) last_ms: u64,
@@ -43,8 +43,8 @@ pub(super) struct TickInProgress {
     pub(super) after: Vec<u8>,
 }
 
-pub(super) struct Ticks {
-    pub(super) progress: Progress,
+pub(super) struct TickGenerator {
+    pub(super) progress: ScheduleProgress,
     /// Whether `progress` has changed, and must be stored with the next commit.
     pub(super) is_dirty: bool,
     request: ExtraTick,
@@ -65,7 +65,7 @@ enum ExtraTick {
 /// within one call of the connector.
 #[derive(Clone, Copy)]
 pub(super) struct TickCutoffs {
-    pub(super) clock: Clock,
+    pub(super) clock: WallClockState,
     pub(super) now_ms: u64,
     /// The ticks before this time count as missed.
     pub(super) missed_before_ms: u64,
@@ -80,14 +80,18 @@ impl TickCutoffs {
     }
 }
 
-impl Ticks {
-    pub(super) fn new(schedule: &Schedule, zone: &Zone, stored: Option<Progress>) -> Self {
+impl TickGenerator {
+    pub(super) fn new(schedule: &Schedule, zone: &Zone, stored: Option<ScheduleProgress>) -> Self {
         Self {
             next_ms: stored.as_ref().and_then(|progress| schedule.rule.next(progress.last_ms, zone)),
             has_begun: stored.is_some(),
             progress: stored.unwrap_or_default(),
             is_dirty: false,
-            request: if matches!(schedule.rule, Rule::Start) { ExtraTick::New } else { ExtraTick::None },
+            request: if matches!(schedule.rule, ScheduleRule::Start) {
+                ExtraTick::New
+            } else {
+                ExtraTick::None
+            },
         }
     }
 
@@ -97,7 +101,7 @@ impl Ticks {
 
     /// The time of the first tick that is due and has not reached all its ids. It may yet turn out to be
     /// missed.
-    pub(super) fn overdue_ms(&self, schedule: &Schedule, clock: Clock, now_ms: u64) -> Option<u64> {
+    pub(super) fn overdue_ms(&self, schedule: &Schedule, clock: WallClockState, now_ms: u64) -> Option<u64> {
         if let Some(sending) = &self.progress.sending {
             return Some(sending.tick.time_ms.min(now_ms));
         }
@@ -114,7 +118,7 @@ impl Ticks {
     }
 
     /// When the next tick is due; `None` while the schedule waits for the clock.
-    pub(super) fn next_ms(&self, schedule: &Schedule, clock: Clock) -> Option<u64> {
+    pub(super) fn next_ms(&self, schedule: &Schedule, clock: WallClockState) -> Option<u64> {
         if !clock.is_trusted && schedule.rule.is_time_of_day() {
             return None;
         }
@@ -128,14 +132,14 @@ impl Ticks {
 
     /// Begins the schedule. A time-of-day schedule waits for a trusted clock. An interval also restarts
     /// if the clock was set back so far that it would stall.
-    pub(super) fn follow(&mut self, schedule: &Schedule, zone: &Zone, clock: Clock, now_ms: u64) {
+    pub(super) fn follow(&mut self, schedule: &Schedule, zone: &Zone, clock: WallClockState, now_ms: u64) {
         if matches!(self.request, ExtraTick::New) {
             self.request = ExtraTick::At(now_ms);
         }
         self.progress.last_ms = match schedule.rule {
-            Rule::Start => return,
-            Rule::Cron(_) | Rule::Sun(_) if self.has_begun || !clock.is_trusted => return,
-            Rule::Every(_) if self.has_begun && !self.is_ahead_of(now_ms) => {
+            ScheduleRule::Start => return,
+            ScheduleRule::Cron(_) | ScheduleRule::Sun(_) if self.has_begun || !clock.is_trusted => return,
+            ScheduleRule::Every(_) if self.has_begun && !self.is_ahead_of(now_ms) => {
                 if !self.progress.began_by_guess || !clock.is_trusted {
                     return;
                 }
@@ -187,7 +191,7 @@ impl Ticks {
             self.progress.last_ms = due_ms;
             self.next_ms = next_ms;
             self.progress.skipped += 1;
-            if let Rule::Every(period_ms) = schedule.rule {
+            if let ScheduleRule::Every(period_ms) = schedule.rule {
                 let further = ((missed_before_ms - due_ms) / period_ms).saturating_sub(2);
                 self.progress.skipped += further;
                 self.progress.last_ms += further * period_ms;

@@ -56,8 +56,8 @@ pub(super) fn counting_by_program(more: &str) -> (Arc<Application>, Endpoint) {
 fn remote(yaml: &str) -> (Arc<Application>, Endpoint) {
     let make = |name: &TypeName| -> Option<Box<dyn StatefulFunction>> {
         match name.as_str() {
-            "sim/counter" | "sim/stuck" => Some(Box::new(Counter::new())),
-            "sim/mirror" => Some(Box::new(Mirror::new())),
+            "sim/counter" | "sim/stuck" => Some(Box::new(CounterFunction::new())),
+            "sim/mirror" => Some(Box::new(MirrorFunction::new())),
             _ => None,
         }
     };
@@ -76,7 +76,12 @@ pub(super) fn linked(module: Module, yaml: &str) -> Arc<Application> {
 /// The application's functions and its `module.yaml`.
 pub fn module(qos_in: u8, qos_out: u8) -> (Module, String) {
     let yaml = yaml(qos_in, qos_out);
-    (Module::new().function("sim/counter", Counter::new).function("sim/mirror", Mirror::new), yaml)
+    (
+        Module::new()
+            .function("sim/counter", CounterFunction::new)
+            .function("sim/mirror", MirrorFunction::new),
+        yaml,
+    )
 }
 
 /// The `module.yaml`. With QoS 2 it has no `messageId`, because records must count once without it.
@@ -140,19 +145,19 @@ pub fn without_repeats(received: &[Publish]) -> Vec<Publish> {
 /// Records with these payloads count, and make the function publish to a topic that the broker rejects.
 pub const MISNAMES: [&str; 2] = ["misnames", "misnames in a way that only the broker knows"];
 
-struct Counter {
+struct CounterFunction {
     count: PersistedValue<i64>,
     /// Ids whose first message has failed once. A panic or crash clears the set, so the message fails again.
     failed: BTreeSet<String>,
 }
 
-impl Counter {
+impl CounterFunction {
     fn new() -> Self {
         Self { count: PersistedValue::new("count"), failed: BTreeSet::new() }
     }
 }
 
-impl StatefulFunction for Counter {
+impl StatefulFunction for CounterFunction {
     fn invoke(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
         let id = context.self_address().id().to_owned();
         match message.get::<String>()?.as_str() {
@@ -185,19 +190,19 @@ impl StatefulFunction for Counter {
     }
 }
 
-struct Mirror {
+struct MirrorFunction {
     count: PersistedValue<i64>,
     /// The last number that the counter sent.
     last: PersistedValue<i64>,
 }
 
-impl Mirror {
+impl MirrorFunction {
     fn new() -> Self {
         Self { count: PersistedValue::new("count"), last: PersistedValue::new("last") }
     }
 }
 
-impl StatefulFunction for Mirror {
+impl StatefulFunction for MirrorFunction {
     fn invoke(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
         let sent: i64 = message.get()?;
         if sent != DELAYED {

@@ -10,7 +10,7 @@
 //! paste the table here. Library tests cannot check it, because they are built with smaller
 //! [`limits`](fogfun_core::limits).
 
-use super::workload::{Case, CaseError, Workload};
+use super::workload::{CaseError, SimulationCase, Workload};
 
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
@@ -27,7 +27,7 @@ pub fn check() -> Result<(), GoldenError> {
     let mut lines = String::new();
     let mut is_same = true;
     for (workload, seed, hash) in RUNS {
-        let found = Case::new(workload, seed).run()?.trace;
+        let found = SimulationCase::new(workload, seed).run()?.trace;
         is_same &= found == hash;
         lines += &format!("    (Workload::{workload:?}, {seed}, 0x{found:016x}),\n");
     }

@@ -8,14 +8,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use fogfun_core::function::panic_text;
 
-use super::simulation::Recorder;
+use super::simulation::RecentEvents;
 use super::swarm::Trouble;
-use super::workload::{Case, CaseError, FaultSelection, PassedRun};
+use super::workload::{CaseError, FaultSelection, PassedRun, SimulationCase};
 
 /// A failing case after shrinking.
 #[derive(Clone, Debug)]
 pub struct ShrunkCase {
-    pub case: Case,
+    pub case: SimulationCase,
     pub reason: String,
     pub events: Vec<String>,
     /// How many runs the shrinking took.
@@ -23,22 +23,26 @@ pub struct ShrunkCase {
 }
 
 /// Runs a case, and reports a failed assertion in a state machine like any other failure.
-pub fn attempt(case: &Case, recorder: Option<Recorder>) -> Result<PassedRun, CaseError> {
+pub fn attempt(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<PassedRun, CaseError> {
     catch_unwind(AssertUnwindSafe(|| case.run_recorded(recorder)))
         .unwrap_or_else(|payload| Err(CaseError::Assertion(panic_text(&*payload))))
 }
 
 /// Makes a failing case smaller; `None` if it does not fail.
-pub fn shrink(case: &Case) -> Option<ShrunkCase> {
+pub fn shrink(case: &SimulationCase) -> Option<ShrunkCase> {
     let mut tries = 0;
     let case = smaller(case, &mut tries, &mut |candidate| attempt(candidate, None).is_err());
-    let recorder = Recorder::default();
+    let recorder = RecentEvents::default();
     let reason = attempt(&case, Some(recorder.clone())).err()?.to_string();
     Some(ShrunkCase { case, reason, events: recorder.lines(), tries: tries + 1 })
 }
 
-fn smaller(case: &Case, tries: &mut u32, fails: &mut dyn FnMut(&Case) -> bool) -> Case {
-    let mut fails = |candidate: &Case| {
+fn smaller(
+    case: &SimulationCase,
+    tries: &mut u32,
+    fails: &mut dyn FnMut(&SimulationCase) -> bool,
+) -> SimulationCase {
+    let mut fails = |candidate: &SimulationCase| {
         *tries += 1;
         *tries <= TRIES_MAX && fails(candidate)
     };
@@ -55,11 +59,11 @@ fn smaller(case: &Case, tries: &mut u32, fails: &mut dyn FnMut(&Case) -> bool) -
     least
 }
 
-fn shrink_records(least: &mut Case, fails: &mut dyn FnMut(&Case) -> bool) {
+fn shrink_records(least: &mut SimulationCase, fails: &mut dyn FnMut(&SimulationCase) -> bool) {
     let mut too_few = 0;
     while too_few + 1 < least.records {
         let records = too_few + (least.records - too_few) / 2;
-        let candidate = Case { records, ..least.clone() };
+        let candidate = SimulationCase { records, ..least.clone() };
         if fails(&candidate) {
             *least = candidate;
         } else {
@@ -78,8 +82,8 @@ mod tests {
 
     #[test]
     fn what_is_not_needed_is_left_out() {
-        let case = Case::new(Workload::Counting, 1);
-        let fails = |candidate: &Case| {
+        let case = SimulationCase::new(Workload::Counting, 1);
+        let fails = |candidate: &SimulationCase| {
             candidate.records >= 17
                 && !candidate.without.contains(&Trouble::Crash)
                 && !candidate.without.contains(&Trouble::LostTail)
@@ -94,7 +98,7 @@ mod tests {
 
     #[test]
     fn what_never_fails_again_stays_whole() {
-        let case = Case::new(Workload::Trees, 1);
+        let case = SimulationCase::new(Workload::Trees, 1);
         assert_eq!(smaller(&case, &mut 0, &mut |_| false), case);
     }
 }

@@ -36,8 +36,8 @@ use transcript::Transcript;
 
 use super::client::Client;
 use super::device::{Device, DeviceBehaviour};
-use super::simulation::sabotage::Sabotage;
-use super::simulation::{Plan, Recorder, Simulation};
+use super::simulation::sabotage::PlantedBug;
+use super::simulation::{RecentEvents, Simulation, SimulationPlan};
 use super::swarm::{self, Trouble};
 use super::web_server::Service;
 
@@ -85,7 +85,7 @@ pub struct Run {
     services: Vec<(String, Service)>,
     allows_dead_letters: bool,
     without: BTreeSet<Trouble>,
-    sabotage: Sabotage,
+    sabotage: PlantedBug,
     transcript: Transcript,
 }
 
@@ -115,7 +115,7 @@ impl Run {
             services: Vec::new(),
             allows_dead_letters: false,
             without: BTreeSet::new(),
-            sabotage: Sabotage::None,
+            sabotage: PlantedBug::None,
             transcript,
         })
     }
@@ -244,7 +244,7 @@ impl Run {
 
     /// Plants a mistake between the state machines, to test that the run detects it.
     #[cfg(test)]
-    fn plant(mut self, sabotage: Sabotage) -> Self {
+    fn plant(mut self, sabotage: PlantedBug) -> Self {
         self.sabotage = sabotage;
         self
     }
@@ -254,7 +254,7 @@ impl Run {
     /// # Errors
     /// Returns the failed expectation, and the last records, calls, results and faults.
     pub fn seed(&self, seed: u64) -> Result<(), RunFailure> {
-        let attempt = |recorder: Option<Recorder>| {
+        let attempt = |recorder: Option<RecentEvents>| {
             catch_unwind(AssertUnwindSafe(|| self.run(seed, recorder)))
                 .unwrap_or_else(|panic| Err(format!("the run panicked: {}", panic_text(&*panic))))
         };
@@ -262,7 +262,7 @@ impl Run {
             return Ok(());
         };
         let transcript = self.transcript.clone();
-        let recorder = Recorder::of_remarks(move |now, fault| {
+        let recorder = RecentEvents::of_remarks(move |now, fault| {
             transcript.add(|| format!("--- at {}: {fault}", seconds(now)));
         });
         self.transcript.start();
@@ -279,7 +279,7 @@ impl Run {
         seeds.into_iter().try_for_each(|seed| self.seed(seed))
     }
 
-    fn run(&self, seed: u64, recorder: Option<Recorder>) -> Result<(), String> {
+    fn run(&self, seed: u64, recorder: Option<RecentEvents>) -> Result<(), String> {
         let mut subscriber = Client::connect("fogfun-sim-subscriber");
         subscriber.subscribe("#");
         let clients = vec![Client::connect("fogfun-sim-publisher"), subscriber];
@@ -296,7 +296,7 @@ impl Run {
             return Err("the ingress never subscribes".to_owned());
         }
         let mut random = fastrand::Rng::with_seed(seed ^ 0x0f06);
-        let mut noted = NotedResults::default();
+        let mut noted = TranscribedCounts::default();
         for step in &self.steps {
             let pause = match step {
                 Step::Publish { topic, payload, qos } => {
@@ -326,7 +326,7 @@ impl Run {
     }
 
     /// Writes the results that have arrived since the last call into the transcript.
-    fn note_results(&self, simulation: &mut Simulation, noted: &mut NotedResults) {
+    fn note_results(&self, simulation: &mut Simulation, noted: &mut TranscribedCounts) {
         let note = |received: &[Publish], count: &mut usize| {
             for result in received.iter().skip(*count) {
                 let topic = transcript::payload(&result.topic);
@@ -340,7 +340,7 @@ impl Run {
         }
     }
 
-    fn plan(&self, seed: u64) -> Plan {
+    fn plan(&self, seed: u64) -> SimulationPlan {
         let mut plan = swarm::plan(seed, &self.without);
         // Tiny limits must not restrict the effects that an application's invocation may have.
         plan.limits.memory_bytes = plan.limits.memory_bytes.max(MEMORY_BYTES_MIN);
@@ -387,7 +387,7 @@ impl fmt::Debug for Run {
 
 /// How many of the subscribers' records the transcript has.
 #[derive(Default)]
-struct NotedResults {
+struct TranscribedCounts {
     at_broker: usize,
     at_listener: usize,
 }
@@ -570,7 +570,7 @@ spec: {id: test/out, url: 'https://bills.example/{file:key}/{caller.id}', format
 
     #[test]
     fn a_planted_mistake_is_found() {
-        let run = counters().plant(Sabotage::AnswersBeforeSync);
+        let run = counters().plant(PlantedBug::AnswersBeforeSync);
         let failure = run.seeds(0..50).unwrap_err();
         assert!(failure.reason.contains("before"), "{failure}");
     }

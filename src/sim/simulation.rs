@@ -53,10 +53,10 @@ use cables::ClusterNetwork;
 use copies::DurableLog;
 use embassy_time::{Duration, Instant};
 use event::{BoardEvent, BoardIndex};
-pub use faults::Faults;
+pub use faults::FaultPlan;
 use fogfun_cluster::BoardId;
 use fogfun_core::admin::AdminReply;
-use fogfun_core::compute::Mode;
+use fogfun_core::compute::ComputeMode;
 use fogfun_core::fake::endpoint::Endpoint;
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::value::key_group::Placement;
@@ -69,12 +69,12 @@ use fogfun_worker::io::{ConnectorIndex, WorkerIndex};
 use helpers::HelperFaults;
 use kafka::{KafkaRequest, KafkaRoutes};
 use listener::ListenerRoutes;
-use losses::Recoveries;
+use losses::MajorityRecoveries;
 use outages::Outages;
 use posts::HttpPosts;
 use requests::{WebRequest, WebRoutes};
-use sabotage::Sabotage;
-pub use trace::Recorder;
+use sabotage::PlantedBug;
+pub use trace::RecentEvents;
 use trace::Trace;
 
 use crate::client::Client;
@@ -82,11 +82,11 @@ use crate::device::Device;
 
 /// The parameters of a simulation, usually drawn from its seed.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct SimulationPlan {
     pub seed: u64,
     /// The number of boards. Several boards form a cluster.
     pub boards: usize,
-    pub compute: Mode,
+    pub compute: ComputeMode,
     /// The range from which each start draws its number of workers: a data directory opens with any number.
     pub workers: std::ops::RangeInclusive<usize>,
     /// Each worker's limits at the highest number of workers. Fewer workers share the same total memory.
@@ -104,13 +104,13 @@ pub struct Plan {
     pub disconnect_one_in: u32,
     /// The maximum delay of a delivery.
     pub delay_max: Duration,
-    pub faults: Faults,
-    pub sabotage: Sabotage,
+    pub faults: FaultPlan,
+    pub sabotage: PlantedBug,
 }
 
 /// Boards, a broker, clients and everything between.
 pub struct Simulation {
-    plan: Plan,
+    plan: SimulationPlan,
     application: Arc<Application>,
     /// The application that the board runs after its next start.
     next_application: Option<Arc<Application>>,
@@ -126,8 +126,8 @@ pub struct Simulation {
     tampering: HelperFaults,
     /// The cluster's identity, from which its MQTT client ids derive.
     cluster: u64,
-    digests: copies::Digests,
-    recovery: Recoveries,
+    digests: copies::CheckpointDigests,
+    recovery: MajorityRecoveries,
     twin_boards: Option<clones::TwinBoards>,
     /// The logs of lost disks. They count towards a majority while their boards are members.
     lost: Vec<(BoardId, DurableLog)>,
@@ -156,7 +156,7 @@ pub struct Simulation {
     trace: Trace,
     /// The highest memory use of any worker, in percent of its bound.
     pub memory_percent_max: usize,
-    pub counts: Counts,
+    pub counts: EventCounts,
     /// The events that the boards have logged, by kind.
     pub logged: BTreeMap<&'static str, Vec<String>>,
     /// If this is set before the first start, it collects what each board records, and a gap for each start.
@@ -164,7 +164,7 @@ pub struct Simulation {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct EventCounts {
     pub crashes: u64,
     pub stops: u64,
     /// How often a board of a cluster became active.
@@ -262,7 +262,7 @@ enum Event {
 
 impl Simulation {
     /// Creates boards that are about to start for the first time, and a broker with `clients` connected.
-    pub fn new(plan: Plan, application: Arc<Application>, clients: Vec<Client>) -> Self {
+    pub fn new(plan: SimulationPlan, application: Arc<Application>, clients: Vec<Client>) -> Self {
         let mut simulation = Self {
             random: fastrand::Rng::with_seed(plan.seed),
             application,
@@ -276,8 +276,8 @@ impl Simulation {
             outages: Outages::default(),
             tampering: HelperFaults::default(),
             cluster: 0,
-            digests: copies::Digests::default(),
-            recovery: Recoveries::default(),
+            digests: copies::CheckpointDigests::default(),
+            recovery: MajorityRecoveries::default(),
             twin_boards: None,
             lost: Vec::new(),
             shown_ms: 0,
@@ -300,7 +300,7 @@ impl Simulation {
             next_request: 0,
             trace: Trace::default(),
             memory_percent_max: 0,
-            counts: Counts::default(),
+            counts: EventCounts::default(),
             logged: BTreeMap::new(),
             journals: None,
             plan,
@@ -339,7 +339,7 @@ impl Simulation {
     }
 
     /// Sets the recorder that keeps the last events as text.
-    pub fn set_recorder(&mut self, recorder: Option<Recorder>) {
+    pub fn set_recorder(&mut self, recorder: Option<RecentEvents>) {
         self.trace.recorder = recorder;
     }
 

@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use std::time::Duration as StdDuration;
 
 use embassy_time::Duration;
-use fogfun_core::compute::Mode;
+use fogfun_core::compute::ComputeMode;
 use fogfun_core::limits::{SizeLimits, WorkerLimits, channel_bytes_max};
 use fogfun_mqtt::fake_broker::BrokerSettings;
-use fogfun_store::{Compression, StoreLimits};
+use fogfun_store::{CompressionMode, StoreLimits};
 
-use super::simulation::sabotage::Sabotage;
-use super::simulation::{Faults, Plan, below};
+use super::simulation::sabotage::PlantedBug;
+use super::simulation::{FaultPlan, SimulationPlan, below};
 
 /// A kind of fault that a seed may draw.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -178,13 +178,13 @@ impl Trouble {
 }
 
 /// Draws the plan of a seed, and disables the faults in `without`.
-pub fn plan(seed: u64, without: &BTreeSet<Trouble>) -> Plan {
+pub fn plan(seed: u64, without: &BTreeSet<Trouble>) -> SimulationPlan {
     let mut random = fastrand::Rng::with_seed(seed);
     let workers_max = [1, 2, 3, 4][below(&mut random, 4)];
-    let mut plan = Plan {
+    let mut plan = SimulationPlan {
         seed,
         boards: 1,
-        compute: Mode::Leader,
+        compute: ComputeMode::Leader,
         workers: 1..=workers_max,
         limits: WorkerLimits {
             memory_bytes: [MEMORY_BYTES_LITTLE, 1024 * 1024, LARGE_BYTES][below(&mut random, 3)],
@@ -205,7 +205,7 @@ pub fn plan(seed: u64, without: &BTreeSet<Trouble>) -> Plan {
             segment_bytes: [4 * 1024, 64 * 1024][below(&mut random, 2)],
             log_bytes_max: [8 * 1024, 256 * 1024][below(&mut random, 2)],
             fold_keys: [3, 2000][below(&mut random, 2)],
-            compression: if seed.is_multiple_of(2) { Compression::Lz4 } else { Compression::None },
+            compression: if seed.is_multiple_of(2) { CompressionMode::Lz4 } else { CompressionMode::None },
         },
         pause: Duration::from_millis([0, 0, 20][below(&mut random, 3)]),
         late: Duration::MIN,
@@ -214,7 +214,7 @@ pub fn plan(seed: u64, without: &BTreeSet<Trouble>) -> Plan {
         disconnect_one_in: [0, 0, 200][below(&mut random, 3)],
         delay_max: Duration::from_micros([20, 500, 20_000][below(&mut random, 3)]),
         faults: faults(&mut random),
-        sabotage: Sabotage::None,
+        sabotage: PlantedBug::None,
     };
     let mut random = fastrand::Rng::with_seed(seed ^ 0xb0a2d5);
     plan.faults.cables_fail_one_in = [0, 50, 500][below(&mut random, 3)];
@@ -237,7 +237,7 @@ pub fn plan(seed: u64, without: &BTreeSet<Trouble>) -> Plan {
     plan
 }
 
-impl Plan {
+impl SimulationPlan {
     /// Fits the limits to the memory, as a node does: a start reads the log into memory, and a worker must be
     /// able to receive the full channels of all others.
     pub(super) fn fit_memory(&mut self) {
@@ -249,8 +249,8 @@ impl Plan {
     }
 }
 
-fn faults(random: &mut fastrand::Rng) -> Faults {
-    let faults = Faults {
+fn faults(random: &mut fastrand::Rng) -> FaultPlan {
+    let faults = FaultPlan {
         broker: BrokerSettings { publishes_after_pubrel: random.bool(), ..BrokerSettings::default() },
         loses_tails: random.bool(),
         broker_restart_one_in: [0, 0, 200][below(random, 3)],
@@ -263,12 +263,12 @@ fn faults(random: &mut fastrand::Rng) -> Faults {
         rots_one_in: [0, 0, 20][below(random, 3)],
         base_full_one_in: [0, 0, 50][below(random, 3)],
         stops_one_in: [0, 0, 2_000][below(random, 3)],
-        ..Faults::default()
+        ..FaultPlan::default()
     };
-    Faults { syncs_late: faults.clock_jumps, ..faults }
+    FaultPlan { syncs_late: faults.clock_jumps, ..faults }
 }
 
-fn leave_out(plan: &mut Plan, trouble: Trouble) {
+fn leave_out(plan: &mut SimulationPlan, trouble: Trouble) {
     let faults = &mut plan.faults;
     match trouble {
         Trouble::Crash => plan.crash_one_in = 0,
@@ -353,7 +353,7 @@ mod tests {
             let whole = plan(seed, &BTreeSet::new());
             let calm = plan(seed, &BTreeSet::from([Trouble::Crash]));
             assert_eq!(calm.crash_one_in, 0);
-            let put_back = Plan { crash_one_in: whole.crash_one_in, ..calm };
+            let put_back = SimulationPlan { crash_one_in: whole.crash_one_in, ..calm };
             assert_eq!(format!("{put_back:?}"), format!("{whole:?}"));
         }
     }

@@ -3,15 +3,15 @@ mod flink;
 mod late_cuts;
 mod replays;
 
-use fogfun_core::compute::Mode;
-use fogfun_core::state::key::Kind;
+use fogfun_core::compute::ComputeMode;
+use fogfun_core::state::key::KeyKind;
 use fogfun_kafka::fake_broker::PlantedMistake;
 use fogfun_store::fake::disk::IgnoredSyncs;
 
 use super::hunt::attempt;
-use super::simulation::Counts;
-use super::simulation::sabotage::{ListenerMistake, Sabotage};
-use super::workload::{Case, Workload};
+use super::simulation::EventCounts;
+use super::simulation::sabotage::{ListenerMistake, PlantedBug};
+use super::workload::{SimulationCase, Workload};
 use crate::effort::quick_or_thorough;
 
 fn seeds(by_default: u64) -> std::ops::Range<u64> {
@@ -24,11 +24,11 @@ fn seeds(by_default: u64) -> std::ops::Range<u64> {
 
 /// Asserts that every seed passes, and that the runs included crashes.
 fn holds(boards: usize, workload: Workload, seeds: std::ops::Range<u64>) {
-    holds_with(Mode::Leader, boards, workload, seeds);
+    holds_with(ComputeMode::Leader, boards, workload, seeds);
 }
 
-fn holds_with(compute: Mode, boards: usize, workload: Workload, seeds: std::ops::Range<u64>) {
-    let has_helpers = compute != Mode::Leader;
+fn holds_with(compute: ComputeMode, boards: usize, workload: Workload, seeds: std::ops::Range<u64>) {
+    let has_helpers = compute != ComputeMode::Leader;
     let mut wanted: Vec<Wanted> = vec![("a crash", |counts| counts.crashes > 0)];
     if boards > 1 {
         wanted.push(("a comparison of boards", |counts| counts.comparisons > 0));
@@ -39,17 +39,22 @@ fn holds_with(compute: Mode, boards: usize, workload: Workload, seeds: std::ops:
     if has_helpers && boards > 1 {
         wanted.push(("a stale reply", |counts| counts.replies_ignored > 0));
     }
-    let runs = pass(|seed| Case { boards, compute, ..Case::new(workload, seed) }, seeds, wanted);
+    let runs =
+        pass(|seed| SimulationCase { boards, compute, ..SimulationCase::new(workload, seed) }, seeds, wanted);
     assert!(has_helpers || runs.iter().all(|counts| counts.helper_calls == 0), "a helper was called");
 }
 
 /// The name of an event without which a test shows nothing, and whether a run has met it.
-type Wanted = (&'static str, fn(&Counts) -> bool);
+type Wanted = (&'static str, fn(&EventCounts) -> bool);
 
 /// Asserts that the seeds pass, and that several seeds meet each wanted event between them.
 ///
 /// A quick run takes a tenth of the seeds, and then only as many more as it needs to meet those events.
-fn pass(case_of: impl Fn(u64) -> Case, seeds: std::ops::Range<u64>, mut wanted: Vec<Wanted>) -> Vec<Counts> {
+fn pass(
+    case_of: impl Fn(u64) -> SimulationCase,
+    seeds: std::ops::Range<u64>,
+    mut wanted: Vec<Wanted>,
+) -> Vec<EventCounts> {
     let count = seeds.clone().count();
     let is_given = std::env::var_os("SEEDS").is_some();
     let runs_min = if is_given { count } else { quick_or_thorough(count.div_ceil(10), count) };
@@ -107,7 +112,7 @@ fn outputs_keep_the_order_of_their_calls_whatever_crashes() {
         ("an expired result", |counts| counts.results_expired > 0),
         ("a result in flight in a lost session", |counts| counts.results_repeated > 0),
     ];
-    pass(|seed| Case::new(Workload::Order, seed), seeds(40), wanted);
+    pass(|seed| SimulationCase::new(Workload::Order, seed), seeds(40), wanted);
     holds(3, Workload::Order, seeds(6));
 }
 
@@ -120,43 +125,47 @@ fn several_boards_are_one_whatever_fails() {
 
 #[test]
 fn helpers_on_all_boards_count_once_whatever_fails() {
-    holds_with(Mode::All, 3, Workload::Counting, seeds(30));
-    holds_with(Mode::All, 3, Workload::Trees, seeds(20));
-    holds_with(Mode::All, 5, Workload::Counting, seeds(10));
-    holds_with(Mode::Auto, 3, Workload::Trees, seeds(20));
+    holds_with(ComputeMode::All, 3, Workload::Counting, seeds(30));
+    holds_with(ComputeMode::All, 3, Workload::Trees, seeds(20));
+    holds_with(ComputeMode::All, 5, Workload::Counting, seeds(10));
+    holds_with(ComputeMode::Auto, 3, Workload::Trees, seeds(20));
 }
 
 #[test]
 fn helpers_on_one_board_count_once_whatever_fails() {
-    holds_with(Mode::All, 1, Workload::Counting, seeds(30));
-    holds_with(Mode::All, 1, Workload::Growth, seeds(10));
-    holds_with(Mode::Auto, 1, Workload::Trees, seeds(20));
+    holds_with(ComputeMode::All, 1, Workload::Counting, seeds(30));
+    holds_with(ComputeMode::All, 1, Workload::Growth, seeds(10));
+    holds_with(ComputeMode::Auto, 1, Workload::Trees, seeds(20));
 }
 
 #[test]
 fn the_same_seed_is_the_same_run() {
     for workload in Workload::ALL {
         for boards in [1, 3] {
-            let run = || Case { boards, ..Case::new(workload, 4) }.run().unwrap();
+            let run = || SimulationCase { boards, ..SimulationCase::new(workload, 4) }.run().unwrap();
             assert_eq!(run(), run());
         }
     }
 }
 
 /// Asserts that at least one seed detects the planted mistake.
-fn found(sabotage: Sabotage) {
-    find_failing(|seed| Case::planted(seed, sabotage), ANY_SYMPTOM);
+fn found(sabotage: PlantedBug) {
+    find_failing(|seed| SimulationCase::planted(seed, sabotage), ANY_SYMPTOM);
 }
 
 /// Asserts that a case fails with `symptom` because of its planted mistake, and passes without it.
-fn found_and_passes_without(case_of: impl Fn(u64) -> Case, symptom: &str) {
+fn found_and_passes_without(case_of: impl Fn(u64) -> SimulationCase, symptom: &str) {
     let case = find_failing(case_of, symptom);
     let sabotage = case.sabotage;
-    assert_eq!(Case { sabotage: Sabotage::None, ..case }.run().err(), None, "without {sabotage:?}");
+    assert_eq!(
+        SimulationCase { sabotage: PlantedBug::None, ..case }.run().err(),
+        None,
+        "without {sabotage:?}"
+    );
 }
 
 /// Returns the case of a seed whose run fails with an error that contains `symptom`.
-fn find_failing(case_of: impl Fn(u64) -> Case, symptom: &str) -> Case {
+fn find_failing(case_of: impl Fn(u64) -> SimulationCase, symptom: &str) -> SimulationCase {
     let sabotage = case_of(0).sabotage;
     let likely = LIKELY_SEEDS.iter().filter(|(known, _)| *known == sabotage).map(|(_, seed)| *seed);
     let mut other_error = None;
@@ -178,22 +187,22 @@ const ANY_SYMPTOM: &str = "";
 
 /// The seeds to try first for mistakes that few seeds find quickly. An outdated entry only makes its test
 /// slow, and `tests/run-slow NAME -- --nocapture` prints the new seed.
-const LIKELY_SEEDS: &[(Sabotage, u64)] = &[
-    (Sabotage::ConnectsLate, 27),
-    (Sabotage::Defers(Kind::Retained), 8),
-    (Sabotage::FiresBeforeRecords, 7),
-    (Sabotage::HearsOldSession, 49),
-    (Sabotage::HidesLosses, 44),
-    (Sabotage::IdsAgain, 21),
-    (Sabotage::Kafka(PlantedMistake::SendsAsFollower), 57),
-    (Sabotage::LateYes, 28),
-    (Sabotage::Listener(ListenerMistake::AnswersFromOldSession), 14),
-    (Sabotage::Listener(ListenerMistake::PublishesUncommitted), 32),
-    (Sabotage::MarkWithoutTerm, 4),
-    (Sabotage::OperatesAfterUnknown, 19),
-    (Sabotage::SortsOwnTimersOnly, 11),
-    (Sabotage::TrustsSilentReplica, 30),
-    (Sabotage::VoteFreed, 6),
+const LIKELY_SEEDS: &[(PlantedBug, u64)] = &[
+    (PlantedBug::ConnectsLate, 27),
+    (PlantedBug::Defers(KeyKind::Retained), 8),
+    (PlantedBug::FiresBeforeRecords, 7),
+    (PlantedBug::HearsOldSession, 49),
+    (PlantedBug::HidesLosses, 44),
+    (PlantedBug::IdsAgain, 21),
+    (PlantedBug::Kafka(PlantedMistake::SendsAsFollower), 57),
+    (PlantedBug::LateYes, 28),
+    (PlantedBug::Listener(ListenerMistake::AnswersFromOldSession), 14),
+    (PlantedBug::Listener(ListenerMistake::PublishesUncommitted), 32),
+    (PlantedBug::MarkWithoutTerm, 4),
+    (PlantedBug::OperatesAfterUnknown, 19),
+    (PlantedBug::SortsOwnTimersOnly, 11),
+    (PlantedBug::TrustsSilentReplica, 30),
+    (PlantedBug::VoteFreed, 6),
 ];
 
 // Two tests, so that two cores share the longest of the library's tests.
@@ -209,29 +218,29 @@ fn without_sabotage_the_next_seeds_pass() {
 
 fn pass_without_sabotage(seeds: std::ops::Range<u64>) {
     let scenes = [
-        Sabotage::None,
-        Sabotage::GuardOutlives,
-        Sabotage::SharesNoMemory,
-        Sabotage::HearsOldSession,
-        Sabotage::TrustsSession,
-        Sabotage::TrustsFormer,
-        Sabotage::ResendsWithDup,
-        Sabotage::HidesLosses,
-        Sabotage::IgnoresFullLog,
-        Sabotage::AnswersPostsEarly,
-        Sabotage::RepeatsSlowBatch,
-        Sabotage::Forgets(Kind::Dropped),
-        Sabotage::AnswersAlone,
-        Sabotage::ConnectsLate,
-        Sabotage::OperatesAfterUnknown,
-        Sabotage::CopyBehindFold,
-        Sabotage::IdsAgain,
-        Sabotage::ServesWithoutBroker,
-        Sabotage::ServesWithoutFunctions,
-        Sabotage::TakesLateReply,
+        PlantedBug::None,
+        PlantedBug::GuardOutlives,
+        PlantedBug::SharesNoMemory,
+        PlantedBug::HearsOldSession,
+        PlantedBug::TrustsSession,
+        PlantedBug::TrustsFormer,
+        PlantedBug::ResendsWithDup,
+        PlantedBug::HidesLosses,
+        PlantedBug::IgnoresFullLog,
+        PlantedBug::AnswersPostsEarly,
+        PlantedBug::RepeatsSlowBatch,
+        PlantedBug::Forgets(KeyKind::Dropped),
+        PlantedBug::AnswersAlone,
+        PlantedBug::ConnectsLate,
+        PlantedBug::OperatesAfterUnknown,
+        PlantedBug::CopyBehindFold,
+        PlantedBug::IdsAgain,
+        PlantedBug::ServesWithoutBroker,
+        PlantedBug::ServesWithoutFunctions,
+        PlantedBug::TakesLateReply,
     ];
     for (seed, scene) in seeds.flat_map(|seed| scenes.map(|scene| (seed, scene))) {
-        let case = Case { sabotage: Sabotage::None, ..Case::planted(seed, scene) };
+        let case = SimulationCase { sabotage: PlantedBug::None, ..SimulationCase::planted(seed, scene) };
         let run = case.run();
         assert!(run.is_ok(), "seed {seed} as for {scene:?}: {:?}", run.err());
     }
@@ -239,148 +248,148 @@ fn pass_without_sabotage(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn an_answer_before_the_sync_is_found() {
-    found(Sabotage::AnswersBeforeSync);
+    found(PlantedBug::AnswersBeforeSync);
 }
 
 #[test]
 fn an_answer_over_http_before_its_time_is_found() {
-    found(Sabotage::AnswersPostsEarly);
+    found(PlantedBug::AnswersPostsEarly);
 }
 
 #[test]
 fn a_slow_batch_that_is_never_halved_is_found() {
-    found(Sabotage::RepeatsSlowBatch);
+    found(PlantedBug::RepeatsSlowBatch);
 }
 
 #[test]
 fn a_record_believed_before_its_sync_is_found() {
-    found(Sabotage::TellsRecordsBeforeSync);
+    found(PlantedBug::TellsRecordsBeforeSync);
 }
 
 #[test]
 fn a_packet_id_freed_early_is_found() {
-    found(Sabotage::FreesPacketId);
+    found(PlantedBug::FreesPacketId);
 }
 
 #[test]
 fn a_session_outside_the_cut_is_found() {
-    found(Sabotage::Defers(Kind::Accepted));
-    found(Sabotage::Defers(Kind::Outbox));
+    found(PlantedBug::Defers(KeyKind::Accepted));
+    found(PlantedBug::Defers(KeyKind::Outbox));
 }
 
 #[test]
 fn a_frame_torn_between_workers_is_found() {
-    found(Sabotage::TearsFrame);
+    found(PlantedBug::TearsFrame);
 }
 
 #[test]
 fn a_barrier_that_overtakes_messages_is_found() {
-    found(Sabotage::BarrierOvertakes);
+    found(PlantedBug::BarrierOvertakes);
 }
 
 #[test]
 fn messages_that_overtake_a_barrier_are_found() {
-    found(Sabotage::BarrierLags);
+    found(PlantedBug::BarrierLags);
 }
 
 #[test]
 fn forgetting_what_came_between_cut_and_barrier_is_found() {
-    found(Sabotage::ForgetsLate);
+    found(PlantedBug::ForgetsLate);
 }
 
 #[test]
 fn messages_out_of_order_are_found() {
-    found(Sabotage::ReversesBatch);
+    found(PlantedBug::ReversesBatch);
 }
 
 #[test]
 fn messages_for_another_worker_are_found() {
-    found(Sabotage::Misroutes);
+    found(PlantedBug::Misroutes);
 }
 
 #[test]
 fn queues_that_wait_for_each_other_are_found() {
-    found(Sabotage::CreditWaits);
+    found(PlantedBug::CreditWaits);
 }
 
 #[test]
 fn a_guard_that_outlives_its_handshake_is_found() {
-    found(Sabotage::GuardOutlives);
+    found(PlantedBug::GuardOutlives);
 }
 
 #[test]
 fn an_acknowledgement_from_an_older_session_is_found() {
-    found(Sabotage::HearsOldSession);
+    found(PlantedBug::HearsOldSession);
 }
 
 #[test]
 fn a_subscription_that_a_broker_forgot_and_the_session_believes_in_is_found() {
-    found(Sabotage::TrustsSession);
+    found(PlantedBug::TrustsSession);
 }
 
 #[test]
 fn a_session_that_outlives_its_name_is_found() {
-    found(Sabotage::TrustsFormer);
+    found(PlantedBug::TrustsFormer);
 }
 
 #[test]
 fn a_resend_with_dup_to_a_broker_that_believes_it_is_found() {
-    found(Sabotage::ResendsWithDup);
+    found(PlantedBug::ResendsWithDup);
 }
 
 #[test]
 fn a_record_that_the_broker_has_and_the_node_gives_up_is_found() {
-    found(Sabotage::InUseIsRefusal);
+    found(PlantedBug::InUseIsRefusal);
 }
 
 #[test]
 fn an_account_beyond_its_share_is_found() {
-    found(Sabotage::SharesNoMemory);
+    found(PlantedBug::SharesNoMemory);
 }
 
 #[test]
 fn a_log_that_grows_beyond_its_bound_is_found() {
-    found(Sabotage::IgnoresFullLog);
+    found(PlantedBug::IgnoresFullLog);
 }
 
 #[test]
 fn a_loss_that_the_log_hides_is_found() {
-    found(Sabotage::HidesLosses);
+    found(PlantedBug::HidesLosses);
 }
 
 #[test]
 fn what_only_the_leaders_disk_has_is_found_to_leave() {
-    found(Sabotage::PublishesOwnSync);
+    found(PlantedBug::PublishesOwnSync);
 }
 
 #[test]
 fn a_member_that_speaks_before_its_disk_has_it_is_found() {
-    found(Sabotage::SaysBeforeSync);
+    found(PlantedBug::SaysBeforeSync);
 }
 
 #[test]
 fn a_board_that_publishes_when_it_leads_no_more_is_found() {
-    found(Sabotage::CommitsAsFollower);
+    found(PlantedBug::CommitsAsFollower);
 }
 
 #[test]
 fn a_fold_of_what_is_not_committed_is_found() {
-    found(Sabotage::FoldsUncommitted);
+    found(PlantedBug::FoldsUncommitted);
 }
 
 #[test]
 fn a_fold_that_ends_before_its_workers_began_is_found() {
-    found(Sabotage::FoldsBelowStart);
+    found(PlantedBug::FoldsBelowStart);
 }
 
 #[test]
 fn a_board_that_connects_and_leads_no_more_is_found() {
-    found(Sabotage::ConnectsLate);
+    found(PlantedBug::ConnectsLate);
 }
 
 #[test]
 fn a_leader_whose_clock_is_behind_is_found() {
-    found(Sabotage::ForgetsTime);
+    found(PlantedBug::ForgetsTime);
 }
 
 #[test]
@@ -391,22 +400,28 @@ fn no_duration_ends_early_whenever_the_clock_is_synchronised() {
 
 #[test]
 fn a_late_synchronisation_that_ages_fresh_data_is_found() {
-    found(Sabotage::AgesFreshData);
+    found(PlantedBug::AgesFreshData);
 }
 
 #[test]
 fn no_cancelled_timer_fires_in_a_helper() {
-    holds_with(Mode::All, 1, Workload::Timers, seeds(4));
+    holds_with(ComputeMode::All, 1, Workload::Timers, seeds(4));
 }
 
 #[test]
 fn a_cancelled_timer_that_fires_after_a_crash_is_found() {
-    found_and_passes_without(|seed| Case::planted(seed, Sabotage::ForgetsCancellation), "was cancelled");
+    found_and_passes_without(
+        |seed| SimulationCase::planted(seed, PlantedBug::ForgetsCancellation),
+        "was cancelled",
+    );
 }
 
 #[test]
 fn a_window_that_is_handled_again_after_a_crash_is_found() {
-    found_and_passes_without(|seed| Case::planted(seed, Sabotage::ForgetsTombstone), "closed window");
+    found_and_passes_without(
+        |seed| SimulationCase::planted(seed, PlantedBug::ForgetsTombstone),
+        "closed window",
+    );
 }
 
 #[test]
@@ -417,7 +432,7 @@ fn each_tick_counts_once_on_one_board_and_on_three() {
 
 #[test]
 fn ticks_that_repeat_come_early_or_miss_an_id_are_found() {
-    [Sabotage::NotesTickLate, Sabotage::ForgetsTicks, Sabotage::TrustsGuess, Sabotage::ShortensPage]
+    [PlantedBug::NotesTickLate, PlantedBug::ForgetsTicks, PlantedBug::TrustsGuess, PlantedBug::ShortensPage]
         .into_iter()
         .for_each(found);
 }
@@ -426,7 +441,7 @@ fn ticks_that_repeat_come_early_or_miss_an_id_are_found() {
 fn a_lower_limit_on_sizes_loses_nothing_and_holds_up_only_large_ids() {
     holds(1, Workload::Sizes, seeds(20));
     holds(3, Workload::Sizes, seeds(6));
-    holds_with(Mode::All, 1, Workload::Sizes, seeds(6));
+    holds_with(ComputeMode::All, 1, Workload::Sizes, seeds(6));
 }
 
 #[test]
@@ -437,16 +452,16 @@ fn a_downtime_raises_no_false_alarm_and_keeps_the_order_of_timers_and_ticks() {
 
 #[test]
 fn a_live_timer_that_is_held_is_found_by_a_seed_that_passes_without() {
-    found_and_passes_without(|seed| Case::planted(seed, Sabotage::HoldsLiveTimers), "stays open");
+    found_and_passes_without(|seed| SimulationCase::planted(seed, PlantedBug::HoldsLiveTimers), "stays open");
 }
 
 #[test]
 fn timers_that_overtake_records_or_ticks_are_found_by_a_seed_that_passes_without() {
     for (sabotage, symptom) in [
-        (Sabotage::FiresBeforeRecords, "raises its alarm"),
-        (Sabotage::SortsOwnTimersOnly, "arrives after an event"),
+        (PlantedBug::FiresBeforeRecords, "raises its alarm"),
+        (PlantedBug::SortsOwnTimersOnly, "arrives after an event"),
     ] {
-        found_and_passes_without(|seed| Case::planted(seed, sabotage), symptom);
+        found_and_passes_without(|seed| SimulationCase::planted(seed, sabotage), symptom);
     }
 }
 
@@ -469,8 +484,17 @@ fn sick_processes_and_replicas_cost_no_good_message_and_stop_no_healthy_id() {
 }
 
 /// Asserts that every seed passes, and that one of several seeds meets the fault in question.
-fn holds_showing(boards: usize, workload: Workload, seeds: std::ops::Range<u64>, shows: fn(&Counts) -> bool) {
-    pass(|seed| Case { boards, ..Case::new(workload, seed) }, seeds, vec![("the fault", shows)]);
+fn holds_showing(
+    boards: usize,
+    workload: Workload,
+    seeds: std::ops::Range<u64>,
+    shows: fn(&EventCounts) -> bool,
+) {
+    pass(
+        |seed| SimulationCase { boards, ..SimulationCase::new(workload, seed) },
+        seeds,
+        vec![("the fault", shows)],
+    );
 }
 
 #[test]
@@ -481,8 +505,8 @@ fn kafka_gets_each_result_once_whatever_fails() {
 
 #[test]
 fn each_broken_rule_for_kafka_is_found_by_a_seed_that_passes_without() {
-    for (_, sabotage) in Sabotage::NAMED.into_iter().filter(|(name, _)| name.starts_with("kafka-")) {
-        found_and_passes_without(|seed| Case::planted(seed, sabotage), ANY_SYMPTOM);
+    for (_, sabotage) in PlantedBug::NAMED.into_iter().filter(|(name, _)| name.starts_with("kafka-")) {
+        found_and_passes_without(|seed| SimulationCase::planted(seed, sabotage), ANY_SYMPTOM);
     }
 }
 
@@ -494,8 +518,8 @@ fn a_server_that_honours_the_key_gets_each_result_once_whatever_fails() {
 
 #[test]
 fn each_broken_rule_of_the_http_egress_is_found_by_a_seed_that_passes_without() {
-    for (_, sabotage) in Sabotage::NAMED.into_iter().filter(|(name, _)| name.starts_with("http-")) {
-        found_and_passes_without(|seed| Case::planted(seed, sabotage), " of id ");
+    for (_, sabotage) in PlantedBug::NAMED.into_iter().filter(|(name, _)| name.starts_with("http-")) {
+        found_and_passes_without(|seed| SimulationCase::planted(seed, sabotage), " of id ");
     }
 }
 
@@ -507,182 +531,190 @@ fn each_question_has_one_true_answer_whatever_fails() {
 
 #[test]
 fn a_second_answer_to_a_question_is_found_by_a_seed_that_passes_without() {
-    found_and_passes_without(|seed| Case::planted(seed, Sabotage::DeletesQuestionLate), "\", \"");
+    found_and_passes_without(|seed| SimulationCase::planted(seed, PlantedBug::DeletesQuestionLate), "\", \"");
 }
 
 #[test]
 fn a_rejected_question_that_the_server_has_taken_is_found_by_a_seed_that_passes_without() {
     let symptom = "[\"rejected\"], and was taken 1 times";
-    found_and_passes_without(|seed| Case::planted(seed, Sabotage::CallsSilenceRejected), symptom);
+    found_and_passes_without(|seed| SimulationCase::planted(seed, PlantedBug::CallsSilenceRejected), symptom);
 }
 
 #[test]
 fn a_read_without_a_check_is_found() {
-    found(Sabotage::TrustsBase);
+    found(PlantedBug::TrustsBase);
 }
 
 #[test]
 fn damage_that_is_never_repaired_is_found() {
-    found(Sabotage::HidesDamage);
+    found(PlantedBug::HidesDamage);
 }
 
 #[test]
 fn a_hang_that_is_not_ended_or_not_blamed_is_found() {
-    found(Sabotage::KeepsHungProgram);
-    found(Sabotage::BlamesNoMessage);
+    found(PlantedBug::KeepsHungProgram);
+    found(PlantedBug::BlamesNoMessage);
 }
 
 #[test]
 fn a_good_message_that_is_blamed_for_an_end_is_found_by_a_seed_that_passes_without() {
     let symptom = "a harmless message is a dead letter";
-    found_and_passes_without(|seed| Case::planted(seed, Sabotage::BlamesBystanders), symptom);
+    found_and_passes_without(|seed| SimulationCase::planted(seed, PlantedBug::BlamesBystanders), symptom);
 }
 
 #[test]
 fn an_id_that_waits_for_a_silent_replica_is_found_by_a_seed_that_passes_without() {
     let symptom = "a healthy id was not served";
-    found_and_passes_without(|seed| Case::planted(seed, Sabotage::TrustsSilentReplica), symptom);
+    found_and_passes_without(|seed| SimulationCase::planted(seed, PlantedBug::TrustsSilentReplica), symptom);
 }
 
 #[test]
 fn a_board_that_serves_without_its_functions_is_found() {
-    found(Sabotage::ServesWithoutFunctions);
+    found(PlantedBug::ServesWithoutFunctions);
 }
 
 #[test]
 fn a_mark_without_its_term_is_found() {
-    found(Sabotage::MarkWithoutTerm);
+    found(PlantedBug::MarkWithoutTerm);
 }
 
 #[test]
 fn a_member_that_votes_with_a_shortened_log_is_found() {
-    found(Sabotage::ForgetsLogEnd);
+    found(PlantedBug::ForgetsLogEnd);
 }
 
 #[test]
 fn a_vote_that_a_fold_frees_is_found() {
-    found(Sabotage::VoteFreed);
+    found(PlantedBug::VoteFreed);
 }
 
 #[test]
 fn an_old_yes_that_counts_for_a_new_question_is_found() {
-    found(Sabotage::LateYes);
+    found(PlantedBug::LateYes);
 }
 
 #[test]
 fn an_answer_of_a_board_that_leads_no_more_is_found() {
-    found(Sabotage::AnswersAlone);
+    found(PlantedBug::AnswersAlone);
 }
 
 #[test]
 fn an_acknowledgement_that_only_the_leaders_disk_has_is_found() {
-    found(Sabotage::AcksAlone);
+    found(PlantedBug::AcksAlone);
 }
 
 #[test]
 fn an_operation_that_begins_when_another_board_has_told_its_end_is_found() {
-    found(Sabotage::OperatesAfterUnknown);
+    found(PlantedBug::OperatesAfterUnknown);
 }
 
 /// Only the comparison of bases finds these mistakes before a board with wrong data becomes leader.
 #[test]
 fn boards_that_hold_different_things_are_found_when_they_compare() {
-    for sabotage in [Sabotage::PassesCheckpoint, Sabotage::ChangesBase] {
-        find_failing(|seed| Case::planted(seed, sabotage), "hold different things at checkpoint");
+    for sabotage in [PlantedBug::PassesCheckpoint, PlantedBug::ChangesBase] {
+        find_failing(|seed| SimulationCase::planted(seed, sabotage), "hold different things at checkpoint");
     }
 }
 
 #[test]
 fn half_a_copy_of_a_base_is_found() {
-    found(Sabotage::HalfACopy);
+    found(PlantedBug::HalfACopy);
 }
 
 #[test]
 fn a_copy_that_lacks_what_was_folded_meanwhile_is_found() {
-    found(Sabotage::CopyBehindFold);
+    found(PlantedBug::CopyBehindFold);
 }
 
 #[test]
 fn a_board_that_serves_without_a_broker_is_found() {
-    found(Sabotage::ServesWithoutBroker);
+    found(PlantedBug::ServesWithoutBroker);
 }
 
 #[test]
 fn a_reply_of_an_older_term_is_found() {
-    found(Sabotage::TakesOlderTerm);
+    found(PlantedBug::TakesOlderTerm);
 }
 
 #[test]
 fn a_reply_of_another_module_is_found() {
-    found(Sabotage::TakesOtherModule);
+    found(PlantedBug::TakesOtherModule);
 }
 
 #[test]
 fn a_reply_that_is_applied_twice_is_found() {
-    found(Sabotage::TakesReplyTwice);
+    found(PlantedBug::TakesReplyTwice);
 }
 
 #[test]
 fn a_reply_to_a_call_that_went_to_another_board_is_found() {
-    found(Sabotage::TakesLateReply);
+    found(PlantedBug::TakesLateReply);
 }
 
 #[test]
 fn lost_boards_that_serve_again_are_found() {
-    found(Sabotage::RecoveredAndBack);
+    found(PlantedBug::RecoveredAndBack);
 }
 
 #[test]
 fn boards_that_serve_and_are_given_up_by_mistake_are_found() {
-    found(Sabotage::MistakeWins);
+    found(PlantedBug::MistakeWins);
 }
 
 #[test]
 fn a_clone_that_is_missed_after_its_start_is_found() {
-    let case = |seed| Case::planted(seed, Sabotage::SeeksTwinOnlyAtStart);
+    let case = |seed| SimulationCase::planted(seed, PlantedBug::SeeksTwinOnlyAtStart);
     find_failing(case, "with one identity");
     for seed in seeds(quick_or_thorough(1, 10)) {
-        assert_eq!(Case { sabotage: Sabotage::None, ..case(seed) }.run().err(), None, "seed {seed}");
+        assert_eq!(
+            SimulationCase { sabotage: PlantedBug::None, ..case(seed) }.run().err(),
+            None,
+            "seed {seed}"
+        );
     }
 }
 
 #[test]
 fn a_restored_board_that_never_serves_is_found() {
-    found(Sabotage::WaitsForEver);
+    found(PlantedBug::WaitsForEver);
 }
 
 #[test]
 fn message_ids_that_consumers_have_seen_are_found() {
-    found(Sabotage::IdsAgain);
+    found(PlantedBug::IdsAgain);
 }
 
 #[test]
 fn whatever_a_frame_forgets_is_found() {
     for kind in [
-        Kind::State,
-        Kind::Mailbox,
-        Kind::Unsent,
-        Kind::Delayed,
-        Kind::Counter,
-        Kind::Accepted,
-        Kind::Outbox,
-        Kind::Dropped,
+        KeyKind::State,
+        KeyKind::Mailbox,
+        KeyKind::Unsent,
+        KeyKind::Delayed,
+        KeyKind::Counter,
+        KeyKind::Accepted,
+        KeyKind::Outbox,
+        KeyKind::Dropped,
     ] {
-        found(Sabotage::Forgets(kind));
+        found(PlantedBug::Forgets(kind));
     }
 }
 
 #[test]
 fn whatever_a_frame_does_not_delete_is_found() {
-    for kind in [Kind::Mailbox, Kind::Unsent, Kind::Delayed] {
-        found(Sabotage::Keeps(kind));
+    for kind in [KeyKind::Mailbox, KeyKind::Unsent, KeyKind::Delayed] {
+        found(PlantedBug::Keeps(kind));
     }
 }
 
 #[test]
 fn an_operation_that_a_frame_forgets_or_does_not_delete_is_found() {
-    for sabotage in [Sabotage::Forgets(Kind::AsyncOperation), Sabotage::Keeps(Kind::AsyncOperation)] {
-        find_failing(|seed| Case { sabotage, ..Case::new(Workload::Trees, seed) }, ANY_SYMPTOM);
+    for sabotage in [PlantedBug::Forgets(KeyKind::AsyncOperation), PlantedBug::Keeps(KeyKind::AsyncOperation)]
+    {
+        find_failing(
+            |seed| SimulationCase { sabotage, ..SimulationCase::new(Workload::Trees, seed) },
+            ANY_SYMPTOM,
+        );
     }
 }
 
@@ -695,13 +727,13 @@ fn removing_any_sync_is_found() {
         IgnoredSyncs::OfDirectory,
     ];
     for lie in syncs {
-        found(Sabotage::Skips(lie));
+        found(PlantedBug::Skips(lie));
     }
 }
 
 #[test]
 fn a_start_that_trusts_unsynced_data_is_found() {
-    found(Sabotage::StartTrusts);
+    found(PlantedBug::StartTrusts);
 }
 
 #[test]
@@ -754,6 +786,9 @@ fn lamps_show_each_mistake_of_the_roster() {
 
 /// Finds a seed in which the mistake has this symptom, and which passes without the mistake.
 fn finds_in_listener(name: &str, boards: usize, symptom: &str) {
-    let sabotage = Sabotage::named(&format!("listener-{name}")).unwrap();
-    found_and_passes_without(|seed| Case { boards, ..Case::planted(seed, sabotage) }, symptom);
+    let sabotage = PlantedBug::named(&format!("listener-{name}")).unwrap();
+    found_and_passes_without(
+        |seed| SimulationCase { boards, ..SimulationCase::planted(seed, sabotage) },
+        symptom,
+    );
 }

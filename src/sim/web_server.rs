@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use fogfun_http::egress::Request;
+use fogfun_http::egress::OutgoingRequest;
 
 #[derive(Default)]
 pub(crate) struct WebServer {
@@ -29,7 +29,7 @@ pub(crate) type Service = Rc<dyn Fn(&str, &str) -> (u16, String)>;
 
 /// A planted mistake of an HTTP egress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Mistake {
+pub enum EgressMistake {
     /// A record has another key after each start.
     RenewsKey,
     /// A request without an answer counts as delivered.
@@ -40,7 +40,7 @@ pub enum Mistake {
 
 impl WebServer {
     /// Handles a request, and returns the status and the body of the answer.
-    pub(super) fn handle(&mut self, url: &str, request: &Request) -> (u16, &'static str) {
+    pub(super) fn handle(&mut self, url: &str, request: &OutgoingRequest) -> (u16, &'static str) {
         if self.fails_for.as_deref() == Some(url) {
             return (500, "broken");
         }
@@ -64,7 +64,7 @@ impl WebServer {
     }
 
     /// Returns the scripted answer to a request, if its URL has a service.
-    pub(super) fn scripted(&mut self, url: &str, request: &Request) -> Option<(u16, String)> {
+    pub(super) fn scripted(&mut self, url: &str, request: &OutgoingRequest) -> Option<(u16, String)> {
         let (_, service) = self.services.iter().find(|(beginning, _)| url.starts_with(beginning))?;
         let ask = || service(url, &String::from_utf8_lossy(&request.body));
         Some(match &request.key {

@@ -31,10 +31,10 @@
 use std::collections::BTreeSet;
 
 use embassy_time::Duration;
-use fogfun_core::compute::Mode;
+use fogfun_core::compute::ComputeMode;
 
-use super::simulation::sabotage::{ListenerMistake, Sabotage};
-use super::simulation::{Counts, Plan, Recorder, Simulation};
+use super::simulation::sabotage::{ListenerMistake, PlantedBug};
+use super::simulation::{EventCounts, RecentEvents, Simulation, SimulationPlan};
 use super::swarm::{self, Trouble};
 
 mod books;
@@ -162,27 +162,27 @@ pub enum FaultSelection {
     /// The seed draws the faults.
     Swarm,
     /// QoS 2 in both directions, crashes, and only those further faults that expose this mistake.
-    Plain(Sabotage),
+    Plain(PlantedBug),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Case {
+pub struct SimulationCase {
     pub workload: Workload,
     pub seed: u64,
     /// The number of boards. Several boards form a cluster.
     pub boards: usize,
-    pub compute: Mode,
+    pub compute: ComputeMode,
     pub records: u64,
     pub without: BTreeSet<Trouble>,
     /// The planted mistake. [`planted`](Self::planted) also selects the faults that expose it.
-    pub sabotage: Sabotage,
+    pub sabotage: PlantedBug,
     pub manner: FaultSelection,
 }
 
 /// The result of a run that passed all checks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PassedRun {
-    pub counts: Counts,
+    pub counts: EventCounts,
     pub virtual_time: Duration,
     /// Invocations, those undone by a crash included.
     pub invocations: u64,
@@ -192,46 +192,46 @@ pub struct PassedRun {
     pub trace: u64,
 }
 
-impl Case {
+impl SimulationCase {
     /// Creates a case with all the faults that the seed draws.
     pub fn new(workload: Workload, seed: u64) -> Self {
         Self {
             workload,
             seed,
             boards: 1,
-            compute: Mode::Leader,
+            compute: ComputeMode::Leader,
             records: workload.records(),
             without: BTreeSet::new(),
-            sabotage: Sabotage::None,
+            sabotage: PlantedBug::None,
             manner: FaultSelection::Swarm,
         }
     }
 
     /// Creates a case with a planted mistake and the faults that expose it.
-    pub fn planted(seed: u64, sabotage: Sabotage) -> Self {
+    pub fn planted(seed: u64, sabotage: PlantedBug) -> Self {
         let boards = if sabotage.is_of_boards() { 3 } else { 1 };
         let workload = match sabotage {
-            Sabotage::OperatesAfterUnknown => Workload::Trees,
-            Sabotage::AgesFreshData | Sabotage::ForgetsCancellation => Workload::Timers,
-            Sabotage::ForgetsTombstone => Workload::Timers,
-            Sabotage::TrustsBase | Sabotage::HidesDamage => Workload::Damage,
-            Sabotage::KeepsHungProgram | Sabotage::BlamesNoMessage => Workload::Hangs,
-            Sabotage::BlamesBystanders | Sabotage::TrustsSilentReplica => Workload::Programs,
-            Sabotage::NotesTickLate | Sabotage::ForgetsTicks => Workload::Schedules,
-            Sabotage::TrustsGuess | Sabotage::ShortensPage => Workload::Schedules,
-            Sabotage::FiresBeforeRecords | Sabotage::SortsOwnTimersOnly => Workload::Downtime,
-            Sabotage::HoldsLiveTimers => Workload::Downtime,
-            Sabotage::DefersAwaited | Sabotage::ForgetsLateCut => Workload::Readings,
-            Sabotage::Kafka(_) => Workload::Kafka,
-            Sabotage::Http(_) => Workload::Http,
-            Sabotage::DeletesQuestionLate | Sabotage::CallsSilenceRejected => Workload::Questions,
-            Sabotage::Listener(ListenerMistake::ForgetsRoster | ListenerMistake::KeepsRoster) => {
+            PlantedBug::OperatesAfterUnknown => Workload::Trees,
+            PlantedBug::AgesFreshData | PlantedBug::ForgetsCancellation => Workload::Timers,
+            PlantedBug::ForgetsTombstone => Workload::Timers,
+            PlantedBug::TrustsBase | PlantedBug::HidesDamage => Workload::Damage,
+            PlantedBug::KeepsHungProgram | PlantedBug::BlamesNoMessage => Workload::Hangs,
+            PlantedBug::BlamesBystanders | PlantedBug::TrustsSilentReplica => Workload::Programs,
+            PlantedBug::NotesTickLate | PlantedBug::ForgetsTicks => Workload::Schedules,
+            PlantedBug::TrustsGuess | PlantedBug::ShortensPage => Workload::Schedules,
+            PlantedBug::FiresBeforeRecords | PlantedBug::SortsOwnTimersOnly => Workload::Downtime,
+            PlantedBug::HoldsLiveTimers => Workload::Downtime,
+            PlantedBug::DefersAwaited | PlantedBug::ForgetsLateCut => Workload::Readings,
+            PlantedBug::Kafka(_) => Workload::Kafka,
+            PlantedBug::Http(_) => Workload::Http,
+            PlantedBug::DeletesQuestionLate | PlantedBug::CallsSilenceRejected => Workload::Questions,
+            PlantedBug::Listener(ListenerMistake::ForgetsRoster | ListenerMistake::KeepsRoster) => {
                 Workload::Lamps
             }
             _ if sabotage.name().is_some_and(|name| name.starts_with("listener-")) => Workload::Listener,
             _ => Workload::Counting,
         };
-        let compute = if sabotage.is_of_helpers() { Mode::All } else { Mode::Leader };
+        let compute = if sabotage.is_of_helpers() { ComputeMode::All } else { ComputeMode::Leader };
         Self {
             boards,
             compute,
@@ -247,7 +247,7 @@ impl Case {
     }
 
     /// Like [`run`](Self::run), and records the last events as text.
-    pub fn run_recorded(&self, recorder: Option<Recorder>) -> Result<PassedRun, CaseError> {
+    pub fn run_recorded(&self, recorder: Option<RecentEvents>) -> Result<PassedRun, CaseError> {
         let simulation = match self.workload {
             Workload::Counting => books::run(self, recorder),
             Workload::Trees => trees::run(self, recorder),
@@ -303,7 +303,7 @@ impl Case {
     }
 
     /// Draws the case's plan, which the workload may then adjust.
-    fn plan(&self, seed: u64) -> Plan {
+    fn plan(&self, seed: u64) -> SimulationPlan {
         let mut plan = swarm::plan(seed, &self.without);
         plan.boards = self.boards;
         plan.compute = self.compute;

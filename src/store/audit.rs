@@ -155,13 +155,13 @@ impl ChecksumTally {
 
     /// Fails if an entry failed its checksum, or if the computed sum differs from the `stored` one. `stored`
     /// is `None` for a database of format 1, which has no sums.
-    pub fn compare(&self, stored: Option<u64>) -> Result<(), Mismatch> {
+    pub fn compare(&self, stored: Option<u64>) -> Result<(), ChecksumMismatch> {
         match &self.failed {
-            Some((1, first)) => Err(Mismatch::One(first.clone())),
-            Some((2, first)) => Err(Mismatch::Two(first.clone())),
-            Some((count, first)) => Err(Mismatch::Many { first: first.clone(), more: count - 1 }),
+            Some((1, first)) => Err(ChecksumMismatch::One(first.clone())),
+            Some((2, first)) => Err(ChecksumMismatch::Two(first.clone())),
+            Some((count, first)) => Err(ChecksumMismatch::Many { first: first.clone(), more: count - 1 }),
             None if stored.is_none_or(|stored| stored == self.sum) => Ok(()),
-            None => Err(Mismatch::Sum),
+            None => Err(ChecksumMismatch::Sum),
         }
     }
 }
@@ -169,13 +169,13 @@ impl ChecksumTally {
 /// The known damage in the LMDB base. Only the first finding is kept for each key group, and for the
 /// structure.
 #[derive(Clone, Default, Debug)]
-pub struct Damage {
+pub struct KnownDamage {
     groups: BTreeMap<KeyGroup, String>,
     /// Damage that belongs to no key group, such as a wrong list of free pages.
     structure: Option<String>,
 }
 
-impl Damage {
+impl KnownDamage {
     /// Records damage in a group, and returns the error that reads from the group fail with.
     pub fn note(&mut self, group: KeyGroup, why: String) -> BaseError {
         let why = self.groups.entry(group).or_insert(why).clone();
@@ -221,7 +221,7 @@ pub fn weight(key: &[u8], sealed: &[u8]) -> u64 {
 pub const SUM_DIFFERS: &str = "entries are missing or outdated";
 const GROUPS: usize = KEY_GROUPS as usize;
 
-/// Why a checked read of the LMDB base fails. [`Damage`] groups its findings by these texts.
+/// Why a checked read of the LMDB base fails. [`KnownDamage`] groups its findings by these texts.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
     // A read has failed.
@@ -257,13 +257,13 @@ pub enum CheckError {
     #[error("the stored sums are damaged")]
     DamagedSums,
     #[error(transparent)]
-    Entries(#[from] Mismatch),
+    Entries(#[from] ChecksumMismatch),
 }
 
 /// Why a key group fails its check: entries fail their checksums (the text describes the first), or the sum
 /// differs.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Mismatch {
+pub enum ChecksumMismatch {
     #[error("{0}")]
     One(String),
     #[error("{0}, and so does 1 more")]
@@ -282,8 +282,8 @@ mod tests {
 
     type Entries = std::collections::BTreeMap<Vec<u8>, Vec<u8>>;
 
-    fn damage(audit: &GroupChecksums, entries: &Entries) -> Damage {
-        let mut damage = Damage::default();
+    fn damage(audit: &GroupChecksums, entries: &Entries) -> KnownDamage {
+        let mut damage = KnownDamage::default();
         for group in KeyGroup::all() {
             let mut tally = ChecksumTally::default();
             let of_group = entries.iter().filter(|(key, _)| group_in(key) == group);

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use super::Disk;
+use super::LogDirectory;
 use super::sealed_block::{seal, unseal};
 use super::segment::SegmentBytes;
 
@@ -22,13 +22,13 @@ pub(super) struct CommitNote {
 
 impl CommitNote {
     /// Reads the file `committed`; `None` if it is missing or damaged.
-    pub(super) fn read<D: Disk>(disk: &mut D) -> Option<Self> {
+    pub(super) fn read<D: LogDirectory>(disk: &mut D) -> Option<Self> {
         let mut file = SegmentBytes::default();
         file.read(disk, NAME).ok()?;
         unseal(&file.bytes, MAGIC)
     }
 
-    pub(super) fn write<D: Disk>(self, disk: &mut D) -> io::Result<()> {
+    pub(super) fn write<D: LogDirectory>(self, disk: &mut D) -> io::Result<()> {
         let mut bytes = Vec::new();
         seal(&mut bytes, MAGIC, &self);
         let mut file = disk.open(NAME).or_else(|_| disk.create(NAME))?;

@@ -12,7 +12,7 @@ use lz4_flex::block;
 /// Whether the store compresses large frames in its log. It reads both forms, so the choice may change at any
 /// start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Compression {
+pub enum CompressionMode {
     None,
     /// Compresses with LZ4, which costs CPU time on the store's thread and writes fewer bytes.
     Lz4,

@@ -5,11 +5,11 @@
 
 use fogfun_core::state::epoch::Epoch;
 
-use super::entry::Content;
+use super::entry::EntryContent;
 use super::manifest::{CleanStop, Manifest};
-use super::recovery::{LogEntryVisitor, Scan, scan};
+use super::recovery::{LogEntryVisitor, LogScan, scan};
 use super::segment::{DirectoryListing, SegmentHeader};
-use super::{Disk, LogPosition, LostEpochs, OpenError, TermAndVote};
+use super::{LogDirectory, LogPosition, LostEpochs, OpenError, TermAndVote};
 
 /// Reads the log without the LMDB base, to tell a repair which versions of the base the log can bring up to
 /// date. It writes nothing.
@@ -24,7 +24,7 @@ pub struct LogCoverage<'d, D> {
     degraded: Option<LostEpochs>,
 }
 
-impl<'d, D: Disk> LogCoverage<'d, D> {
+impl<'d, D: LogDirectory> LogCoverage<'d, D> {
     pub fn read(disk: &'d mut D) -> Result<Self, OpenError> {
         let listing = DirectoryListing::read(disk)?;
         let manifest = Manifest::load_if_any(disk, &listing)?;
@@ -98,7 +98,7 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
         let mut mark = LogPosition { entry, ..stopped.unwrap_or_else(|| older.clone()) };
         let mut next = None;
         self.scan(mark.clone(), &mut |_, content, _| {
-            if let Content::Frame { head, .. } = content {
+            if let EntryContent::Frame { head, .. } = content {
                 next.get_or_insert(head.epoch());
             }
             Ok(())
@@ -116,7 +116,7 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
         .map(drop)
     }
 
-    fn scan(&mut self, mark: LogPosition, visit: &mut LogEntryVisitor<'_>) -> Result<Scan, OpenError> {
+    fn scan(&mut self, mark: LogPosition, visit: &mut LogEntryVisitor<'_>) -> Result<LogScan, OpenError> {
         scan(self.disk, &self.numbers, Some(mark).filter(|mark| *mark != LogPosition::default()), visit)
     }
 }

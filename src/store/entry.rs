@@ -24,7 +24,7 @@ use fogfun_core::state::epoch::{Epoch, TimeStamp};
 use fogfun_core::state::frame::{MalformedFrame, encode_record, read_records, read_sections};
 use serde::{Deserialize, Serialize};
 
-use super::compression::{Compression, compress, decompress};
+use super::compression::{CompressionMode, compress, decompress};
 use super::{LogEntry, LogPosition};
 
 pub(super) const ENTRY_HEADER_BYTES: usize = 40;
@@ -33,7 +33,7 @@ pub(super) const ENTRY_ALIGNMENT: usize = 8;
 
 /// A log entry, as boards store and replicate it. Its index is its position in the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Entry {
+pub struct ReplicatedEntry {
     /// The term of the leader that proposed the entry, below 2^56; 0 on a single board.
     pub term: u64,
     /// The kind of payload: one of the constants of this type, or a kind from a newer version.
@@ -41,7 +41,7 @@ pub struct Entry {
     pub payload: Bytes,
 }
 
-impl Entry {
+impl ReplicatedEntry {
     /// The kind of an entry that holds the changes of one epoch: a [`LogEntry::Frame`].
     pub const FRAME: u8 = 1;
     /// The kind of an entry that holds the progress of broker sessions: a [`LogEntry::SessionEntries`].
@@ -94,7 +94,7 @@ impl Entry {
         size_of_payload(self.payload.len()) as u64
     }
 
-    pub(super) fn content(&self) -> Result<Content<'_>, MalformedFrame> {
+    pub(super) fn content(&self) -> Result<EntryContent<'_>, MalformedFrame> {
         content_of(self.kind, &self.payload)
     }
 }
@@ -120,7 +120,7 @@ pub(super) struct StoredEntry<'a> {
     pub(super) payload: &'a [u8],
 }
 
-pub(super) enum Content<'a> {
+pub(super) enum EntryContent<'a> {
     Frame {
         head: FrameHead,
         sections: &'a [u8],
@@ -189,7 +189,7 @@ impl<'a> StoredEntry<'a> {
             return Ok(self);
         }
         *buffer = decompress(self.payload)?;
-        Ok(StoredEntry { kind: Entry::FRAME, payload: buffer, ..self })
+        Ok(StoredEntry { kind: ReplicatedEntry::FRAME, payload: buffer, ..self })
     }
 
     /// The term and vote, if this record stores a ballot rather than a log entry.
@@ -198,29 +198,29 @@ impl<'a> StoredEntry<'a> {
         (self.kind == KIND_BALLOT).then_some(TermAndVote { term: self.term, vote })
     }
 
-    pub(super) fn content(&self) -> Result<Content<'a>, MalformedFrame> {
+    pub(super) fn content(&self) -> Result<EntryContent<'a>, MalformedFrame> {
         content_of(self.kind, self.payload)
     }
 
-    pub(super) fn to_entry(self) -> Entry {
-        Entry { term: self.term, kind: self.kind, payload: Bytes::copy_from_slice(self.payload) }
+    pub(super) fn to_entry(self) -> ReplicatedEntry {
+        ReplicatedEntry { term: self.term, kind: self.kind, payload: Bytes::copy_from_slice(self.payload) }
     }
 }
 
-fn content_of(kind: u8, payload: &[u8]) -> Result<Content<'_>, MalformedFrame> {
+fn content_of(kind: u8, payload: &[u8]) -> Result<EntryContent<'_>, MalformedFrame> {
     match kind {
-        Entry::FRAME => {
+        ReplicatedEntry::FRAME => {
             let (head, sections) = postcard::take_from_bytes(payload).map_err(|_| MalformedFrame)?;
-            Ok(Content::Frame { head, sections })
+            Ok(EntryContent::Frame { head, sections })
         }
-        Entry::SESSION_ENTRIES => Ok(Content::SessionEntries { records: payload }),
-        Entry::LEADS | Entry::CHECKPOINT => Ok(Content::OfRaft { members: None }),
-        Entry::MEMBERS => Ok(Content::OfRaft { members: Some(payload) }),
+        ReplicatedEntry::SESSION_ENTRIES => Ok(EntryContent::SessionEntries { records: payload }),
+        ReplicatedEntry::LEADS | ReplicatedEntry::CHECKPOINT => Ok(EntryContent::OfRaft { members: None }),
+        ReplicatedEntry::MEMBERS => Ok(EntryContent::OfRaft { members: Some(payload) }),
         _ => Err(MalformedFrame),
     }
 }
 
-impl<'a> Content<'a> {
+impl<'a> EntryContent<'a> {
     /// Calls `visit(key, value)` for every record; `None` is a delete.
     pub(super) fn visit(
         &self,
@@ -239,17 +239,17 @@ impl<'a> Content<'a> {
 
 impl LogPosition {
     /// Advances this log position to `entry`, and takes over the epoch, time or members that the entry sets.
-    pub(super) fn pass(&mut self, entry: u64, term: u64, content: &Content<'_>) {
+    pub(super) fn pass(&mut self, entry: u64, term: u64, content: &EntryContent<'_>) {
         self.entry = entry;
         self.term = term;
         match content {
-            Content::Frame { head, .. } => {
+            EntryContent::Frame { head, .. } => {
                 self.epoch = head.epoch();
                 self.view = head.view;
                 self.time = head.time();
             }
-            Content::OfRaft { members: Some(members) } => self.members = Bytes::copy_from_slice(members),
-            Content::SessionEntries { .. } | Content::OfRaft { members: None } => {}
+            EntryContent::OfRaft { members: Some(members) } => self.members = Bytes::copy_from_slice(members),
+            EntryContent::SessionEntries { .. } | EntryContent::OfRaft { members: None } => {}
         }
     }
 }
@@ -270,11 +270,11 @@ pub(super) fn encode_entries(
     out: &mut Vec<u8>,
     random: u64,
     synced: u64,
-    entries: &[Entry],
-    compression: Compression,
+    entries: &[ReplicatedEntry],
+    compression: CompressionMode,
 ) -> u64 {
     let mut number = synced;
-    for Entry { term, kind, payload } in entries {
+    for ReplicatedEntry { term, kind, payload } in entries {
         number += 1;
         encode_one(
             out,
@@ -291,15 +291,15 @@ pub(super) fn encode_entries(
 pub(super) fn encode_ballot(out: &mut Vec<u8>, random: u64, synced: u64, ballot: TermAndVote, more: &[u8]) {
     let payload = &[&ballot.vote.to_le_bytes(), more].concat();
     let stored = StoredEntry { number: synced + 1, term: ballot.term, synced, kind: KIND_BALLOT, payload };
-    encode_one(out, stored, random, Compression::None);
+    encode_one(out, stored, random, CompressionMode::None);
 }
 
-fn encode_one(out: &mut Vec<u8>, stored: StoredEntry<'_>, random: u64, compression: Compression) {
+fn encode_one(out: &mut Vec<u8>, stored: StoredEntry<'_>, random: u64, compression: CompressionMode) {
     let StoredEntry { number, term, synced, mut kind, payload } = stored;
     assert!(term <= TERM_MAX, "a term has 56 bits");
     let start = out.len();
     out.extend_from_slice(&[0; ENTRY_HEADER_BYTES]);
-    if kind == Entry::FRAME && compression == Compression::Lz4 && compress(out, payload) {
+    if kind == ReplicatedEntry::FRAME && compression == CompressionMode::Lz4 && compress(out, payload) {
         kind = KIND_COMPRESSED_FRAME;
     } else {
         out.extend_from_slice(payload);
@@ -330,7 +330,7 @@ fn number_at<const OFFSET: usize>(header: &[u8; ENTRY_HEADER_BYTES]) -> Option<u
 }
 
 const KIND_BALLOT: u8 = 0;
-/// A frame in the form of [`compression`](super::compression). No [`Entry`] has this kind.
+/// A frame in the form of [`compression`](super::compression). No [`ReplicatedEntry`] has this kind.
 const KIND_COMPRESSED_FRAME: u8 = 6;
 const TERM_MAX: u64 = (1 << 56) - 1;
 /// The longest encoding of a frame's head: six varints of ten bytes each, and one tag byte.

@@ -27,16 +27,16 @@ use fogfun_core::state::base::group_in;
 use fogfun_core::state::frame::{encode_record, take_record, take_section};
 use foldhash::fast::FixedState;
 
-use super::entry::Content;
-use super::{Base, Entry, LogPosition};
+use super::entry::EntryContent;
+use super::{BaseWriter, LogPosition, ReplicatedEntry};
 
 /// The puts and deletes that are in the log but not yet in the LMDB base, for each key group, oldest first.
 pub(super) struct PendingChanges {
-    groups: Vec<Group>,
+    groups: Vec<KeyGroupChanges>,
 }
 
 #[derive(Clone)]
-struct Group {
+struct KeyGroupChanges {
     /// Records in the format of [`encode_record`].
     records: Vec<u8>,
     /// When `records` exceeds this size, the records that a later one of the same key supersedes are dropped.
@@ -47,7 +47,7 @@ struct Group {
 
 impl Default for PendingChanges {
     fn default() -> Self {
-        let group = Group { records: Vec::new(), bytes_max: GROUP_BYTES_KEPT.get(), deletes: 0 };
+        let group = KeyGroupChanges { records: Vec::new(), bytes_max: GROUP_BYTES_KEPT.get(), deletes: 0 };
         Self { groups: vec![group; KEY_GROUPS.into()] }
     }
 }
@@ -55,9 +55,9 @@ impl Default for PendingChanges {
 impl PendingChanges {
     /// Adds the puts and deletes of a log entry. Deletes of keys that the database `base` does not hold may
     /// be dropped. `base` is `None` during a fold, because the fold may still write those keys.
-    pub(super) fn take<B: Base>(&mut self, entry: &Entry, base: Option<&B>) {
+    pub(super) fn take<B: BaseWriter>(&mut self, entry: &ReplicatedEntry, base: Option<&B>) {
         let taken = match entry.content() {
-            Ok(Content::Frame { mut sections, .. }) => {
+            Ok(EntryContent::Frame { mut sections, .. }) => {
                 while let Some((group, records)) = take_section(&mut sections) {
                     self.groups[group.index()].records.extend_from_slice(records);
                     self.bound(group.index(), base);
@@ -71,14 +71,14 @@ impl PendingChanges {
     }
 
     /// Adds a put, or a delete if `value` is `None`.
-    pub(super) fn note<B: Base>(&mut self, key: &[u8], value: Option<&[u8]>, base: Option<&B>) {
+    pub(super) fn note<B: BaseWriter>(&mut self, key: &[u8], value: Option<&[u8]>, base: Option<&B>) {
         let group = group_in(key).index();
         encode_record(&mut self.groups[group].records, key, value);
         self.bound(group, base);
     }
 
     /// The newest record of each key, group by group, including those that `fold` has not applied yet.
-    pub(super) fn newest(&self, fold: Option<&Fold>) -> Vec<Vec<u8>> {
+    pub(super) fn newest(&self, fold: Option<&FoldChanges>) -> Vec<Vec<u8>> {
         let mut groups = vec![Vec::new(); KEY_GROUPS.into()];
         for (key, value) in fold.into_iter().flat_map(|fold| fold.deletes.rest().chain(fold.puts.rest())) {
             encode_record(&mut groups[group_in(key).index()], key, value);
@@ -94,12 +94,12 @@ impl PendingChanges {
     }
 
     /// Drops a key group's superseded records from memory, once the group has outgrown its `bytes_max`.
-    fn bound<B: Base>(&mut self, group: usize, base: Option<&B>) {
+    fn bound<B: BaseWriter>(&mut self, group: usize, base: Option<&B>) {
         if self.groups[group].records.len() <= self.groups[group].bytes_max {
             return;
         }
         let of_all: usize = self.groups.iter().map(|group| group.deletes).sum();
-        let Group { records, bytes_max, deletes } = &mut self.groups[group];
+        let KeyGroupChanges { records, bytes_max, deletes } = &mut self.groups[group];
         let mut merged = MergedRecords::of(records);
         // Drop deletes of keys that the database does not have. That is common: most messages and handshakes
         // are deleted before a fold has written them.
@@ -133,10 +133,10 @@ impl PendingFold {
 
 /// The newest put or delete of each key in a buffer, in the order of their arrival.
 struct MergedRecords<'a> {
-    records: Vec<Record<'a>>,
+    records: Vec<KeyChange<'a>>,
 }
 
-struct Record<'a> {
+struct KeyChange<'a> {
     key: &'a [u8],
     is_delete: bool,
     /// Where the encoded record is in its buffer.
@@ -152,7 +152,11 @@ impl<'a> MergedRecords<'a> {
             let Some((key, value)) = take_record(&mut rest) else {
                 unreachable!("only records are kept here")
             };
-            records.push(Record { key, is_delete: value.is_none(), place: start..buffer.len() - rest.len() });
+            records.push(KeyChange {
+                key,
+                is_delete: value.is_none(),
+                place: start..buffer.len() - rest.len(),
+            });
         }
         let mut newer = HashSet::with_capacity_and_hasher(records.len(), FixedState::default());
         records.reverse();
@@ -162,18 +166,18 @@ impl<'a> MergedRecords<'a> {
     }
 
     /// Returns the indexes of the wanted records, in key order.
-    fn sorted(&self, is_wanted: fn(&Record<'_>) -> bool) -> Vec<usize> {
+    fn sorted(&self, is_wanted: fn(&KeyChange<'_>) -> bool) -> Vec<usize> {
         let mut wanted: Vec<_> = (0..self.records.len()).filter(|&at| is_wanted(&self.records[at])).collect();
         wanted.sort_unstable_by_key(|&at| self.records[at].key);
         wanted
     }
 
     /// Drops deletes of keys that the base does not hold. Keeps a delete if the base cannot be read.
-    fn forget_deletes<B: Base>(&mut self, base: &B) {
+    fn forget_deletes<B: BaseWriter>(&mut self, base: &B) {
         // The database's first key at or after the key that was last looked up. Smaller keys need no lookup.
         let mut next = Some(Vec::new());
         for at in self.sorted(|record| record.is_delete) {
-            let Record { key, place, .. } = &mut self.records[at];
+            let KeyChange { key, place, .. } = &mut self.records[at];
             if next.as_deref().is_some_and(|next| next < *key) {
                 next = base.first_key(key).unwrap_or_else(|_| Some(key.to_vec()));
             }
@@ -193,7 +197,7 @@ impl<'a> MergedRecords<'a> {
     }
 }
 
-pub(super) struct Fold {
+pub(super) struct FoldChanges {
     /// The log position up to which the database will be complete after this fold.
     pub(super) target: LogPosition,
     /// Bytes of the log that this fold covers.
@@ -219,11 +223,11 @@ struct RemainingChanges {
     starts: Vec<usize>,
 }
 
-impl Fold {
+impl FoldChanges {
     pub(super) fn new(target: LogPosition, bytes: u64, changes: PendingChanges) -> Self {
         let mut fold =
             Self { target, bytes, deletes: SortedRecords::default(), puts: SortedRecords::default() };
-        for Group { mut records, .. } in changes.groups {
+        for KeyGroupChanges { mut records, .. } in changes.groups {
             let merged = MergedRecords::of(&records);
             let deletes = merged.sorted(|it| it.is_delete);
             let puts = merged.sorted(|it| !it.is_delete);
@@ -240,7 +244,7 @@ impl Fold {
 
     /// Writes at most `keys_max` further keys to the database, and returns whether the fold is complete. The
     /// last transaction stores `target` as the database's log position; earlier ones store `mark`, if given.
-    pub(super) fn step<B: Base>(
+    pub(super) fn step<B: BaseWriter>(
         &mut self,
         base: &mut B,
         keys_max: usize,
@@ -271,7 +275,7 @@ impl Fold {
     }
 
     /// Abandons the fold. Returns its unapplied changes, followed by the `later` ones.
-    pub(super) fn undone<B: Base>(self, later: &PendingChanges, base: &B) -> PendingChanges {
+    pub(super) fn undone<B: BaseWriter>(self, later: &PendingChanges, base: &B) -> PendingChanges {
         let mut changes = PendingChanges::default();
         for rest in self.deletes.groups.into_iter().chain(self.puts.groups) {
             rest.records().for_each(|(key, value)| changes.note(key, value, Some(base)));
@@ -372,7 +376,7 @@ mod tests {
         for _ in 0..200 {
             let mut base = SimBase::new(&SimDisk::default());
             let mut changes = PendingChanges::default();
-            let mut fold = None::<Fold>;
+            let mut fold = None::<FoldChanges>;
             let mut model = BTreeMap::new();
             let mut is_ending = false;
             while !is_ending || fold.is_some() {
@@ -389,13 +393,14 @@ mod tests {
                 base.set_space((!is_ending && random.bool()).then(|| base.used()));
                 let mut under_way = match fold.take() {
                     Some(fold) => fold,
-                    None => Fold::new(LogPosition::default(), 0, std::mem::take(&mut changes)),
+                    None => FoldChanges::new(LogPosition::default(), 0, std::mem::take(&mut changes)),
                 };
                 match under_way.step(&mut base, random.usize(1..9), None) {
                     Ok(false) => fold = Some(under_way),
                     Ok(true) if is_ending => {
                         // Fold the changes that arrived meanwhile.
-                        let mut rest = Fold::new(LogPosition::default(), 0, std::mem::take(&mut changes));
+                        let mut rest =
+                            FoldChanges::new(LogPosition::default(), 0, std::mem::take(&mut changes));
                         while !rest.step(&mut base, 9, None).unwrap() {}
                     }
                     Ok(true) => {}
@@ -433,7 +438,7 @@ mod tests {
             let bytes = changes.groups[group].records.len() as u64;
             assert!(bytes <= count * 33 * 1024 / 8 * 9, "{bytes} bytes");
         }
-        let fold = Fold::new(LogPosition::default(), 0, changes);
+        let fold = FoldChanges::new(LogPosition::default(), 0, changes);
         assert_eq!((fold.puts.groups.len(), fold.puts.count as u64), (1, count));
         assert!(count * 33 * 1024 >= fold.puts.groups[0].buffer.capacity() as u64);
     }
@@ -445,7 +450,7 @@ mod tests {
         let value = vec![7; FOLD_TRANSACTION_BYTES / 4];
         (0..20).for_each(|id| changes.note(&key(id), Some(&value), Some(&base)));
         let target = LogPosition { entry: 1, ..LogPosition::default() };
-        let mut fold = Fold::new(target.clone(), 0, changes);
+        let mut fold = FoldChanges::new(target.clone(), 0, changes);
         assert_eq!(fold.puts.next_transaction(100), 4);
         base.set_space(Some(FOLD_TRANSACTION_BYTES * 3));
         while let Ok(is_complete) = fold.step(&mut base, 100, None) {
@@ -453,7 +458,7 @@ mod tests {
         }
         assert_eq!((base.values().len(), base.mark().unwrap()), (11, None));
         base.set_space(None);
-        let mut fold = Fold::new(target.clone(), 0, fold.undone(&PendingChanges::default(), &base));
+        let mut fold = FoldChanges::new(target.clone(), 0, fold.undone(&PendingChanges::default(), &base));
         assert!(fold.step(&mut base, 100, None).unwrap());
         assert_eq!((base.values().len(), base.mark().unwrap()), (20, Some(target)));
         assert!(fold.puts.groups.is_empty());

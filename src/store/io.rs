@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use fogfun_core::state::base::BaseError;
 use fogfun_core::state::epoch::Epoch;
 
-use super::{Compression, Entry, LogEntry, TermAndVote};
+use super::{CompressionMode, LogEntry, ReplicatedEntry, TermAndVote};
 
 #[derive(Debug)]
 pub enum StoreCommand {
@@ -13,8 +13,8 @@ pub enum StoreCommand {
     Append(Vec<LogEntry>),
     /// Truncates the log after the entry `follows`, appends `entries` and stores `ballot`, all in one durable
     /// step. Only for a shared log ([`Store::open_shared`](super::Store::open_shared)). Entries of a finished
-    /// or running fold must not be truncated, and every entry must be [understood](Entry::is_understood).
-    Write { follows: u64, entries: Vec<Entry>, ballot: Option<TermAndVote> },
+    /// or running fold must not be truncated, and every entry must be [understood](ReplicatedEntry::is_understood).
+    Write { follows: u64, entries: Vec<ReplicatedEntry>, ballot: Option<TermAndVote> },
     /// After [`StoreEvent::Failed`]: repeats the failed write in a new segment.
     Rewrite,
     /// Runs one step of a fold, which compacts the log into the LMDB base, and starts a fold if none is
@@ -82,7 +82,7 @@ pub struct StoreLimits {
     /// The most keys that one step of a fold writes. This bounds memory: LMDB keeps every page that it
     /// changes on the heap.
     pub fold_keys: usize,
-    pub compression: Compression,
+    pub compression: CompressionMode,
 }
 
 impl StoreLimits {

@@ -1,6 +1,6 @@
 //! What survives a crash: an append-only log of epochs, compacted into LMDB (the *base*) by folds.
 //!
-//! The store is generic over two traits: [`Disk`] (files whose bytes are durable after a sync) and [`Base`]
+//! The store is generic over two traits: [`LogDirectory`] (files whose bytes are durable after a sync) and [`BaseWriter`]
 //! (LMDB, or a map). The host implements them with the operating system, the simulator with memory and
 //! injected faults. The store starts no thread and does not interpret keys.
 //!
@@ -36,18 +36,18 @@ use bytes::Bytes;
 use fogfun_core::state::base::BaseError;
 use fogfun_core::state::epoch::{Epoch, TimeStamp};
 pub use manifest::{LostEpochs, found, give_up_log, identity, note_given_up, set_aside};
-pub use writer::{ANY_END, Recovered, ReplicatedLog, Store, StoreStatus};
+pub use writer::{ANY_END, RecoveredState, ReplicatedLog, Store, StoreStatus};
 
-pub use self::compression::Compression;
-pub use self::entry::{Entry, TermAndVote};
+pub use self::compression::CompressionMode;
+pub use self::entry::{ReplicatedEntry, TermAndVote};
 pub use self::fold::PendingFold;
 pub use self::io::{LogFill, OpenError, StoreCommand, StoreEvent, StoreFailure, StoreLimits};
 
 /// The flat directory that holds the log's segments.
 ///
 /// A name has at most 32 ASCII characters. A crash may lose any part of the bytes that were not synced.
-/// Creations, renames and removals are durable after [`sync_directory`](Disk::sync_directory).
-pub trait Disk {
+/// Creations, renames and removals are durable after [`sync_directory`](LogDirectory::sync_directory).
+pub trait LogDirectory {
     type File;
 
     fn list(&mut self) -> IoResult<Vec<String>>;
@@ -71,7 +71,7 @@ pub trait Disk {
 
 /// Write access to the base, the database into which the log is compacted. Each call is one transaction,
 /// which is durable when the call returns.
-pub trait Base {
+pub trait BaseWriter {
     /// Applies sorted puts and deletes, and stores `mark` as the base's position in the log if given, in one
     /// atomic and durable transaction.
     fn apply(
@@ -115,7 +115,7 @@ pub struct LogPosition {
     pub entry: u64,
     /// The term of `entry`.
     pub term: u64,
-    /// The payload of the last entry of kind [`MEMBERS`](Entry::MEMBERS); empty if there was none.
+    /// The payload of the last entry of kind [`MEMBERS`](ReplicatedEntry::MEMBERS); empty if there was none.
     pub members: Bytes,
     pub epoch: Epoch,
     /// The view number in the frame of `epoch`. Frames are ordered by view, then by epoch; the view is always

@@ -20,9 +20,9 @@ use fogfun_core::limits::{APPEND_BUFFER_KEPT_BYTES, ZERO_AHEAD_BYTES};
 
 use super::entry::{encode_ballot, encode_entries};
 use super::segment::{FORMAT, PAGE_BYTES, Segment, SegmentHeader, log_name, spare_name};
-use super::{Disk, Entry, StoreLimits, TermAndVote};
+use super::{LogDirectory, ReplicatedEntry, StoreLimits, TermAndVote};
 
-pub(super) struct Log<D: Disk> {
+pub(super) struct Log<D: LogDirectory> {
     pub(super) disk: D,
     limits: StoreLimits,
     identity: u64,
@@ -48,7 +48,7 @@ struct ActiveSegment<F> {
     length: u64,
 }
 
-impl<D: Disk> Log<D> {
+impl<D: LogDirectory> Log<D> {
     pub(super) fn new(disk: D, limits: StoreLimits, entropy: u64) -> Self {
         Self {
             disk,
@@ -81,7 +81,12 @@ impl<D: Disk> Log<D> {
     }
 
     /// Durably appends entries after the entry `follows`, and the ballot if it changed.
-    pub(super) fn append(&mut self, follows: u64, entries: &[Entry], ballot: TermAndVote) -> io::Result<()> {
+    pub(super) fn append(
+        &mut self,
+        follows: u64,
+        entries: &[ReplicatedEntry],
+        ballot: TermAndVote,
+    ) -> io::Result<()> {
         let is_new_ballot = std::mem::replace(&mut self.ballot, ballot) != ballot;
         let Some(active) = self.active.as_mut().filter(|active| active.segment.last == follows) else {
             return self.begin(follows, entries, ballot);
@@ -126,7 +131,12 @@ impl<D: Disk> Log<D> {
     }
 
     /// Starts a new segment file with these entries after the entry `follows`, and makes it durable.
-    pub(super) fn begin(&mut self, follows: u64, entries: &[Entry], ballot: TermAndVote) -> io::Result<()> {
+    pub(super) fn begin(
+        &mut self,
+        follows: u64,
+        entries: &[ReplicatedEntry],
+        ballot: TermAndVote,
+    ) -> io::Result<()> {
         self.ballot = ballot;
         let (spare, file, length) = self.take_spare()?;
         let prepared = match self.prepare(file, length, follows, entries) {
@@ -181,7 +191,7 @@ impl<D: Disk> Log<D> {
         mut file: D::File,
         length: u64,
         follows: u64,
-        entries: &[Entry],
+        entries: &[ReplicatedEntry],
     ) -> io::Result<ActiveSegment<D::File>> {
         let number = self.number_next;
         self.number_next += 1;

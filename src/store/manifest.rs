@@ -28,7 +28,7 @@ use super::sealed_block::{seal, unseal};
 use super::segment::{
     DirectoryListing, FORMAT, LogFileName, MANIFEST_NEW, PAGE_BYTES, SegmentBytes, SegmentHeader,
 };
-use super::{Disk, LogPosition, OpenError, TermAndVote};
+use super::{LogDirectory, LogPosition, OpenError, TermAndVote};
 
 /// Epochs that were committed and that the storage lost.
 #[derive(minicbor::Encode, minicbor::Decode, Clone, PartialEq, Eq, Debug)]
@@ -147,7 +147,7 @@ impl CleanStop {
 /// Where the log of a member ended at its last clean stop, and what the member had voted for.
 #[derive(minicbor::Encode, minicbor::Decode, Clone, Copy, PartialEq, Eq, Debug)]
 #[cbor(map)]
-pub(super) struct SharedEnd {
+pub(super) struct MemberLogEnd {
     /// The term of `entry`.
     #[n(0)]
     pub(super) term: u64,
@@ -160,7 +160,7 @@ pub(super) struct SharedEnd {
     pub(super) segment: u64,
 }
 
-impl SharedEnd {
+impl MemberLogEnd {
     /// Whether a log that ends at `last` has lost entries since the last clean stop.
     ///
     /// A leader may truncate the log after the next start, so this record is valid only while no later
@@ -199,7 +199,7 @@ pub(super) struct Manifest {
     #[n(10)]
     pub(super) lost_end: Option<(u64, u64)>,
     #[n(11)]
-    pub(super) shared_end: Option<SharedEnd>,
+    pub(super) shared_end: Option<MemberLogEnd>,
     /// Set if this cluster member has lost its whole log, until a leader has sent it the missing entries.
     #[n(12)]
     pub(super) is_log_lost: Option<bool>,
@@ -224,7 +224,10 @@ impl Manifest {
     }
 
     /// Reads the directory's manifest, or rebuilds it. Also returns whether the file has two intact copies.
-    pub(super) fn load<D: Disk>(disk: &mut D, listing: &DirectoryListing) -> Result<(Self, bool), OpenError> {
+    pub(super) fn load<D: LogDirectory>(
+        disk: &mut D,
+        listing: &DirectoryListing,
+    ) -> Result<(Self, bool), OpenError> {
         let Some(&number) = listing.manifests.last() else {
             return Ok((Self::rebuild(disk, listing)?.ok_or(OpenError::ManifestLost)?, false));
         };
@@ -243,7 +246,7 @@ impl Manifest {
     }
 
     /// Like [`load`](Self::load); `None` if neither a manifest nor a segment's header can be read.
-    pub(super) fn load_if_any<D: Disk>(
+    pub(super) fn load_if_any<D: LogDirectory>(
         disk: &mut D,
         listing: &DirectoryListing,
     ) -> Result<Option<Self>, OpenError> {
@@ -254,7 +257,7 @@ impl Manifest {
     }
 
     /// Makes a manifest from the newest segment whose header can be read.
-    fn rebuild<D: Disk>(disk: &mut D, listing: &DirectoryListing) -> Result<Option<Self>, OpenError> {
+    fn rebuild<D: LogDirectory>(disk: &mut D, listing: &DirectoryListing) -> Result<Option<Self>, OpenError> {
         for &number in listing.logs.iter().rev() {
             if let Some(SegmentHeader { format, identity, .. }) = SegmentHeader::read(disk, number)? {
                 let lacks = Some(REBUILT.to_owned());
@@ -273,7 +276,7 @@ impl Manifest {
     }
 
     /// Durably saves this as the directory's manifest `number`.
-    pub(super) fn save<D: Disk>(&self, disk: &mut D, number: u64) -> io::Result<()> {
+    pub(super) fn save<D: LogDirectory>(&self, disk: &mut D, number: u64) -> io::Result<()> {
         match disk.remove(MANIFEST_NEW) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -288,26 +291,26 @@ impl Manifest {
 
 /// Reads the data directory's identity (its random id) from the manifest, for use when the store cannot be
 /// opened.
-pub fn identity<D: Disk>(disk: &mut D) -> Result<u64, OpenError> {
+pub fn identity<D: LogDirectory>(disk: &mut D) -> Result<u64, OpenError> {
     let listing = DirectoryListing::read(disk)?;
     Ok(Manifest::load(disk, &listing)?.0.identity)
 }
 
 /// Marks an empty directory as the target of a restore or copy of a database. Until [`found`] is called,
 /// every start and repair refuses the directory.
-pub fn set_aside<D: Disk>(disk: &mut D, identity: u64) -> io::Result<()> {
+pub fn set_aside<D: LogDirectory>(disk: &mut D, identity: u64) -> io::Result<()> {
     Manifest { ready: true, ..Manifest::new(identity) }.save(disk, SET_ASIDE)
 }
 
 /// Finishes a restore or copy: declares the directory's database complete and durable. The next start
 /// continues the log where the database ends, and reports the text `lacks` as data loss.
-pub fn found<D: Disk>(disk: &mut D, identity: u64, lacks: Option<String>) -> io::Result<()> {
+pub fn found<D: LogDirectory>(disk: &mut D, identity: u64, lacks: Option<String>) -> io::Result<()> {
     Manifest { lacks, ..Manifest::new(identity) }.save(disk, SET_ASIDE + 1)
 }
 
 /// Lets a directory that has lost its log continue from its database, which ends at `mark`, and records the
 /// later epochs as lost. If the directory's identity is lost too, `entropy` becomes the new one.
-pub fn give_up_log<D: Disk>(disk: &mut D, mark: &LogPosition, entropy: u64) -> Result<(), OpenError> {
+pub fn give_up_log<D: LogDirectory>(disk: &mut D, mark: &LogPosition, entropy: u64) -> Result<(), OpenError> {
     let listing = DirectoryListing::read(disk)?;
     let mut manifest = Manifest::load_if_any(disk, &listing)?.unwrap_or_else(|| Manifest::new(entropy));
     let last = manifest.stopped.take().map_or(mark.epoch, |stopped| stopped.synced().epoch);
@@ -319,7 +322,7 @@ pub fn give_up_log<D: Disk>(disk: &mut D, mark: &LogPosition, entropy: u64) -> R
 
 /// Records in the manifest that this cluster member discards `entries` committed entries. `text` describes
 /// the loss to the operator. The store must not be open.
-pub fn note_given_up<D: Disk>(disk: &mut D, entries: u64, text: String) -> Result<(), OpenError> {
+pub fn note_given_up<D: LogDirectory>(disk: &mut D, entries: u64, text: String) -> Result<(), OpenError> {
     let listing = DirectoryListing::read(disk)?;
     let (mut manifest, _) = Manifest::load(disk, &listing)?;
     manifest.given_up = Some(entries);

@@ -6,11 +6,11 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame::{encode_record, take_record};
 
 use super::sealed_block::{seal, unseal};
-use super::{Base, Disk, LogPosition, Store, StoreCommand, StoreEvent, StoreFailure};
+use super::{BaseWriter, LogDirectory, LogPosition, Store, StoreCommand, StoreEvent, StoreFailure};
 
 #[derive(Clone, Debug, minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
-pub struct Part {
+pub struct BaseChunk {
     /// The part's keys and values in key order, encoded like the records of a frame.
     #[cbor(n(0), with = "minicbor::bytes")]
     pub records: Vec<u8>,
@@ -19,7 +19,7 @@ pub struct Part {
     pub next_key: Vec<u8>,
 }
 
-impl Part {
+impl BaseChunk {
     pub const MAGIC: [u8; 8] = *b"FOGFUNPT";
 
     pub fn read(reader: &impl BaseRead, from_key: &[u8], bytes_max: usize) -> Result<Self, BaseError> {
@@ -37,7 +37,7 @@ impl Part {
 
     /// Writes this part's keys and values to the database `base` in one transaction, and stores `mark` as its
     /// log position if given.
-    pub fn put(&self, base: &mut impl Base, mark: Option<&LogPosition>) -> Result<(), BaseError> {
+    pub fn put(&self, base: &mut impl BaseWriter, mark: Option<&LogPosition>) -> Result<(), BaseError> {
         let mut rest = &self.records[..];
         base.apply(&mut std::iter::from_fn(|| take_record(&mut rest)), mark)
     }
@@ -62,7 +62,7 @@ pub struct IncomingCopy<B> {
     wanted: Option<Vec<u8>>,
 }
 
-impl<B: Base> IncomingCopy<B> {
+impl<B: BaseWriter> IncomingCopy<B> {
     pub fn into_empty(base: B) -> Self {
         Self { base, mark: None, wanted: Some(Vec::new()) }
     }
@@ -79,7 +79,7 @@ impl<B: Base> IncomingCopy<B> {
         &mut self,
         from_key: &[u8],
         mark: Option<LogPosition>,
-        part: Part,
+        part: BaseChunk,
     ) -> Result<bool, BaseError> {
         if self.wanted() != Some(from_key) {
             return Ok(false);
@@ -103,7 +103,9 @@ impl<B: Base> IncomingCopy<B> {
 
 /// Truncates this board's uncommitted log entries if they contradict a database that it copied from another
 /// board. Must run before the log is read.
-pub fn truncate_contradicted<D: Disk, B: Base>(store: &mut Store<D, B>) -> Result<(), NotTruncated> {
+pub fn truncate_contradicted<D: LogDirectory, B: BaseWriter>(
+    store: &mut Store<D, B>,
+) -> Result<(), NotTruncated> {
     let log = store.shared_log();
     if log.entries.first().is_none_or(|entry| log.mark.term <= entry.term) {
         return Ok(());

@@ -19,10 +19,10 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::MalformedFrame;
 
 use super::entry::{
-    Content, ENTRY_ALIGNMENT, ENTRY_HEADER_BYTES, StoredEntry, payload_length, size_of_payload,
+    ENTRY_ALIGNMENT, ENTRY_HEADER_BYTES, EntryContent, StoredEntry, payload_length, size_of_payload,
 };
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, SegmentBytes, SegmentHeader, log_name};
-use super::{Disk, Entry, LogPosition, LostEpochs, OpenError, TermAndVote};
+use super::{LogDirectory, LogPosition, LostEpochs, OpenError, ReplicatedEntry, TermAndVote};
 
 /// A callback for a key and its value; `None` is a delete.
 pub(super) type ChangeVisitor<'r> = dyn FnMut(&[u8], Option<&[u8]>) + 'r;
@@ -30,16 +30,16 @@ pub(super) type ChangeVisitor<'r> = dyn FnMut(&[u8], Option<&[u8]>) + 'r;
 /// A callback for each log entry that is not in the database yet. It also gets the `LogPosition`
 /// after that entry.
 pub(super) type LogEntryVisitor<'v> =
-    dyn FnMut(&StoredEntry<'_>, &Content<'_>, &LogPosition) -> Result<(), MalformedFrame> + 'v;
+    dyn FnMut(&StoredEntry<'_>, &EntryContent<'_>, &LogPosition) -> Result<(), MalformedFrame> + 'v;
 
 #[derive(Default)]
-pub(super) struct Scan {
+pub(super) struct LogScan {
     /// The position of the last usable entry, with the epoch and time of the last usable frame.
     pub(super) last: LogPosition,
     /// The last usable entry that a later write proves to have been synced.
     pub(super) proven: u64,
     /// The usable entries after `proven`. They may not be on disk yet, so the start writes them again.
-    pub(super) tail: VecDeque<Entry>,
+    pub(super) tail: VecDeque<ReplicatedEntry>,
     /// The entries of `tail` as they were read from the file. They end where the last segment's valid entries
     /// end.
     pub(super) tail_bytes: Vec<u8>,
@@ -60,19 +60,19 @@ pub(super) struct Scan {
 
 /// Reads the log entries that the database lacks, those after `mark`, from the segments with these `numbers`
 /// (ascending).
-pub(super) fn scan<D: Disk>(
+pub(super) fn scan<D: LogDirectory>(
     disk: &mut D,
     numbers: &[u64],
     mark: Option<LogPosition>,
     visit: &mut LogEntryVisitor<'_>,
-) -> Result<Scan, OpenError> {
+) -> Result<LogScan, OpenError> {
     let mut buffer = SegmentBytes::default();
     let mut headers = Vec::with_capacity(numbers.len());
     for &number in numbers {
         headers.push((number, SegmentHeader::read(disk, number)?));
     }
     let has_mark = mark.is_some();
-    let mut walk = Walk::new(mark.unwrap_or_default());
+    let mut walk = LogScanner::new(mark.unwrap_or_default());
     walk.begin(&headers, has_mark)?;
     for (index, &(number, header)) in headers.iter().enumerate() {
         let limit = limit_behind(&headers, index);
@@ -96,8 +96,8 @@ fn limit_behind(headers: &[(u64, Option<SegmentHeader>)], index: usize) -> u64 {
 }
 
 #[derive(Default)]
-struct Walk {
-    scan: Scan,
+struct LogScanner {
+    scan: LogScan,
     mark: LogPosition,
     /// The number of the next expected entry.
     next: u64,
@@ -114,9 +114,9 @@ struct Walk {
     tail_offset: usize,
 }
 
-impl Walk {
+impl LogScanner {
     fn new(mark: LogPosition) -> Self {
-        let scan = Scan { last: mark.clone(), proven: mark.entry, ..Scan::default() };
+        let scan = LogScan { last: mark.clone(), proven: mark.entry, ..LogScan::default() };
         Self { scan, next: mark.entry + 1, mark, ..Self::default() }
     }
 
@@ -308,17 +308,17 @@ impl Walk {
         Ok(())
     }
 
-    fn behind_hole(&mut self, content: &Content<'_>) -> Result<(), MalformedFrame> {
+    fn behind_hole(&mut self, content: &EntryContent<'_>) -> Result<(), MalformedFrame> {
         match content {
-            Content::Frame { head, .. } => {
+            EntryContent::Frame { head, .. } => {
                 self.epoch_behind_hole = self.epoch_behind_hole.max(Some(head.epoch()));
                 Ok(())
             }
-            Content::SessionEntries { .. } => content.visit(|key, value| {
+            EntryContent::SessionEntries { .. } => content.visit(|key, value| {
                 let value = value.unwrap_or_default().to_vec();
                 self.scan.salvage.insert(key.to_vec(), value);
             }),
-            Content::OfRaft { .. } => Ok(()),
+            EntryContent::OfRaft { .. } => Ok(()),
         }
     }
 
@@ -331,7 +331,7 @@ impl Walk {
         (self.is_hole_damage || *first <= self.scan.proven).then_some((term, last))
     }
 
-    fn finish(mut self) -> Scan {
+    fn finish(mut self) -> LogScan {
         // Compute `lost_end` before checking whether the log ends earlier than the database. For a cluster
         // member that is normal after it has copied another board's database.
         self.scan.lost_end = self.lost_end();

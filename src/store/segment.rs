@@ -23,7 +23,7 @@ use fogfun_core::limits::READ_ATTEMPTS_MAX;
 
 use super::entry::{ENTRY_HEADER_BYTES, StoredEntry, encode_ballot};
 use super::sealed_block::{seal, unseal};
-use super::{Disk, TermAndVote};
+use super::{LogDirectory, TermAndVote};
 
 /// The format version, which covers the manifest, the segments and the entries.
 pub(super) const FORMAT: u32 = 1;
@@ -60,7 +60,7 @@ impl SegmentHeader {
 
     /// Reads the header of the segment `number`; `None` if no copy can be read. A copy with another number is
     /// left over from the file's previous use.
-    pub(super) fn read<D: Disk>(disk: &mut D, number: u64) -> io::Result<Option<Self>> {
+    pub(super) fn read<D: LogDirectory>(disk: &mut D, number: u64) -> io::Result<Option<Self>> {
         let mut file = disk.open(&log_name(number))?;
         let length = disk.length(&mut file)?;
         let mut read = |offset: usize, bytes_max: usize| {
@@ -152,7 +152,7 @@ pub(super) struct DirectoryListing {
 }
 
 impl DirectoryListing {
-    pub(super) fn read<D: Disk>(disk: &mut D) -> io::Result<Self> {
+    pub(super) fn read<D: LogDirectory>(disk: &mut D) -> io::Result<Self> {
         let mut listing = Self::default();
         for name in disk.list()? {
             match LogFileName::parse(&name) {
@@ -195,7 +195,7 @@ pub(super) struct SegmentBytes {
 
 impl SegmentBytes {
     /// Reads a whole file; a page that cannot be read after several attempts is noted, not an error.
-    pub(super) fn read<D: Disk>(&mut self, disk: &mut D, name: &str) -> io::Result<()> {
+    pub(super) fn read<D: LogDirectory>(&mut self, disk: &mut D, name: &str) -> io::Result<()> {
         self.bytes.clear();
         self.unreadable.clear();
         let mut file = disk.open(name)?;

@@ -18,7 +18,7 @@ use super::io::{StoreCommand, StoreEvent, StoreFailure};
 use super::segment::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use super::*;
 use crate::fake::base::SimBase;
-use crate::fake::disk::{CrashMode, Fault, SimDisk};
+use crate::fake::disk::{CrashMode, DiskFault, SimDisk};
 
 type Values = BTreeMap<Vec<u8>, Vec<u8>>;
 type SimStore = Store<SimDisk, SimBase>;
@@ -27,13 +27,13 @@ const TINY: StoreLimits = StoreLimits {
     segment_bytes: 4096 + 1200,
     log_bytes_max: 2000,
     fold_keys: 3,
-    compression: Compression::Lz4,
+    compression: CompressionMode::Lz4,
 };
 
 /// The state that a node sees after a start: the log applied over the base.
 struct Seen {
     values: Values,
-    recovered: Recovered,
+    recovered: RecoveredState,
 }
 
 fn open(disk: &SimDisk, base: &SimBase, entropy: u64) -> Result<(SimStore, Seen), OpenError> {
@@ -353,7 +353,7 @@ fn a_crash_at_any_operation_loses_nothing_that_was_answered() {
         ] {
             let (disk, base) = new_disk();
             let mut known = Known::default();
-            disk.plan(operation, Fault::Crash);
+            disk.plan(operation, DiskFault::Crash);
             work(&disk, &base, 36, &mut known);
             disk.crash(crash);
             verify(&disk, &base, known).unwrap_or_else(|text| panic!("{operation} {crash:?}: {text}"));
@@ -371,10 +371,10 @@ fn a_crash_during_a_start_after_a_crash_loses_nothing() {
         for second in 0..12 {
             let (disk, base) = new_disk();
             let mut known = Known::default();
-            disk.plan(first, Fault::Crash);
+            disk.plan(first, DiskFault::Crash);
             work(&disk, &base, 24, &mut known);
             disk.crash(CrashMode::KillsProcess);
-            disk.plan(disk.operations() + second, Fault::Crash);
+            disk.plan(disk.operations() + second, DiskFault::Crash);
             work(&disk, &base, 24, &mut known);
             disk.crash(CrashMode::Tears(first + second));
             verify(&disk, &base, known).unwrap_or_else(|text| panic!("{first} {second}: {text}"));
@@ -391,7 +391,7 @@ fn a_failed_operation_blocks_writes_and_loses_nothing() {
             for crash in [CrashMode::KillsProcess, CrashMode::LosesUnsynced, CrashMode::Tears(operation)] {
                 let (disk, base) = new_disk();
                 let mut known = Known::default();
-                disk.plan(operation, Fault::Fails(kind));
+                disk.plan(operation, DiskFault::Fails(kind));
                 work(&disk, &base, 24, &mut known);
                 disk.crash(crash);
                 verify(&disk, &base, known)
@@ -412,8 +412,8 @@ fn is_missed(sync: u64, last: u64) -> bool {
         std::iter::once(CrashMode::LosesUnsynced).chain(tears).any(|crash| {
             let (disk, base) = new_disk();
             let mut known = Known::default();
-            disk.plan(sync, Fault::SkipsSync);
-            disk.plan(operation, Fault::Crash);
+            disk.plan(sync, DiskFault::SkipsSync);
+            disk.plan(operation, DiskFault::Crash);
             work(&disk, &base, 12, &mut known);
             disk.crash(crash);
             verify(&disk, &base, known).is_err()
@@ -435,7 +435,7 @@ fn removing_a_sync_of_recovery_is_noticed() {
     // Killed between the write and the sync of an epoch: the next start sees it, but it is not durable.
     let prepare = || {
         let (disk, base, mut store) = written(3);
-        disk.plan(disk.operations() + 1, Fault::Crash);
+        disk.plan(disk.operations() + 1, DiskFault::Crash);
         assert!(!append(&mut store, vec![frame(4)]));
         disk.crash(CrashMode::KillsProcess);
         (disk, base)
@@ -451,7 +451,7 @@ fn removing_a_sync_of_recovery_is_noticed() {
     assert_eq!(seen.recovered.epoch, Epoch(4));
     for sync in of_recovery {
         let (disk, base) = prepare();
-        disk.plan(sync, Fault::SkipsSync);
+        disk.plan(sync, DiskFault::SkipsSync);
         open(&disk, &base, 2).unwrap();
         disk.crash(CrashMode::LosesUnsynced);
         let is_kept = open(&disk, &base, 3).is_ok_and(|(_, seen)| seen.recovered.epoch == Epoch(4));
@@ -487,10 +487,10 @@ fn removing_the_sync_before_a_spare_is_filled_is_noticed() {
             assert!(append(&mut store, vec![frame(epoch)]));
         }
         if skipped {
-            disk.plan(disk.operations(), Fault::SkipsSync);
+            disk.plan(disk.operations(), DiskFault::SkipsSync);
         }
         // Directory sync, write, sync, and then the rename.
-        disk.plan(disk.operations() + 3, Fault::Crash);
+        disk.plan(disk.operations() + 3, DiskFault::Crash);
         assert!(!append(&mut store, vec![frame(epoch)]));
         disk.crash(CrashMode::Tears(seed));
         open(&disk, &base, 4).is_ok_and(|(_, seen)| seen.recovered.degraded.is_none())
@@ -550,7 +550,7 @@ proptest! {
     #[test]
     fn any_loss_of_unsynced_entries_is_a_normal_start(epochs in 1_u64..4, batch in 1_u64..5, seed: u64, operation in 0_u64..2) {
         let (disk, base, mut store) = written(epochs);
-        disk.plan(disk.operations() + operation, Fault::Crash);
+        disk.plan(disk.operations() + operation, DiskFault::Crash);
         let batch: Vec<LogEntry> = (epochs + 1..=epochs + batch).map(frame).collect();
         let asked = epochs + batch.len() as u64;
         prop_assert!(!append(&mut store, batch));

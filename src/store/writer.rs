@@ -15,21 +15,21 @@ use std::io;
 use fogfun_core::limits::AUDIT_BYTES;
 use fogfun_core::state::epoch::Epoch;
 
-pub use self::start::Recovered;
+pub use self::start::RecoveredState;
 use super::commit_note::CommitNote;
-use super::fold::{Fold, PendingChanges, PendingFold};
+use super::fold::{FoldChanges, PendingChanges, PendingFold};
 use super::log::Log;
-use super::manifest::{CleanStop, LostEpochs, Manifest, SharedEnd, manifest_name};
-use super::recovery::{ChangeVisitor, Scan, scan};
+use super::manifest::{CleanStop, LostEpochs, Manifest, MemberLogEnd, manifest_name};
+use super::recovery::{ChangeVisitor, LogScan, scan};
 use super::segment::MANIFEST_NEW;
 use super::{
-    Base, Disk, Entry, LogEntry, LogPosition, StoreCommand, StoreEvent, StoreFailure, StoreLimits,
-    TermAndVote,
+    BaseWriter, LogDirectory, LogEntry, LogPosition, ReplicatedEntry, StoreCommand, StoreEvent, StoreFailure,
+    StoreLimits, TermAndVote,
 };
 
 mod start;
 
-pub struct Store<D: Disk, B: Base> {
+pub struct Store<D: LogDirectory, B: BaseWriter> {
     log: Log<D>,
     base: B,
     limits: StoreLimits,
@@ -45,7 +45,7 @@ pub struct Store<D: Disk, B: Base> {
     unfolded_bytes: u64,
     /// The changes that are in the log but not yet in the LMDB base, kept in memory for the next fold.
     unfolded: UnfoldedChanges,
-    fold: Option<Fold>,
+    fold: Option<FoldChanges>,
     /// Whether the log files have been checked for damage, which is the first step of each fold.
     is_verified: bool,
     /// View and epoch of the log's last frame, to check that frames are appended in order.
@@ -62,13 +62,13 @@ enum UnfoldedChanges {
     Alone(PendingChanges),
     /// In a replicated log: each entry, with the `LogPosition` that the database gets if a fold ends
     /// at that entry.
-    Shared(VecDeque<(LogPosition, Entry)>),
+    Shared(VecDeque<(LogPosition, ReplicatedEntry)>),
 }
 
 /// The write to the log that is in progress. It is kept if it fails, so that `Rewrite` can repeat it.
 struct PendingWrite {
     follows: u64,
-    entries: Vec<Entry>,
+    entries: Vec<ReplicatedEntry>,
     ballot: TermAndVote,
 }
 
@@ -81,7 +81,7 @@ pub struct ReplicatedLog {
     /// The hash of the database at `mark`, from [`Store::digest`].
     pub digest: Option<u64>,
     /// Every entry after `mark`.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<ReplicatedEntry>,
     /// The number of the last entry in `entries` that an earlier process [noted](Store::note_committed) as
     /// committed; 0 if there is none.
     pub committed: u64,
@@ -137,7 +137,7 @@ impl StoreStatus {
     }
 }
 
-impl<D: Disk, B: Base> Store<D, B> {
+impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
     /// Returns the term and vote, the database's log position, and the later entries of a replicated log. The
     /// entries are not copied, but share their bytes with the store. On a single board they are empty.
     pub fn shared_log(&self) -> ReplicatedLog {
@@ -171,7 +171,7 @@ impl<D: Disk, B: Base> Store<D, B> {
     /// Passes to `replay` the puts and deletes of a replicated log that the database lacks, in order, up to
     /// the entry `last`. Returns the position from which a node built from the database and these records
     /// continues. May be called during a fold.
-    pub fn read(&self, last: u64, replay: &mut ChangeVisitor<'_>) -> Recovered {
+    pub fn read(&self, last: u64, replay: &mut ChangeVisitor<'_>) -> RecoveredState {
         let UnfoldedChanges::Shared(entries) = &self.unfolded else {
             unreachable!("a board alone has heard everything when its store was opened")
         };
@@ -309,12 +309,12 @@ impl<D: Disk, B: Base> Store<D, B> {
         if manifest == self.manifest { Ok(()) } else { self.replace_manifest(manifest) }
     }
 
-    fn shared_end(&self) -> SharedEnd {
+    fn shared_end(&self) -> MemberLogEnd {
         // After a failed write, count the log only up to the entry that the write follows: later entries may
         // or may not have been replaced.
         let last = if self.write_blocked.is_some() { self.mark_at(self.kept.follows) } else { &self.synced };
         let segment = self.log.segment_numbers().into_iter().max().unwrap_or(0);
-        SharedEnd { term: last.term, entry: last.entry, ballot: self.log.ballot(), segment }
+        MemberLogEnd { term: last.term, entry: last.entry, ballot: self.log.ballot(), segment }
     }
 
     /// Clears the recorded damage, because the database has been replaced by a copy or a rebuilt one.
@@ -382,11 +382,11 @@ impl<D: Disk, B: Base> Store<D, B> {
             }
         }
         let follows = self.synced.entry + self.kept.entries.len() as u64;
-        let entries = entries.iter().map(|entry| Entry::new(TERM_ALONE, entry)).collect();
+        let entries = entries.iter().map(|entry| ReplicatedEntry::new(TERM_ALONE, entry)).collect();
         self.write(follows, entries, self.kept.ballot)
     }
 
-    fn write(&mut self, follows: u64, mut entries: Vec<Entry>, ballot: TermAndVote) -> StoreEvent {
+    fn write(&mut self, follows: u64, mut entries: Vec<ReplicatedEntry>, ballot: TermAndVote) -> StoreEvent {
         let kept = &mut self.kept;
         kept.ballot = ballot;
         if kept.entries.is_empty() {
@@ -449,7 +449,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         assert!(folded <= self.synced.entry, "what is folded was committed, and is never cut off");
     }
 
-    fn take_synced(&mut self, entry: Entry) {
+    fn take_synced(&mut self, entry: ReplicatedEntry) {
         self.unfolded_bytes += entry.size();
         let Ok(content) = entry.content() else {
             unreachable!("an entry is understood before it comes into the log")
@@ -515,11 +515,11 @@ impl<D: Disk, B: Base> Store<D, B> {
         }
     }
 
-    fn begin_fold(&mut self, last: u64) -> Fold {
+    fn begin_fold(&mut self, last: u64) -> FoldChanges {
         let target = self.mark_at(last).clone();
         match &mut self.unfolded {
             UnfoldedChanges::Alone(changes) => {
-                Fold::new(target, self.unfolded_bytes, std::mem::take(changes))
+                FoldChanges::new(target, self.unfolded_bytes, std::mem::take(changes))
             }
             UnfoldedChanges::Shared(entries) => {
                 let mut changes = PendingChanges::default();
@@ -528,7 +528,7 @@ impl<D: Disk, B: Base> Store<D, B> {
                     changes.take(entry, None::<&B>);
                     bytes += entry.size();
                 }
-                Fold::new(target, bytes, changes)
+                FoldChanges::new(target, bytes, changes)
             }
         }
     }
@@ -544,8 +544,8 @@ impl<D: Disk, B: Base> Store<D, B> {
     fn find_damage(&mut self) -> Option<String> {
         let numbers = self.log.segment_numbers();
         match scan(&mut self.log.disk, &numbers, Some(self.mark.clone()), &mut |_, _, _| Ok(())) {
-            Ok(Scan { lost: Some(lost), .. }) => Some(lost.text),
-            Ok(Scan { last, .. }) if last.entry < self.synced.entry => {
+            Ok(LogScan { lost: Some(lost), .. }) => Some(lost.text),
+            Ok(LogScan { last, .. }) if last.entry < self.synced.entry => {
                 Some(format!("entry {} is damaged", last.entry + 1))
             }
             Ok(_) => None,

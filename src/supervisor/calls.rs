@@ -20,20 +20,20 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::ticks;
-use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallNumber, CallOutcome};
+use fogfun_core::remote::call::{CallAttempt, CallFailure, CallKind, CallNumber, CallOutcome};
 use fogfun_core::remote::config::EndpointConfig;
 
-use crate::io::{AttemptNumber, CallTarget, Caller, Output, Outputs, ReplicaUrls};
+use crate::io::{AttemptNumber, CallTarget, Caller, OutputQueue, ReplicaUrls, SupervisorOutput};
 
 #[derive(Default)]
-pub(crate) struct Calls {
+pub(crate) struct CallQueue {
     /// Whether the last failure, such as a crash, affected all calls in flight. The calls suspected of
     /// causing it then run with no other call beside them.
     pub(crate) isolates: bool,
     waiting: VecDeque<PendingCall>,
     suspects: VecDeque<PendingCall>,
     /// The calls in flight, in the order of their attempt numbers.
-    attempts: VecDeque<Attempt>,
+    attempts: VecDeque<RunningCall>,
     turn: DispatchMode,
 }
 
@@ -59,7 +59,7 @@ enum DispatchMode {
 /// A call that is queued or in flight, and whose caller has not got an outcome yet.
 pub(crate) struct PendingCall {
     caller: Caller,
-    pub(crate) call: Call,
+    pub(crate) call: CallAttempt,
     pub(crate) config: Arc<EndpointConfig>,
     pub(crate) since: Instant,
     pub(crate) is_suspect: bool,
@@ -82,7 +82,7 @@ pub(crate) struct FirstFailure {
 }
 
 /// A call that is under way.
-pub(crate) struct Attempt {
+pub(crate) struct RunningCall {
     pub(crate) number: AttemptNumber,
     pub(crate) pending: PendingCall,
     pub(crate) place: CallTarget,
@@ -95,7 +95,7 @@ pub(crate) struct Attempt {
     pub(crate) broken: Option<String>,
 }
 
-impl Calls {
+impl CallQueue {
     pub(crate) fn push(&mut self, pending: PendingCall) {
         if pending.is_suspect { self.suspects.push_back(pending) } else { self.waiting.push_back(pending) }
     }
@@ -147,14 +147,15 @@ impl Calls {
         pending: PendingCall,
         place: CallTarget,
         time_max: Duration,
-        outputs: &mut Outputs,
-    ) -> &mut Attempt {
+        outputs: &mut OutputQueue,
+    ) -> &mut RunningCall {
         if pending.is_suspect {
             self.turn = DispatchMode::Taken { until: now + self.head_start(&pending) };
         }
         let number = outputs.send(place.clone(), pending.call.clone());
         let deadline = now + time_max;
-        let attempt = Attempt { number, pending, place, began: now, deadline, is_fair: true, broken: None };
+        let attempt =
+            RunningCall { number, pending, place, began: now, deadline, is_fair: true, broken: None };
         self.attempts.push_back_mut(attempt)
     }
 
@@ -162,13 +163,13 @@ impl Calls {
         self.position(number).is_some()
     }
 
-    pub(crate) fn get_mut(&mut self, number: AttemptNumber) -> Option<&mut Attempt> {
+    pub(crate) fn get_mut(&mut self, number: AttemptNumber) -> Option<&mut RunningCall> {
         self.attempts.get_mut(self.position(number)?)
     }
 
     /// Removes an attempt from those in flight. If its call was a suspect (one that may have caused a crash
     /// or hang), the ordinary waiting calls go next.
-    pub(crate) fn take(&mut self, number: AttemptNumber) -> Option<Attempt> {
+    pub(crate) fn take(&mut self, number: AttemptNumber) -> Option<RunningCall> {
         let attempt = self.attempts.remove(self.position(number)?)?;
         if attempt.pending.is_suspect {
             self.turn = DispatchMode::Open;
@@ -179,11 +180,11 @@ impl Calls {
     /// Removes and returns the attempts that `chosen` picks, and tells the host to abandon them.
     pub(crate) fn abandon(
         &mut self,
-        chosen: &dyn Fn(&Attempt) -> bool,
-        outputs: &mut Outputs,
-    ) -> Vec<Attempt> {
+        chosen: &dyn Fn(&RunningCall) -> bool,
+        outputs: &mut OutputQueue,
+    ) -> Vec<RunningCall> {
         let numbers: Vec<_> = self.attempts.iter().filter(|it| chosen(it)).map(|it| it.number).collect();
-        numbers.iter().for_each(|number| outputs.push(Output::Abandon(*number)));
+        numbers.iter().for_each(|number| outputs.push(SupervisorOutput::Abandon(*number)));
         numbers.into_iter().filter_map(|number| self.take(number)).collect()
     }
 
@@ -195,7 +196,7 @@ impl Calls {
         now: Instant,
         pending: PendingCall,
         outcome: CallOutcome,
-        outputs: &mut Outputs,
+        outputs: &mut OutputQueue,
     ) {
         if pending.is_suspect {
             let held_since = self.waiting.front().map_or(now, |first| first.since);
@@ -237,14 +238,14 @@ impl Calls {
     }
 
     /// Drops a call that a task of the host has cancelled. Returns whether it was in flight.
-    pub(crate) fn cancel(&mut self, number: CallNumber, outputs: &mut Outputs) -> bool {
+    pub(crate) fn cancel(&mut self, number: CallNumber, outputs: &mut OutputQueue) -> bool {
         let is_cancelled =
             |pending: &PendingCall| pending.caller == Caller::Shell && pending.call.number == number;
         self.withdraw(&is_cancelled);
         !self.abandon(&|attempt| is_cancelled(&attempt.pending), outputs).is_empty()
     }
 
-    pub(crate) fn attempts(&self) -> impl Iterator<Item = &Attempt> {
+    pub(crate) fn attempts(&self) -> impl Iterator<Item = &RunningCall> {
         self.attempts.iter()
     }
 
@@ -284,7 +285,7 @@ impl Calls {
 }
 
 impl PendingCall {
-    pub(crate) fn new(now: Instant, caller: Caller, config: Arc<EndpointConfig>, call: Call) -> Self {
+    pub(crate) fn new(now: Instant, caller: Caller, config: Arc<EndpointConfig>, call: CallAttempt) -> Self {
         Self {
             caller,
             is_suspect: matches!(call.kind, CallKind::Suspect | CallKind::Suspects),
@@ -306,11 +307,11 @@ impl PendingCall {
         ticks(self.config.transport.work_time_max())
     }
 
-    pub(crate) fn end(self, outcome: CallOutcome, outputs: &mut Outputs) {
-        outputs.push(Output::Called(self.caller, self.call.number, outcome));
+    pub(crate) fn end(self, outcome: CallOutcome, outputs: &mut OutputQueue) {
+        outputs.push(SupervisorOutput::Called(self.caller, self.call.number, outcome));
     }
 
-    pub(crate) fn fail(self, failure: CallFailure, text: String, outputs: &mut Outputs) {
+    pub(crate) fn fail(self, failure: CallFailure, text: String, outputs: &mut OutputQueue) {
         self.end(CallOutcome::Failed { failure, text }, outputs);
     }
 }

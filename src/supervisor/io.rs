@@ -4,14 +4,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use fogfun_core::admin::{AlarmKind, EventText};
-use fogfun_core::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{CallAttempt, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::key_group::WorkerIndex;
 
 /// The kind of process in which the supervisor runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Role {
+pub enum HostProcessKind {
     /// A node, or a command that starts the programs as a node does. Each call specifies which process must
     /// handle it.
     Node,
@@ -25,8 +25,8 @@ pub enum Role {
 }
 
 #[derive(Debug)]
-pub enum Input {
-    Call(Caller, Call),
+pub enum SupervisorInput {
+    Call(Caller, CallAttempt),
     /// The host has cancelled a call that one of its own tasks made, and no longer waits for the outcome.
     Cancel(CallNumber),
     /// An attempt to deliver a call has ended with this outcome. `Unreachable` means that no program received
@@ -50,17 +50,17 @@ pub enum Input {
 }
 
 #[derive(Debug)]
-pub enum Output {
-    /// Start the process. The host reports [`Input::Listens`] if the process begins to listen, and
-    /// [`Input::Ended`] when it exits or fails to start.
+pub enum SupervisorOutput {
+    /// Start the process. The host reports [`SupervisorInput::Listens`] if the process begins to listen, and
+    /// [`SupervisorInput::Ended`] when it exits or fails to start.
     Start(ProcessNumber),
     End(ProcessNumber),
     /// Send the call to this process or replica, as the attempt with this number. The supervisor enforces the
     /// timeout.
-    Send(AttemptNumber, CallTarget, Call),
+    Send(AttemptNumber, CallTarget, CallAttempt),
     /// The supervisor no longer waits for this attempt, and ignores its outcome.
     Abandon(AttemptNumber),
-    /// Send a health probe to this `fogfun replica` server. The host reports [`Input::Probed`] within a
+    /// Send a health probe to this `fogfun replica` server. The host reports [`SupervisorInput::Probed`] within a
     /// second.
     Probe(Arc<ReplicaUrls>),
     Called(Caller, CallNumber, CallOutcome),
@@ -80,7 +80,7 @@ pub enum Caller {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProcessNumber(pub usize);
 
-/// Identifies one attempt to deliver a call. Attempts are numbered in the order of their [`Output::Send`].
+/// Identifies one attempt to deliver a call. Attempts are numbered in the order of their [`SupervisorOutput::Send`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct AttemptNumber(pub u64);
 
@@ -109,24 +109,24 @@ pub enum ProbeResult {
 }
 
 #[derive(Default)]
-pub(crate) struct Outputs {
-    queue: VecDeque<Output>,
+pub(crate) struct OutputQueue {
+    queue: VecDeque<SupervisorOutput>,
     attempts: u64,
 }
 
-impl Outputs {
-    pub(crate) fn push(&mut self, output: Output) {
+impl OutputQueue {
+    pub(crate) fn push(&mut self, output: SupervisorOutput) {
         self.queue.push_back(output);
     }
 
-    pub(crate) fn pop(&mut self) -> Option<Output> {
+    pub(crate) fn pop(&mut self) -> Option<SupervisorOutput> {
         self.queue.pop_front()
     }
 
-    pub(crate) fn send(&mut self, place: CallTarget, call: Call) -> AttemptNumber {
+    pub(crate) fn send(&mut self, place: CallTarget, call: CallAttempt) -> AttemptNumber {
         self.attempts += 1;
         let number = AttemptNumber(self.attempts);
-        self.push(Output::Send(number, place, call));
+        self.push(SupervisorOutput::Send(number, place, call));
         number
     }
 }

@@ -31,7 +31,7 @@
 //! - Each call that is not cancelled gets exactly one outcome, of the same kinds whichever way it has taken.
 //! - `Broken` and `Hung` mean that no other call can be the cause. The caller decides whether such a failure
 //!   uses up a retry of its messages, according to [`blame`](fogfun_core::remote::blame).
-//! - After `Unreachable`, or the timeout of a probe or a single suspect, [`Output::Serving`] follows as soon
+//! - After `Unreachable`, or the timeout of a probe or a single suspect, [`SupervisorOutput::Serving`] follows as soon
 //!   as the program serves.
 //!
 //! The supervisor knows no transport, and does not read a request. Its callers limit the number of concurrent
@@ -55,15 +55,16 @@ use std::sync::Arc;
 use embassy_time::Instant;
 use fogfun_core::admin::ReplicaStatus;
 use fogfun_core::admin::status::ProgramStatus;
-use fogfun_core::remote::call::{Call, CallFailure, EndpointIndex};
+use fogfun_core::remote::call::{CallAttempt, CallFailure, EndpointIndex};
 use fogfun_core::remote::config::EndpointConfig;
-use fogfun_core::remote::program::{Process, ProcessIndex};
-use fogfun_core::remote::url::Server;
+use fogfun_core::remote::program::{ProcessIndex, ProgramProcess};
+use fogfun_core::remote::url::ServerAddress;
 
 use self::calls::PendingCall;
-use self::io::Outputs;
+use self::io::OutputQueue;
 pub use self::io::{
-    AttemptNumber, CallTarget, Caller, Input, Output, ProbeResult, ProcessNumber, ReplicaUrls, Role,
+    AttemptNumber, CallTarget, Caller, HostProcessKind, ProbeResult, ProcessNumber, ReplicaUrls,
+    SupervisorInput, SupervisorOutput,
 };
 use self::life::ProcessLifecycle;
 use self::process::SupervisedProcess;
@@ -72,27 +73,27 @@ use self::replicas::Replicas;
 /// The state machine that starts programs, and routes each call to a process or a `fogfun replica` server.
 /// After each call of a method with `&mut self`, drain [`poll_output`](Self::poll_output).
 pub struct Supervisor {
-    role: Role,
+    role: HostProcessKind,
     endpoints: Vec<Arc<EndpointConfig>>,
     /// The processes of all programs. Those of one program are adjacent.
     processes: Vec<SupervisedProcess>,
     replicas: Option<Replicas>,
-    outputs: Outputs,
+    outputs: OutputQueue,
 }
 
 impl Supervisor {
     /// Starts the processes of the endpoints' distinct programs, unless replicas run them.
-    pub fn new(now: Instant, role: Role, endpoints: Vec<Arc<EndpointConfig>>) -> Self {
-        let mut outputs = Outputs::default();
+    pub fn new(now: Instant, role: HostProcessKind, endpoints: Vec<Arc<EndpointConfig>>) -> Self {
+        let mut outputs = OutputQueue::default();
         let mut processes: Vec<SupervisedProcess> = Vec::new();
-        let local = if role == Role::NodeWithReplicas { &[] } else { endpoints.as_slice() };
+        let local = if role == HostProcessKind::NodeWithReplicas { &[] } else { endpoints.as_slice() };
         for config in local {
             let Some(program) = config.program() else { continue };
             if processes.iter().any(|known| known.life.process.program == *program) {
                 continue;
             }
             for index in (0..program.processes).map(ProcessIndex) {
-                let process = Process { program: Arc::clone(program), index };
+                let process = ProgramProcess { program: Arc::clone(program), index };
                 let number = ProcessNumber(processes.len());
                 let life =
                     ProcessLifecycle::start(now, role, number, process, &config.transport, &mut outputs);
@@ -100,40 +101,48 @@ impl Supervisor {
                 processes.push(SupervisedProcess::new(life, served));
             }
         }
-        let replicas = (role == Role::NodeWithReplicas)
+        let replicas = (role == HostProcessKind::NodeWithReplicas)
             .then(|| Replicas::new(indices(&endpoints, EndpointConfig::is_program)));
         Self { role, endpoints, processes, replicas, outputs }
     }
 
-    pub fn handle_input(&mut self, now: Instant, input: Input) {
+    pub fn handle_input(&mut self, now: Instant, input: SupervisorInput) {
         let Self { processes, outputs, .. } = self;
         match (input, &mut self.replicas) {
-            (Input::Call(caller, call), _) => self.on_call(now, caller, call),
-            (Input::Cancel(number), Some(replicas)) => _ = replicas.calls.cancel(number, outputs),
-            (Input::Attempted(number, outcome), Some(replicas)) => {
+            (SupervisorInput::Call(caller, call), _) => self.on_call(now, caller, call),
+            (SupervisorInput::Cancel(number), Some(replicas)) => _ = replicas.calls.cancel(number, outputs),
+            (SupervisorInput::Attempted(number, outcome), Some(replicas)) => {
                 replicas.on_outcome(now, number, outcome, outputs);
             }
-            (Input::Broke(number, why), Some(replicas)) => replicas.on_break(now, number, why, outputs),
-            (Input::Found { named, urls }, Some(replicas)) => replicas.on_found(now, &named, urls),
-            (Input::Probed(peer, result), Some(replicas)) => replicas.on_probed(now, &peer, result, outputs),
-            (Input::Found { .. } | Input::Probed(..), None) => unreachable!("the role has no replicas"),
-            (Input::Cancel(number), None) => {
+            (SupervisorInput::Broke(number, why), Some(replicas)) => {
+                replicas.on_break(now, number, why, outputs)
+            }
+            (SupervisorInput::Found { named, urls }, Some(replicas)) => replicas.on_found(now, &named, urls),
+            (SupervisorInput::Probed(peer, result), Some(replicas)) => {
+                replicas.on_probed(now, &peer, result, outputs)
+            }
+            (SupervisorInput::Found { .. } | SupervisorInput::Probed(..), None) => {
+                unreachable!("the role has no replicas")
+            }
+            (SupervisorInput::Cancel(number), None) => {
                 processes.iter_mut().for_each(|process| process.cancel(number, outputs));
             }
-            (Input::Attempted(number, outcome), None) => {
+            (SupervisorInput::Attempted(number, outcome), None) => {
                 if let Some(process) = processes.iter_mut().find(|process| process.calls.has(number)) {
                     process.on_outcome(now, number, outcome, outputs);
                 }
             }
-            (Input::Broke(number, why), None) => {
+            (SupervisorInput::Broke(number, why), None) => {
                 if let Some(process) = processes.iter_mut().find(|process| process.calls.has(number)) {
                     process.on_break(now, number, why);
                 }
             }
-            (Input::Listens(number), _) => processes[number.0].on_listening(now, outputs),
-            (Input::Ended(number, why), _) => processes[number.0].on_end(now, why, outputs),
-            (Input::Reload, _) => processes.iter_mut().for_each(|process| process.reload(now, outputs)),
-            (Input::Stop, _) => processes.iter_mut().for_each(|process| process.stop(now, outputs)),
+            (SupervisorInput::Listens(number), _) => processes[number.0].on_listening(now, outputs),
+            (SupervisorInput::Ended(number, why), _) => processes[number.0].on_end(now, why, outputs),
+            (SupervisorInput::Reload, _) => {
+                processes.iter_mut().for_each(|process| process.reload(now, outputs))
+            }
+            (SupervisorInput::Stop, _) => processes.iter_mut().for_each(|process| process.stop(now, outputs)),
         }
 
         self.advance(now);
@@ -147,7 +156,7 @@ impl Supervisor {
         self.advance(now);
     }
 
-    pub fn poll_output(&mut self) -> Option<Output> {
+    pub fn poll_output(&mut self) -> Option<SupervisorOutput> {
         self.outputs.pop()
     }
 
@@ -157,11 +166,11 @@ impl Supervisor {
     }
 
     /// The processes, in the order of their [`ProcessNumber`].
-    pub fn processes(&self) -> impl Iterator<Item = &Process> {
+    pub fn processes(&self) -> impl Iterator<Item = &ProgramProcess> {
         self.processes.iter().map(|process| &process.life.process)
     }
 
-    /// Returns the status of one process, or `None` after [`Input::Stop`]. The host adds the process's output
+    /// Returns the status of one process, or `None` after [`SupervisorInput::Stop`]. The host adds the process's output
     /// and CPU load.
     pub fn process_status(&self, now: Instant, number: ProcessNumber) -> Option<ProgramStatus> {
         self.processes[number.0].status(now)
@@ -178,7 +187,7 @@ impl Supervisor {
         programs.find_map(|endpoint| self.least_busy(endpoint).err())
     }
 
-    fn on_call(&mut self, now: Instant, caller: Caller, call: Call) {
+    fn on_call(&mut self, now: Instant, caller: Caller, call: CallAttempt) {
         let pending = PendingCall::new(now, caller, Arc::clone(&self.endpoints[call.endpoint.0]), call);
         if let Some(replicas) = &mut self.replicas {
             return replicas.calls.push(pending);
@@ -189,11 +198,12 @@ impl Supervisor {
         }
     }
 
-    fn process_for(&self, call: &Call) -> Result<usize, String> {
-        if self.role == Role::Replica {
+    fn process_for(&self, call: &CallAttempt) -> Result<usize, String> {
+        if self.role == HostProcessKind::Replica {
             return self.least_busy(call.endpoint);
         }
-        let (Server::Program(process), Some((first, _))) = (&call.url.server, self.of(call.endpoint).next())
+        let (ServerAddress::Program(process), Some((first, _))) =
+            (&call.url.server, self.of(call.endpoint).next())
         else {
             unreachable!("the call is for a program")
         };

@@ -12,21 +12,21 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::status::ProgramStatus;
 use fogfun_core::admin::{AlarmKind, EventText, ProgramState};
 use fogfun_core::backoff::{YEAR, ticks};
-use fogfun_core::remote::config::Transport;
-use fogfun_core::remote::program::{Process, SOCKET_VARIABLE};
+use fogfun_core::remote::config::TransportSettings;
+use fogfun_core::remote::program::{ProgramProcess, SOCKET_VARIABLE};
 
-use crate::io::{Output, Outputs, ProcessNumber, Role};
-use crate::restarts::{PAUSE_MAX, Restarts};
+use crate::io::{HostProcessKind, OutputQueue, ProcessNumber, SupervisorOutput};
+use crate::restarts::{PAUSE_MAX, RestartCounter};
 
 pub(crate) struct ProcessLifecycle {
-    pub(crate) role: Role,
+    pub(crate) role: HostProcessKind,
     pub(crate) number: ProcessNumber,
-    pub(crate) process: Process,
-    pub(crate) restarts: Restarts,
+    pub(crate) process: ProgramProcess,
+    pub(crate) restarts: RestartCounter,
     /// How long a call waits for the process to listen.
     pub(crate) connect_timeout: Duration,
     start_timeout: Duration,
-    state: State,
+    state: ProcessState,
     /// When the state began.
     since: Instant,
     starts: u64,
@@ -40,7 +40,7 @@ pub(crate) struct ProcessLifecycle {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum ProcessState {
     Starting,
     Serving,
     Replaced,
@@ -51,21 +51,21 @@ enum State {
 impl ProcessLifecycle {
     pub(crate) fn start(
         now: Instant,
-        role: Role,
+        role: HostProcessKind,
         number: ProcessNumber,
-        process: Process,
-        transport: &Transport,
-        outputs: &mut Outputs,
+        process: ProgramProcess,
+        transport: &TransportSettings,
+        outputs: &mut OutputQueue,
     ) -> Self {
-        outputs.push(Output::Start(number));
+        outputs.push(SupervisorOutput::Start(number));
         Self {
             role,
             number,
             process,
-            restarts: Restarts::default(),
+            restarts: RestartCounter::default(),
             connect_timeout: ticks(transport.connect.min(transport.call)),
             start_timeout: START_TIMEOUT_MIN.max(ticks(transport.call)),
-            state: State::Starting,
+            state: ProcessState::Starting,
             since: now,
             starts: 1,
             has_served: false,
@@ -76,20 +76,20 @@ impl ProcessLifecycle {
     }
 
     pub(crate) fn is_serving(&self) -> bool {
-        self.state == State::Serving
+        self.state == ProcessState::Serving
     }
 
     /// Marks the process as serving, and returns how long its start took. Returns `None`, and does nothing,
     /// if the process is already being stopped.
     pub(crate) fn on_listening(&mut self, now: Instant) -> Option<Duration> {
-        if self.state != State::Starting {
+        if self.state != ProcessState::Starting {
             return None;
         }
         let start_time = now - self.since;
         if self.restarts.keeps_ending(Duration::MIN).is_none() {
             log::info!("`{}` is serving", self.process);
         }
-        self.enter(now, State::Serving);
+        self.enter(now, ProcessState::Serving);
         self.has_served = true;
         self.restarts_after_message = false;
         self.ended = None;
@@ -97,16 +97,16 @@ impl ProcessLifecycle {
         Some(start_time)
     }
 
-    pub(crate) fn on_end(&mut self, now: Instant, why: String, outputs: &mut Outputs) {
+    pub(crate) fn on_end(&mut self, now: Instant, why: String, outputs: &mut OutputQueue) {
         let served = match self.state {
-            State::Replaced => return self.start_afresh(now, outputs),
-            State::Away { .. } | State::Stopped => return,
-            State::Starting => None,
-            State::Serving => Some(now - self.since),
+            ProcessState::Replaced => return self.start_afresh(now, outputs),
+            ProcessState::Away { .. } | ProcessState::Stopped => return,
+            ProcessState::Starting => None,
+            ProcessState::Serving => Some(now - self.since),
         };
         self.restarts_after_message = self.has_had_messages();
         let mut pause = self.restarts.on_end(served, &why);
-        if served.is_none() && self.role == Role::Dev {
+        if served.is_none() && self.role == HostProcessKind::Dev {
             // Under `fogfun dev`, use the longest pause after a failed start. The developer must fix a file
             // first, and repeated tracebacks would only flood the terminal.
             pause = PAUSE_MAX;
@@ -115,39 +115,39 @@ impl ProcessLifecycle {
         if served.is_some() && self.restarts.keeps_ending(Duration::MIN).is_some() {
             self.report(AlarmKind::ProgramKeepsEnding, &why, outputs);
         }
-        self.enter(now, State::Away { until: now + pause });
+        self.enter(now, ProcessState::Away { until: now + pause });
         self.ended = Some((why, pause));
         self.silent_since = None;
     }
 
     /// Ends the process, and starts the next one without a pause.
-    pub(crate) fn replace(&mut self, now: Instant, outputs: &mut Outputs) {
-        if self.state == State::Stopped {
+    pub(crate) fn replace(&mut self, now: Instant, outputs: &mut OutputQueue) {
+        if self.state == ProcessState::Stopped {
             return;
         }
-        outputs.push(Output::End(self.number));
+        outputs.push(SupervisorOutput::End(self.number));
         match self.state {
-            State::Away { .. } => self.start_afresh(now, outputs),
-            _ => self.enter(now, State::Replaced),
+            ProcessState::Away { .. } => self.start_afresh(now, outputs),
+            _ => self.enter(now, ProcessState::Replaced),
         }
     }
 
-    pub(crate) fn replace_hung(&mut self, now: Instant, why: &str, outputs: &mut Outputs) {
+    pub(crate) fn replace_hung(&mut self, now: Instant, why: &str, outputs: &mut OutputQueue) {
         self.restarts_after_message = self.has_had_messages();
         self.report(AlarmKind::ProgramHung, &format!("{why}; starting it again"), outputs);
         self.replace(now, outputs);
     }
 
-    pub(crate) fn stop(&mut self, now: Instant, outputs: &mut Outputs) {
-        outputs.push(Output::End(self.number));
-        self.enter(now, State::Stopped);
+    pub(crate) fn stop(&mut self, now: Instant, outputs: &mut OutputQueue) {
+        outputs.push(SupervisorOutput::End(self.number));
+        self.enter(now, ProcessState::Stopped);
     }
 
-    pub(crate) fn handle_timeout(&mut self, now: Instant, outputs: &mut Outputs) {
+    pub(crate) fn handle_timeout(&mut self, now: Instant, outputs: &mut OutputQueue) {
         if self.poll_timeout().is_none_or(|due| now < due) {
             return;
         }
-        if self.state != State::Starting {
+        if self.state != ProcessState::Starting {
             return self.start_again(now, outputs);
         }
         let seconds = self.start_timeout.as_secs();
@@ -158,9 +158,9 @@ impl ProcessLifecycle {
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         match self.state {
-            State::Starting => Some(self.since + self.start_timeout),
-            State::Away { until } => Some(until),
-            State::Serving | State::Replaced | State::Stopped => None,
+            ProcessState::Starting => Some(self.since + self.start_timeout),
+            ProcessState::Away { until } => Some(until),
+            ProcessState::Serving | ProcessState::Replaced | ProcessState::Stopped => None,
         }
     }
 
@@ -168,15 +168,16 @@ impl ProcessLifecycle {
     /// next start is more than `SHORT_PAUSE` away.
     pub(crate) fn long_absence(&self, now: Instant) -> Option<&str> {
         match (self.state, &self.ended) {
-            (State::Stopped, _) => Some("the program has been stopped"),
-            (State::Away { until }, Some((why, _))) if until > now + SHORT_PAUSE => Some(why),
+            (ProcessState::Stopped, _) => Some("the program has been stopped"),
+            (ProcessState::Away { until }, Some((why, _))) if until > now + SHORT_PAUSE => Some(why),
             _ => None,
         }
     }
 
     /// The time at which calls stop waiting for the start that is in progress.
     pub(crate) fn late_at(&self) -> Option<Instant> {
-        matches!(self.state, State::Starting | State::Replaced).then_some(self.since + self.connect_timeout)
+        matches!(self.state, ProcessState::Starting | ProcessState::Replaced)
+            .then_some(self.since + self.connect_timeout)
     }
 
     pub(crate) fn lateness(&self, now: Instant) -> String {
@@ -194,12 +195,12 @@ impl ProcessLifecycle {
 
     pub(crate) fn status(&self, now: Instant) -> Option<ProgramStatus> {
         let (state, since) = match self.state {
-            State::Starting | State::Replaced => {
+            ProcessState::Starting | ProcessState::Replaced => {
                 (ProgramState::Starting, self.silent_since.or(Some(self.since)))
             }
-            State::Serving => (ProgramState::Serving, Some(self.since)),
-            State::Away { .. } => (ProgramState::Away, None),
-            State::Stopped => return None,
+            ProcessState::Serving => (ProgramState::Serving, Some(self.since)),
+            ProcessState::Away { .. } => (ProgramState::Away, None),
+            ProcessState::Stopped => return None,
         };
         let served = if self.is_serving() { now - self.since } else { Duration::MIN };
         Some(ProgramStatus {
@@ -222,24 +223,25 @@ impl ProcessLifecycle {
     }
 
     /// Starts the program as if it had never exited on its own.
-    fn start_afresh(&mut self, now: Instant, outputs: &mut Outputs) {
-        self.restarts = Restarts::default();
+    fn start_afresh(&mut self, now: Instant, outputs: &mut OutputQueue) {
+        self.restarts = RestartCounter::default();
         self.start_again(now, outputs);
     }
 
-    fn start_again(&mut self, now: Instant, outputs: &mut Outputs) {
+    fn start_again(&mut self, now: Instant, outputs: &mut OutputQueue) {
         self.starts += 1;
-        self.enter(now, State::Starting);
-        outputs.push(Output::Start(self.number));
+        self.enter(now, ProcessState::Starting);
+        outputs.push(SupervisorOutput::Start(self.number));
     }
 
-    fn enter(&mut self, now: Instant, state: State) {
+    fn enter(&mut self, now: Instant, state: ProcessState) {
         self.state = state;
         self.since = now;
     }
 
-    fn report(&self, kind: AlarmKind, text: &str, outputs: &mut Outputs) {
-        outputs.push(Output::Alarm(kind, EventText::about(format_args!("`{}`", self.process), text)));
+    fn report(&self, kind: AlarmKind, text: &str, outputs: &mut OutputQueue) {
+        outputs
+            .push(SupervisorOutput::Alarm(kind, EventText::about(format_args!("`{}`", self.process), text)));
     }
 }
 

@@ -8,15 +8,15 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::status::ProgramStatus;
 use fogfun_core::remote::call::{CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
 
-use crate::calls::{Attempt, Calls, PendingCall};
-use crate::io::{AttemptNumber, CallTarget, Output, Outputs, Role};
+use crate::calls::{CallQueue, PendingCall, RunningCall};
+use crate::io::{AttemptNumber, CallTarget, HostProcessKind, OutputQueue, SupervisorOutput};
 use crate::life::ProcessLifecycle;
 
 /// One process of a program, with the calls for it. Calls are in flight only while the process serves.
 pub(crate) struct SupervisedProcess {
     pub(crate) life: ProcessLifecycle,
     pub(crate) endpoints: Vec<EndpointIndex>,
-    pub(crate) calls: Calls,
+    pub(crate) calls: CallQueue,
     answered: Option<Instant>,
     /// When the current process first refused a connection since its last answer.
     refused: Option<Instant>,
@@ -38,7 +38,7 @@ impl SupervisedProcess {
         Self {
             life,
             endpoints,
-            calls: Calls::default(),
+            calls: CallQueue::default(),
             answered: None,
             refused: None,
             resumes_at: None,
@@ -49,7 +49,7 @@ impl SupervisedProcess {
         }
     }
 
-    pub(crate) fn advance(&mut self, now: Instant, outputs: &mut Outputs) {
+    pub(crate) fn advance(&mut self, now: Instant, outputs: &mut OutputQueue) {
         self.resumes_at.take_if(|at| *at <= now);
         self.is_late = self.life.late_at().is_some_and(|at| at <= now);
         if let Some(why) = self.life.long_absence(now) {
@@ -75,7 +75,7 @@ impl SupervisedProcess {
         }
     }
 
-    pub(crate) fn on_listening(&mut self, now: Instant, outputs: &mut Outputs) {
+    pub(crate) fn on_listening(&mut self, now: Instant, outputs: &mut OutputQueue) {
         let Some(start_time) = self.life.on_listening(now) else { return };
         self.refused = None;
         self.has_abandoned = false;
@@ -83,7 +83,7 @@ impl SupervisedProcess {
             self.calls.reserve(now, start_time);
         }
         for endpoint in &self.endpoints {
-            outputs.push(Output::Serving(*endpoint, self.life.process.index));
+            outputs.push(SupervisorOutput::Serving(*endpoint, self.life.process.index));
         }
     }
 
@@ -92,7 +92,7 @@ impl SupervisedProcess {
         now: Instant,
         number: AttemptNumber,
         outcome: CallOutcome,
-        outputs: &mut Outputs,
+        outputs: &mut OutputQueue,
     ) {
         let Some(attempt) = self.calls.take(number) else { return };
         match outcome {
@@ -123,12 +123,12 @@ impl SupervisedProcess {
         }
     }
 
-    pub(crate) fn on_end(&mut self, now: Instant, why: String, outputs: &mut Outputs) {
+    pub(crate) fn on_end(&mut self, now: Instant, why: String, outputs: &mut OutputQueue) {
         self.calls.isolates |= self.life.is_serving();
         self.calls.end_reservation(now);
         let attempts = self.calls.abandon(&|_| true, outputs);
         let running = attempts.iter().filter(|attempt| attempt.pending.has_messages()).count();
-        for Attempt { mut pending, .. } in attempts {
+        for RunningCall { mut pending, .. } in attempts {
             let others = running - usize::from(pending.has_messages());
             if others == 0 && !self.has_abandoned {
                 self.was_ended_by_suspect |= pending.is_suspect;
@@ -141,21 +141,21 @@ impl SupervisedProcess {
         self.life.on_end(now, why, outputs);
     }
 
-    pub(crate) fn cancel(&mut self, number: CallNumber, outputs: &mut Outputs) {
+    pub(crate) fn cancel(&mut self, number: CallNumber, outputs: &mut OutputQueue) {
         self.has_abandoned |= self.calls.cancel(number, outputs);
     }
 
-    pub(crate) fn reload(&mut self, now: Instant, outputs: &mut Outputs) {
-        self.interrupt(now, Calls::repeat, outputs);
+    pub(crate) fn reload(&mut self, now: Instant, outputs: &mut OutputQueue) {
+        self.interrupt(now, CallQueue::repeat, outputs);
         self.life.replace(now, outputs);
     }
 
-    pub(crate) fn stop(&mut self, now: Instant, outputs: &mut Outputs) {
-        self.interrupt(now, Calls::repeat, outputs);
+    pub(crate) fn stop(&mut self, now: Instant, outputs: &mut OutputQueue) {
+        self.interrupt(now, CallQueue::repeat, outputs);
         self.life.stop(now, outputs);
     }
 
-    pub(crate) fn handle_timeout(&mut self, now: Instant, outputs: &mut Outputs) {
+    pub(crate) fn handle_timeout(&mut self, now: Instant, outputs: &mut OutputQueue) {
         self.life.handle_timeout(now, outputs);
         if self.calls.attempts().any(|attempt| attempt.broken.is_some() && attempt.deadline <= now) {
             self.on_break_without_end(now, outputs);
@@ -189,11 +189,11 @@ impl SupervisedProcess {
 
     /// Handles broken connections when no exit was reported in time. The process seems to be alive, but
     /// several broken calls may mean that it is exiting slowly.
-    fn on_break_without_end(&mut self, now: Instant, outputs: &mut Outputs) {
+    fn on_break_without_end(&mut self, now: Instant, outputs: &mut OutputQueue) {
         self.calls.isolates = false;
         let attempts = self.calls.abandon(&|attempt| attempt.broken.is_some(), outputs);
         let is_alone = attempts.len() == 1;
-        for Attempt { mut pending, broken, .. } in attempts {
+        for RunningCall { mut pending, broken, .. } in attempts {
             if is_alone || pending.is_suspect || !pending.has_messages() {
                 pending.fail(CallFailure::Broken, broken.unwrap_or_default(), outputs);
             } else {
@@ -203,8 +203,8 @@ impl SupervisedProcess {
         }
     }
 
-    fn on_timeout(&mut self, now: Instant, attempt: Attempt, text: String, outputs: &mut Outputs) {
-        let Attempt { pending, is_fair, .. } = attempt;
+    fn on_timeout(&mut self, now: Instant, attempt: RunningCall, text: String, outputs: &mut OutputQueue) {
+        let RunningCall { pending, is_fair, .. } = attempt;
         let is_silent = self.is_silent(now, &pending);
         let was_alone = self.calls.isolates || self.calls.attempts().next().is_none();
         // If the process still answers other calls, no other call can have blocked this one.
@@ -215,14 +215,14 @@ impl SupervisedProcess {
         let shows_hang = pending.call.kind.timeout_replaces_process() || was_interrupted;
         let hangs_again = is_silent && self.calls.isolates;
         self.has_abandoned = true;
-        if shows_hang || hangs_again || self.life.role == Role::Replica {
+        if shows_hang || hangs_again || self.life.role == HostProcessKind::Replica {
             self.replace_hung(now, &pending, &text, outputs);
         }
         pending.fail(if is_cause { CallFailure::Hung } else { CallFailure::TimedOut }, text, outputs);
     }
 
     /// Handles a refused connection: the process has just exited, or its backlog of connections is full.
-    fn on_refusal(&mut self, now: Instant, pending: PendingCall, outputs: &mut Outputs) {
+    fn on_refusal(&mut self, now: Instant, pending: PendingCall, outputs: &mut OutputQueue) {
         let text = "the program accepts no connection";
         let hangs = now >= *self.refused.get_or_insert(now) + pending.timeout();
         if hangs {
@@ -237,12 +237,12 @@ impl SupervisedProcess {
 
     /// Replaces a hung process, and repeats its calls. If it had stopped answering altogether, any of them
     /// may have blocked it, so they are repeated one at a time.
-    fn replace_hung(&mut self, now: Instant, witness: &PendingCall, why: &str, outputs: &mut Outputs) {
+    fn replace_hung(&mut self, now: Instant, witness: &PendingCall, why: &str, outputs: &mut OutputQueue) {
         self.calls.isolates = self.is_silent(now, witness);
         self.hangs_in_a_row = self.hangs_in_a_row.saturating_add(1);
         self.interrupt(
             now,
-            if self.calls.isolates { Calls::repeat_as_suspect } else { Calls::repeat },
+            if self.calls.isolates { CallQueue::repeat_as_suspect } else { CallQueue::repeat },
             outputs,
         );
         self.life.replace_hung(now, why, outputs);
@@ -255,8 +255,8 @@ impl SupervisedProcess {
     fn interrupt(
         &mut self,
         now: Instant,
-        repeat: fn(&mut Calls, Instant, PendingCall),
-        outputs: &mut Outputs,
+        repeat: fn(&mut CallQueue, Instant, PendingCall),
+        outputs: &mut OutputQueue,
     ) {
         for attempt in self.calls.abandon(&|_| true, outputs) {
             repeat(&mut self.calls, now, attempt.pending);

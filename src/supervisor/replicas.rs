@@ -10,21 +10,21 @@ use fogfun_core::admin::{AlarmKind, EventText, ReplicaStatus};
 use fogfun_core::backoff::ticks;
 use fogfun_core::remote::call::{CallFailure, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::RetryPolicy;
-use fogfun_core::remote::extension::{Stop, StopCause};
+use fogfun_core::remote::extension::{BatchStop, StopCause};
 use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::remote::url::Url;
 
-use crate::calls::{Attempt, Calls, FirstFailure, PendingCall};
-use crate::io::{AttemptNumber, CallTarget, Output, Outputs, ProbeResult, ReplicaUrls};
+use crate::calls::{CallQueue, FirstFailure, PendingCall, RunningCall};
+use crate::io::{AttemptNumber, CallTarget, OutputQueue, ProbeResult, ReplicaUrls, SupervisorOutput};
 
 pub(crate) struct Replicas {
-    pub(crate) calls: Calls,
+    pub(crate) calls: CallQueue,
     all: Vec<Replica>,
     endpoints: Vec<EndpointIndex>,
     /// Whether any replica was able to accept calls when the last input was handled.
     has_usable: bool,
-    /// Whether to send `Output::Serving` when a replica next passes a probe, because a caller may be waiting
+    /// Whether to send `SupervisorOutput::Serving` when a replica next passes a probe, because a caller may be waiting
     /// for that after a failure.
     owes_notice: bool,
 }
@@ -32,7 +32,7 @@ pub(crate) struct Replicas {
 struct Replica {
     peer: Arc<ReplicaUrls>,
     availability: Availability,
-    probe: Probe,
+    probe: ProbeState,
     /// Whether the host name no longer resolves to this replica's address. The replica then finishes its
     /// calls and gets no new ones.
     is_retired: bool,
@@ -51,7 +51,7 @@ enum Availability {
 }
 
 #[derive(Clone, Copy)]
-enum Probe {
+enum ProbeState {
     Due(Instant),
     Began(Instant),
 }
@@ -67,10 +67,16 @@ struct ReplicaFailures {
 
 impl Replicas {
     pub(crate) fn new(endpoints: Vec<EndpointIndex>) -> Self {
-        Self { calls: Calls::default(), all: Vec::new(), endpoints, has_usable: false, owes_notice: false }
+        Self {
+            calls: CallQueue::default(),
+            all: Vec::new(),
+            endpoints,
+            has_usable: false,
+            owes_notice: false,
+        }
     }
 
-    pub(crate) fn advance(&mut self, now: Instant, outputs: &mut Outputs) {
+    pub(crate) fn advance(&mut self, now: Instant, outputs: &mut OutputQueue) {
         self.all.retain(|replica| !replica.is_retired || replica.attempts(&self.calls).next().is_some());
         self.has_usable = self.all.iter().any(|replica| replica.is_usable(now));
         if self.has_usable {
@@ -104,12 +110,12 @@ impl Replicas {
         now: Instant,
         peer: &ReplicaUrls,
         result: ProbeResult,
-        outputs: &mut Outputs,
+        outputs: &mut OutputQueue,
     ) {
         let Some(at) = self.position(peer) else { return };
         let replica = &mut self.all[at];
-        let Probe::Began(began) = replica.probe else { return };
-        replica.probe = Probe::Due(now + PROBE_INTERVAL);
+        let ProbeState::Began(began) = replica.probe else { return };
+        replica.probe = ProbeState::Due(now + PROBE_INTERVAL);
         match result {
             ProbeResult::Passed => self.on_up(now, at, outputs),
             ProbeResult::Refused(why) => replica.take_down(now, why, outputs),
@@ -130,7 +136,7 @@ impl Replicas {
         now: Instant,
         number: AttemptNumber,
         outcome: CallOutcome,
-        outputs: &mut Outputs,
+        outputs: &mut OutputQueue,
     ) {
         let Some(mut attempt) = self.calls.take(number) else { return };
         let replica = self.replica_of(&attempt);
@@ -169,7 +175,7 @@ impl Replicas {
         now: Instant,
         number: AttemptNumber,
         text: String,
-        outputs: &mut Outputs,
+        outputs: &mut OutputQueue,
     ) {
         let Some(mut attempt) = self.calls.take(number) else { return };
         self.calls.isolates = true;
@@ -191,11 +197,11 @@ impl Replicas {
         }
     }
 
-    pub(crate) fn handle_timeout(&mut self, now: Instant, outputs: &mut Outputs) {
+    pub(crate) fn handle_timeout(&mut self, now: Instant, outputs: &mut OutputQueue) {
         for replica in self.all.iter_mut().filter(|replica| replica.probe_due().is_some_and(|due| due <= now))
         {
-            replica.probe = Probe::Began(now);
-            outputs.push(Output::Probe(Arc::clone(&replica.peer)));
+            replica.probe = ProbeState::Began(now);
+            outputs.push(SupervisorOutput::Probe(Arc::clone(&replica.peer)));
         }
         // Time out the overdue calls. They were lost between the node and a replica that still passes its
         // health probes.
@@ -226,7 +232,7 @@ impl Replicas {
         self.all.iter().filter(|replica| !replica.is_retired).map(status).collect()
     }
 
-    fn send(&mut self, now: Instant, pending: PendingCall, outputs: &mut Outputs) {
+    fn send(&mut self, now: Instant, pending: PendingCall, outputs: &mut OutputQueue) {
         let may_take = |replica: &&mut Replica| {
             // A replica that keeps failing calls which others handle cannot confirm another replica's
             // failure, because it also fails good calls.
@@ -249,9 +255,9 @@ impl Replicas {
 
     /// Passes an attempt's outcome to the caller, unless it is the call's first failure. The call is then
     /// repeated on another replica.
-    fn judge(&mut self, now: Instant, attempt: Attempt, outcome: CallOutcome, outputs: &mut Outputs) {
+    fn judge(&mut self, now: Instant, attempt: RunningCall, outcome: CallOutcome, outputs: &mut OutputQueue) {
         let replica = self.replica_of(&attempt);
-        let Attempt { mut pending, began, .. } = attempt;
+        let RunningCall { mut pending, began, .. } = attempt;
         let Some(error) = error_in(&outcome, &pending.config.retry) else {
             if pending.has_messages() {
                 replica.strikes = None;
@@ -274,7 +280,7 @@ impl Replicas {
 
     /// Fails a call for which no replica is left to try: with its earlier failure or refusal, or else as
     /// unreachable.
-    fn give_up(&mut self, mut pending: PendingCall, outputs: &mut Outputs) {
+    fn give_up(&mut self, mut pending: PendingCall, outputs: &mut OutputQueue) {
         let outcome = match (self.believed_failure(&pending).cloned(), pending.refusal.take()) {
             (Some(outcome), _) => outcome,
             (None, Some(text)) => return pending.fail(CallFailure::Refused, text, outputs),
@@ -288,7 +294,7 @@ impl Replicas {
         self.fail(pending, outcome, outputs);
     }
 
-    fn fail(&mut self, pending: PendingCall, outcome: CallOutcome, outputs: &mut Outputs) {
+    fn fail(&mut self, pending: PendingCall, outcome: CallOutcome, outputs: &mut OutputQueue) {
         self.owes_notice |= matches!(outcome, CallOutcome::Failed { .. });
         pending.end(outcome, outputs);
     }
@@ -301,7 +307,7 @@ impl Replicas {
         (!is_sick).then_some(&failure.outcome)
     }
 
-    fn on_up(&mut self, now: Instant, at: usize, outputs: &mut Outputs) {
+    fn on_up(&mut self, now: Instant, at: usize, outputs: &mut OutputQueue) {
         let replica = &mut self.all[at];
         if let Availability::Down { .. } = std::mem::replace(&mut replica.availability, Availability::Up) {
             log::info!("the replica {} is serving", replica.peer.url);
@@ -310,7 +316,7 @@ impl Replicas {
         if replica.is_usable(now) && std::mem::take(&mut self.owes_notice) {
             self.endpoints
                 .iter()
-                .for_each(|endpoint| outputs.push(Output::Serving(*endpoint, ProcessIndex(0))));
+                .for_each(|endpoint| outputs.push(SupervisorOutput::Serving(*endpoint, ProcessIndex(0))));
         }
     }
 
@@ -318,7 +324,7 @@ impl Replicas {
         self.all.iter().position(|replica| *replica.peer == *peer)
     }
 
-    fn replica_of(&mut self, attempt: &Attempt) -> &mut Replica {
+    fn replica_of(&mut self, attempt: &RunningCall) -> &mut Replica {
         let Some(replica) = self.all.iter_mut().find(|replica| replica.has(attempt)) else {
             unreachable!("a replica stays while it has a call")
         };
@@ -331,7 +337,7 @@ impl Replica {
         Self {
             peer: Arc::new(peer),
             availability: Availability::Unprobed,
-            probe: Probe::Due(now),
+            probe: ProbeState::Due(now),
             is_retired: false,
             calls: 0,
             latest_attempt: None,
@@ -340,16 +346,16 @@ impl Replica {
         }
     }
 
-    fn has(&self, attempt: &Attempt) -> bool {
+    fn has(&self, attempt: &RunningCall) -> bool {
         matches!(&attempt.place, CallTarget::Replica(peer) if Arc::ptr_eq(peer, &self.peer))
     }
 
-    fn attempts<'c>(&self, calls: &'c Calls) -> impl Iterator<Item = &'c Attempt> {
+    fn attempts<'c>(&self, calls: &'c CallQueue) -> impl Iterator<Item = &'c RunningCall> {
         calls.attempts().filter(|attempt| self.has(attempt))
     }
 
     fn probe_due(&self) -> Option<Instant> {
-        if let Probe::Due(due) = self.probe { Some(due) } else { None }
+        if let ProbeState::Due(due) = self.probe { Some(due) } else { None }
     }
 
     fn is_usable(&self, now: Instant) -> bool {
@@ -369,7 +375,7 @@ impl Replica {
         Some((format!("it fails calls that other replicas handle: {}", strikes.error), strikes.first))
     }
 
-    fn take_down(&mut self, now: Instant, why: String, outputs: &mut Outputs) {
+    fn take_down(&mut self, now: Instant, why: String, outputs: &mut OutputQueue) {
         if let Availability::Down { why: known, .. } = &mut self.availability {
             *known = why;
             return;
@@ -395,8 +401,9 @@ impl Replica {
         }
     }
 
-    fn report(&self, kind: AlarmKind, text: &str, outputs: &mut Outputs) {
-        outputs.push(Output::Alarm(kind, EventText::about(format_args!("{}", self.peer.url), text)));
+    fn report(&self, kind: AlarmKind, text: &str, outputs: &mut OutputQueue) {
+        outputs
+            .push(SupervisorOutput::Alarm(kind, EventText::about(format_args!("{}", self.peer.url), text)));
     }
 }
 
@@ -404,7 +411,7 @@ impl Replica {
 fn error_in(outcome: &CallOutcome, retry: &RetryPolicy) -> Option<String> {
     match judge(outcome, retry) {
         Ok(reply) => {
-            let stop = Stop::read(&reply.body, u32::MAX).ok()??;
+            let stop = BatchStop::read(&reply.body, u32::MAX).ok()??;
             (stop.cause == StopCause::Failure).then_some(stop.error)
         }
         Err(failure) if failure.kind == CallFailure::TooLarge => None,

@@ -5,7 +5,7 @@ use fogfun_core::backoff::Backoff;
 
 /// Counts a program's exits since it last kept serving for longer than [`PAUSE_MAX`].
 #[derive(Default)]
-pub(crate) struct Restarts {
+pub(crate) struct RestartCounter {
     /// The number of exits that determines the backoff before the next start.
     failures: u32,
     /// The exits of processes that had begun to serve.
@@ -17,7 +17,7 @@ pub(crate) struct Restarts {
     ends_without_answer: u32,
 }
 
-impl Restarts {
+impl RestartCounter {
     pub(crate) fn on_messages(&mut self) {
         self.had_messages = true;
     }
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn the_pause_grows_only_while_no_message_can_be_the_cause() {
-        let mut restarts = Restarts::default();
+        let mut restarts = RestartCounter::default();
         let pauses = [0; 10].map(|_| restarts.on_end(Some(BRIEFLY), "").as_millis());
         assert_eq!(pauses, [100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600, 30_000]);
         restarts.on_messages();
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn ends_at_messages_add_up_until_one_is_answered() {
-        let mut restarts = Restarts::default();
+        let mut restarts = RestartCounter::default();
         for _ in 0..3 {
             restarts.on_messages();
             restarts.on_end(Some(BRIEFLY), "signal: 11");
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn a_program_keeps_ending_until_it_has_served_for_long() {
-        let mut restarts = Restarts::default();
+        let mut restarts = RestartCounter::default();
         for _ in 0..ENDS_IN_A_ROW_MIN {
             restarts.on_end(None, "a failed start");
             assert_eq!(restarts.keeps_ending(Duration::MIN), None);

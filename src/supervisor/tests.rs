@@ -9,16 +9,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{CallAttempt, CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::{
-    BatchLimits, EndpointConfig, OnFailure, RetryPolicy, ServedTypes, Transport, UrlTemplate,
+    BatchLimits, EndpointConfig, OnFailure, RetryPolicy, ServedTypes, TransportSettings, UrlTemplate,
 };
 use fogfun_core::remote::outcome::CONTENT_TYPE;
-use fogfun_core::remote::program::{Process, ProcessIndex, Program};
+use fogfun_core::remote::program::{ProcessIndex, Program, ProgramProcess};
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::TlsFiles;
 
-use super::{AttemptNumber, CallTarget, Caller, Input, Output, ReplicaUrls, Role, Supervisor};
+use super::{
+    AttemptNumber, CallTarget, Caller, HostProcessKind, ReplicaUrls, Supervisor, SupervisorInput,
+    SupervisorOutput,
+};
 
 const TIMEOUT_MS: u64 = 8_000;
 const CONNECT_MS: u64 = 3_000;
@@ -39,7 +42,7 @@ struct Bench {
 }
 
 impl Bench {
-    fn new(role: Role, processes: usize) -> Self {
+    fn new(role: HostProcessKind, processes: usize) -> Self {
         let program = Arc::new(Program { words: vec!["f.py".to_owned()], directory: "/".into(), processes });
         let mut bench = Self {
             supervisor: Supervisor::new(Instant::MIN, role, vec![Arc::new(endpoint(&program))]),
@@ -57,16 +60,18 @@ impl Bench {
         bench
     }
 
-    fn tell(&mut self, input: Input) {
+    fn tell(&mut self, input: SupervisorInput) {
         self.supervisor.handle_input(self.now, input);
         self.drain();
     }
 
     fn call(&mut self, number: u64, kind: CallKind) {
-        let url =
-            Arc::new(Url::of_process(Process { program: Arc::clone(&self.program), index: ProcessIndex(0) }));
+        let url = Arc::new(Url::of_process(ProgramProcess {
+            program: Arc::clone(&self.program),
+            index: ProcessIndex(0),
+        }));
         let endpoint = EndpointIndex(0);
-        let call = Call {
+        let call = CallAttempt {
             number: CallNumber(number),
             endpoint,
             url,
@@ -74,7 +79,7 @@ impl Bench {
             kind,
             reply_bytes_max: None,
         };
-        self.tell(Input::Call(Caller::Shell, call));
+        self.tell(SupervisorInput::Call(Caller::Shell, call));
     }
 
     fn calls(&mut self, numbers: &[u64]) {
@@ -83,7 +88,7 @@ impl Bench {
 
     fn finish(&mut self, number: u64, outcome: CallOutcome) {
         let (attempt, _) = self.sent.remove(&number).unwrap();
-        self.tell(Input::Attempted(attempt, outcome));
+        self.tell(SupervisorInput::Attempted(attempt, outcome));
     }
 
     fn answer(&mut self, number: u64) {
@@ -92,7 +97,7 @@ impl Bench {
 
     fn break_connection(&mut self, number: u64) {
         let (attempt, _) = self.sent.remove(&number).unwrap();
-        self.tell(Input::Broke(attempt, "reset".to_owned()));
+        self.tell(SupervisorInput::Broke(attempt, "reset".to_owned()));
     }
 
     fn pass(&mut self, time_ms: u64) {
@@ -120,21 +125,23 @@ impl Bench {
     fn drain(&mut self) {
         while let Some(output) = self.supervisor.poll_output() {
             match output {
-                Output::Start(_) => self.starts += 1,
-                Output::End(_) => self.ends += 1,
-                Output::Send(attempt, place, call) => {
+                SupervisorOutput::Start(_) => self.starts += 1,
+                SupervisorOutput::End(_) => self.ends += 1,
+                SupervisorOutput::Send(attempt, place, call) => {
                     assert!(
                         self.sent.insert(call.number.0, (attempt, place)).is_none(),
                         "two attempts at once"
                     );
                 }
-                Output::Abandon(abandoned) => self.sent.retain(|_, (attempt, _)| *attempt != abandoned),
-                Output::Probe(peer) => self.probes.push(peer),
-                Output::Called(_, number, outcome) => {
+                SupervisorOutput::Abandon(abandoned) => {
+                    self.sent.retain(|_, (attempt, _)| *attempt != abandoned)
+                }
+                SupervisorOutput::Probe(peer) => self.probes.push(peer),
+                SupervisorOutput::Called(_, number, outcome) => {
                     assert!(self.outcomes.insert(number.0, outcome).is_none(), "two outcomes");
                 }
-                Output::Serving(..) => self.notices += 1,
-                Output::Alarm(kind, text) => self.alarms.push((kind, text.to_string())),
+                SupervisorOutput::Serving(..) => self.notices += 1,
+                SupervisorOutput::Alarm(kind, text) => self.alarms.push((kind, text.to_string())),
             }
         }
     }
@@ -146,7 +153,7 @@ fn endpoint(program: &Arc<Program>) -> EndpointConfig {
         functions: ServedTypes::Namespace("test".to_owned()),
         url: UrlTemplate::Program(Arc::clone(program)),
         batch: BatchLimits { invocations_max: 1, bytes_max: 1 },
-        transport: Transport {
+        transport: TransportSettings {
             call: millis(TIMEOUT_MS),
             connect: millis(CONNECT_MS),
             read: None,

@@ -9,7 +9,7 @@
 use std::net::IpAddr;
 
 use fogfun_core::value::credentials::is_same;
-use fogfun_http::server::request::Refusal;
+use fogfun_http::server::request::ErrorResponse;
 use hyper::header::{HOST, HeaderMap, ORIGIN};
 use hyper::{StatusCode, Uri};
 
@@ -26,8 +26,8 @@ pub fn check(
     uri: &Uri,
     headers: &HeaderMap,
     is_change: bool,
-) -> Result<(), Refusal> {
-    let forbidden = |text: String| Err(Refusal::new(StatusCode::FORBIDDEN, text));
+) -> Result<(), ErrorResponse> {
+    let forbidden = |text: String| Err(ErrorResponse::new(StatusCode::FORBIDDEN, text));
 
     let mut hosts = headers.get_all(HOST).iter();
     let host = match (hosts.next().map(|host| host.to_str()), hosts.next()) {

@@ -1,6 +1,6 @@
 //! Converts admin replies to the JSON of the HTTP API: values as text, times as Unix milliseconds.
 
-use fogfun_advice::copies::{BoardCopy, computes, copies};
+use fogfun_advice::copies::{ReplicaSummary, computes, copies};
 use fogfun_advice::value::{key, shown};
 use fogfun_core::admin::objects::Class;
 use fogfun_core::admin::sentences::cause_first;
@@ -9,18 +9,18 @@ use fogfun_core::admin::{
     Series, StateEntry, Status, TimerEntry,
 };
 use fogfun_core::connector::REPLY_TYPE;
-use fogfun_http::server::request::Refusal;
+use fogfun_http::server::request::ErrorResponse;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
-use super::columns::{self, Units};
-use super::{Clock, cells};
+use super::columns::{self, UnitsByTopic};
+use super::{CurrentTime, cells};
 
-pub fn answer(request: &AdminRequest, reply: AdminReply, clock: Clock) -> Result<Value, Refusal> {
+pub fn answer(request: &AdminRequest, reply: AdminReply, clock: CurrentTime) -> Result<Value, ErrorResponse> {
     match reply {
         AdminReply::State { entries, .. } => states(&entries, clock)
             .pop()
-            .ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, "there is no such state")),
+            .ok_or_else(|| ErrorResponse::new(StatusCode::NOT_FOUND, "there is no such state")),
         AdminReply::Ids { ids, next } => {
             let ids: Vec<Value> = ids.iter().map(|entry| id_entry(entry, clock)).collect();
             Ok(json!({ "ids": ids, "next": next }))
@@ -46,7 +46,7 @@ pub fn answer(request: &AdminRequest, reply: AdminReply, clock: Clock) -> Result
             Ok(json!({ "groups": groups }))
         }
         AdminReply::Done { count } => Ok(json!({ "count": count })),
-        AdminReply::Error { text } => Err(Refusal::new(StatusCode::BAD_REQUEST, text)),
+        AdminReply::Error { text } => Err(ErrorResponse::new(StatusCode::BAD_REQUEST, text)),
         AdminReply::Damaged { .. } => unreachable!("the caller has already unwrapped a `Damaged` reply"),
         AdminReply::Migration { .. }
         | AdminReply::StoredStates { .. }
@@ -65,7 +65,7 @@ pub fn id(
     (entries, next): (&[StateEntry], Option<String>),
     calls: &IdCalls,
     timers: &[TimerEntry],
-    clock: Clock,
+    clock: CurrentTime,
 ) -> Value {
     let mut states = states(entries, clock);
     if let Some(last) = states.last_mut()
@@ -88,7 +88,7 @@ pub fn id(
     })
 }
 
-pub fn class(class: &Class, units: &Units) -> Value {
+pub fn class(class: &Class, units: &UnitsByTopic) -> Value {
     let field = |field| columns::field(field, units);
     json!({ "fields": class.fields.iter().map(field).collect::<Vec<_>>(), "topics": class.own_topics, "methods": class.methods })
 }
@@ -98,8 +98,13 @@ pub fn boards(status: &Status, own: &str) -> Value {
     let mut boards = copies(&status.node);
     if boards.is_empty() {
         let computes = status.node.compute.as_ref().map(computes);
-        let alone =
-            BoardCopy { name: own.to_owned(), is_here: true, serves: true, computes, ..BoardCopy::default() };
+        let alone = ReplicaSummary {
+            name: own.to_owned(),
+            is_here: true,
+            serves: true,
+            computes,
+            ..ReplicaSummary::default()
+        };
         boards.push(alone);
     }
     boards.iter_mut().filter(|board| board.is_here).for_each(|board| own.clone_into(&mut board.name));
@@ -112,7 +117,7 @@ pub fn held(entries: &[StateEntry]) -> Value {
 }
 
 /// Groups entries, which are in key order, into one item per state name.
-fn states(entries: &[StateEntry], clock: Clock) -> Vec<Value> {
+fn states(entries: &[StateEntry], clock: CurrentTime) -> Vec<Value> {
     let one = |entries: &[StateEntry]| {
         let first = entries.first()?;
         let expires = |entry: &StateEntry| entry.expires_in_ms.map(|after| clock.wall_ms + after);
@@ -129,7 +134,7 @@ fn states(entries: &[StateEntry], clock: Clock) -> Vec<Value> {
     entries.chunk_by(|one, other| one.name == other.name).filter_map(one).collect()
 }
 
-fn id_entry(entry: &IdEntry, clock: Clock) -> Value {
+fn id_entry(entry: &IdEntry, clock: CurrentTime) -> Value {
     let states = entry.states.iter().map(|state| {
         let mut entry_json = json!({ "name": state.name, "value": shown(&state.value) });
         entry_json["cell"] = cells::of_state(state).into();
@@ -147,7 +152,7 @@ fn id_entry(entry: &IdEntry, clock: Clock) -> Value {
     })
 }
 
-fn why(calls: &IdCalls, clock: Clock) -> Value {
+fn why(calls: &IdCalls, clock: CurrentTime) -> Value {
     let gaps = calls.gaps.iter().map(|gap| {
         json!({
             "from_ms": gap.from_unix_ms,
@@ -242,7 +247,7 @@ fn from(caller: Option<&str>, topic: Option<&str>, is_timer: bool) -> Value {
     }
 }
 
-pub(super) fn timer(timer: &TimerEntry, clock: Clock) -> Value {
+pub(super) fn timer(timer: &TimerEntry, clock: CurrentTime) -> Value {
     json!({
         "key": timer.key,
         "due_ms": clock.wall(timer.due_ms),
@@ -254,7 +259,7 @@ pub(super) fn timer(timer: &TimerEntry, clock: Clock) -> Value {
     })
 }
 
-fn letter(letter: &DeadLetterEntry, clock: Clock) -> Value {
+fn letter(letter: &DeadLetterEntry, clock: CurrentTime) -> Value {
     json!({
         "key": letter.key,
         "type": letter.function_type,
@@ -268,7 +273,7 @@ fn letter(letter: &DeadLetterEntry, clock: Clock) -> Value {
     })
 }
 
-fn group(group: &DeadLetterGroup, clock: Clock) -> Value {
+fn group(group: &DeadLetterGroup, clock: CurrentTime) -> Value {
     json!({
         "key": group.key,
         "reason": cause_first(&group.reason),
@@ -306,7 +311,7 @@ mod tests {
 
     use super::*;
 
-    const CLOCK: Clock = Clock { runtime_ms: 5_000, wall_ms: 1_700_000_000_000 };
+    const CLOCK: CurrentTime = CurrentTime { runtime_ms: 5_000, wall_ms: 1_700_000_000_000 };
 
     fn entry(name: &str, subkey: &str, number: i64) -> StateEntry {
         StateEntry {

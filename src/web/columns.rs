@@ -15,9 +15,9 @@ use super::cells;
 /// The units of the entities of Home Assistant, by the topic of their egress. A topic whose entities have
 /// different units has `None`.
 #[derive(Default)]
-pub struct Units(BTreeMap<String, Option<String>>);
+pub struct UnitsByTopic(BTreeMap<String, Option<String>>);
 
-impl Units {
+impl UnitsByTopic {
     pub fn of(application: &Application) -> Self {
         let mut units = Self::default();
         for session in application.mqtt() {
@@ -52,7 +52,7 @@ fn unit_of(entity: &DiscoveryEntity) -> Option<&str> {
 }
 
 /// Describes a field for the API.
-pub(super) fn field(field: &Field, units: &Units) -> Value {
+pub(super) fn field(field: &Field, units: &UnitsByTopic) -> Value {
     let default = default_of(field);
     json!({
         "name": field.name,
@@ -66,7 +66,7 @@ pub(super) fn field(field: &Field, units: &Units) -> Value {
 
 /// Whether the row of an id shows `text`, in upper or lower case. A number also matches without its commas.
 /// The row of an object has its fields, and none of the states that its class keeps for itself.
-pub fn shows(entry: &IdEntry, class: Option<&Class>, units: &Units, text: &str) -> bool {
+pub fn shows(entry: &IdEntry, class: Option<&Class>, units: &UnitsByTopic, text: &str) -> bool {
     let text = text.to_lowercase();
     let is_in = |shown: &str| shown.to_lowercase().contains(&text);
     let is_in_cell = |cell: String| is_in(&cell) || is_in(&cell.replace(',', ""));
@@ -80,7 +80,7 @@ pub fn shows(entry: &IdEntry, class: Option<&Class>, units: &Units, text: &str) 
 }
 
 /// Returns the cell of a field with its unit; `None` if it is empty.
-fn cell_of(field: &Field, entry: &IdEntry, units: &Units) -> Option<String> {
+fn cell_of(field: &Field, entry: &IdEntry, units: &UnitsByTopic) -> Option<String> {
     let cell = match entry.states.iter().find(|state| state.name == field.state) {
         Some(state) => cells::of_state(state),
         None => cells::of_value(&default_of(field)?),
@@ -101,7 +101,7 @@ mod tests {
             discovery: keys.as_object().unwrap().clone(),
             ..DiscoveryEntity::default()
         };
-        let mut units = Units::default();
+        let mut units = UnitsByTopic::default();
         units.add("out/{caller.id}", &discoveries.iter().map(entity).collect::<Vec<_>>());
         units.of_field(&Field { topic: Some("out/{id}".to_owned()), ..Field::default() }).map(str::to_owned)
     }

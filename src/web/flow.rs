@@ -8,7 +8,7 @@ use fogfun_core::connector::ConnectorConfig as _;
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::key::Direction;
 use fogfun_module::Application;
-use fogfun_mqtt::config::{Format, Protocol, Role, SessionConfig};
+use fogfun_mqtt::config::{PayloadFormat, Protocol, Role, SessionConfig};
 use serde_json::{Value, json};
 
 /// A box in the diagram: an ingress, function or egress of module.yaml.
@@ -65,9 +65,9 @@ pub fn first_message(application: &Application) -> Option<String> {
         let Role::Ingress { subscriptions } = &connector.role else { return None };
         let subscription = subscriptions.first()?;
         let payload = match subscription.format {
-            Format::Number => subscription.example_number(),
-            Format::Text => "hello",
-            Format::Json | Format::Raw => "{}",
+            PayloadFormat::Number => subscription.example_number(),
+            PayloadFormat::Text => "hello",
+            PayloadFormat::Json | PayloadFormat::Raw => "{}",
         };
         let topic = subscription.pattern.example();
 

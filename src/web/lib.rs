@@ -24,12 +24,12 @@ pub mod sorted_ids;
 
 /// The current time in milliseconds, as runtime time and as Unix time.
 #[derive(Clone, Copy, Debug)]
-pub struct Clock {
+pub struct CurrentTime {
     pub runtime_ms: u64,
     pub wall_ms: u64,
 }
 
-impl Clock {
+impl CurrentTime {
     /// Converts a past or future runtime time to Unix time.
     fn wall(self, runtime_ms: u64) -> u64 {
         (self.wall_ms + runtime_ms).saturating_sub(self.runtime_ms)

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::path::Path;
 
-use fogfun_advice::judgement::{Judgement, judge};
+use fogfun_advice::judgement::{HealthReport, judge};
 use fogfun_advice::processes::servers;
 use fogfun_advice::sites;
 use fogfun_core::admin::BUCKET_BOUNDS_US;
@@ -13,7 +13,7 @@ use fogfun_core::admin::wording::with_data;
 use fogfun_core::admin::{ListenerStatus, Status, TimerEntry};
 use serde_json::{Value, json};
 
-use super::Clock;
+use super::CurrentTime;
 use super::answers::timer;
 use super::flow::{FlowBox, IdCounts, MessageCounts, flow, flows};
 
@@ -26,7 +26,7 @@ const FLOWS_MAX: usize = 12;
 
 /// Message counts since the start, sampled every few seconds. An idle node takes no samples.
 #[derive(Default)]
-pub struct History {
+pub struct MessageCountHistory {
     /// Messages received and sent, oldest sample first.
     totals: VecDeque<[u64; 2]>,
     flows: VecDeque<MessageCounts>,
@@ -34,7 +34,7 @@ pub struct History {
     at_ms: u64,
 }
 
-impl History {
+impl MessageCountHistory {
     pub fn take(&mut self, at_ms: u64, status: &Status) {
         self.catch_up(at_ms);
         self.push(at_ms, totals(status), flows(status));
@@ -74,7 +74,7 @@ pub struct HostFacts<'a> {
     pub board: &'a str,
     /// The data directory, as an absolute path.
     pub data: &'a Path,
-    pub clock: Clock,
+    pub clock: CurrentTime,
     pub uptime_ms: u64,
     /// Size and free space of the data directory's file system, if known.
     pub storage_bytes: Option<[u64; 2]>,
@@ -85,7 +85,7 @@ pub struct HostFacts<'a> {
     pub first_message: Option<&'a str>,
 }
 
-pub fn now(status: &Status, history: &History, around: &HostFacts<'_>) -> Value {
+pub fn now(status: &Status, history: &MessageCountHistory, around: &HostFacts<'_>) -> Value {
     let HostFacts {
         board,
         data,
@@ -104,7 +104,7 @@ pub fn now(status: &Status, history: &History, around: &HostFacts<'_>) -> Value 
     let latency = status.node.control.as_ref().map(|control| control.commit_latency).unwrap_or_default();
     let is_untouched = totals(status) == [0, 0];
 
-    let Judgement { headline, mut problems } = judge(status, clock.wall_ms);
+    let HealthReport { headline, mut problems } = judge(status, clock.wall_ms);
     for command in problems.iter_mut().filter_map(|problem| problem.command.as_mut()) {
         *command = with_data(command, data);
     }
@@ -161,7 +161,7 @@ fn totals(status: &Status) -> [u64; 2] {
     [status.received() + http_in, status.published() + http_out]
 }
 
-fn next_timers(status: &Status, clock: Clock) -> Vec<Value> {
+fn next_timers(status: &Status, clock: CurrentTime) -> Vec<Value> {
     let mut timers: Vec<_> = status.workers.iter().flat_map(|worker| &worker.next_timers).cloned().collect();
     TimerEntry::sort(&mut timers);
     timers.iter().take(TIMERS_SHOWN).map(|entry| timer(entry, clock)).collect()
@@ -209,11 +209,11 @@ mod tests {
         json!({ "node": { "version": "1" }, "workers": [worker, worker] }).into()
     }
 
-    fn now_json(status: &Status, history: &History) -> Value {
+    fn now_json(status: &Status, history: &MessageCountHistory) -> Value {
         let around = HostFacts {
             board: "attic",
             data: Path::new("/srv/fog"),
-            clock: Clock { runtime_ms: 0, wall_ms: 1_000_000 },
+            clock: CurrentTime { runtime_ms: 0, wall_ms: 1_000_000 },
             uptime_ms: 10_000,
             storage_bytes: Some([100, 40]),
             places: &[],
@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn rates_are_differences_and_ten_minutes_of_them() {
-        let mut history = History::default();
+        let mut history = MessageCountHistory::default();
         for count in 0..200 {
             history.take(count * SAMPLE_MS, &status(10 * count));
         }
@@ -258,7 +258,8 @@ mod tests {
 
     #[test]
     fn commands_name_the_data_directory() {
-        let now = now_json(&json!({ "node": { "degraded": "lost" } }).into(), &History::default());
+        let now =
+            now_json(&json!({ "node": { "degraded": "lost" } }).into(), &MessageCountHistory::default());
         assert_eq!(now["data"], "/srv/fog");
         assert_eq!(now["needs"][0]["command"], "fogfun doctor --accept --data /srv/fog");
     }

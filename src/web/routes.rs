@@ -9,7 +9,7 @@ use fogfun_core::value::TypeName;
 use fogfun_core::value::json::{JSON_TYPENAME, is_plain};
 use fogfun_core::value::text::without_bom;
 use fogfun_http::server::request::form::fields_of;
-use fogfun_http::server::request::{Refusal, percent_decoded};
+use fogfun_http::server::request::{ErrorResponse, percent_decoded};
 use fogfun_mqtt::topic::check_topic_name;
 use hyper::{Method, StatusCode, Uri};
 use serde_json::{Map, Value};
@@ -41,10 +41,10 @@ pub enum Route {
     Admin(AdminRequest),
     DeadLetters,
     SetState {
-        place: StatePlace,
+        place: StateAddress,
         change: StateChange,
     },
-    DeleteState(StatePlace),
+    DeleteState(StateAddress),
     RemoveObject {
         function_type: String,
         id: String,
@@ -57,7 +57,7 @@ pub enum Route {
 }
 
 /// One state of one id.
-pub struct StatePlace {
+pub struct StateAddress {
     pub function_type: String,
     pub id: String,
     pub name: String,
@@ -74,7 +74,7 @@ pub struct StateChange {
 impl Route {
     /// Parses an HTTP request into the page's file or the API operation that it asks for. A GET never changes
     /// anything, because the access check requires no token for it. `body` may be empty.
-    pub fn read(method: &Method, uri: &Uri, body: &[u8]) -> Result<Self, Refusal> {
+    pub fn read(method: &Method, uri: &Uri, body: &[u8]) -> Result<Self, ErrorResponse> {
         let path = uri.path();
         let Some(rest) = path.strip_prefix("/v1/") else {
             let file = files::find(path).ok_or_else(|| not_found(path))?;
@@ -82,7 +82,7 @@ impl Route {
         };
 
         let undecodable = || bad(format!("`{path}` is not percent-encoded UTF-8"));
-        let query = Query::read(uri.query().unwrap_or_default()).ok_or_else(undecodable)?;
+        let query = QueryString::read(uri.query().unwrap_or_default()).ok_or_else(undecodable)?;
         // The end of the path may be given as `?path=`, because some proxies decode `%2F` in a path to a
         // separator, but leave the query intact.
         let rest = query.text("path").map_or_else(|| rest.to_owned(), |more| format!("{rest}/{more}"));
@@ -98,9 +98,9 @@ impl Route {
         method: &Method,
         path: &str,
         parts: &[&str],
-        query: &Query,
+        query: &QueryString,
         body: &[u8],
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, ErrorResponse> {
         let asked = match (method.as_str(), parts) {
             ("GET", ["now"]) => Self::Now,
             ("GET", ["me"]) => Self::Me,
@@ -130,7 +130,7 @@ impl Route {
                 Self::RemoveObject { function_type: format!("{namespace}/{name}"), id: (*id).to_owned() }
             }
             (_, ["state", namespace, name, id, state]) => {
-                let place = StatePlace {
+                let place = StateAddress {
                     function_type: format!("{namespace}/{name}"),
                     id: (*id).to_owned(),
                     name: (*state).to_owned(),
@@ -173,7 +173,7 @@ impl Route {
         Ok(asked)
     }
 
-    fn of_ids(query: &Query) -> Result<Self, Refusal> {
+    fn of_ids(query: &QueryString) -> Result<Self, ErrorResponse> {
         let ids = StateFilter {
             function_type: query.text("type"),
             id: None,
@@ -193,7 +193,7 @@ impl Route {
     }
 }
 
-impl StatePlace {
+impl StateAddress {
     pub fn get(&self) -> AdminRequest {
         let Self { function_type, id, name } = self;
         AdminRequest::StateGet { function_type: function_type.clone(), id: id.clone(), name: name.clone() }
@@ -201,7 +201,7 @@ impl StatePlace {
 }
 
 impl StateChange {
-    fn read(body: &[u8]) -> Result<Self, Refusal> {
+    fn read(body: &[u8]) -> Result<Self, ErrorResponse> {
         let body = object(body)?;
         let text = |name: &str| body[name].as_str().map(str::to_owned);
         let new =
@@ -211,7 +211,7 @@ impl StateChange {
 }
 
 /// Reads a test message. Without a type it is JSON, like a record with `format: json`.
-fn message(body: &[u8]) -> Result<AdminValue, Refusal> {
+fn message(body: &[u8]) -> Result<AdminValue, ErrorResponse> {
     let body = object(body)?;
     let Some(text) = body["text"].as_str() else {
         return Err(bad("the body needs the message: {\"text\": \"42\"}".to_owned()));
@@ -226,7 +226,7 @@ fn message(body: &[u8]) -> Result<AdminValue, Refusal> {
     AdminValue::read(text, typename).map_err(|error| bad(error.to_string()))
 }
 
-fn call(body: &[u8]) -> Result<OperatorCall, Refusal> {
+fn call(body: &[u8]) -> Result<OperatorCall, ErrorResponse> {
     let mut body = object(body)?;
     let arguments = body.get_mut("arguments").map_or_else(|| Value::Object(Map::new()), Value::take);
     let (Some(name), Ok(arguments)) = (body["method"].as_str(), serde_json::from_value(arguments)) else {
@@ -236,7 +236,7 @@ fn call(body: &[u8]) -> Result<OperatorCall, Refusal> {
     Ok(OperatorCall { name: name.to_owned(), arguments, may_create: body["may_create"] == true })
 }
 
-fn record(body: &[u8]) -> Result<AdminRequest, Refusal> {
+fn record(body: &[u8]) -> Result<AdminRequest, ErrorResponse> {
     let body = object(body)?;
     let (Some(topic), Some(payload)) = (body["topic"].as_str(), body["payload"].as_str()) else {
         return Err(bad(r#"the body needs a record: {"topic": "home/hall", "payload": "21.5"}"#.to_owned()));
@@ -245,14 +245,14 @@ fn record(body: &[u8]) -> Result<AdminRequest, Refusal> {
     Ok(AdminRequest::RecordSend { topic: topic.to_owned(), payload: payload.to_owned() })
 }
 
-fn timer_cancellation(body: &[u8]) -> Result<AdminRequest, Refusal> {
+fn timer_cancellation(body: &[u8]) -> Result<AdminRequest, ErrorResponse> {
     let body = object(body)?;
     let request = || AdminRequest::timer_cancellation(body["from"].as_str()?, body["key"].as_str()?);
     request().ok_or_else(|| bad("the body needs the `from` and the `key` of a timer".to_owned()))
 }
 
 /// The body must name one dead letter or one group of similar ones, so that a mistake never selects all.
-fn letters(body: &[u8]) -> Result<DeadLetterFilter, Refusal> {
+fn letters(body: &[u8]) -> Result<DeadLetterFilter, ErrorResponse> {
     let body = object(body)?;
     let text = |name: &str| body[name].as_str().map(str::to_owned);
     let letters =
@@ -263,13 +263,13 @@ fn letters(body: &[u8]) -> Result<DeadLetterFilter, Refusal> {
     Ok(letters)
 }
 
-fn object(body: &[u8]) -> Result<Value, Refusal> {
+fn object(body: &[u8]) -> Result<Value, ErrorResponse> {
     serde_json::from_slice(without_bom(body)).map_err(|error| bad(format!("the body is not JSON: {error}")))
 }
 
-struct Query(BTreeMap<String, String>);
+struct QueryString(BTreeMap<String, String>);
 
-impl Query {
+impl QueryString {
     fn read(query: &str) -> Option<Self> {
         Some(Self(fields_of(query).collect::<Option<Vec<_>>>()?.into_iter().collect()))
     }
@@ -280,11 +280,11 @@ impl Query {
     }
 
     /// Returns the parameters `after` and `max`.
-    fn page(&self) -> Result<(Option<String>, u32), Refusal> {
+    fn page(&self) -> Result<(Option<String>, u32), ErrorResponse> {
         Ok((self.text("after"), self.max()?.unwrap_or(ENTRIES)))
     }
 
-    fn calls(&self) -> Result<CallQuery, Refusal> {
+    fn calls(&self) -> Result<CallQuery, ErrorResponse> {
         Ok(CallQuery {
             since_unix_ms: self.number("since")?,
             until_unix_ms: self.number("until")?,
@@ -296,17 +296,17 @@ impl Query {
         })
     }
 
-    fn max(&self) -> Result<Option<u32>, Refusal> {
+    fn max(&self) -> Result<Option<u32>, ErrorResponse> {
         Ok(self.number::<u32>("max")?.map(|max| max.clamp(1, ENTRIES_MAX)))
     }
 
-    fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Refusal> {
+    fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, ErrorResponse> {
         let parse = |text: String| text.parse().map_err(|_| bad(format!("`{name}={text}` is not a number")));
         self.text(name).map(parse).transpose()
     }
 
     /// Parses `<namespace>/<type>/<id>`, in which each part is percent-encoded a second time.
-    fn address(&self, name: &str) -> Result<Option<(String, String)>, Refusal> {
+    fn address(&self, name: &str) -> Result<Option<(String, String)>, ErrorResponse> {
         let Some(text) = self.text(name) else { return Ok(None) };
         let parts = text.split('/').map(percent_decoded).collect::<Option<Vec<_>>>().unwrap_or_default();
         match &parts[..] {
@@ -316,19 +316,19 @@ impl Query {
     }
 }
 
-fn bad(text: String) -> Refusal {
-    Refusal::new(StatusCode::BAD_REQUEST, text)
+fn bad(text: String) -> ErrorResponse {
+    ErrorResponse::new(StatusCode::BAD_REQUEST, text)
 }
 
-fn not_found(path: &str) -> Refusal {
-    Refusal::new(
+fn not_found(path: &str) -> ErrorResponse {
+    ErrorResponse::new(
         StatusCode::NOT_FOUND,
         format!("there is no route `{path}`: docs/reference/page-api.md lists the routes"),
     )
 }
 
-fn wrong_method(method: &Method) -> Refusal {
-    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, format!("`{method}` is not allowed on this path"))
+fn wrong_method(method: &Method) -> ErrorResponse {
+    ErrorResponse::new(StatusCode::METHOD_NOT_ALLOWED, format!("`{method}` is not allowed on this path"))
 }
 
 #[cfg(test)]

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use embassy_time::Instant;
-pub(super) use find::Search;
 use find::SearchFilter;
+pub(super) use find::StateSearch;
 use fogfun_core::admin::wording;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, AdminValue, AlarmKind, Counter, DeadLetterFilter, EventText, IdCalls,
@@ -28,8 +28,8 @@ use super::channels::{credit_of, join};
 use super::delayed::TimerKey;
 use super::instances::{Instance, InstanceIndex, Instances, SchedulingState};
 use super::io::ShellRequest;
-use super::memory::Watermark;
-use super::states::Deletes;
+use super::memory::MemoryWatermark;
+use super::states::EntriesToDelete;
 use super::task_error::TaskError;
 use super::{CONNECTOR_TYPE, InvocationMonitor, Worker, refresh};
 
@@ -337,8 +337,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.too_large.look_again(index, &mut self.instances);
         self.journal.outdate_baselines();
 
-        let has_room = self.lifecycle.is_at_rest() || self.fits(0);
-        let mut deletes = Deletes::default();
+        let has_room = self.lifecycle.is_offline() || self.fits(0);
+        let mut deletes = EntriesToDelete::default();
         let mut is_complete = true;
         let states = &mut self.instances.at(index).states;
         if change == Change::Clear {
@@ -375,8 +375,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let mut count = 0;
         let mut error = None;
         for key in self.letters().find(letters)? {
-            let has_room =
-                !self.is_above(Watermark::Suspend) && !self.epochs.is_full() && self.admit_stored_message();
+            let has_room = !self.is_above(MemoryWatermark::Suspend)
+                && !self.epochs.is_full()
+                && self.admit_stored_message();
             if count > 0 && !has_room {
                 break;
             }
@@ -425,7 +426,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             return Err(TaskError::Refused(format!("`{name}` has changed since it was read")));
         }
         if before.is_empty() && !self.config.application.binds(function_type) {
-            return Err(TaskError::Refused(if self.lifecycle.is_at_rest() {
+            return Err(TaskError::Refused(if self.lifecycle.is_offline() {
                 format!(
                     "there is no state `{name}` yet, and only a running node knows whether the function \
                      `{function_type}` would read it: start the node first"
@@ -615,8 +616,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         Some(stopped)
     }
 
-    fn search(&self, now: Instant) -> Search<'_, B> {
-        Search::new(now, &self.storage, &self.instances)
+    fn search(&self, now: Instant) -> StateSearch<'_, B> {
+        StateSearch::new(now, &self.storage, &self.instances)
     }
 
     fn letters(&self) -> DeadLetterView<'_, B> {

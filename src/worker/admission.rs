@@ -5,9 +5,9 @@
 //!
 //! | source | waits |
 //! |---|---|
-//! | timers, `dlq retry` | above [`Share::WaitingIds`]. One still passes for every two consumed messages |
-//! | timers that [overtake](super::overtaking) | above their function's part of [`Share::OvertakingIds`] |
-//! | a function's messages, other workers | above [`Share::WaitingIdsMax`] |
+//! | timers, `dlq retry` | above [`MemoryShare::WaitingIds`]. One still passes for every two consumed messages |
+//! | timers that [overtake](super::overtaking) | above their function's part of [`MemoryShare::OvertakingIds`] |
+//! | a function's messages, other workers | above [`MemoryShare::WaitingIdsMax`] |
 //! | records | while the intake is closed |
 //! | ticks for all ids | until the functions have taken [the last page](super::connectors) |
 //!
@@ -23,9 +23,9 @@ use fogfun_core::function::effects::Effects;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::Address;
 
-use super::channels::Channels;
+use super::channels::WorkerChannels;
 use super::instances::{INSTANCE_BYTES, InstanceIndex, Instances, SchedulingState};
-use super::memory::{MemoryAccount, Share, Watermark};
+use super::memory::{MemoryAccount, MemoryShare, MemoryWatermark};
 use super::{CONNECTOR_TYPE, InvocationMonitor, Worker};
 
 #[derive(Default)]
@@ -62,13 +62,13 @@ impl AdmissionControl {
         envelopes: u32,
         effects: &Effects,
         instances: &Instances,
-        channels: &Channels,
+        channels: &WorkerChannels,
         account: &MemoryAccount,
     ) -> bool {
         if effects.messages.is_empty() || self.turn == Some(index) {
             return false;
         }
-        if woken_bytes(instances, channels) < account.share(Share::WaitingIdsMax) {
+        if woken_bytes(instances, channels) < account.share(MemoryShare::WaitingIdsMax) {
             return false;
         }
         let Some(sender) = instances.peek(index) else { return false };
@@ -100,7 +100,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         // If the ids with waiting messages make no progress, as with a broken function, apply the higher
         // memory limit, so that the timers of other functions still fire.
         let is_draining = self.is_finishing_work() || self.channels.unsent_count() > 0;
-        let share = if is_draining { Share::WaitingIds } else { Share::WaitingIdsMax };
+        let share = if is_draining { MemoryShare::WaitingIds } else { MemoryShare::WaitingIdsMax };
         if woken_bytes(&self.instances, &self.channels) < self.account.share(share) {
             return true;
         }
@@ -154,7 +154,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if is_final || self.admission.vain_evictions >= VAIN_EVICTIONS_MAX {
             let awaited_bytes = self.instances.awaited_bytes().unwrap_or(0);
             let wanted = (self.memory_used() + awaited_bytes)
-                .saturating_sub(self.account.stage(Watermark::CloseIntake));
+                .saturating_sub(self.account.stage(MemoryWatermark::CloseIntake));
             self.admission.overdraft_bytes =
                 wanted.min(excess_of_waiting_ids(&self.instances, &self.account));
         }
@@ -174,7 +174,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         // forever. Any other id waits for its function, or for memory.
         let of_senders = self.admission.senders.len() * INSTANCE_BYTES;
         let of_others = self.instances.held().waiting_bytes.saturating_sub(of_senders);
-        of_others < self.account.stage(Watermark::CloseIntake)
+        of_others < self.account.stage(MemoryWatermark::CloseIntake)
     }
 
     fn is_finishing_work(&self) -> bool {
@@ -187,19 +187,19 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 pub(super) fn has_many_finished_ids(instances: &Instances, account: &MemoryAccount) -> bool {
     let held = instances.held();
     let needed_bytes = held.waiting_bytes + held.envelope_bytes + held.state_bytes;
-    instances.memory_bytes().saturating_sub(needed_bytes) > account.share(Share::WaitingIds)
+    instances.memory_bytes().saturating_sub(needed_bytes) > account.share(MemoryShare::WaitingIds)
 }
 
 fn excess_of_waiting_ids(instances: &Instances, account: &MemoryAccount) -> usize {
-    instances.held().waiting_bytes.saturating_sub(account.share(Share::WaitingIds))
+    instances.held().waiting_bytes.saturating_sub(account.share(MemoryShare::WaitingIds))
 }
 
 fn has_most_waiting_ids(instances: &Instances, account: &MemoryAccount) -> bool {
-    instances.held().waiting_bytes >= account.share(Share::WaitingIdsMax)
+    instances.held().waiting_bytes >= account.share(MemoryShare::WaitingIdsMax)
 }
 
 /// The memory of the ids with waiting messages, and of the unsent messages for ids on other workers.
-fn woken_bytes(instances: &Instances, channels: &Channels) -> usize {
+fn woken_bytes(instances: &Instances, channels: &WorkerChannels) -> usize {
     instances.held().waiting_bytes + channels.memory_bytes()
 }
 

@@ -21,7 +21,7 @@ use super::{InvocationMonitor, Worker};
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     pub(super) fn holds_timers(&self) -> bool {
-        self.lifecycle.is_at_rest() || self.connectors.phase() == MovePhase::Resting
+        self.lifecycle.is_offline() || self.connectors.phase() == MovePhase::Resting
     }
 
     /// Fires due timers while memory and the epoch have room. [`settle`](Self::settle) fires the rest later.
@@ -220,7 +220,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             channels: &mut self.channels,
             outputs: &mut self.outputs,
             phase: self.connectors.phase(),
-            is_at_rest: self.lifecycle.is_at_rest(),
+            is_offline: self.lifecycle.is_offline(),
             has_spare_memory,
         };
         act(&mut self.passes.migrator, &mut parts)

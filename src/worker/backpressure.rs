@@ -1,4 +1,4 @@
-//! Adds up the memory of a worker's parts, and applies the [watermarks](Watermark) of its memory budget.
+//! Adds up the memory of a worker's parts, and applies the [watermarks](MemoryWatermark) of its memory budget.
 //!
 //! Each part counts its own bytes. Debug builds recount at each commit.
 
@@ -12,7 +12,7 @@ use fogfun_core::state::epoch::Epoch;
 use super::admission::has_many_finished_ids;
 use super::instances::{InstanceIndex, Instances};
 use super::io::WorkerOutput;
-use super::memory::{IntakeChange, Share, Watermark};
+use super::memory::{IntakeChange, MemoryShare, MemoryWatermark};
 use super::{InvocationMonitor, Worker};
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
@@ -48,17 +48,17 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.dead_letters.assert_sum();
     }
 
-    /// Whether an invocation's effects of this size fit below `Watermark::Suspend`. The memory above that
+    /// Whether an invocation's effects of this size fit below `MemoryWatermark::Suspend`. The memory above that
     /// level is reserved for messages from other workers and for one remote call.
     pub(super) fn fits(&self, bytes: usize) -> bool {
         self.memory_used() - self.admission.overdraft_bytes() + bytes
-            <= self.account.stage(Watermark::Suspend)
+            <= self.account.stage(MemoryWatermark::Suspend)
     }
 
     /// The largest effects that [fit](Self::fits).
     pub(super) fn room_for_effects(&self) -> usize {
         self.account
-            .stage(Watermark::Suspend)
+            .stage(MemoryWatermark::Suspend)
             .saturating_sub(self.memory_used() - self.admission.overdraft_bytes())
     }
 
@@ -72,16 +72,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let is_full_of_outbox = || {
             let backlogs =
                 if self.connectors.has_backlog() { self.storage.overlay().memory_bytes() } else { 0 };
-            self.connectors.bytes().outbox + backlogs > self.account.share(Share::Messages)
+            self.connectors.bytes().outbox + backlogs > self.account.share(MemoryShare::Messages)
         };
         let can_shrink = || is_full_of_outbox() || has_many_finished_ids(&self.instances, &self.account);
-        let fits = !self.is_above(Watermark::WithholdCredit) || has_unsent && !can_shrink();
+        let fits = !self.is_above(MemoryWatermark::WithholdCredit) || has_unsent && !can_shrink();
         fits && !self.is_full_of_messages() && !self.is_full_of_ids() && self.account.may_grant_credit()
     }
 
     /// Whether there is room for writes that can wait, without delaying records.
     pub(super) fn has_spare_room(&self) -> bool {
-        self.account.is_intake_open() && !self.is_above(Watermark::Fold) && !self.epochs.is_full()
+        self.account.is_intake_open() && !self.is_above(MemoryWatermark::Fold) && !self.epochs.is_full()
     }
 
     /// Whether the intake is open, and would stay open given the records that arrived since its last update.
@@ -99,7 +99,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Whether there is enough free memory to send a message to each id of another page, as a schedule for
     /// all ids does, without coming near to closing the intake.
     pub(super) fn has_room_to_list(&self) -> bool {
-        !self.is_above(Watermark::OpenIntake)
+        !self.is_above(MemoryWatermark::OpenIntake)
     }
 
     /// Whether a page of a backlog may move to an outbox of this size.
@@ -112,17 +112,17 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     fn is_full_of_messages(&self) -> bool {
         // After a start with a different number of workers, the recovered messages may exceed the account.
         // They must be spilled first.
-        let share = if self.is_above(Watermark::Full) {
-            Share::Page
-        } else if self.is_above(Watermark::WithholdCredit) {
-            Share::MessagesWithoutRoom
+        let share = if self.is_above(MemoryWatermark::Full) {
+            MemoryShare::Page
+        } else if self.is_above(MemoryWatermark::WithholdCredit) {
+            MemoryShare::MessagesWithoutRoom
         } else {
-            Share::Messages
+            MemoryShare::Messages
         };
         self.instances.held().envelope_bytes >= self.account.share(share)
     }
 
-    pub(super) fn is_above(&self, stage: Watermark) -> bool {
+    pub(super) fn is_above(&self, stage: MemoryWatermark) -> bool {
         self.memory_used() > self.account.stage(stage)
     }
 
@@ -130,7 +130,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// working epoch is full while the previous one is uncommitted.
     pub(super) fn must_pause(&self) -> bool {
         let is_shut = self.epochs.is_full() && self.epochs.in_flight().is_some();
-        self.lifecycle.is_at_rest() || self.account.is_storage_full() || is_shut
+        self.lifecycle.is_offline() || self.account.is_storage_full() || is_shut
     }
 
     /// Why the intake is closed, as one word that [`words`] explains.
@@ -162,10 +162,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
     /// Whether memory use or the number of waiting messages requires a closed intake.
     fn is_full_for_intake(&self) -> bool {
-        let stage =
-            if self.account.is_intake_open() { Watermark::CloseIntake } else { Watermark::OpenIntake };
+        let stage = if self.account.is_intake_open() {
+            MemoryWatermark::CloseIntake
+        } else {
+            MemoryWatermark::OpenIntake
+        };
         let MemoryUse { all, held, .. } = self.connectors.bytes();
-        let copies = SESSION_COPIES * (all - held).saturating_sub(self.account.share(Share::Sessions));
+        let copies = SESSION_COPIES * (all - held).saturating_sub(self.account.share(MemoryShare::Sessions));
         self.memory_bytes() + copies + self.copied_bytes() > self.account.stage(stage)
             || self.has_most_messages()
     }
@@ -188,7 +191,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
     /// Whether an address, a due timer, a list of ids or another worker waits for data to leave memory.
     fn is_blocked_on_memory(&self) -> bool {
-        let is_closed_to_peers = || self.is_full_of_messages() || self.is_above(Watermark::WithholdCredit);
+        let is_closed_to_peers =
+            || self.is_full_of_messages() || self.is_above(MemoryWatermark::WithholdCredit);
         let holds_delayed = self.timers.waits_for_room() && !self.has_room_to_fire();
         self.instances.awaited_bytes().is_some()
             || holds_delayed
@@ -199,29 +203,29 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
     /// Whether there is room to deliver delayed messages and then to apply their effects.
     pub(super) fn has_room_to_fire(&self) -> bool {
-        !self.is_above(Watermark::Suspend) && !self.is_full_of_messages()
+        !self.is_above(MemoryWatermark::Suspend) && !self.is_full_of_messages()
     }
 
     /// Evicts the stored messages and states of an address that waits for its function, if memory is short.
     /// Otherwise thousands of such addresses would fill the memory and close the intake for all functions.
     pub(super) fn park(&mut self, index: InstanceIndex) {
-        if self.instances.at(index).status().waits_for_function() && self.is_above(Watermark::Evict) {
+        if self.instances.at(index).status().waits_for_function() && self.is_above(MemoryWatermark::Evict) {
             let instance = self.instances.at(index);
             instance.spill(self.epochs.folded(), 0);
             instance.states.evict(self.epochs.folded());
         }
     }
 
-    /// Frees the buffers of empty mailboxes if memory use is above `Watermark::Calm`. Keeping a buffer saves
+    /// Frees the buffers of empty mailboxes if memory use is above `MemoryWatermark::Calm`. Keeping a buffer saves
     /// an allocation for the next message, but the memory account does not count it, although it is a quarter
     /// of a small instance.
     pub(super) fn free_spare_memory(&mut self) {
-        if self.is_above(Watermark::Calm) {
+        if self.is_above(MemoryWatermark::Calm) {
             self.instances.free_empty_mailboxes();
         }
     }
 
-    /// The memory use that is compared with [`Watermark::Fold`] to request a fold. A fold cannot free calls
+    /// The memory use that is compared with [`MemoryWatermark::Fold`] to request a fold. A fold cannot free calls
     /// in flight, so part of their memory is left out, except while the intake is closed.
     fn bytes_towards_fold(&self) -> usize {
         let used = self.memory_used() + self.copied_bytes();
@@ -229,7 +233,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             return used;
         }
         let calls = self.remote.calls().memory_bytes() + self.offload.calls().memory_bytes();
-        used - calls.min(self.account.share(Share::CallsWithoutFold))
+        used - calls.min(self.account.share(MemoryShare::CallsWithoutFold))
     }
 
     /// Requests a fold when memory is short, opens or closes the intake, and resumes addresses that now fit.
@@ -278,7 +282,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.storage.folded(folded);
         self.timers.folded(folded);
         self.expiry.folded();
-        if self.is_above(Watermark::Evict) || self.is_blocked_on_memory() {
+        if self.is_above(MemoryWatermark::Evict) || self.is_blocked_on_memory() {
             self.timers.spill(folded);
             self.evict();
         }
@@ -301,8 +305,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let of_others = self.memory_used() - self.instances.memory_bytes();
         let is_enough = |instances: &Instances| {
             let used = of_others + instances.memory_bytes();
-            used <= self.account.stage(Watermark::Calm)
-                && used + instances.awaited_bytes().unwrap_or(0) <= self.account.stage(Watermark::Suspend)
+            used <= self.account.stage(MemoryWatermark::Calm)
+                && used + instances.awaited_bytes().unwrap_or(0)
+                    <= self.account.stage(MemoryWatermark::Suspend)
         };
         self.instances.evict(self.epochs.folded(), kept, is_enough);
         self.overdraw_if_stuck();
@@ -313,5 +318,5 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 /// address waits for its function, or if an address or another worker waits for memory.
 const MAILBOX_KEPT_MESSAGES: usize = 16;
 /// Session entries cannot be spilled, and have this many copies outside the memory account: one in the
-/// store's unfolded changes, and one while a fold or a start merges those changes. See [`Share::Sessions`].
+/// store's unfolded changes, and one while a fold or a start merges those changes. See [`MemoryShare::Sessions`].
 const SESSION_COPIES: usize = 2;

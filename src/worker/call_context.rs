@@ -9,11 +9,11 @@ use fogfun_core::function::{Context, FunctionError};
 use fogfun_core::state::base::BaseRead;
 
 use super::delayed::Timers;
-use super::functions::Functions;
+use super::functions::FunctionTable;
 use super::instances::{Instance, InstanceIndex, Instances};
 use super::journal_buffer::JournalBuffer;
 use super::memory::MemoryAccount;
-use super::outputs::Outputs;
+use super::outputs::OutputQueue;
 use super::storage::Storage;
 use super::{InvocationMonitor, WorkerConfig};
 
@@ -27,10 +27,10 @@ pub(super) struct CallContext<'a, B> {
     pub(super) instances: &'a mut Instances,
     pub(super) storage: &'a mut Storage<B>,
     pub(super) timers: &'a mut Timers,
-    pub(super) functions: &'a mut Functions,
+    pub(super) functions: &'a mut FunctionTable,
     pub(super) journal: &'a mut JournalBuffer,
     pub(super) monitor: &'a dyn InvocationMonitor,
-    pub(super) outputs: &'a mut Outputs,
+    pub(super) outputs: &'a mut OutputQueue,
 }
 
 /// What the worker must do with an address after the code for remote calls or helper processes has handled

@@ -4,7 +4,7 @@
 use embassy_time::Instant;
 use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::admin::sentences::skip_cause;
-use fogfun_core::compute::message::Outcome;
+use fogfun_core::compute::message::HelperOutcome;
 use fogfun_core::compute::response::steps;
 use fogfun_core::connector::DeadLetterReason;
 use fogfun_core::function::FunctionError;
@@ -97,10 +97,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     ) {
         let (context, _, offload) = &mut self.context(now, index);
         let next = match offload.begin_turn(context) {
-            Ok(Some(Outcome::Returned(response))) => {
+            Ok(Some(HelperOutcome::Returned(response))) => {
                 self.apply_response(now, index, function, &response, effects)
             }
-            Ok(Some(Outcome::Ended(why))) => Ok(offload.blame_for_end(context, &why)),
+            Ok(Some(HelperOutcome::Ended(why))) => Ok(offload.blame_for_end(context, &why)),
             Ok(None) => self.call_helper(now, index, function),
             Err(error) => Err(error.into()),
         };

@@ -2,7 +2,7 @@
 //! order in which they were due.
 //!
 //! A catch-up begins at a start or a failover, after the process was frozen, and when the clock is set. It
-//! consists of *rounds*, which the [`Coordinator`] on worker 0 opens. In a round each worker applies a
+//! consists of *rounds*, which the [`CatchUpCoordinator`] on worker 0 opens. In a round each worker applies a
 //! [`TimerHold`], and reports when:
 //!
 //! 1. its ingresses have delivered what waited for them;
@@ -25,7 +25,7 @@ mod live_timers;
 use std::collections::VecDeque;
 use std::fmt;
 
-use coordinator::Coordinator;
+use coordinator::CatchUpCoordinator;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::backoff::ticks;
@@ -35,12 +35,12 @@ use fogfun_core::value::{Address, TypeName};
 pub(super) use live_timers::LiveTimers;
 
 use super::WorkerConfig;
-use super::channels::Channels;
+use super::channels::WorkerChannels;
 use super::connectors::Connectors;
 use super::delayed::Timers;
 use super::instances::{Instance, Instances, SchedulingState};
-use super::io::{CatchUpItem, ChannelItem, Round, RoundReport, WorkerIndex};
-use super::outputs::Outputs;
+use super::io::{CatchUpItem, CatchUpRound, ChannelItem, RoundReport, WorkerIndex};
+use super::outputs::OutputQueue;
 use super::remote::RemoteCalls;
 
 /// One worker's part in the catch-ups of its node.
@@ -49,7 +49,7 @@ pub(super) struct CatchUp {
     own: WorkerIndex,
     workers: usize,
     /// Only worker 0 has one.
-    coordinator: Option<Coordinator>,
+    coordinator: Option<CatchUpCoordinator>,
     hold: TimerHold,
     /// Which due timers and ticks must wait, as last passed to the timers and the connectors.
     applied: TimerHold,
@@ -77,7 +77,7 @@ pub(super) struct CatchUp {
 
 #[derive(Debug)]
 struct OpenRound {
-    round: Round,
+    round: CatchUpRound,
     /// What the worker was still waiting for when the catch-up's time ran out.
     given_up: Option<String>,
     /// Set once the catch-up round waits only for the functions to handle their messages.
@@ -114,8 +114,8 @@ pub(super) struct CatchUpContext<'a> {
     pub(super) arrivals: &'a [u64],
     /// Whether a downtime that was learned late is being subtracted from the timers.
     pub(super) are_timers_moving: bool,
-    pub(super) channels: &'a mut Channels,
-    pub(super) outputs: &'a mut Outputs,
+    pub(super) channels: &'a mut WorkerChannels,
+    pub(super) outputs: &'a mut OutputQueue,
 }
 
 impl CatchUp {
@@ -126,7 +126,8 @@ impl CatchUp {
         (!time_max.is_zero()).then(|| Self {
             own: config.index,
             workers,
-            coordinator: (config.index == COORDINATOR).then(|| Coordinator::new(workers, ticks(time_max))),
+            coordinator: (config.index == COORDINATOR)
+                .then(|| CatchUpCoordinator::new(workers, ticks(time_max))),
             hold: TimerHold::Nothing,
             applied: TimerHold::Nothing,
             round: None,
@@ -160,7 +161,7 @@ impl CatchUp {
     /// Notes whether a call was caused by a new record or by the downtime, which decides whether its timers
     /// must wait. The call consumes the first `messages` of its mailbox; its effects are not applied yet.
     #[inline]
-    pub(super) fn on_call(&mut self, instance: &Instance, messages: usize, channels: &mut Channels) {
+    pub(super) fn on_call(&mut self, instance: &Instance, messages: usize, channels: &mut WorkerChannels) {
         if let Some(live) = &mut self.live
             && let Some(last) = instance.mailbox.in_memory().take(messages).last()
             && let Some(item) = live.on_call(&instance.address, last)
@@ -233,7 +234,7 @@ impl CatchUp {
         self.hold == TimerHold::Nothing
             && self.applied == TimerHold::Nothing
             && self.outbox.is_empty()
-            && self.coordinator.as_ref().is_none_or(Coordinator::is_idle)
+            && self.coordinator.as_ref().is_none_or(CatchUpCoordinator::is_idle)
     }
 
     /// Returns which timers and ticks must wait, if that has changed since the last call. The worker must
@@ -299,7 +300,7 @@ impl CatchUp {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let deadline = self.coordinator.as_ref().and_then(Coordinator::poll_timeout);
+        let deadline = self.coordinator.as_ref().and_then(CatchUpCoordinator::poll_timeout);
         let check = self.round.as_ref().map(|open| open.check_at);
         let live = self.live.as_ref().and_then(LiveTimers::poll_timeout);
         [deadline, check, live, self.search_at].into_iter().flatten().min()
@@ -328,7 +329,7 @@ impl CatchUp {
         }
     }
 
-    fn tell_others(&self, item: &CatchUpItem, channels: &mut Channels) {
+    fn tell_others(&self, item: &CatchUpItem, channels: &mut WorkerChannels) {
         for to in (0..self.workers).map(WorkerIndex).filter(|to| *to != self.own) {
             channels.pass(to, ChannelItem::CatchUp(Box::new(item.clone())));
         }

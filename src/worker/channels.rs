@@ -18,15 +18,15 @@ use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::Message;
 
-use super::epochs::Epochs;
+use super::epochs::EpochTracker;
 use super::io::{ChannelItem, WorkerIndex, WorkerOutput};
-use super::outputs::Outputs;
+use super::outputs::OutputQueue;
 use super::{GroupSet, WorkerConfig};
 
-pub(super) struct Channels {
+pub(super) struct WorkerChannels {
     own: WorkerIndex,
     /// One per other worker.
-    channels: Vec<Channel>,
+    channels: Vec<WorkerChannel>,
     capacity_bytes: u32,
     unsent_bytes: usize,
     /// The number of posts (messages that need no credit) that this worker has sent and received since the
@@ -37,7 +37,7 @@ pub(super) struct Channels {
 
 /// Both directions between this worker and one other.
 #[derive(Default)]
-struct Channel {
+struct WorkerChannel {
     outgoing: Vec<ChannelItem>,
     unsent: VecDeque<UnsentMessage>,
     /// Messages that have entered the channel since the start.
@@ -65,10 +65,10 @@ struct UnsentMessage {
     message: Message,
 }
 
-impl Channels {
+impl WorkerChannels {
     pub(super) fn new(config: &WorkerConfig) -> Self {
         let capacity_bytes = config.limits.channel_bytes;
-        let channel = |_| Channel { owed: capacity_bytes, ..Channel::default() };
+        let channel = |_| WorkerChannel { owed: capacity_bytes, ..WorkerChannel::default() };
         let channels = (1..config.placement.worker_count()).map(channel).collect();
         Self {
             own: config.index,
@@ -131,7 +131,13 @@ impl Channels {
     }
 
     /// Sends waiting messages as far as the new credit allows, and deletes their stored copies.
-    pub(super) fn add_credit(&mut self, now: Instant, peer: WorkerIndex, bytes: u32, epochs: &mut Epochs) {
+    pub(super) fn add_credit(
+        &mut self,
+        now: Instant,
+        peer: WorkerIndex,
+        bytes: u32,
+        epochs: &mut EpochTracker,
+    ) {
         self.with(peer).credit += i64::from(bytes);
         while self.with(peer).credit > 0
             && let Some(unsent) = self.with(peer).unsent.pop_front()
@@ -190,7 +196,7 @@ impl Channels {
 
     /// Emits the outgoing items. If `has_room`, also grants the owed credit once it exceeds a quarter of the
     /// capacity.
-    pub(super) fn flush(&mut self, has_room: bool, outputs: &mut Outputs) {
+    pub(super) fn flush(&mut self, has_room: bool, outputs: &mut OutputQueue) {
         for (position, channel) in self.channels.iter_mut().enumerate() {
             if has_room && !channel.awaits_barrier && channel.owed > self.capacity_bytes / 4 {
                 channel.outgoing.push(ChannelItem::Credit(std::mem::take(&mut channel.owed)));
@@ -234,7 +240,7 @@ impl Channels {
         channel.outgoing.push(ChannelItem::Message(message));
     }
 
-    fn with(&mut self, peer: WorkerIndex) -> &mut Channel {
+    fn with(&mut self, peer: WorkerIndex) -> &mut WorkerChannel {
         let position = self.position_of(peer);
         &mut self.channels[position]
     }

@@ -24,7 +24,7 @@ use super::channels::{credit_of, split};
 use super::connectors::{ValueOutcome, follow_rename};
 use super::io::{ChannelItem, WorkerIndex};
 use super::mailbox::key_of;
-use super::memory::Share;
+use super::memory::MemoryShare;
 use super::operations::BLOCKED;
 use super::{CONNECTOR_TYPE, InvocationMonitor, Worker};
 
@@ -66,7 +66,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                     self.receive(now, message, is_late);
                 }
                 ChannelItem::News(news) => {
-                    self.connectors.send_news(now, news.0, news.1, &self.config, &mut self.channels)
+                    self.connectors.send_session_update(now, news.0, news.1, &self.config, &mut self.channels)
                 }
                 ChannelItem::Barrier(epoch) if epoch == self.epochs.working() => {
                     self.cut(now, epoch, Some(from))
@@ -139,7 +139,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         self.assert_sums();
         self.monitor.committed();
-        for refused in self.operations.committed(now, epoch, self.account.share(Share::Operations)) {
+        for refused in self.operations.committed(now, epoch, self.account.share(MemoryShare::Operations)) {
             self.end_operation(now, refused, OperationOutcome::Failure(BLOCKED.to_owned()));
         }
         self.operations.begin(&mut self.outputs);

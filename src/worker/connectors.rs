@@ -27,11 +27,11 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::Features;
+use fogfun_core::support::DataFeatures;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypeName};
-use fogfun_core::watch::Outcomes;
+use fogfun_core::watch::RecentOutcomes;
 use smol_str::SmolStr;
 
 use super::CONNECTOR_TYPE;
@@ -61,7 +61,7 @@ mod shared_session;
 mod stored_keys;
 
 use awake::AwakeConnectors;
-use backlog::Backlog;
+use backlog::StoredBacklog;
 use deadlines::LoadReport;
 pub(super) use drive::ValueOutcome;
 use flink_move::MoveState;
@@ -72,7 +72,7 @@ use held_senders::{AllowanceLeft, SenderAllowance};
 use listings::IdListings;
 use order::OrderGroup;
 use orphans::OrphanedConnector;
-use outflow::{Counts, OutflowMonitor};
+use outflow::{EgressCounts, OutflowMonitor};
 use per_connector::PerConnector;
 use questions::QuestionFailures;
 pub(super) use questions::follow_rename;
@@ -113,7 +113,7 @@ pub(super) struct Connectors {
     /// Whether the module has an MQTT listener, on any worker.
     has_listener: bool,
     /// The features that all members of the cluster support.
-    features: Features,
+    features: DataFeatures,
     failures: QuestionFailures,
     /// When to read a backlog again, if no commit will trigger that read.
     next_read: Option<Instant>,
@@ -148,13 +148,13 @@ struct ConnectorSlot {
     awaited_outboxes: Vec<ConnectorIndex>,
     /// The load of a shared outbox on another worker, with the results that were posted since its report.
     reported_load: Option<OutboxLoad>,
-    backlog: Backlog,
+    backlog: StoredBacklog,
     /// Counts since the start the records that an ingress has received, or the results that have entered an
     /// egress's outbox.
     records: u64,
     away_since: Option<Instant>,
     outflow: OutflowMonitor,
-    outcomes: Outcomes,
+    outcomes: RecentOutcomes,
 }
 
 struct StorageAddress {
@@ -191,7 +191,7 @@ impl Connectors {
             listings: IdListings::default(),
             moving: MoveState::new(find(ConnectorRole::Gateway)),
             has_listener: find(ConnectorRole::Listener).is_some(),
-            features: Features::NONE,
+            features: DataFeatures::NONE,
             failures: QuestionFailures::default(),
             next_read: None,
         }
@@ -349,7 +349,7 @@ impl Connectors {
             && function_type == CONNECTOR_TYPE.as_str()
         {
             for slot in self.slots.iter_mut().filter(|slot| slot.is_named(id)) {
-                slot.outcomes = Outcomes::default();
+                slot.outcomes = RecentOutcomes::default();
             }
         }
     }
@@ -430,12 +430,12 @@ impl Connectors {
         self.next_read = Some(self.next_read.map_or(at, |other| other.min(at)));
     }
 
-    pub(super) fn features(&self) -> Features {
+    pub(super) fn features(&self) -> DataFeatures {
         self.features
     }
 
     /// Sets the features that all members support. A connector may have been waiting for one of them.
-    pub(super) fn set_features(&mut self, features: Features) {
+    pub(super) fn set_features(&mut self, features: DataFeatures) {
         if features != self.features {
             self.features = features;
             for position in 0..self.open.len() {
@@ -553,11 +553,11 @@ impl ConnectorSlot {
             news: Vec::new(),
             awaited_outboxes: Vec::new(),
             reported_load: None,
-            backlog: Backlog::default(),
+            backlog: StoredBacklog::default(),
             records: 0,
             away_since: None,
             outflow: OutflowMonitor::with_rate(config.rate_interval()),
-            outcomes: Outcomes::default(),
+            outcomes: RecentOutcomes::default(),
         }
     }
 
@@ -701,7 +701,7 @@ impl ConnectorSlot {
         if let Some(connector) = &self.connector
             && self.counts_results()
         {
-            let counts = Counts {
+            let counts = EgressCounts {
                 entered: self.records,
                 in_outbox: connector.unsent(),
                 in_backlog: self.backlog.records(),

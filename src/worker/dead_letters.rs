@@ -25,7 +25,7 @@ use fogfun_core::admin::{
 };
 use fogfun_core::limits::{DEAD_LETTERS_FIRST, VALUE_BYTES_DEFAULT};
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::key::{Key, Kind, group_of, kind_prefix};
+use fogfun_core::state::key::{Key, KeyKind, group_of, kind_prefix};
 use fogfun_core::state::value::{
     DeadLetter, decode_counter, decode_dead_letter, encode_counter, encode_dead_letter,
 };
@@ -34,8 +34,8 @@ use fogfun_core::value::{Address, TypeName};
 use fogfun_core::wiring::WhenFull;
 
 use super::damage::{UncheckedReader, damaged};
-use super::epochs::Epochs;
-use super::outputs::Outputs;
+use super::epochs::EpochTracker;
+use super::outputs::OutputQueue;
 use super::storage::Storage;
 use super::{CONNECTOR_TYPE, WorkerConfig};
 
@@ -43,14 +43,14 @@ use super::{CONNECTOR_TYPE, WorkerConfig};
 #[derive(Debug)]
 pub(crate) struct DeadLetters {
     when_full: WhenFull,
-    groups: BTreeMap<GroupName, Group>,
+    groups: BTreeMap<LetterGroupKey, KeyGroupLetters>,
     messages_max: usize,
     bytes_max: usize,
     memory_bytes: usize,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct GroupName {
+pub(crate) struct LetterGroupKey {
     /// A connector's name or a function type.
     of: String,
     /// The kind of reason, for a connector. Empty for the failures of a function type.
@@ -58,7 +58,7 @@ pub(crate) struct GroupName {
 }
 
 #[derive(Default, Debug)]
-struct Group {
+struct KeyGroupLetters {
     /// Maps the time and key of each dead letter to the bytes that it counts towards the bound.
     letters: BTreeMap<(u64, Vec<u8>), usize>,
     bytes: usize,
@@ -113,7 +113,7 @@ impl DeadLetters {
     pub(crate) fn status(&self, storage: &Storage<impl BaseRead>) -> Vec<DeadLetterSummary> {
         let groups =
             self.groups.iter().filter(|(_, group)| !group.letters.is_empty() || !group.dropped.is_empty());
-        let status = |(name, group): (&GroupName, &Group)| DeadLetterSummary {
+        let status = |(name, group): (&LetterGroupKey, &KeyGroupLetters)| DeadLetterSummary {
             of: name.of.clone(),
             kind: name.kind.clone(),
             letters: group.letters.len() as u64,
@@ -133,25 +133,25 @@ impl DeadLetters {
     }
 
     pub(crate) fn has_room(&self, function_type: &TypeName) -> bool {
-        let group = self.groups.get(&GroupName::of(function_type.as_str(), "", ""));
+        let group = self.groups.get(&LetterGroupKey::of(function_type.as_str(), "", ""));
         group.is_none_or(|group| !self.is_full(group))
     }
 
     /// Whether another dead letter of this kind may drop an earlier one.
     pub(crate) fn would_drop(&self, target: &Address, kind: DeadLetterKind) -> bool {
-        let name = GroupName::of(target.function_type().as_str(), target.id(), kind.as_str());
+        let name = LetterGroupKey::of(target.function_type().as_str(), target.id(), kind.as_str());
         self.when_full == WhenFull::Drop && self.groups.get(&name).is_some_and(|group| self.is_full(group))
     }
 
-    fn drops(&self, name: &GroupName) -> bool {
+    fn drops(&self, name: &LetterGroupKey) -> bool {
         self.when_full == WhenFull::Drop || name.kind == DeadLetterKind::Skipped.as_str()
     }
 
-    fn is_full(&self, group: &Group) -> bool {
+    fn is_full(&self, group: &KeyGroupLetters) -> bool {
         group.letters.len() >= self.messages_max || group.bytes + VALUE_BYTES_DEFAULT > self.bytes_max
     }
 
-    fn index(&mut self, name: GroupName, at_ms: u64, key: &[u8], bytes: usize) {
+    fn index(&mut self, name: LetterGroupKey, at_ms: u64, key: &[u8], bytes: usize) {
         let bytes = bytes.min(VALUE_BYTES_DEFAULT);
         self.memory_bytes += INDEXED_BYTES + key.len();
         let group = self.groups.entry(name).or_default();
@@ -159,7 +159,7 @@ impl DeadLetters {
         group.letters.insert((at_ms, key.to_vec()), bytes);
     }
 
-    fn unindex(&mut self, name: &GroupName, at_ms: u64, key: &[u8]) {
+    fn unindex(&mut self, name: &LetterGroupKey, at_ms: u64, key: &[u8]) {
         if let Some(group) = self.groups.get_mut(name)
             && let Some(bytes) = group.letters.remove(&(at_ms, key.to_vec()))
         {
@@ -169,7 +169,7 @@ impl DeadLetters {
     }
 
     /// The dead letter to drop if the group exceeds its bound: the oldest after the protected first ones.
-    fn surplus(&self, name: &GroupName) -> Option<(u64, Vec<u8>)> {
+    fn surplus(&self, name: &LetterGroupKey) -> Option<(u64, Vec<u8>)> {
         let group = self.groups.get(name)?;
         let first = DEAD_LETTERS_FIRST.min(self.messages_max / 2);
         // The first dead letters and the newest one are kept, whatever their size.
@@ -184,8 +184,8 @@ impl DeadLetters {
         target: &Address,
         dead: &DeadLetter,
         storage: &mut Storage<impl BaseRead>,
-        epochs: &mut Epochs,
-        outputs: &mut Outputs,
+        epochs: &mut EpochTracker,
+        outputs: &mut OutputQueue,
     ) {
         let id = target.id();
         let function_type = target.function_type().as_str();
@@ -196,7 +196,7 @@ impl DeadLetters {
         let mut value = Vec::new();
         encode_dead_letter(dead, &mut value);
         epochs.add_dirty(key.len() + value.len());
-        let name = GroupName::of(function_type, id, &dead.kind);
+        let name = LetterGroupKey::of(function_type, id, &dead.kind);
         self.index(name.clone(), dead.at_ms, &key, key.len() + value.len());
         storage.write(key, Some(value));
 
@@ -232,10 +232,10 @@ impl DeadLetters {
         key: Vec<u8>,
         dead: &DeadLetter,
         storage: &mut Storage<impl BaseRead>,
-        epochs: &mut Epochs,
+        epochs: &mut EpochTracker,
     ) {
         if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(&key) {
-            self.unindex(&GroupName::of(function_type, id, &dead.kind), dead.at_ms, &key);
+            self.unindex(&LetterGroupKey::of(function_type, id, &dead.kind), dead.at_ms, &key);
         }
         epochs.mark_dirty(now);
         epochs.add_dirty(key.len());
@@ -250,9 +250,10 @@ impl DeadLetters {
         from: &TypeName,
         to: &TypeName,
         storage: &mut Storage<impl BaseRead>,
-        epochs: &mut Epochs,
+        epochs: &mut EpochTracker,
     ) -> Result<Option<usize>, BaseError> {
-        let first_of = |kind| self.groups.get(&GroupName::of(from.as_str(), "", kind))?.letters.keys().next();
+        let first_of =
+            |kind| self.groups.get(&LetterGroupKey::of(from.as_str(), "", kind))?.letters.keys().next();
         let Some((_, old_key)) = first_of("").or_else(|| first_of(DeadLetterKind::Skipped.as_str())).cloned()
         else {
             return Ok(None);
@@ -266,7 +267,7 @@ impl DeadLetters {
         let key = Key::DeadLetter { id, function_type: to.as_str(), number }.to_vec();
         let bytes = key.len() + value.len();
         self.remove(now, old_key, &dead, storage, epochs);
-        self.index(GroupName::of(to.as_str(), "", &dead.kind), dead.at_ms, &key, bytes);
+        self.index(LetterGroupKey::of(to.as_str(), "", &dead.kind), dead.at_ms, &key, bytes);
         epochs.add_dirty(bytes);
         storage.write(key, Some(value));
         Ok(Some(bytes))
@@ -280,20 +281,20 @@ impl DeadLetters {
     ) -> Result<(), BaseError> {
         let overlay = storage.overlay();
         let base = &UncheckedReader(storage.base());
-        overlay.scan(base, &kind_prefix(group, Kind::DeadLetter), &[], &mut |key, value| {
+        overlay.scan(base, &kind_prefix(group, KeyKind::DeadLetter), &[], &mut |key, value| {
             if let (Some(Key::DeadLetter { id, function_type, .. }), Some(dead)) =
                 (Key::decode(key), decode_dead_letter(value))
             {
-                let name = GroupName::of(function_type, id, &dead.kind);
+                let name = LetterGroupKey::of(function_type, id, &dead.kind);
                 self.index(name, dead.at_ms, key, key.len() + value.len());
             }
             ControlFlow::Continue(())
         })?;
-        overlay.scan(base, &kind_prefix(group, Kind::Dropped), &[], &mut |key, value| {
+        overlay.scan(base, &kind_prefix(group, KeyKind::Dropped), &[], &mut |key, value| {
             if let (Some(Key::Dropped { of, kind, .. }), Some(dropped)) =
                 (Key::decode(key), decode_counter(value))
             {
-                let name = GroupName { of: of.to_owned(), kind: kind.to_owned() };
+                let name = LetterGroupKey { of: of.to_owned(), kind: kind.to_owned() };
                 self.groups.entry(name).or_default().dropped.insert(group, dropped);
             }
             ControlFlow::Continue(())
@@ -301,7 +302,7 @@ impl DeadLetters {
     }
 }
 
-impl GroupName {
+impl LetterGroupKey {
     fn of(function_type: &str, id: &str, kind: &str) -> Self {
         if function_type == CONNECTOR_TYPE.as_str() {
             Self { of: id.to_owned(), kind: kind.to_owned() }
@@ -313,7 +314,7 @@ impl GroupName {
     }
 }
 
-impl fmt::Display for GroupName {
+impl fmt::Display for LetterGroupKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.of)?;
         if self.kind.is_empty() { Ok(()) } else { write!(f, ", {}", self.kind) }

@@ -24,14 +24,14 @@ use fogfun_core::function::effects::{DelayedEffect, Effects};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
-use fogfun_core::state::key::{Key, Kind, address_of, group_of, kind_prefix};
+use fogfun_core::state::key::{Key, KeyKind, address_of, group_of, kind_prefix};
 use fogfun_core::state::value::{Envelope, TimerMark, decode_delayed, decode_delayed_token, encode_delayed};
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 use smol_str::SmolStr;
 
 use super::damage::{self, unless_damaged};
-use super::epochs::Epochs;
+use super::epochs::EpochTracker;
 use super::tokens::{self, CancellationIndex};
 use super::{GroupSet, REPLAYED};
 
@@ -209,7 +209,7 @@ impl Timers {
         let mut tokens = Vec::new();
         let mut head = None;
         let mut damage = None;
-        base.seek(&kind_prefix(group, Kind::Delayed), &mut |key, value| {
+        base.seek(&kind_prefix(group, KeyKind::Delayed), &mut |key, value| {
             let Some(timer) = TimerKey::of(key).filter(|timer| timer.group() == group) else {
                 return ControlFlow::Break(());
             };
@@ -436,7 +436,7 @@ impl Timers {
         &mut self,
         id: &str,
         token: &str,
-        epochs: &mut Epochs,
+        epochs: &mut EpochTracker,
     ) -> Option<(u64, DelayedMessage)> {
         let timer = self.find(id, token)?;
         let delayed = self.remove(&timer)?;
@@ -449,7 +449,7 @@ impl Timers {
     }
 
     /// Removes a message that [`visit`](Self::visit) has passed to its callback.
-    pub(crate) fn take_shown(&mut self, timer: &TimerKey, shown: &DelayedMessage, epochs: &mut Epochs) {
+    pub(crate) fn take_shown(&mut self, timer: &TimerKey, shown: &DelayedMessage, epochs: &mut EpochTracker) {
         if !self.waiting.contains_key(timer) {
             self.hold(timer.clone(), shown.clone());
         }
@@ -553,13 +553,13 @@ impl TimerKey {
         let (group, rest) = key.split_first_chunk::<2>()?;
         let (kind, rest) = rest.split_first()?;
         let (due_ms, rest) = rest.split_first_chunk::<8>()?;
-        (*kind == Kind::Delayed as u8).then(|| Self([due_ms, &group[..], rest].concat().into()))
+        (*kind == KeyKind::Delayed as u8).then(|| Self([due_ms, &group[..], rest].concat().into()))
     }
 
     fn key(&self) -> Vec<u8> {
         let (head, rest) = self.0.split_at(HEAD_BYTES);
         let (due_ms, group) = head.split_at(8);
-        [group, &[Kind::Delayed as u8], due_ms, rest].concat()
+        [group, &[KeyKind::Delayed as u8], due_ms, rest].concat()
     }
 
     pub(crate) fn with_key<T>(&self, with: impl FnOnce(&Key<'_>) -> T) -> T {
@@ -634,7 +634,7 @@ impl DelayedMessage {
     }
 
     /// Deletes the stored copy, if there is one.
-    pub(crate) fn delete(&self, timer: &TimerKey, epochs: &mut Epochs) {
+    pub(crate) fn delete(&self, timer: &TimerKey, epochs: &mut EpochTracker) {
         if self.persisted != Epoch(0) {
             timer.with_key(|key| epochs.delete(key));
         }

@@ -25,9 +25,9 @@ use fogfun_core::state::key::{Key, address_of};
 use fogfun_core::value::Address;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::admin::Search;
+use super::admin::StateSearch;
 use super::delayed::{DelayedMessage, TimerKey, Timers, entry_bytes};
-use super::epochs::Epochs;
+use super::epochs::EpochTracker;
 use super::instances::Instances;
 use super::memory::MemoryAccount;
 use super::storage::Storage;
@@ -44,12 +44,12 @@ pub(super) struct DowntimeAdjustment {
     time: Duration,
     /// When to subtract from the next page; `None` until the clock is synchronised and `time` is known.
     due: Option<Instant>,
-    cursor: Cursor,
+    cursor: ScanPosition,
 }
 
 /// The last timer or state that the subtraction of the downtime has examined.
 #[derive(Debug)]
-enum Cursor {
+enum ScanPosition {
     Timers(TimerKey),
     States(Vec<u8>),
 }
@@ -60,14 +60,14 @@ pub(super) struct DowntimeContext<'a, B> {
     pub(super) storage: &'a mut Storage<B>,
     pub(super) timers: &'a mut Timers,
     pub(super) instances: &'a mut Instances,
-    pub(super) epochs: &'a mut Epochs,
+    pub(super) epochs: &'a mut EpochTracker,
     pub(super) account: &'a MemoryAccount,
 }
 
 impl DowntimeAdjustment {
     pub(super) fn new(arrivals: &[u64]) -> Self {
         let written = Some(BTreeSet::new());
-        let cursor = Cursor::Timers(TimerKey::default());
+        let cursor = ScanPosition::Timers(TimerKey::default());
         Self { arrivals: arrivals.to_vec(), written, time: Duration::MIN, due: None, cursor }
     }
 
@@ -79,7 +79,7 @@ impl DowntimeAdjustment {
 
     /// Whether the subtraction of the downtime has begun, and has not yet made all older timers due earlier.
     pub(super) fn is_moving_timers(&self) -> bool {
-        self.due.is_some() && matches!(self.cursor, Cursor::Timers(_))
+        self.due.is_some() && matches!(self.cursor, ScanPosition::Timers(_))
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -104,12 +104,12 @@ impl DowntimeAdjustment {
     pub(super) fn step(&mut self, pass: DowntimeContext<'_, impl BaseRead>) -> Result<bool, TaskError> {
         self.due = Some(pass.now + STEP_PAUSE);
         self.cursor = match &self.cursor {
-            Cursor::Timers(after) => {
+            ScanPosition::Timers(after) => {
                 let last = self.shorten_timers(pass, after)?;
-                last.map_or(Cursor::States(Vec::new()), Cursor::Timers)
+                last.map_or(ScanPosition::States(Vec::new()), ScanPosition::Timers)
             }
-            Cursor::States(after) => match self.shorten_states(pass, after)? {
-                Some(last) => Cursor::States(last),
+            ScanPosition::States(after) => match self.shorten_states(pass, after)? {
+                Some(last) => ScanPosition::States(last),
                 None => return Ok(false),
             },
         };
@@ -171,7 +171,7 @@ impl DowntimeAdjustment {
 
         let mut page = Vec::new();
         let mut room = account.page_bytes();
-        let last = Search::new(now, storage, instances).visit_some(after, &mut |key, value| {
+        let last = StateSearch::new(now, storage, instances).visit_some(after, &mut |key, value| {
             if let Some(at_ms) = value.expires_at_ms
                 && let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key)
                 && !written.contains(&hash(function_type, id, name, subkey))

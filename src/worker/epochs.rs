@@ -16,7 +16,7 @@ use super::GroupSet;
 use super::io::WorkerOutput;
 
 #[derive(Default, Debug)]
-pub(super) struct Epochs {
+pub(super) struct EpochTracker {
     working: Epoch,
     /// This worker's part of the working epoch's frame. Deletes are added as they happen, and puts at the
     /// cut.
@@ -29,7 +29,7 @@ pub(super) struct Epochs {
     /// Bytes that the working epoch's frame will carry and that are not in the builder yet.
     dirty_bytes: usize,
     bytes_max: usize,
-    in_flight: Option<InFlight>,
+    in_flight: Option<UncommittedEpoch>,
     committed: Epoch,
     /// The last epoch that the LMDB base is known to hold.
     folded: Epoch,
@@ -47,7 +47,7 @@ struct FrameSection {
 
 /// An epoch that was cut and is not yet committed.
 #[derive(Debug)]
-struct InFlight {
+struct UncommittedEpoch {
     epoch: Epoch,
     /// This worker's part of the frame. Messages that other workers sent before their cut are still added,
     /// until every barrier has arrived.
@@ -55,7 +55,7 @@ struct InFlight {
     is_complete: bool,
 }
 
-impl Epochs {
+impl EpochTracker {
     pub(super) fn after(committed: Epoch, bytes_max: usize) -> Self {
         Self { working: committed.next(), committed, bytes_max, ..Self::default() }
     }
@@ -155,21 +155,22 @@ impl Epochs {
         self.is_awaited = false;
         self.has_result = false;
         self.dirty_bytes = 0;
-        let section = &mut self.in_flight.insert(InFlight { epoch, section, is_complete: false }).section;
+        let section =
+            &mut self.in_flight.insert(UncommittedEpoch { epoch, section, is_complete: false }).section;
         (&mut section.frame, &mut section.counters)
     }
 
     /// Returns the epoch that was cut last and its frame, to store a message for this key group that another
     /// worker sent in that epoch. `None` if no epoch is in flight.
     pub(super) fn late_frame(&mut self, group: KeyGroup) -> Option<(Epoch, &mut FrameBuilder)> {
-        let InFlight { epoch, section, .. } = self.in_flight.as_mut()?;
+        let UncommittedEpoch { epoch, section, .. } = self.in_flight.as_mut()?;
         section.counters.insert(group);
         Some((*epoch, &mut section.frame))
     }
 
     /// Completes this worker's part of the frame in flight, by adding its key groups' last arrival numbers.
     pub(super) fn complete(&mut self, arrivals: &[u64]) -> Option<WorkerOutput> {
-        let InFlight { epoch, section: FrameSection { frame, counters }, is_complete } =
+        let UncommittedEpoch { epoch, section: FrameSection { frame, counters }, is_complete } =
             self.in_flight.as_mut()?;
         for group in counters.iter() {
             frame.put(&Key::Counter { group }, |out| encode_counter(arrivals[group.index()], out));

@@ -19,7 +19,7 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::base::{bounds_of, group_in};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
-use fogfun_core::state::key::{Key, Kind, PREFIX_BYTES, address_of, kind_prefix};
+use fogfun_core::state::key::{Key, KeyKind, PREFIX_BYTES, address_of, kind_prefix};
 use fogfun_core::state::value::{decode_remembered, expires_at_ms};
 
 use super::damage::unless_damaged;
@@ -183,14 +183,14 @@ pub(super) fn is_newest_in_base(
 /// When the sweep must act on an entry. A deduplication entry without an expiry time is due at once, so that
 /// it gets one.
 fn due_ms(key: &[u8], value: &[u8]) -> Option<u64> {
-    if key.get(PREFIX_BYTES - 1) == Some(&(Kind::State as u8)) {
+    if key.get(PREFIX_BYTES - 1) == Some(&(KeyKind::State as u8)) {
         return expires_at_ms(value);
     }
     Some(decode_remembered(value).0.unwrap_or(0))
 }
 
 /// The kinds whose entries can expire, in key order.
-const SWEPT: [Kind; 3] = [Kind::Seen, Kind::State, Kind::Announced];
+const SWEPT: [KeyKind; 3] = [KeyKind::Seen, KeyKind::State, KeyKind::Announced];
 /// The entries that the expiry sweep examines after each commit, and the extra ones per expiring entry
 /// written. Fewer leave more expired states stored; more delay commits. Chosen: each takes about 50 µs on a
 /// Raspberry Pi 3, and at most a quarter of the stored entries has expired.

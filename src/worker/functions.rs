@@ -7,20 +7,20 @@
 use std::collections::{BTreeMap, HashMap};
 
 use fogfun_core::admin::{FlowStatus, FunctionStatus};
-use fogfun_core::compute::Mode;
+use fogfun_core::compute::ComputeMode;
 use fogfun_core::function::StatefulFunction;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::value::TypeName;
-use fogfun_core::wiring::Binding;
+use fogfun_core::wiring::FunctionBinding;
 use foldhash::fast::FixedState;
 
 use super::flows::FlowCounters;
 use super::{FunctionIndex, WorkerConfig};
 
 #[derive(Default)]
-pub(crate) struct Functions {
-    functions: Vec<Function>,
+pub(crate) struct FunctionTable {
+    functions: Vec<FunctionSlot>,
     /// Each function's name and its counters since the process started.
     counts: Vec<FunctionStatus>,
     indices: HashMap<TypeName, FunctionIndex, FixedState>,
@@ -43,7 +43,7 @@ pub(crate) enum ResolvedFunction<'a> {
     Nowhere,
 }
 
-enum Function {
+enum FunctionSlot {
     /// Not created yet, or discarded after a panic.
     Unmade,
     Made(Box<dyn StatefulFunction>),
@@ -52,13 +52,13 @@ enum Function {
     Unbound,
 }
 
-impl Functions {
+impl FunctionTable {
     pub(crate) fn index_of(&mut self, function_type: &TypeName) -> FunctionIndex {
         if let Some(&index) = self.indices.get(function_type) {
             return index;
         }
         let index = FunctionIndex(self.functions.len());
-        self.functions.push(Function::Unmade);
+        self.functions.push(FunctionSlot::Unmade);
         self.counts
             .push(FunctionStatus { function_type: function_type.to_string(), ..FunctionStatus::default() });
         self.indices.insert(function_type.clone(), index);
@@ -75,23 +75,25 @@ impl Functions {
         remote: impl FnOnce(EndpointIndex) -> Option<RemoteIndex>,
     ) -> ResolvedFunction<'_> {
         let function = &mut self.functions[index.0];
-        if matches!(function, Function::Unmade) {
+        if matches!(function, FunctionSlot::Unmade) {
             *function = match application.binding(function_type) {
-                Some(Binding::Embedded) if *compute != Mode::Leader => Function::Movable(None),
-                Some(Binding::Embedded) => {
-                    application.make_function(function_type).map_or(Function::Unbound, Function::Made)
+                Some(FunctionBinding::Embedded) if *compute != ComputeMode::Leader => {
+                    FunctionSlot::Movable(None)
                 }
-                Some(Binding::Remote(endpoint)) => {
-                    remote(endpoint).map_or(Function::Unbound, Function::Remote)
+                Some(FunctionBinding::Embedded) => {
+                    application.make_function(function_type).map_or(FunctionSlot::Unbound, FunctionSlot::Made)
                 }
-                None => Function::Unbound,
+                Some(FunctionBinding::Remote(endpoint)) => {
+                    remote(endpoint).map_or(FunctionSlot::Unbound, FunctionSlot::Remote)
+                }
+                None => FunctionSlot::Unbound,
             };
         }
         match function {
-            Function::Made(function) => ResolvedFunction::Embedded(&mut **function),
-            Function::Movable(function) => ResolvedFunction::Movable(function),
-            Function::Remote(index) => ResolvedFunction::Remote(*index),
-            Function::Unbound | Function::Unmade => ResolvedFunction::Nowhere,
+            FunctionSlot::Made(function) => ResolvedFunction::Embedded(&mut **function),
+            FunctionSlot::Movable(function) => ResolvedFunction::Movable(function),
+            FunctionSlot::Remote(index) => ResolvedFunction::Remote(*index),
+            FunctionSlot::Unbound | FunctionSlot::Unmade => ResolvedFunction::Nowhere,
         }
     }
 
@@ -125,7 +127,7 @@ impl Functions {
     ) -> BTreeMap<String, FunctionStatus> {
         let of = |(index, counts): (usize, &FunctionStatus)| {
             let (cost_us, is_sent_out) = cost(FunctionIndex(index));
-            let in_helpers = is_sent_out && matches!(self.functions[index], Function::Movable(_));
+            let in_helpers = is_sent_out && matches!(self.functions[index], FunctionSlot::Movable(_));
             (counts.function_type.clone(), FunctionStatus { cost_us, in_helpers, ..counts.clone() })
         };
         self.counts.iter().enumerate().map(of).collect()
@@ -133,6 +135,6 @@ impl Functions {
 
     /// Discards a function that panicked, because its fields may be inconsistent.
     pub(crate) fn forget(&mut self, index: FunctionIndex) {
-        self.functions[index.0] = Function::Unmade;
+        self.functions[index.0] = FunctionSlot::Unmade;
     }
 }

@@ -17,7 +17,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::Backoff;
-use fogfun_core::remote::size::TimedSize;
+use fogfun_core::remote::size::AdaptiveBatchSize;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::value::Envelope;
@@ -26,11 +26,11 @@ use fogfun_core::value::{Address, TypeName};
 use fogfun_core::watch::QueueTrend;
 use foldhash::fast::FixedState;
 use loads::{FunctionLoads, LoadIndex};
-use pause::{MigrationPause, Redirections};
+use pause::{MigrationPause, RenameRedirections};
 pub(crate) use timers::is_forget;
 
 use super::mailbox::{Mailbox, WaitingMessage};
-use super::states::States;
+use super::states::StateCache;
 use super::{FunctionIndex, GroupSet, WORKING};
 use crate::permits::CallClass;
 
@@ -44,7 +44,7 @@ pub(crate) struct Instance {
     pub(crate) function: Option<FunctionIndex>,
     load: LoadIndex,
     pub(crate) mailbox: Mailbox,
-    pub(crate) states: States,
+    pub(crate) states: StateCache,
     status: SchedulingState,
     /// Failed attempts at the first message.
     pub(crate) failures: u32,
@@ -52,7 +52,7 @@ pub(crate) struct Instance {
     pub(crate) called_envelopes: u32,
     /// How quickly the remote function answered the last call for this address.
     pub(crate) pace: CallClass,
-    pub(crate) timed_size: TimedSize,
+    pub(crate) timed_size: AdaptiveBatchSize,
     /// [`WORKING`] while the instance is in the list of those with changes for the next cut. Otherwise the
     /// last epoch in which it had changes.
     touched: Epoch,
@@ -182,7 +182,7 @@ pub(crate) struct Instances {
     pause: Option<MigrationPause>,
     /// The function types for which a timer that an address set for itself has entered a mailbox.
     types_with_timers: BTreeSet<TypeName>,
-    detours: Option<Redirections>,
+    detours: Option<RenameRedirections>,
     /// The source of jitter.
     random: fastrand::Rng,
 }
@@ -226,12 +226,12 @@ impl Instances {
             function: None,
             load: self.loads.index_of(address.function_type()),
             mailbox: Mailbox::default(),
-            states: States::default(),
+            states: StateCache::default(),
             status: SchedulingState::Idle,
             failures: 0,
             called_envelopes: 0,
             pace: CallClass::default(),
-            timed_size: TimedSize::default(),
+            timed_size: AdaptiveBatchSize::default(),
             touched: Epoch(0),
         };
 

@@ -8,7 +8,7 @@ use embassy_time::Instant;
 use fogfun_core::admin::Counter;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::function::{CallClock, Context, FunctionError, Remark, StatefulFunction};
-use fogfun_core::remote::extension::{Skip, UndecodedAnswer};
+use fogfun_core::remote::extension::{SkipReason, UndecodedAnswer};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use fogfun_core::value::message::QUEUED;
@@ -17,7 +17,7 @@ use fogfun_core::value::question::ANSWER_TYPENAME;
 use super::connectors::Connectors;
 use super::journal_buffer::JournalBuffer;
 use super::offload::OffloadedCalls;
-use super::outputs::Outputs;
+use super::outputs::OutputQueue;
 use super::states::StateView;
 use super::{CRASHES_MAX, FunctionIndex, InvocationMonitor, Suspect, WorkerConfig};
 
@@ -32,7 +32,7 @@ pub(super) struct Invocation<'a> {
     is_timed: bool,
 }
 
-pub(super) enum Completion {
+pub(super) enum FunctionExit {
     Returned(Option<Remark>),
     Failed(FunctionError),
     Panicked(Box<dyn Any + Send>),
@@ -78,7 +78,7 @@ impl<'a> Invocation<'a> {
         config: &WorkerConfig,
         monitor: &mut impl InvocationMonitor,
         replayed_unix_us: Option<u64>,
-    ) -> (Completion, Option<InvocationTiming>) {
+    ) -> (FunctionExit, Option<InvocationTiming>) {
         let Self { now, address, envelope, .. } = *self;
         let application = &*config.application;
         effects.clear();
@@ -102,9 +102,9 @@ impl<'a> Invocation<'a> {
 
         let result = catch_unwind(AssertUnwindSafe(|| function.invoke(&mut context, &envelope.value)));
         let completion = match result {
-            Ok(Ok(())) => Completion::Returned(context.take_remark()),
-            Ok(Err(error)) => Completion::Failed(error),
-            Err(panic) => Completion::Panicked(panic),
+            Ok(Ok(())) => FunctionExit::Returned(context.take_remark()),
+            Ok(Err(error)) => FunctionExit::Failed(error),
+            Err(panic) => FunctionExit::Panicked(panic),
         };
         monitor.end();
 
@@ -121,7 +121,7 @@ impl<'a> Invocation<'a> {
         remark: Remark,
         journal: &mut JournalBuffer,
         connectors: &mut Connectors,
-        outputs: &mut Outputs,
+        outputs: &mut OutputQueue,
     ) {
         match remark {
             Remark::Unread { asked, reason } => {
@@ -132,7 +132,8 @@ impl<'a> Invocation<'a> {
                 let is_answer = self.envelope.value.typename == ANSWER_TYPENAME;
                 outputs.count(if is_answer { Counter::AnswersLate } else { Counter::RecordsSkipped });
                 if journal.is_recording(self.now) {
-                    journal.next_call().skips = vec![Some(Skip { reason: reason.into(), ..Skip::default() })];
+                    journal.next_call().skips =
+                        vec![Some(SkipReason { reason: reason.into(), ..SkipReason::default() })];
                 }
             }
         }

@@ -23,13 +23,13 @@ use super::connectors::stand_in;
 use super::delayed::{DelayedMessage, TimerKey};
 use super::functions::ResolvedFunction;
 use super::instances::{Instance, InstanceIndex, SchedulingState};
-use super::invocation::{Completion, Invocation, envelope_hash};
+use super::invocation::{FunctionExit, Invocation, envelope_hash};
 use super::invocation_outcome::InvocationOutcome;
 use super::io::ConnectorIndex;
 use super::mailbox::{Mailbox, WaitingMessage, key_of};
-use super::operations::{Operation, OperationKey};
+use super::operations::{OperationKey, PendingOperation};
 use super::rejected_continuation::without_rejection;
-use super::states::Deletes;
+use super::states::EntriesToDelete;
 use super::tokens::DUE_MS_MAX;
 use super::{InvocationMonitor, SendOutcome, Worker};
 
@@ -156,9 +156,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
 
         let remark = match completion {
-            Completion::Returned(remark) => remark,
-            Completion::Failed(error) => return InvocationOutcome::Failed(error),
-            Completion::Panicked(panic) => {
+            FunctionExit::Returned(remark) => remark,
+            FunctionExit::Failed(error) => return InvocationOutcome::Failed(error),
+            FunctionExit::Panicked(panic) => {
                 functions.forget(function_index);
                 return InvocationOutcome::Failed(panicked(&*panic));
             }
@@ -287,7 +287,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             for OperationEffect { operation, request } in effects.operations.drain(..) {
                 self.epochs.mark_dirty(now);
                 let key = OperationKey { group, number: self.storage.next_arrival(group) };
-                self.operations.insert(key, Operation { address: sender.clone(), operation, request });
+                self.operations.insert(key, PendingOperation { address: sender.clone(), operation, request });
             }
         }
 
@@ -318,8 +318,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         index: InstanceIndex,
         effects: &Effects,
         bytes: usize,
-    ) -> Result<Deletes, FunctionError> {
-        let mut deletes = Deletes::default();
+    ) -> Result<EntriesToDelete, FunctionError> {
+        let mut deletes = EntriesToDelete::default();
         for Mutation { name, .. } in effects.mutations.iter().filter(|it| matches!(it.change, Change::Clear))
         {
             let Instance { address, states, .. } = self.instances.at(index);
@@ -336,7 +336,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     /// Applies the state changes and removes them from `effects`.
-    fn apply_state(&mut self, at: InstanceIndex, deletes: Deletes, effects: &mut Effects) {
+    fn apply_state(&mut self, at: InstanceIndex, deletes: EntriesToDelete, effects: &mut Effects) {
         let Instance { address, states, .. } = self.instances.at(at);
         states.delete(address, deletes);
         for mutation in effects.mutations.drain(..) {

@@ -4,17 +4,17 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{
     AdminReply, AdminRequest, AlarmKind, EventText, Migration, MigrationCounts, NameCheck,
 };
-use fogfun_core::compute::message::Outcome;
+use fogfun_core::compute::message::HelperOutcome;
 use fogfun_core::connector::flink_move::{MoveQuery, MoveReport};
 pub use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_core::connector::io::{
-    ConnectorInput, ConnectorNotice, DriverParcel, IdPage, IdQuery, SocketRequest, TimerHold,
+    ConnectorInput, ConnectorNotice, DriverMessage, IdPage, IdQuery, SocketRequest, TimerHold,
 };
 use fogfun_core::connector::shared_session::SessionUpdate;
-use fogfun_core::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{CallAttempt, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::state::epoch::Epoch;
-use fogfun_core::state::migration::{FormerName, Stage};
+use fogfun_core::state::migration::{FormerName, MigrationStage};
 use fogfun_core::support::ClusterCapabilities;
 pub use fogfun_core::value::key_group::WorkerIndex;
 use fogfun_core::value::message::Message;
@@ -40,12 +40,12 @@ pub enum WorkerInput {
     /// Answers [`ShellRequest::Call`].
     Called { call: CallNumber, outcome: CallOutcome },
     /// Answers [`ShellRequest::Compute`].
-    Computed { number: u64, outcome: Outcome },
+    Computed { number: u64, outcome: HelperOutcome },
     /// Answers [`ShellRequest::Leave`], once the peers have ended the sessions.
     Left(Box<SessionCleanupRequest>),
     /// A value for a connector from its driver, which is the host code that owns that kind of connector's
     /// sockets.
-    Parcel { connector: ConnectorIndex, parcel: DriverParcel },
+    Parcel { connector: ConnectorIndex, parcel: DriverMessage },
     /// Answers [`ShellRequest::Operate`]: what the operation returned, or why it failed.
     Operated { number: OperationNumber, result: Result<TypedValue, String> },
     /// An admin request. Answered once by [`ShellRequest::Admin`], when the answer's content is committed.
@@ -94,7 +94,7 @@ pub enum WorkerOutput {
     /// Pass these items to another worker, after all earlier ones.
     Channel { to: WorkerIndex, items: Vec<ChannelItem> },
     /// Reports a change of the worker's activity to the node.
-    Activity(Activity),
+    Activity(WorkerActivity),
     /// The worker's part of an epoch that was cut, as [`frame`](fogfun_core::state::frame) sections. Empty if
     /// nothing outlives the epoch.
     Section { epoch: Epoch, sections: Vec<u8> },
@@ -123,12 +123,12 @@ pub enum ShellRequest {
     /// [`send_after_commit`](fogfun_core::connector::WorkerApi::send_after_commit).
     Parcel {
         connector: ConnectorIndex,
-        parcel: DriverParcel,
+        parcel: DriverMessage,
     },
     /// End sessions that the module no longer names. Answered by [`WorkerInput::Left`] on success.
     Leave(Box<SessionCleanupRequest>),
     /// Call a remote function. Answered once by [`WorkerInput::Called`].
-    Call(Call),
+    Call(CallAttempt),
     /// Invoke a function in a helper process on any board. Answered once by [`WorkerInput::Computed`].
     Compute {
         number: u64,
@@ -171,12 +171,12 @@ pub struct JournalEntries {
 #[derive(Debug)]
 pub struct SessionCleanupRequest {
     /// The sessions to end, in a form that only the driver of their connector kind reads.
-    pub formers: DriverParcel,
-    pub(super) of: LeftBy,
+    pub formers: DriverMessage,
+    pub(super) of: LeftoverOrigin,
 }
 
 #[derive(Debug)]
-pub(super) enum LeftBy {
+pub(super) enum LeftoverOrigin {
     /// The former session of this connector, which the module now points at another peer.
     Session(ConnectorIndex),
     /// The session of a connector that the module no longer declares. The worker stores `value` under `key`
@@ -219,7 +219,7 @@ pub enum MoveItem {
 /// What passes between the worker that coordinates a migration and all workers.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MigrationItem {
-    Run(Migration, Stage),
+    Run(Migration, MigrationStage),
     Report(MigrationReport),
     /// Ends the migration. Carries the list of former names as it is after the migration.
     End(Vec<FormerName>),
@@ -243,7 +243,7 @@ pub enum CatchUpItem {
     Wanted,
     /// The coordinator starts a catch-up round, which each worker answers with a report. It replaces the
     /// previous round, if that is still open.
-    Round(Round),
+    Round(CatchUpRound),
     Report(RoundReport),
     /// The next messages from the address with this hash were caused by a new record, so the timers that they
     /// cause need not wait for the catch-up.
@@ -258,7 +258,7 @@ pub enum CatchUpItem {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct Round {
+pub struct CatchUpRound {
     pub number: u64,
     pub hold: TimerHold,
     /// Whether the worker waits for its ingresses and functions before it reports the catch-up round as done.
@@ -288,7 +288,7 @@ pub const QUICK_CALL: Duration = Duration::from_millis(10);
 
 /// How busy a worker is. The node uses this to decide when to cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Activity {
+pub struct WorkerActivity {
     /// When the working epoch got its first effect; `None` if there is nothing to commit. Deferrable effects
     /// count only while there is no other.
     pub first_effect: Option<Instant>,

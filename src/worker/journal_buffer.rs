@@ -10,15 +10,18 @@ use std::collections::{HashMap, VecDeque};
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::function::effects::Effects;
-use fogfun_core::journal::{Busy, Call, Entry, Event, Gap, GapCause, Outcome, SEGMENT_MS};
+use fogfun_core::journal::{
+    GapCause, JournalEntry, JournalEvent, JournalGap, OmittedAddress, RecordedCall, RecordedOutcome,
+    SEGMENT_MS,
+};
 use fogfun_core::limits::Limit;
-use fogfun_core::remote::extension::{Skip, UndecodedAnswer};
+use fogfun_core::remote::extension::{SkipReason, UndecodedAnswer};
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 use foldhash::fast::FixedState;
 
 use super::io::{JournalEntries, ShellRequest};
-use super::outputs::Outputs;
+use super::outputs::OutputQueue;
 
 /// The bytes that the call journal may record per second: some hundred small calls (chosen: the journal may
 /// cost 3 % of a busy node's throughput).
@@ -75,7 +78,7 @@ pub(crate) struct NextCall {
     /// The effects of each message of a batch, if its reply keeps them apart.
     pub(crate) each_message: Vec<Effects>,
     /// Why the function has skipped each message of a batch. Empty if it has skipped none.
-    pub(crate) skips: Vec<Option<Skip>>,
+    pub(crate) skips: Vec<Option<SkipReason>>,
     /// The answers to the function's own requests that it could not decode. It is set even if the journal
     /// records nothing.
     pub(crate) unread: Vec<UndecodedAnswer>,
@@ -128,11 +131,13 @@ impl JournalBuffer {
         &mut self.next_call
     }
 
-    pub(crate) fn write(&mut self, now: Instant, unix_ms: u64, event: Event) {
+    pub(crate) fn write(&mut self, now: Instant, unix_ms: u64, event: JournalEvent) {
         let before = self.working.bytes.len();
-        self.working.has_failure |=
-            matches!(event, Event::Call(Call { outcome: Outcome::Failed(_), refusal: None, .. }));
-        Entry { runtime_us: now.as_micros(), unix_ms, event }.append_to(&mut self.working.bytes);
+        self.working.has_failure |= matches!(
+            event,
+            JournalEvent::Call(RecordedCall { outcome: RecordedOutcome::Failed(_), refusal: None, .. })
+        );
+        JournalEntry { runtime_us: now.as_micros(), unix_ms, event }.append_to(&mut self.working.bytes);
         self.spend(now, self.working.bytes.len() - before);
     }
 
@@ -155,8 +160,12 @@ impl JournalBuffer {
     /// address's calls for `GAP_MIN`.
     pub(crate) fn leave_out(&mut self, now: Instant, unix_ms: u64, address: Address, hash: u64) {
         let until_unix_ms = unix_ms + GAP_MIN.as_millis();
-        let busy = Some(Busy { address, is_too_large: Some(true) });
-        self.write(now, unix_ms, Event::Gap(Gap { until_unix_ms, cause: GapCause::Overload, busy }));
+        let busy = Some(OmittedAddress { address, is_too_large: Some(true) });
+        self.write(
+            now,
+            unix_ms,
+            JournalEvent::Gap(JournalGap { until_unix_ms, cause: GapCause::Overload, busy }),
+        );
         let call = LastCall { runtime_ms: now.as_millis(), generation: self.generation, begins_gap: true };
         self.remember(hash, call);
     }
@@ -170,7 +179,11 @@ impl JournalBuffer {
     /// Writes a gap entry that says that no calls are recorded until the rate limit's pause ends.
     pub(crate) fn begin_gap(&mut self, now: Instant, unix_ms: u64) {
         let until_unix_ms = unix_ms + (self.paused_until - now).as_millis();
-        self.write(now, unix_ms, Event::Gap(Gap { until_unix_ms, cause: GapCause::Overload, busy: None }));
+        self.write(
+            now,
+            unix_ms,
+            JournalEvent::Gap(JournalGap { until_unix_ms, cause: GapCause::Overload, busy: None }),
+        );
         self.owes_gap = false;
         self.outdate_baselines();
     }
@@ -220,13 +233,13 @@ impl JournalBuffer {
         self.in_flight = std::mem::take(&mut self.working);
     }
 
-    pub(crate) fn committed(&mut self, outputs: &mut Outputs) {
+    pub(crate) fn committed(&mut self, outputs: &mut OutputQueue) {
         pass_on(&mut self.in_flight, outputs);
     }
 
     /// Passes on the journal entries of an epoch that has nothing to commit, such as failed attempts.
     #[inline]
-    pub(crate) fn flush(&mut self, outputs: &mut Outputs) {
+    pub(crate) fn flush(&mut self, outputs: &mut OutputQueue) {
         pass_on(&mut self.working, outputs);
     }
 
@@ -244,7 +257,7 @@ impl NextCall {
     }
 }
 
-fn pass_on(entries: &mut JournalEntries, outputs: &mut Outputs) {
+fn pass_on(entries: &mut JournalEntries, outputs: &mut OutputQueue) {
     if !entries.bytes.is_empty() {
         outputs.request(ShellRequest::Journal(std::mem::take(entries)));
     }

@@ -25,7 +25,7 @@ pub(super) struct LatenessTracker {
 
 /// The length of each function's queue, and since when its oldest item waits.
 #[derive(Default)]
-struct ByFunction<'a>(BTreeMap<&'a TypeName, (u64, Instant)>);
+struct QueuesByFunction<'a>(BTreeMap<&'a TypeName, (u64, Instant)>);
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     #[inline]
@@ -60,7 +60,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         let mut queues: Vec<_> = mailboxes.into_values().chain([timers]).collect();
 
-        let mut ready = ByFunction::default();
+        let mut ready = QueuesByFunction::default();
         for (address, count, since) in self.operations.ready() {
             ready.add(address.function_type(), count, since);
         }
@@ -80,7 +80,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 }
 
-impl<'a> ByFunction<'a> {
+impl<'a> QueuesByFunction<'a> {
     fn add(&mut self, function_type: &'a TypeName, count: u64, since: Instant) {
         let (length, oldest) = self.0.entry(function_type).or_insert((0, since));
         *length += count;
@@ -90,7 +90,7 @@ impl<'a> ByFunction<'a> {
 
 /// Describes the mailboxes of each function that has messages.
 fn mailbox_status(now: Instant, instances: &Instances) -> impl Iterator<Item = (&TypeName, QueueStatus)> {
-    let mut mailboxes = ByFunction::default();
+    let mut mailboxes = QueuesByFunction::default();
     for (_, instance) in instances.iter() {
         if let Some(since) = instance.mailbox.oldest_since() {
             mailboxes.add(instance.address.function_type(), instance.mailbox.count(), since);

@@ -95,17 +95,17 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use admission::AdmissionControl;
-use channels::{Channels, split};
+use channels::{WorkerChannels, split};
 use connectors::{Connectors, follow_rename};
 use dead_letters::DeadLetters;
 use delayed::Timers;
 use downtime::DowntimeAdjustment;
 use embassy_time::Instant;
-use epochs::Epochs;
+use epochs::EpochTracker;
 use expiry::ExpirySweeper;
 use fogfun_core::admin::objects::OBJECT_ANSWER_TYPENAME;
 use fogfun_core::admin::{Counter, Rename};
-use fogfun_core::compute::Mode;
+use fogfun_core::compute::ComputeMode;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::connector::io::{ConnectorInput, SessionStart};
 use fogfun_core::function::OperationOutcome;
@@ -115,14 +115,14 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 pub use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::state::key::Key;
-use fogfun_core::support::Features;
+use fogfun_core::support::DataFeatures;
 use fogfun_core::value::key_group::{KeyGroup, Placement, WorkerIndex};
 use fogfun_core::value::message::Message;
 use fogfun_core::wiring::Wiring;
 use foldhash::fast::FixedState;
-use functions::Functions;
+use functions::FunctionTable;
 use instances::{Instance, InstanceIndex, Instances};
-use io::{Activity, Broadcast, ShellRequest, WorkerInput, WorkerOutput};
+use io::{Broadcast, ShellRequest, WorkerActivity, WorkerInput, WorkerOutput};
 use journal_buffer::JournalBuffer;
 use lateness::LatenessTracker;
 use lifecycle::Lifecycle;
@@ -130,10 +130,10 @@ use memory::MemoryAccount;
 use migration::Migrator;
 use objects::OpenRequests;
 use offload::OffloadedCalls;
-use operations::{Operation, OperationKey, Operations};
-use outputs::Outputs;
+use operations::{AsyncOperations, OperationKey, PendingOperation};
+use outputs::OutputQueue;
 use overtaking::TimerOvertaking;
-use recovery::Recovery;
+use recovery::ReplayedRecords;
 use remote::RemoteCalls;
 use serde::{Deserialize, Serialize};
 use storage::Storage;
@@ -148,7 +148,7 @@ pub struct WorkerConfig {
     /// Seeds the jitter, which is the worker's only use of randomness.
     pub seed: u64,
     pub suspects: Vec<Suspect>,
-    pub compute: Mode,
+    pub compute: ComputeMode,
     pub renames: Vec<Rename>,
 }
 
@@ -182,7 +182,7 @@ pub struct WorkerStart {
     /// If set, the worker accepts and invokes nothing until a fold has made room, even in its first turn.
     pub is_log_full: bool,
     /// The features that all members of the cluster support.
-    pub features: Features,
+    pub features: DataFeatures,
 }
 
 /// Records which message is being invoked, so that a restart can identify a message that killed the process.
@@ -249,19 +249,19 @@ pub struct Worker<B, N> {
     config: WorkerConfig,
     monitor: N,
     lifecycle: Lifecycle,
-    outputs: Outputs,
-    epochs: Epochs,
+    outputs: OutputQueue,
+    epochs: EpochTracker,
     storage: Storage<B>,
     account: MemoryAccount,
     admission: AdmissionControl,
     lateness: LatenessTracker,
     overtaking: TimerOvertaking,
     instances: Instances,
-    functions: Functions,
-    channels: Channels,
+    functions: FunctionTable,
+    channels: WorkerChannels,
     connectors: Connectors,
     timers: Timers,
-    operations: Operations,
+    operations: AsyncOperations,
     open_requests: OpenRequests,
     dead_letters: DeadLetters,
     remote: RemoteCalls,
@@ -280,7 +280,7 @@ pub struct Worker<B, N> {
 #[derive(Default)]
 struct StoragePasses {
     /// The replayed log records, until `start` merges them with the LMDB base. Empty afterwards.
-    recovery: Recovery,
+    recovery: ReplayedRecords,
     migrator: Migrator,
 }
 
@@ -315,19 +315,19 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         Self {
             monitor,
             lifecycle: Lifecycle::default(),
-            outputs: Outputs::default(),
-            epochs: Epochs::default(),
+            outputs: OutputQueue::default(),
+            epochs: EpochTracker::default(),
             storage: Storage::new(&config, base),
             account: MemoryAccount::new(config.limits.memory_bytes),
             admission: AdmissionControl::default(),
             lateness: LatenessTracker::default(),
             overtaking: TimerOvertaking::default(),
             instances: Instances::new(config.seed),
-            functions: Functions::default(),
-            channels: Channels::new(&config),
+            functions: FunctionTable::default(),
+            channels: WorkerChannels::new(&config),
             connectors: Connectors::new(&config.application.connectors()),
             timers: Timers::default(),
-            operations: Operations::default(),
+            operations: AsyncOperations::default(),
             open_requests: OpenRequests::default(),
             dead_letters: DeadLetters::new(&config),
             remote: RemoteCalls::new(config.limits.calls_bytes),
@@ -368,7 +368,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
     /// Reads pending work from the base, opens the connectors, and queues the addresses that have messages.
     pub fn start(&mut self, now: Instant, start: WorkerStart) -> Result<(), BaseError> {
-        self.epochs = Epochs::after(start.epoch, self.config.limits.epoch_bytes);
+        self.epochs = EpochTracker::after(start.epoch, self.config.limits.epoch_bytes);
         // The replayed log may hold entries that expire, so schedule another expiry sweep for after the first
         // fold.
         self.expiry.note_written(1);
@@ -405,7 +405,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.with_migrator(now, |migrator, parts| migrator.resume(parts));
         } else {
             self.lifecycle.rest();
-            self.connectors.count_records_at_rest(
+            self.connectors.count_records_offline(
                 start.identity,
                 unfinished.connectors,
                 &self.storage,
@@ -616,7 +616,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     fn end_operation(
         &mut self,
         now: Instant,
-        (key, operation): (OperationKey, Operation),
+        (key, operation): (OperationKey, PendingOperation),
         outcome: OperationOutcome,
     ) {
         self.epochs.delete(&key.stored(&operation.address));
@@ -649,7 +649,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
         let is_stopping = self.lifecycle.is_stopping();
         let (sent, handled) = self.channels.traffic();
-        let activity = Activity {
+        let activity = WorkerActivity {
             first_effect: self.epochs.first_effect(),
             is_deferrable: self.epochs.is_deferrable() && !self.lacks_room(),
             has_result: self.epochs.has_result(),

@@ -9,30 +9,30 @@ use fogfun_core::state::epoch::Epoch;
 
 use super::WorkerConfig;
 use super::catch_up::{CatchUp, LiveTimers};
-use super::io::{Activity, WorkerOutput};
-use super::outputs::Outputs;
+use super::io::{WorkerActivity, WorkerOutput};
+use super::outputs::OutputQueue;
 
 #[derive(Default, Debug)]
 pub(super) struct Lifecycle {
     /// Whether the worker only answers admin requests, for a command on a stopped node's data directory.
-    is_at_rest: bool,
+    is_offline: bool,
     /// Holds timers back after a downtime. `None` unless the worker is running and the module enables
     /// catch-ups.
     catch_up: Option<CatchUp>,
     stop_deadline: Option<Instant>,
     is_stopped: bool,
-    reported: Activity,
+    reported: WorkerActivity,
     /// When the worker last got an input or a timeout.
     woken_at: Option<Instant>,
 }
 
 impl Lifecycle {
     pub(super) fn rest(&mut self) {
-        self.is_at_rest = true;
+        self.is_offline = true;
     }
 
-    pub(super) fn is_at_rest(&self) -> bool {
-        self.is_at_rest
+    pub(super) fn is_offline(&self) -> bool {
+        self.is_offline
     }
 
     pub(super) fn catch_up(&self) -> Option<&CatchUp> {
@@ -74,7 +74,13 @@ impl Lifecycle {
 
     /// Reports a changed activity to the coordinator, and `Stopped` once a stopping worker has nothing left
     /// to finish (`is_quiet`) or its deadline has passed.
-    pub(super) fn report(&mut self, now: Instant, activity: Activity, is_quiet: bool, outputs: &mut Outputs) {
+    pub(super) fn report(
+        &mut self,
+        now: Instant,
+        activity: WorkerActivity,
+        is_quiet: bool,
+        outputs: &mut OutputQueue,
+    ) {
         if activity != self.reported {
             self.reported = activity;
             outputs.push(WorkerOutput::Activity(activity));

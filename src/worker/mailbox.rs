@@ -20,7 +20,7 @@ use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
-use fogfun_core::state::key::{Key, Kind, address_prefix};
+use fogfun_core::state::key::{Key, KeyKind, address_prefix};
 use fogfun_core::state::value::{TimerMark, decode_closed_window, decode_envelope, encode_marked_envelope};
 use fogfun_core::value::Address;
 pub(crate) use message::WaitingMessage;
@@ -506,7 +506,7 @@ impl Mailbox {
             return Ok(());
         };
 
-        let prefix = address_prefix(Kind::Mailbox, address, None);
+        let prefix = address_prefix(KeyKind::Mailbox, address, None);
         let mut from = prefix.clone();
         from.extend_from_slice(&spilled.from.to_be_bytes());
 

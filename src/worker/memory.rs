@@ -1,10 +1,10 @@
 //! A worker's memory account: one bound for everything that is queued or cached. As the account fills, the
 //! worker spills, then closes the intake, then suspends addresses. It never drops a message.
 //!
-//! [`Watermark`] is the table of what happens when, and [`Share`] that of what one use of memory may take.
+//! [`MemoryWatermark`] is the table of what happens when, and [`MemoryShare`] that of what one use of memory may take.
 //! docs/internals/decisions/0005 gives the reasons.
 //!
-//! Invariant: [`Watermark::Suspend`] and the reserves `Channels`, `Call` and `Page` together fit the memory
+//! Invariant: [`MemoryWatermark::Suspend`] and the reserves `Channels`, `Call` and `Page` together fit the memory
 //! limit.
 
 use embassy_time::{Duration, Instant};
@@ -15,7 +15,7 @@ use fogfun_core::limits::CHANNELS_PERCENT;
 
 /// The levels of memory use at which a worker takes action, in percent of its memory limit (the *account*).
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Watermark {
+pub(super) enum MemoryWatermark {
     /// Eviction stops once memory use has fallen to this percentage, unless the first address that waits for
     /// memory needs more.
     Calm = 20,
@@ -34,7 +34,7 @@ pub(super) enum Watermark {
     /// data that cannot wait.
     Suspend = 75,
     /// Above this percentage, other workers get no credit to send messages, unless this worker has unsent
-    /// messages too. The rest is [`Share::Channels`] plus 6 %, because a channel's last message may exceed
+    /// messages too. The rest is [`MemoryShare::Channels`] plus 6 %, because a channel's last message may exceed
     /// its credit, and each new address needs an instance.
     WithholdCredit = 82,
     /// The memory limit itself. Only the recovery at a start exceeds it by much, and messages must then be
@@ -44,7 +44,7 @@ pub(super) enum Watermark {
 
 /// The most that one use of memory may take, in percent of the worker's memory limit.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Share {
+pub(super) enum MemoryShare {
     /// The functions share this equally for the ids whose timers [overtake](super::overtaking) a burst.
     OvertakingIds = 4,
     /// Reserved for messages that are read back from the base.
@@ -58,7 +58,7 @@ pub(super) enum Share {
     /// Reserved for messages that other workers already have credit for.
     Channels = CHANNELS_PERCENT as isize,
     /// The lower limit on mailbox memory that applies instead of `Messages` while total memory use is above
-    /// [`Watermark::WithholdCredit`].
+    /// [`MemoryWatermark::WithholdCredit`].
     MessagesWithoutRoom = 13,
     /// If async operations use more memory than this, new ones are refused for an address whose earlier ones
     /// have made no progress for a minute.
@@ -83,7 +83,7 @@ pub(super) enum Share {
 }
 
 const _: () = {
-    use {Share::*, Watermark::*};
+    use {MemoryShare::*, MemoryWatermark::*};
     assert!((Calm as u8) < Evict as u8 && (Evict as u8) < Fold as u8 && (Fold as u8) < OpenIntake as u8);
     assert!((OpenIntake as u8) < CloseIntake as u8 && (CloseIntake as u8) < Suspend as u8);
     assert!((Suspend as u8) < WithholdCredit as u8 && WithholdCredit as u8 + (Channels as u8) < Full as u8);
@@ -158,12 +158,12 @@ impl MemoryAccount {
 
     /// Bytes of memory to read back from the base at a time. A single message may exceed them.
     pub(crate) fn page_bytes(&self) -> usize {
-        PAGE_BYTES_MAX.min(self.share(Share::Page))
+        PAGE_BYTES_MAX.min(self.share(MemoryShare::Page))
     }
 
     /// Bytes that an invocation's effects may take together with the deletes of its clears.
     pub(super) fn clear_bytes_max(&self) -> usize {
-        self.share(Share::Clear).min(CLEAR_BYTES_MAX)
+        self.share(MemoryShare::Clear).min(CLEAR_BYTES_MAX)
     }
 
     /// Whether a full log or backlog stops new records and all invocations.
@@ -172,11 +172,11 @@ impl MemoryAccount {
     }
 
     /// The bytes at which a stage begins.
-    pub(super) fn stage(&self, stage: Watermark) -> usize {
+    pub(super) fn stage(&self, stage: MemoryWatermark) -> usize {
         percent_of(self.limit, stage as usize)
     }
 
-    pub(super) fn share(&self, share: Share) -> usize {
+    pub(super) fn share(&self, share: MemoryShare) -> usize {
         percent_of(self.limit, share as usize)
     }
 
@@ -205,17 +205,19 @@ impl MemoryAccount {
     /// Whether a page of a backlog may move to its outbox. A full log prevents that, unless folds are
     /// failing: if the base is full, only deleting the sent records can make room.
     pub(super) fn may_refill(&self, used: usize, outbox_bytes: usize, overlay_bytes: usize) -> bool {
-        // A worker that is paused by full storage frees no memory, so it may use the reserve `Share::Page`.
+        // A worker that is paused by full storage frees no memory, so it may use the reserve `MemoryShare::Page`.
         let is_folded = self.is_backlog_full && overlay_bytes < self.page_bytes();
         let is_reserved = outbox_bytes == 0 && (is_folded || self.is_fold_failing);
-        (used <= self.stage(Watermark::Suspend) || is_reserved) && (!self.is_log_full || self.is_fold_failing)
+        (used <= self.stage(MemoryWatermark::Suspend) || is_reserved)
+            && (!self.is_log_full || self.is_fold_failing)
     }
 
     /// Whether a connector may write entries, which stay in memory until the next fold. If memory is full,
-    /// possibly of data that waits for this write, the connector may use the reserve `Share::Page`.
+    /// possibly of data that waits for this write, the connector may use the reserve `MemoryShare::Page`.
     pub(super) fn may_write(&self, used: usize, overlay_bytes: usize) -> bool {
         !self.is_log_full
-            && (used <= self.stage(Watermark::CloseIntake) || overlay_bytes < self.share(Share::Page))
+            && (used <= self.stage(MemoryWatermark::CloseIntake)
+                || overlay_bytes < self.share(MemoryShare::Page))
     }
 
     /// Closes the intake if the worker is full, and otherwise opens it.
@@ -251,7 +253,7 @@ impl MemoryAccount {
     /// Whether memory is short, and another fold of the log into the LMDB base is worth the disk wear.
     #[inline]
     pub(super) fn poll_fold_due(&mut self, now: Instant, used: usize) -> bool {
-        if used <= self.stage(Watermark::Fold) {
+        if used <= self.stage(MemoryWatermark::Fold) {
             self.next_fold = None;
             return false;
         }

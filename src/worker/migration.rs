@@ -35,19 +35,19 @@ pub(crate) mod windows;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use coordinator::{Coordinator, Decision};
+use coordinator::{MigrationCoordinator, StageDecision};
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, MIGRATION_ID, Migration, MigrationStatus, NameCheck, RenameStatus};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
 use fogfun_core::state::migration::{
-    FORMER_NAMES_KEY, MIGRATION_KEY, Stage, decode_former_names, decode_migration, encode_former_names,
-    encode_migration, is_migration_key,
+    FORMER_NAMES_KEY, MIGRATION_KEY, MigrationStage, decode_former_names, decode_migration,
+    encode_former_names, encode_migration, is_migration_key,
 };
-use plan::Plan;
+use plan::MigrationPlan;
 use renames::Renames;
 pub(super) use sweep::MigrationContext;
-use sweep::{Step, Sweep};
+use sweep::{MigrationSweep, StepOutcome};
 
 use super::WorkerConfig;
 use super::damage::{UncheckedReader, damaged, unless_damaged};
@@ -68,11 +68,11 @@ pub(super) struct Migrator {
     /// Whether the running migration is a rename from the module, so that no command waits for its progress.
     is_unattended: bool,
     /// Set on the coordinating worker, from the beginning of a migration to its end.
-    coordinator: Option<Coordinator>,
+    coordinator: Option<MigrationCoordinator>,
     /// The outcome of the last migration, for a command that polls its progress.
     outcome: Option<MigrationStatus>,
     /// This worker's share of the current stage, until it is done.
-    sweep: Option<Sweep>,
+    sweep: Option<MigrationSweep>,
     /// The migration orders and reports for the next `step`, each with the worker that sent it.
     inbox: VecDeque<(WorkerIndex, MigrationItem)>,
     due: Option<Instant>,
@@ -101,12 +101,13 @@ impl Migrator {
         let key = MIGRATION_KEY.to_vec();
         let Some(value) = self.take_stored(base, &key)? else { return Ok(()) };
         let (migration, stage) = decode_migration(&value).ok_or_else(|| damaged(&key))?;
-        let plan = Plan::of(&migration).map_err(|_| damaged(&key))?;
+        let plan = MigrationPlan::of(&migration).map_err(|_| damaged(&key))?;
         if let Some(pause) = plan.pause(stage) {
             instances.pause(pause);
         }
         if coordinator_of(config) == config.index {
-            self.coordinator = Some(Coordinator::new(migration, stage, config.placement.worker_count()));
+            self.coordinator =
+                Some(MigrationCoordinator::new(migration, stage, config.placement.worker_count()));
         }
         Ok(())
     }
@@ -171,7 +172,8 @@ impl Migrator {
             && let Some(rename) = self.renames.next_pending()
         {
             let workers = parts.config.placement.worker_count();
-            self.coordinator = Some(Coordinator::new(rename.migration(), Stage::Check, workers));
+            self.coordinator =
+                Some(MigrationCoordinator::new(rename.migration(), MigrationStage::Check, workers));
             self.is_unattended = true;
             self.resume(parts);
         }
@@ -184,7 +186,7 @@ impl Migrator {
     /// On the coordinating worker, tells all workers to run the migration's current stage, unless they were
     /// told already.
     pub(super) fn resume(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) {
-        if let Some(item) = self.coordinator.as_mut().and_then(Coordinator::announce) {
+        if let Some(item) = self.coordinator.as_mut().and_then(MigrationCoordinator::announce) {
             self.send_to_all(parts, &item);
         }
     }
@@ -196,7 +198,7 @@ impl Migrator {
         parts: &mut MigrationContext<'_, impl BaseRead>,
         migration: Migration,
     ) -> Result<(), String> {
-        let plan = Plan::of(&migration)?;
+        let plan = MigrationPlan::of(&migration)?;
         match self.running().map(|running| running.command) {
             Some(command) if command == migration.command() => {}
             Some(command) => {
@@ -210,7 +212,7 @@ impl Migrator {
                     return Err(format!("module.yaml renames {rename}: remove that rename first"));
                 }
                 if let Some(new) = plan.renaming().map(|renaming| renaming.new)
-                    && !parts.is_at_rest
+                    && !parts.is_offline
                     && parts.config.application.binding(&new).is_none()
                 {
                     return Err(format!(
@@ -219,7 +221,7 @@ impl Migrator {
                     ));
                 }
                 let workers = parts.config.placement.worker_count();
-                self.coordinator = Some(Coordinator::new(migration, Stage::Check, workers));
+                self.coordinator = Some(MigrationCoordinator::new(migration, MigrationStage::Check, workers));
             }
         }
         self.is_unattended = false;
@@ -228,7 +230,7 @@ impl Migrator {
     }
 
     pub(super) fn running(&self) -> Option<MigrationStatus> {
-        self.coordinator.as_ref().map(Coordinator::status)
+        self.coordinator.as_ref().map(MigrationCoordinator::status)
     }
 
     /// The migration whose progress a command can poll: the running one, or else the last one since the
@@ -266,7 +268,7 @@ impl Migrator {
 
     /// Whether the migration's next page of entries must wait for a fold of the log to free memory.
     pub(super) fn waits_for_fold(&self) -> bool {
-        self.sweep.as_ref().is_some_and(Sweep::waits_for_fold)
+        self.sweep.as_ref().is_some_and(MigrationSweep::waits_for_fold)
     }
 
     /// Handles the queued orders and reports from the workers, and migrates one page of entries.
@@ -286,12 +288,12 @@ impl Migrator {
         self.due = None;
         let Some(sweep) = &mut self.sweep else { return };
         let pause = match sweep.step(parts) {
-            Step::NoRoom => {
+            StepOutcome::NoRoom => {
                 self.due = Some(parts.now + NO_ROOM_PAUSE);
                 return;
             }
-            Step::Made => STEP_PAUSE,
-            Step::Failed => RETRY_PAUSE,
+            StepOutcome::Made => STEP_PAUSE,
+            StepOutcome::Failed => RETRY_PAUSE,
         };
 
         let report = sweep.report().clone();
@@ -319,26 +321,28 @@ impl Migrator {
     ) {
         match item {
             MigrationItem::Run(migration, stage) => {
-                let Ok(plan) = Plan::of(&migration) else { unreachable!("the coordinator has checked it") };
+                let Ok(plan) = MigrationPlan::of(&migration) else {
+                    unreachable!("the coordinator has checked it")
+                };
                 if let Some(pause) = plan.pause(stage) {
                     parts.instances.pause(pause);
                 }
-                self.sweep = Some(Sweep::new(plan, stage));
+                self.sweep = Some(MigrationSweep::new(plan, stage));
             }
             MigrationItem::Report(report) => {
                 let Some(coordinator) = &mut self.coordinator else {
                     unreachable!("a migration ends only after the last report")
                 };
                 match coordinator.handle_report(from, report) {
-                    Decision::Wait => {}
-                    Decision::Advance(migration, stage) => {
+                    StageDecision::Wait => {}
+                    StageDecision::Advance(migration, stage) => {
                         store(parts, &MIGRATION_KEY, Some(encode_migration(&migration, stage)));
                         self.renames.on_begun(&migration);
                         self.store_former_names(parts);
                         self.resume(parts);
                     }
-                    Decision::EndUnchanged(outcome) => self.end(parts, outcome),
-                    Decision::Finish(outcome) => {
+                    StageDecision::EndUnchanged(outcome) => self.end(parts, outcome),
+                    StageDecision::Finish(outcome) => {
                         let text = describe_done(coordinator.migration());
                         store(parts, &MIGRATION_KEY, None);
                         if !self.has_found_nothing(&outcome) {

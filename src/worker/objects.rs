@@ -15,14 +15,14 @@ use fogfun_core::admin::objects::{OPERATOR_HEADER, ObjectAnswer, ObjectAsk, Obje
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::Feature;
+use fogfun_core::support::DataFeature;
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 
-use super::epochs::Epochs;
+use super::epochs::EpochTracker;
 use super::instances::{Instance, InstanceIndex};
 use super::io::ShellRequest;
-use super::outputs::Outputs;
+use super::outputs::OutputQueue;
 use super::task_error::TaskError;
 use super::{InvocationMonitor, OLDER_BOARD, Worker};
 
@@ -56,8 +56,8 @@ impl OpenRequests {
         &mut self,
         now: Instant,
         request: OpenRequest,
-        epochs: &mut Epochs,
-        outputs: &mut Outputs,
+        epochs: &mut EpochTracker,
+        outputs: &mut OutputQueue,
     ) {
         if !request.messages.is_empty() {
             return self.0.push(request);
@@ -70,8 +70,8 @@ impl OpenRequests {
         &mut self,
         now: Instant,
         answer: ObjectAnswer,
-        epochs: &mut Epochs,
-        outputs: &mut Outputs,
+        epochs: &mut EpochTracker,
+        outputs: &mut OutputQueue,
     ) -> bool {
         let is_it =
             |message: &OpenMessage| message.arrival == answer.ticket && message.address.id() == answer.id;
@@ -127,12 +127,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
     fn why_not_asked(&self, function_type: &TypeName, request: &ObjectRequest) -> Option<&'static str> {
         let needed = match request {
-            ObjectRequest::Announce { .. } => Feature::Announcements,
-            ObjectRequest::Call(_) => Feature::Calls,
-            _ => Feature::Objects,
+            ObjectRequest::Announce { .. } => DataFeature::Announcements,
+            ObjectRequest::Call(_) => DataFeature::Calls,
+            _ => DataFeature::Objects,
         };
         let application = &self.config.application;
-        if self.lifecycle.is_at_rest() {
+        if self.lifecycle.is_offline() {
             Some("the node is stopped")
         } else if !application.is_class(function_type) {
             Some("no class serves this function type")

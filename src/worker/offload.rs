@@ -19,11 +19,11 @@ mod reads;
 use std::collections::VecDeque;
 
 use fogfun_core::admin::{AlarmKind, Counter, EventText};
-use fogfun_core::compute::Mode;
+use fogfun_core::compute::ComputeMode;
 use fogfun_core::compute::cost::InvocationCost;
-use fogfun_core::compute::message::Outcome;
-use fogfun_core::compute::request::Request;
-use fogfun_core::compute::response::Step;
+use fogfun_core::compute::message::HelperOutcome;
+use fogfun_core::compute::request::HelperRequest;
+use fogfun_core::compute::response::InvocationResult;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::limits::{EFFECTS_BYTES_DEFAULT, Limit};
@@ -35,14 +35,14 @@ use super::call_table::CallTable;
 use super::flows::entry;
 use super::instances::{Instance, InstanceIndex, Instances, SchedulingState};
 use super::io::ShellRequest;
-use super::memory::{MemoryAccount, Share};
+use super::memory::{MemoryAccount, MemoryShare};
 use super::{CRASHES_MAX, FunctionIndex};
 
 #[derive(Default)]
 pub(crate) struct OffloadedCalls {
     /// What the worker has learned about each function type, by [`FunctionIndex`].
     types: Vec<TypeProfile>,
-    calls: CallTable<Batch>,
+    calls: CallTable<OffloadedCall>,
     /// Addresses that wait until there are fewer calls.
     held: VecDeque<InstanceIndex>,
 }
@@ -57,7 +57,7 @@ struct TypeProfile {
 
 /// An address's call, and what earlier calls have shown about its first message.
 #[derive(Default)]
-struct Batch {
+struct OffloadedCall {
     /// The arrival number of the first message.
     first: u64,
     /// The arrival number of the call's last message.
@@ -76,12 +76,17 @@ struct Batch {
     stays: bool,
     /// Whether the state has changed since the request was built.
     is_outdated: bool,
-    outcome: Option<Outcome>,
+    outcome: Option<HelperOutcome>,
 }
 
 impl OffloadedCalls {
     /// Decides whether a helper invokes an address's first message.
-    pub(super) fn sends_out(&mut self, mode: Mode, index: InstanceIndex, function: FunctionIndex) -> bool {
+    pub(super) fn sends_out(
+        &mut self,
+        mode: ComputeMode,
+        index: InstanceIndex,
+        function: FunctionIndex,
+    ) -> bool {
         match self.calls.get(index) {
             Some(batch) if batch.stays => {
                 self.calls.close(index);
@@ -93,8 +98,8 @@ impl OffloadedCalls {
     }
 
     /// Whether new messages of a function type go to helpers.
-    pub(super) fn is_sent_out(&self, mode: Mode, function: FunctionIndex) -> bool {
-        mode == Mode::All || mode == Mode::Auto && self.cost(function).is_high()
+    pub(super) fn is_sent_out(&self, mode: ComputeMode, function: FunctionIndex) -> bool {
+        mode == ComputeMode::All || mode == ComputeMode::Auto && self.cost(function).is_high()
     }
 
     pub(super) fn cost(&self, function: FunctionIndex) -> InvocationCost {
@@ -117,14 +122,15 @@ impl OffloadedCalls {
     pub(super) fn discard_response(&mut self, index: InstanceIndex) {
         let Some(batch) = self.calls.get_mut(index) else { return };
         batch.is_outdated = true;
-        if batch.outcome.take_if(|outcome| matches!(outcome, Outcome::Returned(_))).is_some() {
+        if batch.outcome.take_if(|outcome| matches!(outcome, HelperOutcome::Returned(_))).is_some() {
             self.calls.hold(index, 0);
         }
     }
 
-    pub(super) fn handle_outcome(&mut self, number: u64, outcome: Outcome, instances: &mut Instances) {
+    pub(super) fn handle_outcome(&mut self, number: u64, outcome: HelperOutcome, instances: &mut Instances) {
         let index = self.calls.end(number);
-        self.calls.hold(index, if let Outcome::Returned(response) = &outcome { response.len() } else { 0 });
+        self.calls
+            .hold(index, if let HelperOutcome::Returned(response) = &outcome { response.len() } else { 0 });
         let batch = self.calls.batch(index);
         batch.outcome = Some(outcome);
         if batch.is_outdated {
@@ -140,8 +146,8 @@ impl OffloadedCalls {
     pub(super) fn begin_turn(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-    ) -> Result<Option<Outcome>, BaseError> {
-        let outcome = self.calls.open(context.index, Batch::default).outcome.take();
+    ) -> Result<Option<HelperOutcome>, BaseError> {
+        let outcome = self.calls.open(context.index, OffloadedCall::default).outcome.take();
         self.calls.hold(context.index, 0);
         self.load_first(context).map(|()| outcome)
     }
@@ -149,7 +155,8 @@ impl OffloadedCalls {
     /// Ends an address's turn. Its batch is discarded, unless a call is in flight or the batch holds
     /// information that the next call with the first message needs.
     pub(super) fn end_turn(&mut self, index: InstanceIndex, instance: &Instance) {
-        let knows = |it: &Batch| it.ends > 0 || it.response_bytes > 0 || !it.reads.is_empty() || it.stays;
+        let knows =
+            |it: &OffloadedCall| it.ends > 0 || it.response_bytes > 0 || !it.reads.is_empty() || it.stays;
         let is_needed =
             instance.status() == SchedulingState::Calling || self.calls.get(index).is_some_and(knows);
         if instance.mailbox.is_empty() || !is_needed {
@@ -212,13 +219,13 @@ impl OffloadedCalls {
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
         function: FunctionIndex,
-        step: Step,
+        step: InvocationResult,
         effects: &mut Effects,
     ) -> Result<bool, FunctionError> {
         let learned = entry(&mut self.types, function.0);
         let batch = self.calls.batch(context.index);
         match step {
-            Step::Invoked(took_us, list) => {
+            InvocationResult::Invoked(took_us, list) => {
                 learned.cost.observe(took_us);
                 context.journal.next_call().took_us = Some(took_us);
                 context.journal.next_call().unix_us = Some(batch.wall_ms * 1000);
@@ -227,11 +234,11 @@ impl OffloadedCalls {
                 })?;
                 return context.check_tokens(effects).map(|()| true);
             }
-            Step::Failed(text) => return Err(FunctionError::new(text)),
-            Step::Rejected(text) => return Err(FunctionError::terminal(text)),
-            Step::Needs(read) if learned.reads.learn(&read) => {}
-            Step::Needs(read) => batch.reads.add(read),
-            Step::TooLong(bytes) => {
+            InvocationResult::Failed(text) => return Err(FunctionError::new(text)),
+            InvocationResult::Rejected(text) => return Err(FunctionError::terminal(text)),
+            InvocationResult::Needs(read) if learned.reads.learn(&read) => {}
+            InvocationResult::Needs(read) => batch.reads.add(read),
+            InvocationResult::TooLong(bytes) => {
                 batch.response_bytes = bytes.saturating_add(bytes / 4);
                 learned.response_bytes = batch.response_bytes;
             }
@@ -266,11 +273,13 @@ impl OffloadedCalls {
         batch.wall_ms = wall_ms;
 
         let bytes_max = config.limits.sizes.effects_bytes.min(EFFECTS_BYTES_DEFAULT);
-        let usual =
-            learned.response_bytes.min(account.share(Share::Call).min(bytes_max) / 4).max(RESPONSE_BYTES_MIN);
+        let usual = learned
+            .response_bytes
+            .min(account.share(MemoryShare::Call).min(bytes_max) / 4)
+            .max(RESPONSE_BYTES_MIN);
         let now_ms = context.now.as_millis();
         let room = usual.max(batch.response_bytes);
-        let mut request = Request::new(address, now_ms, wall_ms, room);
+        let mut request = HelperRequest::new(address, now_ms, wall_ms, room);
         request.sizes = config.limits.sizes;
 
         let mut bytes = 0;
@@ -332,7 +341,7 @@ impl OffloadedCalls {
     fn may_call(&self, account: &MemoryAccount) -> bool {
         let calls = self.calls.in_flight();
         let bytes = self.calls.memory_bytes();
-        calls == 0 || calls < CALLS_MAX.get() && bytes < account.share(Share::Call)
+        calls == 0 || calls < CALLS_MAX.get() && bytes < account.share(MemoryShare::Call)
     }
 
     fn release(&mut self, count: usize, instances: &mut Instances) {
@@ -340,7 +349,7 @@ impl OffloadedCalls {
     }
 }
 
-impl Batch {
+impl OffloadedCall {
     /// If the mailbox has a new first message, with the arrival number `first`, forgets what earlier calls
     /// showed about the previous one.
     fn advance(&mut self, first: u64) {

@@ -11,7 +11,7 @@
 //! - At most [`OPERATIONS_RUNNING_MAX`] run at a time. The others wait, count against the memory account, and
 //!   appear in `status`.
 //! - The last quarter of these places is for addresses that have no running operation. So the blocked
-//!   operations of one address stop no other, and neither does their memory: see [`Operations::committed`].
+//!   operations of one address stop no other, and neither does their memory: see [`AsyncOperations::committed`].
 //! - The operations of an address begin in the order of their registration.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -29,11 +29,11 @@ use fogfun_core::value::{Address, TypeName, TypedValue};
 
 use super::GroupSet;
 use super::io::{OperationNumber, ShellRequest};
-use super::outputs::Outputs;
+use super::outputs::OutputQueue;
 
 #[derive(Default, Debug)]
-pub(crate) struct Operations {
-    pending: BTreeMap<OperationKey, Operation>,
+pub(crate) struct AsyncOperations {
+    pending: BTreeMap<OperationKey, PendingOperation>,
     /// Operations that are not in a log frame yet.
     fresh: Vec<OperationKey>,
     /// Operations in the frame of an uncommitted epoch.
@@ -66,14 +66,14 @@ pub(crate) struct OperationKey {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Operation {
+pub(crate) struct PendingOperation {
     pub(crate) address: Address,
     pub(crate) operation: TypeName,
     pub(crate) request: TypedValue,
 }
 
-impl Operations {
-    pub(crate) fn insert(&mut self, key: OperationKey, operation: Operation) {
+impl AsyncOperations {
+    pub(crate) fn insert(&mut self, key: OperationKey, operation: PendingOperation) {
         self.fresh.push(key);
         self.memory_bytes += operation.memory_bytes();
         self.pending.insert(key, operation);
@@ -82,7 +82,7 @@ impl Operations {
     /// Writes the operations that are not stored yet into the frame.
     pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, counters: &mut GroupSet) {
         for key in self.fresh.drain(..) {
-            if let Some(Operation { address, operation, request }) = self.pending.get(&key) {
+            if let Some(PendingOperation { address, operation, request }) = self.pending.get(&key) {
                 frame.put(&key.stored(address), |out| encode_operation(operation, request, out));
                 counters.insert(key.group);
                 self.put.push_back((epoch, key));
@@ -113,7 +113,7 @@ impl Operations {
     pub(crate) fn assert_sum(&self) {
         debug_assert_eq!(
             self.memory_bytes,
-            self.pending.values().map(Operation::memory_bytes).sum::<usize>()
+            self.pending.values().map(PendingOperation::memory_bytes).sum::<usize>()
         );
     }
 
@@ -124,7 +124,7 @@ impl Operations {
         now: Instant,
         epoch: Epoch,
         bytes_max: usize,
-    ) -> Vec<(OperationKey, Operation)> {
+    ) -> Vec<(OperationKey, PendingOperation)> {
         let mut refused = Vec::new();
         while let Some((_, key)) = self.put.pop_front_if(|(put, _)| *put <= epoch) {
             let address = &self.pending[&key].address;
@@ -143,9 +143,9 @@ impl Operations {
     }
 
     /// Begins ready operations as far as the bounds allow.
-    pub(crate) fn begin(&mut self, outputs: &mut Outputs) {
+    pub(crate) fn begin(&mut self, outputs: &mut OutputQueue) {
         while let Some(key) = self.next_to_begin() {
-            let Operation { operation, request, .. } = self.pending[&key].clone();
+            let PendingOperation { operation, request, .. } = self.pending[&key].clone();
             self.begun += 1;
             let number = OperationNumber(self.begun);
             self.running.insert(number, key);
@@ -170,7 +170,7 @@ impl Operations {
         Some(key)
     }
 
-    pub(crate) fn end(&mut self, now: Instant, number: OperationNumber) -> (OperationKey, Operation) {
+    pub(crate) fn end(&mut self, now: Instant, number: OperationNumber) -> (OperationKey, PendingOperation) {
         let Some(key) = self.running.remove(&number) else { unreachable!("an operation ends once") };
         let (key, operation) = self.remove(key);
         let Some(queue) = self.queues.get_mut(&operation.address) else { unreachable!("it has run") };
@@ -182,7 +182,7 @@ impl Operations {
         (key, operation)
     }
 
-    fn remove(&mut self, key: OperationKey) -> (OperationKey, Operation) {
+    fn remove(&mut self, key: OperationKey) -> (OperationKey, PendingOperation) {
         let Some(operation) = self.pending.remove(&key) else { unreachable!("an operation ends once") };
         self.memory_bytes -= operation.memory_bytes();
         (key, operation)
@@ -203,7 +203,7 @@ impl OperationKey {
     }
 }
 
-impl Operation {
+impl PendingOperation {
     fn memory_bytes(&self) -> usize {
         2 * size_of::<Self>() + self.request.heap_bytes()
     }

@@ -12,14 +12,14 @@ use fogfun_core::state::epoch::Epoch;
 use super::io::{ShellRequest, WorkerOutput};
 
 #[derive(Default)]
-pub(super) struct Outputs {
+pub(super) struct OutputQueue {
     ready: VecDeque<WorkerOutput>,
     /// Requests in epoch order, each with the epoch that it waits for.
     promised: VecDeque<(Epoch, ShellRequest)>,
     counters: BTreeMap<&'static str, u64>,
 }
 
-impl Outputs {
+impl OutputQueue {
     pub(super) fn push(&mut self, output: WorkerOutput) {
         self.ready.push_back(output);
     }

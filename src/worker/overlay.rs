@@ -17,14 +17,14 @@ use super::{REPLAYED, WORKING};
 #[derive(Default, Debug)]
 pub(crate) struct Overlay {
     /// Keys and values have no spare capacity, which the memory account would miss.
-    entries: BTreeMap<Box<[u8]>, Entry>,
+    entries: BTreeMap<Box<[u8]>, OverlayEntry>,
     /// Keys written in the working epoch.
     dirty: Vec<Vec<u8>>,
     memory_bytes: usize,
 }
 
 #[derive(Debug)]
-struct Entry {
+struct OverlayEntry {
     value: Option<Box<[u8]>>,
     written: Epoch,
 }
@@ -32,7 +32,7 @@ struct Entry {
 impl Overlay {
     /// Writes a key in the working epoch, or deletes it if `value` is `None`.
     pub(crate) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
-        let was_dirty = self.insert(&key, Entry { value: value.map(Box::from), written: WORKING });
+        let was_dirty = self.insert(&key, OverlayEntry { value: value.map(Box::from), written: WORKING });
         if !was_dirty {
             self.dirty.push(key);
         }
@@ -42,7 +42,7 @@ impl Overlay {
     /// LMDB base may still have the key.
     pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>, hides: bool) {
         if value.is_some() || hides {
-            self.insert(key, Entry { value: value.map(Box::from), written: REPLAYED });
+            self.insert(key, OverlayEntry { value: value.map(Box::from), written: REPLAYED });
         } else if let Some(old) = self.entries.remove(key) {
             self.memory_bytes -= entry_bytes(key, &old);
         }
@@ -123,7 +123,7 @@ impl Overlay {
     }
 
     /// Inserts an entry. Returns whether it replaced one that was written in the working epoch.
-    fn insert(&mut self, key: &[u8], entry: Entry) -> bool {
+    fn insert(&mut self, key: &[u8], entry: OverlayEntry) -> bool {
         self.memory_bytes += entry_bytes(key, &entry);
         let Some(old) = self.entries.insert(key.into(), entry) else { return false };
         self.memory_bytes -= entry_bytes(key, &old);
@@ -159,6 +159,6 @@ pub(super) fn seek_with_newer<'a, B: BaseRead>(
     Ok(())
 }
 
-fn entry_bytes(key: &[u8], entry: &Entry) -> usize {
-    size_of::<(Box<[u8]>, Entry)>() + 2 * key.len() + entry.value.as_deref().map_or(0, <[u8]>::len)
+fn entry_bytes(key: &[u8], entry: &OverlayEntry) -> usize {
+    size_of::<(Box<[u8]>, OverlayEntry)>() + 2 * key.len() + entry.value.as_deref().map_or(0, <[u8]>::len)
 }

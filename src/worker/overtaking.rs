@@ -23,7 +23,7 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::value::{Address, TypeName};
 
 use super::delayed::{DelayedMessage, TimerKey, Timers, entry_bytes};
-use super::memory::{MemoryAccount, Share};
+use super::memory::{MemoryAccount, MemoryShare};
 use super::storage::Storage;
 use super::{InvocationMonitor, Worker};
 
@@ -191,7 +191,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             && (is_here || self.channels.unsent_count() == 0)
             && self
                 .instances
-                .check_within_part(target.function_type(), self.account.share(Share::OvertakingIds))
+                .check_within_part(target.function_type(), self.account.share(MemoryShare::OvertakingIds))
     }
 }
 

@@ -7,13 +7,13 @@
 //!   possibly slow     ██████████████████                three quarters of those
 //! ```
 //! Addresses are served in order, except that a quick one overtakes those that wait for a slow permit. Of the
-//! calls that may hang a program, one has a permit at a time, and none while its [`Quarantine`] holds it.
+//! calls that may hang a program, one has a permit at a time, and none while its [`HangQuarantine`] holds it.
 
 use std::collections::VecDeque;
 
 use embassy_time::Instant;
 
-use super::quarantine::Quarantine;
+use super::quarantine::HangQuarantine;
 
 /// The permits of one function. `T` identifies an address, which holds at most one permit.
 #[derive(Clone, Debug)]
@@ -23,7 +23,7 @@ pub(crate) struct CallPermits<T> {
     /// The permits held by addresses that are not known to be quick.
     taken_unproven: usize,
     has_suspect: bool,
-    pub(crate) quarantine: Quarantine,
+    pub(crate) quarantine: HangQuarantine,
     waiting: VecDeque<(T, CallClass)>,
 }
 
@@ -61,7 +61,7 @@ impl<T: Copy> CallPermits<T> {
             taken: 0,
             taken_unproven: 0,
             has_suspect: false,
-            quarantine: Quarantine::default(),
+            quarantine: HangQuarantine::default(),
             waiting: VecDeque::new(),
         }
     }

@@ -14,17 +14,17 @@ use embassy_time::{Duration, Instant};
 
 /// The pauses imposed on one function's calls because they have hung its program.
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Quarantine {
+pub(crate) struct HangQuarantine {
     /// How many different messages have hung the program since the function last answered.
     messages: u32,
     /// How often the pause after a hung call has doubled since a quarantined address last got an answer.
     pauses: u32,
-    of_offenders: Pause,
-    of_prime_suspects: Pause,
+    of_offenders: QuarantinePause,
+    of_prime_suspects: QuarantinePause,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(crate) enum Pause {
+pub(crate) enum QuarantinePause {
     #[default]
     None,
     /// The pause lasts until the restarted program serves again, and then for this long.
@@ -35,32 +35,33 @@ pub(crate) enum Pause {
 
 /// A call that has hung its program.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Hang {
+pub(crate) struct HungCall {
     pub(crate) is_first_of_message: bool,
     pub(crate) is_of_offender: bool,
     /// The call's timeout, times the number of workers that share the program.
     pub(crate) timeout: Duration,
 }
 
-impl Quarantine {
+impl HangQuarantine {
     /// Notes that a call with this timeout has made the node replace the program.
     pub(crate) fn replaced(&mut self, timeout: Duration) {
-        self.of_prime_suspects = Pause::AfterStart(timeout.min(REST_MAX));
+        self.of_prime_suspects = QuarantinePause::AfterStart(timeout.min(REST_MAX));
     }
 
-    pub(crate) fn hung(&mut self, hang: Hang) {
+    pub(crate) fn hung(&mut self, hang: HungCall) {
         self.messages = self.messages.saturating_add(hang.is_first_of_message.into());
         if hang.is_of_offender || self.covers_all() {
             self.pauses = (self.pauses + 1).min(DOUBLINGS_MAX);
-            self.of_offenders = Pause::AfterStart(hang.timeout.min(TIMEOUT_MAX) * (1 << self.pauses));
+            self.of_offenders =
+                QuarantinePause::AfterStart(hang.timeout.min(TIMEOUT_MAX) * (1 << self.pauses));
         }
     }
 
     /// Starts the countdown of the pauses that hung calls have caused, now that the restarted program serves.
     pub(crate) fn on_serving(&mut self, now: Instant) {
         for pause in [&mut self.of_offenders, &mut self.of_prime_suspects] {
-            if let Pause::AfterStart(length) = *pause {
-                *pause = Pause::Until(now + length);
+            if let QuarantinePause::AfterStart(length) = *pause {
+                *pause = QuarantinePause::Until(now + length);
             }
         }
     }
@@ -69,7 +70,7 @@ impl Quarantine {
         self.messages = 0;
         if is_offender {
             self.pauses = 0;
-            self.of_offenders = Pause::None;
+            self.of_offenders = QuarantinePause::None;
         }
     }
 
@@ -79,16 +80,16 @@ impl Quarantine {
         self.messages >= 2
     }
 
-    pub(crate) fn of_offenders(&self) -> Pause {
+    pub(crate) fn of_offenders(&self) -> QuarantinePause {
         self.of_offenders
     }
 
-    pub(crate) fn of_prime_suspects(&self) -> Pause {
+    pub(crate) fn of_prime_suspects(&self) -> QuarantinePause {
         self.of_prime_suspects
     }
 }
 
-impl Pause {
+impl QuarantinePause {
     pub(crate) fn is_over(self, now: Instant) -> bool {
         self == Self::None || self.end().is_some_and(|end| now >= end)
     }
@@ -113,26 +114,26 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 mod tests {
     use super::*;
 
-    fn hang(quarantine: &mut Quarantine, is_first_of_message: bool, is_of_offender: bool) -> Option<u64> {
+    fn hang(quarantine: &mut HangQuarantine, is_first_of_message: bool, is_of_offender: bool) -> Option<u64> {
         let timeout = Duration::from_secs(10);
-        quarantine.hung(Hang { is_first_of_message, is_of_offender, timeout });
+        quarantine.hung(HungCall { is_first_of_message, is_of_offender, timeout });
         quarantine.on_serving(Instant::MIN);
         quarantine.of_offenders().end().map(|until| until.as_secs())
     }
 
     #[test]
     fn one_message_causes_no_pause_and_a_second_one_stops_the_function() {
-        let mut quarantine = Quarantine::default();
+        let mut quarantine = HangQuarantine::default();
         let pauses =
             [true, false, false, true, true, true].map(|is_first| hang(&mut quarantine, is_first, false));
         assert_eq!(pauses, [None, None, None, Some(20), Some(40), Some(40)]);
         quarantine.answered(true);
-        assert_eq!((quarantine.covers_all(), quarantine.of_offenders()), (false, Pause::None));
+        assert_eq!((quarantine.covers_all(), quarantine.of_offenders()), (false, QuarantinePause::None));
     }
 
     #[test]
     fn answers_to_other_ids_do_not_end_an_offenders_pause() {
-        let mut quarantine = Quarantine::default();
+        let mut quarantine = HangQuarantine::default();
         assert_eq!(hang(&mut quarantine, true, true), Some(20));
         quarantine.answered(false);
         assert_eq!((hang(&mut quarantine, true, true), quarantine.covers_all()), (Some(40), false));
@@ -140,11 +141,11 @@ mod tests {
 
     #[test]
     fn a_slow_start_uses_up_neither_a_pause_nor_a_rest() {
-        let mut quarantine = Quarantine::default();
+        let mut quarantine = HangQuarantine::default();
         let timeout = Duration::from_secs(10);
         quarantine.replaced(timeout);
-        quarantine.hung(Hang { is_first_of_message: true, is_of_offender: true, timeout });
-        let over_at = |quarantine: &Quarantine, seconds| {
+        quarantine.hung(HungCall { is_first_of_message: true, is_of_offender: true, timeout });
+        let over_at = |quarantine: &HangQuarantine, seconds| {
             let pauses = [quarantine.of_prime_suspects(), quarantine.of_offenders()];
             pauses.map(|pause| pause.is_over(Instant::from_secs(seconds)))
         };

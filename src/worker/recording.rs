@@ -8,7 +8,8 @@ use fogfun_core::admin::objects::ANNOUNCE_TYPENAME;
 use fogfun_core::connector::{DecodedRecord, REPLY_TYPE};
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, StateAccess};
 use fogfun_core::journal::{
-    Baseline, Call, EARLIER_VALUES_MAX, Effect, Event, Outcome, Output, Refusal, SentMessage,
+    EARLIER_VALUES_MAX, JournalEvent, RecordRefusal, RecordedCall, RecordedEffect, RecordedOutcome,
+    RecordedOutput, SentMessage, StateBaseline,
 };
 use fogfun_core::limits::{EFFECTS_BYTES_DEFAULT, Limit, SizeLimits, VALUE_BYTES_DEFAULT};
 use fogfun_core::state::base::BaseRead;
@@ -17,7 +18,7 @@ use fogfun_core::value::Address;
 use fogfun_core::value::message::{EgressRecord, Message};
 
 use super::InvocationMonitor;
-use super::admin::Search;
+use super::admin::StateSearch;
 use super::call_context::CallContext;
 use super::instances::Instance;
 use super::journal_buffer::{JournalBuffer, NextCall};
@@ -55,13 +56,13 @@ impl<B: BaseRead> CallContext<'_, B> {
         }
         if next.each_message.is_empty() {
             let effects = self.effects_of(effects, &[]);
-            return self.write_call(0..messages, &next, Outcome::Applied(effects));
+            return self.write_call(0..messages, &next, RecordedOutcome::Applied(effects));
         }
         add_renewals(&mut next.each_message, effects);
         next.took_us = next.took_us.map(|took_us| took_us / messages as u64);
         for (position, effects) in next.each_message.iter().enumerate() {
             let effects = self.effects_of(effects, &next.each_message[..position]);
-            self.write_call(position..position + 1, &next, Outcome::Applied(effects));
+            self.write_call(position..position + 1, &next, RecordedOutcome::Applied(effects));
         }
     }
 
@@ -71,7 +72,7 @@ impl<B: BaseRead> CallContext<'_, B> {
         let size = self.size_of(1, 0);
         // A replay does not need failed attempts, so leaving one out does not create a gap.
         if self.journal.is_recording(self.now) && !self.journal.is_full() && self.prepare_entry(size) {
-            self.write_call(0..1, &next, Outcome::Failed(reason.to_owned()));
+            self.write_call(0..1, &next, RecordedOutcome::Failed(reason.to_owned()));
         }
     }
 
@@ -79,7 +80,7 @@ impl<B: BaseRead> CallContext<'_, B> {
     pub(super) fn record_dead_letter(&mut self, reason: &str) {
         let size = self.size_of(1, 0);
         if self.journal.needs_entry(self.now) && self.prepare_entry(size) {
-            self.write_call(0..1, &NextCall::default(), Outcome::GivenUp(reason.to_owned()));
+            self.write_call(0..1, &NextCall::default(), RecordedOutcome::GivenUp(reason.to_owned()));
         }
     }
 
@@ -120,7 +121,7 @@ impl<B: BaseRead> CallContext<'_, B> {
 
     fn write_baseline(&mut self) {
         let address = self.instance().address.clone();
-        let search = Search::new(self.now, self.storage, self.instances);
+        let search = StateSearch::new(self.now, self.storage, self.instances);
         let states = search.states_of(&address, BASELINE_BYTES_MAX.get());
         if states.is_none() {
             self.journal.spend(self.now, BASELINE_BYTES_MAX.get() / LOOKS_PER_BYTE);
@@ -136,18 +137,22 @@ impl<B: BaseRead> CallContext<'_, B> {
             });
         });
         self.journal.spend(self.now, looked_at / LOOKS_PER_BYTE);
-        self.journal.write(self.now, self.unix_ms(), Event::Baseline(Baseline { address, states, timers }));
+        self.journal.write(
+            self.now,
+            self.unix_ms(),
+            JournalEvent::Baseline(StateBaseline { address, states, timers }),
+        );
     }
 
     /// Writes one call to the journal. `positions` are those of the call's messages in the mailbox.
-    fn write_call(&mut self, positions: Range<usize>, next: &NextCall, outcome: Outcome) {
+    fn write_call(&mut self, positions: Range<usize>, next: &NextCall, outcome: RecordedOutcome) {
         let unix_ms = self.unix_ms();
         let Instance { address, mailbox, failures, group, .. } = self.instances.at(self.index);
         let mut waiting = mailbox.in_memory().skip(positions.start).take(positions.len()).peekable();
         let Some(first) = waiting.peek() else { return };
         let skipped = if positions.len() == 1 { next.skips.get(positions.start) } else { None };
         let unread = next.unread.iter().find(|unread| positions.contains(&unread.position));
-        let call = Call {
+        let call = RecordedCall {
             address: address.clone(),
             is_timer: positions.len() == 1 && self.journal.is_timer(*group, first.arrival),
             messages: waiting.map(|waiting| waiting.envelope.clone()).collect(),
@@ -160,12 +165,12 @@ impl<B: BaseRead> CallContext<'_, B> {
             unread: unread.map(|unread| unread.reason.clone()),
         };
         log::debug!("{}", log_line(&call));
-        self.journal.write(self.now, unix_ms, Event::Call(call));
+        self.journal.write(self.now, unix_ms, JournalEvent::Call(call));
     }
 
     /// Converts a message's effects to their journal form, with the previous value of each changed state.
     /// `earlier` has the effects of the batch's earlier messages, which are not applied yet.
-    fn effects_of(&mut self, effects: &Effects, earlier: &[Effects]) -> Vec<Effect> {
+    fn effects_of(&mut self, effects: &Effects, earlier: &[Effects]) -> Vec<RecordedEffect> {
         let Instance { address, states, .. } = self.instances.at(self.index);
         let mut view = self.storage.view(address, states, self.now.as_millis(), SizeLimits::HIGHEST);
 
@@ -188,7 +193,7 @@ impl<B: BaseRead> CallContext<'_, B> {
             };
 
             let subkey = subkey.map(|subkey| subkey.to_vec().into());
-            all.push(Effect::State { name: name.as_str().to_owned(), subkey, before, after });
+            all.push(RecordedEffect::State { name: name.as_str().to_owned(), subkey, before, after });
         }
 
         for message in &effects.messages {
@@ -200,13 +205,17 @@ impl<B: BaseRead> CallContext<'_, B> {
                 DelayedEffect::Send { delay, message, token } => {
                     sent(message, u64::try_from(delay.as_nanos().div_ceil(1000)).ok(), token.as_deref())
                 }
-                DelayedEffect::Cancel { token } => Effect::Cancel(token.as_str().to_owned()),
+                DelayedEffect::Cancel { token } => RecordedEffect::Cancel(token.as_str().to_owned()),
             });
         }
 
         for operation in &effects.operations {
             let to = operation.operation.to_string();
-            all.push(Effect::Output(Output { to, value: operation.request.clone(), published: None }));
+            all.push(RecordedEffect::Output(RecordedOutput {
+                to,
+                value: operation.request.clone(),
+                published: None,
+            }));
         }
 
         for EgressRecord { egress, value } in &effects.egress {
@@ -216,7 +225,11 @@ impl<B: BaseRead> CallContext<'_, B> {
             }
             let published = self.config.application.published(egress, address, value);
             let published = published.map(|(topic, payload)| (topic, payload.into()));
-            all.push(Effect::Output(Output { to: egress.to_string(), value: value.clone(), published }));
+            all.push(RecordedEffect::Output(RecordedOutput {
+                to: egress.to_string(),
+                value: value.clone(),
+                published,
+            }));
         }
 
         all
@@ -238,15 +251,15 @@ impl JournalBuffer {
         now: Instant,
         addressees: Vec<Address>,
         record: &Envelope,
-        refusal: Refusal,
+        refusal: RecordRefusal,
         reason: &str,
         monitor: &impl InvocationMonitor,
     ) {
         let unix_ms = monitor.wall_ms_of_call(now);
         for address in addressees {
             if self.is_recording(now) {
-                let call = Call::refused(address, record.clone(), unix_ms * 1000, refusal, reason);
-                self.write(now, unix_ms, Event::Call(call));
+                let call = RecordedCall::refused(address, record.clone(), unix_ms * 1000, refusal, reason);
+                self.write(now, unix_ms, JournalEvent::Call(call));
             } else if self.needs_entry(now) {
                 self.begin_gap(now, unix_ms);
             }
@@ -267,19 +280,23 @@ impl JournalBuffer {
             now,
             addressees,
             &record,
-            Refusal::Ignored,
+            RecordRefusal::Ignored,
             "its message id was seen before",
             monitor,
         );
     }
 }
 
-fn sent(message: &Message, delay_us: Option<u64>, token: Option<&str>) -> Effect {
+fn sent(message: &Message, delay_us: Option<u64>, token: Option<&str>) -> RecordedEffect {
     let value = message.argument.clone();
     if *message.target.function_type() == REPLY_TYPE && delay_us.is_none() {
-        return Effect::Output(Output { to: message.target.to_string(), value, published: None });
+        return RecordedEffect::Output(RecordedOutput {
+            to: message.target.to_string(),
+            value,
+            published: None,
+        });
     }
-    Effect::Send(SentMessage {
+    RecordedEffect::Send(SentMessage {
         target: message.target.clone(),
         value,
         delay_us,
@@ -298,7 +315,7 @@ fn add_renewals(each_message: &mut [Effects], batch: &Effects) {
 }
 
 /// Describes a call without its values.
-fn log_line(call: &Call) -> String {
+fn log_line(call: &RecordedCall) -> String {
     let message = &call.messages[0];
     let from = match (message.topic(), &message.caller) {
         _ if call.is_timer => "a timer".to_owned(),
@@ -310,17 +327,17 @@ fn log_line(call: &Call) -> String {
     };
     let mut line = format!("{from} → {}", call.address);
     match &call.outcome {
-        Outcome::Applied(_) if call.skipped.is_some() => line += " · is skipped",
-        Outcome::Applied(_) => {}
-        Outcome::Failed(reason) => line += &format!(" · fails: {reason}"),
-        Outcome::GivenUp(_) => line += " · becomes a dead letter",
+        RecordedOutcome::Applied(_) if call.skipped.is_some() => line += " · is skipped",
+        RecordedOutcome::Applied(_) => {}
+        RecordedOutcome::Failed(reason) => line += &format!(" · fails: {reason}"),
+        RecordedOutcome::GivenUp(_) => line += " · becomes a dead letter",
     }
     for effect in call.effects().iter().take(EARLIER_VALUES_MAX) {
         line += &match effect {
-            Effect::State { name, .. } => format!(" · changes {name}"),
-            Effect::Send(sent) => format!(" · sends to {}", sent.target),
-            Effect::Cancel(token) => format!(" · cancels {token}"),
-            Effect::Output(output) => format!(" · sends to {}", output.to),
+            RecordedEffect::State { name, .. } => format!(" · changes {name}"),
+            RecordedEffect::Send(sent) => format!(" · sends to {}", sent.target),
+            RecordedEffect::Cancel(token) => format!(" · cancels {token}"),
+            RecordedEffect::Output(output) => format!(" · sends to {}", output.to),
         };
     }
     line

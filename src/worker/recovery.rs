@@ -12,7 +12,7 @@ use embassy_time::Instant;
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::flink_move::FENCE_KEY;
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::key::{Key, Kind, address_of, group_of, kind_prefix};
+use fogfun_core::state::key::{Key, KeyKind, address_of, group_of, kind_prefix};
 use fogfun_core::state::migration::{FORMER_NAMES_KEY, MIGRATION_KEY};
 use fogfun_core::state::value::{
     decode_closed_window, decode_counter, decode_envelope, decode_operation, decode_timer_mark, decode_unsent,
@@ -29,7 +29,7 @@ use super::dead_letters::DeadLetters;
 use super::delayed::Timers;
 use super::instances::Instances;
 use super::mailbox::{SpilledRange, WaitingMessage};
-use super::operations::{Operation, OperationKey};
+use super::operations::{OperationKey, PendingOperation};
 use super::storage::Storage;
 
 /// Replayed log records that still have to be merged with the base.
@@ -37,7 +37,7 @@ use super::storage::Storage;
 /// Invariant: a delete is kept only if the base holds its key, or may get it. Otherwise recovery would keep
 /// an entry for every record and message in the log.
 #[derive(Default, Debug)]
-pub(crate) struct Recovery {
+pub(crate) struct ReplayedRecords {
     /// Whether a fold may end within the replayed log. The base then gets keys that later records delete.
     /// That matters only for delayed messages, refused results and `backlogs_with_gaps`: mailboxes and other
     /// backlogs are read from their first live entry on, and all other kinds are read during the start or
@@ -60,16 +60,16 @@ pub(crate) struct Recovery {
     consumed: BTreeMap<Address, u64>,
 }
 
-/// What a starting worker still has to do after [`Recovery::finish`].
+/// What a starting worker still has to do after [`ReplayedRecords::finish`].
 #[derive(Default)]
 pub(super) struct RemainingWork {
     pub(super) connectors: StoredConnectors,
     /// Messages to send again once the connectors are open, each with its sender's group and its number.
     pub(super) unsent: Vec<(KeyGroup, u64, Message)>,
-    pub(super) operations: BTreeMap<OperationKey, Operation>,
+    pub(super) operations: BTreeMap<OperationKey, PendingOperation>,
 }
 
-impl Recovery {
+impl ReplayedRecords {
     pub(super) fn expect_short_fold(&mut self, module: &[Arc<dyn ConnectorConfig>]) {
         self.expects_short_fold = true;
         let with_gaps = module.iter().filter(|config| config.orders_by_sender());
@@ -92,7 +92,7 @@ impl Recovery {
                 self.read_counter(storage, group)?;
                 self.scan_envelopes(storage.base(), instances, group, &mut in_base)?;
                 timers.adopt(&UncheckedReader(storage.base()), group)?;
-                for kind in [Kind::Unsent, Kind::AsyncOperation] {
+                for kind in [KeyKind::Unsent, KeyKind::AsyncOperation] {
                     scan(storage.base(), &kind_prefix(group, kind), |key, value| {
                         self.pending.entry(key.to_vec()).or_insert_with(|| Some(value.to_vec()));
                         Some(())
@@ -243,7 +243,7 @@ impl Recovery {
         if without.start.as_slice() <= bytes && bytes < without.end.as_slice() {
             return Ok(false);
         }
-        let mut next = kind_prefix(group, Kind::Outbox).to_vec();
+        let mut next = kind_prefix(group, KeyKind::Outbox).to_vec();
         base.peek(bytes, &mut |key, _| {
             if key < next.as_slice() {
                 next = key.to_vec();
@@ -261,7 +261,7 @@ impl Recovery {
         group: KeyGroup,
         in_base: &mut BTreeMap<Address, SpilledRange>,
     ) -> Result<(), BaseError> {
-        scan(base, &kind_prefix(group, Kind::Mailbox), |key, value| {
+        scan(base, &kind_prefix(group, KeyKind::Mailbox), |key, value| {
             let Key::Mailbox { id, function_type, arrival } = key else { return None };
             let address = address_of(function_type, id)?;
             if *address.function_type() == CONNECTOR_TYPE {
@@ -317,7 +317,7 @@ impl RemainingWork {
                 let (operation, request) = decode_operation(value)?;
                 let key = OperationKey { group: address.key_group(), number };
                 storage.restore_arrival(key.group, number);
-                self.operations.insert(key, Operation { address, operation, request });
+                self.operations.insert(key, PendingOperation { address, operation, request });
             }
             _ => unreachable!("no other kind is kept so"),
         }
@@ -338,5 +338,11 @@ fn note_timer_or_window(instances: &mut Instances, address: &Address, arrival: u
 }
 
 /// The kinds that recovery reads completely. Messages for connectors are looked up one by one.
-const READ_WHOLE: [Kind; 6] =
-    [Kind::Session, Kind::Progress, Kind::Outbox, Kind::Accepted, Kind::Unsent, Kind::AsyncOperation];
+const READ_WHOLE: [KeyKind; 6] = [
+    KeyKind::Session,
+    KeyKind::Progress,
+    KeyKind::Outbox,
+    KeyKind::Accepted,
+    KeyKind::Unsent,
+    KeyKind::AsyncOperation,
+];

@@ -10,20 +10,20 @@ use fogfun_core::admin::AdminReply;
 use fogfun_core::admin::objects::ENTITY_SETTINGS_ID;
 use fogfun_core::limits::Limit;
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::key::{Key, Kind, listener_key};
+use fogfun_core::state::key::{Key, KeyKind, listener_key};
 use fogfun_core::state::value::{decode_remembered, encode_remembered};
-use fogfun_core::support::{Feature, Features};
+use fogfun_core::support::{DataFeature, DataFeatures};
 
 use super::OLDER_BOARD;
-use super::epochs::Epochs;
+use super::epochs::EpochTracker;
 use super::storage::Storage;
 use super::task_error::TaskError;
 
 pub(super) fn read_entity_settings(
-    features: Features,
+    features: DataFeatures,
     storage: &Storage<impl BaseRead>,
 ) -> Result<AdminReply, TaskError> {
-    if !features.has(Feature::Announcements) {
+    if !features.has(DataFeature::Announcements) {
         return Err(TaskError::refused(OLDER_BOARD));
     }
     let stored = storage.read(&SETTINGS_KEY.to_vec())?;
@@ -35,7 +35,7 @@ pub(super) fn write_entity_settings(
     now: Instant,
     json: &str,
     storage: &mut Storage<impl BaseRead>,
-    epochs: &mut Epochs,
+    epochs: &mut EpochTracker,
 ) -> AdminReply {
     epochs.mark_dirty(now);
     epochs.add_dirty(json.len());
@@ -47,7 +47,7 @@ pub(super) fn list_retained(after: &[u8], storage: &Storage<impl BaseRead>) -> R
     let mut records = Vec::new();
     let mut bytes = 0;
     let mut next = None;
-    storage.scan(&listener_key(Kind::Retained, &[]), after, &mut |key, value| {
+    storage.scan(&listener_key(KeyKind::Retained, &[]), after, &mut |key, value| {
         records.push(BASE64_STANDARD.encode(value));
         bytes += value.len();
         if bytes < PAGE_BYTES.get() {

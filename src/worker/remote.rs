@@ -24,7 +24,7 @@
 //! - A reply is scheduled like an invocation, so a full epoch delays it.
 //! - If the operator changes a state during a call, the reply is discarded and the call is repeated.
 //! - The request body and the [room for the reply](sizes) count against the memory account during the call,
-//!   up to [`Share::Call`].
+//!   up to [`MemoryShare::Call`].
 //!
 //! Source: StateFun's `RequestReplyFunction`.
 
@@ -34,10 +34,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::reasons::FailedCall;
-use fogfun_core::remote::call::{Call, CallFailure, CallNumber, EndpointIndex, Failure};
+use fogfun_core::remote::call::{AttemptFailure, CallAttempt, CallFailure, CallNumber, EndpointIndex};
 use fogfun_core::remote::config::EndpointConfig;
-use fogfun_core::remote::extension::Extension;
-use fogfun_core::remote::health::Health;
+use fogfun_core::remote::extension::RequestExtension;
+use fogfun_core::remote::health::FunctionHealth;
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::remote::request::RecipientKind;
 use fogfun_core::remote::size::BatchSize;
@@ -48,20 +48,20 @@ use fogfun_core::value::TypeName;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::wiring::Wiring;
 
-use self::batch::{Batch, Phase, ProbePurpose, ReceivedReply, RequestValidity};
+use self::batch::{CallPhase, CallProgress, ProbePurpose, ReceivedReply, RequestValidity};
 use self::breaker::{CallEnd, CircuitBreaker};
 use self::budget::CallBudget;
 use self::history::CrashSuspicion;
-use self::methods::Methods;
+use self::methods::MethodStatsTable;
 pub(super) use self::replies::HandledMessages;
-use self::requests::NoRequest;
+use self::requests::RequestBuildError;
 use self::sizes::{ReplyBounds, ReplyGrowth};
 use super::call_context::{CallContext, NextAction};
 use super::call_table::CallTable;
 use super::functions::RemoteIndex;
 use super::instances::{InstanceIndex, Instances, SchedulingState};
 use super::io::ShellRequest;
-use super::memory::Share;
+use super::memory::MemoryShare;
 use crate::permits::{CallClass, CallPermits};
 
 mod batch;
@@ -84,7 +84,7 @@ pub(crate) struct RemoteCalls {
     awaited: BTreeSet<usize>,
     breakers: Vec<UrlBreaker>,
     budget: CallBudget,
-    calls: CallTable<Batch>,
+    calls: CallTable<CallProgress>,
     delay_check: Option<Instant>,
 }
 
@@ -95,7 +95,7 @@ struct RemoteType {
     config: Arc<EndpointConfig>,
     endpoint: EndpointIndex,
     process: ProcessIndex,
-    extension: Extension,
+    extension: RequestExtension,
     breaker: usize,
     specs: StateSpecs,
     learning: StateDiscovery,
@@ -108,8 +108,8 @@ struct RemoteType {
     /// The time per message in each of the last two calls. Two are kept, because a single slow call may only
     /// be due to the function starting up.
     per_message_us: [u64; 2],
-    health: Health,
-    methods: Methods,
+    health: FunctionHealth,
+    methods: MethodStatsTable,
     /// When the function's process last began to serve.
     serving_since: Instant,
     last_error: Option<String>,
@@ -177,8 +177,8 @@ impl RemoteCalls {
                 held: VecDeque::new(),
                 reply_growth: ReplyGrowth::default(),
                 per_message_us: [0; 2],
-                health: Health::default(),
-                methods: Methods::default(),
+                health: FunctionHealth::default(),
+                methods: MethodStatsTable::default(),
                 serving_since: Instant::MIN,
                 name: function_type.clone(),
                 last_error: None,
@@ -235,8 +235,8 @@ impl RemoteCalls {
         function: RemoteIndex,
         instances: &mut Instances,
     ) -> Option<ReceivedReply> {
-        let batch = self.calls.open(index, || Batch::new(function, now));
-        let Phase::Replied { reply, is_outdated } = &batch.phase else { return None };
+        let batch = self.calls.open(index, || CallProgress::new(function, now));
+        let CallPhase::Replied { reply, is_outdated } = &batch.phase else { return None };
         if !is_outdated {
             return Some(reply.clone());
         }
@@ -255,7 +255,7 @@ impl RemoteCalls {
     fn leave_breaker(&mut self, context: &mut CallContext<'_, impl BaseRead>, ended: CallEnd) -> usize {
         let jitter = context.instances.jitter();
         let batch = self.calls.batch(context.index);
-        batch.phase = Phase::Waiting;
+        batch.phase = CallPhase::Waiting;
         let function = batch.function.0;
         let began = batch.began;
         let breaker = self.types[function].breaker;
@@ -324,7 +324,7 @@ impl RemoteCalls {
             body_bytes_max: function.config.body_bytes_max(&context.config.limits.sizes),
         };
         // Reserves room for the reply. One call is always allowed, because only replies free memory.
-        let reply_bytes = batch.sizes.needed_bytes(bounds, 0).min(context.account.share(Share::Call));
+        let reply_bytes = batch.sizes.needed_bytes(bounds, 0).min(context.account.share(MemoryShare::Call));
         if self.calls.in_flight() > 0 && room < reply_bytes {
             return NextAction::WaitForMemory(reply_bytes);
         }
@@ -351,15 +351,15 @@ impl RemoteCalls {
 
         match self.request(context) {
             Ok(body) => {
-                let spare_bytes = context.account.share(Share::CallsWithoutFold);
+                let spare_bytes = context.account.share(MemoryShare::CallsWithoutFold);
                 let spare_bytes = spare_bytes.saturating_sub(self.calls.memory_bytes()).min(room);
                 self.calls.batch(context.index).sizes.choose_room(bounds, body.len(), spare_bytes);
                 self.transmit(context, body)
             }
-            Err(NoRequest::TooLarge(reason)) => NextAction::WaitForLimit(reason),
-            Err(NoRequest::Unread(error)) => {
+            Err(RequestBuildError::TooLarge(reason)) => NextAction::WaitForLimit(reason),
+            Err(RequestBuildError::Unread(error)) => {
                 self.leave(context);
-                self.blame(context, &Failure::new(CallFailure::BadResponse, error.to_string()))
+                self.blame(context, &AttemptFailure::new(CallFailure::BadResponse, error.to_string()))
             }
         }
     }
@@ -405,7 +405,7 @@ impl RemoteCalls {
     fn transmit(&mut self, context: &mut CallContext<'_, impl BaseRead>, body: Bytes) -> NextAction {
         let batch = self.calls.batch(context.index);
         let function = &self.types[batch.function.0];
-        batch.phase = Phase::InFlight(RequestValidity::Current);
+        batch.phase = CallPhase::InFlight(RequestValidity::Current);
         context.instances.set_status(context.index, SchedulingState::Calling);
         context.instance().called_envelopes = batch.envelopes;
         let endpoint = function.endpoint;
@@ -414,9 +414,9 @@ impl RemoteCalls {
         self.budget.begin(function.breaker, batch.sizes.budget_bytes());
         let reply_bytes_max = Some(batch.sizes.room_bytes);
         // Capped at the share reserved for a call, so that the account stays within its bound.
-        let bytes = (body.len() + batch.sizes.room_bytes).min(context.account.share(Share::Call));
+        let bytes = (body.len() + batch.sizes.room_bytes).min(context.account.share(MemoryShare::Call));
         let number = CallNumber(self.calls.begin(context.index, bytes));
-        context.outputs.request(ShellRequest::Call(Call {
+        context.outputs.request(ShellRequest::Call(CallAttempt {
             number,
             endpoint,
             url,
@@ -473,7 +473,7 @@ impl RemoteCalls {
     pub(super) fn outdate_specs(&mut self) {
         for function in &mut self.types {
             function.specs.outdate();
-            function.methods = Methods::default();
+            function.methods = MethodStatsTable::default();
         }
     }
 

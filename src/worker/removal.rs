@@ -10,9 +10,9 @@ use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::value::Address;
 
-use super::admin::Search;
+use super::admin::StateSearch;
 use super::delayed::{DelayedMessage, TimerKey, Timers};
-use super::epochs::Epochs;
+use super::epochs::EpochTracker;
 use super::instances::{InstanceIndex, is_forget};
 use super::storage::Storage;
 use super::task_error::TaskError;
@@ -49,7 +49,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         effects.delayed.extract_if(..position, is_own).for_each(drop);
         // Search for the stored states, because the function does not know those that an earlier version
         // wrote.
-        for name in Search::new(now, &self.storage, &self.instances).state_names(&address)? {
+        for name in StateSearch::new(now, &self.storage, &self.instances).state_names(&address)? {
             if effects.mutations.iter().all(|mutation| mutation.name != name) {
                 effects.mutations.push(Mutation { name: name.into(), change: Change::Clear });
             }
@@ -60,7 +60,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Removes an id's data without calling its function. Returns the number of removed states and timers.
     pub(super) fn delete_object(&mut self, now: Instant, address: &Address) -> Result<u64, TaskError> {
         let timers = self.timers.own_timers(address, &self.storage)?;
-        let names = Search::new(now, &self.storage, &self.instances).state_names(address)?;
+        let names = StateSearch::new(now, &self.storage, &self.instances).state_names(address)?;
         for name in &names {
             self.change_state(now, [address.function_type().as_str(), address.id(), name], Change::Clear)?;
         }
@@ -113,7 +113,7 @@ impl Timers {
         &mut self,
         now: Instant,
         timers: &[(TimerKey, DelayedMessage)],
-        epochs: &mut Epochs,
+        epochs: &mut EpochTracker,
     ) {
         for (key, timer) in timers {
             self.take_shown(key, timer, epochs);

@@ -30,7 +30,10 @@ mod sandbox;
 use std::collections::{BTreeSet, VecDeque};
 
 use fogfun_core::admin::{Rename, windows};
-use fogfun_core::journal::{Baseline, Call, Entry, Event, Gap, GapCause, Outcome, Refusal};
+use fogfun_core::journal::{
+    GapCause, JournalEntry, JournalEvent, JournalGap, RecordRefusal, RecordedCall, RecordedOutcome,
+    StateBaseline,
+};
 use fogfun_core::limits::Limit;
 use fogfun_core::remote::call::{self, CallOutcome};
 use fogfun_core::state::base::BaseRead;
@@ -38,10 +41,10 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 
 use self::questions::Questions;
-use self::recorded_state::{RecordedState, States, Timer};
+use self::recorded_state::{RecordedState, RecordedTimer, States};
 use self::report::is_same_state;
-pub use self::report::{DifferentResult, DifferentState, Report, Side, TruncatedList};
-use self::routes::{ReplayedMessage, Routes};
+pub use self::report::{ComparisonSide, DifferentResult, DifferentState, ReplayReport, TruncatedList};
+use self::routes::{ReplayedMessage, RouteComparison};
 use self::sandbox::Sandbox;
 use super::delayed::{DelayedMessage, TimerKey};
 use super::{InvocationMonitor, Worker};
@@ -55,10 +58,10 @@ const CALLS_AT_ONCE_MAX: Limit<u32> = Limit { real: 100_000, tiny: 1_000 };
 /// The I/O of a replay.
 pub trait ReplayShell {
     /// Calls a function in another process, and sends it `unix_us` as the current time if it supports that.
-    fn call(&mut self, call: &call::Call, unix_us: u64) -> CallOutcome;
+    fn call(&mut self, call: &call::CallAttempt, unix_us: u64) -> CallOutcome;
 
     /// Receives the next entry of the journal that the new code would have written.
-    fn record(&mut self, entry: &Entry);
+    fn record(&mut self, entry: &JournalEntry);
 
     /// Converts a recorded input record for `target` as the new code's ingress would, or returns why it is
     /// refused. `None` leaves the record as it is.
@@ -66,7 +69,7 @@ pub trait ReplayShell {
         &mut self,
         _target: &Address,
         _record: &Envelope,
-    ) -> Option<Result<Envelope, (Refusal, String)>> {
+    ) -> Option<Result<Envelope, (RecordRefusal, String)>> {
         None
     }
 }
@@ -92,17 +95,17 @@ pub struct Replay<'a, B, N> {
     /// started.
     new_worker: &'a dyn Fn() -> Box<Worker<B, N>>,
     shell: &'a mut dyn ReplayShell,
-    waiting: VecDeque<Entry>,
+    waiting: VecDeque<JournalEntry>,
     past: RecordedState,
     sandbox: Sandbox<B, N>,
     loaded: BTreeSet<Address>,
-    routes: Routes,
+    routes: RouteComparison,
     questions: Questions,
     /// The Unix time minus the runtime time of the last entry, in milliseconds.
     offset_ms: i64,
     calls_at_once: u32,
     has_begun: bool,
-    report: Report,
+    report: ReplayReport,
 }
 
 impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
@@ -121,20 +124,20 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             past: RecordedState::default(),
             sandbox,
             loaded: BTreeSet::new(),
-            routes: Routes::default(),
+            routes: RouteComparison::default(),
             questions: Questions::default(),
             offset_ms: 0,
             calls_at_once: 0,
             has_begun: false,
-            report: Report::default(),
+            report: ReplayReport::default(),
         }
     }
 
-    pub fn push(&mut self, mut entry: Entry) -> Result<(), ReplayError> {
+    pub fn push(&mut self, mut entry: JournalEntry) -> Result<(), ReplayError> {
         renames::apply(&self.renames, &mut entry);
         // A gap between journal blocks has no runtime time to be sorted by, so handle all buffered entries
         // first.
-        if matches!(&entry.event, Event::Gap(gap) if gap.cause != GapCause::Overload) {
+        if matches!(&entry.event, JournalEvent::Gap(gap) if gap.cause != GapCause::Overload) {
             self.handle_before(u64::MAX)?;
             return self.handle(entry);
         }
@@ -145,7 +148,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
 
     /// Finishes the replay and returns its report. It first fires the new code's timers that are due by
     /// `end_unix_ms`, by the wall clock of the last entry.
-    pub fn finish(mut self, end_unix_ms: u64) -> Result<Report, ReplayError> {
+    pub fn finish(mut self, end_unix_ms: u64) -> Result<ReplayReport, ReplayError> {
         self.handle_before(u64::MAX)?;
         self.pass_time(end_unix_ms.saturating_sub_signed(self.offset_ms))?;
         self.compare_states();
@@ -159,8 +162,8 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         Ok(())
     }
 
-    fn handle(&mut self, entry: Entry) -> Result<(), ReplayError> {
-        if let Event::Gap(gap) = &entry.event {
+    fn handle(&mut self, entry: JournalEntry) -> Result<(), ReplayError> {
+        if let JournalEvent::Gap(gap) = &entry.event {
             self.on_gap(&entry, gap);
             return Ok(());
         }
@@ -169,18 +172,21 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         self.pass_time(now_ms)?;
         self.has_begun |= entry.unix_ms >= self.start_unix_ms;
         match entry.event {
-            Event::Baseline(baseline) => self.on_baseline(now_ms, baseline),
-            Event::Call(ref call) if self.has_begun && call.refusal == Some(Refusal::Undecodable) => {
+            JournalEvent::Baseline(baseline) => self.on_baseline(now_ms, baseline),
+            JournalEvent::Call(ref call)
+                if self.has_begun && call.refusal == Some(RecordRefusal::Undecodable) =>
+            {
                 self.on_refused(&entry, call)?;
             }
-            Event::Call(Call { outcome: Outcome::Failed(_), .. }) | Event::Gap(_) => {}
-            Event::Call(call) if self.has_begun => self.on_call(now_ms, &call)?,
-            Event::Call(call) => self.pass_over(now_ms, &call),
+            JournalEvent::Call(RecordedCall { outcome: RecordedOutcome::Failed(_), .. })
+            | JournalEvent::Gap(_) => {}
+            JournalEvent::Call(call) if self.has_begun => self.on_call(now_ms, &call)?,
+            JournalEvent::Call(call) => self.pass_over(now_ms, &call),
         }
         Ok(())
     }
 
-    fn on_gap(&mut self, entry: &Entry, gap: &Gap) {
+    fn on_gap(&mut self, entry: &JournalEntry, gap: &JournalGap) {
         if self.has_begun || gap.until_unix_ms > self.start_unix_ms {
             match entry.address() {
                 Some(address) => self.report.busy.push_once(address),
@@ -193,7 +199,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         }
         self.compare_states();
         self.sandbox = Sandbox::new((self.new_worker)());
-        self.routes = Routes::default();
+        self.routes = RouteComparison::default();
         self.questions = Questions::default();
         if gap.cause != GapCause::Overload {
             self.past = RecordedState::default();
@@ -210,7 +216,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
     }
 
     /// Delivers a record that the ingress refused during the recording, if the new ingress accepts it.
-    fn on_refused(&mut self, entry: &Entry, call: &Call) -> Result<(), ReplayError> {
+    fn on_refused(&mut self, entry: &JournalEntry, call: &RecordedCall) -> Result<(), ReplayError> {
         let converted = call.messages.first().and_then(|record| self.shell.convert(&call.address, record));
         let Some(Ok(message)) = converted else {
             self.shell.record(entry);
@@ -226,7 +232,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         self.settle()
     }
 
-    fn on_baseline(&mut self, now_ms: u64, Baseline { address, states, timers }: Baseline) {
+    fn on_baseline(&mut self, now_ms: u64, StateBaseline { address, states, timers }: StateBaseline) {
         let is_loaded = self.loaded.contains(&address);
         let Some(states) = states.map(recorded_state::index) else {
             // The journal has no snapshot of these states, because they were too large. They are unknown from
@@ -254,7 +260,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
     }
 
     /// Tracks the states and timers of a call that precedes the replayed period, without running it.
-    fn pass_over(&mut self, now_ms: u64, call: &Call) {
+    fn pass_over(&mut self, now_ms: u64, call: &RecordedCall) {
         for Envelope { caller, value, .. } in &call.messages {
             if let Some(sender) = caller {
                 self.past.take_timer(now_ms, call, sender, value);
@@ -263,7 +269,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         self.past.apply(now_ms, call);
     }
 
-    fn on_call(&mut self, now_ms: u64, call: &Call) -> Result<(), ReplayError> {
+    fn on_call(&mut self, now_ms: u64, call: &RecordedCall) -> Result<(), ReplayError> {
         let Some(states) = self.past.states.get(&call.address) else {
             self.report.calls_left_out += 1;
             return Ok(());
@@ -281,8 +287,13 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             match converted.unwrap_or_else(|| Ok(message.clone())) {
                 Ok(message) => self.deliver_in_turn(now_ms, call, message),
                 Err((refusal, reason)) => {
-                    let refused =
-                        Call::refused(call.address.clone(), message.clone(), *unix_us, refusal, &reason);
+                    let refused = RecordedCall::refused(
+                        call.address.clone(),
+                        message.clone(),
+                        *unix_us,
+                        refusal,
+                        &reason,
+                    );
                     new.push(self.refuse(refused, *unix_us / 1000, reason));
                 }
             }
@@ -297,18 +308,18 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
 
     /// Records that the new code's ingress refuses a record. Returns the call to compare with the recorded
     /// one: a dead letter, or a skipped call if the record is only ignored.
-    fn refuse(&mut self, call: Call, unix_ms: u64, reason: String) -> Call {
+    fn refuse(&mut self, call: RecordedCall, unix_ms: u64, reason: String) -> RecordedCall {
         self.report.inputs += 1;
-        let event = Event::Call(call.clone());
-        self.shell.record(&Entry { runtime_us: self.sandbox.now_ms() * 1000, unix_ms, event });
+        let event = JournalEvent::Call(call.clone());
+        self.shell.record(&JournalEntry { runtime_us: self.sandbox.now_ms() * 1000, unix_ms, event });
         match call.refusal {
-            Some(Refusal::Ignored) => Call { skipped: Some(reason), ..call },
-            _ => Call { outcome: Outcome::GivenUp(reason), ..call },
+            Some(RecordRefusal::Ignored) => RecordedCall { skipped: Some(reason), ..call },
+            _ => RecordedCall { outcome: RecordedOutcome::GivenUp(reason), ..call },
         }
     }
 
     /// Delivers the new code's counterpart of a recorded message to the worker.
-    fn deliver_in_turn(&mut self, now_ms: u64, call: &Call, message: Envelope) {
+    fn deliver_in_turn(&mut self, now_ms: u64, call: &RecordedCall, message: Envelope) {
         if let Some(sender) = &message.caller {
             if !call.is_timer
                 && let Some(turn) = self.routes.take_turn(sender, &call.address, &message.value)
@@ -331,7 +342,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         }
     }
 
-    fn fire_counterpart(&mut self, timer: &Timer) {
+    fn fire_counterpart(&mut self, timer: &RecordedTimer) {
         let is_equal = |key: &_, new: &DelayedMessage| {
             is_counterpart(timer, key, new) && new.envelope.value == timer.sent.value
         };
@@ -411,15 +422,15 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
     }
 
     /// Returns the call that has consumed the message for `target`, if one was waiting.
-    fn run(&mut self, target: &Address) -> Result<Option<Call>, ReplayError> {
+    fn run(&mut self, target: &Address) -> Result<Option<RecordedCall>, ReplayError> {
         let mut first = None;
         for entry in self.sandbox.run(target, self.shell)? {
             self.shell.record(&entry);
-            if let Event::Call(mut call) = entry.event {
+            if let JournalEvent::Call(mut call) = entry.event {
                 // There is only one attempt, and its error is more informative than the dead letter that
                 // follows.
-                if let Outcome::Failed(reason) = call.outcome {
-                    call.outcome = Outcome::GivenUp(reason);
+                if let RecordedOutcome::Failed(reason) = call.outcome {
+                    call.outcome = RecordedOutcome::GivenUp(reason);
                 }
                 self.routes.add_new(&call);
                 self.questions.add_new(self.sandbox.now_ms(), &call);
@@ -471,7 +482,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
     }
 }
 
-fn is_counterpart(recorded: &Timer, key: &TimerKey, new: &DelayedMessage) -> bool {
+fn is_counterpart(recorded: &RecordedTimer, key: &TimerKey, new: &DelayedMessage) -> bool {
     // For a time window's timer, compare the value and ignore the token, which contains names that a rename
     // may have changed.
     let is_of_windows =

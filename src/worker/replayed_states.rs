@@ -1,7 +1,7 @@
 //! The newest state values of the replayed log, kept as bytes until the base holds them.
 //!
 //! Recovery replays every state in the log. Most are not accessed before the first fold, so they stay in one
-//! arena, and become instances only when a message arrives. [`WithLog`] merges them with the base, whose
+//! arena, and become instances only when a message arrives. [`BaseWithLog`] merges them with the base, whose
 //! older values they shadow.
 //!
 //! ```text
@@ -26,12 +26,12 @@ pub(crate) struct ReplayedStates {
     arena: Vec<u8>,
     offsets: HashMap<u32, u32, FixedState>,
     /// Offsets by key group, built on the first ordered read.
-    groups: OnceCell<Vec<Group>>,
+    groups: OnceCell<Vec<KeyGroupOffsets>>,
 }
 
 /// The offsets of one key group, sorted by key on first use.
 #[derive(Default, Debug)]
-struct Group {
+struct KeyGroupOffsets {
     found: RefCell<Vec<u32>>,
     sorted: OnceCell<Vec<u32>>,
 }
@@ -87,9 +87,10 @@ impl ReplayedStates {
         })
     }
 
-    fn groups(&self) -> &[Group] {
+    fn groups(&self) -> &[KeyGroupOffsets] {
         self.groups.get_or_init(|| {
-            let mut groups: Vec<Group> = KeyGroup::all().map(|_| Group::default()).collect();
+            let mut groups: Vec<KeyGroupOffsets> =
+                KeyGroup::all().map(|_| KeyGroupOffsets::default()).collect();
             for &offset in self.offsets.values() {
                 if let Some(group) = group_of(self.record(offset).0) {
                     groups[group.index()].found.get_mut().push(offset);
@@ -140,12 +141,12 @@ impl ReplayedStates {
 }
 
 /// A view of the LMDB base in which the newer state values from the replayed log take precedence.
-pub(crate) struct WithLog<B> {
+pub(crate) struct BaseWithLog<B> {
     pub(super) replayed: ReplayedStates,
     pub(super) base: B,
 }
 
-impl<B: BaseRead> BaseRead for WithLog<B> {
+impl<B: BaseRead> BaseRead for BaseWithLog<B> {
     fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError> {
         match self.replayed.get(key) {
             None => self.base.get(key, value),
@@ -176,7 +177,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use fogfun_core::state::key::Key;
-    use fogfun_store::Base;
+    use fogfun_store::BaseWriter;
     use fogfun_store::fake::base::SimBase;
     use fogfun_store::fake::disk::SimDisk;
 
@@ -219,7 +220,7 @@ mod tests {
                 expected.remove(&key);
             }
         }
-        let with_log = WithLog { replayed, base };
+        let with_log = BaseWithLog { replayed, base };
         let mut value = Vec::new();
         for number in 0..1_100 {
             let key = key(number);

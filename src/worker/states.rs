@@ -9,28 +9,28 @@ use fogfun_core::limits::SizeLimits;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
-use fogfun_core::state::key::{Key, Kind, address_prefix};
+use fogfun_core::state::key::{Key, KeyKind, address_prefix};
 use fogfun_core::state::value::encode_state;
 use fogfun_core::value::Address;
 use fogfun_core::value::payload::Payload;
 use smol_str::SmolStr;
 
 use super::WORKING;
-use super::table::{Entries, Table, read_state};
+use super::table::{CachedTable, Entries, read_state};
 
 #[derive(Default, Debug)]
-pub(crate) struct States {
-    states: Vec<State>,
+pub(crate) struct StateCache {
+    states: Vec<CachedState>,
 }
 
 #[derive(Debug)]
-struct State {
+struct CachedState {
     name: SmolStr,
-    content: Content,
+    content: CachedContent,
 }
 
 #[derive(Debug)]
-enum Content {
+enum CachedContent {
     Unread,
     /// The entry with the empty subkey, if it exists. A persisted value has no other entries.
     Value {
@@ -39,19 +39,19 @@ enum Content {
         written: Epoch,
         heap_bytes: usize,
     },
-    Table(Box<Table>),
+    Table(Box<CachedTable>),
 }
 
 /// The stored entries that clearing a state must delete. They are read in advance, so that applying effects
 /// cannot fail.
 #[derive(Default)]
-pub(crate) struct Deletes {
+pub(crate) struct EntriesToDelete {
     subkeys: Vec<(SmolStr, Vec<Payload>)>,
     /// The memory that the deletes take until they are folded.
     pub(crate) bytes: usize,
 }
 
-impl States {
+impl StateCache {
     /// Prepares to clear a state by listing its entries in `deletes`. Stops and returns false once the
     /// deletes exceed `bytes_max`.
     pub(crate) fn prepare_clear(
@@ -59,7 +59,7 @@ impl States {
         address: &Address,
         base: &dyn BaseRead,
         name: &str,
-        deletes: &mut Deletes,
+        deletes: &mut EntriesToDelete,
         bytes_max: usize,
     ) -> Result<bool, BaseError> {
         if deletes.subkeys.iter().all(|(listed, _)| listed != name) {
@@ -70,7 +70,7 @@ impl States {
         Ok(deletes.bytes <= bytes_max)
     }
 
-    pub(crate) fn delete(&mut self, address: &Address, deletes: Deletes) {
+    pub(crate) fn delete(&mut self, address: &Address, deletes: EntriesToDelete) {
         for (name, subkeys) in deletes.subkeys {
             let table = self.state(&name).table(address);
             subkeys.into_iter().for_each(|subkey| table.set(subkey, None, WORKING));
@@ -98,7 +98,7 @@ impl States {
         let mut expiring = 0;
         let id = address.id();
         let function_type = address.function_type().as_str();
-        for State { name, content } in &mut self.states {
+        for CachedState { name, content } in &mut self.states {
             let mut write = |subkey: &[u8], value: Option<&StateValue>| {
                 let key = Key::State { id, function_type, name, subkey };
                 expiring += usize::from(value.is_some_and(|value| value.expires_at_ms.is_some()));
@@ -108,12 +108,12 @@ impl States {
                 }
             };
             match content {
-                Content::Value { value, written, .. } if *written == WORKING => {
+                CachedContent::Value { value, written, .. } if *written == WORKING => {
                     *written = epoch;
                     write(&[], value.as_ref());
                 }
-                Content::Table(table) => table.cut(epoch, write),
-                Content::Value { .. } | Content::Unread => {}
+                CachedContent::Table(table) => table.cut(epoch, write),
+                CachedContent::Value { .. } | CachedContent::Unread => {}
             }
         }
         expiring
@@ -124,11 +124,13 @@ impl States {
         &'a self,
         mut visit: impl FnMut(&str, &mut dyn Iterator<Item = (&'a [u8], Option<&'a StateValue>)>),
     ) {
-        for State { name, content } in &self.states {
+        for CachedState { name, content } in &self.states {
             match content {
-                Content::Value { value, .. } => visit(name, &mut std::iter::once((&[][..], value.as_ref()))),
-                Content::Table(table) => visit(name, &mut table.changes()),
-                Content::Unread => {}
+                CachedContent::Value { value, .. } => {
+                    visit(name, &mut std::iter::once((&[][..], value.as_ref())))
+                }
+                CachedContent::Table(table) => visit(name, &mut table.changes()),
+                CachedContent::Unread => {}
             }
         }
     }
@@ -136,18 +138,18 @@ impl States {
     /// Whether the base may lack the newest value of an entry.
     pub(crate) fn is_newer(&self, name: &str, subkey: &[u8], folded: Epoch) -> bool {
         self.states.iter().filter(|state| state.name == name).any(|state| match &state.content {
-            Content::Value { written, .. } => *written > folded,
-            Content::Table(table) => table.is_newer(subkey, folded),
-            Content::Unread => false,
+            CachedContent::Value { written, .. } => *written > folded,
+            CachedContent::Table(table) => table.is_newer(subkey, folded),
+            CachedContent::Unread => false,
         })
     }
 
     /// Whether all states may be evicted, given that the base holds every epoch up to `folded`.
     pub(crate) fn is_evictable(&self, folded: Epoch) -> bool {
         self.states.iter().all(|state| match &state.content {
-            Content::Value { written, .. } => *written <= folded,
-            Content::Table(table) => table.is_folded(folded),
-            Content::Unread => true,
+            CachedContent::Value { written, .. } => *written <= folded,
+            CachedContent::Table(table) => table.is_folded(folded),
+            CachedContent::Unread => true,
         })
     }
 
@@ -161,7 +163,7 @@ impl States {
     /// Evicts the table entries that the base holds. This is possible even while the address is busy.
     pub(crate) fn shed(&mut self, folded: Epoch) {
         for state in &mut self.states {
-            if let Content::Table(table) = &mut state.content {
+            if let CachedContent::Table(table) = &mut state.content {
                 table.shed(folded);
             }
         }
@@ -169,9 +171,9 @@ impl States {
 
     pub(crate) fn is_dirty(&self) -> bool {
         self.states.iter().any(|state| match &state.content {
-            Content::Value { written, .. } => *written == WORKING,
-            Content::Table(table) => table.is_dirty(),
-            Content::Unread => false,
+            CachedContent::Value { written, .. } => *written == WORKING,
+            CachedContent::Table(table) => table.is_dirty(),
+            CachedContent::Unread => false,
         })
     }
 
@@ -179,57 +181,57 @@ impl States {
         match &self.states[..] {
             // Fast path: most addresses have one state, and each invocation calls this several times.
             [only] => only.memory_bytes(),
-            all => all.iter().map(State::memory_bytes).sum(),
+            all => all.iter().map(CachedState::memory_bytes).sum(),
         }
     }
 
     pub(crate) fn assert_sum(&self) {
         for state in &self.states {
-            if let Content::Table(table) = &state.content {
+            if let CachedContent::Table(table) = &state.content {
                 table.assert_sum();
             }
         }
     }
 
     #[inline]
-    fn state(&mut self, name: &str) -> &mut State {
+    fn state(&mut self, name: &str) -> &mut CachedState {
         let index = self.states.iter().position(|state| state.name == name).unwrap_or_else(|| {
             self.states.reserve_exact(1);
-            self.states.push(State { name: name.into(), content: Content::Unread });
+            self.states.push(CachedState { name: name.into(), content: CachedContent::Unread });
             self.states.len() - 1
         });
         &mut self.states[index]
     }
 }
 
-impl State {
+impl CachedState {
     fn is_value(&self, subkey: &[u8]) -> bool {
-        subkey.is_empty() && !matches!(self.content, Content::Table(_))
+        subkey.is_empty() && !matches!(self.content, CachedContent::Table(_))
     }
 
     fn set_value(&mut self, value: Option<StateValue>, written: Epoch) {
         let heap_bytes = value.as_ref().map_or(0, StateValue::heap_bytes);
-        self.content = Content::Value { value, written, heap_bytes };
+        self.content = CachedContent::Value { value, written, heap_bytes };
     }
 
     /// Returns the state as a table, in which a value becomes the entry with the empty subkey.
-    fn table(&mut self, address: &Address) -> &mut Table {
-        if !matches!(self.content, Content::Table(_)) {
-            let mut table = Table::new(address_prefix(Kind::State, address, Some(&self.name)));
-            if let Content::Value { value, written, .. } = &mut self.content {
+    fn table(&mut self, address: &Address) -> &mut CachedTable {
+        if !matches!(self.content, CachedContent::Table(_)) {
+            let mut table = CachedTable::new(address_prefix(KeyKind::State, address, Some(&self.name)));
+            if let CachedContent::Value { value, written, .. } = &mut self.content {
                 table.set(Payload::EMPTY, value.take(), *written);
             }
-            self.content = Content::Table(Box::new(table));
+            self.content = CachedContent::Table(Box::new(table));
         }
-        let Content::Table(table) = &mut self.content else { unreachable!("made a table above") };
+        let CachedContent::Table(table) = &mut self.content else { unreachable!("made a table above") };
         table
     }
 
     fn memory_bytes(&self) -> usize {
         let heap_bytes = match &self.content {
-            Content::Value { heap_bytes, .. } => *heap_bytes,
-            Content::Table(table) => table.memory_bytes(),
-            Content::Unread => 0,
+            CachedContent::Value { heap_bytes, .. } => *heap_bytes,
+            CachedContent::Table(table) => table.memory_bytes(),
+            CachedContent::Unread => 0,
         };
         size_of::<Self>() + heap_bytes
     }
@@ -237,7 +239,7 @@ impl State {
 
 /// A running invocation's view of its address's states.
 pub(crate) struct StateView<'a> {
-    pub(crate) states: &'a mut States,
+    pub(crate) states: &'a mut StateCache,
     pub(crate) address: &'a Address,
     pub(crate) base: &'a dyn BaseRead,
     pub(crate) now_ms: u64,
@@ -290,14 +292,14 @@ impl StateAccess for StateView<'_> {
         let state = self.states.state(name);
         if !subkey.is_empty() {
             state.table(self.address);
-        } else if matches!(state.content, Content::Unread) {
-            let key = address_prefix(Kind::State, self.address, Some(name));
+        } else if matches!(state.content, CachedContent::Unread) {
+            let key = address_prefix(KeyKind::State, self.address, Some(name));
             state.set_value(read_state(self.base, &key, self.scratch)?, Epoch(0));
         }
         let found = match &mut state.content {
-            Content::Value { value, .. } => value.as_ref(),
-            Content::Table(table) => table.get(self.base, subkey, self.scratch)?,
-            Content::Unread => unreachable!("loaded above"),
+            CachedContent::Value { value, .. } => value.as_ref(),
+            CachedContent::Table(table) => table.get(self.base, subkey, self.scratch)?,
+            CachedContent::Unread => unreachable!("loaded above"),
         };
         let found = found.filter(|value| !value.is_expired(self.now_ms));
         if let Some(value) = found {

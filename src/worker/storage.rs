@@ -20,12 +20,12 @@ use fogfun_core::value::key_group::KeyGroup;
 
 use super::damage::SurvivingEntries;
 use super::overlay::Overlay;
-use super::replayed_states::{ReplayedStates, WithLog};
-use super::states::{SizeCheck, StateView, States};
+use super::replayed_states::{BaseWithLog, ReplayedStates};
+use super::states::{SizeCheck, StateCache, StateView};
 use super::{GroupSet, WorkerConfig};
 
 pub(super) struct Storage<B> {
-    states: WithLog<B>,
+    states: BaseWithLog<B>,
     overlay: Overlay,
     scratch: Vec<u8>,
     /// The size of the memory account, which bounds a whole read of a table.
@@ -44,7 +44,7 @@ impl<B: BaseRead> Storage<B> {
         let mut owned = GroupSet::default();
         let is_owned = |group: &KeyGroup| config.placement.owner(*group) == config.index;
         KeyGroup::all().filter(is_owned).for_each(|group| owned.insert(group));
-        let states = WithLog { replayed: ReplayedStates::default(), base };
+        let states = BaseWithLog { replayed: ReplayedStates::default(), base };
         let arrivals = vec![0; KEY_GROUPS.into()];
         let account_bytes = config.limits.memory_bytes;
         Self {
@@ -68,7 +68,7 @@ impl<B: BaseRead> Storage<B> {
 
     /// The stored states, from the replayed log and the LMDB base. An instance in memory may have newer
     /// values.
-    pub(super) fn states(&self) -> &WithLog<B> {
+    pub(super) fn states(&self) -> &BaseWithLog<B> {
         &self.states
     }
 
@@ -80,7 +80,7 @@ impl<B: BaseRead> Storage<B> {
     pub(super) fn view<'a>(
         &'a mut self,
         address: &'a Address,
-        states: &'a mut States,
+        states: &'a mut StateCache,
         now_ms: u64,
         sizes: SizeLimits,
     ) -> StateView<'a> {

@@ -19,7 +19,7 @@ use super::damage::damaged;
 pub(super) type Entries = BTreeMap<Payload, StateValue>;
 
 #[derive(Default, Debug)]
-pub(super) struct Table {
+pub(super) struct CachedTable {
     /// The common prefix of the entries' keys.
     prefix: Vec<u8>,
     changes: BTreeMap<Payload, ChangedEntry>,
@@ -48,7 +48,7 @@ struct TableCopy {
     bytes_max: usize,
 }
 
-impl Table {
+impl CachedTable {
     pub(super) fn new(prefix: Vec<u8>) -> Self {
         Self { prefix, ..Self::default() }
     }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use fogfun::state::base::BaseRead;
 use fogfun::state::key::Key;
-use fogfun::store::Base;
+use fogfun::store::BaseWriter;
 use fogfun_disk::base::LmdbBase;
 
 use crate::support;

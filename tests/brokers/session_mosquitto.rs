@@ -18,8 +18,8 @@ use fogfun::mqtt::client::session::{
 };
 use fogfun::mqtt::codec::{self, Connect, Filter, Packet, Publish, RetainHandling};
 use fogfun::mqtt::config::{
-    Broker, EgressConfig, Format, IdSource, Protocol, Qos, Retained, Role, SessionConfig, Subscription,
-    TopicPattern,
+    BrokerConfig, EgressConfig, IdSource, PayloadFormat, Protocol, Qos, RetainedPolicy, Role, SessionConfig,
+    Subscription, TopicPattern,
 };
 use fogfun::mqtt::topic::{check_topic_name, refused_character};
 use fogfun::state::epoch::Epoch;
@@ -36,7 +36,7 @@ const RECORDS: usize = 2000;
 fn config(name: &'static str, protocol: Protocol, role: Role) -> Arc<SessionConfig> {
     Arc::new(SessionConfig {
         name: TypeName::from_static(name),
-        broker: Broker {
+        broker: BrokerConfig {
             host: "127.0.0.1".into(),
             port: 0,
             protocol,
@@ -284,8 +284,8 @@ fn relay(protocol: Protocol) {
     let subscription = Subscription {
         pattern,
         qos: Qos::ExactlyOnce,
-        retained: Retained::Taken,
-        format: Format::Raw,
+        retained: RetainedPolicy::Taken,
+        format: PayloadFormat::Raw,
         value_type: None,
         targets: vec![],
         method: None,
@@ -298,7 +298,7 @@ fn relay(protocol: Protocol) {
         topic: None,
         qos: Qos::ExactlyOnce,
         retain: false,
-        format: Format::Raw,
+        format: PayloadFormat::Raw,
         home_assistant: Vec::new(),
         give_up_after: None,
         spacing: Duration::ZERO,

@@ -9,7 +9,7 @@ mod storage;
 mod tables;
 mod twins;
 
-use fogfun::compute::helper::Provider as _;
+use fogfun::compute::helper::FunctionSource as _;
 use fogfun::module::{Application, Specification};
 use fogfun::objects::prelude::*;
 use fogfun::{Module, StatefulFunction};

@@ -13,7 +13,7 @@ use allocation_counter::{AllocationInfo, measure};
 use bed::{Bed, Plan, application, publish};
 use bytes::BytesMut;
 use embassy_time::Duration;
-use fogfun::journal::{Entry, GapCause};
+use fogfun::journal::{GapCause, JournalEntry};
 use fogfun::journal_files::recording::Recording;
 use fogfun::module::BoardProfile;
 use fogfun::mqtt::config::Qos;
@@ -215,11 +215,11 @@ fn the_journal_packs_a_block_without_holding_its_decoded_entries() {
     let mut recording = Recording::new(0..=u64::MAX);
     let packing = measure(|| {
         for unix_ms in 0..ENTRIES {
-            recording.push(&Entry::gap(unix_ms, unix_ms, GapCause::Overload));
+            recording.push(&JournalEntry::gap(unix_ms, unix_ms, GapCause::Overload));
         }
         recording.save(&mut std::io::sink()).unwrap();
     });
-    let decoded_bytes = ENTRIES * size_of::<Entry>() as u64;
+    let decoded_bytes = ENTRIES * size_of::<JournalEntry>() as u64;
     println!("{ENTRIES} entries of {decoded_bytes} bytes: {packing:?}");
     assert!(packing.bytes_max < decoded_bytes / 2);
 }

@@ -7,14 +7,18 @@ use fogfun::host::node::snapshot::IncomingSnapshot;
 use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::{FrameBuilder, take_record};
 use fogfun::state::key::{Direction, Key};
-use fogfun::store::part::Part;
-use fogfun::store::{Compression, LogEntry, Store, StoreLimits};
+use fogfun::store::part::BaseChunk;
+use fogfun::store::{CompressionMode, LogEntry, Store, StoreLimits};
 use fogfun::store::{LogFill, StoreCommand, StoreEvent};
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
 
-const LIMITS: StoreLimits =
-    StoreLimits { segment_bytes: 8192, log_bytes_max: 100_000, fold_keys: 10, compression: Compression::Lz4 };
+const LIMITS: StoreLimits = StoreLimits {
+    segment_bytes: 8192,
+    log_bytes_max: 100_000,
+    fold_keys: 10,
+    compression: CompressionMode::Lz4,
+};
 
 /// The entropy for a new store's identity. It uses all 64 bits.
 const IDENTITY: u64 = 0xbdd7_3226_2feb_6e95;
@@ -128,7 +132,7 @@ fn a_snapshot_of_version_1_is_read_as_ever() {
     let incoming = IncomingSnapshot::open(&mut input).unwrap();
     assert_eq!((incoming.head.identity, incoming.mark.entry), (0x08d5_97ac_0905_cd10, 2));
     let mut ids = Vec::new();
-    let mut take = |_: &[u8], part: &Part| {
+    let mut take = |_: &[u8], part: &BaseChunk| {
         let mut rest = &part.records[..];
         while let Some((key, _)) = take_record(&mut rest) {
             if let Some(Key::State { id, .. }) = Key::decode(key) {

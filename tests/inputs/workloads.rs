@@ -2,7 +2,7 @@
 //!
 //! One seed is enough for `cargo test`. The simulator's own tests in `tests/run-slow` take many.
 
-use fogfun::sim::workload::{Case, Workload};
+use fogfun::sim::workload::{SimulationCase, Workload};
 
 /// A seed that neither `.ci/run simulator` nor the golden runs have.
 const SEED: u64 = 1_000;
@@ -20,7 +20,7 @@ fn three_boards_count_each_record_once() {
 fn holds(workloads: &[Workload], boards: usize) {
     let mut crashes = 0;
     for &workload in workloads {
-        let case = Case { boards, ..Case::new(workload, SEED) };
+        let case = SimulationCase { boards, ..SimulationCase::new(workload, SEED) };
         let passed = case.run().unwrap_or_else(|error| panic!("{}: {error}", workload.name()));
         crashes += passed.counts.crashes;
     }

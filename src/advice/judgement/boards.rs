@@ -311,18 +311,18 @@ mod tests {
     use fogfun_core::admin::reasons::OTHER_KEY;
     use serde_json::{Value, json};
 
-    use super::super::{Judgement, judge};
+    use super::super::{HealthReport, judge};
     use super::*;
 
-    fn of(cluster: Value) -> Judgement {
+    fn of(cluster: Value) -> HealthReport {
         judge(&json!({ "node": { "cluster": cluster } }).into(), 0)
     }
 
-    fn with(boards: Value) -> Judgement {
+    fn with(boards: Value) -> HealthReport {
         of(json!({ "serves": "attic", "majority": 2, "boards": boards, "away": ["cellar"] }))
     }
 
-    fn only(judgement: &Judgement) -> &str {
+    fn only(judgement: &HealthReport) -> &str {
         let [problem] = &judgement.problems[..] else { panic!("{judgement:?}") };
         &problem.text
     }

@@ -156,7 +156,7 @@ mod tests {
     use super::super::judge;
     use super::*;
 
-    fn judged(serving: bool, boards: &[(&str, Option<&str>, Option<u64>)]) -> super::super::Judgement {
+    fn judged(serving: bool, boards: &[(&str, Option<&str>, Option<u64>)]) -> super::super::HealthReport {
         let board = |(name, fault, away_ms): &(&str, Option<&str>, Option<u64>)| {
             let faults: Vec<Value> =
                 fault.iter().map(|kind| json!({ "kind": kind, "text": "log-1: no space" })).collect();

@@ -108,13 +108,13 @@ mod tests {
     use fogfun_core::admin::AlarmKind;
     use serde_json::{Value, json};
 
-    use crate::judgement::{Judgement, judge};
+    use crate::judgement::{HealthReport, judge};
 
-    fn judged(connection: &str, flink: Value) -> Judgement {
+    fn judged(connection: &str, flink: Value) -> HealthReport {
         judged_at(60_000, connection, flink)
     }
 
-    fn judged_at(runtime_ms: u64, connection: &str, flink: Value) -> Judgement {
+    fn judged_at(runtime_ms: u64, connection: &str, flink: Value) -> HealthReport {
         let connector = json!({ "name": "fogfun/flink", "connection": connection, "flink": flink });
         let node = json!({ "serving": true, "runtime_ms": runtime_ms });
         judge(&json!({ "node": node, "workers": [{ "sessions": [connector] }] }).into(), 0)

@@ -128,12 +128,12 @@ mod tests {
     use fogfun_core::admin::AlarmKind;
     use serde_json::{Value, json};
 
-    use crate::judgement::{Judgement, judge};
+    use crate::judgement::{HealthReport, judge};
 
     const STALLED: &str = "Stalled: 1 problem needs attention";
 
     /// Judges a node with one session at the runtime time 100 s.
-    fn judged(mut node: Value, mut connector: Value) -> Judgement {
+    fn judged(mut node: Value, mut connector: Value) -> HealthReport {
         node["serving"] = true.into();
         node["runtime_ms"] = 100_000.into();
         node["control"]["epoch_committed"] = 1.into();
@@ -144,7 +144,7 @@ mod tests {
         judge(&json!({ "node": node, "workers": [{ "sessions": [connector] }] }).into(), 0)
     }
 
-    fn kinds(judgement: &Judgement) -> Vec<AlarmKind> {
+    fn kinds(judgement: &HealthReport) -> Vec<AlarmKind> {
         judgement.problems.iter().map(|problem| problem.kind).collect()
     }
 

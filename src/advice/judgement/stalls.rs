@@ -97,7 +97,7 @@ mod tests {
 
     use super::*;
     use crate::health_check::{FailedCheck, check};
-    use crate::judgement::{Judgement, judge};
+    use crate::judgement::{HealthReport, judge};
 
     /// A node at the runtime time 100 s, with one worker for each endpoint.
     fn status(mut node: Value, endpoints: &[Value]) -> Status {
@@ -108,7 +108,7 @@ mod tests {
         json!({ "node": node, "workers": workers }).into()
     }
 
-    fn judged(endpoints: &[Value]) -> Judgement {
+    fn judged(endpoints: &[Value]) -> HealthReport {
         judge(&status(json!({}), endpoints), 0)
     }
 

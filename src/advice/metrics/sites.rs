@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use super::{Exporter, Labels};
-use crate::sites::{Health, Site};
+use crate::sites::{SiteHealth, SiteSummary};
 
 impl Exporter<'_> {
-    pub(super) fn counts_of_sites(&mut self, sites: &[Site<'_>]) {
-        let mut counts = Health::ALL.into_iter().map(|health| {
+    pub(super) fn counts_of_sites(&mut self, sites: &[SiteSummary<'_>]) {
+        let mut counts = SiteHealth::ALL.into_iter().map(|health| {
             let count = sites.iter().filter(|site| site.health() == health).count();
             (vec![("health", health.as_str().to_owned())], count as f64)
         });
         self.family("fogfun_sites", "Sites by their health.", &mut counts);
     }
 
-    pub(super) fn each_site(&mut self, sites: &[Site<'_>]) {
+    pub(super) fn each_site(&mut self, sites: &[SiteSummary<'_>]) {
         let help = "1, with the site's health and the versions that it has reported.";
         self.family("fogfun_site_info", help, &mut sites.iter().map(|site| (info(site), 1.0)));
         for (name, value, help) in VALUES {
@@ -28,7 +28,7 @@ impl Exporter<'_> {
 }
 
 /// A metric's name, the function that reads its value from a site, and its help text.
-type SiteMetric<T> = (&'static str, fn(&Site<'_>) -> T, &'static str);
+type SiteMetric<T> = (&'static str, fn(&SiteSummary<'_>) -> T, &'static str);
 
 #[rustfmt::skip]
 const VALUES: [SiteMetric<Option<u64>>; 4] = [
@@ -44,11 +44,11 @@ const KINDS: [SiteMetric<Vec<String>>; 2] = [
     ("fogfun_site_alarms", |of| of.report.iter().flat_map(|it| &it.0.alarms).map(|it| it.kind.to_string()).collect(), "The alarms in the site's last report, by kind."),
 ];
 
-fn labels(site: &Site<'_>) -> Labels {
+fn labels(site: &SiteSummary<'_>) -> Labels {
     vec![("site", site.name.to_owned())]
 }
 
-fn info(site: &Site<'_>) -> Labels {
+fn info(site: &SiteSummary<'_>) -> Labels {
     let report = site.report.map(|(report, _)| report);
     let mut labels = labels(site);
     labels.push(("health", site.health().as_str().to_owned()));
@@ -57,7 +57,7 @@ fn info(site: &Site<'_>) -> Labels {
     labels
 }
 
-fn counted(site: &Site<'_>, kinds: Vec<String>) -> Vec<(Labels, f64)> {
+fn counted(site: &SiteSummary<'_>, kinds: Vec<String>) -> Vec<(Labels, f64)> {
     let mut counts = BTreeMap::<String, f64>::new();
     for kind in kinds {
         *counts.entry(kind).or_default() += 1.0;

@@ -11,7 +11,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Stdio;
 
-use fogfun_module::{App, BuiltIn};
+use fogfun_module::{BuiltIn, PythonApp};
 
 pub(super) use self::project::Project;
 #[cfg(feature = "tools")]
@@ -122,7 +122,7 @@ fn cargo_run(directory: &Path) -> std::process::Command {
 fn binds_no_function(module: Option<&Path>) -> bool {
     let Ok(file) = ModuleFile::read(&BuiltIn::default(), module) else { return false };
     let mut uncommented = file.text.lines().filter_map(|line| line.split('#').next());
-    uncommented.all(|line| App::is_missing_in(line) && !line.contains(".v1/ingress"))
+    uncommented.all(|line| PythonApp::is_missing_in(line) && !line.contains(".v1/ingress"))
 }
 
 /// Whether the module works without any Rust code. The stock binary runs such a module itself, without cargo.

@@ -17,11 +17,11 @@ const FUNCTION_ATTRIBUTES: [&str; 2] = ["#[function(", "objects::function("];
 
 pub(in crate::cli) struct Project {
     /// The crate in the project's folder, and then the others. Empty if that folder has no manifest.
-    crates: Vec<Crate>,
+    crates: Vec<ApplicationCrate>,
 }
 
 #[derive(Default)]
-struct Crate {
+struct ApplicationCrate {
     directory: PathBuf,
     manifest: Manifest,
     /// The folder of the workspace's manifest.
@@ -82,7 +82,7 @@ impl Project {
         while let Some(directory) = unread.pop() {
             let is_new = directory.join(MANIFEST).canonicalize().is_ok_and(|real| seen.insert(real));
             if is_new {
-                let found = Crate::read(directory);
+                let found = ApplicationCrate::read(directory);
                 unread.extend_from_slice(&found.parts);
                 crates.push(found);
             }
@@ -128,12 +128,12 @@ impl Project {
     }
 
     /// The other crates that depend on FogFun. Only these can define objects.
-    fn libraries(&self) -> impl Iterator<Item = &Crate> {
+    fn libraries(&self) -> impl Iterator<Item = &ApplicationCrate> {
         self.crates.iter().skip(1).filter(|it| it.depends_on_fogfun)
     }
 }
 
-impl Crate {
+impl ApplicationCrate {
     fn read(directory: PathBuf) -> Self {
         let Some(manifest) = Manifest::read(&directory) else {
             // A mistake in the manifest must not hide the crate's objects. Cargo will report it.

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use fogfun_advice::copies::{BoardCopy, copies};
-use fogfun_advice::judgement::{Judgement, Problem, judge};
+use fogfun_advice::copies::{ReplicaSummary, copies};
+use fogfun_advice::judgement::{HealthReport, Problem, judge};
 use fogfun_core::admin::Status;
 use fogfun_core::admin::backups::{self, BackupStatus};
 use fogfun_core::admin::status::HostStatus;
@@ -11,7 +11,7 @@ use fogfun_process::clock::wall_ms;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::cli::terminal::{Colour, put, size};
+use crate::cli::terminal::{ColourMode, put, size};
 use crate::cli::words::{count, duration};
 use crate::cli::{Exit, Failure, arguments, ask, print, status};
 
@@ -22,7 +22,7 @@ const UP_TO_DATE: &str = "standby, up to date (standby, has everything)";
 /// The state of a board. Its keyword in the JSON must not change, because scripts wait for it.
 #[derive(Serialize, Clone, Copy)]
 #[serde(rename_all = "kebab-case")]
-enum State {
+enum BoardState {
     Unreachable,
     Active,
     CannotWrite,
@@ -34,8 +34,8 @@ enum State {
     UpToDate,
 }
 
-impl State {
-    fn of(copy: &BoardCopy, all: &[BoardCopy]) -> Self {
+impl BoardState {
+    fn of(copy: &ReplicaSummary, all: &[ReplicaSummary]) -> Self {
         if copy.away_ms.is_some() {
             Self::Unreachable
         } else if copy.serves {
@@ -68,7 +68,7 @@ pub(super) fn show(arguments: &arguments::ClusterStatus) -> Result<Exit, Failure
     Ok(exit_of(&status.node, &copies, &judgement))
 }
 
-fn exit_of(node: &HostStatus, copies: &[BoardCopy], judgement: &Judgement) -> Exit {
+fn exit_of(node: &HostStatus, copies: &[ReplicaSummary], judgement: &HealthReport) -> Exit {
     let Some(cluster) = &node.cluster else {
         return if node.serving { Exit::Done } else { Exit::Failed };
     };
@@ -81,10 +81,10 @@ fn exit_of(node: &HostStatus, copies: &[BoardCopy], judgement: &Judgement) -> Ex
     }
 }
 
-fn json_of(node: &HostStatus, copies: &[BoardCopy], judgement: &Judgement) -> Value {
-    let board = |copy: &BoardCopy| {
+fn json_of(node: &HostStatus, copies: &[ReplicaSummary], judgement: &HealthReport) -> Value {
+    let board = |copy: &ReplicaSummary| {
         let mut board = json!(copy);
-        board["state"] = json!(State::of(copy, copies));
+        board["state"] = json!(BoardState::of(copy, copies));
         board
     };
     let cluster = node.cluster.clone().unwrap_or_default();
@@ -98,19 +98,19 @@ fn json_of(node: &HostStatus, copies: &[BoardCopy], judgement: &Judgement) -> Va
     })
 }
 
-fn print_text(status: &Status, copies: &[BoardCopy], judgement: &Judgement, data: &Path) {
+fn print_text(status: &Status, copies: &[ReplicaSummary], judgement: &HealthReport, data: &Path) {
     let Some(cluster) = &status.node.cluster else {
         return print("This board is not part of a cluster.");
     };
     let version = copies.iter().find(|copy| copy.is_here).and_then(|copy| copy.version.as_deref());
-    let row = |copy: &BoardCopy| {
+    let row = |copy: &ReplicaSummary| {
         [copy.name.clone(), describe(copy, copies, version)].into_iter().chain(copy.computes.clone())
     };
     let mut rows: Vec<Vec<_>> = copies.iter().map(|copy| row(copy).collect()).collect();
     rows.extend(
         cluster.joining.iter().map(|name| vec![name.clone(), "joining, receiving a copy".to_owned()]),
     );
-    let lines = status::answer(judgement, data, usize::MAX, size().0, Colour::choose());
+    let lines = status::answer(judgement, data, usize::MAX, size().0, ColourMode::choose());
     put(&format!("{}\n", lines.join("\n")));
     // The table is empty, and not printed, while the boards have not formed a cluster yet.
     if !rows.is_empty() {
@@ -128,20 +128,20 @@ fn print_text(status: &Status, copies: &[BoardCopy], judgement: &Judgement, data
 
 /// Describes a board's state for the table. Adds the board's FogFun version if it differs from `version`,
 /// which is the version of the queried board.
-fn describe(copy: &BoardCopy, copies: &[BoardCopy], version: Option<&str>) -> String {
+fn describe(copy: &ReplicaSummary, copies: &[ReplicaSummary], version: Option<&str>) -> String {
     let away = duration(copy.away_ms.unwrap_or(0));
-    let state = match State::of(copy, copies) {
-        State::Unreachable if copy.heard_by.is_empty() => format!("unreachable for {away}"),
-        State::Unreachable => {
+    let state = match BoardState::of(copy, copies) {
+        BoardState::Unreachable if copy.heard_by.is_empty() => format!("unreachable for {away}"),
+        BoardState::Unreachable => {
             format!("unreachable from here for {away}, but reached by {}", copy.heard_by.join(", "))
         }
-        State::Active => "active".to_owned(),
-        State::CannotWrite => "standby, cannot write".to_owned(),
-        State::CannotServe => "standby, cannot serve".to_owned(),
-        State::Faulty => copy.flaw.unwrap_or_default().to_owned(),
-        State::Behind => format!("standby, {} behind", count(copy.lacks, "epoch")),
-        State::Unknown => format!("{UP_TO_DATE}, unless an unreachable board has more"),
-        State::UpToDate => UP_TO_DATE.to_owned(),
+        BoardState::Active => "active".to_owned(),
+        BoardState::CannotWrite => "standby, cannot write".to_owned(),
+        BoardState::CannotServe => "standby, cannot serve".to_owned(),
+        BoardState::Faulty => copy.flaw.unwrap_or_default().to_owned(),
+        BoardState::Behind => format!("standby, {} behind", count(copy.lacks, "epoch")),
+        BoardState::Unknown => format!("{UP_TO_DATE}, unless an unreachable board has more"),
+        BoardState::UpToDate => UP_TO_DATE.to_owned(),
     };
     match &copy.version {
         Some(other) if Some(&other[..]) != version => format!("{state}, has version {other}"),
@@ -171,10 +171,15 @@ mod tests {
 
     #[test]
     fn a_row_says_what_is_special_about_a_board() {
-        let away = BoardCopy { away_ms: Some(60_000), version: Some("1".to_owned()), ..BoardCopy::default() };
-        let heard = BoardCopy { heard_by: vec!["attic".to_owned()], ..away.clone() };
-        let newer = BoardCopy { serves: true, version: Some("2".to_owned()), ..BoardCopy::default() };
-        let copies = [away, heard, newer, BoardCopy::default()];
+        let away = ReplicaSummary {
+            away_ms: Some(60_000),
+            version: Some("1".to_owned()),
+            ..ReplicaSummary::default()
+        };
+        let heard = ReplicaSummary { heard_by: vec!["attic".to_owned()], ..away.clone() };
+        let newer =
+            ReplicaSummary { serves: true, version: Some("2".to_owned()), ..ReplicaSummary::default() };
+        let copies = [away, heard, newer, ReplicaSummary::default()];
         let describe = copies.each_ref().map(|copy| describe(copy, &copies, Some("1")));
         assert_eq!(
             describe,
@@ -189,26 +194,27 @@ mod tests {
 
     #[test]
     fn each_state_keeps_its_keyword() {
-        let standby = BoardCopy::default;
+        let standby = ReplicaSummary::default;
         let cases = [
-            (BoardCopy { away_ms: Some(1), serves: true, ..standby() }, "unreachable"),
-            (BoardCopy { serves: true, ..standby() }, "active"),
-            (BoardCopy { keeps_no_copy: true, lacks: 500, ..standby() }, "cannot-write"),
-            (BoardCopy { cannot_serve: true, ..standby() }, "cannot-serve"),
-            (BoardCopy { flaw: Some("has a different state"), ..standby() }, "faulty"),
-            (BoardCopy { lacks: 500, ..standby() }, "behind"),
+            (ReplicaSummary { away_ms: Some(1), serves: true, ..standby() }, "unreachable"),
+            (ReplicaSummary { serves: true, ..standby() }, "active"),
+            (ReplicaSummary { keeps_no_copy: true, lacks: 500, ..standby() }, "cannot-write"),
+            (ReplicaSummary { cannot_serve: true, ..standby() }, "cannot-serve"),
+            (ReplicaSummary { flaw: Some("has a different state"), ..standby() }, "faulty"),
+            (ReplicaSummary { lacks: 500, ..standby() }, "behind"),
             (standby(), "up-to-date"),
         ];
         let all = cases.clone().map(|(copy, _)| copy);
         for (copy, keyword) in cases {
-            assert_eq!(json!(State::of(&copy, &all)), keyword);
+            assert_eq!(json!(BoardState::of(&copy, &all)), keyword);
         }
     }
 
     #[test]
     fn without_an_active_board_a_standby_may_lack_commits() {
-        let copies = [BoardCopy::default(), BoardCopy { away_ms: Some(1), ..BoardCopy::default() }];
-        assert_eq!(json!(State::of(&copies[0], &copies)), "unknown");
+        let copies =
+            [ReplicaSummary::default(), ReplicaSummary { away_ms: Some(1), ..ReplicaSummary::default() }];
+        assert_eq!(json!(BoardState::of(&copies[0], &copies)), "unknown");
         assert!(describe(&copies[0], &copies, None).ends_with("unless an unreachable board has more"));
     }
 }

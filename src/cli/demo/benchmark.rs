@@ -21,7 +21,7 @@ pub(super) struct Benchmark {
 }
 
 #[derive(Serialize, Debug)]
-pub(super) struct Figures {
+pub(super) struct BenchmarkResult {
     pub(super) keeps_up: bool,
     events_per_second: u64,
     delay_median_us: u64,
@@ -49,12 +49,12 @@ impl Benchmark {
 
     /// Computes the figures, after `sent` events were sent within `time` to the node with the process id
     /// `pid`.
-    pub(super) fn finish(mut self, sent: u64, time: Duration, pid: Option<u32>) -> Figures {
+    pub(super) fn finish(mut self, sent: u64, time: Duration, pid: Option<u32>) -> BenchmarkResult {
         self.delays_us.sort_unstable();
         let last = self.delays_us.len().saturating_sub(1);
         let percentile = |percent: usize| self.delays_us.get(last * percent / 100).copied().unwrap_or(0);
         let cpu_ms = pid.and_then(usage::cpu_ms);
-        Figures {
+        BenchmarkResult {
             keeps_up: self.delays_us.len() as u64 == sent && percentile(99) <= micros(DELAY_MAX),
             events_per_second: sent / time.as_secs(),
             delay_median_us: percentile(50),
@@ -67,7 +67,7 @@ impl Benchmark {
     }
 }
 
-impl Figures {
+impl BenchmarkResult {
     pub(super) fn words(&self) -> String {
         let [median, p99, longest] = [self.delay_median_us, self.delay_p99_us, self.delay_max_us]
             .map(|delay_us| format!("{:.1} ms", delay_us as f64 / 1e3));
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     /// Measures a minute of a board that takes `per_round` for the readings of two fridges.
-    fn figures(per_round: Duration, sent: u64) -> Figures {
+    fn figures(per_round: Duration, sent: u64) -> BenchmarkResult {
         let mut benchmark = Benchmark::new(2);
         let mut free_at = Duration::ZERO;
         for round in 0..1_200 {

@@ -17,12 +17,12 @@ const TOLERANCE: f64 = 1e-6;
 #[derive(Debug, Default)]
 pub(super) struct EventAccounting {
     fridges: BTreeMap<String, FridgeAccount>,
-    repeats: Repeats,
-    pub(super) totals: Totals,
+    repeats: DuplicateFilter,
+    pub(super) totals: EventTotals,
 }
 
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(super) struct Totals {
+pub(super) struct EventTotals {
     pub(super) sent: u64,
     pub(super) counted: u64,
     /// The number of results that are missing from a fridge's sequence 1, 2, 3 … and never arrived later.
@@ -52,7 +52,7 @@ pub(super) struct FridgeAccount {
 }
 
 #[derive(Debug, Default)]
-struct Repeats {
+struct DuplicateFilter {
     order: VecDeque<String>,
     known: BTreeSet<String>,
 }
@@ -94,7 +94,7 @@ impl EventAccounting {
     }
 }
 
-impl Totals {
+impl EventTotals {
     pub(super) fn is_balanced(&self) -> bool {
         let faults = [self.lost, self.doubled, self.out_of_order, self.wrong];
         self.sent > 0 && self.sent == self.counted && faults == [0; 4]
@@ -102,7 +102,7 @@ impl Totals {
 }
 
 impl FridgeAccount {
-    fn on_statistics(&mut self, statistics: Statistics, totals: &mut Totals) {
+    fn on_statistics(&mut self, statistics: Statistics, totals: &mut EventTotals) {
         let number = statistics.count;
         let known = self.statistics.count;
         // A count that is not the newest either fills a gap or is a duplicate.
@@ -140,7 +140,7 @@ impl FridgeAccount {
     }
 
     /// Checks the sequence "alarm 1", "all clear 1", "alarm 2" and so on.
-    fn on_alarm(&mut self, payload: &[u8], totals: &mut Totals) {
+    fn on_alarm(&mut self, payload: &[u8], totals: &mut EventTotals) {
         let text = String::from_utf8_lossy(payload);
         let head = text.split(':').next().unwrap_or_default();
         let turn = if self.is_alarmed {
@@ -160,7 +160,7 @@ impl FridgeAccount {
     }
 }
 
-impl Repeats {
+impl DuplicateFilter {
     fn is_repeat(&mut self, message_id: &str) -> bool {
         if !self.known.insert(message_id.to_owned()) {
             return true;
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     /// Returns the totals after `sent` readings (1.0, 2.0, …) and results with the counts `numbers`.
-    fn totals_of(sent: u64, numbers: &[u64]) -> Totals {
+    fn totals_of(sent: u64, numbers: &[u64]) -> EventTotals {
         let mut books = EventAccounting::default();
         for number in 1..=sent {
             books.on_sent("a", number as f64);

@@ -14,7 +14,7 @@ use fogfun_mqtt::codec::{self, Connect, Filter, Packet, Publish, RetainHandling}
 use fogfun_mqtt::config::{Protocol, Qos};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-pub(super) struct Client {
+pub(super) struct DemoClient {
     id: &'static str,
     /// The listener port of each board. The client connects to the first, and rotates the list on a failure.
     ports: VecDeque<u16>,
@@ -39,7 +39,7 @@ struct Connection {
     is_accepted: bool,
 }
 
-impl Client {
+impl DemoClient {
     pub(super) fn new(id: &'static str, ports: VecDeque<u16>) -> Self {
         Self {
             id,

@@ -26,7 +26,7 @@ const NAMES: [&str; 12] = [
 ];
 
 #[derive(Debug)]
-pub(super) struct Fridges {
+pub(super) struct SimulatedFridges {
     random: Rng,
     fridges: Vec<SimulatedFridge>,
 }
@@ -39,7 +39,7 @@ pub(super) struct SimulatedFridge {
     pub(super) open_seconds: f64,
 }
 
-impl Fridges {
+impl SimulatedFridges {
     pub(super) fn new(count: usize, seed: u64) -> Self {
         let mut random = Rng::with_seed(seed);
         let fridges = (0..count).map(|index| SimulatedFridge {
@@ -103,8 +103,8 @@ mod tests {
 
     #[test]
     fn fridges_have_names_of_their_own_and_repeat_from_their_seed() {
-        let mut one = Fridges::new(30, 7);
-        let mut other = Fridges::new(30, 7);
+        let mut one = SimulatedFridges::new(30, 7);
+        let mut other = SimulatedFridges::new(30, 7);
         let names: std::collections::BTreeSet<&str> =
             one.all().iter().map(|fridge| fridge.name.as_str()).collect();
         assert_eq!(names.len(), 30);
@@ -112,14 +112,15 @@ mod tests {
             one.advance(0.05);
             other.advance(0.05);
         }
-        let readings =
-            |fridges: &Fridges| fridges.all().iter().map(SimulatedFridge::reading).collect::<Vec<_>>();
+        let readings = |fridges: &SimulatedFridges| {
+            fridges.all().iter().map(SimulatedFridge::reading).collect::<Vec<_>>()
+        };
         assert_eq!(readings(&one), readings(&other));
     }
 
     #[test]
     fn some_get_warm_and_all_stay_between_inside_and_room() {
-        let mut fridges = Fridges::new(8, 3);
+        let mut fridges = SimulatedFridges::new(8, 3);
         let mut warmest = f64::MIN;
         for _ in 0..1000 {
             fridges.advance(0.05);

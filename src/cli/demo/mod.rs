@@ -77,7 +77,7 @@ struct DemoPlan {
     /// The size of the cluster, or 1.
     boards: usize,
     qos: Qos,
-    style: screen::Style,
+    style: screen::OutputStyle,
     /// Whether the node keeps running after the demo has printed its verdict, so that the user can explore
     /// the live page.
     stays: bool,
@@ -113,7 +113,7 @@ impl DemoPlan {
         let qos = Qos::from_number(options.qos).filter(|qos| *qos != Qos::AtMostOnce);
         let qos = qos.ok_or_else(|| format!("--qos {}: must be 1 or 2", options.qos))?;
 
-        let style = screen::Style::choose(options);
+        let style = screen::OutputStyle::choose(options);
         Ok(Self {
             time: Duration::from_secs(seconds),
             fridges,
@@ -123,7 +123,7 @@ impl DemoPlan {
             style,
             stays: !options.benchmark
                 && options.seconds.is_none()
-                && matches!(style, screen::Style::Table(_)),
+                && matches!(style, screen::OutputStyle::Table(_)),
             is_benchmark: options.benchmark,
         })
     }

@@ -29,12 +29,12 @@ const LOG_LINES: usize = 12;
 /// The node's processes and directory. Dropping this value kills the processes and removes the directory.
 pub(super) struct NodeProcesses {
     directory: PathBuf,
-    boards: Vec<Board>,
+    boards: Vec<DemoBoard>,
     /// Sockets that keep other programs from getting a board's ports while it is dead.
     reserved: Vec<OwnedFd>,
 }
 
-struct Board {
+struct DemoBoard {
     data: PathBuf,
     /// The port of the listener.
     port: u16,
@@ -59,7 +59,7 @@ impl NodeProcesses {
         for (number, arguments) in (1..).zip(arguments) {
             let data = node.directory.join(format!("data{number}"));
             let port = reserve(&mut node.reserved)?;
-            node.boards.push(Board { data, port, arguments, child: None });
+            node.boards.push(DemoBoard { data, port, arguments, child: None });
         }
         Ok(node)
     }
@@ -161,7 +161,7 @@ impl NodeProcesses {
     }
 }
 
-impl Board {
+impl DemoBoard {
     fn serves(&self) -> bool {
         self.status().is_some_and(|status| status.node.serving)
     }

@@ -3,23 +3,23 @@
 use std::time::{Duration, Instant};
 
 use super::super::arguments::Demo;
-use super::super::terminal::{self, Colour, put};
-use super::table::{self, View};
+use super::super::terminal::{self, ColourMode, put};
+use super::table::{self, TableView};
 
 /// The redraw interval: short enough to look live, long enough to read the numbers.
 const TABLE_PERIOD: Duration = Duration::from_millis(200);
 const LINE_PERIOD: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Style {
-    Table(Colour),
+pub(super) enum OutputStyle {
+    Table(ColourMode),
     Lines,
     /// Prints only the final result.
     Json,
 }
 
 pub(super) struct Screen {
-    style: Style,
+    style: OutputStyle,
     /// The number of table lines on the terminal.
     drawn: usize,
     /// The sums of the last progress line. A line that would repeat them is left out.
@@ -27,7 +27,7 @@ pub(super) struct Screen {
     due: Instant,
 }
 
-impl Style {
+impl OutputStyle {
     /// Chooses the style from the options and the capabilities of standard output.
     pub(super) fn choose(options: &Demo) -> Self {
         if options.json {
@@ -35,14 +35,14 @@ impl Style {
         } else if options.plain || !terminal::can_draw() {
             Self::Lines
         } else {
-            Self::Table(Colour::choose())
+            Self::Table(ColourMode::choose())
         }
     }
 }
 
 impl Screen {
-    pub(super) fn new(style: Style) -> Self {
-        if matches!(style, Style::Table(_)) {
+    pub(super) fn new(style: OutputStyle) -> Self {
+        if matches!(style, OutputStyle::Table(_)) {
             // Hides the cursor, which would flicker.
             put("\x1b[?25l");
         }
@@ -50,39 +50,39 @@ impl Screen {
     }
 
     pub(super) fn is_due(&self) -> bool {
-        self.style != Style::Json && self.due <= Instant::now()
+        self.style != OutputStyle::Json && self.due <= Instant::now()
     }
 
-    pub(super) fn show(&mut self, view: &View<'_>) {
+    pub(super) fn show(&mut self, view: &TableView<'_>) {
         match self.style {
-            Style::Table(colour) => {
+            OutputStyle::Table(colour) => {
                 let lines = table::lines(view, colour);
                 put(&terminal::redraw(&lines, self.drawn));
                 self.drawn = lines.len();
                 self.due = Instant::now() + TABLE_PERIOD;
             }
-            Style::Lines => {
+            OutputStyle::Lines => {
                 if view.sums != self.printed_sums {
                     put(&format!("{}\n", table::timed(view.elapsed, &view.sums)));
                     self.printed_sums.clone_from(&view.sums);
                 }
                 self.due = Instant::now() + LINE_PERIOD;
             }
-            Style::Json => {}
+            OutputStyle::Json => {}
         }
     }
 
     /// Prints `news` as a line if the style is `Lines`. The live table shows it at its next redraw instead.
     pub(super) fn add_news(&self, news: &str) {
-        if self.style == Style::Lines {
+        if self.style == OutputStyle::Lines {
             put(&format!("{news}\n"));
         }
     }
 
     pub(super) fn finish(&self, words: &str, json: &serde_json::Value) {
         match self.style {
-            Style::Json => put(&format!("{json}\n")),
-            Style::Table(_) | Style::Lines => self.print(words),
+            OutputStyle::Json => put(&format!("{json}\n")),
+            OutputStyle::Table(_) | OutputStyle::Lines => self.print(words),
         }
     }
 
@@ -93,7 +93,7 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        if matches!(self.style, Style::Table(_)) {
+        if matches!(self.style, OutputStyle::Table(_)) {
             put("\x1b[?25h");
         }
     }

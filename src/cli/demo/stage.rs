@@ -13,13 +13,13 @@ use smol::stream::StreamExt;
 use super::super::Exit;
 use super::super::words::{count, grouped};
 use super::DemoPlan;
-use super::benchmark::{Benchmark, Figures};
+use super::benchmark::{Benchmark, BenchmarkResult};
 use super::books::EventAccounting;
-use super::client::Client;
-use super::fridges::{Fridges, READING_PERIOD};
+use super::client::DemoClient;
+use super::fridges::{READING_PERIOD, SimulatedFridges};
 use super::node::{NodeProcesses, STOP_TIMEOUT};
 use super::screen::Screen;
-use super::table::{ROWS_MAX, View, timed};
+use super::table::{ROWS_MAX, TableView, timed};
 
 /// The longest delay from a burst of readings to a kill. It is short, so that the node is killed while it
 /// processes the burst.
@@ -73,13 +73,13 @@ pub(super) fn play(plan: &DemoPlan) -> Result<Exit, DemoError> {
 struct DemoLoop<'a> {
     plan: &'a DemoPlan,
     /// The one client that publishes for all fridges.
-    publisher: Client,
-    subscriber: Client,
+    publisher: DemoClient,
+    subscriber: DemoClient,
     signals: Signals,
     node: NodeProcesses,
     /// The URL of the live page.
     page: Option<String>,
-    fridges: Fridges,
+    fridges: SimulatedFridges,
     books: EventAccounting,
     screen: Screen,
     news: Vec<String>,
@@ -98,7 +98,7 @@ struct DemoLoop<'a> {
     stopped_with: Option<String>,
     /// Set while a benchmark runs, and then replaced by its figures.
     benchmark: Option<Benchmark>,
-    figures: Option<Figures>,
+    figures: Option<BenchmarkResult>,
 }
 
 /// A node that has been started and has not yet sent a record.
@@ -118,18 +118,18 @@ impl<'a> DemoLoop<'a> {
         // With several boards, the two clients begin at different ones.
         let mut ports: VecDeque<u16> = node.ports().collect();
         ports.rotate_left(1);
-        let mut subscriber = Client::new("demo-subscriber", ports);
+        let mut subscriber = DemoClient::new("demo-subscriber", ports);
         subscriber.subscribe("fridge/+/statistics");
         subscriber.subscribe("fridge/+/alarm");
 
         Ok(Self {
             plan,
-            publisher: Client::new("demo-fridges", node.ports().collect()),
+            publisher: DemoClient::new("demo-fridges", node.ports().collect()),
             subscriber,
             signals,
             node,
             page: None,
-            fridges: Fridges::new(plan.fridges, fastrand::u64(..)),
+            fridges: SimulatedFridges::new(plan.fridges, fastrand::u64(..)),
             books: EventAccounting::default(),
             screen: Screen::new(plan.style),
             news: Vec::new(),
@@ -297,7 +297,7 @@ impl<'a> DemoLoop<'a> {
             if until <= Instant::now() {
                 return Ok(());
             }
-            Client::wait([&self.publisher, &self.subscriber], until);
+            DemoClient::wait([&self.publisher, &self.subscriber], until);
         }
     }
 
@@ -386,7 +386,7 @@ impl<'a> DemoLoop<'a> {
         );
 
         let shown = self.fridges.all().iter().take(ROWS_MAX);
-        let view = View {
+        let view = TableView {
             title: format!(
                 "FogFun demo: {}, QoS {}, {process}",
                 count(self.plan.fridges as u64, "fridge"),

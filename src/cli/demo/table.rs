@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::super::terminal::{BOLD, Colour, FAINT, RED, YELLOW, paint};
+use super::super::terminal::{BOLD, ColourMode, FAINT, RED, YELLOW, paint};
 use super::super::words::grouped;
 use super::books::FridgeAccount;
 use super::fridge::Statistics;
@@ -13,7 +13,7 @@ pub(super) const ROWS_MAX: usize = 12;
 /// The number of recent events shown under the table.
 pub(super) const NEWS_MAX: usize = 5;
 
-pub(super) struct View<'a> {
+pub(super) struct TableView<'a> {
     pub(super) title: String,
     /// The URL of the live page, while a node serves it.
     pub(super) page: Option<&'a str>,
@@ -25,7 +25,7 @@ pub(super) struct View<'a> {
     pub(super) news: &'a [String],
 }
 
-pub(super) fn lines(view: &View<'_>, colour: Colour) -> Vec<String> {
+pub(super) fn lines(view: &TableView<'_>, colour: ColourMode) -> Vec<String> {
     // The URL has its own line, because a line that wraps would break the redrawing.
     let page = view.page.map(|page| format!("live at {page}")).unwrap_or_default();
     let mut lines = vec![paint(&view.title, BOLD, colour), page, String::new()];
@@ -52,7 +52,7 @@ pub(super) fn timed(elapsed: Duration, text: &str) -> String {
     format!("{:>5.1} s  {text}", elapsed.as_secs_f64())
 }
 
-fn line_of(fridge: &SimulatedFridge, account: &FridgeAccount, colour: Colour) -> String {
+fn line_of(fridge: &SimulatedFridge, account: &FridgeAccount, colour: ColourMode) -> String {
     let Statistics { count, minimum, mean, maximum, .. } = account.statistics;
     let door = format!("{:<6}", if fridge.is_open() { "open" } else { "closed" });
     let door = paint(&door, if fridge.is_open() { YELLOW } else { FAINT }, colour);
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn columns_line_up_without_colours_and_fit_a_terminal() {
         let rows = [row("bar", 7, false), row("kitchen", 12_345, true)];
-        let view = View {
+        let view = TableView {
             title: "FogFun demo: 200 fridges, QoS 2, 5 of 5 boards running".to_owned(),
             page: Some("http://127.0.0.1:8094/"),
             rows: rows.iter().map(|(fridge, account)| (fridge, account)).collect(),
@@ -91,7 +91,7 @@ mod tests {
             sums: String::new(),
             news: &[],
         };
-        let lines = lines(&view, Colour::Off);
+        let lines = lines(&view, ColourMode::Off);
         assert_eq!(lines[3], "fridge       door      now  readings  lowest    mean highest  alarms");
         assert_eq!(lines[4], "bar          closed   12.3         7     3.9    4.57    12.3       1");
         assert_eq!(
@@ -104,8 +104,8 @@ mod tests {
     #[test]
     fn colours_change_no_letter() {
         let (fridge, account) = row("bar", 7, true);
-        let bare = line_of(&fridge, &account, Colour::Off);
-        let mut coloured = line_of(&fridge, &account, Colour::On);
+        let bare = line_of(&fridge, &account, ColourMode::Off);
+        let mut coloured = line_of(&fridge, &account, ColourMode::On);
         for code in ["\x1b[1;31m", "\x1b[33m", "\x1b[2m", "\x1b[0m"] {
             coloured = coloured.replace(code, "");
         }

@@ -14,12 +14,12 @@ use fogfun_core::admin::{Rename, Status};
 use fogfun_module::Specification;
 
 use super::application::values::StoredSettings;
-use super::application::{Application, Origin};
+use super::application::{Application, VersionSource};
 use super::board::calls::ScriptCall;
 use super::board::facts::{BoardFacts, newest};
 use super::board::ssh::Ssh;
-use super::settings::Settings;
-use super::settings::membership::Membership;
+use super::settings::DeploySettings;
+use super::settings::membership::SiteMembership;
 use super::versions::{BinaryComparison, RollbackCandidate, VersionSlot};
 use crate::cli::Failure;
 use crate::cli::temporary::TemporaryDirectory;
@@ -34,14 +34,14 @@ const OTHER_BINARY: &str = "The previous version's binary contains a different o
 /// A version of the application that was fetched from a board, and unpacked into a temporary directory.
 pub(crate) struct PackedVersion {
     directory: TemporaryDirectory,
-    origin: Origin,
+    origin: VersionSource,
     kept_version: Option<String>,
 }
 
 impl PackedVersion {
     pub(super) fn previous(ssh: &Ssh, boards: &[BoardFacts]) -> Result<Self, Failure> {
         let (board, kept) = choose(boards)?;
-        let mut previous = Self::fetch(ssh, board, kept.slot, Origin::Previous)?;
+        let mut previous = Self::fetch(ssh, board, kept.slot, VersionSource::Previous)?;
         previous.kept_version = previous.path("app/Cargo.toml").exists().then_some(kept.version);
         let running = newest(boards).and_then(|board| board.deployed.module.as_deref());
         match refusal_of_renames(&previous.text("app/module.yaml"), running.unwrap_or_default()) {
@@ -55,13 +55,18 @@ impl PackedVersion {
         let found = newest(boards).and_then(|board| Some((board, board.version.clone()?)));
         match found {
             Some((board, version)) if boards.iter().all(|other| other.version == board.version) => {
-                Self::fetch(ssh, board, VersionSlot::Current, Origin::Running { version })
+                Self::fetch(ssh, board, VersionSlot::Current, VersionSource::Running { version })
             }
             _ => Err("Not all boards run the same version. Run `fogfun deploy` first.".into()),
         }
     }
 
-    fn fetch(ssh: &Ssh, board: &BoardFacts, slot: VersionSlot, origin: Origin) -> Result<Self, Failure> {
+    fn fetch(
+        ssh: &Ssh,
+        board: &BoardFacts,
+        slot: VersionSlot,
+        origin: VersionSource,
+    ) -> Result<Self, Failure> {
         let packed = Self { directory: TemporaryDirectory::guarded()?, origin, kept_version: None };
         let archive = packed.path("archive.tar.gz");
         fs::write(&archive, ssh.fetch(&board.login, &ScriptCall::Pack(slot))?)?;
@@ -81,7 +86,7 @@ impl PackedVersion {
     /// are not rolled back.
     pub(super) fn application(
         &self,
-        settings: &Settings,
+        settings: &DeploySettings,
         remembered: &StoredSettings,
         boards: &[BoardFacts],
     ) -> Result<Application, Failure> {
@@ -97,7 +102,7 @@ impl PackedVersion {
             origin: self.origin.clone(),
             kept_version: self.kept_version.clone(),
             variables: old.variables,
-            membership: Membership::parse(&(self.text("deployed") + &self.text("app/.deployed"))),
+            membership: SiteMembership::parse(&(self.text("deployed") + &self.text("app/.deployed"))),
             snapshots: if settings.unsets_snapshots() { None } else { remembered.snapshots.clone() },
             ..Application::default()
         };

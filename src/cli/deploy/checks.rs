@@ -4,20 +4,20 @@ use fogfun_core::admin::wording::shell_quoted;
 
 use super::application::Application;
 use super::application::outline::ModuleSummary;
-use super::application::release::{ARCHITECTURES, Files};
+use super::application::release::{ARCHITECTURES, ReleaseFiles};
 use super::application::sdk::PROTOBUF;
 use super::application::values::DEVICES_PASSWORD;
-use super::board::facts::{BoardFacts, Role};
+use super::board::facts::{BoardFacts, ClusterRole};
 use super::board::ssh::pasteable;
 use super::settings::env_file::{VARIABLES_FILE, Variables};
 use super::settings::site::{SETTINGS_FILE, Site};
-use super::settings::{SNAPSHOTS, Settings};
+use super::settings::{DeploySettings, SNAPSHOTS};
 use crate::cli::arguments::SNAPSHOT_INTERVAL_VARIABLE;
 
 pub(super) const SET_ASIDE: &str =
     "sudo systemctl disable --now fogfun && sudo mv /var/lib/fogfun /var/lib/fogfun.$(date +%s)";
 
-pub(super) struct Findings {
+pub(super) struct PreflightFindings {
     pub(super) problems: Vec<String>,
     /// The problems of a `--restore` whose remedy stops a node or removes its state. The user gets them only
     /// when nothing else prevents the restore.
@@ -25,13 +25,13 @@ pub(super) struct Findings {
 }
 
 pub(super) fn run(
-    settings: &Settings,
+    settings: &DeploySettings,
     application: &Application,
-    files: &Files,
+    files: &ReleaseFiles,
     boards: &[BoardFacts],
-) -> Findings {
+) -> PreflightFindings {
     let mut checks =
-        Checks { settings, application, files, boards, problems: Vec::new(), removals: Vec::new() };
+        PreflightChecks { settings, application, files, boards, problems: Vec::new(), removals: Vec::new() };
     checks.addresses();
     for board in boards {
         checks.machine(board);
@@ -42,13 +42,13 @@ pub(super) fn run(
         checks.cluster();
         checks.absence();
     }
-    Findings { problems: checks.problems, removals: checks.removals }
+    PreflightFindings { problems: checks.problems, removals: checks.removals }
 }
 
 /// Checks the application folder's environment variables, and that `--unset` names nothing that the folder
 /// would set again.
 pub(super) fn of_variables(
-    settings: &Settings,
+    settings: &DeploySettings,
     own: &Variables,
     has_file: &dyn Fn(&str) -> bool,
 ) -> Result<(), String> {
@@ -85,7 +85,7 @@ pub(super) fn of_variables(
 
 /// Returns an error text if a board was deployed as part of another site. A board that was deployed without a
 /// site may move to one once the top-level `deploy.conf` lists no boards (`has_home` is false).
-pub(super) fn of_site(settings: &Settings, has_home: bool, boards: &[BoardFacts]) -> Option<String> {
+pub(super) fn of_site(settings: &DeploySettings, has_home: bool, boards: &[BoardFacts]) -> Option<String> {
     if settings.allows_new_user {
         return None;
     }
@@ -109,7 +109,11 @@ pub(super) fn of_site(settings: &Settings, has_home: bool, boards: &[BoardFacts]
 
 /// Refuses a change of the MQTT user with which the node logs in at a named broker. At a hub, each user is a
 /// site, so the board would take over another site's sessions.
-pub(super) fn of_logins(settings: &Settings, running: &ModuleSummary, new: &ModuleSummary) -> Option<String> {
+pub(super) fn of_logins(
+    settings: &DeploySettings,
+    running: &ModuleSummary,
+    new: &ModuleSummary,
+) -> Option<String> {
     if settings.allows_new_user || settings.site.name.is_some() {
         return None;
     }
@@ -124,10 +128,10 @@ pub(super) fn of_logins(settings: &Settings, running: &ModuleSummary, new: &Modu
 }
 
 /// Collects the problems that prevent a deployment. Each back end passes its own limits and remedies.
-pub(crate) struct Checks<'c> {
-    pub(crate) settings: &'c Settings,
+pub(crate) struct PreflightChecks<'c> {
+    pub(crate) settings: &'c DeploySettings,
     pub(crate) application: &'c Application,
-    pub(crate) files: &'c Files,
+    pub(crate) files: &'c ReleaseFiles,
     pub(crate) boards: &'c [BoardFacts],
     problems: Vec<String>,
     removals: Vec<String>,
@@ -141,7 +145,7 @@ pub(crate) struct ReleaseAdvice {
     pub(crate) command: String,
 }
 
-impl<'c> Checks<'c> {
+impl<'c> PreflightChecks<'c> {
     /// Whether every board answered. Checks on the set of boards need that, or they would report a silent
     /// board as one that the user forgot to list.
     pub(crate) fn have_all_answered(&self) -> bool {
@@ -182,7 +186,7 @@ impl<'c> Checks<'c> {
         let is_of_broker =
             self.application.mosquitto.as_ref().is_some_and(|address| board.has_address(address));
         let gets_broker = is_of_broker && !board.has_broker(&self.application.name);
-        let is_new = board.node.role == Role::Stopped && !board.has_application();
+        let is_new = board.node.role == ClusterRole::Stopped && !board.has_application();
         for port in &board.ports {
             if is_new && self.application.ports.contains(port) || gets_broker && *port == 1883 {
                 let text = format!(
@@ -334,7 +338,7 @@ impl<'c> Checks<'c> {
         // member's.
         let is_member = |board: &&BoardFacts| {
             board.node.cluster.is_some()
-                || board.has_data && board.boards.is_some() && board.node.role == Role::Stopped
+                || board.has_data && board.boards.is_some() && board.node.role == ClusterRole::Stopped
         };
         if let Some(first) = boards.iter().find(is_member).or_else(|| lone.next()) {
             for board in lone {
@@ -395,7 +399,7 @@ impl<'c> Checks<'c> {
 }
 
 /// Returns the value of `--restore`, unless an interrupted run has restored that snapshot already.
-pub(super) fn pending_restore<'s>(settings: &'s Settings, boards: &[BoardFacts]) -> Option<&'s str> {
+pub(super) fn pending_restore<'s>(settings: &'s DeploySettings, boards: &[BoardFacts]) -> Option<&'s str> {
     let has_it = |board: &BoardFacts| board.restored == settings.restore && board.has_state(&settings.name);
     if boards.iter().any(has_it) { None } else { settings.restore.as_deref() }
 }

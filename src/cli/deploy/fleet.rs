@@ -9,12 +9,12 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-use super::board::password::Passwords;
+use super::board::password::SudoPasswords;
 use super::console::Console;
-use super::settings::Settings;
+use super::settings::DeploySettings;
 use super::settings::site::{SITES, Site};
 use super::side_by_side::side_by_side;
-use super::update::{self, Outcome};
+use super::update::{self, DeployOutcome};
 use crate::cli::arguments::Deploy;
 use crate::cli::{Exit, Failure, print};
 
@@ -28,9 +28,9 @@ pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
         && !arguments.all
     {
         return match update::run(site, arguments, Console::Output, Arc::default())? {
-            Outcome::Updated(exit) | Outcome::Unchanged(exit) => Ok(exit),
-            Outcome::Planned => Ok(Exit::Done),
-            Outcome::NoAnswer(why) => Err(why.into()),
+            DeployOutcome::Updated(exit) | DeployOutcome::Unchanged(exit) => Ok(exit),
+            DeployOutcome::Planned => Ok(Exit::Done),
+            DeployOutcome::NoAnswer(why) => Err(why.into()),
         };
     }
 
@@ -40,7 +40,7 @@ pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
     }
 
     let progress = Mutex::new(SiteScheduler::new(sites.len(), arguments));
-    let fleet = Fleet { sites: &sites, arguments, passwords, progress };
+    let fleet = FleetDeployment { sites: &sites, arguments, passwords, progress };
     if arguments.back {
         let is_well =
             |site: &Site| update::is_well(site, arguments, console_of(site), Arc::clone(&fleet.passwords));
@@ -62,7 +62,7 @@ pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
 fn failed_first(
     sites: &[Site],
     arguments: &Deploy,
-    passwords: &Arc<Passwords>,
+    passwords: &Arc<SudoPasswords>,
 ) -> Result<Vec<Site>, Failure> {
     let has_failed =
         |site: &Site| update::has_failed(site, arguments, console_of(site), Arc::clone(passwords));
@@ -107,14 +107,17 @@ fn select(arguments: &Deploy) -> Result<Vec<Site>, String> {
     }
     if !selected.is_empty() {
         for site in &selected {
-            require_own_boards(site, &Settings::read(site)?.boards, &all)?;
+            require_own_boards(site, &DeploySettings::read(site)?.boards, &all)?;
         }
         return Ok(selected);
     }
 
     let folder = Site::default();
-    let boards =
-        if arguments.boards.is_empty() { Settings::read(&folder)?.boards } else { arguments.boards.clone() };
+    let boards = if arguments.boards.is_empty() {
+        DeploySettings::read(&folder)?.boards
+    } else {
+        arguments.boards.clone()
+    };
     if boards.is_empty() && !all.is_empty() {
         return Err(format!("name the sites, or add --all. The sites are {}", Site::names().join(", ")));
     }
@@ -149,7 +152,7 @@ fn conflict(arguments: &Deploy) -> Option<&'static str> {
 fn require_own_boards(site: &Site, boards: &[String], all: &[Site]) -> Result<(), String> {
     let host = |login: &'_ str| login.rsplit('@').next().map(str::to_owned);
     for other in all.iter().filter(|other| *other != site) {
-        let theirs = Settings::read(other)?.boards;
+        let theirs = DeploySettings::read(other)?.boards;
         if let Some(login) = boards.iter().find(|login| theirs.iter().any(|it| host(it) == host(login))) {
             let folder = other.path("");
             return Err(format!(
@@ -166,14 +169,14 @@ fn console_of(site: &Site) -> Console {
     Console::Site(site.name.clone().unwrap_or_default())
 }
 
-struct Fleet<'f> {
+struct FleetDeployment<'f> {
     sites: &'f [Site],
     arguments: &'f Deploy,
-    passwords: Arc<Passwords>,
+    passwords: Arc<SudoPasswords>,
     progress: Mutex<SiteScheduler>,
 }
 
-impl Fleet<'_> {
+impl FleetDeployment<'_> {
     fn take_all(&self) {
         while self.take_one() {}
     }
@@ -184,10 +187,10 @@ impl Fleet<'_> {
         let site = &self.sites[at];
         let console = console_of(site);
         let outcome = update::run(site, self.arguments, console.clone(), Arc::clone(&self.passwords));
-        if let Err(Failure(_, why)) | Ok(Outcome::NoAnswer(why)) = &outcome {
+        if let Err(Failure(_, why)) | Ok(DeployOutcome::NoAnswer(why)) = &outcome {
             console.warn(why);
         }
-        self.progress().states[at] = State::Ended(outcome.map_err(|Failure(exit, _)| exit));
+        self.progress().states[at] = SiteProgress::Ended(outcome.map_err(|Failure(exit, _)| exit));
         true
     }
 
@@ -209,23 +212,26 @@ impl Fleet<'_> {
 
 /// Decides which site starts next. It is pure.
 struct SiteScheduler {
-    states: Vec<State>,
+    states: Vec<SiteProgress>,
     /// Whether a failure at one site keeps further sites from starting. False for a dry run, which changes
     /// nothing and so can list the problems of all sites.
     stops_at_failure: bool,
 }
 
-enum State {
+enum SiteProgress {
     Waiting,
     /// `--back` skips the site, because its version works while that of another site does not.
     Spared,
     Started,
-    Ended(Result<Outcome, Exit>),
+    Ended(Result<DeployOutcome, Exit>),
 }
 
 impl SiteScheduler {
     fn new(sites: usize, arguments: &Deploy) -> Self {
-        Self { states: (0..sites).map(|_| State::Waiting).collect(), stops_at_failure: !arguments.dry_run }
+        Self {
+            states: (0..sites).map(|_| SiteProgress::Waiting).collect(),
+            stops_at_failure: !arguments.dry_run,
+        }
     }
 
     /// Excludes the healthy sites from `--back`. If all are healthy, all are rolled back, because the user
@@ -233,7 +239,7 @@ impl SiteScheduler {
     fn spare(&mut self, are_well: &[bool]) {
         for (state, &is_well) in self.states.iter_mut().zip(are_well) {
             if is_well && are_well.contains(&false) {
-                *state = State::Spared;
+                *state = SiteProgress::Spared;
             }
         }
     }
@@ -242,35 +248,36 @@ impl SiteScheduler {
         if self.stops_at_failure && self.failure().is_some() {
             return None;
         }
-        let next = self.states.iter().position(|state| matches!(state, State::Waiting))?;
-        self.states[next] = State::Started;
+        let next = self.states.iter().position(|state| matches!(state, SiteProgress::Waiting))?;
+        self.states[next] = SiteProgress::Started;
         Some(next)
     }
 
     fn has_updated(&self) -> bool {
-        self.states.iter().any(|state| matches!(state, State::Ended(Ok(Outcome::Updated(_)))))
+        self.states.iter().any(|state| matches!(state, SiteProgress::Ended(Ok(DeployOutcome::Updated(_)))))
     }
 
     fn failure(&self) -> Option<Exit> {
         self.states.iter().find_map(|state| match state {
-            State::Ended(Err(exit)) => Some(*exit),
+            SiteProgress::Ended(Err(exit)) => Some(*exit),
             _ => None,
         })
     }
 
     fn exit(&self) -> Exit {
-        use Outcome::{Planned, Unchanged, Updated};
-        let is_well = |state: &State| {
+        use DeployOutcome::{Planned, Unchanged, Updated};
+        let is_well = |state: &SiteProgress| {
             matches!(
                 state,
-                State::Spared | State::Ended(Ok(Planned | Updated(Exit::Done) | Unchanged(Exit::Done)))
+                SiteProgress::Spared
+                    | SiteProgress::Ended(Ok(Planned | Updated(Exit::Done) | Unchanged(Exit::Done)))
             )
         };
         self.failure().unwrap_or(if self.states.iter().all(is_well) { Exit::Done } else { Exit::Degraded })
     }
 }
 
-impl State {
+impl SiteProgress {
     fn describe(&self, arguments: &Deploy) -> &'static str {
         let outcome = match self {
             Self::Ended(outcome) => outcome,
@@ -281,16 +288,18 @@ impl State {
             Self::Waiting | Self::Started => return "not started, because another site failed",
         };
         match outcome {
-            Ok(Outcome::Updated(Exit::Done)) if arguments.back => "went back",
-            Ok(Outcome::Updated(_)) if arguments.back => "went back, but its status shows a problem",
-            Ok(Outcome::Unchanged(Exit::Done)) if arguments.back => "runs its last working version already",
-            Ok(Outcome::Planned) if arguments.back => "would go back",
-            Ok(Outcome::Updated(Exit::Done)) => "updated",
-            Ok(Outcome::Updated(_)) => "updated, but its status shows a problem",
-            Ok(Outcome::Unchanged(Exit::Done)) => "has this version already",
-            Ok(Outcome::Unchanged(_)) => "has this version already, but its status shows a problem",
-            Ok(Outcome::Planned) => "would be updated",
-            Ok(Outcome::NoAnswer(_)) => "skipped, because it does not answer",
+            Ok(DeployOutcome::Updated(Exit::Done)) if arguments.back => "went back",
+            Ok(DeployOutcome::Updated(_)) if arguments.back => "went back, but its status shows a problem",
+            Ok(DeployOutcome::Unchanged(Exit::Done)) if arguments.back => {
+                "runs its last working version already"
+            }
+            Ok(DeployOutcome::Planned) if arguments.back => "would go back",
+            Ok(DeployOutcome::Updated(Exit::Done)) => "updated",
+            Ok(DeployOutcome::Updated(_)) => "updated, but its status shows a problem",
+            Ok(DeployOutcome::Unchanged(Exit::Done)) => "has this version already",
+            Ok(DeployOutcome::Unchanged(_)) => "has this version already, but its status shows a problem",
+            Ok(DeployOutcome::Planned) => "would be updated",
+            Ok(DeployOutcome::NoAnswer(_)) => "skipped, because it does not answer",
             Err(Exit::Degraded) => "failed: this version is installed, but does not work",
             Err(_) => "failed",
         }
@@ -302,22 +311,23 @@ mod tests {
     use super::*;
 
     /// Ends the first sites of four like this.
-    fn after(outcomes: Vec<Result<Outcome, Exit>>) -> SiteScheduler {
+    fn after(outcomes: Vec<Result<DeployOutcome, Exit>>) -> SiteScheduler {
         let mut progress =
-            SiteScheduler { states: (0..4).map(|_| State::Waiting).collect(), stops_at_failure: true };
+            SiteScheduler { states: (0..4).map(|_| SiteProgress::Waiting).collect(), stops_at_failure: true };
         for outcome in outcomes {
             let at = progress.start_next().unwrap();
-            progress.states[at] = State::Ended(outcome);
+            progress.states[at] = SiteProgress::Ended(outcome);
         }
         progress
     }
 
     #[test]
     fn only_an_update_that_works_lets_several_sites_follow() {
-        let quiet = || vec![Ok(Outcome::NoAnswer(String::new())), Ok(Outcome::Unchanged(Exit::Done))];
+        let quiet =
+            || vec![Ok(DeployOutcome::NoAnswer(String::new())), Ok(DeployOutcome::Unchanged(Exit::Done))];
         assert!(!after(quiet()).has_updated());
         assert_eq!(after(quiet()).start_next(), Some(2));
-        assert!(after(vec![Ok(Outcome::Updated(Exit::Done))]).has_updated());
+        assert!(after(vec![Ok(DeployOutcome::Updated(Exit::Done))]).has_updated());
     }
 
     #[test]
@@ -333,7 +343,7 @@ mod tests {
 
     #[test]
     fn no_site_starts_after_a_failure() {
-        let mut progress = after(vec![Ok(Outcome::Updated(Exit::Done)), Err(Exit::Failed)]);
+        let mut progress = after(vec![Ok(DeployOutcome::Updated(Exit::Done)), Err(Exit::Failed)]);
         assert_eq!((progress.start_next(), progress.exit()), (None, Exit::Failed));
     }
 }

@@ -42,18 +42,18 @@ use std::path::Path;
 
 use self::application::Application;
 use self::application::bundle::Bundle;
-use self::application::release::{Architecture, Files};
+use self::application::release::{Architecture, ReleaseFiles};
 use self::application::values::StoredSettings;
 use self::back::PackedVersion;
 use self::board::facts::BoardFacts;
 use self::board::ssh::{Ssh, SshError};
-use self::checks::Checks;
-use self::rollout::plan::{BackendHook, PlanInputs, Step};
+use self::checks::PreflightChecks;
+use self::rollout::plan::{BackendHook, PlanInputs, RolloutStep};
 use self::rollout::{HaltReason, Rollout};
-use self::service::Service;
-use self::settings::Settings;
+use self::service::ServiceBackend;
+use self::settings::DeploySettings;
 use self::settings::env_file::Variables;
-use self::swarm::Swarm;
+use self::swarm::SwarmBackend;
 use crate::cli::Failure;
 use crate::cli::arguments::Deploy;
 
@@ -68,8 +68,8 @@ pub(crate) enum BackendChoice {
 impl BackendChoice {
     pub(crate) fn backend(self) -> &'static dyn Backend {
         match self {
-            Self::Service => &Service,
-            Self::Swarm => &Swarm,
+            Self::Service => &ServiceBackend,
+            Self::Swarm => &SwarmBackend,
         }
     }
 
@@ -83,7 +83,7 @@ pub(crate) trait Backend {
     fn properties(&self) -> &'static BackendProperties;
 
     /// Returns why the arguments do not suit this back end.
-    fn mistake(&self, settings: &Settings, arguments: &Deploy) -> Option<&'static str>;
+    fn mistake(&self, settings: &DeploySettings, arguments: &Deploy) -> Option<&'static str>;
 
     /// Asks a board for further facts that could not be requested before its first survey was read.
     fn complete_survey(&self, ssh: &Ssh, board: &mut BoardFacts) -> Result<(), SshError>;
@@ -104,7 +104,7 @@ pub(crate) trait Backend {
     fn complete(
         &self,
         application: &mut Application,
-        settings: &Settings,
+        settings: &DeploySettings,
         before: &StoredSettings,
         boards: &[BoardFacts],
     );
@@ -114,7 +114,7 @@ pub(crate) trait Backend {
         &self,
         packed: &PackedVersion,
         application: &mut Application,
-        settings: &Settings,
+        settings: &DeploySettings,
         before: &StoredSettings,
         boards: &[BoardFacts],
     ) -> io::Result<()>;
@@ -124,20 +124,20 @@ pub(crate) trait Backend {
     fn build_of(&self, file: &Path, architecture: &Architecture, application: &Application)
     -> Option<String>;
 
-    fn check(&self, checks: &mut Checks<'_>);
+    fn check(&self, checks: &mut PreflightChecks<'_>);
 
     /// Adds this back end's files to a bundle that has the application, and sets the bundle's version.
     fn pack(
         &self,
         bundle: &mut Bundle,
-        settings: &Settings,
+        settings: &DeploySettings,
         application: &Application,
-        files: &Files,
+        files: &ReleaseFiles,
         boards: &[BoardFacts],
     ) -> Result<(), Failure>;
 
     /// Returns the steps that this back end adds to the plan in that phase.
-    fn steps(&self, phase: BackendHook, plan: &PlanInputs<'_>) -> Vec<Step>;
+    fn steps(&self, phase: BackendHook, plan: &PlanInputs<'_>) -> Vec<RolloutStep>;
 
     /// Returns a warning if the snapshot directory `place` may cause trouble on this board.
     fn warning_of_place(&self, place: &str, board: &BoardFacts) -> Option<String>;

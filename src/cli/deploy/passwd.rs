@@ -14,12 +14,12 @@ use super::BackendChoice;
 use super::application::outline::name_of;
 use super::application::users::UserList;
 use super::back::PackedVersion;
-use super::board::calls::{Change, ScriptCall};
+use super::board::calls::{BoardChange, ScriptCall};
 use super::board::facts::BoardFacts;
 use super::board::ssh::{ScriptStdin, Ssh};
 use super::console::Console;
-use super::on::address::{self, Address};
-use super::settings::Settings;
+use super::on::address::{self, BoardSelection};
+use super::settings::DeploySettings;
 use super::settings::site::{SETTINGS_FILE, Site};
 use super::source::ApplicationSource;
 use super::survey::BoardSurvey;
@@ -29,7 +29,7 @@ use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::{Exit, Failure, passwd, print_error};
 
 pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exit, Failure> {
-    let Address { settings, is_known, .. } = address::resolve(board)?;
+    let BoardSelection { settings, is_known, .. } = address::resolve(board)?;
     let ssh = Ssh::new(Some(settings.mode), Console::Errors, Arc::default())?;
     let survey = BoardSurvey::take(&ssh, &settings)?;
     require_boards(&settings, &survey)?;
@@ -49,7 +49,7 @@ pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exi
         for board in &survey.boards {
             ssh.step(
                 &board.login,
-                &ScriptCall::Change(Change::Users(&name)),
+                &ScriptCall::Change(BoardChange::Users(&name)),
                 ScriptStdin::Text(&list.text()),
             )?;
         }
@@ -96,7 +96,7 @@ fn update_folder(site: &Site, name: &str, of_boards: &UserList, changed_user: &s
 
 /// Fails if too few boards answer. For systemd services a majority is enough, because any later majority then
 /// includes a board with the newest list.
-fn require_boards(settings: &Settings, survey: &BoardSurvey) -> Result<(), Failure> {
+fn require_boards(settings: &DeploySettings, survey: &BoardSurvey) -> Result<(), Failure> {
     let count = settings.boards.len();
     let may_go_on = settings.mode.properties().reloads_users && survey.dead.len() <= count / 2;
     let missing_max = if may_go_on { survey.dead.len() } else { 0 };
@@ -128,7 +128,7 @@ fn find_list(name: &str, mode: BackendChoice, survey: &BoardSurvey) -> Result<Us
 
 fn deploy_again(
     ssh: &Ssh,
-    mut settings: Settings,
+    mut settings: DeploySettings,
     survey: &BoardSurvey,
     name: String,
     list: UserList,

@@ -14,14 +14,14 @@ use super::board::facts::BoardFacts;
 use super::board::place::{PathState, SnapshotPath};
 use super::board::ssh::{ScriptStdin, Ssh, StderrTarget};
 use super::checks::pending_restore;
-use super::settings::Settings;
+use super::settings::DeploySettings;
 use super::settings::site::Site;
 use super::shares::SnapshotShares;
 use super::survey::BoardSurvey;
 use crate::cli::Failure;
 use crate::cli::snapshot::{describe, names_in};
 
-pub(crate) enum Snapshot {
+pub(crate) enum SnapshotLocation {
     Here(PathBuf),
     /// A snapshot on the first board, or in a bucket. The first board verifies it.
     There(String),
@@ -30,10 +30,10 @@ pub(crate) enum Snapshot {
 /// Returns the snapshot that this run restores. Returns `None` too if a board has not answered.
 pub(super) fn find(
     ssh: &Ssh,
-    settings: &Settings,
+    settings: &DeploySettings,
     application: &Application,
     survey: &BoardSurvey,
-) -> Result<Option<Snapshot>, Failure> {
+) -> Result<Option<SnapshotLocation>, Failure> {
     let boards = &survey.boards;
     let Some(path) = pending_restore(settings, boards) else { return Ok(None) };
     if !survey.problems.is_empty() {
@@ -45,7 +45,7 @@ pub(super) fn find(
     let is_in_use = |board: &BoardFacts| {
         board.has_state(&settings.name) || board.node.status.is_some() || board.has_other_mode
     };
-    if let Snapshot::There(path) = &snapshot
+    if let SnapshotLocation::There(path) = &snapshot
         && boards.iter().any(is_in_use)
     {
         let description = if path.starts_with("s3://") {
@@ -105,10 +105,10 @@ fn locate(
     site: &Site,
     application: &Application,
     first: &BoardFacts,
-) -> Result<Snapshot, Failure> {
+) -> Result<SnapshotLocation, Failure> {
     let name = &application.name;
     if path.starts_with("s3://") {
-        return Ok(Snapshot::There(path.to_owned()));
+        return Ok(SnapshotLocation::There(path.to_owned()));
     }
     let paths = [format!("{}/{name}", path.trim_end_matches('/')), path.to_owned()];
     let here = paths.iter().map(|path| snapshots_here(path)).find(|files| !files.is_empty());
@@ -117,7 +117,7 @@ fn locate(
         let description = description_of(&mut input, file)?;
         ssh.console.say(&format!("\nThe snapshot is {file}:\n{description}"));
         require_own(&description, application)?;
-        return Ok(Snapshot::Here(file.into()));
+        return Ok(SnapshotLocation::Here(file.into()));
     }
     if !path.starts_with('/') {
         return Err(format!("--restore: there is no snapshot at {path}.").into());
@@ -133,7 +133,7 @@ fn locate(
         format!("--restore: neither this computer nor {login} has a snapshot at {path}. Is its disk mounted?")
     })?;
     ssh.console.say(&format!("\nThe snapshot is {file} on {login}."));
-    Ok(Snapshot::There(file.clone()))
+    Ok(SnapshotLocation::There(file.clone()))
 }
 
 /// Returns the newest snapshot, which is the last of `files`. Fails for a site if they come from several

@@ -15,7 +15,7 @@
 use super::board::facts::BoardFacts;
 use super::board::place::{PathState, SnapshotPath, named_directory};
 use super::board::ssh::{Ssh, SshError, pasteable};
-use super::settings::Settings;
+use super::settings::DeploySettings;
 use super::side_by_side::side_by_side;
 
 /// The boards that are to write snapshots into a directory, each with that directory.
@@ -31,7 +31,7 @@ impl<'s> SnapshotShares<'s> {
     }
 
     /// Returns why boards without state must not start.
-    pub(crate) fn refusal_of_first_start(&self, settings: &Settings) -> Option<String> {
+    pub(crate) fn refusal_of_first_start(&self, settings: &DeploySettings) -> Option<String> {
         if let Some(refusal) = self.refusal_of_failed(settings, |_| true) {
             return Some(refusal);
         }
@@ -58,7 +58,7 @@ impl<'s> SnapshotShares<'s> {
     }
 
     /// Returns why the running nodes must not be stopped.
-    pub(crate) fn refusal_of_restart(&self, settings: &Settings) -> Option<String> {
+    pub(crate) fn refusal_of_restart(&self, settings: &DeploySettings) -> Option<String> {
         if let Some(refusal) = self.refusal_of_failed(settings, |place| !self.is_in_use(place)) {
             return Some(refusal);
         }
@@ -79,7 +79,7 @@ impl<'s> SnapshotShares<'s> {
 
     fn refusal_of_failed(
         &self,
-        settings: &Settings,
+        settings: &DeploySettings,
         is_needed: impl Fn(&SnapshotPath) -> bool,
     ) -> Option<String> {
         let mut needed = self.0.iter().filter(|(_, place)| is_needed(place));
@@ -89,7 +89,7 @@ impl<'s> SnapshotShares<'s> {
     }
 
     /// Whether the board creates its directory if that is missing, and must be able to write there.
-    pub(crate) fn is_set_up_by(&self, board: &BoardFacts, settings: &Settings) -> bool {
+    pub(crate) fn is_set_up_by(&self, board: &BoardFacts, settings: &DeploySettings) -> bool {
         let Some(place) = self.of(board) else { return false };
         if board.deployed.snapshots.as_ref() == Some(&place.path)
             || matches!(place.condition, PathState::Failed(_))
@@ -106,7 +106,7 @@ impl<'s> SnapshotShares<'s> {
     }
 
     /// Whether `--snapshots` names the board's present directory again, which its mounted share lacks.
-    pub(crate) fn is_created_again_by(&self, board: &BoardFacts, settings: &Settings) -> bool {
+    pub(crate) fn is_created_again_by(&self, board: &BoardFacts, settings: &DeploySettings) -> bool {
         let Some(place) = self.of(board) else { return false };
         let is_present = board.deployed.snapshots.as_ref() == Some(&place.path);
         settings.names_snapshots
@@ -119,11 +119,11 @@ impl<'s> SnapshotShares<'s> {
         self.of(board).is_some_and(|place| place.has_dead_mount)
     }
 
-    pub(crate) fn warnings(&self, settings: &Settings) -> Vec<String> {
+    pub(crate) fn warnings(&self, settings: &DeploySettings) -> Vec<String> {
         self.0.iter().filter_map(|(board, place)| self.warning(board, place, settings)).collect()
     }
 
-    fn warning(&self, board: &BoardFacts, place: &SnapshotPath, settings: &Settings) -> Option<String> {
+    fn warning(&self, board: &BoardFacts, place: &SnapshotPath, settings: &DeploySettings) -> Option<String> {
         if let Some(failure) = place.failure(board) {
             let mut text = format!("warning: {failure} It writes no snapshots.");
             if place.blocks_start {

@@ -11,8 +11,8 @@ use super::application::values::{ACCESS_LIST, DEVICES_PASSWORD, StoredSettings};
 use super::back::PackedVersion;
 use super::board::facts::newest;
 use super::checks;
-use super::settings::Settings;
-use super::settings::membership::Membership;
+use super::settings::DeploySettings;
+use super::settings::membership::SiteMembership;
 use super::survey::BoardSurvey;
 use crate::cli::Failure;
 
@@ -29,7 +29,7 @@ pub(crate) struct ApplicationSource {
 }
 
 impl ApplicationSource {
-    pub(crate) fn of_folder(settings: &Settings, survey: &BoardSurvey) -> Result<Self, Failure> {
+    pub(crate) fn of_folder(settings: &DeploySettings, survey: &BoardSurvey) -> Result<Self, Failure> {
         let remembered = StoredSettings::remembered(settings.mode, &survey.boards)?;
         let mut of_site = settings.site.own_names()?;
         // The first `deploy` creates the devices' password file. Listing it among the site's own files would
@@ -57,13 +57,13 @@ impl ApplicationSource {
         let is_of_broker = |name: &str| settings.mode.properties().offers_broker && name == ACCESS_LIST;
         kept.files.retain(|name, _| application.outline.is_secret(name) || is_of_broker(name));
         of_site.extend(missing.into_iter().filter(|name| kept.has(name)));
-        application.membership = Membership { site: Some(settings.site.clone()), own: of_site };
+        application.membership = SiteMembership { site: Some(settings.site.clone()), own: of_site };
         Ok(Self { application, remembered, kept, packed: None })
     }
 
     pub(crate) fn of_boards(
         packed: PackedVersion,
-        settings: &Settings,
+        settings: &DeploySettings,
         survey: &BoardSurvey,
     ) -> Result<Self, Failure> {
         let remembered = StoredSettings::remembered(settings.mode, &survey.boards)?;

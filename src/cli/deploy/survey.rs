@@ -6,7 +6,7 @@ use super::application::outline::ModuleSummary;
 use super::board::calls::ScriptCall;
 use super::board::facts::{BoardFacts, active, newest};
 use super::board::ssh::{self, Ssh, SshError};
-use super::settings::Settings;
+use super::settings::DeploySettings;
 use crate::cli::Failure;
 
 #[derive(Default)]
@@ -22,7 +22,7 @@ pub(crate) struct BoardSurvey {
 }
 
 impl BoardSurvey {
-    pub(crate) fn take(ssh: &Ssh, settings: &Settings) -> Result<Self, Failure> {
+    pub(crate) fn take(ssh: &Ssh, settings: &DeploySettings) -> Result<Self, Failure> {
         let hosts: Vec<String> = settings.present().map(|login| ssh::host_of(login)).collect();
         let mut survey = Self::default();
         for (login, host) in settings.present().zip(&hosts) {

@@ -5,22 +5,22 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::wording::shell_quoted;
 
-use super::application::Origin;
+use super::application::VersionSource;
 use super::application::build;
 use super::application::bundle::Bundle;
-use super::application::release::{self, BuiltBinary, Files};
+use super::application::release::{self, BuiltBinary, ReleaseFiles};
 use super::back::{self, PackedVersion};
 use super::board::calls::ScriptCall;
-use super::board::password::Passwords;
+use super::board::password::SudoPasswords;
 use super::board::ssh::{self, Ssh};
 use super::checks;
 use super::console::Console;
-use super::restore::{self, Snapshot};
+use super::restore::{self, SnapshotLocation};
 use super::rollout::observation;
-use super::rollout::plan::{self, Action, PlanInputs, RolloutGoal, Step};
+use super::rollout::plan::{self, PlanInputs, RolloutAction, RolloutGoal, RolloutStep};
 use super::rollout::report;
 use super::rollout::{HaltReason, Rollout};
-use super::settings::Settings;
+use super::settings::DeploySettings;
 use super::settings::site::Site;
 use super::shares::SnapshotShares;
 use super::source::ApplicationSource;
@@ -34,7 +34,7 @@ use crate::cli::{Exit, Failure};
 const SURVEY_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The result of a `deploy` that did not fail. The [`Exit`] is the exit code of the boards' `status`.
-pub(super) enum Outcome {
+pub(super) enum DeployOutcome {
     Updated(Exit),
     Unchanged(Exit),
     /// A dry run found that the boards would be changed.
@@ -47,14 +47,14 @@ pub(super) fn run(
     site: &Site,
     arguments: &Deploy,
     console: Console,
-    passwords: Arc<Passwords>,
-) -> Result<Outcome, Failure> {
-    let written = Settings::read(site)?;
+    passwords: Arc<SudoPasswords>,
+) -> Result<DeployOutcome, Failure> {
+    let written = DeploySettings::read(site)?;
     let settings = written.clone().with(arguments, ssh::is_named).map_err(Failure::usage)?;
     let ssh = Ssh::new(Some(settings.mode), console, passwords)?;
     if let (true, Some(login)) = (arguments.print_stack, settings.present().next()) {
         ssh.console.say(&ssh.ask(login, &ScriptCall::PrintStack)?);
-        return Ok(Outcome::Unchanged(Exit::Done));
+        return Ok(DeployOutcome::Unchanged(Exit::Done));
     }
     let mut survey = BoardSurvey::take(&ssh, &settings)?;
     let surveyed = Instant::now();
@@ -69,7 +69,7 @@ pub(super) fn run(
     survey.problems.extend(advice_for_dead_boards(&settings, &survey));
     survey.problems.extend(advice_for_misspelt_site(site, arguments, &survey));
     match run_after(&survey, programs, arguments, &ssh, settings, written) {
-        Err(Failure(_, why)) if !survey.dead.is_empty() => Ok(Outcome::NoAnswer(why)),
+        Err(Failure(_, why)) if !survey.dead.is_empty() => Ok(DeployOutcome::NoAnswer(why)),
         outcome => outcome,
     }
 }
@@ -79,7 +79,7 @@ pub(super) fn is_well(
     site: &Site,
     arguments: &Deploy,
     console: Console,
-    passwords: Arc<Passwords>,
+    passwords: Arc<SudoPasswords>,
 ) -> Result<bool, Failure> {
     let survey = survey_of(site, arguments, console, passwords)?;
     Ok(survey.is_well() && back::choose(&survey.boards).is_ok())
@@ -90,7 +90,7 @@ pub(super) fn has_failed(
     site: &Site,
     arguments: &Deploy,
     console: Console,
-    passwords: Arc<Passwords>,
+    passwords: Arc<SudoPasswords>,
 ) -> Result<bool, Failure> {
     match survey_of(site, arguments, console, passwords) {
         Ok(survey) => Ok(!survey.is_settled()),
@@ -104,9 +104,9 @@ fn survey_of(
     site: &Site,
     arguments: &Deploy,
     console: Console,
-    passwords: Arc<Passwords>,
+    passwords: Arc<SudoPasswords>,
 ) -> Result<BoardSurvey, Failure> {
-    let settings = Settings::read(site)?.with(arguments, ssh::is_named).map_err(Failure::usage)?;
+    let settings = DeploySettings::read(site)?.with(arguments, ssh::is_named).map_err(Failure::usage)?;
     BoardSurvey::take(&Ssh::new(Some(settings.mode), console, passwords)?, &settings)
 }
 
@@ -116,19 +116,22 @@ fn run_after(
     programs: Vec<BuiltBinary>,
     arguments: &Deploy,
     ssh: &Ssh,
-    mut settings: Settings,
-    written: Settings,
-) -> Result<Outcome, Failure> {
+    mut settings: DeploySettings,
+    written: DeploySettings,
+) -> Result<DeployOutcome, Failure> {
     let source = load(arguments, ssh, &settings, survey)?;
     settings.name.clone_from(&source.application.name);
     let update = CheckedUpdate::prepare(ssh, &settings, survey, &source, programs)?;
     update.announce(&written);
     // After an update that failed to start, `--back` only cleans up, which does not count as a change.
-    let has_steps =
-        if arguments.back { update.steps.iter().any(Step::starts_version) } else { !update.steps.is_empty() };
+    let has_steps = if arguments.back {
+        update.steps.iter().any(RolloutStep::starts_version)
+    } else {
+        !update.steps.is_empty()
+    };
     if arguments.dry_run {
         update.print_steps();
-        return Ok(if has_steps { Outcome::Planned } else { Outcome::Unchanged(Exit::Done) });
+        return Ok(if has_steps { DeployOutcome::Planned } else { DeployOutcome::Unchanged(Exit::Done) });
     }
     settings.write()?;
     update.bundle.save_password_of_devices(&settings.site)?;
@@ -137,19 +140,19 @@ fn run_after(
     match rollout.run(&update.steps) {
         Ok(()) => {
             let exit = report::conclude(&rollout, &update.steps)?;
-            Ok(if has_steps { Outcome::Updated(exit) } else { Outcome::Unchanged(exit) })
+            Ok(if has_steps { DeployOutcome::Updated(exit) } else { DeployOutcome::Unchanged(exit) })
         }
         Err(HaltReason::Paused(why)) => Err(why.into()),
         Err(HaltReason::Failed(why)) => {
             // The boards were rolled back to their old snapshot directory. The new one may have caused the
             // failure, so it is not saved in `deploy.conf`.
-            Settings { snapshots: written.snapshots, ..settings.clone() }.write()?;
+            DeploySettings { snapshots: written.snapshots, ..settings.clone() }.write()?;
             Err(why.into())
         }
     }
 }
 
-fn advice_for_dead_boards(settings: &Settings, survey: &BoardSurvey) -> Option<String> {
+fn advice_for_dead_boards(settings: &DeploySettings, survey: &BoardSurvey) -> Option<String> {
     let has_cluster = survey.boards.iter().any(|board| board.boards == Some(settings.boards.len()));
     let missing = settings.absent.iter().chain(&survey.dead);
     let options: Vec<String> = missing.map(|login| format!("--without {}", shell_quoted(login))).collect();
@@ -167,13 +170,13 @@ fn advice_for_misspelt_site(site: &Site, arguments: &Deploy, survey: &BoardSurve
 fn load(
     arguments: &Deploy,
     ssh: &Ssh,
-    settings: &Settings,
+    settings: &DeploySettings,
     survey: &BoardSurvey,
 ) -> Result<ApplicationSource, Failure> {
     if let Some(problem) = settings.mode.backend().refusal(&survey.boards) {
         return Err(refusal(&[problem]));
     }
-    let has_home = !Settings::read(&Site::default())?.boards.is_empty();
+    let has_home = !DeploySettings::read(&Site::default())?.boards.is_empty();
     if let Some(problem) = checks::of_site(settings, has_home, &survey.boards) {
         return Err(refusal(&[problem]));
     }
@@ -195,14 +198,14 @@ pub(super) fn refusal(problems: &[String]) -> Failure {
 /// A version that passed all checks, and the steps that install it.
 pub(super) struct CheckedUpdate<'u> {
     ssh: &'u Ssh,
-    settings: &'u Settings,
+    settings: &'u DeploySettings,
     survey: &'u BoardSurvey,
     source: &'u ApplicationSource,
-    files: Files,
-    snapshot: Option<Snapshot>,
+    files: ReleaseFiles,
+    snapshot: Option<SnapshotLocation>,
     bundle: Bundle,
     goal: RolloutGoal,
-    steps: Vec<Step>,
+    steps: Vec<RolloutStep>,
     shares: SnapshotShares<'u>,
 }
 
@@ -210,16 +213,19 @@ impl<'u> CheckedUpdate<'u> {
     /// Plans the update without changing a board. Fails with all problems that prevent it.
     pub(super) fn prepare(
         ssh: &'u Ssh,
-        settings: &'u Settings,
+        settings: &'u DeploySettings,
         survey: &'u BoardSurvey,
         source: &'u ApplicationSource,
         programs: Vec<BuiltBinary>,
     ) -> Result<Self, Failure> {
         let application = &source.application;
         let boards = &survey.boards;
-        let is_of_folder = application.origin == Origin::Folder;
-        let files =
-            if is_of_folder { release::find(settings, application, programs) } else { Files::default() };
+        let is_of_folder = application.origin == VersionSource::Folder;
+        let files = if is_of_folder {
+            release::find(settings, application, programs)
+        } else {
+            ReleaseFiles::default()
+        };
         // The snapshot comes first, so that the user never removes state for a restore that must fail.
         let snapshot = restore::find(ssh, settings, application, survey).map_err(|it| refusal(&[it.1]))?;
         let findings = checks::run(settings, application, &files, boards);
@@ -246,7 +252,8 @@ impl<'u> CheckedUpdate<'u> {
 
     fn check_shares(&self) -> Result<(), Failure> {
         let has_state = self.survey.boards.iter().any(|board| board.has_state(&self.settings.name));
-        let restarts = |step: &Step| step.starts_version() || matches!(step.action, Action::Upgrade);
+        let restarts =
+            |step: &RolloutStep| step.starts_version() || matches!(step.action, RolloutAction::Upgrade);
         if !has_state && self.snapshot.is_none() {
             restore::require_no_backup(self.ssh, &self.shares)?;
         }
@@ -281,11 +288,11 @@ impl<'u> CheckedUpdate<'u> {
         }
     }
 
-    fn announce(&self, written: &Settings) {
+    fn announce(&self, written: &DeploySettings) {
         let mut texts = report::of_differences(&self.source.differences(&self.bundle, self.survey));
         texts.extend(report::announcements(self.settings, &self.source.remembered, &self.bundle.values));
         texts.extend(report::empty_start(written, self.settings, &self.survey.boards));
-        if self.source.application.origin == Origin::Folder {
+        if self.source.application.origin == VersionSource::Folder {
             texts.extend(report::unproven(&self.goal, &self.survey.boards));
         }
         if self.snapshot.is_some() {

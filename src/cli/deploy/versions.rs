@@ -24,14 +24,14 @@ pub(crate) enum VersionSlot {
 
 /// The versions of one board.
 #[derive(Default)]
-pub(crate) struct Versions {
-    slots: BTreeMap<VersionSlot, Version>,
+pub(crate) struct InstalledVersions {
+    slots: BTreeMap<VersionSlot, InstalledVersion>,
     /// The digests of the versions that were deployed, but not seen to work.
     unproven: BTreeSet<String>,
 }
 
 #[derive(Default)]
-struct Version {
+struct InstalledVersion {
     /// The version's digest. `None` if the board had no application, so that only its options are saved here.
     digest: Option<String>,
     serial: u64,
@@ -104,7 +104,7 @@ pub(crate) enum BackSlotAction {
     Emptied,
 }
 
-impl Versions {
+impl InstalledVersions {
     /// Parses one `kept` line of a board's survey, `SLOT KEY VALUE`, into the version in that slot.
     pub(crate) fn note_kept(&mut self, fact: &str) {
         let Some((slot, rest)) = fact.split_once(' ') else { return };
@@ -207,7 +207,7 @@ impl Versions {
         successor.is_some() && successor == self.digest(from)
     }
 
-    fn is_unproven(&self, version: &Version) -> bool {
+    fn is_unproven(&self, version: &InstalledVersion) -> bool {
         version.digest.as_ref().is_some_and(|digest| self.unproven.contains(digest))
     }
 
@@ -216,7 +216,7 @@ impl Versions {
     }
 }
 
-impl Version {
+impl InstalledVersion {
     fn compare(&self, other: &Self) -> BinaryComparison {
         if !self.is_rust && !other.is_rust || self.checksum.is_some() && self.checksum == other.checksum {
             BinaryComparison::Same

@@ -47,7 +47,7 @@ pub(crate) struct Baseline {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum UpdateVerdict {
     Works,
     Fails(Vec<NewFailure>),
     /// A call to this address is still unanswered, and its function type has not completed any call.
@@ -108,24 +108,24 @@ impl Baseline {
     ///
     /// `calls_before` were completed before the watch. They may be those of a backlog, so they do not show
     /// that the version gets new records.
-    pub(crate) fn judge(&self, now: &Status, watched: Duration, calls_before: u64) -> Option<Verdict> {
+    pub(crate) fn judge(&self, now: &Status, watched: Duration, calls_before: u64) -> Option<UpdateVerdict> {
         let failures = self.new_failures(now);
         if failures.iter().any(|failure| failure.cause.is_some() && has_raised(now, failure)) {
-            return Some(Verdict::Fails(failures));
+            return Some(UpdateVerdict::Fails(failures));
         }
         let has_calls = calls(now) > 0;
         if watched < if self.has_frequent_calls || has_calls { WATCH_TIME } else { QUIET_WATCH_TIME } {
             None
         } else if !failures.is_empty() {
-            Some(Verdict::Fails(failures))
+            Some(UpdateVerdict::Fails(failures))
         } else if let Some(address) = self.new_hang(now) {
-            (watched >= SILENCE_TIME_MAX).then(|| Verdict::Hangs(address.to_owned()))
+            (watched >= SILENCE_TIME_MAX).then(|| UpdateVerdict::Hangs(address.to_owned()))
         } else if self.is_connected && !is_connected(now) {
-            Some(Verdict::Disconnected)
+            Some(UpdateVerdict::Disconnected)
         } else if self.is_busy && calls(now) == calls_before {
-            (watched >= SILENCE_TIME_MAX).then_some(Verdict::Silent)
+            (watched >= SILENCE_TIME_MAX).then_some(UpdateVerdict::Silent)
         } else {
-            Some(Verdict::Works)
+            Some(UpdateVerdict::Works)
         }
     }
 

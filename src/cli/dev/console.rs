@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use fogfun_host::connections::mqtt_client::{ClientError, Dialer, REFUSED};
+use fogfun_host::connections::mqtt_client::{BrokerDialer, ClientError, REFUSED};
 use fogfun_module::DeclaredSettings;
 use fogfun_mqtt::codec::{Connect, Filter, Packet, Publish, RetainHandling};
 use fogfun_mqtt::config::{Qos, SessionConfig};
@@ -18,7 +18,7 @@ const RESTART_PAUSE: Duration = Duration::from_millis(20);
 /// Larger than any record that a node accepts or publishes.
 const PACKET_BYTES_MAX: u32 = 1024 * 1024;
 
-pub(crate) struct Console {
+pub(crate) struct MqttConsole {
     pub(crate) session: DeclaredSettings<SessionConfig>,
     /// Whether the server is the node's own listener, which is down during every restart.
     pub(crate) is_at_node: bool,
@@ -28,13 +28,13 @@ pub(crate) struct Console {
     pub(crate) on_record: Box<dyn Fn(&Publish) + Send>,
 }
 
-enum Input {
+enum ConsoleInput {
     Packet(Packet),
     Record((String, String)),
     Closed,
 }
 
-impl Console {
+impl MqttConsole {
     /// Runs the client on this thread, and reconnects after failures.
     pub(crate) fn run(self) {
         // One id for all attempts, so that the server logs repeated refusals as one problem.
@@ -62,7 +62,7 @@ impl Console {
     }
 
     async fn serve(&self, client_id: &str) -> Result<(), ClientError> {
-        let (mut client, ack) = Dialer::of(&self.session).connect(self.connect(client_id)).await?;
+        let (mut client, ack) = BrokerDialer::of(&self.session).connect(self.connect(client_id)).await?;
         client.send(&[self.subscribe()]).await?;
 
         // One request is in flight at a time, so one packet id suffices.
@@ -72,19 +72,20 @@ impl Console {
                 if !is_idle {
                     std::future::pending::<()>().await;
                 }
-                Ok(self.records.recv().await.map_or(Input::Closed, Input::Record))
+                Ok(self.records.recv().await.map_or(ConsoleInput::Closed, ConsoleInput::Record))
             };
 
-            match smol::future::or(record, async { client.receive().await.map(Input::Packet) }).await? {
-                Input::Closed => return Ok(()),
-                Input::Record((topic, payload)) => {
+            match smol::future::or(record, async { client.receive().await.map(ConsoleInput::Packet) }).await?
+            {
+                ConsoleInput::Closed => return Ok(()),
+                ConsoleInput::Record((topic, payload)) => {
                     is_idle = ack.qos_max == Qos::AtMostOnce;
                     // Uses QoS 1 at the node's own listener, because `status` would warn of QoS 2 in a clean
                     // session.
                     let qos = if self.is_at_node { Qos::AtLeastOnce } else { ack.qos_max };
                     client.send(&[Packet::Publish(Publish::new(topic, payload, qos))]).await?;
                 }
-                Input::Packet(packet) => match packet {
+                ConsoleInput::Packet(packet) => match packet {
                     Packet::Publish(record) => (self.on_record)(&record),
                     Packet::PubAck { reason: REFUSED.., .. } | Packet::PubRec { reason: REFUSED.., .. } => {
                         log::warn!("the broker refused the record; check that its ACL allows this topic");
@@ -115,5 +116,5 @@ pub(crate) fn end_session(
     identity: u64,
 ) -> Result<(), ClientError> {
     let connect = Connect::of_session(session, session.client_id_of(identity));
-    smol::block_on(Dialer::of(session).end_session(connect))
+    smol::block_on(BrokerDialer::of(session).end_session(connect))
 }

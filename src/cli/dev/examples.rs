@@ -1,18 +1,18 @@
 //! The lines with which `dev` shows how to send a first record.
 
 use fogfun_core::remote::config::ServedTypes;
-use fogfun_http::config::{HttpConfig, HttpRole, RequestFormat, Targets};
-use fogfun_mqtt::config::{Format, IdPart, IdSource, Subscription};
+use fogfun_http::config::{AllowedTargets, HttpConfig, HttpRole, RequestFormat};
+use fogfun_mqtt::config::{IdPart, IdSource, PayloadFormat, Subscription};
 use serde_json::Value;
 
 /// Returns a line that sends a record to `subscription`.
 pub(super) fn record(subscription: &Subscription) -> String {
     let topic = subscription.pattern.example();
-    if subscription.format == Format::Number {
+    if subscription.format == PayloadFormat::Number {
         return format!("{topic} {}", subscription.example_number());
     }
     // A method may take its text as a bool or as an optional number, and `1` fits those too.
-    if subscription.format == Format::Text && subscription.method.is_some() {
+    if subscription.format == PayloadFormat::Text && subscription.method.is_some() {
         return format!("{topic} 1");
     }
     format!("{topic} {}", payload(&topic, subscription.format, Some(&subscription.id)))
@@ -22,11 +22,11 @@ pub(super) fn record(subscription: &Subscription) -> String {
 pub(super) fn webhook(http: &HttpConfig) -> Option<String> {
     let HttpRole::Ingress(ingress) = &http.role else { return None };
     let function = match &ingress.targets {
-        Targets::Listed(listed) => match listed.first()? {
+        AllowedTargets::Listed(listed) => match listed.first()? {
             ServedTypes::Function(function) => function.to_string(),
             ServedTypes::Namespace(namespace) => format!("{namespace}/NAME"),
         },
-        Targets::Every => "NAMESPACE/NAME".to_owned(),
+        AllowedTargets::Every => "NAMESPACE/NAME".to_owned(),
     };
     let method = ingress.methods_of(&function).first().map(|method| format!("/{method}")).unwrap_or_default();
     let listen = http.listen;
@@ -40,11 +40,11 @@ pub(super) fn webhook(http: &HttpConfig) -> Option<String> {
         .then(|| format!("curl -d your_field=1 http://{place}{path}/{function}/kitchen{method}"))
 }
 
-pub(super) fn payload(topic: &str, format: Format, id: Option<&IdSource>) -> String {
+pub(super) fn payload(topic: &str, format: PayloadFormat, id: Option<&IdSource>) -> String {
     match format {
-        Format::Number => "21.5".to_owned(),
-        Format::Text | Format::Raw => "hello".to_owned(),
-        Format::Json => json_with(topic, id),
+        PayloadFormat::Number => "21.5".to_owned(),
+        PayloadFormat::Text | PayloadFormat::Raw => "hello".to_owned(),
+        PayloadFormat::Json => json_with(topic, id),
     }
 }
 

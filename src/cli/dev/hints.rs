@@ -3,7 +3,7 @@
 use fogfun_core::value::TypeName;
 use fogfun_module::Specification;
 
-use super::mode::Mode;
+use super::mode::DevMode;
 
 #[derive(Default)]
 pub(super) struct KafkaHints {
@@ -17,15 +17,15 @@ pub(super) struct KafkaHints {
 
 impl KafkaHints {
     #[cfg(not(feature = "kafka"))]
-    pub(super) fn of(_: &Specification, _: Mode) -> Self {
+    pub(super) fn of(_: &Specification, _: DevMode) -> Self {
         Self::default()
     }
 
     #[cfg(feature = "kafka")]
-    pub(super) fn of(module: &Specification, mode: Mode) -> Self {
+    pub(super) fn of(module: &Specification, mode: DevMode) -> Self {
         let all = module.of_kind::<fogfun_kafka::config::KafkaConfig>();
         let first = all.iter().find_map(|(_, kafka)| Some((kafka, kafka.topics_read().first()?)));
-        if mode == Mode::DryRun {
+        if mode == DevMode::DryRun {
             // In a dry run the egresses print their records. No `kcat` command is suggested, because its
             // record would reach the production node too.
             return Self { has_records: first.is_some(), ..Self::default() };
@@ -61,7 +61,7 @@ mod tests {
                     spec: {id: a/in, address: 'k:1', topics: [{topic: t, format: json, targets: [a/f]}]}\n---\n\
                     kind: io.statefun.kafka.v1/egress\nspec: {id: a/out, address: 'k:1', topic: out}";
         let module = Specification::parse("m", yaml, &|_| None).unwrap();
-        let command = KafkaHints::of(&module, Mode::Live).kcat.unwrap();
+        let command = KafkaHints::of(&module, DevMode::Live).kcat.unwrap();
         assert_eq!(command, r#"echo 'kitchen:{"your_field": 1}' | kcat -P -K: -b k:1 -t t"#);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use async_signal::{Signal, Signals};
-use fogfun_process::{NoThread, spawn_thread};
+use fogfun_process::{SpawnError, spawn_thread};
 use smol::stream::StreamExt;
 
 use crate::cli::Failure;
@@ -28,7 +28,7 @@ impl Keyboard {
         let signals = Signals::new(stops)?;
         let (sender, lines) = mpsc::sync_channel(1);
         let read = move || drop(io::stdin().lines().map_while(Result::ok).try_for_each(|it| sender.send(it)));
-        spawn_thread("input", read).map_err(NoThread)?;
+        spawn_thread("input", read).map_err(SpawnError)?;
         Ok(Self { lines, is_terminal, signals })
     }
 

@@ -37,12 +37,12 @@ use fogfun_core::admin::wording::with_data;
 use fogfun_disk::dev_mark;
 use fogfun_module::{Module, Specification, without_origins};
 
-use self::edits::Edits;
+use self::edits::CodeReviewer;
 use self::files::ProjectFiles;
 use self::keyboard::{Keyboard, TICK};
-use self::mode::Mode;
+use self::mode::DevMode;
 use self::node::NodeProcess;
-use self::records::Records;
+use self::records::RecordConsoles;
 use super::arguments::Dev;
 use super::{Exit, Failure, cargo, load, print, print_error};
 use crate::loading;
@@ -50,7 +50,7 @@ use crate::loading::module_file::ModuleFile;
 use crate::loading::review::Review;
 
 pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
-    let mode = Mode::of(arguments)?;
+    let mode = DevMode::of(arguments)?;
     load::page_address(&arguments.page)?;
     let board = loading::board::load(&arguments.board)?;
     let directory = arguments.module.as_deref().and_then(Path::parent).filter(|path| path.is_dir());
@@ -67,12 +67,12 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
         specification.use_own_client_ids();
         Ok((without_origins(&text), specification, review))
     };
-    let mut runner = Runner {
+    let mut runner = DevSession {
         mode,
         keyboard: Keyboard::new()?,
         node: NodeProcess::new(arguments, manifest.clone()),
-        records: Records::default(),
-        edits: Edits::default(),
+        records: RecordConsoles::default(),
+        edits: CodeReviewer::default(),
         specification: Specification::default(),
     };
     let exit = runner.run(directory, read);
@@ -80,17 +80,17 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
     exit
 }
 
-struct Runner<'a> {
-    mode: Mode,
+struct DevSession<'a> {
+    mode: DevMode,
     keyboard: Keyboard,
     node: NodeProcess<'a>,
-    records: Records,
-    edits: Edits,
+    records: RecordConsoles,
+    edits: CodeReviewer,
     /// The module of the node's last start.
     specification: Specification,
 }
 
-impl Runner<'_> {
+impl DevSession<'_> {
     fn run(
         &mut self,
         directory: &Path,
@@ -114,7 +114,7 @@ impl Runner<'_> {
                 "The functions keep their state from the last run, but that run's MQTT sessions are gone, so \
                  expect a `session-lost` warning.",
             );
-            if self.mode == Mode::Live {
+            if self.mode == DevMode::Live {
                 print(RETAINED_AGAIN);
             }
         }
@@ -160,13 +160,13 @@ impl Runner<'_> {
     /// Prepares a start with `specification`. Returns `false` if the developer quits at the prompt "Dry run
     /// or live?".
     fn connect(&mut self, specification: Specification) -> Result<bool, String> {
-        if self.mode == Mode::Undecided
+        if self.mode == DevMode::Undecided
             && let Some(place) = self.records.real_broker(&specification)
         {
-            let Some(mode) = Mode::choose(&place, &mut self.keyboard) else { return Ok(false) };
+            let Some(mode) = DevMode::choose(&place, &mut self.keyboard) else { return Ok(false) };
             self.mode = mode;
         }
-        if self.mode == Mode::DryRun {
+        if self.mode == DevMode::DryRun {
             self.node.make_dry()?;
             let [states, calls] =
                 ["fogfun state list", "fogfun why"].map(|it| with_data(it, self.node.data()));
@@ -174,7 +174,7 @@ impl Runner<'_> {
                 "Dry run: results are printed, and not sent. The state is temporary:\n    {states}\n    {calls}"
             ));
         }
-        if self.mode == Mode::Undecided {
+        if self.mode == DevMode::Undecided {
             for egress in hints::http_egresses(&specification) {
                 print(&format!("`{egress}` sends real HTTP requests. Give --dry-run to only print them."));
             }
@@ -198,7 +198,7 @@ impl Runner<'_> {
         if self.node.identity.is_some() {
             self.edits.on_end(self.node.data());
         }
-        if self.mode == Mode::Live
+        if self.mode == DevMode::Live
             && let Some(identity) = self.node.identity
         {
             let all = self.specification.sessions();

@@ -5,7 +5,7 @@ use crate::cli::arguments::Dev;
 use crate::cli::{Failure, print_error};
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Mode {
+pub(super) enum DevMode {
     /// Neither `--live` nor `--dry-run` was given. The node runs live until the module names a real broker,
     /// and then `dev` asks.
     Undecided,
@@ -13,7 +13,7 @@ pub(super) enum Mode {
     DryRun,
 }
 
-impl Mode {
+impl DevMode {
     pub(super) fn of(arguments: &Dev) -> Result<Self, Failure> {
         match (arguments.dry_run, arguments.live) {
             (true, true) => Err(Failure::usage("give --dry-run or --live, not both")),

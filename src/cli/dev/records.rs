@@ -13,18 +13,18 @@ use fogfun_host::connections::mqtt_client::as_client_of;
 use fogfun_host::dry_run::{shown_topic, typed_record};
 use fogfun_module::{DeclaredSettings, Specification};
 use fogfun_mqtt::codec::Publish;
-use fogfun_mqtt::config::{Broker, SessionConfig, Subscription};
+use fogfun_mqtt::config::{BrokerConfig, SessionConfig, Subscription};
 use fogfun_mqtt::listener::ListenerConfig;
 use fogfun_mqtt::topic::check_topic_name;
-use fogfun_process::{NoThread, spawn_thread};
+use fogfun_process::{SpawnError, spawn_thread};
 use fogfun_schedule::SchedulesConfig;
 use smol::channel::Sender;
 
 use super::broker::TemporaryBroker;
-use super::console::Console;
+use super::console::MqttConsole;
 use super::examples;
 use super::hints::KafkaHints;
-use super::mode::Mode;
+use super::mode::DevMode;
 use super::watched_topics::WatchedTopics;
 use crate::cli::load::is_this_machine;
 use crate::cli::{Failure, ask, print, print_error};
@@ -34,10 +34,10 @@ const WAITING_MAX: usize = 64;
 const NO_LOGIN: &str = "the listener requires a login; give an ingress `user` and `passwordFile`";
 
 #[derive(Default)]
-pub(super) struct Records {
+pub(super) struct RecordConsoles {
     /// In a dry run, the ingresses to which typed records are passed directly, without a broker.
     dry_ingresses: Vec<DeclaredSettings<SessionConfig>>,
-    connections: Vec<Connection>,
+    connections: Vec<ClientHandle>,
     brokers: Vec<TemporaryBroker>,
     /// The port of the module's listener. `dev` must not start a temporary broker on it.
     listener_port: Option<u16>,
@@ -49,7 +49,7 @@ pub(super) struct Records {
 }
 
 /// A client at the listener, or at one of the module's brokers. Dropping this value ends the client.
-struct Connection {
+struct ClientHandle {
     /// The name of the broker, if it has one.
     name: Option<String>,
     subscriptions: Vec<Subscription>,
@@ -66,12 +66,13 @@ enum BrokerKind {
     Broker,
 }
 
-impl Records {
+impl RecordConsoles {
     /// Returns the address of a broker in `specification` that real devices may use: one that `dev` neither
     /// has started nor would start. Call it while the node is stopped, so that its own listener does not
     /// count.
     pub(super) fn real_broker(&self, specification: &Specification) -> Option<String> {
-        let mut brokers: Vec<Broker> = specification.at_brokers.iter().map(|it| it.broker.clone()).collect();
+        let mut brokers: Vec<BrokerConfig> =
+            specification.at_brokers.iter().map(|it| it.broker.clone()).collect();
         brokers.extend(specification.metrics.iter().map(|metrics| metrics.broker.clone()));
         brokers.retain(|broker| !broker.is_listener());
         if let Some(elsewhere) = brokers.iter().find(|broker| !can_provide(broker)) {
@@ -81,11 +82,11 @@ impl Records {
         let running = brokers.iter().find(|broker| !self.is_temporary(broker) && is_running(broker));
         let connectors = specification.connectors();
         let other = connectors.iter().find(|config| !config.has_session() && !config.brokers().is_empty());
-        running.map(Broker::place).or_else(|| other.map(|config| config.place()))
+        running.map(BrokerConfig::place).or_else(|| other.map(|config| config.place()))
     }
 
     /// Replaces the clients by one for the listener and one for each broker. Starts missing local brokers.
-    pub(super) fn connect(&mut self, specification: &Specification, mode: Mode) -> Result<(), String> {
+    pub(super) fn connect(&mut self, specification: &Specification, mode: DevMode) -> Result<(), String> {
         let has_plain_port = specification.listener.as_ref().is_some_and(|it| it.has_plain_port());
         if !has_plain_port && !specification.at_listener.is_empty() {
             return Err("`dev` needs the listener's plain port: remove `port: off`".to_owned());
@@ -96,13 +97,13 @@ impl Records {
         self.clocks = specification.of_kind().into_iter().map(|(_, config)| config).collect();
         self.webhook = specification.of_kind().iter().find_map(|(_, http)| examples::webhook(http));
         self.kafka = KafkaHints::of(specification, mode);
-        if mode == Mode::DryRun {
+        if mode == DevMode::DryRun {
             self.prepare_dry_run(specification);
             return Ok(());
         }
 
         if let Some(taken) = listener_as_broker(specification)
-            && mode == Mode::Live
+            && mode == DevMode::Live
             && !self.is_temporary(&taken)
             && is_running(&taken)
         {
@@ -143,7 +144,7 @@ impl Records {
         self.dry_ingresses = specification.mqtt().filter(|session| !session.is_egress()).cloned().collect();
     }
 
-    pub(super) fn is_temporary(&self, broker: &Broker) -> bool {
+    pub(super) fn is_temporary(&self, broker: &BrokerConfig) -> bool {
         can_provide(broker) && self.brokers.iter().any(|own| own.port == broker.port)
     }
 
@@ -240,7 +241,7 @@ impl Records {
         if self.pass_to_dry_run(broker, topic, payload.trim(), data).map_err(|Failure(_, text)| text)? {
             return Ok(());
         }
-        let subscribes = |connection: &&Connection| {
+        let subscribes = |connection: &&ClientHandle| {
             broker.is_none_or(|name| connection.name.as_deref() == Some(name))
                 && takes(&connection.subscriptions, topic)
         };
@@ -311,7 +312,7 @@ impl Records {
             let mut watched = WatchedTopics::default();
             sessions.iter().for_each(|session| watched.add(&session.role));
             let (records, _closed) = smol::channel::bounded(WAITING_MAX);
-            self.connections.push(Connection { name: None, subscriptions: watched.subscriptions, records });
+            self.connections.push(ClientHandle { name: None, subscriptions: watched.subscriptions, records });
             return Ok(());
         }
         self.connect_to(as_client_of(listener, login), sessions, BrokerKind::Listener)
@@ -349,14 +350,16 @@ impl Records {
         });
         let (sender, records) = smol::channel::bounded(WAITING_MAX);
         let console =
-            Console { session, is_at_node: place == BrokerKind::Listener, filters, records, on_record };
-        self.connections.push(Connection { name, subscriptions, records: sender });
-        spawn_thread("console", move || console.run()).map(drop).map_err(|error| NoThread(error).to_string())
+            MqttConsole { session, is_at_node: place == BrokerKind::Listener, filters, records, on_record };
+        self.connections.push(ClientHandle { name, subscriptions, records: sender });
+        spawn_thread("console", move || console.run())
+            .map(drop)
+            .map_err(|error| SpawnError(error).to_string())
     }
 
     /// Starts a temporary broker if `broker` is local and absent. Returns whether `broker` is temporary.
-    fn provide(&mut self, broker: &Broker) -> Result<bool, String> {
-        let Broker { host, port, .. } = broker;
+    fn provide(&mut self, broker: &BrokerConfig) -> Result<bool, String> {
+        let BrokerConfig { host, port, .. } = broker;
         if !can_provide(broker) || self.listener_port == Some(*port) {
             return Ok(false);
         }
@@ -382,17 +385,17 @@ fn takes(subscriptions: &[Subscription], topic: &str) -> bool {
     subscriptions.iter().any(|subscription| subscription.pattern.captures(topic).is_some())
 }
 
-fn can_provide(broker: &Broker) -> bool {
+fn can_provide(broker: &BrokerConfig) -> bool {
     broker.tls.is_none() && is_this_machine(&broker.host)
 }
 
 /// The module's built-in MQTT broker (the listener), as a client on this machine reaches it.
-fn listener_as_broker(specification: &Specification) -> Option<Broker> {
+fn listener_as_broker(specification: &Specification) -> Option<BrokerConfig> {
     let client = as_client_of(specification.listener.as_ref()?, specification.at_listener.first()?);
     Some(client.broker.clone())
 }
 
-fn is_running(broker: &Broker) -> bool {
+fn is_running(broker: &BrokerConfig) -> bool {
     TcpStream::connect((broker.host.as_str(), broker.port)).is_ok()
 }
 

@@ -1,6 +1,6 @@
 //! The topics that `dev` watches at one broker, and whether a record there goes in or comes out.
 
-use fogfun_mqtt::config::{Level, Role, Subscription, TemplatePart, TopicPattern, TopicTemplate};
+use fogfun_mqtt::config::{PatternLevel, Role, Subscription, TemplatePart, TopicPattern, TopicTemplate};
 
 #[derive(Default)]
 pub(super) struct WatchedTopics {
@@ -46,7 +46,8 @@ impl WatchedTopics {
         let mut of_ingress = None;
         let mut of_egress = None;
         for Subscription { pattern, .. } in &self.subscriptions {
-            let fixed = pattern.levels.iter().filter(|level| matches!(level, Level::Literal(_))).count();
+            let fixed =
+                pattern.levels.iter().filter(|level| matches!(level, PatternLevel::Literal(_))).count();
             of_ingress = of_ingress.max(pattern.captures(topic).map(|_| fixed));
         }
         for TopicTemplate { text, parts } in &self.published {

@@ -22,7 +22,7 @@ const WRITE_BYTES: usize = 4096;
 const FILE_NAME: &str = "doctor.tmp";
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Storage {
+pub(crate) struct StorageMeasurements {
     /// Whether the file system is in RAM, where a power cut loses all data.
     pub(crate) is_memory: bool,
     /// Bytes per second of one long write with one sync at its end.
@@ -32,13 +32,13 @@ pub(crate) struct Storage {
 }
 
 /// Writes and syncs a file of [`FILE_BYTES`] in the directory for [`SYNC_TIME`], and removes it.
-pub(crate) fn storage(directory: &Path) -> io::Result<Storage> {
+pub(crate) fn storage(directory: &Path) -> io::Result<StorageMeasurements> {
     let path = directory.join(FILE_NAME);
     let read = test_storage(&path);
     let removed = std::fs::remove_file(&path);
     let (bytes_per_second, syncs_us) = read?;
     removed?;
-    Ok(Storage { is_memory: ram::holds(directory), bytes_per_second, syncs_us })
+    Ok(StorageMeasurements { is_memory: ram::holds(directory), bytes_per_second, syncs_us })
 }
 
 fn test_storage(path: &Path) -> io::Result<(u64, Vec<u64>)> {

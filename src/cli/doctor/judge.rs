@@ -5,14 +5,14 @@ use std::path::Path;
 use fogfun_advice::judgement;
 use fogfun_advice::metrics::{HostSensors, THROTTLED_FLAGS};
 use fogfun_core::admin::{AlarmKind, Platform, Status};
-use fogfun_host::connections::broker_probe::Broker;
+use fogfun_host::connections::broker_probe::BrokerFacts;
 use fogfun_host::connections::mqtt_client::ClientError;
 use fogfun_host::ram;
 use fogfun_module::BoardProfile;
 use fogfun_mqtt::client::reason::describe_connack;
 use fogfun_mqtt::config::{Protocol, Qos, Role, SessionConfig};
 
-use super::examine::Storage;
+use super::examine::StorageMeasurements;
 use crate::cli::check_result::CheckResult;
 use crate::cli::data::with_data;
 
@@ -70,7 +70,7 @@ pub(super) fn memory_groups(
     }
 }
 
-pub(super) fn storage(storage: &Storage) -> CheckResult {
+pub(super) fn storage(storage: &StorageMeasurements) -> CheckResult {
     let name = "storage";
     let at = |percent: usize| {
         let place = (storage.syncs_us.len().saturating_sub(1)) * percent / 100;
@@ -251,7 +251,7 @@ pub(super) fn session_in_use(session: &SessionConfig, status: &Status) -> Option
 pub(super) fn broker(
     session: &SessionConfig,
     roles: &[&Role],
-    read: &Result<Broker, ClientError>,
+    read: &Result<BrokerFacts, ClientError>,
 ) -> Vec<CheckResult> {
     let name = format!("broker {}", session.name);
     let place = format!("{}:{}", session.broker.host, session.broker.port);
@@ -389,7 +389,7 @@ mod tests {
     fn a_disk_is_judged_by_its_syncs() {
         let of = |median: u64, longest: u64, is_memory| {
             let syncs_us = vec![median, median, longest];
-            storage(&Storage { is_memory, bytes_per_second: 12_000_000, syncs_us })
+            storage(&StorageMeasurements { is_memory, bytes_per_second: 12_000_000, syncs_us })
         };
         assert_eq!(of(8_000, 40_000, false).severity, Good);
         assert!(of(8_250, 40_000, false).text.starts_with("a sync takes 8.2 ms"));
@@ -472,7 +472,7 @@ mod tests {
     fn a_broker_is_judged_by_what_it_grants() {
         let session = session();
         let roles = [&session.role];
-        let good = Broker {
+        let good = BrokerFacts {
             ack: ConnAck {
                 session_present: false,
                 reason: 0,
@@ -490,7 +490,7 @@ mod tests {
             dropped: Some(0),
             keeps_qos_0: None,
         };
-        let of = |broker: Broker| {
+        let of = |broker: BrokerFacts| {
             let found = super::broker(&session, &roles, &Ok(broker));
             found.into_iter().map(|line| line.severity).collect::<Vec<_>>()
         };
@@ -500,10 +500,10 @@ mod tests {
             broker
         };
         assert_eq!(of(good.clone()), [Good]);
-        assert_eq!(of(Broker { dropped: Some(7), ..good.clone() }), [Warn]);
-        assert_eq!(of(Broker { keeps_qos_0: Some(true), ..good.clone() }), [Good]);
-        assert_eq!(of(Broker { keeps_qos_0: Some(false), ..good.clone() }), [Warn]);
-        assert_eq!(of(Broker { dropped: None, version: None, ..good.clone() }), [Good]);
+        assert_eq!(of(BrokerFacts { dropped: Some(7), ..good.clone() }), [Warn]);
+        assert_eq!(of(BrokerFacts { keeps_qos_0: Some(true), ..good.clone() }), [Good]);
+        assert_eq!(of(BrokerFacts { keeps_qos_0: Some(false), ..good.clone() }), [Warn]);
+        assert_eq!(of(BrokerFacts { dropped: None, version: None, ..good.clone() }), [Good]);
         assert_eq!(of(with(|ack| ack.qos_max = Qos::AtLeastOnce)), [Fail]);
         assert_eq!(of(with(|ack| ack.receive_maximum = Some(20))), [Warn]);
         assert_eq!(of(with(|ack| ack.session_expiry_seconds = Some(60))), [Fail]);
@@ -555,10 +555,10 @@ mod tests {
     }
 
     fn session() -> SessionConfig {
-        use fogfun_mqtt::config::{Broker, EgressConfig, Format};
+        use fogfun_mqtt::config::{BrokerConfig, EgressConfig, PayloadFormat};
         SessionConfig {
             name: crate::TypeName::parse("shop/out").unwrap(),
-            broker: Broker {
+            broker: BrokerConfig {
                 host: "b".to_owned(),
                 port: 1883,
                 protocol: Protocol::V5,
@@ -580,7 +580,7 @@ mod tests {
                 topic: None,
                 qos: Qos::ExactlyOnce,
                 retain: false,
-                format: Format::Raw,
+                format: PayloadFormat::Raw,
                 home_assistant: Vec::new(),
                 give_up_after: None,
                 spacing: Duration::ZERO,

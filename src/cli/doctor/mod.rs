@@ -114,7 +114,7 @@ fn examine_node(
             vec![CheckResult::warn("node", "not running; its state was not examined", "see the next check")]
         }
         // Opens the stopped node's data, to report the problems that it would have when it starts.
-        _ => match start::ask_at_rest(board.clone(), &arguments.data, AdminRequest::Status) {
+        _ => match start::ask_offline(board.clone(), &arguments.data, AdminRequest::Status) {
             Ok((found, _)) => node(&found, NONE_RUNS),
             Err(error) => {
                 vec![CheckResult::fail("node", format!("not running, and cannot start: {error}"), RESTORE)]

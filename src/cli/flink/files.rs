@@ -9,10 +9,10 @@ use std::sync::Arc;
 use fogfun_core::admin::{FlinkStatus, FlinkStep, Status};
 use fogfun_disk::files::read_small_text;
 use fogfun_flink::files::{self, MODULE, ServeSettings};
-use fogfun_flink::{Deployment, RecordPath, next_name, topics};
+use fogfun_flink::{FlinkApplication, RecordPath, next_name, topics};
 use fogfun_host::connections::probe;
 use fogfun_kafka::config::KafkaConfig;
-use fogfun_kafka::{NewTopic, PrepareError, PreparedTopic, Probe};
+use fogfun_kafka::{ClusterProbe, NewTopic, PrepareError, PreparedTopic};
 use fogfun_process::clock::wall_ms;
 use fogfun_process::platform::platform;
 
@@ -111,7 +111,7 @@ impl<'a> ModuleSource<'a> {
         as_node(self.data, work).unwrap_or_else(|| Err(refusal.into()))
     }
 
-    fn deployment(&self, module: Module) -> Result<Deployment, Failure> {
+    fn deployment(&self, module: Module) -> Result<FlinkApplication, Failure> {
         let variable = |name: &str| match &self.launch {
             Some(launch) => launch.variable(name),
             None => std::env::var(name).ok(),
@@ -125,7 +125,7 @@ impl<'a> ModuleSource<'a> {
     /// Returns each file's name and text.
     fn texts(
         &self,
-        deployment: &Deployment,
+        deployment: &FlinkApplication,
         url: &str,
         offset_ms: i64,
     ) -> Result<Vec<(&'static str, String)>, Failure> {
@@ -143,10 +143,10 @@ impl<'a> ModuleSource<'a> {
 /// Checks that the Flink deployment has the `name` that the running node uses, and returns it. With `--again`
 /// it gets the next name instead, for a new attempt to move.
 fn under_name_of_attempt(
-    deployment: Deployment,
+    deployment: FlinkApplication,
     flink: &FlinkStatus,
     arguments: &FlinkFiles,
-) -> Result<Deployment, Failure> {
+) -> Result<FlinkApplication, Failure> {
     let problem = match (arguments.again, flink.is_here()) {
         (true, true) => return Ok(deployment.named(&next_name(&flink.name))),
         (true, false) if flink.has_left() => {
@@ -165,7 +165,7 @@ fn under_name_of_attempt(
 }
 
 /// Refuses a directory with the files of another job, because its checkpoints belong to that job.
-fn check_directory(directory: &Path, deployment: &Deployment) -> Result<(), Failure> {
+fn check_directory(directory: &Path, deployment: &FlinkApplication) -> Result<(), Failure> {
     let own = format!("fogfun/{}\"", deployment.own_topic());
     if read_small_text(&directory.join(MODULE)).is_ok_and(|before| !before.contains(&own)) {
         let directory = directory.display();
@@ -178,7 +178,7 @@ fn check_directory(directory: &Path, deployment: &Deployment) -> Result<(), Fail
 
 /// Creates or checks the Kafka topics that FogFun adds for Flink. Returns all topics that Flink needs, and
 /// that are not known to exist.
-fn prepare_topics(deployment: &Deployment) -> Result<Vec<String>, Failure> {
+fn prepare_topics(deployment: &FlinkApplication) -> Result<Vec<String>, Failure> {
     let mut missing = files::topics(deployment);
     for (name, config) in topics::own(deployment) {
         match prepare_topic(&config, topics::WANTED) {
@@ -249,7 +249,7 @@ fn start_step(directory: &Path) -> String {
     format!("Run `{script} fetch` once, and then `{script}`, which runs Flink and `serve`.")
 }
 
-fn print_advice(deployment: &Deployment, url: &str, missing: &[String], steps: &[String]) {
+fn print_advice(deployment: &FlinkApplication, url: &str, missing: &[String], steps: &[String]) {
     let places =
         [url.split('/').nth(2).unwrap_or_default(), &topics::own_cluster(deployment).bootstrap[0].host];
     if let Some(place) = places.into_iter().find(|place| is_this_machine(place)) {
@@ -306,7 +306,7 @@ const CLOCK_READINGS: usize = 5;
 
 /// Creates the topic of an egress if it is missing, and otherwise finds out how it is set up.
 fn prepare_topic(config: &Arc<KafkaConfig>, wanted: NewTopic) -> Result<PreparedTopic, PrepareError> {
-    let mut preparation = Probe::new(Arc::clone(config), fastrand::u64(..)).with_topic(wanted);
+    let mut preparation = ClusterProbe::new(Arc::clone(config), fastrand::u64(..)).with_topic(wanted);
     probe::run(&mut preparation);
     preparation.finish_topic()
 }

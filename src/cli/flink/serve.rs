@@ -11,12 +11,12 @@ use std::sync::Arc;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::remote::outcome::CONTENT_TYPE;
 use fogfun_core::remote::server;
-use fogfun_flink::serve::{Endpoint, Exchange, ServerAction};
-use fogfun_host::event::Event;
+use fogfun_flink::serve::{EndpointState, OpenRequest, ServerAction};
+use fogfun_host::event::ShellEvent;
 use fogfun_host::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
 use fogfun_host::programs::{Programs, role_of};
 use fogfun_http::server::answer;
-use fogfun_http::server::request::{Refusal, refuse_pages};
+use fogfun_http::server::request::{ErrorResponse, refuse_pages};
 use fogfun_module::Application;
 use fogfun_process::clock;
 use fogfun_process::inbox::Inbox;
@@ -35,7 +35,7 @@ pub(crate) fn serve(
     request_bytes_max: usize,
 ) -> Result<(), Failure> {
     let application = Arc::new(application);
-    let inbox = Arc::<Inbox<Event>>::default();
+    let inbox = Arc::<Inbox<ShellEvent>>::default();
     let endpoint = RefCell::new(application.flink_endpoint()?);
     let listener = stateless::listen(address)?;
     let pools =
@@ -44,7 +44,7 @@ pub(crate) fn serve(
         let bodies_bytes_max = request_bytes_max.saturating_mul(4);
         let server =
             HttpServer::with_bodies(CONNECTIONS_MAX, RequestsPerConnection::Many, bodies_bytes_max, &inbox);
-        let shared = Rc::new(Shared {
+        let shared = Rc::new(ServerState {
             endpoint,
             programs: Rc::clone(programs),
             pools,
@@ -64,21 +64,21 @@ pub(crate) fn serve(
     })
 }
 
-struct Shared {
-    endpoint: RefCell<Endpoint>,
+struct ServerState {
+    endpoint: RefCell<EndpointState>,
     programs: Rc<Programs>,
     /// One semaphore per endpoint, which limits its concurrent calls to `pool_size`.
     pools: Vec<Semaphore>,
     request_bytes_max: usize,
     server: Rc<HttpServer>,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
 }
 
-impl Shared {
-    async fn respond(&self, mut request: Request<Incoming>) -> Result<Vec<u8>, Refusal> {
+impl ServerState {
+    async fn respond(&self, mut request: Request<Incoming>) -> Result<Vec<u8>, ErrorResponse> {
         refuse_pages(&[], request.headers())?;
         if request.method() != Method::POST {
-            return Err(Refusal::new(
+            return Err(ErrorResponse::new(
                 StatusCode::METHOD_NOT_ALLOWED,
                 "this is an endpoint for Flink StateFun",
             ));
@@ -91,17 +91,18 @@ impl Shared {
         let read = self.server.read_body(request.body_mut(), self.request_bytes_max).await;
         let mut held = read.map_err(|refusal| self.explain(refusal))?;
         let body = held.bytes();
-        let request = server::Request::decode(&body);
-        let request = request.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+        let request = server::BatchRequest::decode(&body);
+        let request =
+            request.map_err(|error| ErrorResponse::new(StatusCode::BAD_REQUEST, error.to_string()))?;
 
-        let mut exchange = Exchange::new(&self.endpoint.borrow(), request, now_ms);
+        let mut exchange = OpenRequest::new(&self.endpoint.borrow(), request, now_ms);
         let mut outcome = None;
         exchange.read_path(&path);
         loop {
             exchange.set_wall_ms(clock::wall_ms());
             let next = exchange.advance(&mut self.endpoint.borrow_mut(), clock::now(), outcome.take());
             let events = std::mem::take(&mut self.endpoint.borrow_mut().events);
-            events.into_iter().for_each(|(kind, text)| self.inbox.push(Event::Alarm { kind, text }));
+            events.into_iter().for_each(|(kind, text)| self.inbox.push(ShellEvent::Alarm { kind, text }));
 
             match next {
                 ServerAction::Call(call) => {
@@ -111,18 +112,20 @@ impl Shared {
                 ServerAction::Wait(pause) => _ = Timer::after(pause).await,
                 ServerAction::Reply(reply) => return Ok(reply),
                 ServerAction::Unavailable(text) => {
-                    return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text));
+                    return Err(ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, text));
                 }
             }
         }
     }
 
     /// Raises an alarm for a request that is too large, because Flink would retry it forever.
-    fn explain(&self, mut refusal: Refusal) -> Refusal {
+    fn explain(&self, mut refusal: ErrorResponse) -> ErrorResponse {
         if refusal.status == StatusCode::PAYLOAD_TOO_LARGE {
             refusal.text += ". Flink's job waits until you run `serve` with a higher `--request-mib`";
-            self.inbox
-                .push(Event::Alarm { kind: AlarmKind::RequestTooLarge, text: refusal.text.clone().into() });
+            self.inbox.push(ShellEvent::Alarm {
+                kind: AlarmKind::RequestTooLarge,
+                text: refusal.text.clone().into(),
+            });
         }
         refusal
     }

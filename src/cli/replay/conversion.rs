@@ -14,21 +14,21 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fogfun_core::connector::format::{DecodeError, Format, JSON_TYPENAME, RECORD_TYPENAME};
+use fogfun_core::connector::format::{DecodeError, JSON_TYPENAME, PayloadFormat, RECORD_TYPENAME};
 use fogfun_core::connector::{ConnectorConfig, TopicSource};
-use fogfun_core::journal::{Event, Refusal};
+use fogfun_core::journal::{JournalEvent, RecordRefusal};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::message::METHOD;
 use fogfun_core::value::{Address, Builtin, TypedValue, Value};
 use fogfun_core::wiring::Wiring;
 use fogfun_journal::recording::Recording;
 use fogfun_module::Application;
-use fogfun_mqtt::config::{Retained, SessionConfig, Subscription};
+use fogfun_mqtt::config::{RetainedPolicy, SessionConfig, Subscription};
 use fogfun_mqtt::connector::journal_records::decode_again;
 
 const NOTES_MAX: usize = 20;
 
-pub(super) struct Conversion<'a> {
+pub(super) struct JournalConversion<'a> {
     recording: &'a Recording,
     /// The ingresses without routers. A router can turn a record into any value, so its payload cannot be
     /// rebuilt.
@@ -49,9 +49,9 @@ enum RecordSource<'a> {
     Other(TopicSource<'a>),
 }
 
-type ConversionResult = Result<Envelope, (Refusal, String)>;
+type ConversionResult = Result<Envelope, (RecordRefusal, String)>;
 
-impl<'a> Conversion<'a> {
+impl<'a> JournalConversion<'a> {
     pub(super) fn new(application: &Application, recording: &'a Recording) -> Self {
         let all = application.connectors();
         let ingresses =
@@ -139,7 +139,7 @@ impl<'a> Conversion<'a> {
         self.recorded_methods.get_or_init(|| {
             let mut methods = Vec::new();
             for entry in self.recording.entries().flatten() {
-                let Event::Call(call) = &entry.event else { continue };
+                let JournalEvent::Call(call) = &entry.event else { continue };
                 for method in call.messages.iter().filter_map(|message| header(message, METHOD)) {
                     let pair = (call.address.function_type().to_string(), method.to_owned());
                     if !methods.contains(&pair) {
@@ -169,27 +169,27 @@ impl<'a> RecordSource<'a> {
 
         // With `format: raw`, a payload is the encoded value even if its type is built in.
         let (payload, is_number) = match format {
-            Format::Raw if has_same_type => (Bytes::copy_from_slice(recorded.bytes()), false),
+            PayloadFormat::Raw if has_same_type => (Bytes::copy_from_slice(recorded.bytes()), false),
             _ => payload_of(recorded),
         };
-        if is_number && matches!(format, Format::Text | Format::Raw) {
+        if is_number && matches!(format, PayloadFormat::Text | PayloadFormat::Raw) {
             *note = Some(format!(
                 "The payloads of `{pattern}` were recorded as numbers, so their text may have differed, as 1.50 does from 1.5."
             ));
         }
 
         if let Some(reason) = self.why_ignored(record, &payload) {
-            return Some(Err((Refusal::Ignored, format!("{pattern}: {reason}"))));
+            return Some(Err((RecordRefusal::Ignored, format!("{pattern}: {reason}"))));
         }
         Some(match self.decode(record, payload) {
             Ok(message) if has_same_type => Ok(Envelope { value: recorded.clone(), ..message }),
             Ok(message) => Ok(message),
-            Err(error) => Err((Refusal::Undecodable, error.to_string())),
+            Err(error) => Err((RecordRefusal::Undecodable, error.to_string())),
         })
     }
 
     /// Returns the configured topic pattern, the payload format and the name of the value's type.
-    fn settings(self) -> (&'a str, Format, Option<&'a str>) {
+    fn settings(self) -> (&'a str, PayloadFormat, Option<&'a str>) {
         match self {
             Self::Mqtt(it) => (&it.pattern.text, it.format, it.value_type.as_deref()),
             Self::Other(it) => (it.topic, it.format, it.value_type.map(|name| name.as_str())),
@@ -198,16 +198,16 @@ impl<'a> RecordSource<'a> {
 
     fn has_type_of(self, record: &Envelope) -> bool {
         let (_, format, value_type) = self.settings();
-        let default = if format == Format::Number { f64::TYPENAME } else { String::TYPENAME };
+        let default = if format == PayloadFormat::Number { f64::TYPENAME } else { String::TYPENAME };
         record.value.typename == value_type.unwrap_or(default)
     }
 
     fn why_ignored(self, record: &Envelope, payload: &[u8]) -> Option<&'static str> {
         let Self::Mqtt(subscription) = self else { return None };
-        if subscription.retained == Retained::Ignored && header(record, "retained") == Some("true") {
+        if subscription.retained == RetainedPolicy::Ignored && header(record, "retained") == Some("true") {
             return Some("the record is retained");
         }
-        (payload.is_empty() && matches!(subscription.format, Format::Number | Format::Json))
+        (payload.is_empty() && matches!(subscription.format, PayloadFormat::Number | PayloadFormat::Json))
             .then_some("the payload is empty")
     }
 

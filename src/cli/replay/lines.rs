@@ -2,9 +2,9 @@
 
 use fogfun_core::admin::AdminValue;
 use fogfun_core::function::effects::StateValue;
-use fogfun_core::journal::Output;
+use fogfun_core::journal::RecordedOutput;
 use fogfun_core::value::TypedValue;
-use fogfun_worker::replay::{DifferentResult, DifferentState, Report, Side, TruncatedList};
+use fogfun_worker::replay::{ComparisonSide, DifferentResult, DifferentState, ReplayReport, TruncatedList};
 
 use crate::cli::terminal::fit;
 use crate::cli::words::{count, grouped, is_or_are};
@@ -14,7 +14,7 @@ const MESSAGE_CHARS_MAX: usize = 80;
 /// A longer result or state is abridged to its beginning and the part where old and new value differ.
 const VALUE_CHARS_MAX: usize = 300;
 
-pub(super) fn of_report(report: &Report) -> Vec<String> {
+pub(super) fn of_report(report: &ReplayReport) -> Vec<String> {
     let records = count(report.inputs, "record");
     let same = count(report.same_results, "result");
     let are = is_or_are(report.same_results);
@@ -77,7 +77,7 @@ fn list<T>(lines: &mut Vec<String>, items: &TruncatedList<T>, line: impl Fn(&T) 
 
 fn result(different: &DifferentResult, all: &[DifferentResult]) -> String {
     let DifferentResult { side, unix_ms, address, message, is_timer, is_race, .. } = different;
-    let sign = if *side == Side::Recorded { '-' } else { '+' };
+    let sign = if *side == ComparisonSide::Recorded { '-' } else { '+' };
     let counterpart = all
         .iter()
         .find(|other| other.side != *side && other.unix_ms == *unix_ms && other.address == *address);
@@ -98,7 +98,9 @@ fn result(different: &DifferentResult, all: &[DifferentResult]) -> String {
 
 fn whole_result(DifferentResult { address, result, .. }: &DifferentResult) -> String {
     match result {
-        Ok(Output { published: Some((topic, payload)), .. }) => format!("{topic} {}", shown("", payload)),
+        Ok(RecordedOutput { published: Some((topic, payload)), .. }) => {
+            format!("{topic} {}", shown("", payload))
+        }
         Ok(output) => format!("{} {}", output.to, typed(&output.value)),
         Err(reason) => format!("a dead letter of {address}: {reason}"),
     }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use fogfun_disk::files::{read_small, replace_file_with};
 use fogfun_journal::recording::{CheckingWriter, Recording};
 use fogfun_module::{Application, Specification};
-use fogfun_worker::replay::Side;
+use fogfun_worker::replay::ComparisonSide;
 
 use super::arguments::Replay;
 use super::excerpt::{STANDARD_OUTPUT, excerpt, nothing_recorded};
@@ -84,7 +84,8 @@ fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
 
     if let (Some(new), Some(path)) = (&mut new, &arguments.file) {
         write(path, &mut |file| Ok(new.save(file)?))?;
-        let has_failures = report.results.first.iter().any(|it| it.side == Side::New && it.result.is_err());
+        let has_failures =
+            report.results.first.iter().any(|it| it.side == ComparisonSide::New && it.result.is_err());
         let warning = if has_failures { ", INCLUDING THE DEAD LETTERS above" } else { "" };
         print(&format!("{} now expects the new results{warning}.", path.display()));
         return Ok(Exit::Done);

@@ -7,10 +7,10 @@ use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 
-use fogfun_core::compute::Mode;
-use fogfun_core::journal::{Entry, Refusal};
+use fogfun_core::compute::ComputeMode;
+use fogfun_core::journal::{JournalEntry, RecordRefusal};
 use fogfun_core::limits::{SizeLimits, WorkerLimits};
-use fogfun_core::remote::call::{Call, CallOutcome};
+use fogfun_core::remote::call::{CallAttempt, CallOutcome};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
@@ -19,11 +19,11 @@ use fogfun_host::crash_markers::CrashMarkerFile;
 use fogfun_host::programs::{Programs, role_of};
 use fogfun_journal::recording::Recording;
 use fogfun_module::{Application, BoardProfile};
-use fogfun_worker::replay::{Replay, ReplayShell, Report};
+use fogfun_worker::replay::{Replay, ReplayReport, ReplayShell};
 use fogfun_worker::{Worker, WorkerConfig};
 use smol::LocalExecutor;
 
-use super::conversion::Conversion;
+use super::conversion::JournalConversion;
 use crate::cli::start_check::with_programs_in;
 
 /// The worker has no storage to evict to, so the states of all ids in a recording must fit into this memory.
@@ -39,7 +39,7 @@ pub(crate) fn replay(
     new: Option<&mut Recording>,
     scratch: &Path,
     progress: &mut dyn FnMut(usize),
-) -> Result<(Report, Vec<String>), Box<dyn Error>> {
+) -> Result<(ReplayReport, Vec<String>), Box<dyn Error>> {
     // The replay uses the node's own storage types, although it stores nothing, so that the generic worker is
     // compiled only once.
     let (_base, reader) = LmdbBase::open(&scratch.join("base"), EMPTY_BASE_BYTES)?;
@@ -52,7 +52,7 @@ pub(crate) fn replay(
         limits: WorkerLimits { sizes: SizeLimits::DEFAULT, ..limits },
         seed: 0,
         suspects: Vec::new(),
-        compute: Mode::Leader,
+        compute: ComputeMode::Leader,
         renames: Vec::new(),
     };
     let new_worker = || Box::new(Worker::new(config.clone(), reader.clone(), notes.of(config.index)));
@@ -64,8 +64,8 @@ pub(crate) fn replay(
         &Arc::default(),
         |executor, programs| {
             smol::block_on(executor.run(programs.all_serve()))?;
-            let conversion = Conversion::new(application, recording);
-            let mut shell = Shell { executor, programs, new, conversion };
+            let conversion = JournalConversion::new(application, recording);
+            let mut shell = ReplayDriver { executor, programs, new, conversion };
             let span = recording.span_of_entries();
             let mut replay = Replay::new(*span.start(), &new_worker, &mut shell);
 
@@ -82,20 +82,20 @@ pub(crate) fn replay(
     )
 }
 
-struct Shell<'a, 'n> {
+struct ReplayDriver<'a, 'n> {
     executor: &'a LocalExecutor<'static>,
     programs: &'a Programs,
     new: Option<&'n mut Recording>,
-    conversion: Conversion<'a>,
+    conversion: JournalConversion<'a>,
 }
 
-impl ReplayShell for Shell<'_, '_> {
-    fn call(&mut self, call: &Call, unix_us: u64) -> CallOutcome {
+impl ReplayShell for ReplayDriver<'_, '_> {
+    fn call(&mut self, call: &CallAttempt, unix_us: u64) -> CallOutcome {
         self.programs.set_clock(unix_us);
         smol::block_on(self.executor.run(self.programs.perform(call)))
     }
 
-    fn record(&mut self, entry: &Entry) {
+    fn record(&mut self, entry: &JournalEntry) {
         if let Some(new) = &mut self.new {
             new.push(entry);
         }
@@ -105,7 +105,7 @@ impl ReplayShell for Shell<'_, '_> {
         &mut self,
         target: &Address,
         record: &Envelope,
-    ) -> Option<Result<Envelope, (Refusal, String)>> {
+    ) -> Option<Result<Envelope, (RecordRefusal, String)>> {
         self.conversion.convert(target, record)
     }
 }

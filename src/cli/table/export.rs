@@ -29,7 +29,8 @@ pub(in crate::cli) fn export(arguments: &StateExport) -> Result<Exit, Failure> {
             writeln!(out, "{}", json_of(row, &columns))
         })?
     } else {
-        let format = if arguments.decimal_comma { Csv::DecimalComma } else { Csv::DecimalPoint };
+        let format =
+            if arguments.decimal_comma { CsvDialect::DecimalComma } else { CsvDialect::DecimalPoint };
         written(writeln!(out, "{}", format.header(&columns)))?;
         visit_rows(&arguments.data, &arguments.function_type, class.as_ref(), |row| {
             writeln!(out, "{}", format.row(row, &columns))
@@ -88,12 +89,12 @@ fn written(result: io::Result<()>) -> Result<bool, Failure> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Csv {
+enum CsvDialect {
     DecimalPoint,
     DecimalComma,
 }
 
-impl Csv {
+impl CsvDialect {
     fn header(self, columns: &[Field]) -> String {
         self.line(ID, columns.iter().map(|column| guarded(&column.name).into_owned()))
     }
@@ -169,7 +170,7 @@ mod tests {
             let cell = Cell { text: text.to_owned(), is_json };
             let row = Row { id: "a".to_owned(), cells: [(String::new(), cell)].into() };
             let column = Field { kind, ..Field::default() };
-            assert_eq!(Csv::DecimalComma.row(&row, &[column]), expected);
+            assert_eq!(CsvDialect::DecimalComma.row(&row, &[column]), expected);
         }
     }
 }

@@ -17,7 +17,7 @@ use super::export::visit_rows;
 use super::reader::{Row, at, is_csv, rows};
 use super::rounding::unrounded;
 use super::stored::StateBeforeImport;
-use super::summary::{NAMED_MAX, Summary};
+use super::summary::{ImportSummary, NAMED_MAX};
 use crate::cli::arguments::{STANDARD_STREAM, StateImport};
 use crate::cli::{Exit, Failure, addresses, objects, print_error};
 
@@ -44,7 +44,7 @@ pub(in crate::cli) fn import(arguments: &StateImport) -> Result<Exit, Failure> {
         return Ok(Exit::Done);
     }
 
-    let mut summary = Summary::default();
+    let mut summary = ImportSummary::default();
     import.apply(total, &mut summary).map_err(|Failure(exit, text)| {
         let done = grouped(summary.rows());
         Failure(
@@ -114,7 +114,7 @@ impl Import<'_> {
         let StateImport { function_type, data, .. } = self.arguments;
         let name = TypeName::parse(function_type).map_err(|error| error.to_string())?;
         let mut lines = HashMap::new();
-        let mut progress = Progress::new("checked");
+        let mut progress = ProgressPrinter::new("checked");
         self.in_batches(CHECK_BYTES, |batch| {
             for Row { line, id, .. } in batch {
                 Address::new(name.clone(), id)
@@ -155,8 +155,8 @@ impl Import<'_> {
         }
     }
 
-    fn preview(&self) -> Result<Summary, Failure> {
-        let mut summary = Summary::default();
+    fn preview(&self) -> Result<ImportSummary, Failure> {
+        let mut summary = ImportSummary::default();
         self.in_batches(APPLY_BYTES, |batch| {
             for row in batch {
                 summary.add_preview(row, self.stored.texts_of(&row.id).as_ref(), &self.class);
@@ -166,9 +166,9 @@ impl Import<'_> {
         Ok(summary)
     }
 
-    fn apply(&self, total: u64, summary: &mut Summary) -> Result<(), Failure> {
+    fn apply(&self, total: u64, summary: &mut ImportSummary) -> Result<(), Failure> {
         let StateImport { function_type, data, .. } = self.arguments;
-        let mut progress = Progress::new("set");
+        let mut progress = ProgressPrinter::new("set");
         self.in_batches(APPLY_BYTES, |batch| {
             let ask = |row: &Row| ObjectAsk {
                 id: row.id.clone(),
@@ -251,12 +251,12 @@ impl Import<'_> {
 }
 
 /// Writes a line on standard error every few seconds.
-struct Progress {
+struct ProgressPrinter {
     verb: &'static str,
     shown: Instant,
 }
 
-impl Progress {
+impl ProgressPrinter {
     fn new(verb: &'static str) -> Self {
         Self { verb, shown: Instant::now() }
     }

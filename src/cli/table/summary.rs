@@ -16,22 +16,22 @@ use super::reader::Row;
 use crate::cli::print;
 
 #[derive(Default)]
-pub(super) struct Summary {
+pub(super) struct ImportSummary {
     rows: u64,
     /// The examples are ids. They are printed so that the user notices a row of sums or units that was
     /// imported as an object.
-    new: Tally,
+    new: ObjectCount,
     /// For each state, the existing objects whose value changes. The examples are old and new values.
-    changed: BTreeMap<String, Tally>,
+    changed: BTreeMap<String, ObjectCount>,
 }
 
 #[derive(Default)]
-struct Tally {
+struct ObjectCount {
     objects: u64,
     examples: Vec<String>,
 }
 
-impl Summary {
+impl ImportSummary {
     pub(super) fn rows(&self) -> u64 {
         self.rows
     }
@@ -91,7 +91,7 @@ impl Summary {
     }
 }
 
-impl Tally {
+impl ObjectCount {
     fn add(&mut self, example: String) {
         self.objects += 1;
         if self.examples.len() < NAMED_MAX {

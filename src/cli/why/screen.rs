@@ -10,13 +10,13 @@ use fogfun_core::jiff::Timestamp;
 use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_process::clock::wall_ms;
 
-use crate::cli::terminal::{BOLD, Colour, FAINT, RED, YELLOW, fit, paint, wrap};
+use crate::cli::terminal::{BOLD, ColourMode, FAINT, RED, YELLOW, fit, paint, wrap};
 use crate::cli::words::{count, duration};
 use crate::cli::{decode, span};
 
-pub(super) struct Screen {
+pub(super) struct EntryFormatter {
     pub(super) width: usize,
-    pub(super) colour: Colour,
+    pub(super) colour: ColourMode,
     /// The current time on the node's own clock (runtime time).
     pub(super) now_ms: u64,
     /// Whether the command asked about a single id.
@@ -25,7 +25,7 @@ pub(super) struct Screen {
     pub(super) is_full: bool,
 }
 
-impl Screen {
+impl EntryFormatter {
     /// Lists the calls oldest first.
     pub(super) fn lines(&self, history: &IdCalls) -> Vec<String> {
         let mut lines = Vec::new();
@@ -267,8 +267,8 @@ mod tests {
 
     use super::*;
 
-    const SCREEN: Screen =
-        Screen { width: 60, colour: Colour::Off, now_ms: 0, is_of_one: true, is_full: false };
+    const SCREEN: EntryFormatter =
+        EntryFormatter { width: 60, colour: ColourMode::Off, now_ms: 0, is_of_one: true, is_full: false };
 
     fn number(number: i64) -> AdminValue {
         AdminValue::read(&number.to_string(), "io.statefun.types/long").unwrap()
@@ -312,7 +312,7 @@ mod tests {
     /// The lines without their times of day.
     fn told(history: &IdCalls) -> Vec<String> {
         let words = |line: &String| line.trim().rsplit("  ").next().unwrap().to_owned();
-        Screen { width: 100, ..SCREEN }.lines(history).iter().map(words).collect()
+        EntryFormatter { width: 100, ..SCREEN }.lines(history).iter().map(words).collect()
     }
 
     #[test]

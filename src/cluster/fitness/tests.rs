@@ -69,9 +69,9 @@ impl Cluster {
         let board = &mut self.boards[at];
         let others: BTreeSet<_> = ALL.into_iter().filter(|other| *other != at).map(id).collect();
         let fails = board.fails && self.leader == at;
-        board
-            .fitness
-            .handle_seen(fails.then(|| Fault::new(FaultKind::FunctionsFail, "raises")).into_iter().collect());
+        board.fitness.handle_seen(
+            fails.then(|| BoardFault::new(FaultKind::FunctionsFail, "raises")).into_iter().collect(),
+        );
         let leader = Some(id(self.leader));
         let successors = others.clone();
         let view =
@@ -84,7 +84,7 @@ impl Cluster {
                 FitnessOutput::Probe { .. } => {
                     board.fitness.handle_probed(
                         now,
-                        board.probed.iter().map(|it| Fault::new(it.clone(), "")).collect(),
+                        board.probed.iter().map(|it| BoardFault::new(it.clone(), "")).collect(),
                     );
                 }
                 FitnessOutput::HandOver { to } => successor = Some(usize::try_from(to.0).unwrap() - 1),

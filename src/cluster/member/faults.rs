@@ -4,17 +4,21 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::FaultKind;
 use fogfun_store::{StoreFailure, StoreStatus};
 
-use crate::peer_info::Fault;
+use crate::peer_info::BoardFault;
 use crate::replicated::MemberStatus;
 
 /// The faults of this board's storage that need the operator's attention; `None` if there are none.
-pub(super) fn of(now: Instant, store: Option<&StoreStatus>, member: &MemberStatus) -> Option<Vec<Fault>> {
+pub(super) fn of(
+    now: Instant,
+    store: Option<&StoreStatus>,
+    member: &MemberStatus,
+) -> Option<Vec<BoardFault>> {
     let hangs = member.writes_since.is_some_and(|since| now >= since + HANGS_AFTER);
     Some(faults_of(store, member.write_blocked.as_deref(), hangs)).filter(|faults| !faults.is_empty())
 }
 
-fn faults_of(store: Option<&StoreStatus>, write_blocked: Option<&str>, hangs: bool) -> Vec<Fault> {
-    let fault = Fault::new;
+fn faults_of(store: Option<&StoreStatus>, write_blocked: Option<&str>, hangs: bool) -> Vec<BoardFault> {
+    let fault = BoardFault::new;
     let of_log = store.and_then(|store| store.write_blocked.as_ref());
     let disk = match (of_log, write_blocked) {
         (Some((StoreFailure::DiskFull, text)), _) => Some(fault(FaultKind::DiskFull, text)),
@@ -59,7 +63,7 @@ mod tests {
     fn a_fault_has_one_kind_and_a_short_text() {
         let kinds = |write_blocked, text, hangs| {
             let faults = faults_of(Some(&store(write_blocked)), text, hangs);
-            assert!(faults.iter().all(|fault| fault.text.chars().count() <= Fault::TEXT_CHARS_MAX));
+            assert!(faults.iter().all(|fault| fault.text.chars().count() <= BoardFault::TEXT_CHARS_MAX));
             faults.into_iter().map(|fault| fault.kind).collect::<Vec<_>>()
         };
         assert_eq!(kinds(None, None, false), [""; 0]);

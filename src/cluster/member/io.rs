@@ -4,7 +4,7 @@ use embassy_time::Instant;
 
 use crate::frame::Frame;
 use crate::members::BoardId;
-use crate::peer_info::{ComputeInfo, Fault, JoinPlan, SnapshotsInfo};
+use crate::peer_info::{BoardFault, ComputeInfo, JoinPlan, SnapshotsInfo};
 use crate::repair::RepairHistory;
 use crate::replicated::{LeaderHandoff, ReplicatedInput, ReplicatedOutput};
 
@@ -20,9 +20,9 @@ pub enum MemberInput {
     /// The answer to [`MemberOutput::ProbeBrokers`]: the number of sessions whose broker accepts this board.
     Probed { asked_ms: u64, sessions: usize },
     /// The answer to [`MemberOutput::Probe`]: the brokers and endpoints that this board cannot use.
-    Unreachable(Vec<Fault>),
+    Unreachable(Vec<BoardFault>),
     /// The current faults of this board's programs and function calls, which would keep it from serving.
-    Seen(Vec<Fault>),
+    Seen(Vec<BoardFault>),
     /// The fingerprints of this board's binary and programs.
     Code(Vec<(String, u64)>),
     /// The fingerprint of the listener's file of users.
@@ -165,7 +165,7 @@ pub enum OperatorNotice {
 
 /// Why a command that changes the members or the leader has no effect.
 #[derive(Debug)]
-pub enum Refusal {
+pub enum CommandRefusal {
     NotMember,
     NotLeader,
     /// Fewer than two empty boards ask to join.

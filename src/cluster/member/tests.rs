@@ -4,8 +4,8 @@ use fogfun_store::{LogFill, TermAndVote};
 
 use super::*;
 use crate::founding::MemberList;
-use crate::message::{Message, Rpc};
-use crate::{FoldedPrefix, Position, RaftStart};
+use crate::message::{RaftMessage, Rpc};
+use crate::{EntryPosition, FoldedPrefix, RaftStart};
 
 /// Board 1, and the time.
 struct Rig {
@@ -18,7 +18,7 @@ impl Rig {
     fn new(boards: u64, connected: &[u64]) -> Self {
         let now = Instant::from_secs(1_000);
         let members = Members::of((1..=boards).map(BoardId));
-        let membership = membership::Settings {
+        let membership = membership::MembershipSettings {
             boards: members.voters.len(),
             replace_after: Duration::from_secs(600),
             left_behind: None,
@@ -29,7 +29,7 @@ impl Rig {
         let raft = RaftStart {
             id: BoardId(1),
             ballot: TermAndVote { term: 1, vote: 0 },
-            folded: FoldedPrefix { position: Position { term: 1, index: 1 }, members },
+            folded: FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members },
             entries: Vec::new(),
             lost_end: None,
             seed: 1,
@@ -93,7 +93,7 @@ impl Rig {
     /// Board 2 leads in `term`, has committed entry 9, and says that board 3 has stored entry `synced`.
     fn heartbeat(&mut self, term: u64, synced: u64) {
         let rpc = Rpc::AppendEntries {
-            previous: Position { term: 1, index: 1 },
+            previous: EntryPosition { term: 1, index: 1 },
             is_oldest: false,
             committed: 9,
             round: 1,
@@ -101,7 +101,7 @@ impl Rig {
             had: Some((BoardId(3), synced)),
             entries: Vec::new(),
         };
-        self.receive(2, Frame::Raft(Message { term, rpc }));
+        self.receive(2, Frame::Raft(RaftMessage { term, rpc }));
     }
 
     /// Follows board 2 in term 1, while board 3 stays at entry `synced`.
@@ -116,8 +116,8 @@ impl Rig {
         std::iter::from_fn(|| self.member.poll_output()).any(|output| matches!(output, MemberOutput::MayStop))
     }
 
-    fn watch(&self) -> LifeWatch {
-        LifeWatch::begin(self.now, &self.member)
+    fn watch(&self) -> MissingMemberWatch {
+        MissingMemberWatch::begin(self.now, &self.member)
     }
 }
 
@@ -159,7 +159,7 @@ fn a_watch_without_a_sign_of_life_allows_the_recovery() {
     let mut rig = Rig::new(5, &[2, 3]);
     rig.close(3);
     let watch = rig.watch();
-    rig.pass(LifeWatch::TIME);
+    rig.pass(MissingMemberWatch::TIME);
     assert!(watch.check(&rig.member).is_ok(), "board 2 is a survivor too");
 }
 
@@ -169,10 +169,10 @@ fn a_board_that_shows_up_for_an_instant_prevents_the_recovery() {
     let watch = rig.watch();
     rig.pass(Duration::from_secs(10));
     rig.open(2);
-    assert!(matches!(watch.check(&rig.member), Err(Refusal::MajorityMayRun)));
+    assert!(matches!(watch.check(&rig.member), Err(CommandRefusal::MajorityMayRun)));
     rig.close(2);
     rig.pass(Duration::from_secs(20));
-    assert!(matches!(watch.check(&rig.member), Err(Refusal::SignOfLife { board: BoardId(2) })));
+    assert!(matches!(watch.check(&rig.member), Err(CommandRefusal::SignOfLife { board: BoardId(2) })));
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn a_board_that_returns_without_making_a_majority_prevents_the_recovery() {
     let mut rig = Rig::new(5, &[]);
     let watch = rig.watch();
     rig.open(4);
-    assert!(matches!(watch.check(&rig.member), Err(Refusal::SignOfLife { board: BoardId(4) })));
+    assert!(matches!(watch.check(&rig.member), Err(CommandRefusal::SignOfLife { board: BoardId(4) })));
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn a_removed_board_does_not_believe_another_removed_one() {
     rig.receive_members(3, &[3, 4, 5]);
     rig.receive_members(2, &[1, 2, 3, 4, 5]);
     assert!(rig.member.membership().is_replaced());
-    assert!(matches!(rig.watch().check(&rig.member), Err(Refusal::NotMember)));
+    assert!(matches!(rig.watch().check(&rig.member), Err(CommandRefusal::NotMember)));
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn a_board_that_a_lagging_peer_omits_is_a_member_once_a_leader_sends_it_entries(
     let mut rig = Rig::new(3, &[2, 3]);
     rig.receive_members(3, &[2, 3, 4]);
     let rpc = Rpc::AppendEntries {
-        previous: Position { term: 1, index: 1 },
+        previous: EntryPosition { term: 1, index: 1 },
         is_oldest: false,
         committed: 1,
         round: 1,
@@ -205,7 +205,7 @@ fn a_board_that_a_lagging_peer_omits_is_a_member_once_a_leader_sends_it_entries(
         had: None,
         entries: Vec::new(),
     };
-    rig.receive(2, Frame::Raft(Message { term: 1, rpc }));
+    rig.receive(2, Frame::Raft(RaftMessage { term: 1, rpc }));
     assert!(!rig.member.membership().is_replaced());
 }
 

@@ -21,7 +21,7 @@ struct Cluster {
 struct Board {
     folded: FoldedPrefix,
     ballot: TermAndVote,
-    entries: Vec<Entry>,
+    entries: Vec<ReplicatedEntry>,
     /// The disk does not complete writes.
     hangs: bool,
     asked: Option<StoreCommand>,
@@ -60,7 +60,7 @@ impl Cluster {
         let leader = cluster.leaders()[0];
         if leader != 1 {
             let term = cluster.membership(leader).status().unwrap().term;
-            let message = crate::Message { term, rpc: Rpc::TimeoutNow };
+            let message = crate::RaftMessage { term, rpc: Rpc::TimeoutNow };
             cluster.input(1, RaftInput::Message { from: BoardId(leader), message });
         }
         assert_eq!(cluster.leaders(), [1]);
@@ -91,7 +91,7 @@ impl Cluster {
             committed: 0,
             write_blocked: None,
         };
-        let settings = Settings {
+        let settings = MembershipSettings {
             boards: 3,
             replace_after: REPLACE_AFTER,
             left_behind: left_behind.clone().map(Exclusion::from),
@@ -428,7 +428,7 @@ fn two_clusters_ignore_each_other_and_a_new_board_joins_neither() {
     assert_eq!(cluster.leaders(), [1, 2]);
     assert_eq!(cluster.membership(1).foreign_peers(), &[BoardId(2)].into());
     let term = cluster.membership(2).status().unwrap().term;
-    let message = crate::Message { term: term + 9, rpc: Rpc::StaleTerm };
+    let message = crate::RaftMessage { term: term + 9, rpc: Rpc::StaleTerm };
     cluster.input(2, RaftInput::Message { from: BoardId(1), message });
     assert_eq!(cluster.membership(2).status().unwrap().term, term);
     assert!(matches!(cluster.membership(3).stage(), MembershipStage::Founding(_)));

@@ -143,8 +143,8 @@ fn a_board_whose_clock_was_set_back_is_believed() {
 fn foreign_peers_are_forgotten_and_garbage_is_refused() {
     let mut cluster = Cluster::new(2);
     cluster.link(1, 2);
-    let foreign_peer = |board| Row { board: BoardId(board), number: 1, peer_info: PeerInfo::default() };
-    let foreign_peers: Vec<Row> = (10..99).map(foreign_peer).collect();
+    let foreign_peer = |board| PeerEntry { board: BoardId(board), number: 1, peer_info: PeerInfo::default() };
+    let foreign_peers: Vec<PeerEntry> = (10..99).map(foreign_peer).collect();
     let table = cluster.tables.get_mut(&BoardId(1)).unwrap();
     table.handle_gossip(&encode(foreign_peers.iter())).unwrap();
     assert_eq!(table.rows.len(), BOARDS_MAX);
@@ -178,10 +178,12 @@ fn a_repair_withdraws_a_boards_earlier_digests() {
     let members = Members::of([1, 2, 3].map(BoardId));
     let mut table = GossipTable::new(Instant::MIN, BoardId(9), 1, PeerInfo::default());
     let mut differing = |board, number, index, digest, repaired_ms| {
-        let position = crate::Position { term: 1, index };
-        let checkpoint = Some(Checkpoint { position, digest, runtime_ms: 0 });
+        let position = crate::EntryPosition { term: 1, index };
+        let checkpoint = Some(CheckpointHash { position, digest, runtime_ms: 0 });
         let peer_info = PeerInfo { checkpoint, repaired_ms, ..PeerInfo::default() };
-        table.handle_gossip(&encode([Row { board: BoardId(board), number, peer_info }].iter())).unwrap();
+        table
+            .handle_gossip(&encode([PeerEntry { board: BoardId(board), number, peer_info }].iter()))
+            .unwrap();
         table.checkpoints().whole(&members).map_or(0, |whole| whole.other.len())
     };
     assert_eq!(
@@ -219,12 +221,12 @@ fn support_is_what_all_members_have_and_the_last_result_for_an_unheard_one() {
         features,
         sizes: SizeLimits::of_memory(memory_mib * MIB),
     };
-    let unknown = support(Features::before(Feature::Questions), 700);
+    let unknown = support(DataFeatures::before(DataFeature::Questions), 700);
     let found = |boards: &[u64]| own.support(&Members::of(boards.iter().copied().map(BoardId)), unknown);
-    assert_eq!(found(&[1]), support(Features::ALL, 900));
-    assert_eq!(found(&[1, 2]), support(Features::ALL, 500));
-    assert_eq!(found(&[1, 2, 3]), support(Features::NONE, 0));
-    assert_eq!(found(&[1, 4]), support(Features::before(Feature::Parameters), 900));
-    assert_eq!(found(&[1, 2, 4]), support(Features::before(Feature::Parameters), 500));
+    assert_eq!(found(&[1]), support(DataFeatures::ALL, 900));
+    assert_eq!(found(&[1, 2]), support(DataFeatures::ALL, 500));
+    assert_eq!(found(&[1, 2, 3]), support(DataFeatures::NONE, 0));
+    assert_eq!(found(&[1, 4]), support(DataFeatures::before(DataFeature::Parameters), 900));
+    assert_eq!(found(&[1, 2, 4]), support(DataFeatures::before(DataFeature::Parameters), 500));
     assert_eq!(found(&[1, 5]), unknown);
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use embassy_time::{Duration, Instant};
-use fogfun_store::{Entry, TermAndVote};
+use fogfun_store::{ReplicatedEntry, TermAndVote};
 
 use super::follower::Follower;
 use super::{BallotKind, ELECTION_TIMEOUT, Raft, Role};
-use crate::log::Position;
+use crate::log::EntryPosition;
 use crate::members::BoardId;
-use crate::message::{Message, Rpc};
+use crate::message::{RaftMessage, Rpc};
 use crate::raft::{RaftEvent, RaftOutput};
 
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ impl Raft {
         let term = self.ballot.term + u64::from(candidate.ballot == BallotKind::PreVote);
         let rpc = Rpc::RequestVote { ballot: candidate.ballot, last: self.log.last() };
         for to in self.log.members().voters.iter().copied().filter(|board| *board != self.id) {
-            let message = Message { term, rpc: rpc.clone() };
+            let message = RaftMessage { term, rpc: rpc.clone() };
             self.outputs.push_back(RaftOutput::Event(RaftEvent::Send { to, message }));
         }
         self.count_votes(now);
@@ -66,7 +66,7 @@ impl Raft {
         from: BoardId,
         term: u64,
         ballot: BallotKind,
-        last: Position,
+        last: EntryPosition,
     ) {
         if term < self.ballot.term {
             return self.send(from, Rpc::StaleTerm);
@@ -100,7 +100,7 @@ impl Raft {
             // Give the candidate time to win before competing with it.
             self.election_at = self.election_at.max(now + self.election(now));
             let rpc = self.vote(now, ballot, self.log.last());
-            let message = Message { term, rpc };
+            let message = RaftMessage { term, rpc };
             return self.emit(RaftEvent::Send { to: from, message });
         }
 
@@ -118,7 +118,7 @@ impl Raft {
         from: BoardId,
         term: u64,
         ballot: BallotKind,
-        last: Position,
+        last: EntryPosition,
         committed: u64,
     ) {
         let asked = self.ballot.term + u64::from(ballot == BallotKind::PreVote);
@@ -145,7 +145,7 @@ impl Raft {
 
     /// Whether a board's log lacks committed entries that it once had. Its vote does not count then, since it
     /// might elect a candidate that lacks them too.
-    fn has_lost(&self, board: BoardId, last: Position) -> bool {
+    fn has_lost(&self, board: BoardId, last: EntryPosition) -> bool {
         self.had.get(&board).is_some_and(|had| last.index < *had)
     }
 
@@ -159,10 +159,10 @@ impl Raft {
             return false;
         }
         let members = members.recovered(self.id, self.log.last().index, at_seconds, self.random.u64(..));
-        self.end_recall();
+        self.end_term_recovery();
         self.enter_term(now, self.ballot.term + 1);
         let payload = members.encode().into();
-        self.log.push(Entry { term: self.ballot.term, kind: Entry::MEMBERS, payload });
+        self.log.push(ReplicatedEntry { term: self.ballot.term, kind: ReplicatedEntry::MEMBERS, payload });
         self.election_at = now;
         self.advance(now);
         true

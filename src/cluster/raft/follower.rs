@@ -1,10 +1,10 @@
 //! The follower: accepts the leader's entries, and acknowledges what is durable.
 
 use embassy_time::Instant;
-use fogfun_store::Entry;
+use fogfun_store::ReplicatedEntry;
 
 use super::{ANSWER_AGAIN_AFTER, BallotKind, Raft, RaftEvent, RaftOutput, Role};
-use crate::log::{FoldedPrefix, Log, Position};
+use crate::log::{EntryPosition, FoldedPrefix, RaftLog};
 use crate::members::BoardId;
 use crate::message::Rpc;
 
@@ -93,11 +93,11 @@ impl Raft {
     pub(super) fn on_append_entries(
         &mut self,
         from: BoardId,
-        mut previous: Position,
+        mut previous: EntryPosition,
         is_oldest: bool,
         committed: u64,
         round: u64,
-        mut entries: Vec<Entry>,
+        mut entries: Vec<ReplicatedEntry>,
     ) {
         if matches!(&self.role, Role::Follower(follower) if follower.is_contradicted) {
             return;
@@ -186,8 +186,12 @@ impl Raft {
     }
 
     /// Appends the leader's entries after `index`, where the logs match. Truncates conflicting entries.
-    fn merge_entries(&mut self, index: u64, mut entries: Vec<Entry>) -> Result<bool, SafetyViolation> {
-        let is_here = |(index, entry): (u64, &Entry)| {
+    fn merge_entries(
+        &mut self,
+        index: u64,
+        mut entries: Vec<ReplicatedEntry>,
+    ) -> Result<bool, SafetyViolation> {
+        let is_here = |(index, entry): (u64, &ReplicatedEntry)| {
             self.log.position(index).is_some_and(|position| position.term == entry.term)
         };
         let known = (index + 1..).zip(&entries).take_while(|both| is_here(*both)).count();
@@ -225,7 +229,7 @@ impl Raft {
         self.acknowledge();
     }
 
-    pub(super) fn vote(&self, now: Instant, ballot: BallotKind, last: Position) -> Rpc {
+    pub(super) fn vote(&self, now: Instant, ballot: BallotKind, last: EntryPosition) -> Rpc {
         Rpc::VoteGranted {
             ballot,
             last: last.max(self.lost_end.unwrap_or_default()),
@@ -257,7 +261,7 @@ impl Raft {
         }
         if self.log.position(index) != Some(copy.position) {
             assert!(!matches!(self.role, Role::Leader(_)), "Leader Completeness: entry {index} is not here");
-            self.log = Log::new(copy, Vec::new());
+            self.log = RaftLog::new(copy, Vec::new());
             self.disk.restart(index);
             self.folded = index;
         }

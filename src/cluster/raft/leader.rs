@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::limits::Limit;
-use fogfun_store::Entry;
+use fogfun_store::ReplicatedEntry;
 
 use super::{ELECTION_TIMEOUT, HEARTBEAT_EVERY, Raft, RaftEvent, RaftOutput, Role};
 use crate::members::{BoardId, Members, MembershipChange};
@@ -89,11 +89,18 @@ impl Raft {
             check_next: None,
             successor: None,
         }));
-        self.append(now, vec![Entry { term: self.ballot.term, kind: Entry::LEADS, payload: Bytes::new() }]);
+        self.append(
+            now,
+            vec![ReplicatedEntry {
+                term: self.ballot.term,
+                kind: ReplicatedEntry::LEADS,
+                payload: Bytes::new(),
+            }],
+        );
     }
 
     /// Appends entries to the log and sends them to all followers.
-    pub(super) fn append(&mut self, now: Instant, entries: Vec<Entry>) {
+    pub(super) fn append(&mut self, now: Instant, entries: Vec<ReplicatedEntry>) {
         entries.into_iter().for_each(|entry| self.log.push(entry));
         let Role::Leader(lead) = &mut self.role else {
             unreachable!("Leader Append-Only: only leaders append")
@@ -342,7 +349,10 @@ impl Raft {
 
     fn change_members(&mut self, now: Instant, members: &Members) {
         let payload = members.encode().into();
-        self.append(now, vec![Entry { term: self.ballot.term, kind: Entry::MEMBERS, payload }]);
+        self.append(
+            now,
+            vec![ReplicatedEntry { term: self.ballot.term, kind: ReplicatedEntry::MEMBERS, payload }],
+        );
     }
 }
 

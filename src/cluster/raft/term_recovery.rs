@@ -16,29 +16,29 @@
 use embassy_time::Instant;
 
 use super::{BallotKind, Raft, RaftEvent};
-use crate::log::Position;
+use crate::log::EntryPosition;
 use crate::members::BoardId;
-use crate::message::{Message, Rpc};
+use crate::message::{RaftMessage, Rpc};
 
 impl Raft {
     /// Asks `board` for its current term, if this board has lost its log and `board` has not answered yet.
     pub(super) fn ask_for_term(&mut self, board: BoardId) {
-        if self.recalled_from.as_ref().is_some_and(|answered| !answered.contains(&board)) {
-            let rpc = Rpc::RequestVote { ballot: BallotKind::PreVote, last: Position::default() };
-            self.emit(RaftEvent::Send { to: board, message: Message { term: 0, rpc } });
+        if self.term_reporters.as_ref().is_some_and(|answered| !answered.contains(&board)) {
+            let rpc = Rpc::RequestVote { ballot: BallotKind::PreVote, last: EntryPosition::default() };
+            self.emit(RaftEvent::Send { to: board, message: RaftMessage { term: 0, rpc } });
         }
     }
 
-    pub(super) fn on_message_while_recalling(&mut self, now: Instant, from: BoardId, message: &Message) {
+    pub(super) fn on_message_in_term_recovery(&mut self, now: Instant, from: BoardId, message: &RaftMessage) {
         match message.rpc {
             Rpc::StaleTerm => {
                 if message.term > self.ballot.term {
                     self.enter_term(now, message.term);
                 }
-                if let Some(answered) = &mut self.recalled_from {
+                if let Some(answered) = &mut self.term_reporters {
                     answered.insert(from);
                 }
-                self.end_recall_if_answered();
+                self.end_term_recovery_if_answered();
             }
             // The sender has lost its log too, and neither board knows a term.
             Rpc::RequestVote { .. } if message.term == 0 => {}
@@ -52,24 +52,24 @@ impl Raft {
         }
     }
 
-    pub(super) fn end_recall_if_answered(&mut self) {
+    pub(super) fn end_term_recovery_if_answered(&mut self) {
         let members = self.log.members();
         let others = members.voters.iter().filter(|board| **board != self.id).count();
         let needed = members.majority().min(others);
-        if self.recalled_from.as_ref().is_some_and(|answered| answered.len() >= needed) {
-            self.end_recall();
+        if self.term_reporters.as_ref().is_some_and(|answered| answered.len() >= needed) {
+            self.end_term_recovery();
         }
     }
 
     /// Ends the inquiry after the loss of the log. From now on this board acts as if it had voted, and had
     /// acknowledged any number of entries, in the current term.
-    pub(super) fn end_recall(&mut self) {
-        if self.recalled_from.take().is_none() {
+    pub(super) fn end_term_recovery(&mut self) {
+        if self.term_reporters.take().is_none() {
             return;
         }
         if self.ballot.vote == 0 {
             self.ballot.vote = self.id.0;
         }
-        self.lost_end = Some(Position { term: self.ballot.term, index: u64::MAX });
+        self.lost_end = Some(EntryPosition { term: self.ballot.term, index: u64::MAX });
     }
 }

@@ -135,7 +135,7 @@ fn a_follower_keeps_answering_while_a_large_entry_arrives() {
     };
     let mut raft = Raft::new(Instant::from_millis(0), start);
     let rpc = Rpc::AppendEntries {
-        previous: Position::default(),
+        previous: EntryPosition::default(),
         is_oldest: true,
         committed: 0,
         round: 1,
@@ -145,7 +145,7 @@ fn a_follower_keeps_answering_while_a_large_entry_arrives() {
     };
     raft.handle_input(
         Instant::from_millis(0),
-        RaftInput::Message { from: leader, message: Message { term: 1, rpc } },
+        RaftInput::Message { from: leader, message: RaftMessage { term: 1, rpc } },
     );
     let mut answered = Instant::from_millis(0);
     for now in (0..3_000).step_by(50).map(Instant::from_millis) {

@@ -3,8 +3,8 @@ mod losses;
 use fogfun_store::{StoreFailure, TermAndVote};
 
 use super::*;
-use crate::log::Position;
-use crate::message::{BallotKind, Message, Rpc};
+use crate::log::EntryPosition;
+use crate::message::{BallotKind, RaftMessage, Rpc};
 
 /// Members on links without delay. Their disks sync immediately, or hang.
 struct Cluster {
@@ -32,7 +32,7 @@ impl Cluster {
     fn new(count: u64) -> Self {
         let now = Instant::from_secs(1000);
         let members = Members::of((1..=count).map(BoardId));
-        let folded = FoldedPrefix { position: Position { term: 1, index: 1 }, members };
+        let folded = FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members };
         let board = |id: u64| {
             let ballot = TermAndVote { term: 1, vote: 0 };
             let raft = RaftStart {
@@ -86,10 +86,10 @@ impl Cluster {
     /// Restarts a board whose log has lost all entries after the first, up to `index` in the leader's term.
     fn damage_log(&mut self, at: usize, index: u64) {
         let MemberStatus { term, members, .. } = self.boards[at].member.status();
-        let folded = FoldedPrefix { position: Position { term: 1, index: 1 }, members };
+        let folded = FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members };
         let id = BoardId(at as u64 + 1);
         let ballot = TermAndVote { term, vote: 0 };
-        let lost_end = Some(Position { term, index });
+        let lost_end = Some(EntryPosition { term, index });
         let raft = RaftStart { id, ballot, folded, entries: Vec::new(), lost_end, seed: 7 };
         let start = MemberStart {
             raft,
@@ -110,7 +110,7 @@ impl Cluster {
     }
 
     fn lead(&mut self, at: usize) {
-        let message = Message { term: self.boards[at].member.status().term, rpc: Rpc::TimeoutNow };
+        let message = RaftMessage { term: self.boards[at].member.status().term, rpc: Rpc::TimeoutNow };
         self.input(at, RaftInput::Message { from: BoardId(9), message });
     }
 
@@ -371,9 +371,9 @@ fn a_board_goes_on_alone_only_when_no_majority_is_there() {
 fn a_leader_that_only_asks_for_votes_is_none_and_holds_up_no_recovery() {
     let mut cluster = Cluster::led();
     // The leader has restarted and reconnected, and the third board is gone.
-    let message = Message {
+    let message = RaftMessage {
         term: cluster.boards[1].member.status().term + 1,
-        rpc: Rpc::RequestVote { ballot: BallotKind::PreVote, last: Position { term: 9, index: 99 } },
+        rpc: Rpc::RequestVote { ballot: BallotKind::PreVote, last: EntryPosition { term: 9, index: 99 } },
     };
     cluster.boards[1]
         .member
@@ -414,7 +414,7 @@ fn a_candidate_takes_a_voters_time_only_from_the_last_leader_of_its_log() {
         let member = &mut cluster.boards[2].member;
         member.handle_input(now, RaftInput::Closed { board: member.leader().unwrap() }.into());
         let term = member.status().term;
-        let last = Position::default();
+        let last = EntryPosition::default();
         let rpc = Rpc::VoteGranted {
             ballot: BallotKind::PreVote,
             last,
@@ -424,7 +424,7 @@ fn a_candidate_takes_a_voters_time_only_from_the_last_leader_of_its_log() {
         };
         member.handle_input(
             now,
-            RaftInput::Message { from: BoardId(2), message: Message { term, rpc } }.into(),
+            RaftInput::Message { from: BoardId(2), message: RaftMessage { term, rpc } }.into(),
         );
         assert_eq!(member.runtime().read(now).map(|time| time.as_millis()), expected);
     }

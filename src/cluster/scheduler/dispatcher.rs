@@ -7,16 +7,18 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::compute::message::{Message, Offer, Outcome, Probe, Ticket};
+use fogfun_core::compute::message::{
+    AttemptId, CapacityOffer, CapacityProbe, HelperOutcome, SchedulerMessage,
+};
 
-use super::io::{ComputeOutput, Job, Settings};
+use super::io::{ComputeOutput, HelperJob, SchedulerSettings};
 use crate::BoardId;
 
 pub(super) struct Dispatcher {
-    settings: Settings,
+    settings: SchedulerSettings,
     term: u64,
     /// The boards that may get calls: they have recently answered a probe, and run the same module.
-    boards: BTreeMap<BoardId, Board>,
+    boards: BTreeMap<BoardId, BoardCapacity>,
     /// Requests that wait because no board has room for them. The workers limit how many they submit.
     waiting: VecDeque<PendingJob>,
     /// The unanswered calls by number, each with the board to which it was sent.
@@ -31,7 +33,7 @@ pub(super) struct Dispatcher {
 }
 
 #[derive(Default)]
-struct Board {
+struct BoardCapacity {
     helpers: usize,
     /// The latest round of the dispatcher's probes that the board has answered.
     round: u64,
@@ -40,13 +42,13 @@ struct Board {
 }
 
 struct PendingJob {
-    job: Job,
+    job: HelperJob,
     /// How often a call with this request was lost.
     losses: u32,
 }
 
 impl Dispatcher {
-    pub(super) fn new(now: Instant, settings: Settings, term: u64) -> Self {
+    pub(super) fn new(now: Instant, settings: SchedulerSettings, term: u64) -> Self {
         let mut dispatcher = Self {
             settings,
             term,
@@ -64,7 +66,7 @@ impl Dispatcher {
         dispatcher
     }
 
-    pub(super) fn submit(&mut self, now: Instant, job: Job) {
+    pub(super) fn submit(&mut self, now: Instant, job: HelperJob) {
         if self.is_idle() {
             self.busy_since = now;
         }
@@ -72,8 +74,8 @@ impl Dispatcher {
         self.assign();
     }
 
-    pub(super) fn handle_offer(&mut self, from: BoardId, offer: &Offer) {
-        let Probe { term, round, last_call } = offer.probe;
+    pub(super) fn handle_offer(&mut self, from: BoardId, offer: &CapacityOffer) {
+        let CapacityProbe { term, round, last_call } = offer.probe;
         if term != self.term || self.round >= round.saturating_add(SILENT_ROUNDS) {
             return;
         }
@@ -87,7 +89,7 @@ impl Dispatcher {
         self.assign();
     }
 
-    pub(super) fn handle_reply(&mut self, from: BoardId, ticket: Ticket, outcome: Outcome) {
+    pub(super) fn handle_reply(&mut self, from: BoardId, ticket: AttemptId, outcome: HelperOutcome) {
         let is_open = ticket == self.ticket(ticket.number)
             && self.calls.get(&ticket.number).is_some_and(|(board, _)| *board == from);
         let Some((_, PendingJob { job, .. })) = is_open.then(|| self.calls.remove(&ticket.number)).flatten()
@@ -130,11 +132,13 @@ impl Dispatcher {
         for board in silent.map(|(board, _)| *board).collect::<Vec<_>>() {
             self.lose(board);
         }
-        let probe = Probe { term: self.term, round: self.round, last_call: self.last_call };
-        self.outputs
-            .push_back(ComputeOutput::Send { to: self.settings.board, message: Message::Probe(probe) });
+        let probe = CapacityProbe { term: self.term, round: self.round, last_call: self.last_call };
+        self.outputs.push_back(ComputeOutput::Send {
+            to: self.settings.board,
+            message: SchedulerMessage::Probe(probe),
+        });
         if self.settings.has_peers {
-            self.outputs.push_back(ComputeOutput::Broadcast(Message::Probe(probe)));
+            self.outputs.push_back(ComputeOutput::Broadcast(SchedulerMessage::Probe(probe)));
         }
     }
 
@@ -155,7 +159,7 @@ impl Dispatcher {
             self.last_call += 1;
             board.calls += 1;
             board.last_call = self.last_call;
-            let message = Message::Call(self.ticket(self.last_call), pending.job.request.clone());
+            let message = SchedulerMessage::Call(self.ticket(self.last_call), pending.job.request.clone());
             self.outputs.push_back(ComputeOutput::Send { to, message });
             self.calls.insert(self.last_call, (to, pending));
         }
@@ -168,13 +172,14 @@ impl Dispatcher {
         let avoids = |board: BoardId| pending.losses >= LOSSES_MAX && board != self.settings.board;
         let with_room =
             self.boards.iter().filter(|(_, board)| board.calls < board.helpers * CALLS_PER_HELPER);
-        let rank =
-            |id: BoardId, board: &Board| (avoids(id), board.calls * 1024 / board.helpers, board.last_call);
+        let rank = |id: BoardId, board: &BoardCapacity| {
+            (avoids(id), board.calls * 1024 / board.helpers, board.last_call)
+        };
         with_room.min_by_key(|(id, board)| rank(**id, board)).map(|(id, _)| *id)
     }
 
-    fn ticket(&self, number: u64) -> Ticket {
-        Ticket { term: self.term, module: self.settings.module, number }
+    fn ticket(&self, number: u64) -> AttemptId {
+        AttemptId { term: self.term, module: self.settings.module, number }
     }
 }
 

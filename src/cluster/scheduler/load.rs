@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 
-pub(super) struct Load {
+pub(super) struct HelperLoad {
     /// When the current measuring period began; `None` while the helper processes are idle and have been
     /// reported as idle.
     began: Option<Instant>,
@@ -15,7 +15,7 @@ pub(super) struct Load {
     invocations: BTreeMap<String, u64>,
 }
 
-impl Load {
+impl HelperLoad {
     pub(super) fn new(now: Instant) -> Self {
         Self { began: None, busy_helpers: 0, busy_us: 0, counted_until: now, invocations: BTreeMap::new() }
     }

@@ -8,17 +8,19 @@
 use std::collections::VecDeque;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::compute::message::{Message, Offer, Outcome, Probe, Ticket};
+use fogfun_core::compute::message::{
+    AttemptId, CapacityOffer, CapacityProbe, HelperOutcome, SchedulerMessage,
+};
 use fogfun_core::compute::{cost, request, response};
 
 use super::dispatcher::CALLS_PER_HELPER;
-use super::io::{ComputeOutput, Settings};
-use super::load::Load;
+use super::io::{ComputeOutput, SchedulerSettings};
+use super::load::HelperLoad;
 use crate::BoardId;
 use crate::peer_info::ComputeInfo;
 
-pub(super) struct Runner {
-    settings: Settings,
+pub(super) struct HelperPool {
+    settings: SchedulerSettings,
     queue: VecDeque<(Caller, Vec<u8>)>,
     /// The call that each helper process is running; `None` if it is idle.
     helpers: Vec<Option<RunningCall>>,
@@ -26,17 +28,17 @@ pub(super) struct Runner {
     /// call.
     spare_at: Option<Instant>,
     /// Replies that wait to be sent in a batch, each with the time at which it was ready.
-    replies: Vec<(Instant, Caller, Outcome)>,
+    replies: Vec<(Instant, Caller, HelperOutcome)>,
     /// When and why a helper process last failed to start. Cleared when any helper responds.
     failure: Option<(Instant, String)>,
-    load: Load,
+    load: HelperLoad,
     pub(super) outputs: VecDeque<ComputeOutput>,
 }
 
 #[derive(Clone, Copy)]
 struct Caller {
     board: BoardId,
-    ticket: Ticket,
+    ticket: AttemptId,
 }
 
 struct RunningCall {
@@ -47,8 +49,8 @@ struct RunningCall {
     deadline: Option<Instant>,
 }
 
-impl Runner {
-    pub(super) fn new(now: Instant, settings: Settings) -> Self {
+impl HelperPool {
+    pub(super) fn new(now: Instant, settings: SchedulerSettings) -> Self {
         let mut runner = Self {
             settings,
             queue: VecDeque::new(),
@@ -56,14 +58,14 @@ impl Runner {
             spare_at: None,
             replies: Vec::new(),
             failure: None,
-            load: Load::new(now),
+            load: HelperLoad::new(now),
             outputs: VecDeque::new(),
         };
         runner.report(now);
         runner
     }
 
-    pub(super) fn handle_call(&mut self, now: Instant, board: BoardId, ticket: Ticket, request: Vec<u8>) {
+    pub(super) fn handle_call(&mut self, now: Instant, board: BoardId, ticket: AttemptId, request: Vec<u8>) {
         if ticket.module == self.settings.module && self.queue.len() < self.helpers.len() * CALLS_PER_HELPER {
             self.queue.push_back((Caller { board, ticket }, request));
             self.start(now);
@@ -72,7 +74,7 @@ impl Runner {
 
     /// Answers the leader's probe with an offer: this board's number of helper processes, and the calls that
     /// it holds. A board that cannot start its queued calls drops them, and offers no helpers.
-    pub(super) fn handle_probe(&mut self, now: Instant, from: BoardId, probe: Probe) {
+    pub(super) fn handle_probe(&mut self, now: Instant, from: BoardId, probe: CapacityProbe) {
         let is_slow =
             |helper: &Option<RunningCall>| helper.as_ref().is_some_and(|it| now >= it.began + STALLED_AFTER);
         let is_available = !self.is_failing(now) && !self.helpers.iter().all(is_slow);
@@ -84,18 +86,18 @@ impl Runner {
         let running = self.helpers.iter().flatten().map(|running| running.caller);
         let callers = running.chain(self.queue.iter().map(|(caller, _)| *caller));
         let held = callers.filter(|caller| (caller.board, caller.ticket.term) == (from, probe.term));
-        let offer = Offer {
+        let offer = CapacityOffer {
             probe,
             module: self.settings.module,
             helpers: if is_available { self.settings.helpers } else { 0 },
             held: held.map(|caller| caller.ticket.number).collect(),
         };
-        self.outputs.push_back(ComputeOutput::Send { to: from, message: Message::Offer(offer) });
+        self.outputs.push_back(ComputeOutput::Send { to: from, message: SchedulerMessage::Offer(offer) });
     }
 
-    pub(super) fn finish(&mut self, now: Instant, helper: usize, outcome: Outcome) {
+    pub(super) fn finish(&mut self, now: Instant, helper: usize, outcome: HelperOutcome) {
         let RunningCall { caller, function_type, .. } = self.release(now, helper);
-        if let Outcome::Returned(response) = &outcome {
+        if let HelperOutcome::Returned(response) = &outcome {
             self.load.count(function_type, response::invocations_in(response));
             self.failure = None;
         }
@@ -163,8 +165,10 @@ impl Runner {
 
     fn send_replies(&mut self) {
         for (_, Caller { board, ticket }, outcome) in self.replies.drain(..) {
-            self.outputs
-                .push_back(ComputeOutput::Send { to: board, message: Message::Reply(ticket, outcome) });
+            self.outputs.push_back(ComputeOutput::Send {
+                to: board,
+                message: SchedulerMessage::Reply(ticket, outcome),
+            });
         }
     }
 

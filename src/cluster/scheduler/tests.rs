@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use embassy_time::Duration;
-use fogfun_core::compute::helper::{Helper, Provider};
-use fogfun_core::compute::message::{Outcome, Ticket};
-use fogfun_core::compute::request::Request;
-use fogfun_core::compute::response::{Step, invocations_in, steps};
+use fogfun_core::compute::helper::{FunctionSource, HelperFunctions};
+use fogfun_core::compute::message::{AttemptId, HelperOutcome};
+use fogfun_core::compute::request::HelperRequest;
+use fogfun_core::compute::response::{InvocationResult, invocations_in, steps};
 use fogfun_core::compute::{cost, request};
 use fogfun_core::function::{Directory, StatefulFunction};
 use fogfun_core::state::value::encode;
@@ -14,7 +14,7 @@ use fogfun_core::value::key_group::WorkerIndex;
 use fogfun_core::value::{Address, TypeName};
 
 use super::dispatcher::{BUSY_ROUND, CALLS_PER_HELPER, IDLE_ROUND};
-use super::io::Job;
+use super::io::HelperJob;
 use super::*;
 use crate::peer_info::ComputeInfo;
 
@@ -29,7 +29,7 @@ struct Boards {
     silent: BTreeSet<usize>,
     /// The number of the request that each board's helper is running.
     running: BTreeMap<(usize, usize), u64>,
-    answers: Vec<(u64, Outcome)>,
+    answers: Vec<(u64, HelperOutcome)>,
     loads: Vec<(usize, ComputeInfo)>,
     submitted: u64,
 }
@@ -45,7 +45,7 @@ impl Boards {
         let scheduler = |(board, &module): (u64, &u64)| {
             Scheduler::new(
                 now,
-                Settings {
+                SchedulerSettings {
                     board: BoardId(board),
                     module,
                     cores,
@@ -72,10 +72,10 @@ impl Boards {
         for _ in 0..count {
             self.submitted += 1;
             let address = Address::new(TypeName::from_static("a/b"), &self.submitted.to_string()).unwrap();
-            let request = Request::new(&address, 0, 0, 0).encode();
+            let request = HelperRequest::new(&address, 0, 0, 0).encode();
             self.tell(
                 0,
-                ComputeInput::Submit(Job { worker: WorkerIndex(0), number: self.submitted, request }),
+                ComputeInput::Submit(HelperJob { worker: WorkerIndex(0), number: self.submitted, request }),
             );
         }
     }
@@ -94,26 +94,26 @@ impl Boards {
                 }
                 ComputeOutput::Answer { number, outcome, .. } => self.answers.push((number, outcome)),
                 ComputeOutput::Start { helper, request } => {
-                    let number = Request::decode(&request).unwrap().id.parse().unwrap();
+                    let number = HelperRequest::decode(&request).unwrap().id.parse().unwrap();
                     assert_eq!(self.running.insert((board, helper), number), None);
                 }
-                ComputeOutput::Kill { helper, why } => self.end(board, helper, Outcome::Ended(why)),
+                ComputeOutput::Kill { helper, why } => self.end(board, helper, HelperOutcome::Ended(why)),
                 ComputeOutput::Load(load) => self.loads.push((board, load)),
             }
         }
     }
 
-    fn carry(&mut self, from: usize, to: usize, message: Message) {
+    fn carry(&mut self, from: usize, to: usize, message: SchedulerMessage) {
         let mut bytes = Vec::new();
         message.encode(&mut bytes);
         if !self.silent.contains(&from) && !self.silent.contains(&to) {
             let from = BoardId(from as u64);
-            let message = Message::decode(&bytes).unwrap();
+            let message = SchedulerMessage::decode(&bytes).unwrap();
             self.tell(to, ComputeInput::Message { from, message });
         }
     }
 
-    fn end(&mut self, board: usize, helper: usize, outcome: Outcome) {
+    fn end(&mut self, board: usize, helper: usize, outcome: HelperOutcome) {
         self.running.remove(&(board, helper)).unwrap();
         self.tell(board, ComputeInput::Finished { helper, outcome });
     }
@@ -151,10 +151,10 @@ impl Boards {
     }
 }
 
-fn invoked() -> Outcome {
+fn invoked() -> HelperOutcome {
     let mut response = Vec::new();
-    encode(&Step::Invoked(1, Vec::new()), &mut response);
-    Outcome::Returned(response)
+    encode(&InvocationResult::Invoked(1, Vec::new()), &mut response);
+    HelperOutcome::Returned(response)
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn a_board_with_another_module_is_not_asked() {
     let mut boards = Boards::new(&[1, 2, 1]);
     boards.submit(20);
     assert_eq!(boards.busy(), [0, 0, 2, 2]);
-    let call = Message::Call(Ticket { term: TERM, module: 1, number: 99 }, Vec::new());
+    let call = SchedulerMessage::Call(AttemptId { term: TERM, module: 1, number: 99 }, Vec::new());
     boards.carry(0, 1, call);
     assert_eq!(boards.busy(), [0, 0, 2, 2], "it also refuses a call");
 }
@@ -246,13 +246,14 @@ fn a_call_or_reply_that_a_link_has_lost_is_found_by_the_next_probe() {
 fn only_the_called_board_answers_a_call_and_only_with_its_term_and_module() {
     let mut boards = Boards::new(&[1, 1, 1]);
     boards.submit(2);
-    let right = Ticket { term: TERM, module: 1, number: 2 };
-    let wrong = [(1, Ticket { term: TERM - 1, ..right }), (1, Ticket { module: 2, ..right }), (2, right)];
+    let right = AttemptId { term: TERM, module: 1, number: 2 };
+    let wrong =
+        [(1, AttemptId { term: TERM - 1, ..right }), (1, AttemptId { module: 2, ..right }), (2, right)];
     for (from, ticket) in wrong {
-        boards.carry(from, 0, Message::Reply(ticket, invoked()));
+        boards.carry(from, 0, SchedulerMessage::Reply(ticket, invoked()));
     }
     assert_eq!(boards.answers, []);
-    (0..2).for_each(|_| boards.carry(1, 0, Message::Reply(right, invoked())));
+    (0..2).for_each(|_| boards.carry(1, 0, SchedulerMessage::Reply(right, invoked())));
     assert_eq!(boards.answers, [(2, invoked())]);
 }
 
@@ -288,7 +289,7 @@ fn a_helper_that_exceeds_the_time_limit_is_ended() {
     boards.pass(LIMIT);
     assert_eq!(boards.answers, []);
     boards.pass(Duration::from_micros(cost::BATCH_US));
-    assert_eq!(boards.answers, [(1, Outcome::Ended("no response within 5000 ms".to_owned()))]);
+    assert_eq!(boards.answers, [(1, HelperOutcome::Ended("no response within 5000 ms".to_owned()))]);
 }
 
 #[test]
@@ -323,7 +324,8 @@ fn a_board_reports_its_load_and_then_needs_no_timer() {
 #[test]
 fn messages_have_these_bytes() {
     let mut bytes = Vec::new();
-    Message::Reply(Ticket { term: 1, module: 2, number: 3 }, Outcome::Returned(vec![4])).encode(&mut bytes);
+    SchedulerMessage::Reply(AttemptId { term: 1, module: 2, number: 3 }, HelperOutcome::Returned(vec![4]))
+        .encode(&mut bytes);
     assert_eq!(bytes, [0x82, 3, 0x82, 0x83, 1, 2, 3, 0x82, 0, 0x81, 0x41, 4]);
 }
 
@@ -343,7 +345,7 @@ impl Directory for NoFunctions {
     }
 }
 
-impl Provider for NoFunctions {
+impl FunctionSource for NoFunctions {
     fn make_function(&self, _: &TypeName) -> Option<Box<dyn StatefulFunction>> {
         None
     }
@@ -354,9 +356,9 @@ proptest::proptest! {
 
     #[test]
     fn any_bytes_are_refused_or_read_without_a_panic(bytes: Vec<u8>) {
-        let _ = (Message::decode(&bytes), invocations_in(&bytes), request::function_type_of(&bytes));
+        let _ = (SchedulerMessage::decode(&bytes), invocations_in(&bytes), request::function_type_of(&bytes));
         assert!((1..=bytes.len().max(1)).contains(&steps(&bytes).count()));
-        let response = Helper::default().respond(&NoFunctions, &bytes, &|| 0);
-        assert!(matches!(steps(&response).collect::<Vec<_>>()[..], [Step::Failed(_)]));
+        let response = HelperFunctions::default().respond(&NoFunctions, &bytes, &|| 0);
+        assert!(matches!(steps(&response).collect::<Vec<_>>()[..], [InvocationResult::Failed(_)]));
     }
 }

@@ -11,12 +11,12 @@ use crate::value::Address;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventText {
     text: String,
-    fingerprint: Fingerprint,
+    fingerprint: EventFingerprint,
 }
 
 /// Identifies repeats of a logged event: a hash of its subject, and a hash of its reason without the digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Fingerprint {
+pub struct EventFingerprint {
     pub subject: u64,
     pub reason: u64,
 }
@@ -24,7 +24,7 @@ pub struct Fingerprint {
 impl EventText {
     /// An event about `subject` whose text is only the reason.
     pub fn new(subject: &str, reason: &str) -> Self {
-        Self { text: reason.to_owned(), fingerprint: Fingerprint::new(subject, reason) }
+        Self { text: reason.to_owned(), fingerprint: EventFingerprint::new(subject, reason) }
     }
 
     /// An event about a session, a program or a function type. It reads `subject: reason`.
@@ -40,10 +40,10 @@ impl EventText {
 
     /// An event about `subject` that reads `place: reason`. Events that differ only in place are repeats.
     pub fn at(subject: &str, place: impl fmt::Display, reason: &str) -> Self {
-        Self { text: format!("{place}: {reason}"), fingerprint: Fingerprint::new(subject, reason) }
+        Self { text: format!("{place}: {reason}"), fingerprint: EventFingerprint::new(subject, reason) }
     }
 
-    pub fn fingerprint(&self) -> Fingerprint {
+    pub fn fingerprint(&self) -> EventFingerprint {
         self.fingerprint
     }
 }
@@ -51,7 +51,7 @@ impl EventText {
 /// Makes a log event without a subject. Only an event with exactly the same text counts as its repeat.
 impl From<String> for EventText {
     fn from(text: String) -> Self {
-        let fingerprint = Fingerprint::new(&text, "");
+        let fingerprint = EventFingerprint::new(&text, "");
         Self { text, fingerprint }
     }
 }
@@ -62,7 +62,7 @@ impl fmt::Display for EventText {
     }
 }
 
-impl Fingerprint {
+impl EventFingerprint {
     fn new(subject: &str, reason: &str) -> Self {
         let reason: Vec<u8> = reason.bytes().filter(|byte| !byte.is_ascii_digit()).collect();
         Self { subject: xxh3_64(subject.as_bytes()), reason: xxh3_64(&reason) }

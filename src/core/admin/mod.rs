@@ -8,7 +8,7 @@ pub use alarm_kind::{AlarmKeyword, AlarmKind};
 pub use certificates::CertificateStatus;
 pub use counter::Counter;
 pub use dead_letter_kind::DeadLetterKind;
-pub use event_text::{EventText, Fingerprint};
+pub use event_text::{EventFingerprint, EventText};
 pub use fault_kind::FaultKind;
 pub use flink::FlinkStatus;
 pub use histogram::{BUCKET_BOUNDS_US, Histogram};

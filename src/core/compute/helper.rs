@@ -11,8 +11,8 @@ use jiff::tz::TimeZone;
 use smol_str::SmolStr;
 
 use super::cost::BATCH_US;
-use super::request::{Read, ReadResult, Request};
-use super::response::{Effect, MALFORMED, Step};
+use super::request::{HelperRequest, ReadResult, StateRead};
+use super::response::{EncodedEffect, InvocationResult, MALFORMED};
 use crate::function::effects::{Change, Effects, Mutation, StateAccess, StateValue};
 use crate::function::{CallClock, Context, Directory, FunctionError, StatefulFunction, panicked};
 use crate::limits::{SizeLimits, TABLE_KEY_BYTES_MAX};
@@ -22,7 +22,7 @@ use crate::value::payload::Payload;
 use crate::value::{Address, TypeName};
 
 /// What a helper process needs of the application to invoke its embedded functions.
-pub trait Provider: Directory {
+pub trait FunctionSource: Directory {
     /// Creates a function of this type for the calling thread. Returns `None` unless it is embedded.
     fn make_function(&self, function_type: &TypeName) -> Option<Box<dyn StatefulFunction>>;
 
@@ -36,18 +36,24 @@ pub trait Provider: Directory {
 /// The function objects of a helper process, one per function type. Each is created for its first message,
 /// and again after a panic.
 #[derive(Default)]
-pub struct Helper {
+pub struct HelperFunctions {
     functions: BTreeMap<TypeName, Box<dyn StatefulFunction>>,
     pub effects: Effects,
 }
 
-impl Helper {
+impl HelperFunctions {
     /// Returns the encoded response to an encoded request.
-    pub fn respond(&mut self, from: &dyn Provider, request: &[u8], clock_us: &dyn Fn() -> u64) -> Vec<u8> {
+    pub fn respond(
+        &mut self,
+        from: &dyn FunctionSource,
+        request: &[u8],
+        clock_us: &dyn Fn() -> u64,
+    ) -> Vec<u8> {
         let mut response = Vec::new();
-        let Some((address, envelopes, mut state, bytes_max)) = Request::decode(request).and_then(unpack)
+        let Some((address, envelopes, mut state, bytes_max)) =
+            HelperRequest::decode(request).and_then(unpack)
         else {
-            encode(&Step::Failed(MALFORMED.to_owned()), &mut response);
+            encode(&InvocationResult::Failed(MALFORMED.to_owned()), &mut response);
             return response;
         };
         let end_us = clock_us() + BATCH_US;
@@ -55,13 +61,13 @@ impl Helper {
             let step = self.invoke(from, &address, envelope, &mut state, clock_us);
             let before = response.len();
             encode(&step, &mut response);
-            if !matches!(step, Step::Invoked(..)) {
+            if !matches!(step, InvocationResult::Invoked(..)) {
                 break;
             }
             if response.len() > bytes_max {
                 let bytes = response.split_off(before).len();
                 if before == 0 {
-                    encode(&Step::TooLong(bytes), &mut response);
+                    encode(&InvocationResult::TooLong(bytes), &mut response);
                 }
                 break;
             }
@@ -75,23 +81,27 @@ impl Helper {
 
     fn invoke(
         &mut self,
-        from: &dyn Provider,
+        from: &dyn FunctionSource,
         address: &Address,
         envelope: &Envelope,
         state: &mut StateCopy,
         clock_us: &dyn Fn() -> u64,
-    ) -> Step {
+    ) -> InvocationResult {
         let result = self.run(from, address, envelope, state, clock_us);
         // If the function tried to read state that the request does not contain, its result is discarded and
         // the state is requested. This applies even on success, because the function may have ignored the
         // read error.
         match (state.missed.take(), result) {
-            (Some(read), _) => Step::Needs(read),
-            (None, Ok(took_us)) => Step::Invoked(took_us, Effect::all_of(&self.effects)),
+            (Some(read), _) => InvocationResult::Needs(read),
+            (None, Ok(took_us)) => InvocationResult::Invoked(took_us, EncodedEffect::all_of(&self.effects)),
             (None, Err(error)) => {
                 let mut text = error.to_string();
                 text.truncate(text.floor_char_boundary(ERROR_BYTES_MAX));
-                if error.is_terminal() { Step::Rejected(text) } else { Step::Failed(text) }
+                if error.is_terminal() {
+                    InvocationResult::Rejected(text)
+                } else {
+                    InvocationResult::Failed(text)
+                }
             }
         }
     }
@@ -99,7 +109,7 @@ impl Helper {
     /// Invokes the function once, and leaves its effects in `effects`. Returns the microseconds it took.
     pub fn run(
         &mut self,
-        from: &dyn Provider,
+        from: &dyn FunctionSource,
         address: &Address,
         Envelope { caller, value: argument, headers }: &Envelope,
         state: &mut StateCopy,
@@ -132,7 +142,7 @@ impl Helper {
 }
 
 /// Returns a request's address, messages, state, and bound on the response.
-fn unpack(request: Request) -> Option<(Address, Vec<Envelope>, StateCopy, usize)> {
+fn unpack(request: HelperRequest) -> Option<(Address, Vec<Envelope>, StateCopy, usize)> {
     let address = Address::new(TypeName::parse(&request.function_type).ok()?, &request.id).ok()?;
     let envelopes = request.envelopes.iter().map(|bytes| decode_envelope(bytes)).collect::<Option<_>>()?;
     let mut state = StateCopy {
@@ -173,7 +183,7 @@ pub struct StateCopy {
     is_whole: bool,
     states: BTreeMap<SmolStr, KnownEntries>,
     /// The running invocation's first read of state that is missing from this copy.
-    missed: Option<Read>,
+    missed: Option<StateRead>,
 }
 
 #[derive(Clone, Default)]
@@ -229,7 +239,7 @@ impl StateCopy {
             .or_insert_with(|| KnownEntries { is_whole: self.is_whole, ..KnownEntries::default() })
     }
 
-    fn miss(&mut self, read: Read) -> BaseError {
+    fn miss(&mut self, read: StateRead) -> BaseError {
         self.missed.get_or_insert(read);
         BaseError::Failed("the helper process did not get this state; the call will be retried".to_owned())
     }
@@ -239,7 +249,7 @@ impl StateAccess for StateCopy {
     fn entry(&mut self, name: &str, subkey: &[u8]) -> Result<Option<&StateValue>, BaseError> {
         let known = self.known(name);
         if !known.is_whole && !known.entries.contains_key(subkey) && subkey.len() <= TABLE_KEY_BYTES_MAX {
-            return Err(self.miss(Read::Entry(name.to_owned(), subkey.to_vec())));
+            return Err(self.miss(StateRead::Entry(name.to_owned(), subkey.to_vec())));
         }
         let now_ms = self.now_ms;
         let value = self.known(name).entries.get(subkey).and_then(Option::as_ref);
@@ -248,7 +258,7 @@ impl StateAccess for StateCopy {
 
     fn entries(&mut self, name: &str) -> Result<BTreeMap<Payload, StateValue>, FunctionError> {
         if !self.known(name).is_whole {
-            return Err(self.miss(Read::Whole(name.to_owned())).into());
+            return Err(self.miss(StateRead::Whole(name.to_owned())).into());
         }
         let now_ms = self.now_ms;
         let live = |(subkey, value): (&Payload, &Option<StateValue>)| {
@@ -263,7 +273,7 @@ impl StateAccess for StateCopy {
     fn last(&mut self, name: &str) -> Result<Option<Payload>, BaseError> {
         let known = self.known(name);
         if !known.is_whole && known.last.is_none() {
-            return Err(self.miss(Read::Last(name.to_owned())));
+            return Err(self.miss(StateRead::Last(name.to_owned())));
         }
         let in_copy = known.entries.iter().rev().find(|(_, value)| value.is_some());
         Ok(known.last.clone().flatten().max(in_copy.map(|(subkey, _)| subkey.clone())))

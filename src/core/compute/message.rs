@@ -4,22 +4,22 @@
 use minicbor::{Decode, Encode};
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub enum Message {
+pub enum SchedulerMessage {
     #[n(0)]
-    Probe(#[n(0)] Probe),
+    Probe(#[n(0)] CapacityProbe),
     #[n(1)]
-    Offer(#[n(0)] Offer),
+    Offer(#[n(0)] CapacityOffer),
     /// Asks a board to run this encoded request in a helper process. Only boards with the same module decode
     /// it, so it needs no version.
     #[n(2)]
-    Call(#[n(0)] Ticket, #[cbor(n(1), with = "minicbor::bytes")] Vec<u8>),
+    Call(#[n(0)] AttemptId, #[cbor(n(1), with = "minicbor::bytes")] Vec<u8>),
     #[n(3)]
-    Reply(#[n(0)] Ticket, #[n(1)] Outcome),
+    Reply(#[n(0)] AttemptId, #[n(1)] HelperOutcome),
 }
 
 /// The leader asks a board whether it runs helper processes, and which calls it has running or queued.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Probe {
+pub struct CapacityProbe {
     #[n(0)]
     pub term: u64,
     #[n(1)]
@@ -29,11 +29,11 @@ pub struct Probe {
     pub last_call: u64,
 }
 
-/// Answers a [`Probe`].
+/// Answers a [`CapacityProbe`].
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Offer {
+pub struct CapacityOffer {
     #[n(0)]
-    pub probe: Probe,
+    pub probe: CapacityProbe,
     #[n(1)]
     pub module: u64,
     /// How many of the board's helper processes accept calls; 0 while all are stalled, or none can start.
@@ -47,7 +47,7 @@ pub struct Offer {
 /// Identifies one attempt to run a request on a board. If the request is resent to another board, it gets a
 /// new number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Ticket {
+pub struct AttemptId {
     #[n(0)]
     pub term: u64,
     #[n(1)]
@@ -58,7 +58,7 @@ pub struct Ticket {
 
 /// The outcome of a request to a helper process.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub enum Outcome {
+pub enum HelperOutcome {
     /// Carries an encoded response.
     #[n(0)]
     Returned(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
@@ -67,7 +67,7 @@ pub enum Outcome {
     Ended(#[n(0)] String),
 }
 
-impl Message {
+impl SchedulerMessage {
     pub fn encode(&self, out: &mut Vec<u8>) {
         crate::state::value::encode(self, out);
     }

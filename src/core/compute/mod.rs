@@ -25,7 +25,7 @@ pub mod response;
 
 /// Where embedded functions run: the option `--compute`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Mode {
+pub enum ComputeMode {
     /// On the leader's workers, so functions may share the memory, files and GPIO pins of one process.
     #[default]
     Leader,
@@ -36,7 +36,7 @@ pub enum Mode {
     Auto,
 }
 
-impl Mode {
+impl ComputeMode {
     pub fn name(self) -> &'static str {
         match self {
             Self::Leader => "leader",
@@ -46,7 +46,7 @@ impl Mode {
     }
 }
 
-impl std::str::FromStr for Mode {
+impl std::str::FromStr for ComputeMode {
     type Err = UnknownMode;
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
@@ -55,7 +55,7 @@ impl std::str::FromStr for Mode {
     }
 }
 
-/// The text is not the name of a [`Mode`].
+/// The text is not the name of a [`ComputeMode`].
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected `leader`, `all` or `auto`")]
 pub struct UnknownMode;

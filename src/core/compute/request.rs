@@ -9,7 +9,7 @@ use crate::value::Address;
 use crate::value::payload::Payload;
 
 #[derive(Debug, Encode, Decode)]
-pub struct Request {
+pub struct HelperRequest {
     #[n(0)]
     pub function_type: String,
     #[n(1)]
@@ -35,7 +35,7 @@ pub struct Request {
 
 /// A function's read of a state: one entry, all entries, or the last subkey. The string is the state's name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
-pub enum Read {
+pub enum StateRead {
     /// One entry, by its subkey. A persisted value is the entry with the empty subkey.
     #[n(0)]
     Entry(#[n(0)] String, #[cbor(n(1), with = "minicbor::bytes")] Vec<u8>),
@@ -47,7 +47,7 @@ pub enum Read {
     Last(#[n(0)] String),
 }
 
-/// The result of a [`Read`]. Values are encoded as on storage.
+/// The result of a [`StateRead`]. Values are encoded as on storage.
 #[derive(Debug, Encode, Decode)]
 pub(super) enum ReadResult {
     #[n(0)]
@@ -58,7 +58,7 @@ pub(super) enum ReadResult {
     Last(#[n(0)] String, #[n(1)] Option<ByteVec>),
 }
 
-impl Request {
+impl HelperRequest {
     pub fn new(address: &Address, now_ms: u64, wall_ms: u64, response_bytes_max: usize) -> Self {
         let function_type = address.function_type().as_str().to_owned();
         let id = address.id().to_owned();
@@ -104,7 +104,7 @@ impl Request {
     }
 }
 
-impl Read {
+impl StateRead {
     pub fn name(&self) -> &str {
         let (Self::Entry(name, _) | Self::Whole(name) | Self::Last(name)) = self;
         name

@@ -1,6 +1,6 @@
-//! A helper process's response: a sequence of CBOR items, one [`Step`] for each message that it has tried.
+//! A helper process's response: a sequence of CBOR items, one [`InvocationResult`] for each message that it has tried.
 //!
-//! Only the last step may be something other than [`Step::Invoked`]. The messages after the last step stay in
+//! Only the last step may be something other than [`InvocationResult::Invoked`]. The messages after the last step stay in
 //! their mailbox.
 
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Decoder, Encode};
 
-use super::request::{Read, encoded, written};
+use super::request::{StateRead, encoded, written};
 use crate::function::effects::{Change, DelayedEffect, Effects};
 use crate::function::{Context, FunctionError};
 use crate::limits::{STATE_NAME_BYTES_MAX, TABLE_KEY_BYTES_MAX};
@@ -19,16 +19,16 @@ use crate::value::message::Message;
 use crate::value::payload::Payload;
 
 #[derive(Debug, Encode, Decode)]
-pub enum Step {
+pub enum InvocationResult {
     /// The invocation succeeded in this many microseconds.
     #[n(0)]
-    Invoked(#[n(0)] u64, #[n(1)] Vec<Effect>),
+    Invoked(#[n(0)] u64, #[n(1)] Vec<EncodedEffect>),
     /// The function returned this error, or panicked.
     #[n(1)]
     Failed(#[n(0)] String),
     /// The function read state that the request does not contain.
     #[n(2)]
-    Needs(#[n(0)] Read),
+    Needs(#[n(0)] StateRead),
     /// The effects of the first message take this many bytes, which is more than the request allows.
     #[n(3)]
     TooLong(#[n(0)] usize),
@@ -39,7 +39,7 @@ pub enum Step {
 
 /// One effect. Messages, records and values are encoded as on storage.
 #[derive(Debug, Encode, Decode)]
-pub enum Effect {
+pub enum EncodedEffect {
     /// A message, and its delay if it is a delayed one.
     #[n(0)]
     Send(#[n(0)] ByteVec, #[n(1)] Option<Duration>),
@@ -57,7 +57,7 @@ pub enum Effect {
     Clear(#[n(0)] String),
 }
 
-impl Effect {
+impl EncodedEffect {
     pub(super) fn all_of(effects: &Effects) -> Vec<Self> {
         let send = |message: &Message, delay, token| {
             let envelope = Envelope { caller: None, value: message.argument.clone(), headers: None };
@@ -122,17 +122,18 @@ impl Effect {
 }
 
 /// Decodes the steps of a response. An empty or malformed response ends with a failure.
-pub fn steps(response: &[u8]) -> impl Iterator<Item = Step> {
+pub fn steps(response: &[u8]) -> impl Iterator<Item = InvocationResult> {
     let mut decoder = Some(Decoder::new(response));
     std::iter::from_fn(move || {
         let mut reading = decoder.take()?;
         let step = reading.decode().ok().filter(|step| match step {
-            Step::Needs(read) => is_state_name(read.name()),
+            InvocationResult::Needs(read) => is_state_name(read.name()),
             _ => true,
         });
-        let goes_on = matches!(step, Some(Step::Invoked(..))) && reading.position() < response.len();
+        let goes_on =
+            matches!(step, Some(InvocationResult::Invoked(..))) && reading.position() < response.len();
         decoder = goes_on.then_some(reading);
-        Some(step.unwrap_or_else(|| Step::Failed(MALFORMED.to_owned())))
+        Some(step.unwrap_or_else(|| InvocationResult::Failed(MALFORMED.to_owned())))
     })
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use smol_str::SmolStr;
 
 use super::ConnectorConfig;
-use super::format::Format;
+use super::format::PayloadFormat;
 use crate::value::TypeName;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,13 +26,13 @@ impl fmt::Display for BrokerAddress {
 #[derive(Clone, Copy)]
 pub struct TopicSource<'a> {
     pub topic: &'a str,
-    pub format: Format,
+    pub format: PayloadFormat,
     pub value_type: Option<&'a SmolStr>,
     pub targets: &'a [TypeName],
 }
 
 /// What runs in place of a connector in a dry run, which must change nothing at any peer.
-pub enum StandIn {
+pub enum DryRunSubstitute {
     /// The connector runs unchanged, because it or its socket driver sends nothing in a dry run.
     Same,
     /// A substitute connector with these settings runs in the dry run.

@@ -12,7 +12,7 @@ use embassy_time::{Duration, Instant};
 use super::io::{ClockSource, WallClock};
 use crate::state::value::Envelope;
 
-pub struct Expiry {
+pub struct OutboxExpiry {
     /// The age at which a result expires. `None` without `giveUpAfter`.
     age_max_ms: Option<u64>,
     start: Instant,
@@ -66,7 +66,7 @@ pub struct RecordAge {
     pub timeout_ms: Option<u64>,
 }
 
-impl Expiry {
+impl OutboxExpiry {
     pub fn new(start: Instant, age_max: Option<Duration>) -> Self {
         let age_max_ms = age_max.map(|age| age.as_millis());
         Self {

@@ -136,7 +136,7 @@ pub struct LaggingBoards(pub Vec<String>);
 
 /// Tells the I/O shell that the functions have moved to Flink, so that the node calls none of them any more.
 #[derive(Debug)]
-pub struct FunctionsLeft;
+pub struct FunctionsMovedNotice;
 
 /// The type name of a message that is redirected to the gateway, to be forwarded to Flink. Its original
 /// target is stored as the caller, and its bytes have the encoding that storage uses for `Unsent` keys'

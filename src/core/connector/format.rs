@@ -20,7 +20,7 @@ use serde::de::IgnoredAny;
 use smol_str::{SmolStr, SmolStrBuilder, ToSmolStr, format_smolstr};
 
 use crate::admin::DeadLetterKind;
-use crate::value::device_json::{self, NoNumbers};
+use crate::value::device_json::{self, NonFinitePolicy};
 use crate::value::payload::Payload;
 use crate::value::{Builtin, TypedValue, Value};
 
@@ -30,7 +30,7 @@ pub use crate::value::json::JSON_TYPENAME;
 pub const RECORD_TYPENAME: &str = "fogfun.types/record";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
+pub enum PayloadFormat {
     /// Uninterpreted bytes. Requires a value type.
     Raw,
     /// UTF-8 text; a value of `io.statefun.types/string`.
@@ -42,7 +42,7 @@ pub enum Format {
     Number,
 }
 
-impl Format {
+impl PayloadFormat {
     /// The name in `module.yaml`.
     pub fn name(self) -> &'static str {
         match self {
@@ -76,7 +76,7 @@ impl Format {
 
     /// Converts a function's value to the payload that an egress sends.
     #[inline]
-    pub fn encode(self, value: &TypedValue) -> Result<Payload, UnfitValue> {
+    pub fn encode(self, value: &TypedValue) -> Result<Payload, UnencodableValue> {
         let Some(payload) = &value.value else {
             return Ok(Payload::EMPTY);
         };
@@ -85,18 +85,20 @@ impl Format {
         }
         let typename = || value.typename.to_string();
         match Builtin::decode(&value.typename, payload) {
-            Some(Err(_)) => Err(UnfitValue::NotOfItsType { typename: typename() }),
+            Some(Err(_)) => Err(UnencodableValue::NotOfItsType { typename: typename() }),
             Some(Ok(builtin)) => {
-                text_of(self, builtin).ok_or_else(|| UnfitValue::NotNumber { typename: typename() })
+                text_of(self, builtin).ok_or_else(|| UnencodableValue::NotNumber { typename: typename() })
             }
             None => match self {
-                Self::Number => Err(UnfitValue::NotNumber { typename: typename() }),
+                Self::Number => Err(UnencodableValue::NotNumber { typename: typename() }),
                 Self::Text if std::str::from_utf8(payload).is_err() => {
-                    Err(UnfitValue::NotUtf8 { typename: typename() })
+                    Err(UnencodableValue::NotUtf8 { typename: typename() })
                 }
                 Self::Json => match serde_json::from_slice::<IgnoredAny>(payload) {
                     Ok(_) => Ok(payload.clone()),
-                    Err(error) => Err(UnfitValue::NotJson { typename: typename(), cause: error.to_string() }),
+                    Err(error) => {
+                        Err(UnencodableValue::NotJson { typename: typename(), cause: error.to_string() })
+                    }
                 },
                 Self::Text | Self::Raw => Ok(payload.clone()),
             },
@@ -108,7 +110,7 @@ fn check_json(payload: &Bytes, value_type: Option<&str>) -> Result<Option<Bytes>
     // In a device's JSON, `nan` is normally replaced by `null`. A custom value type may not expect `null`, so
     // its payload is rejected instead.
     let has_own_type = value_type.is_some_and(|name| ![JSON_TYPENAME, RECORD_TYPENAME].contains(&name));
-    let no_numbers = if has_own_type { NoNumbers::Refused } else { NoNumbers::Null };
+    let no_numbers = if has_own_type { NonFinitePolicy::Refused } else { NonFinitePolicy::Null };
     device_json::check(payload, no_numbers).map_err(not_json)
 }
 
@@ -151,12 +153,12 @@ fn json_number(text: &str, real: f64) -> SmolStr {
 
 /// Formats a built-in value. Returns `None` if the format cannot represent it, such as infinity in JSON or a
 /// bool as a number.
-fn text_of(format: Format, value: Builtin<'_>) -> Option<Payload> {
+fn text_of(format: PayloadFormat, value: Builtin<'_>) -> Option<Payload> {
     let numeric = !matches!(value, Builtin::Bool(_) | Builtin::Text(_));
     match (format, value) {
-        (Format::Number, _) if !numeric || !value.is_finite() => None,
-        (Format::Json, _) if !value.is_finite() => None,
-        (Format::Json, Builtin::Text(text)) => serde_json::to_vec(text).ok().map(Payload::from),
+        (PayloadFormat::Number, _) if !numeric || !value.is_finite() => None,
+        (PayloadFormat::Json, _) if !value.is_finite() => None,
+        (PayloadFormat::Json, Builtin::Text(text)) => serde_json::to_vec(text).ok().map(Payload::from),
         (_, Builtin::Text(text)) => Some(Payload::copy_from(text.as_bytes())),
         (_, Builtin::Int(number)) => Some(Payload::copy_from(Buffer::new().format(number).as_bytes())),
         (_, Builtin::Long(number)) => Some(Payload::copy_from(Buffer::new().format(number).as_bytes())),
@@ -218,7 +220,7 @@ impl DecodeError {
 /// Why an egress's format cannot represent a value. The function that sent it is at fault; no state has
 /// changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum UnfitValue {
+pub enum UnencodableValue {
     #[error("the bytes are not a valid {typename}")]
     NotOfItsType { typename: String },
     #[error("the value of type {typename} is not UTF-8 text")]
@@ -250,7 +252,8 @@ mod tests {
 
     #[test]
     fn json_in_latin_1_arrives_as_utf_8() {
-        let check = |json: &[u8], value_type| Format::Json.check(&Bytes::copy_from_slice(json), value_type);
+        let check =
+            |json: &[u8], value_type| PayloadFormat::Json.check(&Bytes::copy_from_slice(json), value_type);
         let corrected = |json: &'static str| Ok(Some(Bytes::from(json)));
         for value_type in [None, Some("home/reading")] {
             assert_eq!(check(b"{\"unit\":\"\xb0C\"}", value_type), corrected(r#"{"unit":"°C"}"#));

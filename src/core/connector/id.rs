@@ -48,7 +48,7 @@ pub enum IdScope {
 
 /// The id by which a repeat of a record is recognised.
 #[derive(Debug, Clone, PartialEq)]
-pub struct RepeatKey {
+pub struct DeduplicationKey {
     /// The id is unique within this scope.
     pub scope: Vec<u8>,
     pub id: Vec<u8>,
@@ -82,7 +82,7 @@ impl<'a, F: RecordFields> IdReader<'a, F> {
         }
     }
 
-    pub fn repeat_key(&mut self, source: &MessageIdSource) -> Result<RepeatKey, DecodeError> {
+    pub fn repeat_key(&mut self, source: &MessageIdSource) -> Result<DeduplicationKey, DecodeError> {
         let scope = match &source.scope {
             IdScope::Ingress => "",
             IdScope::Topic => self.record.topic(),
@@ -90,7 +90,7 @@ impl<'a, F: RecordFields> IdReader<'a, F> {
         };
         let scope = bounded("the scope of the message id", scope, SCOPE_BYTES_MAX)?.into();
         let id = bounded("the message id", self.find(&source.source)?, MESSAGE_ID_BYTES_MAX)?;
-        Ok(RepeatKey { scope, id: id.as_bytes().to_vec(), remembered: source.remembered })
+        Ok(DeduplicationKey { scope, id: id.as_bytes().to_vec(), remembered: source.remembered })
     }
 
     fn find(&mut self, source: &IdSource) -> Result<SmolStr, DecodeError> {

@@ -138,13 +138,13 @@ pub struct ConnectionNumber(pub u64);
 
 /// A type-erased message between a connector and its driver, the code that owns its sockets. Only these two
 /// know its type.
-pub struct DriverParcel(Box<dyn ParcelContents>);
+pub struct DriverMessage(Box<dyn DriverMessageBody>);
 
-trait ParcelContents: Any + fmt::Debug + Send {}
+trait DriverMessageBody: Any + fmt::Debug + Send {}
 
-impl<T: Any + fmt::Debug + Send> ParcelContents for T {}
+impl<T: Any + fmt::Debug + Send> DriverMessageBody for T {}
 
-impl DriverParcel {
+impl DriverMessage {
     pub fn new(contents: impl Any + fmt::Debug + Send) -> Self {
         Self(Box::new(contents))
     }
@@ -155,7 +155,7 @@ impl DriverParcel {
     }
 }
 
-impl fmt::Debug for DriverParcel {
+impl fmt::Debug for DriverMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
@@ -241,13 +241,13 @@ pub struct IdQuery {
     /// one open query for the pages of each listing, and one for each single id.
     pub number: usize,
     pub function_type: TypeName,
-    pub ids: Ids,
+    pub ids: IdSelection,
     /// The name and value of the header that marks the connector's messages for this listing.
     pub header: (&'static str, SmolStr),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Ids {
+pub enum IdSelection {
     /// The ids that have state, after this cursor. The cursor is the `next` of the previous page, or empty
     /// for the first page. It stays valid across restarts.
     After(Vec<u8>),
@@ -263,7 +263,7 @@ pub struct IdPage {
     pub addresses: Vec<Address>,
     /// The addresses of this page whose mailboxes still have a message with the query's header.
     pub busy: Vec<Address>,
-    /// The id of [`Ids::Only`], if the page answers such a query.
+    /// The id of [`IdSelection::Only`], if the page answers such a query.
     pub only: Option<SmolStr>,
     /// The damaged key groups that this page skipped.
     pub damaged: Vec<u16>,

@@ -4,7 +4,7 @@
 //! [`LeftoverKeys`]. The worker then follows the [`RetiredSession`] that the kind returns. It decodes none of
 //! the values itself.
 
-use super::io::DriverParcel;
+use super::io::DriverMessage;
 use super::{AllConfigs, StoredEntries};
 use crate::admin::WorkerStatus;
 use crate::state::key::Key;
@@ -30,7 +30,7 @@ pub struct RetiredSession {
     pub marked: Option<Vec<u8>>,
     /// The sessions to delete at their brokers, and the value to store under the `Session` key once they are
     /// deleted.
-    pub to_delete: Option<(DriverParcel, Vec<u8>)>,
+    pub to_delete: Option<(DriverMessage, Vec<u8>)>,
     pub kept: Option<Box<dyn KeptKeys>>,
     /// A Cargo feature that this binary was built without, but needs to read some of the keys.
     pub missing_feature: Option<&'static str>,

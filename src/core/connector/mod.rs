@@ -40,9 +40,9 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-pub use descriptions::{BrokerAddress, StandIn, TopicSource};
+pub use descriptions::{BrokerAddress, DryRunSubstitute, TopicSource};
 use embassy_time::Instant;
-use io::{ConnectorIndex, ConnectorInput, DriverParcel, SessionStart};
+use io::{ConnectorIndex, ConnectorInput, DriverMessage, SessionStart};
 pub use leftover::{KeptKeys, LeftoverKeys, RetiredSession};
 pub use message_id::MessageId;
 use probe::{PeerProbe, ProbePurpose};
@@ -55,7 +55,7 @@ use crate::remote::config::ServedTypes;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::value::Envelope;
-use crate::support::Features;
+use crate::support::DataFeatures;
 use crate::value::credentials::TlsFiles;
 use crate::value::{Address, TypeName};
 
@@ -71,12 +71,15 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
     fn place(&self) -> String;
 
     /// Creates the connector, on the thread of its worker.
-    fn open(self: Arc<Self>, now: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector>;
+    fn open(self: Arc<Self>, now: Instant, connector_start: ConnectorStart<'_>) -> Box<dyn Connector>;
 
     /// Creates the connector although its key group is damaged, if it can do some of its work without
     /// storage. The connector must then neither read nor write keys, and must accept no values
     /// ([closed](ConnectorCondition::is_closed)).
-    fn open_without_storage(self: Arc<Self>, _opening: ConnectorStart<'_>) -> Option<Box<dyn Connector>> {
+    fn open_without_storage(
+        self: Arc<Self>,
+        _connector_start: ConnectorStart<'_>,
+    ) -> Option<Box<dyn Connector>> {
         None
     }
 
@@ -126,7 +129,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
 
     /// The egresses that do not use this connector's session, but may have shared it before the start. Each
     /// stays closed while [the outbox has its results](Connector::egresses_in_outbox).
-    fn possible_former_members(&self, _module: &AllConfigs, _features: Features) -> Vec<ConnectorIndex> {
+    fn possible_former_members(&self, _module: &AllConfigs, _features: DataFeatures) -> Vec<ConnectorIndex> {
         Vec::new()
     }
 
@@ -247,14 +250,14 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
 
     /// Returns what replaces the connector in a dry run. A connector with an [HTTP port](Self::http_port)
     /// gets a `free_port`, because a running node may be using the configured port.
-    fn stand_in(&self, _free_port: Option<SocketAddr>) -> StandIn {
-        if self.role() == ConnectorRole::Egress { StandIn::Printer } else { StandIn::Same }
+    fn stand_in(&self, _free_port: Option<SocketAddr>) -> DryRunSubstitute {
+        if self.role() == ConnectorRole::Egress { DryRunSubstitute::Printer } else { DryRunSubstitute::Same }
     }
 
     /// The topic and the payload that a dry run prints for a value, or why the egress cannot send it.
     fn show(&self, value: &OutgoingValue<'_>) -> Result<(String, Vec<u8>), String> {
         let value = &value.envelope.value;
-        let text = format::Format::Text.encode(value);
+        let text = format::PayloadFormat::Text.encode(value);
         Ok((self.name().to_string(), text.map_or_else(|_| value.bytes().to_vec(), |text| text.to_vec())))
     }
 }
@@ -298,7 +301,7 @@ pub struct ConnectorStart<'a> {
     pub first_waiting: Option<Envelope>,
     pub start: SessionStart,
     /// What all members of the cluster support at the start.
-    pub features: Features,
+    pub features: DataFeatures,
     /// A number that is unique to the data directory.
     pub identity: u64,
     /// The worker's memory budget, in bytes.
@@ -328,9 +331,9 @@ pub trait Connector {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {}
 
     /// Handles a message from the connector's driver, the code that owns its sockets.
-    fn handle_parcel(&mut self, parcel: &DriverParcel, worker: &mut dyn WorkerApi) {}
+    fn handle_parcel(&mut self, parcel: &DriverMessage, worker: &mut dyn WorkerApi) {}
 
-    fn handle_news(&mut self, now: Instant, news: SessionUpdate, worker: &mut dyn WorkerApi) {}
+    fn handle_session_update(&mut self, now: Instant, update: SessionUpdate, worker: &mut dyn WorkerApi) {}
 
     fn poll_timeout(&self) -> Option<Instant> {
         None

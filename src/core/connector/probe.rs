@@ -36,10 +36,10 @@ pub struct ProbeVerdict {
     /// What was checked, such as `kafka home/in`.
     pub check: String,
     pub text: String,
-    pub grade: Grade,
+    pub grade: ProbeGrade,
 }
 
-pub enum Grade {
+pub enum ProbeGrade {
     Ok,
     Warn { advice: &'static str },
     Fail { advice: &'static str },

@@ -9,8 +9,8 @@ use smol_str::SmolStr;
 use super::MessageId;
 use super::flink_move::MoveQuery;
 use super::format::DecodeError;
-use super::id::RepeatKey;
-use super::io::{ConnectorIndex, ConnectorNotice, DriverParcel, IdQuery, SocketRequest};
+use super::id::DeduplicationKey;
+use super::io::{ConnectorIndex, ConnectorNotice, DriverMessage, IdQuery, SocketRequest};
 use super::shared_session::SessionUpdate;
 use crate::admin::questions::QuestionEnd;
 use crate::admin::{AlarmKind, Counter, DeadLetterKind};
@@ -18,7 +18,7 @@ use crate::state::base::BaseError;
 use crate::state::epoch::Epoch;
 use crate::state::key::Key;
 use crate::state::value::Envelope;
-use crate::support::Features;
+use crate::support::DataFeatures;
 use crate::value::message::{Headers, Message};
 use crate::value::question::RawAnswer;
 use crate::value::{Address, TypeName, TypedValue};
@@ -67,22 +67,22 @@ pub trait WorkerApi {
 
     /// Passes a message to the connector's socket driver once all changes so far are committed, or at once if
     /// there are none. A crash before then loses the message.
-    fn send_after_commit(&mut self, parcel: DriverParcel);
+    fn send_after_commit(&mut self, parcel: DriverMessage);
 
     /// Passes a message to the connector's socket driver at once, without waiting for a commit.
-    fn send_now(&mut self, parcel: DriverParcel);
+    fn send_now(&mut self, parcel: DriverMessage);
 
     fn peer(&mut self) -> &mut dyn PeerApi;
 
-    fn keys(&mut self) -> &mut dyn KeyApi;
+    fn keys(&mut self) -> &mut dyn StoredKeysApi;
 
     fn functions(&mut self) -> &mut dyn FunctionApi;
 
-    fn posts(&mut self) -> &mut dyn PostApi;
+    fn posts(&mut self) -> &mut dyn RecordExchangeApi;
 
     fn gateway(&mut self) -> &mut dyn GatewayApi;
 
-    fn shared(&mut self) -> &mut dyn SharedApi;
+    fn shared(&mut self) -> &mut dyn SharedSessionApi;
 }
 
 /// The worker's interface for a connector that opens its own connections, and may have a session at its peer.
@@ -105,12 +105,12 @@ pub trait PeerApi {
 
     /// Asks the I/O shell to delete sessions that the module no longer uses at their brokers. The connector
     /// gets `Left` on success.
-    fn leave(&mut self, formers: DriverParcel);
+    fn leave(&mut self, formers: DriverMessage);
 }
 
 /// The worker's interface for a connector that stores more than it can hold in memory, and reads its keys
 /// when it needs them.
-pub trait KeyApi {
+pub trait StoredKeysApi {
     /// Stores `data` under `key`, which expires after a month without use. Returns what the key held before,
     /// if anything.
     fn remember(&mut self, key: &Key<'_>, data: &[u8]) -> Vec<u8>;
@@ -120,7 +120,7 @@ pub trait KeyApi {
     fn recall(&self, prefix: &[u8], after: &[u8], count: usize) -> Vec<(Vec<u8>, Vec<u8>)>;
 
     /// Writes or deletes a key that the connector reads on demand, instead of getting it at the start. The
-    /// change is stored with the next commit, but does not cause one: call [`commit`](PostApi::commit) for
+    /// change is stored with the next commit, but does not cause one: call [`commit`](RecordExchangeApi::commit) for
     /// that.
     fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>);
 
@@ -154,7 +154,7 @@ pub trait FunctionApi {
 
 /// The worker's interface for connectors that exchange records with each other. They have no `DurableQueue`
 /// that tracks commits, so they must watch the worker's epoch and free memory themselves.
-pub trait PostApi: WorkerApi {
+pub trait RecordExchangeApi: WorkerApi {
     /// Sends a value to another connector, as a message to its `home_id` without a caller. The receiver gets
     /// it in `handle_posted`. If the receiver is on this worker, that may happen before this call returns.
     fn post(&mut self, to: ConnectorIndex, value: TypedValue);
@@ -181,8 +181,8 @@ pub trait PostApi: WorkerApi {
 }
 
 /// The worker's interface for the connectors of a [shared session](super::shared_session).
-pub trait SharedApi {
-    /// Like [`PostApi::post`], but the value overtakes the messages that wait for room on the other worker.
+pub trait SharedSessionApi {
+    /// Like [`RecordExchangeApi::post`], but the value overtakes the messages that wait for room on the other worker.
     /// So the caller must bound what it posts.
     fn post_at_once(&mut self, to: ConnectorIndex, value: TypedValue);
 
@@ -191,7 +191,7 @@ pub trait SharedApi {
     fn tell(&mut self, to: ConnectorIndex, news: SessionUpdate);
 
     /// What all members of the cluster support. The worker flushes the connector when that changes.
-    fn features(&self) -> Features;
+    fn features(&self) -> DataFeatures;
 }
 
 /// The worker's interface for the gateway, the connector through which an application
@@ -215,7 +215,7 @@ pub struct DecodedRecord<'a> {
     pub value: TypedValue,
     pub headers: Option<Arc<Headers>>,
     /// If set, a record whose key was seen before is counted as a repeat and not routed.
-    pub repeat_key: Option<RepeatKey>,
+    pub repeat_key: Option<DeduplicationKey>,
     /// The address to which targets reply, of type [`REPLY_TYPE`].
     pub reply_to: Option<Address>,
 }
@@ -239,7 +239,7 @@ impl From<DecodeError> for UndecodableReason {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OfferOutcome {
     Accepted,
-    /// The record is a duplicate: its message id (`RepeatKey`) was seen before.
+    /// The record is a duplicate: its message id (`DeduplicationKey`) was seen before.
     Repeated,
     /// The record was refused for this reason. A retry may succeed.
     Refused(String),

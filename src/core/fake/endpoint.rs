@@ -15,7 +15,7 @@ use crate::admin::windows::is_closed_window;
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, StateValue};
 use crate::function::testing::{AnyDirectory, MemoryState};
 use crate::function::{Context, StatefulFunction};
-use crate::remote::call::{Call, CallFailure, CallOutcome};
+use crate::remote::call::{CallAttempt, CallFailure, CallOutcome};
 use crate::value::message::Message;
 use crate::value::payload::Payload;
 use crate::value::{Address, TypeName, TypedValue, UnknownFields};
@@ -110,7 +110,7 @@ impl Endpoint {
         let mut has_closed_window = false;
         for (handled, invocation) in (0..).zip(batch.invocations) {
             if may_stop && has_closed_window {
-                stop = Some(wire::Stop { handled, is_for_window: true, ..wire::Stop::default() });
+                stop = Some(wire::BatchStop { handled, is_for_window: true, ..wire::BatchStop::default() });
                 break;
             }
             let caller = invocation.caller.and_then(wire::Address::into_address);
@@ -123,7 +123,7 @@ impl Endpoint {
                 let error = error.to_string();
                 let is_rejection = error == REJECTS;
                 if may_stop && (handled > 0 || is_rejection) {
-                    stop = Some(wire::Stop { handled, error, is_rejection, is_for_window: false });
+                    stop = Some(wire::BatchStop { handled, error, is_rejection, is_for_window: false });
                     break;
                 }
                 return Err(error);
@@ -213,7 +213,7 @@ pub fn answered(status: u16, content_type: Option<&str>, body: Vec<u8>) -> CallO
 }
 
 /// Refuses an answer that is longer than its call allows, as the node's client does.
-pub fn bounded(call: &Call, outcome: CallOutcome) -> CallOutcome {
+pub fn bounded(call: &CallAttempt, outcome: CallOutcome) -> CallOutcome {
     match (&outcome, call.reply_bytes_max) {
         (CallOutcome::Answered { body, .. }, Some(limit)) if body.len() > limit => {
             let text = format!("it has {} bytes; the limit is {limit}", body.len());

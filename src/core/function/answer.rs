@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::function::FunctionError;
 use crate::value::TypedValue;
-use crate::value::device_json::{self, NoNumbers};
+use crate::value::device_json::{self, NonFinitePolicy};
 use crate::value::question::RawAnswer;
 use crate::value::text::without_bom;
 
@@ -80,7 +80,7 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, serde_json::Error> {
         if let Some(value) = others.map(T::deserialize).find_map(Result::ok) {
             return Ok(value);
         }
-        match device_json::check(body, NoNumbers::Null) {
+        match device_json::check(body, NonFinitePolicy::Null) {
             Ok(Some(corrected)) => serde_json::from_slice(&corrected),
             _ => Err(error),
         }

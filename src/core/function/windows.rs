@@ -29,7 +29,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use calendar::{Calendar, DAY_MS};
+use calendar::{DAY_MS, WindowGrid};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use open_window::{Open, Weight};
@@ -92,7 +92,7 @@ const REMOVAL_MARGIN_MS: i64 = 1_000;
 /// ```
 pub struct Windows<A = Summary> {
     name: &'static str,
-    calendar: Calendar,
+    calendar: WindowGrid,
     lateness_ms: i64,
     silence_ms: i64,
     is_weighted: bool,
@@ -162,7 +162,7 @@ impl<A> Windows<A> {
     pub const fn sliding(name: &'static str, size: Duration, step: Duration) -> Self {
         // Only validates the name. A `const fn` cannot drop the result, and forgetting it leaks no memory.
         std::mem::forget(state_name(name));
-        let calendar = Calendar::new(milliseconds(size), milliseconds(step));
+        let calendar = WindowGrid::new(milliseconds(size), milliseconds(step));
         Self { name, calendar, lateness_ms: 0, silence_ms: GRACE_MS, is_weighted: false, holds: PhantomData }
             .with_lateness(Duration::ZERO)
     }

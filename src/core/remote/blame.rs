@@ -11,13 +11,13 @@ use embassy_time::Instant;
 
 use super::call::CallFailure;
 use super::config::RetryPolicy;
-use super::health::Health;
+use super::health::FunctionHealth;
 use super::outcome::AttemptResult;
 
 /// Who called the remote function. Both callers assign blame for a failure alike, except where this module
 /// matches on this enum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Caller {
+pub enum CallerKind {
     /// A node's worker made the call. It can keep a message and its count of attempts for as long as it
     /// needs.
     Node,
@@ -37,7 +37,7 @@ pub enum FailureCause {
     Messages,
 }
 
-impl Caller {
+impl CallerKind {
     /// Decides what caused a failed call, from the result of the probe, a request without messages, that
     /// followed it.
     pub fn fault(self, failure: CallFailure, probe: &AttemptResult) -> FailureCause {
@@ -70,7 +70,7 @@ impl Caller {
 }
 
 /// Whether the function itself seems broken: another address fails too, and no call succeeded after `since`.
-pub fn fails_for_all(health: &Health, others_fail: bool, since: Instant) -> bool {
+pub fn fails_for_all(health: &FunctionHealth, others_fail: bool, since: Instant) -> bool {
     others_fail && !health.has_answered_since(since)
 }
 
@@ -86,7 +86,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::remote::call::Failure;
+    use crate::remote::call::AttemptFailure;
     use crate::remote::outcome::EncodedReply;
 
     const CAUSES: [CallFailure; 3] = [CallFailure::Broken, CallFailure::Hung, CallFailure::BadResponse];
@@ -96,13 +96,25 @@ mod tests {
         use FailureCause::{Endpoint, Function, Messages};
         let cases = [
             (Ok(EncodedReply { body: bytes::Bytes::new(), unix_us: None }), [Messages; 3], [Messages; 3]),
-            (Err(Failure::new(CallFailure::Unreachable, "")), [Endpoint, Endpoint, Function], [Endpoint; 3]),
-            (Err(Failure::new(CallFailure::Broken, "")), [Endpoint, Endpoint, Function], [Endpoint; 3]),
-            (Err(Failure::new(CallFailure::BadResponse, "")), [Messages, Messages, Function], [Function; 3]),
+            (
+                Err(AttemptFailure::new(CallFailure::Unreachable, "")),
+                [Endpoint, Endpoint, Function],
+                [Endpoint; 3],
+            ),
+            (
+                Err(AttemptFailure::new(CallFailure::Broken, "")),
+                [Endpoint, Endpoint, Function],
+                [Endpoint; 3],
+            ),
+            (
+                Err(AttemptFailure::new(CallFailure::BadResponse, "")),
+                [Messages, Messages, Function],
+                [Function; 3],
+            ),
         ];
         for (probe, of_node, of_serve) in cases {
-            assert_eq!(CAUSES.map(|cause| Caller::Node.fault(cause, &probe)), of_node, "{probe:?}");
-            assert_eq!(CAUSES.map(|cause| Caller::Serve.fault(cause, &probe)), of_serve, "{probe:?}");
+            assert_eq!(CAUSES.map(|cause| CallerKind::Node.fault(cause, &probe)), of_node, "{probe:?}");
+            assert_eq!(CAUSES.map(|cause| CallerKind::Serve.fault(cause, &probe)), of_serve, "{probe:?}");
         }
     }
 
@@ -115,8 +127,8 @@ mod tests {
                 backoff_max: Duration::ZERO,
                 down_statuses: Vec::new(),
             };
-            assert_eq!(CAUSES.map(|cause| Caller::Node.attempts_max(cause, &retry)), of_node);
-            assert_eq!(CAUSES.map(|cause| Caller::Serve.attempts_max(cause, &retry)), of_serve);
+            assert_eq!(CAUSES.map(|cause| CallerKind::Node.attempts_max(cause, &retry)), of_node);
+            assert_eq!(CAUSES.map(|cause| CallerKind::Serve.attempts_max(cause, &retry)), of_serve);
         }
     }
 }

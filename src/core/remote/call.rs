@@ -18,7 +18,7 @@ pub struct CallNumber(pub u64);
 /// within the endpoint's `call` timeout. For a program that the node runs, that time starts when the request
 /// is sent, and again whenever it is resent.
 #[derive(Clone, Debug)]
-pub struct Call {
+pub struct CallAttempt {
     pub number: CallNumber,
     pub endpoint: EndpointIndex,
     pub url: Arc<Url>,
@@ -110,13 +110,13 @@ impl CallFailure {
 
 /// How a call has failed, and why.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Failure {
+pub struct AttemptFailure {
     pub kind: CallFailure,
     /// The cause, for the operator: lower case, without full stop, function or URL.
     pub text: String,
 }
 
-impl Failure {
+impl AttemptFailure {
     pub fn new(kind: CallFailure, text: impl Into<String>) -> Self {
         Self { kind, text: text.into() }
     }

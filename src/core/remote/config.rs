@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::program::{Process, ProcessIndex, Program};
-use super::url::{Server, Url, UrlError};
+use super::program::{ProcessIndex, Program, ProgramProcess};
+use super::url::{ServerAddress, Url, UrlError};
 use crate::limits::{MEMORY_SETTING, SizeLimits};
 use crate::value::credentials::{Secret, TlsFiles};
 use crate::value::key_group::KeyGroup;
@@ -16,7 +16,7 @@ pub struct EndpointConfig {
     pub functions: ServedTypes,
     pub url: UrlTemplate,
     pub batch: BatchLimits,
-    pub transport: Transport,
+    pub transport: TransportSettings,
     /// Whether the module sets `payload_max_bytes` for this endpoint. If not, the limit is taken from the
     /// [`SizeLimits`].
     pub sets_payload: bool,
@@ -75,7 +75,7 @@ impl UrlTemplate {
     }
 
     /// The server of all the URLs; `None` for a program, or if the server depends on the function's name.
-    pub fn server(&self) -> Option<Server> {
+    pub fn server(&self) -> Option<ServerAddress> {
         let Self::Text(text) = self else { return None };
         let server = |name| Url::parse(&text.replace(PLACEHOLDER, name)).ok().map(|url| url.server);
         server("a").filter(|one| Some(one) == server("b").as_ref())
@@ -108,7 +108,7 @@ impl UrlTemplate {
                 Url::parse(&text.replace(PLACEHOLDER, function_type.name())).ok().map(Arc::new)
             }
             Self::Program(program) => {
-                Some(Arc::new(Url::of_process(Process { program: Arc::clone(program), index })))
+                Some(Arc::new(Url::of_process(ProgramProcess { program: Arc::clone(program), index })))
             }
         }
     }
@@ -125,7 +125,7 @@ pub struct BatchLimits {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Transport {
+pub struct TransportSettings {
     /// The timeout for a whole attempt.
     pub call: Duration,
     /// The timeout for connecting, which counts towards `call`.
@@ -148,7 +148,7 @@ pub struct Transport {
     pub headers: Vec<(String, Secret)>,
 }
 
-impl Transport {
+impl TransportSettings {
     /// The longest time that a function may work on one request.
     pub fn work_time_max(&self) -> Duration {
         self.read.map_or(self.call, |read| read.min(self.call))

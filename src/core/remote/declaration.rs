@@ -20,13 +20,13 @@ use crate::value::protobuf::{Reader, put_bool};
 
 /// What a program says about a function type.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Declaration {
+pub enum FunctionDeclaration {
     NotServed,
     /// The names of all states that the function declares.
     States(Vec<String>),
 }
 
-impl Declaration {
+impl FunctionDeclaration {
     pub fn request(target: &Address) -> Bytes {
         let mut body = Vec::new();
         put_bool(DESCRIPTION, true, &mut body);
@@ -87,17 +87,20 @@ mod tests {
 
     #[test]
     fn a_program_declares_by_a_description_or_by_the_states_that_it_misses() {
-        let only_a = Some(Declaration::States(vec!["a".to_owned()]));
-        assert_eq!(Declaration::decode(b"\xe2\x44\x05\x08\x01\x12\x01a"), only_a);
-        assert_eq!(Declaration::decode(b"\xaa\x06\x05\x0a\x03\x0a\x01a"), only_a);
-        assert_eq!(Declaration::decode(b"\xe2\x44\x02\x08\x01"), Some(Declaration::States(Vec::new())));
-        assert_eq!(Declaration::decode(b"\xe2\x44\x00"), Some(Declaration::NotServed));
+        let only_a = Some(FunctionDeclaration::States(vec!["a".to_owned()]));
+        assert_eq!(FunctionDeclaration::decode(b"\xe2\x44\x05\x08\x01\x12\x01a"), only_a);
+        assert_eq!(FunctionDeclaration::decode(b"\xaa\x06\x05\x0a\x03\x0a\x01a"), only_a);
+        assert_eq!(
+            FunctionDeclaration::decode(b"\xe2\x44\x02\x08\x01"),
+            Some(FunctionDeclaration::States(Vec::new()))
+        );
+        assert_eq!(FunctionDeclaration::decode(b"\xe2\x44\x00"), Some(FunctionDeclaration::NotServed));
     }
 
     #[test]
     fn any_other_reply_declares_nothing() {
         for reply in [&b""[..], b"\xa2\x06\x00", b"\xaa\x06\x00", b"\xe2\x44\x05\x08", b"<html>"] {
-            assert_eq!(Declaration::decode(reply), None, "{}", reply.escape_ascii());
+            assert_eq!(FunctionDeclaration::decode(reply), None, "{}", reply.escape_ascii());
         }
     }
 }

@@ -11,7 +11,7 @@
 //! UnusedAttribute          1 state · 2 attribute
 //! UndecodedAnswer          1 position · 2 asked · 3 reason
 //! ```
-//! A reply with a `Stop` is *partial*. Its result has the effects of the first `handled` messages, the next
+//! A reply with a `BatchStop` is *partial*. Its result has the effects of the first `handled` messages, the next
 //! message has failed, and the rest did not run. A caller that skips the field would take all messages as
 //! handled, so a function sends it only if the request has `takes_partial_reply`. With `takes_window_stop`,
 //! it also stops after a message that has closed a time window, and then no message has failed.
@@ -33,7 +33,7 @@ pub struct NamedZone {
 /// FogFun's extension of StateFun's protocol, encoded as a protobuf field that is appended to each request to
 /// an endpoint. It is empty by default.
 #[derive(Clone, Default, Debug)]
-pub struct Extension {
+pub struct RequestExtension {
     /// The encoded protobuf fields that are the same in every request.
     fields: Vec<u8>,
     limits: Option<StateLimits>,
@@ -48,7 +48,7 @@ pub struct StateLimits {
     pub states_bytes: usize,
 }
 
-impl Extension {
+impl RequestExtension {
     /// The extension for a program that the node runs. It allows replies that cover only part of a batch, and
     /// passes the time zone.
     pub fn for_program(zone: Option<&NamedZone>) -> Self {
@@ -96,7 +96,7 @@ impl Extension {
 
 /// Where and why a remote function stopped handling a batch of messages.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Stop {
+pub struct BatchStop {
     /// How many messages at the start of the batch succeeded. The batch has at least one more.
     pub handled: u32,
     /// The error of the first message that did not succeed, as one printable line.
@@ -123,7 +123,7 @@ pub enum StopError {
     BeyondBatch { handled: u64, sent: u32 },
 }
 
-impl Stop {
+impl BatchStop {
     /// Reads from a reply where the function stopped in a batch of `sent` messages. Returns `None` if it
     /// handled all of them.
     pub fn read(body: &[u8], sent: u32) -> Result<Option<Self>, StopError> {
@@ -172,7 +172,7 @@ pub fn skipped(body: &[u8], handled: u32) -> u32 {
 
 /// Why a Python class skipped a record instead of running a method. Each text is one printable line.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Skip {
+pub struct SkipReason {
     pub method: SmolStr,
     pub reason: SmolStr,
     /// Whether the record came from a site (another node that connects to this one), and every method skipped
@@ -183,12 +183,15 @@ pub struct Skip {
 /// Reads for each of the `handled` messages whether and why it was skipped. The list is empty if the reply
 /// lists no skipped message. An older version of the Python package lists none, and reports only how many it
 /// has [`skipped`].
-pub fn skips(body: &[u8], handled: u32) -> Vec<Option<Skip>> {
+pub fn skips(body: &[u8], handled: u32) -> Vec<Option<SkipReason>> {
     let mut skips = Vec::new();
     for encoded in repeats(body, SKIP) {
         let is_kept = Reader::new(encoded).map_while(Result::ok).any(|field| field.number == IS_KEPT);
-        let skip =
-            Skip { method: text(encoded, METHOD).into(), reason: text(encoded, REASON).into(), is_kept };
+        let skip = SkipReason {
+            method: text(encoded, METHOD).into(),
+            reason: text(encoded, REASON).into(),
+            is_kept,
+        };
         skips.resize(handled as usize, None);
         for field in Reader::new(encoded).map_while(Result::ok).filter(|field| field.number == POSITION) {
             let position = field.varint().ok().and_then(|position| usize::try_from(position).ok());
@@ -288,11 +291,11 @@ mod tests {
     #[test]
     fn only_a_program_is_offered_a_partial_reply_and_both_learn_the_zone() {
         let zone = NamedZone { name: "UTC".to_owned(), rules: b"UTC0".to_vec() };
-        assert_eq!(Extension::for_url(None).bytes(), b"");
-        assert_eq!(Extension::for_program(None).bytes(), b"\xc2\x3e\x04\x08\x01\x38\x01");
-        assert_eq!(Extension::for_url(Some(&zone)).bytes(), b"\xc2\x3e\x0b\x12\x03UTC\x1a\x04UTC0");
+        assert_eq!(RequestExtension::for_url(None).bytes(), b"");
+        assert_eq!(RequestExtension::for_program(None).bytes(), b"\xc2\x3e\x04\x08\x01\x38\x01");
+        assert_eq!(RequestExtension::for_url(Some(&zone)).bytes(), b"\xc2\x3e\x0b\x12\x03UTC\x1a\x04UTC0");
         assert_eq!(
-            Extension::for_program(Some(&zone)).bytes(),
+            RequestExtension::for_program(Some(&zone)).bytes(),
             b"\xc2\x3e\x0f\x08\x01\x38\x01\x12\x03UTC\x1a\x04UTC0"
         );
     }
@@ -300,17 +303,17 @@ mod tests {
     #[test]
     fn a_stop_names_a_message_of_its_batch() {
         let body = b"\xa2\x06\x00\xc2\x3e\x09\x08\x02\x12\x03a\nb\x18\x01";
-        let stop = Stop { handled: 2, error: "a b".to_owned(), cause: StopCause::Rejection };
-        assert_eq!(Stop::read(body, 3).unwrap(), Some(stop));
-        assert!(matches!(Stop::read(body, 2), Err(StopError::BeyondBatch { handled: 2, sent: 2 })));
-        assert!(matches!(Stop::read(&body[..body.len() - 1], 3), Err(StopError::Malformed(_))));
-        assert_eq!(Stop::read(&body[..3], 3).unwrap(), None);
+        let stop = BatchStop { handled: 2, error: "a b".to_owned(), cause: StopCause::Rejection };
+        assert_eq!(BatchStop::read(body, 3).unwrap(), Some(stop));
+        assert!(matches!(BatchStop::read(body, 2), Err(StopError::BeyondBatch { handled: 2, sent: 2 })));
+        assert!(matches!(BatchStop::read(&body[..body.len() - 1], 3), Err(StopError::Malformed(_))));
+        assert_eq!(BatchStop::read(&body[..3], 3).unwrap(), None);
     }
 
     #[test]
     fn a_skip_belongs_to_the_handled_messages_that_it_names() {
         let body = b"\xc8\x3e\x02\xda\x3e\x0e\x08\x00\x08\x02\x08\x09\x12\x01m\x1a\x03a\nb";
-        let skip = Some(Skip { method: "m".into(), reason: "a b".into(), is_kept: false });
+        let skip = Some(SkipReason { method: "m".into(), reason: "a b".into(), is_kept: false });
         assert_eq!(skips(body, 3), [skip.clone(), None, skip]);
         assert_eq!((skipped(&body[..3], 3), skips(&body[..3], 3)), (2, Vec::new()));
     }

@@ -10,7 +10,7 @@ use embassy_time::{Duration, Instant};
 
 /// The health of one function, inferred from its answers.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Health {
+pub struct FunctionHealth {
     /// When a call last succeeded.
     answered: Option<Instant>,
     outage: Option<Outage>,
@@ -24,7 +24,7 @@ struct Outage {
     grace_until: Instant,
 }
 
-impl Health {
+impl FunctionHealth {
     /// Records a success. If the function had been failing for all addresses, returns for how long.
     pub fn answered(&mut self, now: Instant) -> Option<Duration> {
         self.answered = Some(now);
@@ -72,8 +72,8 @@ mod tests {
 
     #[test]
     fn a_function_that_is_broken_for_a_weekend_costs_few_messages_and_for_a_moment_none() {
-        let mut health = Health::default();
-        let given_up = |health: &mut Health, seconds: std::ops::Range<u64>| {
+        let mut health = FunctionHealth::default();
+        let given_up = |health: &mut FunctionHealth, seconds: std::ops::Range<u64>| {
             seconds.filter(|&second| health.gives_one_up(Instant::from_secs(second))).count()
         };
         assert_eq!(given_up(&mut health, 100..130), 0);

@@ -1,4 +1,4 @@
-//! Classifies the outcome of an attempt as a reply to apply, or as a [`Failure`].
+//! Classifies the outcome of an attempt as a reply to apply, or as a [`AttemptFailure`].
 //!
 //! | the attempt ended with | result |
 //! |---|---|
@@ -12,11 +12,11 @@
 
 use bytes::Bytes;
 
-use super::call::{CallFailure, CallOutcome, Failure};
+use super::call::{AttemptFailure, CallFailure, CallOutcome};
 use super::config::RetryPolicy;
 
 /// The result of an attempt. It contains all that a caller needs from the [`CallOutcome`].
-pub type AttemptResult = Result<EncodedReply, Failure>;
+pub type AttemptResult = Result<EncodedReply, AttemptFailure>;
 
 /// The reply of a function, which has not been read yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,7 +33,7 @@ pub fn judge(outcome: &CallOutcome, retry: &RetryPolicy) -> AttemptResult {
             check_response(*status, content_type.as_deref(), body, retry)?;
             Ok(EncodedReply { body: body.clone(), unix_us: *unix_us })
         }
-        CallOutcome::Failed { failure, text } => Err(Failure::new(*failure, describe(*failure, text))),
+        CallOutcome::Failed { failure, text } => Err(AttemptFailure::new(*failure, describe(*failure, text))),
     }
 }
 
@@ -56,9 +56,12 @@ fn check_response(
     content_type: Option<&str>,
     body: &[u8],
     retry: &RetryPolicy,
-) -> Result<(), Failure> {
+) -> Result<(), AttemptFailure> {
     if retry.down_statuses.contains(&status) {
-        return Err(Failure::new(CallFailure::Unreachable, format!("status {status}{}", excerpt(body))));
+        return Err(AttemptFailure::new(
+            CallFailure::Unreachable,
+            format!("status {status}{}", excerpt(body)),
+        ));
     }
     let text = match (status, content_type) {
         (200..300, Some(content_type)) if content_type.eq_ignore_ascii_case(CONTENT_TYPE) => return Ok(()),
@@ -78,7 +81,7 @@ fn check_response(
         }
         _ => format!("status {status}{}", excerpt(body)),
     };
-    Err(Failure::new(CallFailure::BadResponse, text))
+    Err(AttemptFailure::new(CallFailure::BadResponse, text))
 }
 
 /// Returns a colon and the start of the body, or an empty string if nothing in it is printable.
@@ -182,7 +185,7 @@ mod tests {
             (CallFailure::BadResponse, false, "the answer is not valid HTTP: why"),
         ] {
             let outcome = CallOutcome::Failed { failure, text: "why".into() };
-            assert_eq!(judge(&outcome, &retry()), Err(Failure::new(failure, text)));
+            assert_eq!(judge(&outcome, &retry()), Err(AttemptFailure::new(failure, text)));
             assert_eq!(failure.is_down(), is_down, "{failure:?}");
         }
     }
@@ -203,7 +206,7 @@ mod tests {
 
         #[test]
         fn what_is_reported_is_short_and_printable(status in 100_u16..1000, content_type: Option<String>, body: Vec<u8>) {
-            if let Err(Failure { text, .. }) = answered(status, content_type.as_deref(), &body) {
+            if let Err(AttemptFailure { text, .. }) = answered(status, content_type.as_deref(), &body) {
                 prop_assert!(text.chars().count() <= 2 * EXCERPT_CHARS + 100);
                 prop_assert!(!text.chars().any(char::is_control));
             }

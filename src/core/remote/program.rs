@@ -32,7 +32,7 @@ impl ProcessIndex {
 /// One of a program's processes. Its calls, restarts and failures are tracked as if it were a separate
 /// program.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Process {
+pub struct ProgramProcess {
     pub program: Arc<Program>,
     pub index: ProcessIndex,
 }
@@ -45,7 +45,7 @@ impl fmt::Display for Program {
 }
 
 /// Formats the command line, followed by a number such as `#2` if the program has several processes.
-impl fmt::Display for Process {
+impl fmt::Display for ProgramProcess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.program.processes {
             1 => write!(f, "{}", self.program),

@@ -36,7 +36,7 @@ use crate::value::protobuf::{Field, Reader, WireError};
 use crate::value::{Address, NameError};
 
 #[derive(Clone, PartialEq, Debug)]
-pub enum Reply {
+pub enum FunctionReply {
     /// The function ran, and its effects are in the context.
     Done,
     /// The function did not run because the request lacked these states. Register them and repeat the
@@ -47,7 +47,11 @@ pub enum Reply {
 /// Adds the effects in `body` to `context`, which must have none yet. `specs` are the function type's states.
 ///
 /// Every state that has a value and expires after a call gets a new expiry time, even if it is unchanged.
-pub fn apply_reply(body: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -> Result<Reply, ReplyError> {
+pub fn apply_reply(
+    body: &[u8],
+    specs: &StateSpecs,
+    context: &mut Context<'_>,
+) -> Result<FunctionReply, ReplyError> {
     let applied = apply(body, specs, context);
     if applied.is_err() {
         context.forget_effects();
@@ -55,18 +59,18 @@ pub fn apply_reply(body: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -
     applied
 }
 
-fn apply(body: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -> Result<Reply, ReplyError> {
+fn apply(body: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -> Result<FunctionReply, ReplyError> {
     let from_function = |source| ReplyError::malformed("FromFunction", source);
     match arm(body).map_err(from_function)? {
         OneofMember::Neither => refresh(specs, context)?,
-        OneofMember::Missing(parts) => return missing(parts).map(Reply::Missing),
+        OneofMember::Missing(parts) => return missing(parts).map(FunctionReply::Missing),
         OneofMember::Result(parts) => {
             send_all(parts, context)?;
             refresh(specs, context)?;
             mutate_all(parts, specs, context)?;
         }
     }
-    Ok(Reply::Done)
+    Ok(FunctionReply::Done)
 }
 
 /// Splits a reply into one encoded result per message. Returns `None` unless it has exactly one for each of

@@ -19,7 +19,7 @@
 use bytes::Bytes;
 
 use super::config::EndpointConfig;
-use super::extension::{Extension, NamedZone};
+use super::extension::{NamedZone, RequestExtension};
 use super::value::{ValueToWrite, address_length, put_address};
 use crate::state::value::{Envelope, StateValue};
 use crate::value::Address;
@@ -40,10 +40,10 @@ impl RecipientKind {
         if endpoint.is_program() { Self::Program } else { Self::Url }
     }
 
-    pub fn extension(self, zone: Option<&NamedZone>) -> Extension {
+    pub fn extension(self, zone: Option<&NamedZone>) -> RequestExtension {
         match self {
-            Self::Url => Extension::for_url(zone),
-            Self::Program => Extension::for_program(zone),
+            Self::Url => RequestExtension::for_url(zone),
+            Self::Program => RequestExtension::for_program(zone),
         }
     }
 
@@ -58,13 +58,13 @@ pub fn encode_request<'a>(
     states: impl Iterator<Item = (&'a str, Option<&'a StateValue>)>,
     envelopes: impl Iterator<Item = &'a Envelope>,
 ) -> Bytes {
-    encode_request_for(RecipientKind::Url, &Extension::default(), target, states, envelopes)
+    encode_request_for(RecipientKind::Url, &RequestExtension::default(), target, states, envelopes)
 }
 
 /// Encodes a `ToFunction` message deterministically, into one buffer that grows as needed.
 pub fn encode_request_for<'a>(
     recipient: RecipientKind,
-    extension: &Extension,
+    extension: &RequestExtension,
     target: &Address,
     states: impl Iterator<Item = (&'a str, Option<&'a StateValue>)>,
     envelopes: impl Iterator<Item = &'a Envelope>,

@@ -12,7 +12,7 @@ use crate::value::{Address, TypedValue};
 
 /// A request that borrows from its bytes. All its messages are validated up front, and decoded one at a time.
 #[derive(Default, Debug)]
-pub struct Request<'a> {
+pub struct BatchRequest<'a> {
     pub target: WireAddress<'a>,
     /// The states that the caller knows, each with its value if it has one.
     pub states: Vec<(&'a str, Option<StateValue>)>,
@@ -29,7 +29,7 @@ pub enum RequestError {
     TooMany,
 }
 
-impl<'a> Request<'a> {
+impl<'a> BatchRequest<'a> {
     pub fn decode(body: &'a [u8]) -> Result<Self, RequestError> {
         let mut request = Self::default();
         for batch in Reader::new(body) {

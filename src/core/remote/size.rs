@@ -3,7 +3,7 @@
 //! | limit | scope | shrinks | grows |
 //! |---|---|---|---|
 //! | [`BatchSize`] | function | by half at an oversized response | by a sixteenth after a run that fits |
-//! | [`TimedSize`] | address | to what the last call's speed allows | up to eightfold per call |
+//! | [`AdaptiveBatchSize`] | address | to what the last call's speed allows | up to eightfold per call |
 //! | [`BatchSplit`] | the messages of a failed batch | to what the failure demands | when they are consumed |
 
 use std::time::Duration;
@@ -50,16 +50,16 @@ impl BatchSize {
 /// How many messages of one address fit into a call that finishes well within its timeout. It is tracked per
 /// address, because the ids of one function may differ in speed.
 #[derive(Clone, Copy, Debug)]
-pub struct TimedSize(u16);
+pub struct AdaptiveBatchSize(u16);
 
 /// An address whose speed is unknown sends one message.
-impl Default for TimedSize {
+impl Default for AdaptiveBatchSize {
     fn default() -> Self {
         Self(1)
     }
 }
 
-impl TimedSize {
+impl AdaptiveBatchSize {
     pub fn now(self) -> u32 {
         self.0.into()
     }
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn a_batch_takes_a_quarter_of_the_timeout_and_at_most_five_seconds() {
         let sizes = |message_us: u64, timeout_s| {
-            let mut size = TimedSize::default();
+            let mut size = AdaptiveBatchSize::default();
             [(); 5].map(|()| {
                 size.measured(size.now(), u64::from(size.now()) * message_us, Duration::from_secs(timeout_s));
                 size.now()

@@ -3,18 +3,18 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::program::Process;
+use super::program::ProgramProcess;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Url {
     pub tls: bool,
-    pub server: Server,
+    pub server: ServerAddress,
     /// The path and query for the request line. At least `/`.
     pub path: String,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Server {
+pub enum ServerAddress {
     Tcp {
         /// Host name or address (IPv6 without brackets).
         host: String,
@@ -25,7 +25,7 @@ pub enum Server {
     /// `.sock`.
     Unix { path: PathBuf },
     /// The socket of a process that the node starts. The node's I/O layer chooses its path.
-    Program(Process),
+    Program(ProgramProcess),
 }
 
 impl Url {
@@ -48,8 +48,8 @@ impl Url {
         if is_unix { Self::parse_unix(tls, rest) } else { Self::parse_tcp(tls, rest) }
     }
 
-    pub fn of_process(process: Process) -> Self {
-        Self { tls: false, server: Server::Program(process), path: "/".to_owned() }
+    pub fn of_process(process: ProgramProcess) -> Self {
+        Self { tls: false, server: ServerAddress::Program(process), path: "/".to_owned() }
     }
 
     fn parse_unix(tls: bool, rest: &str) -> Result<Self, UrlError> {
@@ -60,7 +60,7 @@ impl Url {
             .find(|&end| path[end..].is_empty() || path[end..].starts_with(['/', '?']))
             .ok_or(UrlError::NoSocket)?;
         let (socket, path) = path.split_at(end);
-        Ok(Self { tls, server: Server::Unix { path: socket.into() }, path: absolute(path) })
+        Ok(Self { tls, server: ServerAddress::Unix { path: socket.into() }, path: absolute(path) })
     }
 
     fn parse_tcp(tls: bool, rest: &str) -> Result<Self, UrlError> {
@@ -87,14 +87,14 @@ impl Url {
             }
             Some(Ok(port)) => port,
         };
-        Ok(Self { tls, server: Server::Tcp { host: host.to_owned(), port }, path: absolute(path) })
+        Ok(Self { tls, server: ServerAddress::Tcp { host: host.to_owned(), port }, path: absolute(path) })
     }
 
     /// Returns the `host` header. It omits the scheme's default port, and is `localhost` for a UNIX socket.
     pub fn host_header(&self) -> String {
         match &self.server {
-            Server::Unix { .. } | Server::Program(_) => "localhost".to_owned(),
-            Server::Tcp { host, port } => {
+            ServerAddress::Unix { .. } | ServerAddress::Program(_) => "localhost".to_owned(),
+            ServerAddress::Tcp { host, port } => {
                 let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
                 if *port == own_port(self.tls) { host } else { format!("{host}:{port}") }
             }
@@ -106,9 +106,9 @@ impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.tls { "https" } else { "http" };
         match &self.server {
-            Server::Tcp { .. } => write!(f, "{scheme}://{}{}", self.host_header(), self.path),
-            Server::Unix { path } => write!(f, "{scheme}+unix://{}{}", path.display(), self.path),
-            Server::Program(process) => write!(f, "`{process}`"),
+            ServerAddress::Tcp { .. } => write!(f, "{scheme}://{}{}", self.host_header(), self.path),
+            ServerAddress::Unix { path } => write!(f, "{scheme}+unix://{}{}", path.display(), self.path),
+            ServerAddress::Program(process) => write!(f, "`{process}`"),
         }
     }
 }
@@ -149,14 +149,14 @@ mod tests {
     use super::*;
 
     fn tcp(tls: bool, host: &str, port: u16, path: &str) -> Url {
-        Url { tls, server: Server::Tcp { host: host.into(), port }, path: path.into() }
+        Url { tls, server: ServerAddress::Tcp { host: host.into(), port }, path: path.into() }
     }
 
     #[test]
     fn urls_are_taken_apart() {
         let unix = |tls, socket: &str, path: &str| Url {
             tls,
-            server: Server::Unix { path: socket.into() },
+            server: ServerAddress::Unix { path: socket.into() },
             path: path.into(),
         };
         for (text, expected) in [

@@ -16,12 +16,12 @@ use crate::value::key_group::KeyGroup;
 #[derive(Default, Debug)]
 pub struct FrameBuilder {
     arena: Vec<u8>,
-    records: Vec<Record>,
+    records: Vec<BufferedChange>,
 }
 
 /// One put or delete in the builder's buffer, where its key is followed by its value.
 #[derive(Clone, Copy, Debug)]
-struct Record {
+struct BufferedChange {
     /// The key's first eight bytes as a big-endian number, so that sorting seldom has to compare whole keys.
     head: u64,
     key_start: usize,
@@ -38,7 +38,7 @@ impl FrameBuilder {
         let value_start = self.arena.len();
         value(&mut self.arena);
         let head = head_of(&self.arena[key_start..value_start]);
-        self.records.push(Record {
+        self.records.push(BufferedChange {
             head,
             key_start,
             value_start,
@@ -53,7 +53,13 @@ impl FrameBuilder {
         key.encode(&mut self.arena);
         let end = self.arena.len();
         let head = head_of(&self.arena[key_start..]);
-        self.records.push(Record { head, key_start, value_start: end, value_end: end, is_delete: true });
+        self.records.push(BufferedChange {
+            head,
+            key_start,
+            value_start: end,
+            value_end: end,
+            is_delete: true,
+        });
     }
 
     pub fn byte_count(&self) -> usize {
@@ -94,7 +100,7 @@ impl FrameBuilder {
         arena.clear();
         records.clear();
         arena.shrink_to(KEPT_BYTES);
-        records.shrink_to(KEPT_BYTES / size_of::<Record>());
+        records.shrink_to(KEPT_BYTES / size_of::<BufferedChange>());
     }
 }
 

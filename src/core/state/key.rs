@@ -35,7 +35,7 @@ use crate::value::{Address, TypeName};
 /// separate log entries outside the epochs, except for sessions that were removed from `module.yaml`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
-pub enum Kind {
+pub enum KeyKind {
     Session = 1,
     Progress = 2,
     Counter = 3,
@@ -58,7 +58,7 @@ pub enum Kind {
     Retained = 20,
 }
 
-impl Kind {
+impl KeyKind {
     /// Every kind, in key order.
     pub const ALL: [Self; 19] = [
         Self::Session,
@@ -105,7 +105,7 @@ pub enum Key<'a> {
     Dropped { group: KeyGroup, of: &'a str, kind: &'a str },
     Announced { id: &'a str, topic: u64 },
     // A key of the MQTT listener. Only the listener knows the layout of `rest`.
-    Listener { kind: Kind, rest: &'a [u8] },
+    Listener { kind: KeyKind, rest: &'a [u8] },
 }
 
 /// Which way a connector's records, or an MQTT session's QoS handshakes, go.
@@ -148,54 +148,56 @@ impl<'a> Key<'a> {
     pub fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
         match *self {
-            Key::Session { id } => of_id(out, Kind::Session, id),
+            Key::Session { id } => of_id(out, KeyKind::Session, id),
             Key::Progress { id, incarnation, direction } => {
-                of_id(out, Kind::Progress, id);
+                of_id(out, KeyKind::Progress, id);
                 out.extend_from_slice(&incarnation.to_be_bytes());
                 out.push(direction as u8);
             }
-            Key::Counter { group } => head(out, group, Kind::Counter),
+            Key::Counter { group } => head(out, group, KeyKind::Counter),
             Key::Mailbox { id, function_type, arrival } => {
-                addressed(out, Kind::Mailbox, id, function_type, arrival)
+                addressed(out, KeyKind::Mailbox, id, function_type, arrival)
             }
             Key::Unsent { group, number } => {
-                head(out, group, Kind::Unsent);
+                head(out, group, KeyKind::Unsent);
                 out.extend_from_slice(&number.to_be_bytes());
             }
             Key::Delayed { due_ms, id, function_type, number } => {
-                head(out, KeyGroup::of(id), Kind::Delayed);
+                head(out, KeyGroup::of(id), KeyKind::Delayed);
                 out.extend_from_slice(&due_ms.to_be_bytes());
                 short(out, id);
                 short(out, function_type);
                 out.extend_from_slice(&number.to_be_bytes());
             }
-            Key::Outbox { id, incarnation, number } => numbered(out, Kind::Outbox, id, incarnation, number),
+            Key::Outbox { id, incarnation, number } => {
+                numbered(out, KeyKind::Outbox, id, incarnation, number)
+            }
             Key::Accepted { id, incarnation, number } => {
-                numbered(out, Kind::Accepted, id, incarnation, number)
+                numbered(out, KeyKind::Accepted, id, incarnation, number)
             }
             Key::Seen { id, scope } => {
-                of_id(out, Kind::Seen, id);
+                of_id(out, KeyKind::Seen, id);
                 out.extend_from_slice(scope);
             }
             Key::AsyncOperation { id, function_type, number } => {
-                addressed(out, Kind::AsyncOperation, id, function_type, number);
+                addressed(out, KeyKind::AsyncOperation, id, function_type, number);
             }
             Key::DeadLetter { id, function_type, number } => {
-                addressed(out, Kind::DeadLetter, id, function_type, number);
+                addressed(out, KeyKind::DeadLetter, id, function_type, number);
             }
             Key::State { id, function_type, name, subkey } => {
-                of_id(out, Kind::State, id);
+                of_id(out, KeyKind::State, id);
                 short(out, function_type);
                 short(out, name);
                 out.extend_from_slice(subkey);
             }
             Key::Dropped { group, of, kind } => {
-                head(out, group, Kind::Dropped);
+                head(out, group, KeyKind::Dropped);
                 short(out, of);
                 short(out, kind);
             }
             Key::Announced { id, topic } => {
-                of_id(out, Kind::Announced, id);
+                of_id(out, KeyKind::Announced, id);
                 out.extend_from_slice(&topic.to_be_bytes());
             }
             Key::Listener { kind, rest } => {
@@ -215,49 +217,49 @@ impl<'a> Key<'a> {
 
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
         let group = group_of(bytes)?;
-        let kind = Kind::from_byte(*bytes.get(2)?)?;
-        let mut rest = Reader(&bytes[PREFIX_BYTES..]);
+        let kind = KeyKind::from_byte(*bytes.get(2)?)?;
+        let mut rest = KeyReader(&bytes[PREFIX_BYTES..]);
 
         let key = match kind {
-            Kind::Session => Key::Session { id: rest.short()? },
-            Kind::Progress => {
+            KeyKind::Session => Key::Session { id: rest.short()? },
+            KeyKind::Progress => {
                 Key::Progress { id: rest.short()?, incarnation: rest.number()?, direction: rest.direction()? }
             }
-            Kind::Counter => Key::Counter { group },
-            Kind::Mailbox => {
+            KeyKind::Counter => Key::Counter { group },
+            KeyKind::Mailbox => {
                 Key::Mailbox { id: rest.short()?, function_type: rest.short()?, arrival: rest.number()? }
             }
-            Kind::Unsent => Key::Unsent { group, number: rest.number()? },
-            Kind::Delayed => Key::Delayed {
+            KeyKind::Unsent => Key::Unsent { group, number: rest.number()? },
+            KeyKind::Delayed => Key::Delayed {
                 due_ms: rest.number()?,
                 id: rest.short()?,
                 function_type: rest.short()?,
                 number: rest.number()?,
             },
-            Kind::Outbox => {
+            KeyKind::Outbox => {
                 Key::Outbox { id: rest.short()?, incarnation: rest.number()?, number: rest.number()? }
             }
-            Kind::Accepted => {
+            KeyKind::Accepted => {
                 Key::Accepted { id: rest.short()?, incarnation: rest.number()?, number: rest.number()? }
             }
-            Kind::Seen => Key::Seen { id: rest.short()?, scope: rest.take_all() },
-            Kind::AsyncOperation => Key::AsyncOperation {
+            KeyKind::Seen => Key::Seen { id: rest.short()?, scope: rest.take_all() },
+            KeyKind::AsyncOperation => Key::AsyncOperation {
                 id: rest.short()?,
                 function_type: rest.short()?,
                 number: rest.number()?,
             },
-            Kind::DeadLetter => {
+            KeyKind::DeadLetter => {
                 Key::DeadLetter { id: rest.short()?, function_type: rest.short()?, number: rest.number()? }
             }
-            Kind::State => Key::State {
+            KeyKind::State => Key::State {
                 id: rest.short()?,
                 function_type: rest.short()?,
                 name: rest.short()?,
                 subkey: rest.take_all(),
             },
-            Kind::Dropped => Key::Dropped { group, of: rest.short()?, kind: rest.short()? },
-            Kind::Announced => Key::Announced { id: rest.short()?, topic: rest.number()? },
-            Kind::Client | Kind::Filter | Kind::Held | Kind::Queued | Kind::Retained => {
+            KeyKind::Dropped => Key::Dropped { group, of: rest.short()?, kind: rest.short()? },
+            KeyKind::Announced => Key::Announced { id: rest.short()?, topic: rest.number()? },
+            KeyKind::Client | KeyKind::Filter | KeyKind::Held | KeyKind::Queued | KeyKind::Retained => {
                 Key::Listener { kind, rest: rest.take_all() }
             }
         };
@@ -357,8 +359,8 @@ pub fn describe(bytes: &[u8]) -> String {
         Key::Delayed { .. } => "a timer",
         Key::AsyncOperation { .. } => "an operation",
         Key::DeadLetter { .. } => "a dead letter",
-        Key::Outbox { .. } | Key::Listener { kind: Kind::Queued, .. } => "an unpublished record",
-        Key::Listener { kind: Kind::Retained, .. } => "a retained value",
+        Key::Outbox { .. } | Key::Listener { kind: KeyKind::Queued, .. } => "an unpublished record",
+        Key::Listener { kind: KeyKind::Retained, .. } => "a retained value",
         Key::Listener { .. } => "a part of a session",
         Key::Counter { .. } | Key::Dropped { .. } => "a counter",
         Key::Session { .. }
@@ -380,14 +382,14 @@ pub fn group_of(key: &[u8]) -> Option<KeyGroup> {
 }
 
 /// The common prefix of all keys of one kind in one group.
-pub fn kind_prefix(group: KeyGroup, kind: Kind) -> [u8; PREFIX_BYTES] {
+pub fn kind_prefix(group: KeyGroup, kind: KeyKind) -> [u8; PREFIX_BYTES] {
     let [high, low] = group.number().to_be_bytes();
     [high, low, kind as u8]
 }
 
 /// The common prefix of an address's keys of one kind: its mailbox, dead letters or operations, or with
 /// `name` the entries of one state.
-pub fn address_prefix(kind: Kind, address: &Address, name: Option<&str>) -> Vec<u8> {
+pub fn address_prefix(kind: KeyKind, address: &Address, name: Option<&str>) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
     head(&mut out, address.key_group(), kind);
     short(&mut out, address.id());
@@ -400,7 +402,7 @@ pub fn address_prefix(kind: Kind, address: &Address, name: Option<&str>) -> Vec<
 
 /// The common prefix of an id's keys of one kind, such as a session's outbox. `incarnation` narrows it
 /// further.
-pub fn id_prefix(kind: Kind, id: &str, incarnation: Option<u64>) -> Vec<u8> {
+pub fn id_prefix(kind: KeyKind, id: &str, incarnation: Option<u64>) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
     of_id(&mut out, kind, id);
     if let Some(incarnation) = incarnation {
@@ -411,11 +413,11 @@ pub fn id_prefix(kind: Kind, id: &str, incarnation: Option<u64>) -> Vec<u8> {
 
 /// The prefix of an id's keys that [outlast its connector](Key::outlasts_connector).
 pub fn lasting_prefix(id: &str) -> Vec<u8> {
-    id_prefix(Kind::Accepted, id, Some(HASHED_INCARNATIONS))
+    id_prefix(KeyKind::Accepted, id, Some(HASHED_INCARNATIONS))
 }
 
 /// A storage key of the node's own MQTT server (the listener), or a prefix of such keys.
-pub fn listener_key(kind: Kind, parts: &[&[u8]]) -> Vec<u8> {
+pub fn listener_key(kind: KeyKind, parts: &[&[u8]]) -> Vec<u8> {
     let mut out = Vec::with_capacity(PREFIX_BYTES + parts.iter().map(|part| part.len()).sum::<usize>());
     head(&mut out, KeyGroup::FIRST, kind);
     parts.iter().for_each(|part| out.extend_from_slice(part));
@@ -427,7 +429,7 @@ pub fn address_of(function_type: &str, id: &str) -> Option<Address> {
     Address::new(TypeName::parse(function_type).ok()?, id).ok()
 }
 
-fn head(out: &mut Vec<u8>, group: KeyGroup, kind: Kind) {
+fn head(out: &mut Vec<u8>, group: KeyGroup, kind: KeyKind) {
     out.extend_from_slice(&kind_prefix(group, kind));
 }
 
@@ -440,26 +442,26 @@ fn short(out: &mut Vec<u8>, text: &str) {
 }
 
 /// Writes the start of a key that belongs to an id: its key group, the kind and the id.
-fn of_id(out: &mut Vec<u8>, kind: Kind, id: &str) {
+fn of_id(out: &mut Vec<u8>, kind: KeyKind, id: &str) {
     head(out, KeyGroup::of(id), kind);
     short(out, id);
 }
 
-fn addressed(out: &mut Vec<u8>, kind: Kind, id: &str, function_type: &str, number: u64) {
+fn addressed(out: &mut Vec<u8>, kind: KeyKind, id: &str, function_type: &str, number: u64) {
     of_id(out, kind, id);
     short(out, function_type);
     out.extend_from_slice(&number.to_be_bytes());
 }
 
-fn numbered(out: &mut Vec<u8>, kind: Kind, id: &str, incarnation: u64, number: u64) {
+fn numbered(out: &mut Vec<u8>, kind: KeyKind, id: &str, incarnation: u64, number: u64) {
     of_id(out, kind, id);
     out.extend_from_slice(&incarnation.to_be_bytes());
     out.extend_from_slice(&number.to_be_bytes());
 }
 
-struct Reader<'a>(&'a [u8]);
+struct KeyReader<'a>(&'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> KeyReader<'a> {
     #[inline]
     fn short(&mut self) -> Option<&'a str> {
         let (&length, rest) = self.0.split_first()?;

@@ -34,7 +34,7 @@ pub fn is_migration_key(key: &[u8]) -> bool {
 /// The stages of a migration, in their order. All workers finish a stage before any begins the next.
 #[derive(Encode, Decode, Clone, Copy, PartialEq, Eq, Debug)]
 #[cbor(index_only)]
-pub enum Stage {
+pub enum MigrationStage {
     /// Counts the states to migrate, and those whose new name is taken. This stage changes nothing, and is
     /// never stored.
     #[n(0)]
@@ -52,7 +52,7 @@ pub enum Stage {
 #[cbor(array)]
 struct MigrationOnDisk {
     #[n(0)]
-    stage: Stage,
+    stage: MigrationStage,
     #[n(1)]
     function_type: String,
     #[n(2)]
@@ -64,7 +64,7 @@ struct MigrationOnDisk {
     replace: bool,
 }
 
-pub fn encode_migration(migration: &Migration, stage: Stage) -> Vec<u8> {
+pub fn encode_migration(migration: &Migration, stage: MigrationStage) -> Vec<u8> {
     let (to, replace) = match &migration.action {
         Action::Rename { to, replace } => (Some(to.clone()), *replace),
         Action::Delete => (None, false),
@@ -74,7 +74,7 @@ pub fn encode_migration(migration: &Migration, stage: Stage) -> Vec<u8> {
     to_cbor(&MigrationOnDisk { stage, function_type, name: migration.name.clone(), to, replace })
 }
 
-pub fn decode_migration(bytes: &[u8]) -> Option<(Migration, Stage)> {
+pub fn decode_migration(bytes: &[u8]) -> Option<(Migration, MigrationStage)> {
     let MigrationOnDisk { stage, function_type, name, to, replace } = minicbor::decode(bytes).ok()?;
     let action = to.map_or(Action::Delete, |to| Action::Rename { to, replace });
     Some((Migration { function_type, name, action }, stage))
@@ -128,8 +128,8 @@ mod tests {
         let action = Action::Rename { to: "a/c".to_owned(), replace: true };
         let migration = Migration { function_type: "a/b".to_owned(), name: None, action };
         let bytes = b"\x85\x02\x63a/b\xf6\x63a/c\xf5";
-        assert_eq!(encode_migration(&migration, Stage::Move), bytes);
-        assert_eq!(decode_migration(bytes), Some((migration, Stage::Move)));
+        assert_eq!(encode_migration(&migration, MigrationStage::Move), bytes);
+        assert_eq!(decode_migration(bytes), Some((migration, MigrationStage::Move)));
     }
 
     #[test]

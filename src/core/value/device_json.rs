@@ -10,13 +10,13 @@ use super::text::{utf8_or_windows_1252, without_bom};
 
 /// Whether `nan` and `inf` in a device's JSON are replaced by `null` or rejected.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NoNumbers {
+pub(crate) enum NonFinitePolicy {
     Null,
     Refused,
 }
 
 /// Checks the syntax. Returns corrected JSON if the payload needs that.
-pub(crate) fn check(payload: &[u8], no_numbers: NoNumbers) -> Result<Option<Bytes>, serde_json::Error> {
+pub(crate) fn check(payload: &[u8], no_numbers: NonFinitePolicy) -> Result<Option<Bytes>, serde_json::Error> {
     let read = |json: &[u8]| serde_json::from_slice::<IgnoredAny>(json);
     let unmarked = without_bom(payload);
     // The parser does not validate the strings that it skips, so invalid UTF-8 is recoded here. Rejecting the
@@ -27,7 +27,7 @@ pub(crate) fn check(payload: &[u8], no_numbers: NoNumbers) -> Result<Option<Byte
         let is_corrected = recoded.is_some() || unmarked.len() < payload.len();
         return Ok(is_corrected.then(|| Bytes::copy_from_slice(json)));
     };
-    if no_numbers == NoNumbers::Refused {
+    if no_numbers == NonFinitePolicy::Refused {
         return Err(error);
     }
     Ok(Some(with_nulls(json).filter(|fixed| read(fixed).is_ok()).ok_or(error)?.into()))

@@ -7,15 +7,15 @@ use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
 pub fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
     let mut names: &[&str] = &[];
     // This deserializer only captures the field names and has no data, so the call always fails.
-    let _ = T::deserialize(Probe { names: &mut names });
+    let _ = T::deserialize(FieldNameProbe { names: &mut names });
     names
 }
 
-struct Probe<'a> {
+struct FieldNameProbe<'a> {
     names: &'a mut &'static [&'static str],
 }
 
-impl<'de> Deserializer<'de> for Probe<'_> {
+impl<'de> Deserializer<'de> for FieldNameProbe<'_> {
     type Error = Error;
 
     fn deserialize_struct<V: Visitor<'de>>(

@@ -6,7 +6,7 @@
 use embassy_time::{Duration, Instant};
 
 #[derive(Default, Debug)]
-pub struct Arrivals {
+pub struct ArrivalTimes {
     marks: Vec<ArrivalMark>,
     count: u64,
 }
@@ -19,7 +19,7 @@ struct ArrivalMark {
     first: u64,
 }
 
-impl Arrivals {
+impl ArrivalTimes {
     /// Notes that `count` items have arrived so far.
     #[inline]
     pub fn observe(&mut self, now: Instant, count: u64, is_empty: bool) {
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn few_marks_give_every_age_within_an_eighth() {
-        let mut arrivals = Arrivals::default();
+        let mut arrivals = ArrivalTimes::default();
         let end = 20_000;
         for second in 0..=end {
             arrivals.observe(Instant::from_secs(second), second + 1, false);
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn an_empty_queue_has_no_times() {
-        let mut arrivals = Arrivals::default();
+        let mut arrivals = ArrivalTimes::default();
         arrivals.observe(Instant::from_secs(1), 5, false);
         arrivals.observe(Instant::from_secs(2), 5, true);
         assert_eq!(arrivals.time_of(4), None);

@@ -9,6 +9,6 @@ mod outcomes;
 mod peak;
 mod trend;
 
-pub use arrivals::Arrivals;
-pub use outcomes::Outcomes;
+pub use arrivals::ArrivalTimes;
+pub use outcomes::RecentOutcomes;
 pub use trend::QueueTrend;

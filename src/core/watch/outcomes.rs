@@ -7,21 +7,21 @@ use embassy_time::{Duration, Instant};
 use crate::admin::RefusalStatus;
 
 #[derive(Default, Debug)]
-pub struct Outcomes {
+pub struct RecentOutcomes {
     /// The newest is first.
-    periods: VecDeque<Period>,
+    periods: VecDeque<PeriodCounts>,
     /// The reason of the last refusal.
     reason: String,
 }
 
 #[derive(Debug)]
-struct Period {
+struct PeriodCounts {
     begin: Instant,
     all: u64,
     refused: u64,
 }
 
-impl Outcomes {
+impl RecentOutcomes {
     /// Counts items, whether they are accepted or refused.
     #[inline]
     pub fn count(&mut self, now: Instant, items: u64) {
@@ -58,10 +58,10 @@ impl Outcomes {
     }
 
     #[inline]
-    fn period(&mut self, now: Instant) -> &mut Period {
+    fn period(&mut self, now: Instant) -> &mut PeriodCounts {
         if self.periods.front().is_none_or(|period| now >= period.begin + PERIOD) {
             self.periods.truncate(PERIODS_MAX - 1);
-            self.periods.push_front(Period { begin: now, all: 0, refused: 0 });
+            self.periods.push_front(PeriodCounts { begin: now, all: 0, refused: 0 });
         }
         &mut self.periods[0]
     }
@@ -82,7 +82,7 @@ mod tests {
 
     /// Has an item in every `step`th second, refuses those before `fixed`, and returns the sums at `end`.
     fn sums(step: usize, fixed: u64, end: u64) -> [u64; 2] {
-        let mut outcomes = Outcomes::default();
+        let mut outcomes = RecentOutcomes::default();
         for second in (0..=end).step_by(step) {
             outcomes.count(Instant::from_secs(second), 1);
             if second < fixed {

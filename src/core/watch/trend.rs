@@ -13,24 +13,24 @@ use crate::backoff::ticks;
 /// within seconds costs no allocation.
 #[derive(Default, Debug)]
 pub struct QueueTrend {
-    current: Option<Backlog>,
-    past: VecDeque<Period>,
+    current: Option<QueueHistory>,
+    past: VecDeque<PeriodLengths>,
     /// The interval of a rate limit that lets items leave so rarely that a constant length says nothing.
     long_pause: Option<Duration>,
 }
 
 /// What is known about a queue since it was last empty.
 #[derive(Clone, Copy, Debug)]
-struct Backlog {
+struct QueueHistory {
     began: Instant,
-    period: Period,
+    period: PeriodLengths,
     peak: PeakLength,
     /// Until this time the queue is between two bursts, so it does not catch up by becoming shorter.
     next_burst_by: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Period {
+struct PeriodLengths {
     begin: Instant,
     shortest: u64,
     last: u64,
@@ -47,10 +47,14 @@ impl QueueTrend {
         if length == 0 {
             return self.forget();
         }
-        let new = Period { begin: now, shortest: length, last: length };
-        let first =
-            || Backlog { began: now, period: new, peak: PeakLength::new(now, length), next_burst_by: now };
-        let Backlog { began, period, peak, next_burst_by } = self.current.get_or_insert_with(first);
+        let new = PeriodLengths { begin: now, shortest: length, last: length };
+        let first = || QueueHistory {
+            began: now,
+            period: new,
+            peak: PeakLength::new(now, length),
+            next_burst_by: now,
+        };
+        let QueueHistory { began, period, peak, next_burst_by } = self.current.get_or_insert_with(first);
         if let Some(expected_by) = peak.observe(now, period.last, length)
             && now >= *began + BURST_TIME
         {
@@ -83,7 +87,7 @@ impl QueueTrend {
     /// Whether the queue is falling behind: its oldest item, which arrived at `oldest`, has waited for a
     /// minute, and the queue has not become shorter, or grows from burst to burst.
     pub fn is_behind(&self, now: Instant, oldest: Instant) -> bool {
-        let Some(Backlog { began, period: current, peak, next_burst_by }) = self.current else {
+        let Some(QueueHistory { began, period: current, peak, next_burst_by }) = self.current else {
             return false;
         };
         let from = began.max(oldest);

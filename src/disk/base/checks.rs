@@ -27,26 +27,26 @@ use fogfun_core::state::base::BaseError;
 use fogfun_core::state::base::{EntryVisitor, bounds_of};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_process::clock::{utc, wall_ms};
-use fogfun_store::audit::{CheckError, ChecksumTally, Damage};
+use fogfun_store::audit::{CheckError, ChecksumTally, KnownDamage};
 use heed::{RoTxn, WithoutTls};
 
 use super::guard::LmdbGuard;
-use super::pages::{KeyRange, PageSource, Roots};
-use super::{Shared, check_error, stored_sums};
+use super::pages::{KeyRange, PageSource, RootPages};
+use super::{SharedDatabase, check_error, stored_sums};
 
 pub(super) struct GroupChecks {
     opened: Instant,
-    groups: [Group; KEY_GROUPS as usize],
-    damage: Mutex<Damage>,
-    survey: Mutex<Survey>,
+    groups: [KeyGroupChecks; KEY_GROUPS as usize],
+    damage: Mutex<KnownDamage>,
+    survey: Mutex<PageCheckState>,
     /// The B-tree root pages of the transaction that was last checked, cached for the next check.
-    roots: Mutex<Option<Roots>>,
+    roots: Mutex<Option<RootPages>>,
     /// A callback that runs whenever new damage is found.
     pub(super) on_damage: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 #[derive(Default)]
-struct Group {
+struct KeyGroupChecks {
     /// Until this time the key group may be read without a new damage check, in milliseconds since the
     /// database was opened.
     trusted_until_ms: AtomicU64,
@@ -57,7 +57,7 @@ struct Group {
     peeks: AtomicU32,
 }
 
-enum Survey {
+enum PageCheckState {
     /// The checks before the first write are not finished. `used` flags each page that a checked key group
     /// uses.
     UnderWay {
@@ -73,15 +73,18 @@ impl GroupChecks {
     pub(super) fn new() -> Self {
         Self {
             opened: Instant::now(),
-            groups: std::array::from_fn(|_| Group::default()),
+            groups: std::array::from_fn(|_| KeyGroupChecks::default()),
             damage: Mutex::default(),
-            survey: Mutex::new(Survey::UnderWay { unchecked: KeyGroup::all().collect(), used: Vec::new() }),
+            survey: Mutex::new(PageCheckState::UnderWay {
+                unchecked: KeyGroup::all().collect(),
+                used: Vec::new(),
+            }),
             roots: Mutex::default(),
             on_damage: OnceLock::new(),
         }
     }
 
-    pub(super) fn damage(&self) -> MutexGuard<'_, Damage> {
+    pub(super) fn damage(&self) -> MutexGuard<'_, KnownDamage> {
         locked(&self.damage)
     }
 
@@ -143,7 +146,7 @@ impl GroupChecks {
     /// Whether all key groups and the free list have been checked and no damage is known, so that LMDB may
     /// safely read and change every page of `values`.
     pub(super) fn is_all_sound(&self) -> bool {
-        matches!(*locked(&self.survey), Survey::Done) && self.damage().is_empty()
+        matches!(*locked(&self.survey), PageCheckState::Done) && self.damage().is_empty()
     }
 
     /// Fails if the group is known to be damaged.
@@ -158,7 +161,7 @@ impl std::fmt::Debug for GroupChecks {
     }
 }
 
-impl Shared {
+impl SharedDatabase {
     /// Checks a key group for damage before a read, unless a recent check is still valid. Fails if the group
     /// is damaged.
     pub(super) fn trust(&self, group: KeyGroup) -> Result<(), BaseError> {
@@ -172,7 +175,7 @@ impl Shared {
         mut clock: impl FnMut() -> Duration,
     ) -> Result<(), BaseError> {
         self.checks.refuse_damaged(group)?;
-        let Group { trusted_until_ms, read_since, .. } = &self.checks.groups[group.index()];
+        let KeyGroupChecks { trusted_until_ms, read_since, .. } = &self.checks.groups[group.index()];
         let begun = clock();
         if milliseconds(begun) < trusted_until_ms.load(Ordering::SeqCst) {
             return Ok(());
@@ -188,7 +191,7 @@ impl Shared {
     /// entries in bytes.
     pub(super) fn check(&self, group: KeyGroup, source: PageSource) -> usize {
         let mut tally = ChecksumTally::default();
-        let Group { trusted_until_ms, read_since, .. } = &self.checks.groups[group.index()];
+        let KeyGroupChecks { trusted_until_ms, read_since, .. } = &self.checks.groups[group.index()];
         let begun_ms = milliseconds(self.checks.opened.elapsed());
         let used = self.add_up_group(group, source, &mut tally).unwrap_or_else(|error| {
             self.checks.note(group, error.to_string());
@@ -198,7 +201,7 @@ impl Shared {
             trusted_until_ms.load(Ordering::SeqCst) <= begun_ms && !self.checks.is_damaged(group)
         };
         locked(read_since).take_if(is_confirmed);
-        if let Survey::UnderWay { unchecked, used: all } = &mut *locked(&self.checks.survey) {
+        if let PageCheckState::UnderWay { unchecked, used: all } = &mut *locked(&self.checks.survey) {
             unchecked.retain(|other| *other != group);
             for page in used {
                 mark(all, page);
@@ -269,10 +272,10 @@ impl Shared {
         loop {
             let mut survey = locked(&self.checks.survey);
             match &mut *survey {
-                Survey::Done => return Ok(true),
-                Survey::Failed(error) => return Err(Arc::clone(error)),
-                Survey::UnderWay { .. } if bytes >= bytes_max => return Ok(false),
-                Survey::UnderWay { unchecked, used } => match unchecked.last().copied() {
+                PageCheckState::Done => return Ok(true),
+                PageCheckState::Failed(error) => return Err(Arc::clone(error)),
+                PageCheckState::UnderWay { .. } if bytes >= bytes_max => return Ok(false),
+                PageCheckState::UnderWay { unchecked, used } => match unchecked.last().copied() {
                     Some(group) => {
                         drop(survey);
                         bytes += self.check(group, PageSource::Cache);
@@ -283,11 +286,11 @@ impl Shared {
         }
     }
 
-    fn finish_survey(&self, used: &mut Vec<bool>) -> Survey {
-        let Err(cause) = self.check_free_list(used) else { return Survey::Done };
+    fn finish_survey(&self, used: &mut Vec<bool>) -> PageCheckState {
+        let Err(cause) = self.check_free_list(used) else { return PageCheckState::Done };
         let error = CheckError::FreeList(Box::new(cause));
         self.checks.note_structure(error.to_string());
-        Survey::Failed(Arc::new(error))
+        PageCheckState::Failed(Arc::new(error))
     }
 
     fn check_free_list(&self, used: &mut Vec<bool>) -> Result<(), CheckError> {
@@ -309,7 +312,7 @@ impl Shared {
     ///
     /// LMDB first reads the id of the last commit, and then copies that commit's roots from a page that is
     /// overwritten two commits later. So this function starts again if any commit happened in between.
-    pub(super) fn rooted(&self) -> Result<(RoTxn<'_, WithoutTls>, Roots), CheckError> {
+    pub(super) fn rooted(&self) -> Result<(RoTxn<'_, WithoutTls>, RootPages), CheckError> {
         loop {
             let transaction = self.env.read_txn().map_err(check_error)?;
             let id = transaction.id();

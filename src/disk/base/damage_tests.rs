@@ -107,7 +107,7 @@ fn history() -> History {
         std::fs::read(directory.path().join(DATA)).unwrap()
     };
     let versions = (0..5).map(&mut version).collect();
-    let Shared { env, pages, .. } = &*base.shared;
+    let SharedDatabase { env, pages, .. } = &*base.shared;
     let roots = pages.roots(env.read_txn().unwrap().id()).unwrap();
     let mut walk = pages.walk(PageSource::Cache, &roots);
     for root in [roots.main, roots.meta, roots.values] {

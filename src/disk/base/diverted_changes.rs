@@ -15,9 +15,9 @@ use fogfun_store::audit::{CheckError, GroupChecksums, seal};
 use heed::{RoTxn, RwTxn};
 
 use super::pages::KeyRange;
-use super::{MARK, Shared, check_error};
+use super::{MARK, SharedDatabase, check_error};
 
-impl Shared {
+impl SharedDatabase {
     /// Records and returns whether `meta` holds changes that were diverted there from a damaged `values`
     /// tree. If it holds none, readers skip the lookup in `meta`.
     pub(super) fn note_diverted(&self, transaction: &RoTxn<'_>) -> heed::Result<bool> {

@@ -5,7 +5,7 @@ use fogfun_store::LogPosition;
 
 #[derive(minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
-pub(super) struct MarkOnDisk {
+pub(super) struct LogPositionOnDisk {
     #[n(0)]
     entry: u64,
     #[n(1)]
@@ -25,7 +25,7 @@ pub(super) struct MarkOnDisk {
     later: Option<u64>,
 }
 
-impl From<&LogPosition> for MarkOnDisk {
+impl From<&LogPosition> for LogPositionOnDisk {
     fn from(mark: &LogPosition) -> Self {
         Self {
             entry: mark.entry,
@@ -40,8 +40,8 @@ impl From<&LogPosition> for MarkOnDisk {
     }
 }
 
-impl From<MarkOnDisk> for LogPosition {
-    fn from(mark: MarkOnDisk) -> Self {
+impl From<LogPositionOnDisk> for LogPosition {
+    fn from(mark: LogPositionOnDisk) -> Self {
         Self {
             entry: mark.entry,
             epoch: Epoch(mark.epoch),

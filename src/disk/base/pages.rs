@@ -13,7 +13,9 @@ use std::path::PathBuf;
 use fogfun_core::state::base::EntryVisitor;
 use fogfun_store::audit::CheckError;
 
-use crate::page::{Database, FIRST_PAGE, HEAD_BYTES, Kind, Page, Value, database_name, free_pages};
+use crate::page::{
+    DatabaseRecord, FIRST_PAGE, HEAD_BYTES, LeafValue, Page, PageKind, database_name, free_pages,
+};
 
 /// LMDB's data file, opened to read and check its pages without LMDB.
 #[derive(Debug)]
@@ -34,7 +36,7 @@ pub(super) enum PageSource {
 
 /// The root pages of one transaction's trees. An empty tree has none.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Roots {
+pub(super) struct RootPages {
     pub(super) transaction: usize,
     pub(super) last_page: usize,
     pub(super) main: Option<usize>,
@@ -68,14 +70,14 @@ impl DataFile {
 
     /// Reads the B-tree root pages of the LMDB transaction with this id. Fails if two later transactions have
     /// been committed, because the second overwrites its header page.
-    pub(super) fn roots(&self, transaction: usize) -> Result<Roots, CheckError> {
-        let mut walk = self.walk(PageSource::Cache, &Roots::default());
+    pub(super) fn roots(&self, transaction: usize) -> Result<RootPages, CheckError> {
+        let mut walk = self.walk(PageSource::Cache, &RootPages::default());
         let of_page = |number: usize| {
             let header = walk.read(number, 1).ok()?.page().header()?;
             let last_page = header.last_page;
             let main = header.directory.root;
             let free = header.free_list.root;
-            let roots = Roots { transaction, last_page, main, free, ..Roots::default() };
+            let roots = RootPages { transaction, last_page, main, free, ..RootPages::default() };
             (header.commit == transaction && header.directory.is_plain).then_some(roots)
         };
         let roots = of_page(transaction % 2).or_else(|| of_page(1 - transaction % 2));
@@ -83,7 +85,7 @@ impl DataFile {
         walk.last_page = roots.last_page;
         let mut is_whole = true;
         walk.entries(roots.main, KeyRange::default(), &mut |name, tree| {
-            match (database_name(name), Database::named(tree).filter(|tree| tree.is_plain)) {
+            match (database_name(name), DatabaseRecord::named(tree).filter(|tree| tree.is_plain)) {
                 (b"values", Some(tree)) => roots.values = tree.root,
                 (b"meta", Some(tree)) => roots.meta = tree.root,
                 _ => is_whole = false,
@@ -93,7 +95,7 @@ impl DataFile {
         is_whole.then_some(roots).ok_or(CheckError::MalformedDatabases)
     }
 
-    pub(super) fn walk(&self, source: PageSource, roots: &Roots) -> TreeWalker<'_> {
+    pub(super) fn walk(&self, source: PageSource, roots: &RootPages) -> TreeWalker<'_> {
         // If the file system refuses direct reads, as tmpfs does, fall back to the page cache.
         let open = || File::options().read(true).custom_flags(libc::O_DIRECT).open(&self.path).ok();
         let direct = if source == PageSource::Storage { open() } else { None };
@@ -115,7 +117,7 @@ impl TreeWalker<'_> {
     }
 
     /// Returns the pages on LMDB's free list, which it will overwrite next.
-    pub(super) fn free_pages(&mut self, roots: &Roots) -> Result<Vec<usize>, CheckError> {
+    pub(super) fn free_pages(&mut self, roots: &RootPages) -> Result<Vec<usize>, CheckError> {
         let mut free = Vec::new();
         let mut is_whole = true;
         let Some(root) = roots.free else { return Ok(free) };
@@ -145,7 +147,7 @@ impl TreeWalker<'_> {
         }
 
         let nodes = page.page().nodes().ok_or(CheckError::MalformedPage(number))?;
-        let is_branch = page.page().is(Kind::Branch);
+        let is_branch = page.page().is(PageKind::Branch);
         // LMDB ignores the first key of a branch.
         let compared = nodes.iter().skip(usize::from(is_branch)).map(|node| node.key);
         if wanted.is_some_and(|wanted| !is_searchable(compared, wanted, holds)) {
@@ -167,8 +169,8 @@ impl TreeWalker<'_> {
             } else {
                 match node.value().ok_or(CheckError::MalformedPage(number))? {
                     _ if keys.is_after(node.key) => ControlFlow::Break(()),
-                    Value::Here(value) | Value::Database(value) => visit(node.key, value),
-                    Value::Overflow { first, bytes } => self.visit_long(node.key, first, bytes, visit)?,
+                    LeafValue::Here(value) | LeafValue::Database(value) => visit(node.key, value),
+                    LeafValue::Overflow { first, bytes } => self.visit_long(node.key, first, bytes, visit)?,
                 }
             };
             if flow.is_break() {

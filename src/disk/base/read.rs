@@ -7,11 +7,11 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::base::{EntryVisitor, group_in};
 use fogfun_core::state::key::PREFIX_BYTES;
 use fogfun_core::value::key_group::KeyGroup;
-use fogfun_store::audit::{CheckError, Mismatch, fails_checksum, seek_checked, unseal};
+use fogfun_store::audit::{CheckError, ChecksumMismatch, fails_checksum, seek_checked, unseal};
 
 use super::guard::LmdbGuard;
 use super::pages::KeyRange;
-use super::{LmdbReader, Shared, base_error, check_error};
+use super::{LmdbReader, SharedDatabase, base_error, check_error};
 
 impl BaseRead for LmdbReader {
     fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError> {
@@ -61,7 +61,7 @@ impl BaseRead for LmdbReader {
         let walked = self.shared.walk_entries(keys, &mut |key, sealed| match unseal(key, sealed) {
             Ok(value) => visit(key, value),
             Err(_) => {
-                whole = Err(CheckError::Entries(Mismatch::One(fails_checksum(key))));
+                whole = Err(CheckError::Entries(ChecksumMismatch::One(fails_checksum(key))));
                 ControlFlow::Break(())
             }
         });
@@ -76,7 +76,7 @@ impl BaseRead for LmdbReader {
     }
 }
 
-impl Shared {
+impl SharedDatabase {
     /// Looks up a key with LMDB. The value still ends with its checksum.
     pub(super) fn stored<'t>(
         &self,

@@ -15,12 +15,12 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_process::{AbortOnPanic, spawn_thread};
 
 use super::pages::PageSource;
-use super::{LmdbReader, Shared};
+use super::{LmdbReader, SharedDatabase};
 
 /// The handle of the background thread that checks the database for damage. Dropping it stops the thread.
 #[derive(Debug)]
 pub struct Scrubber {
-    shared: Arc<Shared>,
+    shared: Arc<SharedDatabase>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -57,7 +57,7 @@ impl Drop for Scrubber {
     }
 }
 
-fn run(shared: &Shared) {
+fn run(shared: &SharedDatabase) {
     let _guard = AbortOnPanic;
     let mut urgent = KEY_GROUPS;
     let mut asked = VecDeque::new();

@@ -27,7 +27,7 @@ fn format_1(directory: &Path) -> u64 {
         )
         .unwrap();
     }
-    let Shared { env, meta, .. } = &*base.shared;
+    let SharedDatabase { env, meta, .. } = &*base.shared;
     let mut transaction = env.write_txn().unwrap();
     assert!(meta.delete(&mut transaction, SUMS).unwrap());
     transaction.commit().unwrap();

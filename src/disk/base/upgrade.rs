@@ -14,14 +14,14 @@ use fogfun_process::notify::ServiceManager;
 use super::{LOCK, LOCK_BYTES};
 use crate::files::private;
 
-pub(super) struct Progress {
+pub(super) struct UpgradeProgress {
     file: PathBuf,
     begin: Instant,
     /// The time after `begin` at which the next report is due.
     next: Duration,
 }
 
-impl Progress {
+impl UpgradeProgress {
     pub(super) fn of(base: &Path) -> Self {
         Self { file: base.join(FILE), begin: Instant::now(), next: SHORT }
     }
@@ -44,7 +44,7 @@ impl Progress {
     }
 }
 
-impl Drop for Progress {
+impl Drop for UpgradeProgress {
     fn drop(&mut self) {
         let _not_there = std::fs::remove_file(&self.file);
     }
@@ -97,7 +97,7 @@ mod tests {
     fn a_long_upgrade_is_told_until_it_is_over() {
         let data = tempfile::tempdir().unwrap();
         std::fs::create_dir(data.path().join("base")).unwrap();
-        let mut progress = Progress::of(&data.path().join("base"));
+        let mut progress = UpgradeProgress::of(&data.path().join("base"));
         progress.step(ENTRIES_PER_CHECK, 4 * ENTRIES_PER_CHECK);
         assert_eq!(under_way(data.path()), None, "a short one is not worth a word");
         progress.next = Duration::ZERO;

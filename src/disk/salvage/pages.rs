@@ -10,9 +10,11 @@ use std::path::Path;
 use fogfun_core::limits::READ_ATTEMPTS_MAX;
 use fogfun_store::audit::unseal;
 
-use crate::page::{HEAD_BYTES, Kind, MetaPage, NODE_HEAD_BYTES, Page, PageEntry, SIGNED_BYTES, Value};
+use crate::page::{
+    HEAD_BYTES, LeafValue, MetaPage, NODE_HEAD_BYTES, Page, PageEntry, PageKind, SIGNED_BYTES,
+};
 
-pub(super) struct Pages {
+pub(super) struct PageReader {
     /// LMDB's data file; `None` if it does not exist.
     file: Option<File>,
     length: u64,
@@ -41,7 +43,7 @@ pub(super) struct IntactEntries {
     pub(super) is_whole: bool,
 }
 
-impl Pages {
+impl PageReader {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = match File::open(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -90,8 +92,8 @@ impl Pages {
     /// of the first one is valid.
     pub(super) fn value(&self, node: &PageEntry<'_>) -> Option<(Vec<u8>, Range<usize>, bool)> {
         match node.value()? {
-            Value::Here(value) => Some((value.to_vec(), 0..0, true)),
-            Value::Overflow { first, bytes } if bytes <= VALUE_BYTES_MAX => {
+            LeafValue::Here(value) => Some((value.to_vec(), 0..0, true)),
+            LeafValue::Overflow { first, bytes } if bytes <= VALUE_BYTES_MAX => {
                 let mut bytes = self.bytes_from(first, HEAD_BYTES + bytes)?;
                 let possible = bytes.len().div_ceil(self.page_bytes)..=self.count().saturating_sub(first);
                 let head = Page(&bytes);
@@ -101,7 +103,7 @@ impl Pages {
                 bytes.drain(..HEAD_BYTES);
                 Some((bytes, first..first + count.unwrap_or(0), count.is_some()))
             }
-            Value::Overflow { .. } | Value::Database(_) => None,
+            LeafValue::Overflow { .. } | LeafValue::Database(_) => None,
         }
     }
 
@@ -109,7 +111,7 @@ impl Pages {
     /// looks for entries that no pointer leads to.
     pub(super) fn sealed(&self, page: &mut LoadedPage) -> IntactEntries {
         let pointers: Vec<usize> = page.page().pointers().into_iter().flatten().collect();
-        let is_complete = page.is_intact(Kind::Leaf);
+        let is_complete = page.is_intact(PageKind::Leaf);
         let mut leaf = IntactEntries { is_complete, is_whole: is_complete, ..IntactEntries::default() };
 
         let mut failed = Vec::new();
@@ -168,7 +170,7 @@ impl Pages {
                 // Consider only values stored in this page. Trying one in overflow pages would cost a disk
                 // read for each bit.
                 let value = page.page().node(at).and_then(|node| node.value());
-                if matches!(value, Some(Value::Here(_))) && self.entry(page, at).is_some() {
+                if matches!(value, Some(LeafValue::Here(_))) && self.entry(page, at).is_some() {
                     return true;
                 }
                 page.bytes[place] ^= 1 << bit;
@@ -198,23 +200,23 @@ impl LoadedPage {
 
     /// The entries of this branch or leaf page; `None` if it is not of this `kind` or its structure is
     /// damaged.
-    pub(super) fn nodes(&self, kind: Kind) -> Option<Vec<PageEntry<'_>>> {
+    pub(super) fn nodes(&self, kind: PageKind) -> Option<Vec<PageEntry<'_>>> {
         self.is_intact(kind).then(|| self.page().nodes())?
     }
 
     /// Whether the page's head is intact: it states this `kind` and the page's own number, and agrees with
     /// the pointers on where the entries begin.
-    fn is_intact(&self, kind: Kind) -> bool {
+    fn is_intact(&self, kind: PageKind) -> bool {
         let first = self.page().pointers().and_then(Iterator::min);
         self.has_head(kind) && first.is_some() && first == self.page().first_node()
     }
 
-    fn has_head(&self, kind: Kind) -> bool {
+    fn has_head(&self, kind: PageKind) -> bool {
         self.page().number() == Some(self.number) && self.page().is(kind)
     }
 
     fn header(&self) -> Option<MetaPage> {
-        if !self.has_head(Kind::Header) {
+        if !self.has_head(PageKind::Header) {
             return None;
         }
         let header = self.page().header()?;

@@ -15,16 +15,16 @@
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::state::key::group_number;
 use fogfun_store::coverage::LogCoverage;
-use fogfun_store::{Disk, LogPosition, OpenError};
+use fogfun_store::{LogDirectory, LogPosition, OpenError};
 
-use super::pages::Pages;
+use super::pages::PageReader;
 use super::tree::{
-    CommitMetadata, DivertedKeys, GroupSums, KeyRange, Leaf, Meta, NO_SUMS, ReadableCommit, Roots, TreeScan,
-    add_up,
+    CommitMetadata, DatabaseRoots, DivertedKeys, GroupSums, KeyRange, LeafSummary, NO_SUMS, ReadableCommit,
+    SalvagedMetadata, TreeScan, add_up,
 };
-use crate::page::{Kind, MetaPage};
+use crate::page::{MetaPage, PageKind};
 
-pub(super) struct Plan {
+pub(super) struct SalvagePlan {
     pub(super) mark: LogPosition,
     /// Whether the file has the key groups' hash sums of any commit from which the log can continue. If not,
     /// no key group can be proven intact.
@@ -47,19 +47,19 @@ struct VerifiedSource {
 struct FileContents {
     newest: ReadableCommit,
     /// Every leaf page with values, of any commit.
-    leaves: Vec<Leaf>,
+    leaves: Vec<LeafSummary>,
     /// Candidate sets of leaf pages, each with its key groups' sums. The first is the newest tree, plus the
     /// leaves that its damaged branches no longer point to.
-    views: Vec<(Vec<Leaf>, GroupSums)>,
+    views: Vec<(Vec<LeafSummary>, GroupSums)>,
     /// The log position and sums of each commit that was found, the newest first.
     records: Vec<CommitMetadata>,
 }
 
-impl Plan {
+impl SalvagePlan {
     /// Plans which pages a repair copies. Returns `None` if the database is undamaged and the log continues
     /// from the database's log position.
-    pub(super) fn make<D: Disk>(
-        pages: &Pages,
+    pub(super) fn make<D: LogDirectory>(
+        pages: &PageReader,
         log: &mut LogCoverage<'_, D>,
     ) -> Result<Option<Self>, OpenError> {
         let headers = pages.headers();
@@ -113,7 +113,7 @@ impl Plan {
 
     /// The leaf pages from which the repair takes this key group's entries: those that match its sum, or else
     /// those of the newest tree.
-    pub(super) fn leaves(&self, group: u16) -> impl Iterator<Item = &Leaf> {
+    pub(super) fn leaves(&self, group: u16) -> impl Iterator<Item = &LeafSummary> {
         let VerifiedSource { view, further } =
             self.proofs[usize::from(group)].unwrap_or(VerifiedSource { view: 0, further: None });
         let leaves = self.found.views[view].0.iter().chain(further.map(|at| &self.found.leaves[at]));
@@ -122,13 +122,14 @@ impl Plan {
 
     /// The leaf pages with entries of this key group that the newest tree does not include, each with whether
     /// it is known to be outdated. Leaves of older trees come first.
-    pub(super) fn other_leaves(&self, group: u16) -> Vec<(&Leaf, bool)> {
+    pub(super) fn other_leaves(&self, group: u16) -> Vec<(&LeafSummary, bool)> {
         let FileContents { newest, leaves, views, .. } = &self.found;
-        let is_in = |view: &[Leaf], leaf: &Leaf| view.iter().any(|other| other.page == leaf.page);
-        let of_group = |leaves: &'_ [Leaf]| -> Vec<Leaf> {
+        let is_in =
+            |view: &[LeafSummary], leaf: &LeafSummary| view.iter().any(|other| other.page == leaf.page);
+        let of_group = |leaves: &'_ [LeafSummary]| -> Vec<LeafSummary> {
             leaves.iter().filter(|leaf| leaf.sum(group).is_some()).cloned().collect()
         };
-        let views: Vec<Vec<Leaf>> = views.iter().map(|(leaves, _)| of_group(leaves)).collect();
+        let views: Vec<Vec<LeafSummary>> = views.iter().map(|(leaves, _)| of_group(leaves)).collect();
         let others = leaves.iter().filter(|leaf| leaf.sum(group).is_some() && !is_in(&views[0], leaf));
         let others = others.map(|leaf| (leaf, newest.uses(leaf.page).is_some()));
         let (mut in_views, rest): (Vec<_>, Vec<_>) =
@@ -149,19 +150,19 @@ impl Plan {
 }
 
 impl FileContents {
-    fn search(pages: &Pages, headers: &[MetaPage], newest: ReadableCommit) -> Self {
+    fn search(pages: &PageReader, headers: &[MetaPage], newest: ReadableCommit) -> Self {
         let mut leaves = Vec::new();
         let mut strays = Vec::new();
         let mut roots = Vec::new();
         for number in 0..pages.count() {
-            let Some(mut page) = pages.page(number).filter(|page| page.page().is(Kind::Leaf)) else {
+            let Some(mut page) = pages.page(number).filter(|page| page.page().is(PageKind::Leaf)) else {
                 continue;
             };
-            roots.extend(Roots::decode(&page));
+            roots.extend(DatabaseRoots::decode(&page));
             let leaf = pages.sealed(&mut page);
             strays.extend(CommitMetadata::decode(&leaf.entries).map(|record| (number, record)));
             if !newest.meta.tree.pages.contains(&number) {
-                leaves.push(Leaf::new(number, leaf, &newest.meta.hidden));
+                leaves.push(LeafSummary::new(number, leaf, &newest.meta.hidden));
             }
         }
 
@@ -173,33 +174,36 @@ impl FileContents {
             record.sums.is_some() && (newest.uses(*page) == Some(true) || record.mark.entry > lowest)
         });
 
-        let named: Vec<Roots> = headers.iter().filter_map(|header| Roots::of(pages, header)).collect();
+        let named: Vec<DatabaseRoots> =
+            headers.iter().filter_map(|header| DatabaseRoots::of(pages, header)).collect();
         roots.retain(|roots| {
             !named.contains(roots) && strays.iter().any(|(page, _)| roots.meta.root == Some(*page))
         });
 
-        let older = named.iter().skip(1).filter_map(|roots| Meta::read(pages, roots).record);
+        let older = named.iter().skip(1).filter_map(|roots| SalvagedMetadata::read(pages, roots).record);
         let mut records: Vec<CommitMetadata> = newest.meta.record.iter().cloned().collect();
         records.extend(older.filter(|record| record.sums.is_some()));
         records.extend(strays.into_iter().map(|(_, record)| record));
         records.sort_by_key(|record| std::cmp::Reverse(record.mark.entry));
 
-        let in_use: Vec<Leaf> =
+        let in_use: Vec<LeafSummary> =
             leaves.iter().filter(|leaf| newest.uses(leaf.page) == Some(true)).cloned().collect();
         let orphans = in_use.iter().filter(|leaf| !newest.values.pages.contains(&leaf.page));
         let mut views = vec![newest.values.leaves.iter().chain(orphans).cloned().collect(), in_use];
-        let of_roots = |roots: &Roots| TreeScan::of_values(pages, roots, &newest.meta.hidden).leaves;
+        let of_roots = |roots: &DatabaseRoots| TreeScan::of_values(pages, roots, &newest.meta.hidden).leaves;
         views.extend(named.iter().chain(&roots).map(of_roots));
-        views.iter_mut().for_each(|view: &mut Vec<Leaf>| view.extend_from_slice(&newest.meta.tree.leaves));
+        views
+            .iter_mut()
+            .for_each(|view: &mut Vec<LeafSummary>| view.extend_from_slice(&newest.meta.tree.leaves));
         views.push(Vec::new());
 
-        let views = views.into_iter().map(|leaves: Vec<Leaf>| (add_up(&leaves), leaves));
+        let views = views.into_iter().map(|leaves: Vec<LeafSummary>| (add_up(&leaves), leaves));
         Self { newest, leaves, views: views.map(|(sums, leaves)| (leaves, sums)).collect(), records }
     }
 
     /// Derives log positions and sums from the log, in case the file's own are lost: those of the database at
     /// the last clean stop, and those of an empty database if the log has every entry.
-    fn stand_ins<D: Disk>(
+    fn stand_ins<D: LogDirectory>(
         &self,
         log: &mut LogCoverage<'_, D>,
         latest: &LogPosition,

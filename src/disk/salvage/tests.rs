@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fogfun_core::value::key_group::named;
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
-use fogfun_store::{Compression, LogEntry, Store, StoreCommand, StoreEvent, StoreLimits};
+use fogfun_store::{CompressionMode, LogEntry, Store, StoreCommand, StoreEvent, StoreLimits};
 
 use super::*;
 use crate::base::LmdbBase;
@@ -17,7 +17,7 @@ const LIMITS: StoreLimits = StoreLimits {
     segment_bytes: 8192,
     log_bytes_max: 1 << 20,
     fold_keys: 200,
-    compression: Compression::None,
+    compression: CompressionMode::None,
 };
 
 /// A stopped store, its committed entries, and its base's file after each fold.
@@ -88,7 +88,7 @@ impl History {
         else {
             let (base, reader) = LmdbBase::open(self.directory.path(), 16 << 20).unwrap();
             let mut values = Values::new();
-            let part = Part::read(&reader, &[], usize::MAX).unwrap();
+            let part = BaseChunk::read(&reader, &[], usize::MAX).unwrap();
             let mut records = &part.records[..];
             while let Some((key, Some(value))) = fogfun_core::state::frame::take_record(&mut records) {
                 values.insert(key.to_vec(), value.to_vec());
@@ -111,7 +111,7 @@ impl History {
     }
 }
 
-fn replayed(disk: SimDisk, base: impl Base, mut values: Values) -> Values {
+fn replayed(disk: SimDisk, base: impl BaseWriter, mut values: Values) -> Values {
     let opened = Store::open_read_only(disk, base, LIMITS, &mut |key, value| match value {
         Some(value) => drop(values.insert(key.to_vec(), value.to_vec())),
         None => drop(values.remove(key)),

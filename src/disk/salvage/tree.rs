@@ -7,9 +7,9 @@ use fogfun_core::state::key::group_number;
 use fogfun_store::LogPosition;
 use fogfun_store::audit::{unseal, weight};
 
-use super::pages::{Entries, IntactEntries, LoadedPage, Pages, is_delete};
+use super::pages::{Entries, IntactEntries, LoadedPage, PageReader, is_delete};
 use crate::base::decode_mark;
-use crate::page::{Database, Kind, MetaPage, PageEntry, Value, database_name, free_pages};
+use crate::page::{DatabaseRecord, LeafValue, MetaPage, PageEntry, PageKind, database_name, free_pages};
 
 /// For each key group, the sum of its entries' hashes.
 pub(super) type GroupSums = [u64; KEY_GROUPS as usize];
@@ -22,7 +22,7 @@ pub(super) type DivertedKeys = BTreeSet<Vec<u8>>;
 /// One commit of the base, as far as it can be read.
 pub(super) struct ReadableCommit {
     pub(super) values: TreeScan,
-    pub(super) meta: Meta,
+    pub(super) meta: SalvagedMetadata,
     /// The pages that the commit does not use; `None` if their list is damaged.
     free: Option<BTreeSet<usize>>,
     last_page: usize,
@@ -32,15 +32,15 @@ pub(super) struct ReadableCommit {
 
 /// The roots of the two named databases, `values` and `meta`, as a page of LMDB's main database lists them.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Roots {
-    pub(super) values: Database,
-    pub(super) meta: Database,
+pub(super) struct DatabaseRoots {
+    pub(super) values: DatabaseRecord,
+    pub(super) meta: DatabaseRecord,
 }
 
 /// What could be read of the database `meta`: the log position, the key groups' sums, and the changes
 /// diverted from a damaged `values`.
 #[derive(Default)]
-pub(super) struct Meta {
+pub(super) struct SalvagedMetadata {
     pub(super) record: Option<CommitMetadata>,
     /// The leaf pages of `meta`, which hold the puts that were diverted from a damaged `values` tree.
     pub(super) tree: TreeScan,
@@ -59,7 +59,7 @@ pub(super) struct CommitMetadata {
 /// What a walk of one B-tree has found: its leaf pages, and the damage.
 #[derive(Default)]
 pub(super) struct TreeScan {
-    pub(super) leaves: Vec<Leaf>,
+    pub(super) leaves: Vec<LeafSummary>,
     /// The key ranges that could not be read completely, so that entries may be missing there.
     pub(super) holes: Vec<KeyRange>,
     /// The keys of entries that fail their checksums.
@@ -72,7 +72,7 @@ pub(super) struct TreeScan {
 /// A leaf page, summarised by what it adds to each key group's sum. Its entries are read again when they are
 /// needed.
 #[derive(Clone)]
-pub(super) struct Leaf {
+pub(super) struct LeafSummary {
     pub(super) page: usize,
     sums: Vec<(u16, u64)>,
     is_diverted: bool,
@@ -89,9 +89,9 @@ pub(super) struct KeyRange {
 }
 
 impl ReadableCommit {
-    pub(super) fn read(pages: &Pages, header: Option<&MetaPage>) -> Self {
-        let roots = header.and_then(|header| Roots::of(pages, header));
-        let meta = roots.map(|roots| Meta::read(pages, &roots)).unwrap_or_default();
+    pub(super) fn read(pages: &PageReader, header: Option<&MetaPage>) -> Self {
+        let roots = header.and_then(|header| DatabaseRoots::of(pages, header));
+        let meta = roots.map(|roots| SalvagedMetadata::read(pages, &roots)).unwrap_or_default();
         let values =
             roots.map_or_else(TreeScan::lost, |roots| TreeScan::of_values(pages, &roots, &meta.hidden));
         let free = header.and_then(|header| free_list(pages, &header.free_list));
@@ -115,30 +115,30 @@ impl ReadableCommit {
     }
 }
 
-impl Roots {
-    pub(super) fn of(pages: &Pages, header: &MetaPage) -> Option<Self> {
+impl DatabaseRoots {
+    pub(super) fn of(pages: &PageReader, header: &MetaPage) -> Option<Self> {
         Self::decode(&pages.page(header.directory.root?)?)
     }
 
     pub(super) fn decode(page: &LoadedPage) -> Option<Self> {
-        let [meta, values] = &page.nodes(Kind::Leaf)?[..] else { return None };
+        let [meta, values] = &page.nodes(PageKind::Leaf)?[..] else { return None };
         let database = |node: &PageEntry<'_>, name: &[u8]| match node.value()? {
-            Value::Database(bytes) if database_name(node.key) == name => Database::named(bytes),
+            LeafValue::Database(bytes) if database_name(node.key) == name => DatabaseRecord::named(bytes),
             _ => None,
         };
         Some(Self { values: database(values, b"values")?, meta: database(meta, b"meta")? })
     }
 }
 
-impl Meta {
-    pub(super) fn read(pages: &Pages, roots: &Roots) -> Self {
+impl SalvagedMetadata {
+    pub(super) fn read(pages: &PageReader, roots: &DatabaseRoots) -> Self {
         let mut hidden = DivertedKeys::new();
         let mut own = Entries::new();
         let all = KeyRange { from: Vec::new(), to: vec![u8::MAX] };
         let tree = TreeScan::read(pages, &roots.meta, all, &mut |page, mut leaf| {
             own.append(&mut leaf.entries.split_off(&KeyRange::all().to));
             hidden.extend(leaf.entries.keys().cloned());
-            Leaf { is_diverted: true, ..Leaf::new(page, leaf, &DivertedKeys::new()) }
+            LeafSummary { is_diverted: true, ..LeafSummary::new(page, leaf, &DivertedKeys::new()) }
         });
         if own.is_empty() && tree.leaves.len() == 1 {
             // Treat `meta` as lost: its only leaf has neither log position nor sums, so it may be a misplaced
@@ -168,15 +168,17 @@ impl CommitMetadata {
 }
 
 impl TreeScan {
-    pub(super) fn of_values(pages: &Pages, roots: &Roots, hidden: &DivertedKeys) -> Self {
-        Self::read(pages, &roots.values, KeyRange::all(), &mut |page, leaf| Leaf::new(page, leaf, hidden))
+    pub(super) fn of_values(pages: &PageReader, roots: &DatabaseRoots, hidden: &DivertedKeys) -> Self {
+        Self::read(pages, &roots.values, KeyRange::all(), &mut |page, leaf| {
+            LeafSummary::new(page, leaf, hidden)
+        })
     }
 
     fn read(
-        pages: &Pages,
-        database: &Database,
+        pages: &PageReader,
+        database: &DatabaseRecord,
         all: KeyRange,
-        take: &mut dyn FnMut(usize, IntactEntries) -> Leaf,
+        take: &mut dyn FnMut(usize, IntactEntries) -> LeafSummary,
     ) -> Self {
         let mut tree = Self { is_whole: true, ..Self::default() };
         let mut count = 0;
@@ -211,7 +213,7 @@ impl TreeScan {
     }
 }
 
-impl Leaf {
+impl LeafSummary {
     pub(super) fn new(page: usize, mut leaf: IntactEntries, hidden: &DivertedKeys) -> Self {
         leaf.entries.retain(|key, sealed| is_shown(key, sealed, hidden));
         let mut sums: Vec<(u16, u64)> = Vec::new();
@@ -233,7 +235,7 @@ impl Leaf {
 
     /// Reads this leaf page's entries of one key group again. `None` if they no longer match the sum from the
     /// first read, which means that the storage is unreliable.
-    pub(super) fn entries(&self, pages: &Pages, group: u16, hidden: &DivertedKeys) -> Option<Entries> {
+    pub(super) fn entries(&self, pages: &PageReader, group: u16, hidden: &DivertedKeys) -> Option<Entries> {
         let none = DivertedKeys::new();
         let read = || {
             let mut entries = pages.sealed(&mut pages.page(self.page)?).entries;
@@ -252,7 +254,7 @@ fn is_shown(key: &[u8], sealed: &[u8], hidden: &DivertedKeys) -> bool {
     key < &KEY_GROUPS.to_be_bytes()[..] && !hidden.contains(key) && !is_delete(key, sealed)
 }
 
-pub(super) fn add_up<'l>(leaves: impl IntoIterator<Item = &'l Leaf>) -> GroupSums {
+pub(super) fn add_up<'l>(leaves: impl IntoIterator<Item = &'l LeafSummary>) -> GroupSums {
     let mut sums = NO_SUMS;
     for (group, sum) in leaves.into_iter().flat_map(|leaf| &leaf.sums) {
         sums[usize::from(*group)] = sums[usize::from(*group)].wrapping_add(*sum);
@@ -275,12 +277,12 @@ impl KeyRange {
 }
 
 /// The free pages and the pages of their list; `None` if the list is damaged.
-fn free_list(pages: &Pages, database: &Database) -> Option<(BTreeSet<usize>, BTreeSet<usize>)> {
+fn free_list(pages: &PageReader, database: &DatabaseRecord) -> Option<(BTreeSet<usize>, BTreeSet<usize>)> {
     let mut free = BTreeSet::new();
     let mut overflow = Vec::new();
     let mut count = 0;
     let mut take = |page: Option<(usize, LoadedPage)>| {
-        for node in page?.1.nodes(Kind::Leaf)? {
+        for node in page?.1.nodes(PageKind::Leaf)? {
             let (value, pages, is_right) = pages.value(&node)?;
             let is_new = free_pages(node.key, &value)?.into_iter().all(|page| free.insert(page));
             (is_right && is_new).then_some(())?;
@@ -303,8 +305,8 @@ type PageVisitor<'v> = dyn FnMut(Option<(usize, LoadedPage)>, &KeyRange) + 'v;
 /// Visits a B-tree's leaves and unreadable pages in key order. Returns the numbers of the pages that it
 /// reached, and whether the tree's depth and flags match what `database` states.
 fn walk(
-    pages: &Pages,
-    database: &Database,
+    pages: &PageReader,
+    database: &DatabaseRecord,
     all: KeyRange,
     visit: &mut PageVisitor<'_>,
 ) -> (BTreeSet<usize>, bool) {
@@ -314,7 +316,7 @@ fn walk(
     while let Some((number, depth, keys)) = waiting.pop() {
         // Read each page only once, because the pointers of a damaged branch may form a cycle.
         let page = reached.insert(number).then(|| pages.page(number)).flatten();
-        let Some(children) = page.as_ref().and_then(|page| page.nodes(Kind::Branch)) else {
+        let Some(children) = page.as_ref().and_then(|page| page.nodes(PageKind::Branch)) else {
             is_even &= depth == database.depth;
             visit(page.map(|page| (number, page)), &keys);
             continue;

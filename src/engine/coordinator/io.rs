@@ -4,13 +4,13 @@ use embassy_time::Instant;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_store::{StoreCommand, StoreEvent};
-use fogfun_worker::io::{Activity, Broadcast, ConnectorIndex, WorkerIndex};
+use fogfun_worker::io::{Broadcast, ConnectorIndex, WorkerActivity, WorkerIndex};
 
 #[derive(Debug)]
 pub enum CoordinatorInput {
     /// A worker's report of how busy it is, sent at each change. The coordinator uses it to decide when to
     /// end the epoch.
-    Activity { worker: WorkerIndex, activity: Activity },
+    Activity { worker: WorkerIndex, activity: WorkerActivity },
     /// A worker's encoded changes in the epoch that has just ended; they may be empty.
     Section { worker: WorkerIndex, epoch: Epoch, sections: Vec<u8> },
     /// A change of a connector's session, to be appended to the log and synced by `deadline`. An empty value

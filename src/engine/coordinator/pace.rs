@@ -13,7 +13,7 @@
 //! Invariant: in any span of time, there are at most as many epochs as with the fixed pause, plus one
 //! bucket's worth of tokens.
 //!
-//! Epochs that nothing waits for have a second bucket, [`LateCuts`].
+//! Epochs that nothing waits for have a second bucket, [`DeferrableEpochLimiter`].
 
 use embassy_time::{Duration, Instant};
 
@@ -57,9 +57,9 @@ impl CutPacer {
 ///
 /// Invariant: there is a token at most one period after the last epoch was written.
 #[derive(Debug)]
-pub(super) struct LateCuts(TokenBucket);
+pub(super) struct DeferrableEpochLimiter(TokenBucket);
 
-impl LateCuts {
+impl DeferrableEpochLimiter {
     pub(super) fn new(period: Duration) -> Self {
         Self(TokenBucket::new(period, period * BURST_FRAMES))
     }

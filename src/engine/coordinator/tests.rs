@@ -68,14 +68,14 @@ impl Bench {
         outputs
     }
 
-    fn activity(&mut self, worker: usize, activity: Activity) -> Vec<CoordinatorOutput> {
+    fn activity(&mut self, worker: usize, activity: WorkerActivity) -> Vec<CoordinatorOutput> {
         self.tell(CoordinatorInput::Activity { worker: WorkerIndex(worker), activity })
     }
 
     /// Reports an idle worker that has something to commit.
     fn effect(&mut self, worker: usize) -> Vec<CoordinatorOutput> {
         let first_effect = Some(self.now);
-        self.activity(worker, Activity { first_effect, ..Activity::default() })
+        self.activity(worker, WorkerActivity { first_effect, ..WorkerActivity::default() })
     }
 
     fn section(&mut self, worker: usize, epoch: u64, sections: &[u8]) -> Vec<CoordinatorOutput> {
@@ -180,7 +180,7 @@ fn timed(outputs: &[(Instant, CoordinatorOutput)]) -> Vec<(u64, String)> {
 #[test]
 fn an_idle_node_waits_for_nothing_and_does_nothing() {
     let mut bench = Bench::new(3);
-    assert!(bench.activity(1, Activity { working: Epoch(8), ..Activity::default() }).is_empty());
+    assert!(bench.activity(1, WorkerActivity { working: Epoch(8), ..WorkerActivity::default() }).is_empty());
     assert_eq!(bench.coordinator.poll_timeout(), None);
 }
 
@@ -219,7 +219,7 @@ fn the_pause_lies_between_two_cuts() {
 fn a_busy_node_is_cut_when_its_epoch_is_old() {
     let mut bench = Bench::new(2);
     let first_effect = Some(START);
-    let runnable = Activity { first_effect, runnable: true, ..Activity::default() };
+    let runnable = WorkerActivity { first_effect, runnable: true, ..WorkerActivity::default() };
     assert!(bench.activity(0, runnable).is_empty());
     assert_eq!(timed(&bench.pass_until(after(2_000))), [(500, "cut 8".to_owned())]);
 }
@@ -228,9 +228,15 @@ fn a_busy_node_is_cut_when_its_epoch_is_old() {
 fn what_is_under_way_between_workers_is_waited_for() {
     let mut bench = Bench::new(2);
     let first_effect = Some(START);
-    assert!(bench.activity(0, Activity { first_effect, sent: 3, ..Activity::default() }).is_empty());
-    assert!(bench.activity(1, Activity { first_effect, handled: 2, ..Activity::default() }).is_empty());
-    let handled = Activity { first_effect, handled: 3, ..Activity::default() };
+    assert!(
+        bench.activity(0, WorkerActivity { first_effect, sent: 3, ..WorkerActivity::default() }).is_empty()
+    );
+    assert!(
+        bench
+            .activity(1, WorkerActivity { first_effect, handled: 2, ..WorkerActivity::default() })
+            .is_empty()
+    );
+    let handled = WorkerActivity { first_effect, handled: 3, ..WorkerActivity::default() };
     assert_eq!(names(&bench.activity(1, handled)), ["cut 8"]);
 }
 
@@ -239,7 +245,7 @@ fn urgent_waits_for_no_pause_and_no_rest() {
     let mut bench = Bench::new(1);
     bench.commit_one(8);
     let first_effect = Some(bench.now);
-    let urgent = Activity { first_effect, urgent: true, runnable: true, ..Activity::default() };
+    let urgent = WorkerActivity { first_effect, urgent: true, runnable: true, ..WorkerActivity::default() };
     assert_eq!(names(&bench.activity(0, urgent)), ["cut 9"]);
 }
 
@@ -472,7 +478,7 @@ fn a_store_that_only_reads_is_never_asked_to_fold() {
 #[test]
 fn while_a_delayed_message_waits_the_time_is_stamped_every_ten_minutes() {
     let mut bench = Bench::new(1);
-    let waits = Activity { delayed: true, ..Activity::default() };
+    let waits = WorkerActivity { delayed: true, ..WorkerActivity::default() };
     assert!(bench.activity(0, waits).is_empty());
     let ten_minutes = STAMP_EVERY.as_millis();
     for round in 1..=3 {
@@ -487,7 +493,7 @@ fn while_a_delayed_message_waits_the_time_is_stamped_every_ten_minutes() {
         assert_eq!((time.runtime_ms, sections.len()), (at.as_millis(), 0));
         assert_eq!(names(&bench.appended()), [format!("committed {}", 7 + round)]);
     }
-    assert!(bench.activity(0, Activity::default()).is_empty());
+    assert!(bench.activity(0, WorkerActivity::default()).is_empty());
     assert_eq!(bench.coordinator.poll_timeout(), None);
 }
 

@@ -13,7 +13,7 @@ use crate::parcel::Hello;
 /// Tracks which hellos (test records) Flink's job has answered. Each is identified by the time at which it
 /// was sent.
 #[derive(Default, Encode, Decode)]
-pub(super) struct Answers {
+pub(super) struct AnsweredHellos {
     /// The timestamp of the last hello (test record) that was sent to Flink.
     #[n(0)]
     asked_ms: Option<u64>,
@@ -41,7 +41,7 @@ pub(super) enum HelloAnswer {
     StateLost,
 }
 
-impl Answers {
+impl AnsweredHellos {
     /// Returns a timestamp for a new hello (test record) that is later than those of all earlier hellos.
     pub(super) fn stamp(&mut self, now: Instant) -> u64 {
         let least_ms = self.asked_ms.map_or(0, |asked_ms| asked_ms + 1);

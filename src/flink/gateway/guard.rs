@@ -10,7 +10,7 @@
 //! - M8: a mark that follows a missing one is reported until the operator accepts the loss.
 //! - M9: results are also held once a job continues after a mark whose answer was discarded.
 //!
-//! The guard does not know the steps of the move. Its owner calls [`Guard::hold`] when a check asks for that
+//! The guard does not know the steps of the move. Its owner calls [`StateLossGuard::hold`] when a check asks for that
 //! and the application has moved to Flink.
 //!
 //! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
@@ -18,20 +18,20 @@
 use embassy_time::Instant;
 use minicbor::{Decode, Encode};
 
-use super::answers::{Answers, HelloAnswer};
-use super::marks::{Marks, PartitionMark};
+use super::answers::{AnsweredHellos, HelloAnswer};
+use super::marks::{PartitionMark, PartitionMarkTracker};
 use crate::parcel::Hello;
 
 #[derive(Default, Encode, Decode)]
-pub(super) struct Guard {
+pub(super) struct StateLossGuard {
     /// Whether Flink's results may pass. It is not encoded here, because the move's `Progress` stores it in
     /// two fields.
     #[cbor(skip)]
     hold: ResultHold,
     #[n(0)]
-    answers: Answers,
+    answers: AnsweredHellos,
     #[n(1)]
-    marks: Marks,
+    marks: PartitionMarkTracker,
     /// Whether Flink's job runs without the application's state. Cleared when the job has caught up after the
     /// operator released its held-back results, or when they are discarded.
     #[n(2)]
@@ -72,7 +72,7 @@ pub(super) enum JobCheck {
     FirstGap,
 }
 
-impl Guard {
+impl StateLossGuard {
     pub(super) fn restore(&mut self, hold: ResultHold) {
         self.hold = hold;
     }

@@ -6,7 +6,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::FlinkStatus;
 
 #[derive(Default)]
-pub(super) struct Hellos {
+pub(super) struct HelloTracker {
     /// When the last hello (test record) was sent to Flink. `None` makes the next hello due at once.
     sent: Option<Instant>,
     /// Whether a message was sent to Flink since the last hello (test record).
@@ -21,7 +21,7 @@ pub(super) struct Hellos {
     pub(super) heard: Option<Instant>,
 }
 
-impl Hellos {
+impl HelloTracker {
     pub(super) fn due(&self) -> Instant {
         let pause = if self.has_traffic && self.silent_since.is_none() { BUSY_PAUSE } else { IDLE_PAUSE };
         self.sent.map_or(Instant::MIN, |sent| sent + pause)

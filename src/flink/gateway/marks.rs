@@ -22,7 +22,7 @@ use minicbor::{Decode, Encode};
 use crate::parcel::MARK_PREFIX;
 
 #[derive(Default, Encode, Decode)]
-pub(super) struct Marks {
+pub(super) struct PartitionMarkTracker {
     /// The number of the last round of marks that was sent. A round has one test record for each partition.
     #[n(0)]
     sent: u64,
@@ -60,7 +60,7 @@ pub(super) enum PartitionMark {
     AfterDiscarded,
 }
 
-impl Marks {
+impl PartitionMarkTracker {
     pub(super) fn on_message(&mut self) {
         self.has_traffic = true;
     }
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     /// Sends four rounds, and returns the marks of the second partition.
-    fn four_rounds(marks: &mut Marks) -> [u64; 4] {
+    fn four_rounds(marks: &mut PartitionMarkTracker) -> [u64; 4] {
         [0, 1, 2, 3].map(|round| marks.send(Instant::from_secs(round), 2)[1].1)
     }
 
@@ -214,7 +214,7 @@ mod tests {
             (&[0, 2], AfterGap),
             (&[1], AfterGap),
         ] {
-            let mut marks = Marks::default();
+            let mut marks = PartitionMarkTracker::default();
             let sent = four_rounds(&mut marks);
             let mut judged: Vec<_> = order.iter().map(|round| marks.judge(sent[*round])).collect();
             assert_eq!(judged.pop(), Some(last), "{order:?}");
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn after_a_new_beginning_a_partition_is_checked_once_it_has_caught_up() {
-        let mut marks = Marks::default();
+        let mut marks = PartitionMarkTracker::default();
         let old = four_rounds(&mut marks);
         marks.judge(old[0]);
         marks.begin_anew(Instant::from_secs(9));
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn after_a_discard_a_mark_may_repeat_but_none_may_be_missing() {
-        let mut marks = Marks::default();
+        let mut marks = PartitionMarkTracker::default();
         let old = four_rounds(&mut marks);
         marks.judge(old[0]);
         marks.on_discarded();
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn an_idle_node_sends_no_marks_once_all_are_answered() {
-        let mut marks = Marks::default();
+        let mut marks = PartitionMarkTracker::default();
         let now = Instant::from_secs(1);
         let round = marks.send(now, 2);
         assert_eq!((marks.due(true), marks.due(false)), (Some(now + AWAITED_PAUSE), None));

@@ -1,17 +1,17 @@
-//! The stored form of a move to Flink: one byte for its phase, and then its [`Progress`] as CBOR.
+//! The stored form of a move to Flink: one byte for its phase, and then its [`MoveProgress`] as CBOR.
 
 use fogfun_core::connector::flink_move::MovePhase;
 use fogfun_core::state::value::encode;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
-use super::guard::{Guard, ResultHold};
+use super::guard::{ResultHold, StateLossGuard};
 
 /// How far the application's move to Flink has got. It is stored after one byte for the phase.
 #[derive(Default, Encode, Decode)]
-pub(super) struct Progress {
+pub(super) struct MoveProgress {
     #[n(0)]
-    pub(super) step: Step,
+    pub(super) step: MoveStep,
     #[n(1)]
     pub(super) number: u64,
     /// Whether the operator has agreed, with `--yes`, that states which Flink's functions refuse stay on the
@@ -54,12 +54,12 @@ pub(super) struct Progress {
     pub(super) is_outdated: bool,
     #[n(18)]
     #[cbor(default)]
-    pub(super) guard: Guard,
+    pub(super) guard: StateLossGuard,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Encode, Decode)]
 #[cbor(index_only)]
-pub(super) enum Step {
+pub(super) enum MoveStep {
     #[default]
     #[n(0)]
     Here,
@@ -75,8 +75,8 @@ pub(super) enum Step {
     Moved,
 }
 
-impl Progress {
-    pub(super) fn at(step: Step) -> Self {
+impl MoveProgress {
+    pub(super) fn at(step: MoveStep) -> Self {
         Self { step, ..Self::default() }
     }
 
@@ -99,10 +99,10 @@ impl Progress {
 
     pub(super) fn phase(&self) -> MovePhase {
         match self.step {
-            Step::Here | Step::Check => MovePhase::Here,
-            Step::Rest | Step::States => MovePhase::Resting,
-            Step::Moved if !self.is_outdated => MovePhase::Away,
-            Step::Timers | Step::Moved => MovePhase::Leaving,
+            MoveStep::Here | MoveStep::Check => MovePhase::Here,
+            MoveStep::Rest | MoveStep::States => MovePhase::Resting,
+            MoveStep::Moved if !self.is_outdated => MovePhase::Away,
+            MoveStep::Timers | MoveStep::Moved => MovePhase::Leaving,
         }
     }
 }
@@ -110,7 +110,8 @@ impl Progress {
 /// Returns a move's `stored` progress with `is_outdated` set, for data that was restored to an earlier state.
 /// `None` if no move to Flink had begun.
 pub fn outdated(stored: &[u8]) -> Option<Vec<u8>> {
-    let mut progress = Progress::from_stored(stored).filter(|progress| progress.step != Step::Here)?;
+    let mut progress =
+        MoveProgress::from_stored(stored).filter(|progress| progress.step != MoveStep::Here)?;
     progress.is_outdated = true;
     let mut value = Vec::new();
     progress.store(&mut value);
@@ -123,7 +124,7 @@ mod tests {
 
     use super::*;
 
-    /// Some fields of [`Progress`], up to the last one that 638647f knows.
+    /// Some fields of [`MoveProgress`], up to the last one that 638647f knows.
     #[derive(Encode, Decode, PartialEq, Debug)]
     struct Released {
         #[n(0)]
@@ -138,7 +139,7 @@ mod tests {
 
     #[test]
     fn the_last_release_reads_the_progress_with_its_hold() {
-        let mut progress = Progress { name: "home".to_owned(), ..Progress::at(Step::Moved) };
+        let mut progress = MoveProgress { name: "home".to_owned(), ..MoveProgress::at(MoveStep::Moved) };
         progress.guard.send_marks(Instant::MIN, 8);
         progress.guard.on_discarded();
         progress.guard.hold();
@@ -149,22 +150,22 @@ mod tests {
             released,
             Released { step: 5, name: "home".to_owned(), is_held: true, is_outdated: false }
         );
-        assert!(Progress::from_stored(&stored).unwrap().guard.is_returning());
+        assert!(MoveProgress::from_stored(&stored).unwrap().guard.is_returning());
     }
 
     #[test]
     fn the_fields_between_those_of_the_last_release_and_the_guard_are_skipped() {
         let stored =
             b"\0\x8f\x05\x07\xf4\xf6\x00\x01\x02\x80\x80\x64home\xf4\xf6\xf4\x81\x09\x83\x01\x01\x80";
-        assert_eq!(Progress::from_stored(stored).unwrap().number, 7);
+        assert_eq!(MoveProgress::from_stored(stored).unwrap().number, 7);
     }
 
     #[test]
     fn the_progress_of_the_last_release_is_read_with_its_hold() {
         let read = |hold: &[u8]| {
             let stored = [b"\0\x8d\x05\x07\xf4\xf6\x00\x01\x02\x80\x80\x64home", hold, b"\xf4"].concat();
-            let Progress { step, number, guard, .. } = Progress::from_stored(&stored).unwrap();
-            assert!(step == Step::Moved && number == 7);
+            let MoveProgress { step, number, guard, .. } = MoveProgress::from_stored(&stored).unwrap();
+            assert!(step == MoveStep::Moved && number == 7);
             (guard.is_held(), guard.released_ms())
         };
         assert_eq!(read(b"\xf4\xf6"), (false, None));

@@ -5,7 +5,7 @@
 //!   ▲───────┴───────┴────────┘  a refusal, or `--cancel`
 //! ```
 //! Invariants:
-//! - One commit stores the [`Progress`], the records that it counts as sent, and the offsets of the receipts
+//! - One commit stores the [`MoveProgress`], the records that it counts as sent, and the offsets of the receipts
 //!   that it counts as arrived. So a restarted node continues from there. Only the check begins again.
 //! - M1: nothing runs on Flink before every state has its receipt.
 //! - A move gets past the step `Check` only if every board could continue the move as the leader.
@@ -28,17 +28,17 @@ use fogfun_core::state::frame::FrameBuilder;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::guard::JobCheck;
-use super::hellos::Hellos;
-use super::progress::{Progress, Step};
+use super::hellos::HelloTracker;
+use super::progress::{MoveProgress, MoveStep};
 use super::refusal::{self, AbortReason};
 use super::survey::{self, StateExporter, StatePage};
-use crate::parcel::{Hello, Parcel, Receipt, States, Welcome};
+use crate::parcel::{Hello, HelloReply, MovedStates, Parcel, TransferReceipt};
 use crate::{DOOR, FlinkConfig, order};
 
 pub(super) struct MoveDriver {
     config: Arc<FlinkConfig>,
     identity: u64,
-    progress: Progress,
+    progress: MoveProgress,
     is_dirty: bool,
     step: StepState,
     /// The phase of the move that the workers were last told.
@@ -51,7 +51,7 @@ pub(super) struct MoveDriver {
     /// The records that the gateway must write to Flink's input topic, each with the id that becomes its
     /// Kafka key.
     pub(super) parcels: Vec<(String, Parcel)>,
-    hellos: Hellos,
+    hellos: HelloTracker,
     /// The problem with Flink or `serve` that the answer to the last hello (test record) revealed, if any.
     trouble: Option<String>,
     /// Why other boards could not continue a move to Flink if they became the leader, one text per board.
@@ -91,18 +91,18 @@ impl MoveDriver {
         let told = MovePhase::decode(stored);
         // The fallback for progress that a later version wrote. An application that has moved must not return
         // to the node only because its progress is unreadable.
-        let unread = || Progress::at(if told.has_left() { Step::Moved } else { Step::Here });
+        let unread = || MoveProgress::at(if told.has_left() { MoveStep::Moved } else { MoveStep::Here });
         let mut steps = Self {
             config,
             identity,
-            progress: Progress::from_stored(stored).unwrap_or_else(unread),
+            progress: MoveProgress::from_stored(stored).unwrap_or_else(unread),
             is_dirty: false,
             step: StepState::default(),
             told,
             is_asking: false,
             report: None,
             parcels: Vec::new(),
-            hellos: Hellos::default(),
+            hellos: HelloTracker::default(),
             trouble: None,
             lagging: None,
             has_missed_move: false,
@@ -112,23 +112,23 @@ impl MoveDriver {
         };
 
         match steps.progress.step {
-            Step::Check if !steps.progress.is_outdated => {
+            MoveStep::Check if !steps.progress.is_outdated => {
                 let name = steps.name().to_owned();
                 steps.begin(now, steps.progress.may_leave);
                 steps.progress.name = name;
             }
-            Step::Rest => steps.step.deadline = Some(now + STEP_TIMEOUT),
+            MoveStep::Rest => steps.step.deadline = Some(now + STEP_TIMEOUT),
             _ => {}
         }
         steps
     }
 
     pub(super) fn has_begun(&self) -> bool {
-        self.progress.step != Step::Here
+        self.progress.step != MoveStep::Here
     }
 
     pub(super) fn has_left(&self) -> bool {
-        self.progress.step >= Step::Timers
+        self.progress.step >= MoveStep::Timers
     }
 
     pub(super) fn name(&self) -> &str {
@@ -174,7 +174,7 @@ impl MoveDriver {
     /// Whether the operator may discard Flink's held-back results. Not before the move is complete, because
     /// until then the held records include acknowledgements that the move needs.
     pub(super) fn may_discard(&self) -> bool {
-        self.progress.step == Step::Moved && self.progress.guard.is_held() && !self.is_outdated()
+        self.progress.step == MoveStep::Moved && self.progress.guard.is_held() && !self.is_outdated()
     }
 
     pub(super) fn on_discarded(&mut self) {
@@ -187,29 +187,29 @@ impl MoveDriver {
 
     fn begin(&mut self, now: Instant, may_leave: bool) {
         let number = xxh3_64_with_seed(&now.as_micros().to_be_bytes(), self.identity ^ self.progress.number);
-        self.progress = Progress::default();
+        self.progress = MoveProgress::default();
         self.progress.number = number;
         self.progress.may_leave = may_leave;
         self.progress.name = self.config.name.clone();
-        self.hellos = Hellos::default();
+        self.hellos = HelloTracker::default();
         self.trouble = None;
-        self.enter(now, Step::Check);
+        self.enter(now, MoveStep::Check);
         let config = Arc::clone(&self.config);
         self.progress.findings.clone_from(&config.outline.incompatibilities);
         self.step.is_refused = !config.outline.incompatibilities.is_empty();
         for function_type in &config.outline.functions {
             self.send_states(
                 now,
-                States { trial: Some(0), ..survey::parcel(function_type.as_str(), TRIAL_ID) },
+                MovedStates { trial: Some(0), ..survey::parcel(function_type.as_str(), TRIAL_ID) },
             );
         }
     }
 
-    fn enter(&mut self, now: Instant, step: Step) {
-        let has_pages = matches!(step, Step::Check | Step::States);
+    fn enter(&mut self, now: Instant, step: MoveStep) {
+        let has_pages = matches!(step, MoveStep::Check | MoveStep::States);
         self.progress.step = step;
         self.progress.cursor = has_pages.then(|| Vec::new().into());
-        let deadline = matches!(step, Step::Check | Step::Rest).then(|| now + STEP_TIMEOUT);
+        let deadline = matches!(step, MoveStep::Check | MoveStep::Rest).then(|| now + STEP_TIMEOUT);
         self.step = StepState { deadline, ..StepState::default() };
         self.is_dirty = true;
         if has_pages {
@@ -222,25 +222,25 @@ impl MoveDriver {
         if !self.has_begun() || self.has_left() {
             return;
         }
-        if self.progress.step != Step::Check {
+        if self.progress.step != MoveStep::Check {
             self.progress.findings.clear();
         }
         self.progress.findings.truncate(FINDINGS_MAX);
         self.progress.findings.extend(refusal.text());
         if matches!(refusal, AbortReason::Used) {
             self.progress.findings.push(refusal::BEGIN_ANEW.to_owned());
-        } else if self.progress.step == Step::States {
+        } else if self.progress.step == MoveStep::States {
             self.progress
                 .findings
                 .push(format!("Flink may have a part of the state: {}", refusal::BEGIN_ANEW));
         }
         self.parcels.clear();
         self.progress.is_outdated = false;
-        self.enter(Instant::MIN, Step::Here);
+        self.enter(Instant::MIN, MoveStep::Here);
     }
 
-    pub(super) fn on_welcome(&mut self, now: Instant, welcome: Welcome, is_transactional: bool) {
-        let Welcome { hello, owner, fingerprint, now_ms, trouble } = welcome;
+    pub(super) fn on_welcome(&mut self, now: Instant, welcome: HelloReply, is_transactional: bool) {
+        let HelloReply { hello, owner, fingerprint, now_ms, trouble } = welcome;
         if hello.number != self.progress.number || !self.has_begun() {
             return;
         }
@@ -254,7 +254,7 @@ impl MoveDriver {
             _ if fingerprint != self.config.outline.fingerprint => {
                 Some(AbortReason::Other(refusal::OTHER_MODULE))
             }
-            _ if !on_time.contains(&now_ms) && self.progress.step == Step::Check => {
+            _ if !on_time.contains(&now_ms) && self.progress.step == MoveStep::Check => {
                 Some(AbortReason::Other(refusal::OTHER_CLOCK))
             }
             _ => None,
@@ -264,7 +264,7 @@ impl MoveDriver {
         let trouble = trouble.map(|text| without_trial_id(&text, TRIAL_ID));
         let reported = if self.is_held() { None } else { refusal };
         self.trouble = reported.and_then(AbortReason::text).or(trouble);
-        self.step.is_welcome |= self.progress.step == Step::Check || owner == Some(hello.number);
+        self.step.is_welcome |= self.progress.step == MoveStep::Check || owner == Some(hello.number);
         if let Some(refusal) = refusal {
             self.refuse(refusal);
         }
@@ -304,8 +304,8 @@ impl MoveDriver {
         !self.progress.number
     }
 
-    pub(super) fn on_receipt(&mut self, now: Instant, receipt: Receipt) {
-        let Receipt { number, trial, refusal, first_mark } = receipt;
+    pub(super) fn on_receipt(&mut self, now: Instant, receipt: TransferReceipt) {
+        let TransferReceipt { number, trial, refusal, first_mark } = receipt;
         if let Some(trial) = trial
             && number == self.number_of_marks()
         {
@@ -313,7 +313,7 @@ impl MoveDriver {
             return self.on_job_check(check);
         }
         let is_own = number == self.progress.number && self.progress.awaited > 0;
-        if trial.is_some() && !(is_own && self.progress.step == Step::Check) {
+        if trial.is_some() && !(is_own && self.progress.step == MoveStep::Check) {
             return;
         }
         if !is_own {
@@ -420,8 +420,8 @@ impl MoveDriver {
     }
 
     fn send_hello(&mut self, now: Instant) {
-        let Progress { step, number, guard, .. } = &mut self.progress;
-        let claims = *step == Step::States || guard.wants_claim();
+        let MoveProgress { step, number, guard, .. } = &mut self.progress;
+        let claims = *step == MoveStep::States || guard.wants_claim();
         let hello = Hello { number: *number, sent_ms: guard.stamp_hello(now), claims };
         self.parcels.push(("hello".to_owned(), Parcel::Hello(hello)));
         self.hellos.on_sent(now);
@@ -436,7 +436,7 @@ impl MoveDriver {
     fn send_marks(&mut self, now: Instant) {
         let number = self.number_of_marks();
         for (key, trial) in self.progress.guard.send_marks(now, self.partitions) {
-            let mark = States { number, trial: Some(trial), ..survey::parcel(DOOR.as_str(), &key) };
+            let mark = MovedStates { number, trial: Some(trial), ..survey::parcel(DOOR.as_str(), &key) };
             self.parcels.push((key, Parcel::States(mark)));
         }
         self.is_dirty = true;
@@ -447,13 +447,13 @@ impl MoveDriver {
         let cursor = self.progress.cursor.as_ref();
         match self.progress.step {
             _ if self.told != self.phase() => remaining,
-            Step::Check if self.step.remaining.is_none() => remaining,
-            Step::Check | Step::States => {
-                let may_read = self.progress.step == Step::Check || self.step.is_welcome && has_room;
+            MoveStep::Check if self.step.remaining.is_none() => remaining,
+            MoveStep::Check | MoveStep::States => {
+                let may_read = self.progress.step == MoveStep::Check || self.step.is_welcome && has_room;
                 if may_read { cursor.map(|after| MoveQuery::States(after.to_vec())) } else { None }
             }
-            Step::Rest | Step::Timers => remaining,
-            Step::Here | Step::Moved => None,
+            MoveStep::Rest | MoveStep::Timers => remaining,
+            MoveStep::Here | MoveStep::Moved => None,
         }
     }
 
@@ -477,16 +477,16 @@ impl MoveDriver {
         let is_at_rest =
             before == Some(remaining) && remaining.waiting == 0 && remaining.sent == remaining.received;
         match self.progress.step {
-            Step::Rest if is_at_rest => self.enter(now, Step::States),
-            Step::Timers if remaining.undelivered == 0 && self.progress.awaited == 0 => {
-                self.enter(now, Step::Moved)
+            MoveStep::Rest if is_at_rest => self.enter(now, MoveStep::States),
+            MoveStep::Timers if remaining.undelivered == 0 && self.progress.awaited == 0 => {
+                self.enter(now, MoveStep::Moved)
             }
             _ => {}
         }
     }
 
     fn on_page(&mut self, now: Instant, page: StatePage) {
-        let parcels = if self.progress.step == Step::Check {
+        let parcels = if self.progress.step == MoveStep::Check {
             let before = self.progress.findings.len();
             let trials = self.step.survey.try_out(page, &mut self.progress.findings);
             self.step.is_refused |= self.progress.findings.len() > before;
@@ -500,35 +500,35 @@ impl MoveDriver {
         }
     }
 
-    fn send_states(&mut self, now: Instant, states: States) {
+    fn send_states(&mut self, now: Instant, states: MovedStates) {
         self.progress.states += if states.trial.is_none() { states.entries.len() as u64 } else { 0 };
         self.progress.awaited += 1;
-        let states = States { number: self.progress.number, now_ms: now.as_millis(), ..states };
+        let states = MovedStates { number: self.progress.number, now_ms: now.as_millis(), ..states };
         self.parcels.push((states.id.clone(), Parcel::States(states)));
     }
 
     /// Goes on to the move's next step once all state has been read and Flink has acknowledged it. Aborts the
     /// move if the step has failed or timed out.
     fn end_step(&mut self, now: Instant) {
-        let Progress { step, cursor, awaited, may_leave, left, .. } = &self.progress;
+        let MoveProgress { step, cursor, awaited, may_leave, left, .. } = &self.progress;
         let is_complete = cursor.is_none() && *awaited == 0 && self.step.is_welcome;
         let is_late = self.step.deadline.is_some_and(|deadline| now >= deadline);
         let lagging = self.lagging.as_ref().and_then(|boards| boards.first());
         match step {
-            Step::Check | Step::Rest | Step::States if self.is_outdated() => {
+            MoveStep::Check | MoveStep::Rest | MoveStep::States if self.is_outdated() => {
                 self.refuse(AbortReason::Other(refusal::WENT_BACK))
             }
-            Step::Check if let Some(why) = lagging => self.refuse(AbortReason::Other(&format!(
+            MoveStep::Check if let Some(why) = lagging => self.refuse(AbortReason::Other(&format!(
                 "{why}, but every board must be able to continue the move"
             ))),
-            Step::Check if self.step.is_refused && cursor.is_none() => self.refuse(AbortReason::Findings),
-            Step::Check if is_complete && !left.is_empty() && !may_leave => {
+            MoveStep::Check if self.step.is_refused && cursor.is_none() => self.refuse(AbortReason::Findings),
+            MoveStep::Check if is_complete && !left.is_empty() && !may_leave => {
                 self.refuse(AbortReason::Other(refusal::LEAVE_THEM))
             }
-            Step::Check if is_complete && self.lagging.is_some() => self.enter(now, Step::Rest),
-            Step::Check if is_late => self.refuse(AbortReason::Other(refusal::NO_ANSWER)),
-            Step::Rest if is_late => self.refuse(AbortReason::Other(refusal::NO_REST)),
-            Step::States if is_complete => self.enter(now, Step::Timers),
+            MoveStep::Check if is_complete && self.lagging.is_some() => self.enter(now, MoveStep::Rest),
+            MoveStep::Check if is_late => self.refuse(AbortReason::Other(refusal::NO_ANSWER)),
+            MoveStep::Rest if is_late => self.refuse(AbortReason::Other(refusal::NO_REST)),
+            MoveStep::States if is_complete => self.enter(now, MoveStep::Timers),
             _ => {}
         }
     }
@@ -557,15 +557,15 @@ impl MoveDriver {
     }
 
     pub(super) fn status(&self) -> FlinkStatus {
-        let Progress { step, awaited, states, timers, findings, guard, .. } = &self.progress;
+        let MoveProgress { step, awaited, states, timers, findings, guard, .. } = &self.progress;
         FlinkStatus {
             step: match step {
-                Step::Here => FlinkStep::Here,
-                Step::Check => FlinkStep::Check,
-                Step::Rest => FlinkStep::Rest,
-                Step::States => FlinkStep::States,
-                Step::Timers => FlinkStep::Timers,
-                Step::Moved => FlinkStep::Moved,
+                MoveStep::Here => FlinkStep::Here,
+                MoveStep::Check => FlinkStep::Check,
+                MoveStep::Rest => FlinkStep::Rest,
+                MoveStep::States => FlinkStep::States,
+                MoveStep::Timers => FlinkStep::Timers,
+                MoveStep::Moved => FlinkStep::Moved,
             },
             messages: self.step.remaining.map_or(0, |remaining| remaining.waiting),
             states: *states,
@@ -618,7 +618,7 @@ const FINDING_BYTES: usize = 500;
 
 #[cfg(test)]
 mod tests {
-    use fogfun_kafka::config::Cluster;
+    use fogfun_kafka::config::ClusterConfig;
 
     use super::*;
     use crate::ApplicationSummary;
@@ -627,12 +627,12 @@ mod tests {
     fn a_move_keeps_its_name() {
         let config = Arc::new(FlinkConfig {
             name: "new".to_owned(),
-            cluster: Cluster::plain("k", 1),
+            cluster: ClusterConfig::plain("k", 1),
             functions: "http://f:1".to_owned(),
             outline: ApplicationSummary::default(),
         });
-        for (step, name) in [(Step::Here, "new"), (Step::Check, "old"), (Step::Moved, "old")] {
-            let mut progress = Progress::at(step);
+        for (step, name) in [(MoveStep::Here, "new"), (MoveStep::Check, "old"), (MoveStep::Moved, "old")] {
+            let mut progress = MoveProgress::at(step);
             progress.name = "old".to_owned();
             let mut stored = Vec::new();
             progress.store(&mut stored);

@@ -11,7 +11,7 @@ use fogfun_core::state::value::StateValue;
 use fogfun_core::value::payload::Payload;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::parcel::{Entry, States};
+use crate::parcel::{MovedStates, StateEntry};
 use crate::{ADDRESS_BYTES_MAX, entry_bytes};
 
 pub(super) type StatePage = Vec<(Vec<u8>, StateValue)>;
@@ -27,7 +27,7 @@ pub(super) struct StateExporter {
 impl StateExporter {
     /// Returns a test entry for each kind of state in `page` that has not been tested on Flink yet. Adds to
     /// `findings` the states that are too large to move.
-    pub(super) fn try_out(&mut self, page: StatePage, findings: &mut Vec<String>) -> Vec<States> {
+    pub(super) fn try_out(&mut self, page: StatePage, findings: &mut Vec<String>) -> Vec<MovedStates> {
         let mut trials = Vec::new();
         for (key, value) in page {
             let Some(Key::State { id, function_type, name, subkey }) = Key::decode(&key) else { continue };
@@ -56,8 +56,12 @@ impl StateExporter {
             // is aborted then.
             if !self.kinds.contains(&kind) && self.kinds.len() < KINDS_MAX {
                 self.kinds.push(kind);
-                let entry = Entry::new(name, subkey, &StateValue { value: Payload::EMPTY, ..value });
-                trials.push(States { trial: Some(kind), entries: vec![entry], ..parcel(function_type, id) });
+                let entry = StateEntry::new(name, subkey, &StateValue { value: Payload::EMPTY, ..value });
+                trials.push(MovedStates {
+                    trial: Some(kind),
+                    entries: vec![entry],
+                    ..parcel(function_type, id)
+                });
             }
         }
         trials
@@ -66,28 +70,28 @@ impl StateExporter {
 
 /// Groups a page of state into one record for Flink per address. Leaves out the entries whose kind is in
 /// `left`, which stay on the node.
-pub(super) fn pack(page: StatePage, left: &[u64]) -> Vec<States> {
-    let mut parcels = Vec::<States>::new();
+pub(super) fn pack(page: StatePage, left: &[u64]) -> Vec<MovedStates> {
+    let mut parcels = Vec::<MovedStates>::new();
     for (key, value) in page {
         let Some(Key::State { id, function_type, name, subkey }) = Key::decode(&key) else { continue };
         if left.contains(&kind_of(function_type, name, subkey, &value)) {
             continue;
         }
-        let entry = Entry::new(name, subkey, &value);
+        let entry = StateEntry::new(name, subkey, &value);
         match parcels.last_mut().filter(|last| last.id == id && last.function_type == function_type) {
             Some(last) => last.entries.push(entry),
-            None => parcels.push(States { entries: vec![entry], ..parcel(function_type, id) }),
+            None => parcels.push(MovedStates { entries: vec![entry], ..parcel(function_type, id) }),
         }
     }
     parcels
 }
 
-/// An empty `States` record for this address. The caller fills in its entries, the move's number and the
+/// An empty `MovedStates` record for this address. The caller fills in its entries, the move's number and the
 /// time.
-pub(super) fn parcel(function_type: &str, id: &str) -> States {
+pub(super) fn parcel(function_type: &str, id: &str) -> MovedStates {
     let function_type = function_type.to_owned();
     let id = id.to_owned();
-    States { number: 0, trial: None, function_type, id, now_ms: 0, entries: Vec::new() }
+    MovedStates { number: 0, trial: None, function_type, id, now_ms: 0, entries: Vec::new() }
 }
 
 fn kind_of(function_type: &str, name: &str, subkey: &[u8], value: &StateValue) -> u64 {

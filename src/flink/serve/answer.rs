@@ -20,10 +20,10 @@ use fogfun_kafka::producer_record;
 
 use crate::files::tag_of;
 use crate::parcel::{Parcel, key_of};
-use crate::{DOOR, Deployment, RecordPath, topic_out};
+use crate::{DOOR, FlinkApplication, RecordPath, topic_out};
 
-pub(super) struct Answer {
-    deployment: Arc<Deployment>,
+pub(super) struct FlinkResponse {
+    deployment: Arc<FlinkApplication>,
     topic: String,
     /// The hashes of the namespaces for which Flink's module has endpoints, from the request's URL; `None` if
     /// the URL has none.
@@ -33,8 +33,8 @@ pub(super) struct Answer {
     pub(super) dead_letters: Vec<EventText>,
 }
 
-impl Answer {
-    pub(super) fn new(deployment: Arc<Deployment>) -> Self {
+impl FlinkResponse {
+    pub(super) fn new(deployment: Arc<FlinkApplication>) -> Self {
         Self {
             topic: deployment.own_topic(),
             namespaces: None,

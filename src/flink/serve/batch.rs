@@ -6,22 +6,22 @@ use std::time::Duration;
 use fogfun_core::backoff::Backoff;
 use fogfun_core::function::check_size;
 use fogfun_core::limits::SizeLimits;
-use fogfun_core::remote::call::Call;
+use fogfun_core::remote::call::CallAttempt;
 use fogfun_core::remote::config::RetryPolicy;
-use fogfun_core::remote::server::Request;
+use fogfun_core::remote::server::BatchRequest;
 use fogfun_core::state::value::{Envelope, decode_unsent};
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_kafka::config::Role;
 
-use super::answer::Answer;
-use crate::parcel::{Parcel, Receipt, States};
-use crate::{DOOR, Deployment, RECORD_OF, RecordPath};
+use super::answer::FlinkResponse;
+use crate::parcel::{MovedStates, Parcel, TransferReceipt};
+use crate::{DOOR, FlinkApplication, RECORD_OF, RecordPath};
 
 /// What the HTTP server must do next for a request from Flink.
 #[derive(Debug)]
 pub enum ServerAction {
-    Call(Call),
+    Call(CallAttempt),
     Wait(Duration),
     /// Answer with this `FromFunction`.
     Reply(Vec<u8>),
@@ -30,14 +30,14 @@ pub enum ServerAction {
 }
 
 pub(super) struct Batch<'a> {
-    pub(super) deployment: Arc<Deployment>,
-    pub(super) request: Request<'a>,
+    pub(super) deployment: Arc<FlinkApplication>,
+    pub(super) request: BatchRequest<'a>,
     /// The address that the request is for. If that exceeds FogFun's limits, the address of `fogfun/door`
     /// stands in for it.
     pub(super) address: Address,
     pub(super) now_ms: u64,
     pub(super) wall_ms: u64,
-    pub(super) answer: Answer,
+    pub(super) answer: FlinkResponse,
     /// The position of the next message, and the number of its failed attempts.
     next: usize,
     pub(super) failures: u32,
@@ -48,9 +48,9 @@ pub(super) struct Batch<'a> {
     pub(super) is_late: bool,
 }
 
-pub(super) enum Item {
+pub(super) enum BatchItem {
     Message(Envelope),
-    States(States),
+    States(MovedStates),
     /// A delayed message that the address sent to itself, to delete its expired state entries.
     Sweep,
     /// A message that must become a dead letter instead of reaching the function, and the reason.
@@ -58,9 +58,9 @@ pub(super) enum Item {
 }
 
 impl<'a> Batch<'a> {
-    pub(super) fn new(deployment: Arc<Deployment>, request: Request<'a>, now_ms: u64) -> Self {
+    pub(super) fn new(deployment: Arc<FlinkApplication>, request: BatchRequest<'a>, now_ms: u64) -> Self {
         let address = request.target.to_address().unwrap_or_else(|_| own_address(DOOR, ""));
-        let answer = Answer::new(Arc::clone(&deployment));
+        let answer = FlinkResponse::new(Arc::clone(&deployment));
         Self {
             deployment,
             request,
@@ -76,30 +76,30 @@ impl<'a> Batch<'a> {
     }
 
     /// The message at `ahead` positions after the next unhandled one; 0 gives that one itself.
-    pub(super) fn peek(&self, ahead: usize) -> Option<Item> {
+    pub(super) fn peek(&self, ahead: usize) -> Option<BatchItem> {
         let envelope = self.request.message(self.next + ahead)?;
         let caller = envelope.caller.as_ref();
         let typename = envelope.value.typename.as_str();
         let opened = if typename == SWEEP && caller == Some(&self.address) {
-            Ok(Item::Sweep)
+            Ok(BatchItem::Sweep)
         } else if typename == Parcel::TYPENAME && caller.is_some_and(|door| *door.function_type() == DOOR) {
             open_parcel(envelope.value.bytes())
         } else if let Err(error) = check_size(&envelope.value, &SizeLimits::DEFAULT) {
             Err(error.to_string())
         } else if let (None, Some(topic)) = (caller, typename.strip_prefix(RECORD_OF)) {
-            self.decode_record(topic, &envelope).map(Item::Message)
+            self.decode_record(topic, &envelope).map(BatchItem::Message)
         } else {
-            Ok(Item::Message(envelope.clone()))
+            Ok(BatchItem::Message(envelope.clone()))
         };
         Some(match opened {
-            Ok(Item::Message(message)) if self.answer.response.byte_count() > EFFECTS_BYTES_MAX => {
-                Item::Invalid(message, "the effects of its batch are too large: retry it".to_owned())
+            Ok(BatchItem::Message(message)) if self.answer.response.byte_count() > EFFECTS_BYTES_MAX => {
+                BatchItem::Invalid(message, "the effects of its batch are too large: retry it".to_owned())
             }
-            Ok(Item::Message(message)) if self.is_late => {
-                Item::Invalid(message, "its batch took too long: retry it".to_owned())
+            Ok(BatchItem::Message(message)) if self.is_late => {
+                BatchItem::Invalid(message, "its batch took too long: retry it".to_owned())
             }
             Ok(item) => item,
-            Err(why) => Item::Invalid(envelope, why),
+            Err(why) => BatchItem::Invalid(envelope, why),
         })
     }
 
@@ -140,7 +140,7 @@ impl<'a> Batch<'a> {
 
     /// Consumes the next message, which carries states from the node, and sends the node the `receipt` for
     /// them.
-    pub(super) fn acknowledge(&mut self, receipt: Receipt) {
+    pub(super) fn acknowledge(&mut self, receipt: TransferReceipt) {
         self.answer.for_node(self.address.id(), &Parcel::Receipt(receipt));
         self.consume(1);
     }
@@ -162,9 +162,9 @@ impl<'a> Batch<'a> {
             && self.answer.response.byte_count() < REPLY_BYTES_MAX
         {
             match item {
-                Item::Message(letter) | Item::Invalid(letter, _) => self.dead_letter(letter, why),
-                Item::States(states) => self.acknowledge(states.receipt(Some(why))),
-                Item::Sweep => self.consume(1),
+                BatchItem::Message(letter) | BatchItem::Invalid(letter, _) => self.dead_letter(letter, why),
+                BatchItem::States(states) => self.acknowledge(states.receipt(Some(why))),
+                BatchItem::Sweep => self.consume(1),
             }
         }
         self.finish()
@@ -178,10 +178,10 @@ impl<'a> Batch<'a> {
     }
 }
 
-fn open_parcel(bytes: &[u8]) -> Result<Item, String> {
+fn open_parcel(bytes: &[u8]) -> Result<BatchItem, String> {
     match Parcel::decode(bytes).map_err(|error| error.to_string())? {
-        Parcel::Message(message) => decode_unsent(&message).map(|(_, envelope)| Item::Message(envelope)),
-        Parcel::States(states) => Some(Item::States(states)),
+        Parcel::Message(message) => decode_unsent(&message).map(|(_, envelope)| BatchItem::Message(envelope)),
+        Parcel::States(states) => Some(BatchItem::States(states)),
         _ => None,
     }
     .ok_or_else(|| "the parcel is not meant for a function".to_owned())

@@ -14,12 +14,12 @@ use fogfun_core::state::key::address_of;
 use fogfun_core::state::value::{StateValue, decode_delayed, decode_unsent};
 use fogfun_core::value::{TypeName, TypedValue, UnknownFields, Value};
 
-use super::Functions;
+use super::ServedFunctions;
 use super::batch::{Batch, ServerAction, own_address};
 use crate::DOOR;
-use crate::parcel::{MARK_PREFIX, NotParcel, Parcel, Receipt, Welcome};
+use crate::parcel::{HelloReply, MARK_PREFIX, Parcel, ParcelDecodeError, TransferReceipt};
 
-pub(super) fn pass_on(batch: &mut Batch<'_>, functions: &dyn Functions) -> ServerAction {
+pub(super) fn pass_on(batch: &mut Batch<'_>, functions: &dyn ServedFunctions) -> ServerAction {
     let mut first_mark = None;
     if batch.address.id().starts_with(MARK_PREFIX) {
         let Some(stored) = batch.request.state(FIRST_MARK) else {
@@ -41,7 +41,7 @@ pub(super) fn pass_on(batch: &mut Batch<'_>, functions: &dyn Functions) -> Serve
 /// a message for a function without an endpoint makes Flink's job fail.
 fn pass_one_on(
     batch: &mut Batch<'_>,
-    functions: &dyn Functions,
+    functions: &dyn ServedFunctions,
     value: &TypedValue,
     first_mark: &mut Option<u64>,
 ) -> Result<(), DeliveryError> {
@@ -62,7 +62,7 @@ fn pass_one_on(
                 *first_mark = Some(trial);
                 answer.response.set(FIRST_MARK, Some(&state_of(trial)));
             }
-            let receipt = Receipt { first_mark: *first_mark, ..mark.receipt(None) };
+            let receipt = TransferReceipt { first_mark: *first_mark, ..mark.receipt(None) };
             answer.for_node(door.id(), &Parcel::Receipt(receipt));
         }
         Parcel::States(states) => {
@@ -85,7 +85,7 @@ fn pass_one_on(
 
             let delay_ms = due_ms.saturating_sub(*now_ms).min(DELAY_MS_MAX);
             answer.delay_at_door(delay_ms, &target, &message, token.as_deref());
-            let receipt = Receipt { number: *number, trial: None, refusal: None, first_mark: None };
+            let receipt = TransferReceipt { number: *number, trial: None, refusal: None, first_mark: None };
             answer.for_node(door.id(), &Parcel::Receipt(receipt));
         }
         Parcel::Hello(_) => answer.response.send(&own_address(RECEPTION, "hello"), value),
@@ -107,7 +107,7 @@ pub(super) fn welcome(batch: &mut Batch<'_>, trouble: Option<String>) -> ServerA
         }
         let fingerprint = batch.deployment.outline.fingerprint;
         let now_ms = batch.now_ms;
-        let welcome = Welcome { hello, owner, fingerprint, now_ms, trouble: trouble.clone() };
+        let welcome = HelloReply { hello, owner, fingerprint, now_ms, trouble: trouble.clone() };
         batch.answer.for_node(batch.address.id(), &Parcel::Welcome(welcome));
     }
     batch.finish()
@@ -123,7 +123,7 @@ fn number_in(state: &StateValue) -> Option<u64> {
     i64::decode(&state.value).ok().map(i64::cast_unsigned)
 }
 
-pub(super) fn is_bound(functions: &dyn Functions, function_type: &TypeName) -> bool {
+pub(super) fn is_bound(functions: &dyn ServedFunctions, function_type: &TypeName) -> bool {
     *function_type != REPLY_TYPE && functions.binds_function(function_type)
 }
 
@@ -136,7 +136,7 @@ const FIRST_MARK: &str = "first_mark";
 #[derive(Debug, thiserror::Error)]
 enum DeliveryError {
     #[error(transparent)]
-    NotParcel(#[from] NotParcel),
+    NotParcel(#[from] ParcelDecodeError),
     #[error("the parcel is malformed")]
     Malformed,
     #[error("the parcel is meant for a node")]

@@ -2,23 +2,23 @@
 
 use std::time::Duration;
 
-use fogfun_core::compute::helper::Helper;
+use fogfun_core::compute::helper::HelperFunctions;
 
-use super::Functions;
-use super::batch::{Batch, Item, ServerAction};
-use super::state::State;
+use super::ServedFunctions;
+use super::batch::{Batch, BatchItem, ServerAction};
+use super::state::AddressState;
 
 pub(super) fn advance(
-    state: &mut State,
+    state: &mut AddressState,
     batch: &mut Batch<'_>,
-    helper: &mut Helper,
-    functions: &dyn Functions,
+    helper: &mut HelperFunctions,
+    functions: &dyn ServedFunctions,
 ) -> ServerAction {
     state.copy.wall_ms = batch.wall_ms;
     for _ in 0..MESSAGES_PER_STEP {
         match batch.peek(0) {
             None => return state.finish(batch),
-            Some(Item::Message(message)) => {
+            Some(BatchItem::Message(message)) => {
                 let invoked = helper.run(functions, &batch.address, &message, &mut state.copy, &|| 0);
                 let Err(error) = invoked.and_then(|_| state.apply(&mut helper.effects)) else {
                     batch.answer.add(&batch.address, batch.wall_ms, &mut helper.effects);
@@ -31,12 +31,12 @@ pub(super) fn advance(
                 }
                 batch.dead_letter(message, &error.to_string());
             }
-            Some(Item::States(states)) => {
+            Some(BatchItem::States(states)) => {
                 let refusal = state.import(&states).is_none().then_some("it is malformed");
                 batch.acknowledge(states.receipt(refusal));
             }
-            Some(Item::Sweep) => state.sweep(batch),
-            Some(Item::Invalid(letter, why)) => batch.dead_letter(letter, &why),
+            Some(BatchItem::Sweep) => state.sweep(batch),
+            Some(BatchItem::Invalid(letter, why)) => batch.dead_letter(letter, &why),
         }
     }
     ServerAction::Wait(Duration::ZERO)

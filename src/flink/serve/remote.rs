@@ -10,38 +10,38 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::function::Context;
 use fogfun_core::function::effects::Effects;
-use fogfun_core::remote::blame::{self, Caller, FailureCause};
+use fogfun_core::remote::blame::{self, CallerKind, FailureCause};
 use fogfun_core::remote::call::{
-    Call, CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex, Failure,
+    AttemptFailure, CallAttempt, CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex,
 };
 use fogfun_core::remote::config::EndpointConfig;
-use fogfun_core::remote::extension::{Extension, Stop, StopCause};
-use fogfun_core::remote::health::{Health, OUTAGE_GRACE};
+use fogfun_core::remote::extension::{BatchStop, RequestExtension, StopCause};
+use fogfun_core::remote::health::{FunctionHealth, OUTAGE_GRACE};
 use fogfun_core::remote::outcome::judge;
-use fogfun_core::remote::reply::{Reply, apply_reply};
+use fogfun_core::remote::reply::{FunctionReply, apply_reply};
 use fogfun_core::remote::request::{RecipientKind, encode_request_for, invocation_bytes};
 use fogfun_core::remote::specs::StateSpecs;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypeName};
 
-use super::Functions;
-use super::batch::{Batch, Item, ServerAction, own_address};
-use super::state::State;
-use crate::parcel::States;
+use super::ServedFunctions;
+use super::batch::{Batch, BatchItem, ServerAction, own_address};
+use super::state::AddressState;
+use crate::parcel::MovedStates;
 
 /// What `serve` has learned about each remote function from earlier requests: its declared states and its
 /// health.
 #[derive(Default)]
-pub(super) struct RemoteFunctions(Vec<Function>);
+pub(super) struct RemoteFunctions(Vec<RemoteFunction>);
 
-struct Function {
+struct RemoteFunction {
     function_type: TypeName,
     endpoint: EndpointIndex,
     specs: StateSpecs,
     /// Whether `specs` has all states that the function declares.
     is_declared: bool,
     has_answered: bool,
-    health: Health,
+    health: FunctionHealth,
     /// The address for which a call of this function last failed, and when.
     last_failure: Option<(Address, Instant)>,
 }
@@ -50,9 +50,9 @@ struct Function {
 pub(super) struct RemoteExchange {
     endpoint: EndpointIndex,
     config: Arc<EndpointConfig>,
-    extension: Extension,
+    extension: RequestExtension,
     began: Instant,
-    state: State,
+    state: AddressState,
     asked: CallInFlight,
     /// Set once a call has failed. Each further call of this request then carries a single message, to find
     /// the one at fault.
@@ -83,18 +83,18 @@ enum CallInFlight {
 }
 
 impl RemoteFunctions {
-    fn find(&mut self, function_type: &TypeName, endpoint: EndpointIndex) -> &mut Function {
+    fn find(&mut self, function_type: &TypeName, endpoint: EndpointIndex) -> &mut RemoteFunction {
         let position = self.0.iter().position(|known| known.function_type == *function_type);
         let position = position.unwrap_or_else(|| {
             self.0.truncate(FUNCTIONS_MAX - 1);
             let function_type = function_type.clone();
-            self.0.push(Function {
+            self.0.push(RemoteFunction {
                 function_type,
                 endpoint,
                 specs: StateSpecs::default(),
                 is_declared: false,
                 has_answered: false,
-                health: Health::default(),
+                health: FunctionHealth::default(),
                 last_failure: None,
             });
             self.0.len() - 1
@@ -112,7 +112,7 @@ impl RemoteFunctions {
     }
 }
 
-impl Function {
+impl RemoteFunction {
     /// Makes the function declare its states again, since it may be a new version.
     fn outdate(&mut self) {
         self.specs.outdate();
@@ -121,7 +121,7 @@ impl Function {
 }
 
 impl RemoteExchange {
-    pub(super) fn new(now: Instant, batch: &Batch<'_>, endpoint: EndpointIndex, state: State) -> Self {
+    pub(super) fn new(now: Instant, batch: &Batch<'_>, endpoint: EndpointIndex, state: AddressState) -> Self {
         let config = Arc::clone(&batch.deployment.endpoints[endpoint.0]);
         let asked = CallInFlight::Messages(0, 0);
         Self {
@@ -144,7 +144,7 @@ impl RemoteExchange {
         now: Instant,
         batch: &mut Batch<'_>,
         remotes: &mut RemoteFunctions,
-        functions: &dyn Functions,
+        functions: &dyn ServedFunctions,
         outcome: Option<CallOutcome>,
     ) -> ServerAction {
         if let Some(next) =
@@ -160,13 +160,13 @@ impl RemoteExchange {
         let function = remotes.find(batch.address.function_type(), self.endpoint);
         while let Some(item) = batch.peek(0) {
             match item {
-                Item::States(states) if function.is_declared => {
+                BatchItem::States(states) if function.is_declared => {
                     let refusal = self.import(&function.specs, &states).err();
                     batch.acknowledge(states.receipt(refusal));
                 }
-                Item::Message(_) | Item::States(_) => return self.call(batch, &function.specs),
-                Item::Sweep => self.state.sweep(batch),
-                Item::Invalid(letter, why) => batch.dead_letter(letter, &why),
+                BatchItem::Message(_) | BatchItem::States(_) => return self.call(batch, &function.specs),
+                BatchItem::Sweep => self.state.sweep(batch),
+                BatchItem::Invalid(letter, why) => batch.dead_letter(letter, &why),
             }
         }
         self.state.finish(batch)
@@ -174,7 +174,7 @@ impl RemoteExchange {
 
     /// M5: imports states that the node has sent. Refuses them all unless the function declares each with the
     /// same type.
-    fn import(&mut self, specs: &StateSpecs, states: &States) -> Result<(), &'static str> {
+    fn import(&mut self, specs: &StateSpecs, states: &MovedStates) -> Result<(), &'static str> {
         for entry in &states.entries {
             let spec = specs.current().find(|spec| spec.name == entry.name && entry.subkey.is_empty());
             let spec = spec.ok_or("the function does not declare it")?;
@@ -193,7 +193,7 @@ impl RemoteExchange {
         let mut messages = Vec::<Envelope>::new();
         let mut bytes = 0;
         while messages.len() < count_max
-            && let Some(Item::Message(message)) = batch.peek(messages.len())
+            && let Some(BatchItem::Message(message)) = batch.peek(messages.len())
         {
             bytes += invocation_bytes(recipient, &message);
             if bytes > self.config.batch.bytes_max && !messages.is_empty() {
@@ -214,7 +214,7 @@ impl RemoteExchange {
             _ => CallKind::Ordinary,
         };
         match self.config.url.url_for(&batch.address) {
-            Some(url) => ServerAction::Call(Call {
+            Some(url) => ServerAction::Call(CallAttempt {
                 number: CallNumber(0),
                 endpoint: self.endpoint,
                 url,
@@ -239,7 +239,7 @@ impl RemoteExchange {
             fogfun_core::remote::request::encode_request(&witness, std::iter::empty(), std::iter::empty());
         self.asked = CallInFlight::Probe(count, why);
         let url = self.config.url.url_for(&witness)?;
-        Some(ServerAction::Call(Call {
+        Some(ServerAction::Call(CallAttempt {
             number: CallNumber(0),
             endpoint: self.endpoint,
             url,
@@ -256,7 +256,7 @@ impl RemoteExchange {
         now: Instant,
         batch: &mut Batch<'_>,
         remotes: &mut RemoteFunctions,
-        functions: &dyn Functions,
+        functions: &dyn ServedFunctions,
         outcome: &CallOutcome,
     ) -> Option<ServerAction> {
         let function = remotes.find(batch.address.function_type(), self.endpoint);
@@ -274,16 +274,17 @@ impl RemoteExchange {
             // The call timed out, so retry with a single message, marked as suspect. A smaller batch may
             // finish in time, and only a suspect call can show that its message hangs a program. If a suspect
             // call merely times out, the program may have hung before it.
-            (CallInFlight::Messages(count @ 1.., _), Err(Failure { kind: CallFailure::TimedOut, .. }))
-                if count > 1 || self.config.is_program() =>
-            {
+            (
+                CallInFlight::Messages(count @ 1.., _),
+                Err(AttemptFailure { kind: CallFailure::TimedOut, .. }),
+            ) if count > 1 || self.config.is_program() => {
                 self.is_split = true;
                 self.is_suspect = true;
                 return None;
             }
             // A single message timed out. The probe that follows shows whether the endpoint is down, or only
             // this message takes too long.
-            (CallInFlight::Messages(1, _), Err(Failure { kind: CallFailure::TimedOut, text })) => {
+            (CallInFlight::Messages(1, _), Err(AttemptFailure { kind: CallFailure::TimedOut, text })) => {
                 self.is_suspect = true;
                 (1, text)
             }
@@ -294,7 +295,7 @@ impl RemoteExchange {
                 return Some(ServerAction::Unavailable(failure.text));
             }
             (CallInFlight::Probe(count, why) | CallInFlight::Pause(count, why), result) => {
-                let fault = Caller::Serve.fault(self.cause(), &result);
+                let fault = CallerKind::Serve.fault(self.cause(), &result);
                 return match (fault, result) {
                     // Wait for the endpoint instead of answering 503. After a 503 the count of attempts
                     // restarts, so a message that crashes its program would block forever.
@@ -322,13 +323,13 @@ impl RemoteExchange {
 
     /// Handles a reply that stopped at one message. If the function rejected that message, makes a dead
     /// letter of it; if the function failed on it, returns the error.
-    fn on_stop(&mut self, batch: &mut Batch<'_>, stop: Stop) -> Option<String> {
+    fn on_stop(&mut self, batch: &mut Batch<'_>, stop: BatchStop) -> Option<String> {
         self.is_split = true;
         match stop.cause {
             StopCause::Failure => Some(stop.error),
             StopCause::ClosedWindow => None,
             StopCause::Rejection => {
-                if let Some(Item::Message(letter)) = batch.peek(0) {
+                if let Some(BatchItem::Message(letter)) = batch.peek(0) {
                     batch.failures += 1;
                     batch.dead_letter(letter, &stop.error);
                 }
@@ -343,19 +344,19 @@ impl RemoteExchange {
         &mut self,
         now: Instant,
         batch: &mut Batch<'_>,
-        function: &mut Function,
-        functions: &dyn Functions,
+        function: &mut RemoteFunction,
+        functions: &dyn ServedFunctions,
         (body, count, version): (&[u8], usize, u64),
-    ) -> Result<Option<Stop>, String> {
+    ) -> Result<Option<BatchStop>, String> {
         let mut effects = Effects::default();
         let now_ms = self.state.copy.now_ms;
         let mut context =
             Context::new(&batch.address, None, None, now_ms, &mut effects, &mut self.state.copy, functions);
 
         let registered = match apply_reply(body, &function.specs, &mut context) {
-            Ok(Reply::Done) => {
+            Ok(FunctionReply::Done) => {
                 let sent = u32::try_from(count).unwrap_or(u32::MAX);
-                let stop = Stop::read(body, sent).map_err(|error| error.to_string())?;
+                let stop = BatchStop::read(body, sent).map_err(|error| error.to_string())?;
                 let handled = stop.as_ref().map_or(count, |stop| stop.handled as usize);
                 function.is_declared |= version == function.specs.version();
                 function.has_answered = true;
@@ -367,7 +368,9 @@ impl RemoteExchange {
                 }
                 return Ok(stop);
             }
-            Ok(Reply::Missing(specs)) => function.specs.register(specs).map_err(|error| error.to_string()),
+            Ok(FunctionReply::Missing(specs)) => {
+                function.specs.register(specs).map_err(|error| error.to_string())
+            }
             Err(error) => Err(error.to_string()),
         };
 
@@ -395,18 +398,18 @@ impl RemoteExchange {
         &mut self,
         now: Instant,
         batch: &mut Batch<'_>,
-        function: &mut Function,
+        function: &mut RemoteFunction,
         count: usize,
         why: String,
         fault: FailureCause,
     ) -> Option<ServerAction> {
         let letter = match batch.peek(0)? {
-            Item::Message(letter) => letter,
-            Item::States(states) if states.trial.is_some() => {
+            BatchItem::Message(letter) => letter,
+            BatchItem::States(states) if states.trial.is_some() => {
                 batch.acknowledge(states.receipt(Some(&why)));
                 return None;
             }
-            Item::Invalid(..) => return None,
+            BatchItem::Invalid(..) => return None,
             _ => return Some(ServerAction::Unavailable(why)),
         };
 
@@ -418,7 +421,7 @@ impl RemoteExchange {
 
         batch.failures += 1;
         let works = fault == FailureCause::Messages;
-        if works && batch.failures < Caller::Serve.attempts_max(self.cause(), &self.config.retry) {
+        if works && batch.failures < CallerKind::Serve.attempts_max(self.cause(), &self.config.retry) {
             return Some(batch.pause(&self.config.retry));
         }
 

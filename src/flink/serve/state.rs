@@ -18,11 +18,11 @@ use fogfun_core::value::{TypedValue, UnknownFields};
 use minicbor::{Decode, Encode};
 
 use super::batch::{Batch, SWEEP, ServerAction};
-use crate::parcel::{Entry, States};
+use crate::parcel::{MovedStates, StateEntry};
 use crate::{ADDRESS_BYTES_MAX, entry_bytes};
 
 /// An address's state during a request.
-pub(super) struct State {
+pub(super) struct AddressState {
     pub(super) copy: StateCopy,
     /// An upper bound of the state's size.
     bytes: usize,
@@ -41,10 +41,10 @@ struct StoredValue {
     #[n(1)]
     sweep_ms: Option<u64>,
     #[n(2)]
-    entries: Vec<Entry>,
+    entries: Vec<StateEntry>,
 }
 
-impl State {
+impl AddressState {
     /// Decodes the address's state from Flink's request. If Flink did not send it, or it cannot be decoded,
     /// the error is the reply to send to Flink.
     pub(super) fn open(batch: &mut Batch<'_>) -> Result<Self, ServerAction> {
@@ -82,7 +82,7 @@ impl State {
         Some(address)
     }
 
-    pub(super) fn import(&mut self, states: &States) -> Option<()> {
+    pub(super) fn import(&mut self, states: &MovedStates) -> Option<()> {
         if states.trial.is_none() {
             self.copy.now_ms = self.copy.now_ms.max(states.now_ms);
             self.is_changed = true;
@@ -93,7 +93,7 @@ impl State {
 
     /// M6: adds the `entries` that the state does not have yet. An existing entry is kept, because it is
     /// newer than one that the node sends. `None` if an entry is malformed.
-    fn add(&mut self, entries: &[Entry]) -> Option<()> {
+    fn add(&mut self, entries: &[StateEntry]) -> Option<()> {
         for entry in entries {
             let subkey = Payload::copy_from(&entry.subkey);
             let value = entry.value()?;
@@ -147,7 +147,8 @@ impl State {
             response.send_after(delay_ms, &batch.address, &sweep, Some(&token));
             self.sweep_ms = Some(due_ms);
         }
-        let entries = self.copy.live().map(|(name, subkey, value)| Entry::new(name, subkey, value)).collect();
+        let entries =
+            self.copy.live().map(|(name, subkey, value)| StateEntry::new(name, subkey, value)).collect();
         let stored = StoredValue { written_ms: now_ms, sweep_ms: self.sweep_ms, entries };
         let typename = TYPENAME.into();
         let value = to_cbor(&stored).into();

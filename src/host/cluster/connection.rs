@@ -210,7 +210,7 @@ impl AsFd for Connection {
 
 /// Converts the `error` of a connection to `address` into the reason why no link was established.
 pub(super) fn link_failure(address: SocketAddr, error: &io::Error) -> LinkFailure {
-    if error.get_ref().is_some_and(|inner| inner.is::<OtherKey>()) {
+    if error.get_ref().is_some_and(|inner| inner.is::<WrongClusterKey>()) {
         LinkFailure::OtherKey { address: address.to_string() }
     } else {
         LinkFailure::Other(format!("{address}: {error}"))
@@ -220,11 +220,11 @@ pub(super) fn link_failure(address: SocketAddr, error: &io::Error) -> LinkFailur
 /// The peer's certificate does not belong to this board's cluster key.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", OTHER_KEY)]
-struct OtherKey;
+struct WrongClusterKey;
 
 fn refusal(error: rustls::Error) -> io::Error {
     match error {
-        rustls::Error::InvalidCertificate(_) => io::Error::new(ErrorKind::PermissionDenied, OtherKey),
+        rustls::Error::InvalidCertificate(_) => io::Error::new(ErrorKind::PermissionDenied, WrongClusterKey),
         error => io::Error::new(ErrorKind::InvalidData, error),
     }
 }

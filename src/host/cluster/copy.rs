@@ -27,19 +27,19 @@ use fogfun_core::state::base::BaseError;
 use fogfun_disk::base::{LmdbBase, LmdbReader, decode_mark};
 use fogfun_disk::files::{sync_directory, unless_missing};
 use fogfun_process::spawn_thread;
-use fogfun_store::part::{IncomingCopy, PART_BYTES, Part};
-use fogfun_store::{Base, Disk, Store};
+use fogfun_store::part::{BaseChunk, IncomingCopy, PART_BYTES};
+use fogfun_store::{BaseWriter, LogDirectory, Store};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug)]
 pub enum CopyJob {
     /// Start to copy the LMDB base of board `from` to this board.
     Begin { from: u64 },
-    /// A frame from the [`Copier`] of board `from`.
+    /// A frame from the [`DatabaseCopier`] of board `from`.
     Frame { from: u64, frame: Bytes },
 }
 
-/// An output of the [`Copier`].
+/// An output of the [`DatabaseCopier`].
 #[derive(Debug)]
 pub enum CopyOutput {
     /// Send these bytes to the copier of `board`.
@@ -50,7 +50,7 @@ pub enum CopyOutput {
     Failed { text: String },
 }
 
-pub struct Copier {
+pub struct DatabaseCopier {
     pub data: PathBuf,
     pub map_bytes: usize,
     pub reader: LmdbReader,
@@ -72,7 +72,7 @@ enum CopyMessage {
 }
 
 /// A copy of another board's LMDB base that this board is receiving.
-struct Download {
+struct DatabaseDownload {
     from: u64,
     /// `None` between a failed attempt and the next one.
     copy: Option<IncomingCopy<LmdbBase>>,
@@ -80,7 +80,7 @@ struct Download {
     due: Instant,
 }
 
-impl Copier {
+impl DatabaseCopier {
     /// Starts the copier's thread, which ends when all senders are dropped.
     pub fn spawn(self) -> io::Result<Sender<CopyJob>> {
         let (sender, jobs) = std::sync::mpsc::channel();
@@ -89,11 +89,11 @@ impl Copier {
     }
 
     fn run(self, jobs: &Receiver<CopyJob>) {
-        let mut download: Option<Download> = None;
+        let mut download: Option<DatabaseDownload> = None;
         loop {
             let job = match &download {
                 None => jobs.recv().map_err(|_| RecvTimeoutError::Disconnected),
-                Some(Download { due, .. }) => {
+                Some(DatabaseDownload { due, .. }) => {
                     jobs.recv_timeout(due.saturating_duration_since(Instant::now()))
                 }
             };
@@ -101,7 +101,7 @@ impl Copier {
                 // Replacing `download` closes an unfinished copy before `ask` opens a new one, because an
                 // LMDB base must not be opened twice.
                 Ok(CopyJob::Begin { from }) => {
-                    self.ask(download.insert(Download { from, copy: None, due: Instant::now() }))
+                    self.ask(download.insert(DatabaseDownload { from, copy: None, due: Instant::now() }))
                 }
                 Ok(CopyJob::Frame { from, frame }) => self.handle(from, &frame, &mut download),
                 // A part was lost, or the last attempt failed.
@@ -117,7 +117,12 @@ impl Copier {
         }
     }
 
-    fn handle(&self, from: u64, frame: &[u8], download: &mut Option<Download>) -> Result<(), BaseError> {
+    fn handle(
+        &self,
+        from: u64,
+        frame: &[u8],
+        download: &mut Option<DatabaseDownload>,
+    ) -> Result<(), BaseError> {
         match postcard::from_bytes(frame) {
             Ok(CopyMessage::Ask { from_key }) => {
                 if let Err(error) = self.answer(from, from_key) {
@@ -127,7 +132,9 @@ impl Copier {
             Ok(CopyMessage::Part { from_key, mark, part }) => {
                 let now = download.as_mut().filter(|download| download.from == from);
                 let Some(now) = now else { return Ok(()) };
-                let (Some(copy), Some(part)) = (&mut now.copy, Part::decode(&part)) else { return Ok(()) };
+                let (Some(copy), Some(part)) = (&mut now.copy, BaseChunk::decode(&part)) else {
+                    return Ok(());
+                };
 
                 let is_first = copy.wanted().is_some_and(<[u8]>::is_empty);
                 if is_first && entry_of(&mark) < entry_of(&self.reader.encoded_mark()?) {
@@ -158,7 +165,7 @@ impl Copier {
     fn answer(&self, board: u64, from_key: Vec<u8>) -> Result<(), BaseError> {
         let (mark, read) = loop {
             let mark = self.reader.encoded_mark()?;
-            let part = Part::read(&self.reader, &from_key, PART_BYTES)?;
+            let part = BaseChunk::read(&self.reader, &from_key, PART_BYTES)?;
             // If log entries were folded into the base during the read, `mark` (the base's log position) no
             // longer matches the values, so read the part again.
             if self.reader.encoded_mark()? == mark {
@@ -172,7 +179,7 @@ impl Copier {
     }
 
     /// Requests the next part. After a failed attempt, the copy starts from the beginning.
-    fn ask(&self, download: &mut Download) -> Result<(), BaseError> {
+    fn ask(&self, download: &mut DatabaseDownload) -> Result<(), BaseError> {
         download.due = Instant::now() + ANSWER_TIME_MAX.get();
         if download.copy.is_none() {
             let directory = self.data.join(PART);
@@ -187,7 +194,7 @@ impl Copier {
     }
 
     /// Deletes the partial copy, since this board's log may need the space.
-    fn give_up(&self, download: Option<&mut Download>) {
+    fn give_up(&self, download: Option<&mut DatabaseDownload>) {
         if let Some(download) = download {
             download.copy = None;
             download.due = Instant::now() + PAUSE.get();
@@ -244,7 +251,7 @@ pub fn settle(data: &Path, map_bytes: usize) -> io::Result<()> {
 }
 
 /// Ends the alarm about a damaged LMDB base once [`settle`] has replaced that base.
-pub fn end_alarm<D: Disk, B: Base>(data: &Path, store: &mut Store<D, B>) -> io::Result<()> {
+pub fn end_alarm<D: LogDirectory, B: BaseWriter>(data: &Path, store: &mut Store<D, B>) -> io::Result<()> {
     let base = data.join("base");
     if base.join(FRESH).try_exists()? {
         store.forget_damage()?;
@@ -312,7 +319,7 @@ mod tests {
         let (_, reader) = LmdbBase::open(&data.join("base"), MAP_BYTES).unwrap();
         let (sender, outputs) = std::sync::mpsc::channel();
         let emit = Box::new(move |output| drop(sender.send(output)));
-        let copier = Copier { data: data.to_owned(), map_bytes: MAP_BYTES, reader, emit };
+        let copier = DatabaseCopier { data: data.to_owned(), map_bytes: MAP_BYTES, reader, emit };
         (copier.spawn().unwrap(), outputs)
     }
 
@@ -336,7 +343,7 @@ mod tests {
         };
         jobs.send(CopyJob::Begin { from: 1 }).unwrap();
         assert_eq!(asks(&outputs), (1, vec![]));
-        let part = Part { records: Vec::new(), next_key: b"k".to_vec() };
+        let part = BaseChunk { records: Vec::new(), next_key: b"k".to_vec() };
         let mut encoded = Vec::new();
         part.encode(&mut encoded);
         let message = CopyMessage::Part { from_key: Vec::new(), mark: Vec::new(), part: encoded };
@@ -389,7 +396,7 @@ mod tests {
         let mut copy = IncomingCopy::into_empty(copy);
         let mut parts = 0;
         while let Some(from_key) = copy.wanted().map(<[u8]>::to_vec) {
-            let read = || Part::read(&reader, &from_key, 5_000).unwrap();
+            let read = || BaseChunk::read(&reader, &from_key, 5_000).unwrap();
             assert!(copy.take(&from_key, decode_mark(&reader.encoded_mark().unwrap()), read()).unwrap());
             assert!(
                 !copy.take(&from_key, None, read()).unwrap(),

@@ -79,13 +79,13 @@ impl ClusterKey {
         let public = secret.public_key().ok_or(Error::General("a key without a public half".into()))?;
         let public = CertificateDer::from(public.as_ref().to_vec());
         let algorithms = provider.signature_verification_algorithms;
-        let same = Arc::new(SameKey { public: public.clone(), algorithms });
+        let same = Arc::new(ClusterKeyVerifier { public: public.clone(), algorithms });
         let own = Arc::new(CertifiedKey::new(vec![public], secret));
 
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::<SameKey>::clone(&same))
+            .with_custom_certificate_verifier(Arc::<ClusterKeyVerifier>::clone(&same))
             .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(Arc::clone(&own))));
         client.enable_sni = false;
         client.resumption = rustls::client::Resumption::disabled();
@@ -117,12 +117,12 @@ pub enum ClusterKeyError {
 
 /// A TLS verifier that accepts a peer only if it has the same cluster key as this board.
 #[derive(Debug)]
-struct SameKey {
+struct ClusterKeyVerifier {
     public: CertificateDer<'static>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl SameKey {
+impl ClusterKeyVerifier {
     fn check(&self, shown: &CertificateDer<'_>) -> Result<(), Error> {
         let is_same = *shown == self.public;
         is_same.then_some(()).ok_or(CertificateError::ApplicationVerificationFailure.into())
@@ -142,7 +142,7 @@ impl SameKey {
 /// The error for TLS 1.2 callbacks, which never run because that version is not offered.
 const NO_TLS12: Error = Error::PeerIncompatible(rustls::PeerIncompatible::Tls12NotOfferedOrEnabled);
 
-impl ServerCertVerifier for SameKey {
+impl ServerCertVerifier for ClusterKeyVerifier {
     fn verify_server_cert(
         &self,
         shown: &CertificateDer<'_>,
@@ -181,7 +181,7 @@ impl ServerCertVerifier for SameKey {
     }
 }
 
-impl ClientCertVerifier for SameKey {
+impl ClientCertVerifier for ClusterKeyVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

@@ -12,7 +12,7 @@
 //!
 //! - A client without the key costs a socket and TLS buffers for at most [`HANDSHAKE_TIME_MAX`], and there
 //!   are at most [`HANDSHAKES_MAX`] such clients.
-//! - Only [`Links::turn`] blocks. Frames, queues and handshakes are bounded.
+//! - Only [`PeerLinks::turn`] blocks. Frames, queues and handshakes are bounded.
 //! - A frame may be lost when its link closes or its queue is full. Frames on one link stay in order.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -41,7 +41,7 @@ use rustls::{ClientConfig, ServerConfig};
 use super::connection::{Connection, link_failure};
 use super::handshake::Handshake;
 use super::key::ClusterKey;
-use super::peers::{PeerAddress, Resolution};
+use super::peers::{NameResolution, PeerAddress};
 use crate::sensors;
 
 /// The largest frame, which must hold a whole epoch with the largest effects of each worker. Memory is
@@ -58,7 +58,7 @@ pub const HANDSHAKE_TIME_MAX: Limit<Duration> =
 
 /// All links of this board. One thread calls [`turn`](Self::turn), drains [`poll_event`](Self::poll_event),
 /// and then calls [`send`](Self::send).
-pub struct Links {
+pub struct PeerLinks {
     own: OwnIdentity,
     /// This board's own address, learned when a connection that it dialled turned out to lead to itself.
     own_address: Option<SocketAddr>,
@@ -72,11 +72,11 @@ pub struct Links {
     poll_waker: Arc<PollWaker>,
     waker: Waker,
     peers: Vec<PeerAddress>,
-    resolved: Arc<Inbox<Resolution>>,
+    resolved: Arc<Inbox<NameResolution>>,
     connections: BTreeMap<u64, PeerConnection>,
     connections_made: u64,
     /// The established links, by board id.
-    links: BTreeMap<u64, Link>,
+    links: BTreeMap<u64, PeerLink>,
     /// The board last seen at each address, and when that knowledge expires.
     known: HashMap<SocketAddr, (u64, Instant)>,
     /// The address and host name of each board's last link.
@@ -133,14 +133,14 @@ struct PeerConnection {
     connection: Connection,
     /// The remote address.
     address: SocketAddr,
-    origin: Origin,
+    origin: LinkOrigin,
     stage: HandshakeStage,
     /// When the connection was opened, which is before this board sent its first byte.
     opened: embassy_time::Instant,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
+enum LinkOrigin {
     /// This board opened the connection. Holds the index of the entry in `--peers`, or `None` if this board
     /// dialled back a caller or dialled a board's last known address.
     Dialled(Option<usize>),
@@ -157,7 +157,7 @@ enum HandshakeStage {
     Linked(u64),
 }
 
-struct Link {
+struct PeerLink {
     connection: u64,
     /// The random number that the peer's process chose at its start. It changes when the peer restarts.
     start: u64,
@@ -169,7 +169,7 @@ struct Link {
     largest_bytes: usize,
 }
 
-impl Links {
+impl PeerLinks {
     /// Listens on `port`, or on a free port if it is 0. `start` is a random number that identifies this
     /// process.
     pub fn open(
@@ -335,7 +335,7 @@ impl Links {
     }
 
     pub fn status(&self) -> LinksStatus {
-        let link = |(board, link): (&u64, &Link)| {
+        let link = |(board, link): (&u64, &PeerLink)| {
             let contact = self.connections.get(&link.connection);
             LinkStatus {
                 board: format!("{board:016x}"),
@@ -394,7 +394,7 @@ impl Links {
     fn accept(&mut self, now: Instant) {
         while let Ok((socket, address)) = self.listener.accept() {
             let is_new = |(_, contact): &(&u64, &PeerConnection)| {
-                contact.origin == Origin::Accepted && !matches!(contact.stage, HandshakeStage::Linked(_))
+                contact.origin == LinkOrigin::Accepted && !matches!(contact.stage, HandshakeStage::Linked(_))
             };
             let handshakes: Vec<u64> =
                 self.connections.iter().filter(is_new).map(|(number, _)| *number).collect();
@@ -409,13 +409,13 @@ impl Links {
                     now,
                     connection,
                     SocketAddr::new(address.ip().to_canonical(), address.port()),
-                    Origin::Accepted,
+                    LinkOrigin::Accepted,
                 );
             }
         }
     }
 
-    fn add(&mut self, now: Instant, connection: Connection, address: SocketAddr, origin: Origin) {
+    fn add(&mut self, now: Instant, connection: Connection, address: SocketAddr, origin: LinkOrigin) {
         self.connections_made += 1;
         let stage = HandshakeStage::Handshake(now + HANDSHAKE_TIME_MAX.get());
         let opened = clock::now();
@@ -426,14 +426,14 @@ impl Links {
     fn dial(&mut self, now: Instant, address: SocketAddr, peer: Option<usize>) {
         let is_dialled = |contact: &PeerConnection| {
             contact.address == address
-                && matches!(contact.origin, Origin::Dialled(_))
+                && matches!(contact.origin, LinkOrigin::Dialled(_))
                 && contact.due().is_some()
         };
         if self.connections.values().any(is_dialled) {
             return;
         }
         match Connection::dial(address, &self.client) {
-            Ok(connection) => self.add(now, connection, address, Origin::Dialled(peer)),
+            Ok(connection) => self.add(now, connection, address, LinkOrigin::Dialled(peer)),
             Err(error) => self.note(peer, Some(link_failure(address, &error))),
         }
     }
@@ -447,7 +447,7 @@ impl Links {
         }
         let mut resolved = VecDeque::new();
         self.resolved.take(&mut resolved);
-        for Resolution { peer: index, addresses } in resolved {
+        for NameResolution { peer: index, addresses } in resolved {
             let is_new = |address: &SocketAddr| !self.is_reached(now, *address);
             let new: Vec<SocketAddr> = addresses.iter().flatten().copied().filter(is_new).collect();
             // Also dial the last known address of each board whose link was lost, because DNS may omit a live
@@ -530,14 +530,14 @@ impl Links {
             Err(text) => return self.close(now, number, &io::Error::new(ErrorKind::InvalidData, text)),
         };
         let reached_at = match origin {
-            Origin::Dialled(_) => address,
-            Origin::Accepted => SocketAddr::new(address.ip(), other.port),
+            LinkOrigin::Dialled(_) => address,
+            LinkOrigin::Accepted => SocketAddr::new(address.ip(), other.port),
         };
 
         // A peer's address may lead back to this very process.
         let own = self.twins.introduce(clock::now());
         if other.board == own.board.0 && other.start == own.process {
-            if origin != Origin::Accepted || self.own_address.is_none() {
+            if origin != LinkOrigin::Accepted || self.own_address.is_none() {
                 self.own_address = Some(reached_at);
             }
             self.remember(now, reached_at, other.board);
@@ -553,20 +553,20 @@ impl Links {
         let handshake = self.handshake();
         let Some(contact) = self.connections.get_mut(&number) else { return };
         let is_linked = self.links.get(&other.board).is_some_and(|link| link.start == other.start);
-        let has_lower_dialled = (origin == Origin::Accepted) == (other.board < self.own.board);
+        let has_lower_dialled = (origin == LinkOrigin::Accepted) == (other.board < self.own.board);
         match (origin, has_lower_dialled) {
             // The board is already linked through another of its addresses.
-            (Origin::Dialled(_), _) if is_linked => self.forget(number),
-            (Origin::Dialled(_), true) => {
+            (LinkOrigin::Dialled(_), _) if is_linked => self.forget(number),
+            (LinkOrigin::Dialled(_), true) => {
                 contact.connection.push(handshake);
                 self.link(number, other, reached_at);
             }
-            (Origin::Dialled(_), false) => {
+            (LinkOrigin::Dialled(_), false) => {
                 contact.connection.push(handshake);
                 contact.stage = HandshakeStage::AwaitsClose(now + HANDSHAKE_TIME_MAX.get());
             }
-            (Origin::Accepted, true) => self.link(number, other, reached_at),
-            (Origin::Accepted, false) => {
+            (LinkOrigin::Accepted, true) => self.link(number, other, reached_at),
+            (LinkOrigin::Accepted, false) => {
                 self.forget(number);
                 if !is_linked {
                     self.dial(now, reached_at, None);
@@ -593,7 +593,7 @@ impl Links {
         let board = other.board;
         if let Some(contact) = self.connections.get_mut(&number) {
             contact.stage = HandshakeStage::Linked(board);
-            if let Origin::Dialled(peer) = contact.origin {
+            if let LinkOrigin::Dialled(peer) = contact.origin {
                 self.note(peer, None);
             }
         }
@@ -601,7 +601,7 @@ impl Links {
             self.met.clear();
         }
         self.met.insert(board, (address, other.host));
-        let link = Link {
+        let link = PeerLink {
             connection: number,
             start: other.start,
             address,
@@ -632,15 +632,15 @@ impl Links {
                 self.peers.iter_mut().for_each(|peer| peer.reset_backoff(now));
             }
             (HandshakeStage::AwaitsClose(_), _) => {}
-            (HandshakeStage::Handshake(_), Origin::Dialled(peer)) => {
+            (HandshakeStage::Handshake(_), LinkOrigin::Dialled(peer)) => {
                 self.note(peer, Some(link_failure(contact.address, error)));
                 if let Some(peer) = peer.and_then(|peer| self.peers.get_mut(peer)) {
                     peer.is_stalled =
                         error.kind() == ErrorKind::TimedOut && contact.connection.is_connected();
                 }
             }
-            (HandshakeStage::Handshake(_), Origin::Accepted) if contact.connection.is_proven() => {}
-            (HandshakeStage::Handshake(_), Origin::Accepted) => {
+            (HandshakeStage::Handshake(_), LinkOrigin::Accepted) if contact.connection.is_proven() => {}
+            (HandshakeStage::Handshake(_), LinkOrigin::Accepted) => {
                 self.foreign_peers += 1;
                 let text = format!("{}: {error}", contact.address.ip());
                 self.events.push_back(LinkEvent::Alarm { kind: AlarmKind::Stranger, text });

@@ -18,24 +18,24 @@ use bytes::Bytes;
 use embassy_time::{Duration as Ticks, Instant};
 use fogfun_cluster::scheduler::io::ComputeInput;
 use fogfun_cluster::{
-    BoardId, Frame, LifeWatch, Member, MemberInput, MemberOutput, OperatorNotice, RaftEvent, RaftInput,
-    ReplicatedOutput,
+    BoardId, Frame, Member, MemberInput, MemberOutput, MissingMemberWatch, OperatorNotice, RaftEvent,
+    RaftInput, ReplicatedOutput,
 };
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminReply, AdminRequest, AlarmKind};
-use fogfun_core::compute::message::Message as ComputeMessage;
+use fogfun_core::compute::message::SchedulerMessage as ComputeMessage;
 use fogfun_core::support::ClusterCapabilities;
 use fogfun_process::clock::{monotonic_micros, now, wall_ms};
 use fogfun_process::inbox::Inbox;
 use fogfun_store::StoreStatus;
-pub use names::Names;
-pub use support::LastSupport;
+pub use names::BoardNames;
+pub use support::StoredCapabilities;
 use view::StatusView;
 
 use super::copy::{CopyJob, CopyOutput};
-use super::links::{LinkEvent, Links};
+use super::links::{LinkEvent, PeerLinks};
 use super::reexec::{keep_failure, keep_served, keep_takeovers};
-use super::routes::Routes;
+use super::routes::BoardAddresses;
 
 mod admission;
 mod boards;
@@ -60,8 +60,8 @@ pub enum MemberCommand {
     /// Before `cluster recover`, checks whether the other boards have shown signs of life since `watch`
     /// began. Begins a watch if it is `None`. An error in `answer` says why recovery is refused.
     WatchForLife {
-        watch: Option<LifeWatch>,
-        answer: SyncSender<Result<LifeWatch, String>>,
+        watch: Option<MissingMemberWatch>,
+        answer: SyncSender<Result<MissingMemberWatch, String>>,
     },
     /// The node is stopping. If it loses the leadership during the stop, the process must not restart.
     Stop,
@@ -98,7 +98,7 @@ pub enum MemberReport {
     Summary(String),
     /// The addresses to which a follower forwards clients. Sent whenever they change, if the module has the
     /// MQTT listener or an HTTP port.
-    Routes(Routes),
+    Routes(BoardAddresses),
     /// The features and size limits that all members support. Sent when they change, and before this board
     /// becomes the leader.
     Support(ClusterCapabilities),
@@ -115,13 +115,13 @@ pub struct MemberWiring {
     /// Directories with this board's former data, which was moved away because it no longer belongs to the
     /// cluster.
     pub set_aside: Vec<PathBuf>,
-    pub names: Names,
-    pub support: LastSupport,
+    pub names: BoardNames,
+    pub support: StoredCapabilities,
 }
 
 pub struct MemberThread {
     member: Member,
-    links: Links,
+    links: PeerLinks,
     wiring: MemberWiring,
     is_stopping: bool,
     /// The last reported line that says which board is active and which are unreachable.
@@ -129,12 +129,12 @@ pub struct MemberThread {
     summary_due: Option<Instant>,
     /// The routes for forwarding clients to the leader that were last reported, and whether they may have
     /// changed since.
-    routes: Routes,
+    routes: BoardAddresses,
     are_routes_stale: bool,
 }
 
 impl MemberThread {
-    pub fn new(member: Member, links: Links, wiring: MemberWiring) -> Self {
+    pub fn new(member: Member, links: PeerLinks, wiring: MemberWiring) -> Self {
         Self {
             member,
             links,
@@ -142,7 +142,7 @@ impl MemberThread {
             is_stopping: false,
             summary: String::new(),
             summary_due: None,
-            routes: Routes::default(),
+            routes: BoardAddresses::default(),
             are_routes_stale: false,
         }
     }
@@ -294,7 +294,7 @@ impl MemberThread {
                 self.drain();
             }
             MemberCommand::WatchForLife { watch, answer } => {
-                let watch = watch.unwrap_or_else(|| LifeWatch::begin(now(), &self.member));
+                let watch = watch.unwrap_or_else(|| MissingMemberWatch::begin(now(), &self.member));
                 let checked = boards::check_for_life(&self.member, &self.links, &self.wiring.names, &watch);
                 let _watch_has_ended = answer.try_send(checked.map(|()| watch));
             }

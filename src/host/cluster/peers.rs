@@ -36,7 +36,7 @@ pub(super) struct PeerAddress {
 
 /// The result of resolving a peer's name.
 #[derive(Debug)]
-pub(super) struct Resolution {
+pub(super) struct NameResolution {
     pub(super) peer: usize,
     pub(super) addresses: Result<Vec<SocketAddr>, String>,
 }
@@ -93,10 +93,10 @@ impl PeerAddress {
 
     /// Starts a connection attempt by resolving the peer's name on another thread. The addresses arrive in
     /// `resolved`.
-    pub(super) fn resolve(&mut self, peer: usize, resolved: &Arc<Inbox<Resolution>>) {
+    pub(super) fn resolve(&mut self, peer: usize, resolved: &Arc<Inbox<NameResolution>>) {
         self.is_resolving = true;
         if let Ok(address) = self.host.parse::<IpAddr>() {
-            resolved.push(Resolution { peer, addresses: Ok(vec![SocketAddr::new(address, self.port)]) });
+            resolved.push(NameResolution { peer, addresses: Ok(vec![SocketAddr::new(address, self.port)]) });
             return;
         }
         let host = self.host.clone();
@@ -104,10 +104,10 @@ impl PeerAddress {
         let inbox = Arc::clone(resolved);
         let body = move || {
             let addresses = last_addresses::resolve(&host, port);
-            inbox.push(Resolution { peer, addresses: addresses.map_err(|error| error.to_string()) });
+            inbox.push(NameResolution { peer, addresses: addresses.map_err(|error| error.to_string()) });
         };
         if let Err(error) = spawn_thread("resolver", body) {
-            resolved.push(Resolution { peer, addresses: Err(format!("cannot start a thread: {error}")) });
+            resolved.push(NameResolution { peer, addresses: Err(format!("cannot start a thread: {error}")) });
         }
     }
 

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// What the member thread knows about the other boards' addresses.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Routes {
+pub struct BoardAddresses {
     pub listener: ListenerRoutes,
     /// One route for each of the module's HTTP ports, in their order.
     pub http: Vec<HttpRoute>,

@@ -12,7 +12,7 @@ use std::io::{self, BufReader, ErrorKind, Read, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 
-use fogfun_core::compute::helper::Helper;
+use fogfun_core::compute::helper::HelperFunctions;
 use fogfun_core::limits::EFFECTS_BYTES_DEFAULT;
 use fogfun_disk::files::read_small;
 use fogfun_module::{Application, Module, Specification};
@@ -45,7 +45,7 @@ pub fn serve(module: Module) -> io::Result<()> {
         .map(|specification| specification.with_zone_file(&read_small))
         .and_then(|specification| Application::link(module, specification))
         .map_err(|errors| io::Error::other(errors.to_string()))?;
-    let mut helper = Helper::default();
+    let mut helper = HelperFunctions::default();
     let mut response = Vec::new();
     loop {
         let mut frame = Vec::new();

@@ -22,23 +22,23 @@ use embassy_time::Instant;
 use fogfun_cluster::BoardId;
 use fogfun_cluster::peer_info::ComputeInfo;
 use fogfun_cluster::scheduler::Scheduler;
-use fogfun_cluster::scheduler::io::{ComputeInput, ComputeOutput, Settings};
+use fogfun_cluster::scheduler::io::{ComputeInput, ComputeOutput, SchedulerSettings};
 use fogfun_core::admin::status::{ComputeStatus, FunctionRate};
-use fogfun_core::compute::Mode;
-use fogfun_core::compute::message::{Message, Outcome};
+use fogfun_core::compute::ComputeMode;
+use fogfun_core::compute::message::{HelperOutcome, SchedulerMessage};
 use fogfun_core::value::key_group::WorkerIndex;
 use fogfun_disk::files;
 use fogfun_process::bell::PollWaker;
 use fogfun_process::clock::now;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::{AbortOnPanic, spawn_thread};
-use process::Process;
+use process::HelperProcess;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 /// The option `--compute`, and what a helper process needs to load the application.
 #[derive(Default)]
-pub struct Options {
-    pub mode: Mode,
+pub struct ComputeOptions {
+    pub mode: ComputeMode,
     /// The text of module.yaml. A helper process must not read the file, which may have changed since the
     /// node started.
     pub module_text: String,
@@ -53,12 +53,12 @@ pub struct ComputeHandle {
 
 /// The outcomes of the function calls that finished in one loop iteration, each with the worker that asked
 /// and the number of its request.
-pub type FinishedCalls = Vec<(WorkerIndex, u64, Outcome)>;
+pub type FinishedCalls = Vec<(WorkerIndex, u64, HelperOutcome)>;
 
 /// An output for the member thread.
 pub enum ComputeReport {
     /// Messages for the member thread to send, each to one board, or to all if the board is `None`.
-    Send(Vec<(Option<BoardId>, Message)>),
+    Send(Vec<(Option<BoardId>, SchedulerMessage)>),
     Load(ComputeInfo),
 }
 
@@ -66,20 +66,20 @@ impl ComputeHandle {
     /// Starts the compute thread. Returns `None` with `--compute leader`, where the leader's workers invoke
     /// all functions themselves. `board` is `None` without peers.
     pub fn spawn(
-        options: &Options,
+        options: &ComputeOptions,
         board: Option<BoardId>,
         invocation_max: Duration,
         answer: impl Fn(FinishedCalls) + Send + 'static,
         report: impl Fn(ComputeReport) + Send + 'static,
     ) -> io::Result<Option<Self>> {
-        if options.mode == Mode::Leader {
+        if options.mode == ComputeMode::Leader {
             return Ok(None);
         }
 
         // The count respects a container's CPU limit.
         let cores = fogfun_process::cores::count();
         let cores = u16::try_from(cores).unwrap_or(u16::MAX).min(CORES_MAX);
-        let settings = Settings {
+        let settings = SchedulerSettings {
             board: board.unwrap_or(BoardId(0)),
             module: if board.is_some() { fingerprint(&options.module_text)? } else { 0 },
             cores,
@@ -91,7 +91,7 @@ impl ComputeHandle {
         let handle = Self::default();
         let poll_waker = PollWaker::new()?;
         let module_text = options.module_text.clone();
-        let thread = Thread {
+        let thread = SchedulerThread {
             scheduler: Scheduler::new(now(), settings),
             handle: handle.clone(),
             poll_waker,
@@ -134,20 +134,20 @@ fn fingerprint(module_text: &str) -> io::Result<u64> {
     files::hash(Path::new("/proc/self/exe"), xxhash_rust::xxh3::xxh3_64(module_text.as_bytes()))
 }
 
-struct Thread {
+struct SchedulerThread {
     scheduler: Scheduler,
     handle: ComputeHandle,
     poll_waker: Arc<PollWaker>,
     /// The helper processes, by index. An entry is `None` until a request for that helper starts its process.
-    helpers: Vec<Option<Process>>,
+    helpers: Vec<Option<HelperProcess>>,
     module_text: String,
     answers: FinishedCalls,
-    messages: Vec<(Option<BoardId>, Message)>,
+    messages: Vec<(Option<BoardId>, SchedulerMessage)>,
     answer: Box<dyn Fn(FinishedCalls) + Send>,
     report: Box<dyn Fn(ComputeReport) + Send>,
 }
 
-impl Thread {
+impl SchedulerThread {
     fn run(mut self) {
         let _guard = AbortOnPanic;
         let waker = Waker::from(Arc::clone(&self.poll_waker));
@@ -203,7 +203,7 @@ impl Thread {
         match process.exchange() {
             Ok(None) => {}
             Ok(Some(response)) => {
-                let outcome = Outcome::Returned(response);
+                let outcome = HelperOutcome::Returned(response);
                 self.scheduler.handle_input(now(), ComputeInput::Finished { helper, outcome });
             }
             Err(_) => self.end(helper, None),
@@ -219,7 +219,7 @@ impl Thread {
         let input = match (process.is_busy, process.has_started) {
             (false, _) => return,
             (true, false) => ComputeInput::NotStarted { helper, why },
-            (true, true) => ComputeInput::Finished { helper, outcome: Outcome::Ended(why) },
+            (true, true) => ComputeInput::Finished { helper, outcome: HelperOutcome::Ended(why) },
         };
         self.scheduler.handle_input(now(), input);
     }
@@ -243,7 +243,7 @@ impl Thread {
     }
 
     fn start(&mut self, helper: usize, request: &[u8]) {
-        match self.helpers[helper].take().map_or_else(|| Process::spawn(&self.module_text), Ok) {
+        match self.helpers[helper].take().map_or_else(|| HelperProcess::spawn(&self.module_text), Ok) {
             Ok(process) => self.helpers[helper].insert(process).send(request),
             Err(error) => {
                 self.scheduler

@@ -10,7 +10,7 @@ use rustix::event::{PollFd, PollFlags};
 
 use super::helper::{FRAME_BYTES_MAX, HELPER_COMMAND, put_frame};
 
-pub(super) struct Process {
+pub(super) struct HelperProcess {
     child: Child,
     socket: UnixStream,
     outgoing: Vec<u8>,
@@ -22,7 +22,7 @@ pub(super) struct Process {
     pub(super) is_busy: bool,
 }
 
-impl Process {
+impl HelperProcess {
     pub(super) fn spawn(module_text: &str) -> io::Result<Self> {
         let (socket, of_helper) = UnixStream::pair()?;
         socket.set_nonblocking(true)?;

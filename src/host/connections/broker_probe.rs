@@ -15,7 +15,7 @@ use fogfun_mqtt::codec::{ConnAck, Connect, Filter, Packet, Publish, RetainHandli
 use fogfun_mqtt::config::{Qos, Role, SessionConfig};
 use smol::Timer;
 
-use crate::connections::mqtt_client::{Client, ClientError, Dialer};
+use crate::connections::mqtt_client::{BrokerClient, BrokerDialer, ClientError};
 
 /// How long to wait for the broker's `$SYS` topics. They are retained, so they arrive at once or not at all.
 const SYS_TIME_MAX: Duration = Duration::from_secs(2);
@@ -25,7 +25,7 @@ const DROPPED: &str = "$SYS/broker/publish/messages/dropped";
 const VERSION: &str = "$SYS/broker/version";
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Broker {
+pub struct BrokerFacts {
     /// The reply to CONNECT, which may be a refusal.
     pub ack: ConnAck,
     /// The broker's name and version, if `$SYS` has them.
@@ -37,20 +37,22 @@ pub struct Broker {
     pub keeps_qos_0: Option<bool>,
 }
 
-pub fn probe(session: &DeclaredSettings<SessionConfig>) -> Result<Broker, ClientError> {
+pub fn probe(session: &DeclaredSettings<SessionConfig>) -> Result<BrokerFacts, ClientError> {
     smol::block_on(examine(session)).or_else(|error| match error {
-        ClientError::Refused(_, ack) => Ok(Broker { ack, version: None, dropped: None, keeps_qos_0: None }),
+        ClientError::Refused(_, ack) => {
+            Ok(BrokerFacts { ack, version: None, dropped: None, keeps_qos_0: None })
+        }
         error => Err(error),
     })
 }
 
-async fn examine(session: &DeclaredSettings<SessionConfig>) -> Result<Broker, ClientError> {
-    let dialer = Dialer::of(session);
+async fn examine(session: &DeclaredSettings<SessionConfig>) -> Result<BrokerFacts, ClientError> {
+    let dialer = BrokerDialer::of(session);
     let name = format!("doctor-{:08x}", fastrand::u32(..));
     let (mut client, ack) = dialer.connect(connect(session, &name)).await?;
     if ack.session_present {
         client.disconnect().await;
-        return Ok(Broker { ack, version: None, dropped: None, keeps_qos_0: None });
+        return Ok(BrokerFacts { ack, version: None, dropped: None, keeps_qos_0: None });
     }
     let (version, dropped) = read_sys(&mut client).await.unwrap_or_default();
     client.disconnect().await;
@@ -59,14 +61,14 @@ async fn examine(session: &DeclaredSettings<SessionConfig>) -> Result<Broker, Cl
         Role::Egress(_) => None,
     };
     dialer.end_session(connect(session, &name)).await?;
-    Ok(Broker { ack, version, dropped, keeps_qos_0 })
+    Ok(BrokerFacts { ack, version, dropped, keeps_qos_0 })
 }
 
 fn connect(session: &SessionConfig, name: &str) -> Connect {
     Connect::of_session(session, format!("{}-{name}", session.client_id_of(u64::from(std::process::id()))))
 }
 
-async fn read_sys(client: &mut Client) -> Result<(Option<String>, Option<u64>), ClientError> {
+async fn read_sys(client: &mut BrokerClient) -> Result<(Option<String>, Option<u64>), ClientError> {
     let filter = |name: &str| Filter {
         filter: name.to_owned(),
         qos: Qos::AtMostOnce,
@@ -108,7 +110,7 @@ async fn keeps_qos_0(
     session: &DeclaredSettings<SessionConfig>,
     name: &str,
 ) -> Result<Option<bool>, ClientError> {
-    let dialer = Dialer::of(session);
+    let dialer = BrokerDialer::of(session);
     let topic = format!("$fogfun/doctor/{}", std::process::id());
     let resume = connect(session, name).resuming(SESSION_TIME_MAX);
     let (mut away, _) = dialer.connect(resume.clone()).await?;

@@ -16,7 +16,7 @@ use fogfun_process::spawn_thread;
 use smol::Timer;
 use smol::channel::{Receiver, Sender, TryRecvError};
 
-use super::mqtt_client::{ClientError, Dialer};
+use super::mqtt_client::{BrokerDialer, ClientError};
 
 /// Connects with each of the cluster's client ids, on one thread per id. After this is dropped, the threads
 /// stop reconnecting.
@@ -94,7 +94,7 @@ async fn is_taken_back(
     until: Instant,
 ) -> Result<bool, ClientError> {
     let connect = Connect::of_session(session, client_id.to_owned());
-    let client = match Dialer::of(session).take_over(connect).await {
+    let client = match BrokerDialer::of(session).take_over(connect).await {
         Ok(Some(client)) => client,
         Ok(None) => return Ok(false),
         Err(ClientError::Refused(_, ack)) if may_be_in_use(ack.reason) => return Ok(true),

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fogfun_core::remote::url::Server;
+use fogfun_core::remote::url::ServerAddress;
 use fogfun_process::{last_addresses, open_files};
 use rustix::net::sockopt;
 use rustls::ClientConfig;
@@ -21,16 +21,16 @@ use super::tls;
 
 /// Connects to `server` within `time_max`, with TLS if `tls` yields a configuration.
 pub(crate) async fn open(
-    server: &Server,
+    server: &ServerAddress,
     tls: impl Future<Output = io::Result<Option<Arc<ClientConfig>>>>,
     time_max: Duration,
 ) -> io::Result<Stream> {
     let opened = async {
         let config = tls.await?;
         let (socket, host) = match server {
-            Server::Tcp { host, port } => (tcp(host, *port, time_max).await?, host.as_str()),
-            Server::Unix { path } => (unix(path).await?, "localhost"),
-            Server::Program(_) => unreachable!("the caller connects to programs itself"),
+            ServerAddress::Tcp { host, port } => (tcp(host, *port, time_max).await?, host.as_str()),
+            ServerAddress::Unix { path } => (unix(path).await?, "localhost"),
+            ServerAddress::Program(_) => unreachable!("the caller connects to programs itself"),
         };
         let Some(config) = config else { return Ok(Stream::plain(socket)) };
         let secured = Stream::secured(socket, tls::connection(config, host)?).await;

@@ -1,7 +1,7 @@
 //! The driver trait: the code on thread 0 that owns the sockets of one kind of ingress or egress.
 //!
 //! A driver and its [connectors](fogfun_core::connector) exchange parcels (in-memory values of any type). The
-//! driver pushes [`Event::Parcel`] into the inbox, or returns a parcel from [`ConnectorDriver::receive`]. It
+//! driver pushes [`ShellEvent::Parcel`] into the inbox, or returns a parcel from [`ConnectorDriver::receive`]. It
 //! gets those that a connector passes to
 //! [`send_after_commit`](fogfun_core::connector::WorkerApi::send_after_commit) or
 //! [`send_now`](fogfun_core::connector::WorkerApi::send_now).
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::Context;
 
 use fogfun_core::admin::status::HostStatus;
-use fogfun_core::connector::io::DriverParcel;
+use fogfun_core::connector::io::DriverMessage;
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::value::TypedValue;
 use fogfun_module::Application;
@@ -21,7 +21,7 @@ use fogfun_worker::io::ConnectorIndex;
 use smol::LocalExecutor;
 
 use super::reactor::Reactor;
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 /// What a driver is created with.
 pub struct DriverStart<'a> {
@@ -32,7 +32,7 @@ pub struct DriverStart<'a> {
     pub boot: u64,
     /// Runs the driver's tasks.
     pub executor: &'a Rc<LocalExecutor<'static>>,
-    pub inbox: &'a Arc<Inbox<Event>>,
+    pub inbox: &'a Arc<Inbox<ShellEvent>>,
     /// The HTTP ports that this board already opened while it was a follower, each with its address from the
     /// module.
     pub http_ports: &'a [(SocketAddr, TcpListener)],
@@ -47,7 +47,7 @@ pub trait ConnectorDriver {
 
     /// Handles a parcel (a value that a connector sends to its driver) from `connector`. Each driver sees all
     /// parcels, and ignores those of other types than its own.
-    fn handle_parcel(&mut self, connector: ConnectorIndex, parcel: &DriverParcel);
+    fn handle_parcel(&mut self, connector: ConnectorIndex, parcel: &DriverMessage);
 
     /// Handles a function's committed reply to the client that waits under the id `waiter`.
     fn handle_reply(&mut self, waiter: &str, value: &TypedValue) {}
@@ -60,7 +60,7 @@ pub trait ConnectorDriver {
 
     /// Reads the sockets, once per iteration of the event loop. Returns what was read as a parcel for a
     /// connector on worker 0.
-    fn receive(&mut self) -> Option<(ConnectorIndex, DriverParcel)> {
+    fn receive(&mut self) -> Option<(ConnectorIndex, DriverMessage)> {
         None
     }
 
@@ -71,7 +71,7 @@ pub trait ConnectorDriver {
     /// afterwards.
     fn handle_stop(&mut self) {}
 
-    /// Whether a stopping node must still wait for the driver. [`Event::Served`] signals a change.
+    /// Whether a stopping node must still wait for the driver. [`ShellEvent::Served`] signals a change.
     fn delays_stop(&self) -> bool {
         false
     }

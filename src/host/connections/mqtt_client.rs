@@ -1,6 +1,6 @@
 //! The MQTT client for everything but records: metrics, `doctor`, `dev`, probes, and ending former sessions.
 //!
-//! A `Client` is one connection after its CONNACK. Unlike a [session](fogfun_mqtt::client::session) it stores
+//! A `BrokerClient` is one connection after its CONNACK. Unlike a [session](fogfun_mqtt::client::session) it stores
 //! nothing, acknowledges nothing by itself, and leaves reconnecting to its caller.
 //!
 //! Invariants:
@@ -19,7 +19,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use fogfun_module::DeclaredSettings;
 use fogfun_mqtt::client::reason::{describe_connack, describe_reason};
 use fogfun_mqtt::codec::{self, CodecError, ConnAck, Connect, Packet, Will};
-use fogfun_mqtt::config::{Broker, Protocol, SessionConfig};
+use fogfun_mqtt::config::{BrokerConfig, Protocol, SessionConfig};
 use fogfun_mqtt::listener::ListenerConfig;
 
 use super::dial::ConnectError;
@@ -89,13 +89,13 @@ pub fn as_client_of(
 
 /// How to reach a broker.
 #[derive(Clone, Copy)]
-pub struct Dialer<'a> {
-    pub(crate) broker: &'a Broker,
+pub struct BrokerDialer<'a> {
+    pub(crate) broker: &'a BrokerConfig,
     pub(crate) password_file: Option<&'a Path>,
     pub(crate) answer_time_max: Duration,
 }
 
-impl<'a> Dialer<'a> {
+impl<'a> BrokerDialer<'a> {
     pub fn of(session: &'a DeclaredSettings<SessionConfig>) -> Self {
         Self {
             broker: &session.broker,
@@ -104,7 +104,7 @@ impl<'a> Dialer<'a> {
         }
     }
 
-    pub async fn connect(self, connect: Connect) -> Result<(Client, ConnAck), ClientError> {
+    pub async fn connect(self, connect: Connect) -> Result<(BrokerClient, ConnAck), ClientError> {
         self.connect_with_will(connect, None).await
     }
 
@@ -113,14 +113,14 @@ impl<'a> Dialer<'a> {
         self,
         connect: Connect,
         will: Option<Will<'_>>,
-    ) -> Result<(Client, ConnAck), ClientError> {
+    ) -> Result<(BrokerClient, ConnAck), ClientError> {
         let stream = open(self.broker).await?;
         let connect =
             connect.with_password(read_password(self.password_file.map(Path::to_owned)).await.as_ref());
         let mut bytes = BytesMut::new();
         codec::write_connect(&connect, will, &mut bytes);
 
-        let mut client = Client {
+        let mut client = BrokerClient {
             stream,
             protocol: connect.protocol,
             packet_bytes_max: connect.packet_bytes_max.unwrap_or(PACKET_BYTES_MAX),
@@ -152,7 +152,7 @@ impl<'a> Dialer<'a> {
     /// Resumes the broker's session for the client id of `connect`. If there is none, returns `None` and
     /// removes the empty session that the login has created, because a node would later mistake it for its
     /// real session.
-    pub(crate) async fn take_over(self, connect: Connect) -> Result<Option<Client>, ClientError> {
+    pub(crate) async fn take_over(self, connect: Connect) -> Result<Option<BrokerClient>, ClientError> {
         let (client, ack) = self.connect(connect.clone()).await?;
         if ack.session_present {
             return Ok(Some(client));
@@ -169,7 +169,7 @@ impl<'a> Dialer<'a> {
 }
 
 /// A connection to a broker. Dropping it closes the socket without DISCONNECT, which triggers the will.
-pub struct Client {
+pub struct BrokerClient {
     stream: Stream,
     protocol: Protocol,
     packet_bytes_max: u32,
@@ -185,7 +185,7 @@ pub struct Client {
     skipping: usize,
 }
 
-impl Client {
+impl BrokerClient {
     /// Returns once the socket has accepted all of `packets`.
     pub async fn send(&mut self, packets: &[Packet]) -> Result<(), ClientError> {
         let mut bytes = BytesMut::new();

@@ -1,8 +1,8 @@
 //! The connections to brokers: one socket for each connection that a connector asks for.
 //!
 //! A task per connection opens the socket (TCP, then TLS). The shell itself waits for input
-//! ([`Network::poll_readable`]), reads it ([`Network::receive`]) and passes it to the connector. Writes are
-//! collected during the shell's turn, and [`Network::flush`] writes them together; the task writes whatever
+//! ([`BrokerConnections::poll_readable`]), reads it ([`BrokerConnections::receive`]) and passes it to the connector. Writes are
+//! collected during the shell's turn, and [`BrokerConnections::flush`] writes them together; the task writes whatever
 //! would block. Each `Connect` is answered by at most one `Connected` and exactly one `Disconnected`.
 //!
 //! Bounds: reading pauses while the connector's worker has `RECEIVED_BYTES_UNDER_WAY_MAX` unprocessed bytes.
@@ -27,20 +27,20 @@ use smol::{LocalExecutor, Task};
 use self::connection::{Connection, READ_BYTES};
 pub(crate) use self::connection::{open, open_peer, peer_of_session, read_password};
 use super::reactor::Reactor;
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 /// The most bytes that may wait for a broker to read them. Beyond that, the connection is closed and counted.
 /// It holds the largest record of any board.
 pub const OUTGOING_BYTES_MAX: usize = SizeLimits::HIGHEST.value_bytes + 1024 * 1024;
 
-pub struct Network {
+pub struct BrokerConnections {
     /// Each MQTT session's broker.
     brokers: Vec<Peer>,
     executor: Rc<LocalExecutor<'static>>,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
     /// The shared read buffer. It holds no data between calls.
     buffer: Vec<u8>,
-    entries: BTreeMap<(ConnectorIndex, ConnectionNumber), Entry>,
+    entries: BTreeMap<(ConnectorIndex, ConnectionNumber), ConnectionEntry>,
     /// The connections that have input, which [`receive`](Self::receive) reads next.
     readable: VecDeque<(ConnectorIndex, ConnectionNumber)>,
     /// The connections for which [`flush`](Self::flush) must write queued bytes, or send a TCP ACK for
@@ -50,14 +50,18 @@ pub struct Network {
     pub closed_for_not_reading: u64,
 }
 
-struct Entry {
+struct ConnectionEntry {
     connection: Rc<Connection>,
     /// Dropping it ends the task.
     _task: Task<()>,
 }
 
-impl Network {
-    pub fn new(brokers: Vec<Peer>, executor: Rc<LocalExecutor<'static>>, inbox: Arc<Inbox<Event>>) -> Self {
+impl BrokerConnections {
+    pub fn new(
+        brokers: Vec<Peer>,
+        executor: Rc<LocalExecutor<'static>>,
+        inbox: Arc<Inbox<ShellEvent>>,
+    ) -> Self {
         Self {
             brokers,
             executor,
@@ -80,10 +84,10 @@ impl Network {
     pub fn open(&mut self, connector: ConnectorIndex, number: ConnectionNumber, peer: Peer) {
         let connection = Rc::new(Connection::default());
         let inbox = Arc::clone(&self.inbox);
-        let post = move |input| inbox.push(Event::Network { connector, input });
+        let post = move |input| inbox.push(ShellEvent::Network { connector, input });
         let drive = connection::drive(Rc::clone(&connection), peer, number, post);
         let task = self.executor.spawn(drive);
-        self.entries.insert((connector, number), Entry { connection, _task: task });
+        self.entries.insert((connector, number), ConnectionEntry { connection, _task: task });
     }
 
     /// Returns whether a connection has input. If not, input wakes the caller: through `reactor`, or else
@@ -101,7 +105,7 @@ impl Network {
     pub fn receive(&mut self) -> Option<(ConnectorIndex, ConnectionNumber, Bytes)> {
         loop {
             let name = self.readable.pop_front()?;
-            let Some(Entry { connection, .. }) = self.entries.get(&name) else { continue };
+            let Some(ConnectionEntry { connection, .. }) = self.entries.get(&name) else { continue };
             let Some(bytes) = connection.receive(&mut self.buffer) else { continue };
             if connection.touch() {
                 self.touched.push(name);

@@ -17,19 +17,19 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::status::FormerSessionStatus;
 use fogfun_core::backoff::Backoff;
 use fogfun_core::limits::Limit;
-use fogfun_engine::Delivery;
+use fogfun_engine::RoutedInput;
 use fogfun_module::{Application, Specification};
 use fogfun_mqtt::client::former_session::SessionToDiscard;
-use fogfun_mqtt::config::Broker;
+use fogfun_mqtt::config::BrokerConfig;
 use fogfun_mqtt::listener::ListenerConfig;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::{SessionCleanupRequest, WorkerIndex, WorkerInput};
 use smol::{LocalExecutor, Task, Timer};
 
 use super::dial;
-use super::listener::relay::Relay;
-use super::mqtt_client::{ClientError, Dialer};
-use crate::event::Event;
+use super::listener::relay::RelayState;
+use super::mqtt_client::{BrokerDialer, ClientError};
+use crate::event::ShellEvent;
 
 /// The environment variable that names a host whose broker was removed, so that the node does not try to
 /// delete its sessions there. `fogfun deploy` sets it when it removes Mosquitto from a stack.
@@ -48,7 +48,7 @@ const TIME_MAX: Limit<Duration> =
     Limit { real: Duration::from_secs(24 * 3_600), tiny: Duration::from_secs(1) };
 
 #[derive(Debug, PartialEq)]
-enum Outcome {
+enum CleanupOutcome {
     Ended,
     /// The session is not deleted, because the module still uses the same broker and client id under another
     /// address.
@@ -62,7 +62,7 @@ enum Outcome {
 #[derive(Default)]
 pub(crate) struct SessionCleanup {
     /// Knows the other boards' addresses, in a cluster.
-    relay: Option<Arc<Relay>>,
+    relay: Option<Arc<RelayState>>,
     /// For each session that could not be deleted yet, by its name and broker: why the last attempt failed.
     failing: Rc<RefCell<BTreeMap<(String, String), String>>>,
     /// Owned here so that the tasks end with the node. In a cluster the executor outlives the node.
@@ -70,7 +70,7 @@ pub(crate) struct SessionCleanup {
 }
 
 impl SessionCleanup {
-    pub(crate) fn new(relay: Option<Arc<Relay>>) -> Self {
+    pub(crate) fn new(relay: Option<Arc<RelayState>>) -> Self {
         Self { relay, ..Self::default() }
     }
 
@@ -81,7 +81,7 @@ impl SessionCleanup {
         leaving: Box<SessionCleanupRequest>,
         module: &Arc<Application>,
         executor: &Rc<LocalExecutor<'static>>,
-        inbox: &Arc<Inbox<Event>>,
+        inbox: &Arc<Inbox<ShellEvent>>,
     ) {
         let failing = Rc::clone(&self.failing);
         let module = Arc::clone(module);
@@ -99,27 +99,27 @@ impl SessionCleanup {
                 let name = &former.name;
                 let broker = former.broker.place();
                 match outcome {
-                    Outcome::Ended => log::info!(
+                    CleanupOutcome::Ended => log::info!(
                         "`{name}` no longer uses the broker {broker}, so the node \
                          deleted its MQTT session there, with any queued records. Only a FogFun hub that \
                          declares the session keeps it"
                     ),
-                    Outcome::InUse => {
+                    CleanupOutcome::InUse => {
                         log::info!("keeping the MQTT session of `{name}` at {broker}: it is still in use")
                     }
-                    Outcome::Replaced => {}
-                    Outcome::GivenUp => {
+                    CleanupOutcome::Replaced => {}
+                    CleanupOutcome::GivenUp => {
                         let text = format!(
                             "{broker} still has the MQTT session of `{name}`, which no longer uses that \
                              broker; the node tries again to delete the session at its next start"
                         );
-                        inbox.push(Event::Alarm { kind: AlarmKind::SessionNotEnded, text: text.into() });
+                        inbox.push(ShellEvent::Alarm { kind: AlarmKind::SessionNotEnded, text: text.into() });
                         return;
                     }
                 }
             }
 
-            inbox.push(Event::Deliver(Delivery::Worker(worker, WorkerInput::Left(leaving))));
+            inbox.push(ShellEvent::Deliver(RoutedInput::Worker(worker, WorkerInput::Left(leaving))));
         };
         self.tasks.push(executor.spawn(task));
     }
@@ -135,17 +135,17 @@ impl SessionCleanup {
 async fn end(
     former: &SessionToDiscard,
     module: &Specification,
-    relay: Option<&Relay>,
+    relay: Option<&RelayState>,
     mut on_error: impl FnMut(ClientError),
-) -> Outcome {
+) -> CleanupOutcome {
     if std::env::var(REMOVED_BROKER).is_ok_and(|host| host == former.broker.host) {
-        return Outcome::Replaced;
+        return CleanupOutcome::Replaced;
     }
     // Log in with the password file of the module's first current session at the same broker, if there is
     // one.
     let neighbour = module.at_brokers.iter().find(|session| session.broker.place() == former.broker.place());
     let password_file = neighbour.and_then(|session| session.password_file());
-    let dialer = Dialer { broker: &former.broker, password_file, answer_time_max: ANSWER_TIME_MAX };
+    let dialer = BrokerDialer { broker: &former.broker, password_file, answer_time_max: ANSWER_TIME_MAX };
     let begin = Instant::now();
     let mut failures = 0;
     if former.is_shared {
@@ -157,11 +157,11 @@ async fn end(
         if let Some(listener) = &module.listener
             && is_listener(&former.broker, listener, relay).await
         {
-            return Outcome::Replaced;
+            return CleanupOutcome::Replaced;
         }
         match attempt(former, dialer).await {
             Ok(outcome) => return outcome,
-            Err(_) if begin.elapsed() >= TIME_MAX.get() => return Outcome::GivenUp,
+            Err(_) if begin.elapsed() >= TIME_MAX.get() => return CleanupOutcome::GivenUp,
             Err(error) => on_error(error),
         }
         failures += 1;
@@ -171,7 +171,7 @@ async fn end(
 
 /// Whether the broker's address now leads to FogFun's MQTT listener, on this board or a connected cluster
 /// peer.
-async fn is_listener(broker: &Broker, listener: &ListenerConfig, relay: Option<&Relay>) -> bool {
+async fn is_listener(broker: &BrokerConfig, listener: &ListenerConfig, relay: Option<&RelayState>) -> bool {
     if broker.port != listener.port {
         return false;
     }
@@ -197,13 +197,13 @@ fn is_of_this_board(at: SocketAddr) -> bool {
     source.is_ok_and(|source| source.ip() == at.ip())
 }
 
-async fn attempt(former: &SessionToDiscard, dialer: Dialer<'_>) -> Result<Outcome, ClientError> {
+async fn attempt(former: &SessionToDiscard, dialer: BrokerDialer<'_>) -> Result<CleanupOutcome, ClientError> {
     if former.is_shared
         && dialer.connect(former.connect()).await?.0.wait_for_takeover(TAKEN_BACK_WITHIN.get()).await
     {
-        return Ok(Outcome::InUse);
+        return Ok(CleanupOutcome::InUse);
     }
-    dialer.end_session(former.connect()).await.map(|()| Outcome::Ended)
+    dialer.end_session(former.connect()).await.map(|()| CleanupOutcome::Ended)
 }
 
 #[cfg(test)]
@@ -231,7 +231,7 @@ mod tests {
             assert_eq!((&*connect.client_id, connect.login), ("old", Some(("me".into(), "new".into()))));
             assert_eq!(
                 (connect.clean_start, connect.session_expiry_seconds, outcome),
-                (true, 0, Outcome::Ended)
+                (true, 0, CleanupOutcome::Ended)
             );
         }
     }
@@ -248,7 +248,7 @@ mod tests {
             }
         };
         let outcome = run(or(broker, end(&former(&mock), &mock.module(&["me"]), None, |_| failures += 1)));
-        assert_eq!(outcome, Outcome::GivenUp);
+        assert_eq!(outcome, CleanupOutcome::GivenUp);
         assert!(failures <= 10 && begin.elapsed() >= TIME_MAX.get(), "{failures}");
     }
 
@@ -260,13 +260,13 @@ mod tests {
         // The connection closes at once: the session's owner takes the client id back.
         let (connect, outcome) =
             run(zip(async { mock.answer(RESUMED).await.1 }, end(&former, &module, None, drop)));
-        assert_eq!((connect.clean_start, outcome), (false, Outcome::InUse));
+        assert_eq!((connect.clean_start, outcome), (false, CleanupOutcome::InUse));
     }
 
     #[test]
     fn the_listener_of_this_or_a_linked_board_is_no_former_broker() {
         let broker = MockBroker::new(Protocol::V5).broker.clone();
-        let relay = Relay::new(Arc::default());
+        let relay = RelayState::new(Arc::default());
         let is_at = |address: [u8; 4], port| {
             let listener =
                 ListenerConfig { address: Some(address.into()), port, ..ListenerConfig::default() };
@@ -290,6 +290,9 @@ mod tests {
         let module = mock.module(&["me"]);
         let broker = async { [mock.short_login(RESUMED).await, mock.short_login(ACCEPTED).await] };
         let (connects, outcome) = run(zip(broker, end(&former, &module, None, drop)));
-        assert_eq!((connects.map(|connect| connect.clean_start), outcome), ([false, true], Outcome::Ended));
+        assert_eq!(
+            (connects.map(|connect| connect.clean_start), outcome),
+            ([false, true], CleanupOutcome::Ended)
+        );
     }
 }

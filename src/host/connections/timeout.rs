@@ -22,9 +22,9 @@ pub async fn timeout<T>(time_max: Duration, future: impl Future<Output = T>) -> 
 /// A timer in smol's reactor, with its deadline. If a later deadline is wanted, the timer is not reset and
 /// fires early, because resetting it costs more than a spurious wake-up.
 #[derive(Default)]
-pub(crate) struct KeptTimer(Option<(Instant, Timer)>);
+pub(crate) struct ReusedTimer(Option<(Instant, Timer)>);
 
-impl KeptTimer {
+impl ReusedTimer {
     pub(crate) fn poll(&mut self, context: &mut Context<'_>, now: Instant, due: Instant) -> Poll<()> {
         self.0.take_if(|(at, _)| *at <= now || due < *at);
         let (_, timer) = self.0.get_or_insert_with(|| (due, Timer::after(between(now, due))));

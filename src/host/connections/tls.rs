@@ -17,7 +17,7 @@ use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
 use rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection, RootCertStore};
 
-use self::verifier::{Verifier, is_of_authority};
+use self::verifier::{CertificateVerifier, is_of_authority};
 
 pub mod expiry;
 mod verifier;
@@ -172,7 +172,7 @@ fn encrypted_part(pem: &str) -> Option<&str> {
     rest.split_once("-----END").map(|(part, _)| part)
 }
 
-fn verifier(files: &TlsFiles) -> Result<Verifier, TlsError> {
+fn verifier(files: &TlsFiles) -> Result<CertificateVerifier, TlsError> {
     let mut roots = RootCertStore::empty();
     let named = files.ca.as_deref().map(certificates).transpose()?.unwrap_or_default();
     for certificate in &named {
@@ -185,7 +185,7 @@ fn verifier(files: &TlsFiles) -> Result<Verifier, TlsError> {
     if roots.is_empty() {
         return Err(TlsError::NoRoots);
     }
-    Ok(Verifier { roots, named, algorithms: provider().signature_verification_algorithms })
+    Ok(CertificateVerifier { roots, named, algorithms: provider().signature_verification_algorithms })
 }
 
 pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {

@@ -6,11 +6,11 @@ use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 
 use bytes::{Buf, Bytes};
-use fogfun_mqtt::web_socket::{CloseReason, Decoder, Opcode, Side, frame};
+use fogfun_mqtt::web_socket::{CloseReason, FrameDecoder, Opcode, Side, frame};
 use ring::rand::{SecureRandom, SystemRandom};
 
 pub(super) struct WebSocket {
-    decoder: Decoder,
+    decoder: FrameDecoder,
     /// The part of the current frame that is not written to the socket yet.
     unwritten: VecDeque<Bytes>,
 }
@@ -21,7 +21,7 @@ type WriteFn<'a> = &'a dyn Fn(&mut VecDeque<Bytes>) -> io::Result<bool>;
 impl WebSocket {
     /// `behind_answer` holds the bytes that arrived directly after the response to the upgrade request.
     pub(super) fn new(behind_answer: &mut [u8]) -> io::Result<Self> {
-        let mut decoder = Decoder::new(Side::Server);
+        let mut decoder = FrameDecoder::new(Side::Server);
         if decoder.decode(behind_answer) > 0 {
             return Err(invalid("a packet before it had received CONNECT"));
         }

@@ -9,7 +9,7 @@
 //! | an HTTP egress | the egress, whose server prints each request instead of performing it |
 //! | a listener, metrics, a gateway to Flink | nothing |
 //!
-//! Apart from MQTT, each connector chooses its own [`StandIn`], which replaces it in a dry run.
+//! Apart from MQTT, each connector chooses its own [`DryRunSubstitute`], which replaces it in a dry run.
 //!
 //! Invariant: no part that could publish a record, store a session or report an offset is opened.
 
@@ -20,14 +20,14 @@ use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 
-use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
-use fogfun_core::connector::{ConnectorConfig, StandIn};
+use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
+use fogfun_core::connector::{ConnectorConfig, DryRunSubstitute};
 use fogfun_core::value::TypeName;
 use fogfun_module::Application;
 use fogfun_process::logger::printable;
-use fogfun_process::{NoThread, spawn_thread};
+use fogfun_process::{SpawnError, spawn_thread};
 
-use self::stand_in::{Line, StandInConfig};
+use self::stand_in::{PrintedLine, StandInConfig};
 pub use self::stand_in::{shown_topic, typed_record};
 use self::subscriber::Subscriber;
 use crate::connections::driver::{ConnectorDriver, DriverStart};
@@ -51,9 +51,9 @@ pub fn prepare(application: &mut Application) -> Result<(), NoFreePort> {
 fn replace_other(config: &Arc<dyn ConnectorConfig>) -> Result<Arc<dyn ConnectorConfig>, NoFreePort> {
     let free_port = config.http_port().map(|_| free_port(config.name())).transpose()?;
     Ok(match config.stand_in(free_port) {
-        StandIn::Same => Arc::clone(config),
-        StandIn::Other(other) => other,
-        StandIn::Printer => Arc::new(StandInConfig::Printer(Arc::clone(config))),
+        DryRunSubstitute::Same => Arc::clone(config),
+        DryRunSubstitute::Other(other) => other,
+        DryRunSubstitute::Printer => Arc::new(StandInConfig::Printer(Arc::clone(config))),
     })
 }
 
@@ -86,13 +86,13 @@ impl ConnectorDriver for DryRunDriver {
     fn start(&mut self) -> Result<(), String> {
         for subscriber in self.subscribers.drain(..) {
             spawn_thread("subscriber", move || subscriber.run())
-                .map_err(|error| NoThread(error).to_string())?;
+                .map_err(|error| SpawnError(error).to_string())?;
         }
         Ok(())
     }
 
-    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &DriverParcel) {
-        if let Some(Line(line)) = parcel.get() {
+    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &DriverMessage) {
+        if let Some(PrintedLine(line)) = parcel.get() {
             print(line);
         }
     }
@@ -112,7 +112,7 @@ pub struct NoFreePort {
 
 #[cfg(test)]
 mod tests {
-    use fogfun_kafka::config::{KafkaConfig, LATEST, Role, Start};
+    use fogfun_kafka::config::{KafkaConfig, LATEST, Role, StartPosition};
     use fogfun_module::{Module, Specification};
 
     use super::*;
@@ -138,6 +138,6 @@ spec: {id: a/out, address: '127.0.0.1:1'}";
         let [(_, only)] = &application.of_kind::<KafkaConfig>()[..] else { panic!("there is a producer") };
         let Role::Ingress(ingress) = &only.role else { panic!("there is no consumer") };
         assert_eq!(ingress.group, None);
-        assert_eq!(ingress.start, Start::Time(LATEST));
+        assert_eq!(ingress.start, StartPosition::Time(LATEST));
     }
 }

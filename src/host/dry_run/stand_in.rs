@@ -9,7 +9,7 @@ use std::sync::Arc;
 use embassy_time::Instant;
 use fogfun_core::admin::objects::ANNOUNCE_TYPENAME;
 use fogfun_core::admin::{AlarmKind, ConnectorStatus};
-use fogfun_core::connector::io::{ConnectorInput, DriverParcel, IntakeState};
+use fogfun_core::connector::io::{ConnectorInput, DriverMessage, IntakeState};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, NOT_AN_EGRESS,
     OutgoingValue, SendError, WorkerApi,
@@ -34,7 +34,7 @@ pub(super) enum StandInConfig {
 /// The state of the MQTT client that receives real records for an ingress of a dry run. The client sends it
 /// to the ingress as a parcel; every other parcel from it is a [`Publish`].
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Connection {
+pub(super) enum SubscriberState {
     /// The first attempt to connect and subscribe is still in progress.
     Connecting,
     Subscribed,
@@ -43,7 +43,7 @@ pub(super) enum Connection {
 
 /// A line of text that a connector of a dry run sends to its driver to be printed.
 #[derive(Debug)]
-pub(super) struct Line(pub(super) String);
+pub(super) struct PrintedLine(pub(super) String);
 
 /// Encodes a record from a dry run's keyboard as a trigger name. The trigger carries it to the ingress.
 pub fn typed_record(topic: &str, payload: &str) -> String {
@@ -78,8 +78,13 @@ impl ConnectorConfig for StandInConfig {
     }
 
     fn open(self: Arc<Self>, _: Instant, _: ConnectorStart<'_>) -> Box<dyn Connector> {
-        let connection = (self.role() == ConnectorRole::Ingress).then_some(Connection::Connecting);
-        Box::new(StandIn { config: self, connection, intake: IntakeState::Open, held: VecDeque::new() })
+        let connection = (self.role() == ConnectorRole::Ingress).then_some(SubscriberState::Connecting);
+        Box::new(DryRunConnector {
+            config: self,
+            connection,
+            intake: IntakeState::Open,
+            held: VecDeque::new(),
+        })
     }
 
     fn targets(&self) -> Vec<ServedTypes> {
@@ -89,16 +94,16 @@ impl ConnectorConfig for StandInConfig {
     }
 }
 
-struct StandIn {
+struct DryRunConnector {
     config: Arc<StandInConfig>,
     /// The state of an ingress's connection to its broker. `None` for an egress.
-    connection: Option<Connection>,
+    connection: Option<SubscriberState>,
     intake: IntakeState,
     /// The received records that wait for the next flush, or until the worker accepts records again.
     held: VecDeque<Publish>,
 }
 
-impl Connector for StandIn {
+impl Connector for DryRunConnector {
     fn handle_input(&mut self, _: Instant, input: ConnectorInput) {
         match input {
             ConnectorInput::Intake(intake) => self.intake = intake,
@@ -112,7 +117,7 @@ impl Connector for StandIn {
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &DriverParcel, _: &mut dyn WorkerApi) {
+    fn handle_parcel(&mut self, parcel: &DriverMessage, _: &mut dyn WorkerApi) {
         if let Some(publish) = parcel.get::<Publish>() {
             self.held.push_back(publish.clone());
         } else if let Some(connection) = parcel.get() {
@@ -169,17 +174,17 @@ impl Connector for StandIn {
 
     fn condition(&self) -> ConnectorCondition {
         ConnectorCondition {
-            is_away: self.connection == Some(Connection::Failed),
+            is_away: self.connection == Some(SubscriberState::Failed),
             ..ConnectorCondition::default()
         }
     }
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
-        Some(ConnectorStatus { subscribing: self.connection == Some(Connection::Connecting), ..general })
+        Some(ConnectorStatus { subscribing: self.connection == Some(SubscriberState::Connecting), ..general })
     }
 }
 
-impl StandIn {
+impl DryRunConnector {
     fn accept(&self, publish: Publish, worker: &mut dyn WorkerApi) {
         let StandInConfig::Mqtt(session) = &*self.config else { return };
         let received = ReceivedPublish {
@@ -200,7 +205,7 @@ impl StandIn {
 
 fn show(label: &str, topic: &str, payload: &[u8], worker: &mut dyn WorkerApi) {
     let payload = String::from_utf8_lossy(payload).replace('\n', " ");
-    worker.send_now(DriverParcel::new(Line(format!("{label:<4} {topic} {payload}"))));
+    worker.send_now(DriverMessage::new(PrintedLine(format!("{label:<4} {topic} {payload}"))));
 }
 
 /// The most records that may wait while the worker accepts none (chosen: at most 20 MiB). Beyond that, the

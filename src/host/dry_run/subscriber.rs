@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
+use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::DeclaredSettings;
 use fogfun_mqtt::codec::{ConnAck, Connect, Filter, Packet, RetainHandling};
@@ -15,9 +15,9 @@ use fogfun_mqtt::config::{Qos, SessionConfig};
 use fogfun_mqtt::routes::{self, WidestFilter};
 use fogfun_process::inbox::Inbox;
 
-use super::stand_in::Connection;
-use crate::connections::mqtt_client::{ClientError, Dialer, REFUSED};
-use crate::event::Event;
+use super::stand_in::SubscriberState;
+use crate::connections::mqtt_client::{BrokerDialer, ClientError, REFUSED};
+use crate::event::ShellEvent;
 
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 /// The codes of CONNACK for "bad user name or password" and "not authorized", in MQTT 3.1.1 and 5.
@@ -26,7 +26,7 @@ const LOGIN_REFUSALS: [u8; 4] = [0x04, 0x05, 0x86, 0x87];
 pub(super) struct Subscriber {
     index: ConnectorIndex,
     session: DeclaredSettings<SessionConfig>,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
     has_subscribed: bool,
     /// The last failure that was logged since the last subscription.
     reported: Option<String>,
@@ -36,7 +36,7 @@ impl Subscriber {
     pub(super) fn new(
         index: ConnectorIndex,
         session: DeclaredSettings<SessionConfig>,
-        inbox: Arc<Inbox<Event>>,
+        inbox: Arc<Inbox<ShellEvent>>,
     ) -> Self {
         Self { index, session, inbox, has_subscribed: false, reported: None }
     }
@@ -56,7 +56,7 @@ impl Subscriber {
                 );
                 self.reported = Some(error);
             }
-            self.post(DriverParcel::new(Connection::Failed));
+            self.post(DriverMessage::new(SubscriberState::Failed));
             std::thread::sleep(RECONNECT_PAUSE);
         }
     }
@@ -64,7 +64,7 @@ impl Subscriber {
     async fn listen(&mut self, client_id: &str) -> Result<Infallible, ClientError> {
         let connect = Connect::of_session(&self.session, client_id.to_owned()).clean();
         let connect = Connect { packet_bytes_max: Some(self.session.packet_bytes_max), ..connect };
-        let (mut client, ack) = Dialer::of(&self.session).connect(connect).await?;
+        let (mut client, ack) = BrokerDialer::of(&self.session).connect(connect).await?;
 
         let session = self.session.clone();
         let filters = routes::filters(session.subscriptions());
@@ -84,7 +84,7 @@ impl Subscriber {
         loop {
             match client.receive().await? {
                 Packet::Publish(record) if takes_retained || !record.retain => {
-                    self.post(DriverParcel::new(record))
+                    self.post(DriverMessage::new(record))
                 }
                 Packet::SubAck { id, reasons } => {
                     let is_refused = reasons.iter().any(|reason| *reason >= REFUSED);
@@ -105,13 +105,13 @@ impl Subscriber {
     fn on_subscribed(&mut self) {
         self.has_subscribed = true;
         self.reported = None;
-        self.post(DriverParcel::new(Connection::Subscribed));
+        self.post(DriverMessage::new(SubscriberState::Subscribed));
     }
 
     /// Sends a parcel to the ingress. Blocks while the inbox is full, which bounds the records in memory.
-    fn post(&self, parcel: DriverParcel) {
+    fn post(&self, parcel: DriverMessage) {
         let group = KeyGroup::of(self.session.name.as_str());
-        self.inbox.push_waiting(Event::Parcel { connector: self.index, group, parcel });
+        self.inbox.push_waiting(ShellEvent::Parcel { connector: self.index, group, parcel });
     }
 }
 

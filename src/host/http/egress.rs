@@ -16,19 +16,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fogfun_core::connector::format::Format;
-use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
+use fogfun_core::connector::format::PayloadFormat;
+use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
 use fogfun_core::connector::probe::ProbeVerdict;
 use fogfun_core::limits::DELAY_MS_MAX;
-use fogfun_core::remote::call::{CallFailure, Failure};
-use fogfun_core::remote::config::Transport;
+use fogfun_core::remote::call::{AttemptFailure, CallFailure};
+use fogfun_core::remote::config::TransportSettings;
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::question::BODY_BYTES_MAX;
 use fogfun_disk::files::read_small;
 use fogfun_http::egress::{
-    AbortRequest, BodyFormat, EgressConfig, FailureCause, FilledRequest, OWN_HEADERS, Outcome,
-    REPLY_BYTES_MAX, Reply, Request, RequestReport, SecretMask,
+    AbortRequest, BodyFormat, EgressConfig, FailureCause, FilledRequest, OWN_HEADERS, OutgoingRequest,
+    REPLY_BYTES_MAX, Reply, RequestOutcome, RequestReport, SecretMask,
 };
 use fogfun_module::Specification;
 use fogfun_process::clock::wall_ms;
@@ -40,15 +40,15 @@ use super::client::{ConnectionSettings, HttpClient, WholeBody};
 use crate::connections::driver::{ConnectorDriver, DriverStart};
 use crate::connections::{dial, tls};
 use crate::dev::is_under_dev;
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
     let configs = node.application.of_kind::<EgressConfig>().into_iter();
     let egress = |(connector, config)| {
-        let egress = Egress::new(config, node.executor, node.inbox);
-        (connector, Rc::new(Egress { is_dry: node.application.is_dry, ..egress }))
+        let egress = EgressClient::new(config, node.executor, node.inbox);
+        (connector, Rc::new(EgressClient { is_dry: node.application.is_dry, ..egress }))
     };
-    Box::new(Egresses {
+    Box::new(EgressDriver {
         egresses: configs.map(egress).collect(),
         executor: Rc::clone(node.executor),
         inbox: Arc::clone(node.inbox),
@@ -63,46 +63,46 @@ pub(crate) fn examine(module: &Specification) -> Vec<ProbeVerdict> {
 
 /// Tries an egress for `doctor`, without giving its server a record. It connects, and with `format: influx`
 /// it sends an empty batch, which also tests the URL and the login.
-fn probe(config: &Arc<EgressConfig>) -> Outcome {
+fn probe(config: &Arc<EgressConfig>) -> RequestOutcome {
     let executor = Rc::new(LocalExecutor::new());
-    let egress = Egress::new(Arc::clone(config), &executor, &Arc::new(Inbox::default()));
+    let egress = EgressClient::new(Arc::clone(config), &executor, &Arc::new(Inbox::default()));
     smol::block_on(executor.run(async {
         if config.format == BodyFormat::Influx {
-            return egress.perform(&Request::of_points(0, Bytes::new())).await.outcome;
+            return egress.perform(&OutgoingRequest::of_points(0, Bytes::new())).await.outcome;
         }
         let is_tls = config.url.is_tls();
         let tls = async { if is_tls { Ok(Some(Arc::new(tls::read(&config.tls).await?))) } else { Ok(None) } };
         match dial::open(config.url.server(), tls, CONNECT_TIME_MAX).await {
-            Ok(_) => Outcome::Taken,
-            Err(error) => Outcome::failed(FailureCause::Unreachable, error.to_string()),
+            Ok(_) => RequestOutcome::Taken,
+            Err(error) => RequestOutcome::failed(FailureCause::Unreachable, error.to_string()),
         }
     }))
 }
 
-struct Egresses {
-    egresses: Vec<(ConnectorIndex, Rc<Egress>)>,
+struct EgressDriver {
+    egresses: Vec<(ConnectorIndex, Rc<EgressClient>)>,
     executor: Rc<LocalExecutor<'static>>,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
     /// The requests by connector and number. Dropping one ends it.
     running: BTreeMap<(usize, u64), Task<()>>,
     /// Whether `start` was called. An offline command never calls it, so the egresses then send nothing.
     is_started: bool,
 }
 
-impl ConnectorDriver for Egresses {
+impl ConnectorDriver for EgressDriver {
     fn start(&mut self) -> Result<(), String> {
         self.is_started = true;
         Ok(())
     }
 
-    fn handle_parcel(&mut self, connector: ConnectorIndex, parcel: &DriverParcel) {
+    fn handle_parcel(&mut self, connector: ConnectorIndex, parcel: &DriverMessage) {
         if !self.is_started {
             return;
         }
         if let Some(AbortRequest(number)) = parcel.get() {
             self.running.remove(&(connector.0, *number));
         }
-        let Some(request) = parcel.get::<Request>().cloned() else { return };
+        let Some(request) = parcel.get::<OutgoingRequest>().cloned() else { return };
         let Some((_, egress)) = self.egresses.iter().find(|(own, _)| *own == connector) else {
             unreachable!("only an HTTP egress sends this parcel")
         };
@@ -110,15 +110,15 @@ impl ConnectorDriver for Egresses {
         let inbox = Arc::clone(&self.inbox);
         let key = (connector.0, request.number);
         let task = async move {
-            let parcel = DriverParcel::new(egress.perform(&request).await);
-            inbox.push(Event::Parcel { connector, group: egress.group, parcel });
+            let parcel = DriverMessage::new(egress.perform(&request).await);
+            inbox.push(ShellEvent::Parcel { connector, group: egress.group, parcel });
         };
         self.running.retain(|_, task| !task.is_finished());
         self.running.insert(key, self.executor.spawn(task));
     }
 }
 
-struct Egress {
+struct EgressClient {
     config: Arc<EgressConfig>,
     group: KeyGroup,
     client: HttpClient,
@@ -139,14 +139,14 @@ struct Secrets {
     mask: SecretMask,
 }
 
-impl Egress {
+impl EgressClient {
     fn new(
         config: Arc<EgressConfig>,
         executor: &Rc<LocalExecutor<'static>>,
-        inbox: &Arc<Inbox<Event>>,
+        inbox: &Arc<Inbox<ShellEvent>>,
     ) -> Self {
         let needs_body = config.answers || config.meaning.field.is_some();
-        let transport = Transport {
+        let transport = TransportSettings {
             call: config.result_timeout(),
             connect: config.result_timeout().min(CONNECT_TIME_MAX),
             read: None,
@@ -172,14 +172,14 @@ impl Egress {
         }
     }
 
-    async fn perform(&self, request: &Request) -> RequestReport {
+    async fn perform(&self, request: &OutgoingRequest) -> RequestReport {
         let unsent =
             |outcome| RequestReport { number: request.number, outcome, reply: None, see_other: None };
         let secrets = match before_timeout(request, self.secrets()).await {
             Some(Ok(secrets)) => secrets,
-            Some(Err(text)) => return unsent(Outcome::failed(FailureCause::Denied, text)),
+            Some(Err(text)) => return unsent(RequestOutcome::failed(FailureCause::Denied, text)),
             None => {
-                return unsent(Outcome::failed(
+                return unsent(RequestOutcome::failed(
                     FailureCause::Denied,
                     "the secret files are not read yet".to_owned(),
                 ));
@@ -187,7 +187,7 @@ impl Egress {
         };
         let mut filled = match request.fill(&self.config, &secrets.files) {
             Ok(filled) => filled,
-            Err(error) => return unsent(Outcome::failed(FailureCause::Unfit, error.to_string())),
+            Err(error) => return unsent(RequestOutcome::failed(FailureCause::Unfit, error.to_string())),
         };
 
         let mask = secrets.mask.with(request.secrets(&self.config));
@@ -195,20 +195,26 @@ impl Egress {
         if self.is_dry {
             show(&self.line(request, &filled, &mask), "not sent");
             if request.is_question() {
-                return unsent(Outcome::failed(FailureCause::Unfit, "a dry run sends no request".to_owned()));
+                return unsent(RequestOutcome::failed(
+                    FailureCause::Unfit,
+                    "a dry run sends no request".to_owned(),
+                ));
             }
-            return unsent(Outcome::Taken);
+            return unsent(RequestOutcome::Taken);
         }
 
         let has_left = Cell::new(false);
         let answer = before_timeout(request, self.follow(request, &mut filled, &has_left)).await;
         let outcome = match &answer {
             Some(Ok(response)) => self.judge(request, response, &mask),
-            Some(Err(failure)) => Outcome::of_failure(failure, &mask),
+            Some(Err(failure)) => RequestOutcome::of_failure(failure, &mask),
             None if has_left.get() => {
-                Outcome::failed(FailureCause::Unanswered, "the server did not answer".to_owned())
+                RequestOutcome::failed(FailureCause::Unanswered, "the server did not answer".to_owned())
             }
-            None => Outcome::failed(FailureCause::Unreachable, "could not connect to the server".to_owned()),
+            None => RequestOutcome::failed(
+                FailureCause::Unreachable,
+                "could not connect to the server".to_owned(),
+            ),
         };
 
         let response = answer.and_then(Result::ok);
@@ -218,12 +224,12 @@ impl Egress {
 
         // After a failure, read the secret files again for the next request, because the operator may be
         // correcting one.
-        if outcome != Outcome::Taken {
+        if outcome != RequestOutcome::Taken {
             self.secrets_due.set(Instant::now());
         }
         // Close idle connections, so that the retry resolves the host name again. The name may have moved to
         // another address, while a server at the old one still answers.
-        if matches!(&outcome, Outcome::Failed(it) if !it.cause.is_refusal() && it.cause != FailureCause::SeeOther)
+        if matches!(&outcome, RequestOutcome::Failed(it) if !it.cause.is_refusal() && it.cause != FailureCause::SeeOther)
         {
             self.client.close_idle();
         }
@@ -232,13 +238,21 @@ impl Egress {
         RequestReport { number: request.number, outcome, reply, see_other: filled.see_other }
     }
 
-    fn judge(&self, request: &Request, response: &Response<Bytes>, mask: &SecretMask) -> Outcome {
+    fn judge(
+        &self,
+        request: &OutgoingRequest,
+        response: &Response<Bytes>,
+        mask: &SecretMask,
+    ) -> RequestOutcome {
         if !request.is_question() {
-            Outcome::of_response(response, &self.config.meaning, mask, wall_ms())
+            RequestOutcome::of_response(response, &self.config.meaning, mask, wall_ms())
         } else if is_cut_short(response) {
-            Outcome::failed(FailureCause::Unanswered, "the body of the answer is incomplete".to_owned())
+            RequestOutcome::failed(
+                FailureCause::Unanswered,
+                "the body of the answer is incomplete".to_owned(),
+            )
         } else {
-            Outcome::of_answer(response, &self.config.meaning, mask, wall_ms())
+            RequestOutcome::of_answer(response, &self.config.meaning, mask, wall_ms())
         }
     }
 
@@ -246,10 +260,10 @@ impl Egress {
     /// and awaits its response.
     async fn follow(
         &self,
-        request: &Request,
+        request: &OutgoingRequest,
         filled: &mut FilledRequest,
         has_left: &Cell<bool>,
-    ) -> Result<Response<Bytes>, Failure> {
+    ) -> Result<Response<Bytes>, AttemptFailure> {
         let time_max = match self.config.timeout {
             None if request.is_question() => BEYOND_ANY_QUESTION,
             _ => self.config.result_timeout(),
@@ -265,9 +279,11 @@ impl Egress {
                 // whose response a function awaits) instead, because the server may already have carried it
                 // out.
                 if has_left.replace(true) && request.is_question() {
-                    return Err(Failure::new(CallFailure::Broken, "the server closed the connection"));
+                    return Err(AttemptFailure::new(CallFailure::Broken, "the server closed the connection"));
                 }
-                filled.request().map_err(|error| Failure::new(CallFailure::BadResponse, error.to_string()))
+                filled
+                    .request()
+                    .map_err(|error| AttemptFailure::new(CallFailure::BadResponse, error.to_string()))
             };
             let response = self.client.send(&self.route, &filled.url, &make, deadline, body_time_max).await?;
             if redirects == REDIRECTS_MAX || !filled.follow(&response, &self.config) {
@@ -296,7 +312,7 @@ impl Egress {
     /// Formats a request the way `dev` prints a record: a label, the URL, and the payload.
     fn line(
         &self,
-        request: &Request,
+        request: &OutgoingRequest,
         FilledRequest { url, method, .. }: &FilledRequest,
         mask: &SecretMask,
     ) -> String {
@@ -311,7 +327,7 @@ fn show(line: &str, status: &str) {
 
 /// Runs `work`. If the request is a question (a function awaits its response), drops `work` at the question's
 /// timeout and returns `None`. Other requests have no such timeout.
-async fn before_timeout<T>(request: &Request, work: impl Future<Output = T>) -> Option<T> {
+async fn before_timeout<T>(request: &OutgoingRequest, work: impl Future<Output = T>) -> Option<T> {
     let Some(ends) = request.question_ends else { return Some(work.await) };
     let left = ends.saturating_duration_since(embassy_time::Instant::now());
     let timeout = async {
@@ -330,10 +346,10 @@ fn is_cut_short(response: &Response<Bytes>) -> bool {
 }
 
 /// Escapes the bytes of a raw body, so that the framing of a typed value shows.
-fn shown_body(method: &Method, request: &Request) -> String {
+fn shown_body(method: &Method, request: &OutgoingRequest) -> String {
     match request.format {
         _ if method == Method::GET => String::new(),
-        BodyFormat::Single(Format::Raw) => request.body.escape_ascii().to_string(),
+        BodyFormat::Single(PayloadFormat::Raw) => request.body.escape_ascii().to_string(),
         _ => String::from_utf8_lossy(&request.body).into_owned(),
     }
 }
@@ -368,10 +384,10 @@ mod tests {
     fn dev_shows_the_bytes_that_the_server_gets() {
         let shown = |method, format, body: &'static str| {
             let format = BodyFormat::Single(format);
-            shown_body(&method, &Request { format, ..Request::of_points(0, body.into()) })
+            shown_body(&method, &OutgoingRequest { format, ..OutgoingRequest::of_points(0, body.into()) })
         };
-        assert_eq!(shown(Method::POST, Format::Raw, "\n\x08on & off"), r"\n\x08on & off");
-        assert_eq!(shown(Method::POST, Format::Text, "Küche"), "Küche");
-        assert_eq!(shown(Method::GET, Format::Raw, "on"), "");
+        assert_eq!(shown(Method::POST, PayloadFormat::Raw, "\n\x08on & off"), r"\n\x08on & off");
+        assert_eq!(shown(Method::POST, PayloadFormat::Text, "Küche"), "Küche");
+        assert_eq!(shown(Method::GET, PayloadFormat::Raw, "on"), "");
     }
 }

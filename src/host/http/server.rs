@@ -28,7 +28,7 @@ use bytes::Bytes;
 use fogfun_core::admin::status::HttpServerStatus;
 use fogfun_http::FullBody;
 use fogfun_http::server::body::PartialBody;
-use fogfun_http::server::request::Refusal;
+use fogfun_http::server::request::ErrorResponse;
 use fogfun_http::server::{
     BODY_BYTES_MAX, CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX, TOO_MANY_CONNECTIONS, Timeouts,
 };
@@ -44,24 +44,24 @@ use smol::future::{FutureExt, or};
 use smol::stream::StreamExt;
 use smol::{Async, LocalExecutor, Task, Timer};
 
-use super::client::{Counters, READ_BYTES, ScratchBuffer, Socket};
+use super::client::{READ_BYTES, ScratchBuffer, Socket, SocketCounters};
 use crate::connections::accept::serve_clients;
 use crate::connections::stream::Stream;
 use crate::connections::timeout::timeout;
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 /// A server for any number of ports, which share its bounds.
 pub struct HttpServer {
     connections_max: usize,
     requests: RequestsPerConnection,
     pub(super) times: Timeouts,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
     scratch: ScratchBuffer,
     /// The weak count is the number of connected clients.
     clients: Rc<()>,
     body_bytes: Rc<Cell<usize>>,
     bodies_bytes_max: usize,
-    sockets: Rc<Counters>,
+    sockets: Rc<SocketCounters>,
     refused: Cell<u64>,
     malformed: Cell<u64>,
     report_refusal: OnceCell<Box<ReportRefusal>>,
@@ -93,7 +93,7 @@ impl HttpServer {
     pub fn new(
         connections_max: usize,
         requests: RequestsPerConnection,
-        inbox: &Arc<Inbox<Event>>,
+        inbox: &Arc<Inbox<ShellEvent>>,
     ) -> Rc<Self> {
         Self::with_bodies(connections_max, requests, BODY_BYTES_MAX.get(), inbox)
     }
@@ -103,7 +103,7 @@ impl HttpServer {
         connections_max: usize,
         requests: RequestsPerConnection,
         bodies_bytes_max: usize,
-        inbox: &Arc<Inbox<Event>>,
+        inbox: &Arc<Inbox<ShellEvent>>,
     ) -> Rc<Self> {
         Rc::new(Self {
             connections_max,
@@ -166,13 +166,20 @@ impl HttpServer {
     }
 
     /// Reads a request's body of at most `bytes_max` bytes.
-    pub async fn read_body(&self, body: &mut Incoming, bytes_max: usize) -> Result<PartialBody, Refusal> {
+    pub async fn read_body(
+        &self,
+        body: &mut Incoming,
+        bytes_max: usize,
+    ) -> Result<PartialBody, ErrorResponse> {
         let read = async {
             let mut partial = PartialBody::new(&self.body_bytes, body.size_hint().lower(), bytes_max)?;
             partial.budget = self.bodies_bytes_max;
             while let Some(frame) = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await {
                 let frame = frame.map_err(|error| {
-                    Refusal::new(StatusCode::BAD_REQUEST, format!("the request body is incomplete: {error}"))
+                    ErrorResponse::new(
+                        StatusCode::BAD_REQUEST,
+                        format!("the request body is incomplete: {error}"),
+                    )
                 })?;
                 // Ignore trailers.
                 frame.data_ref().map_or(Ok(()), |data| partial.take(data))?;
@@ -181,15 +188,15 @@ impl HttpServer {
         };
         let stop = async {
             self.until_stop().await;
-            Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the node is stopping"))
+            Err(ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, "the node is stopping"))
         };
         timeout(self.times.body, or(read, stop)).await.unwrap_or_else(|| {
             let text = format!("the request body did not arrive within {:?}", self.times.body);
-            Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, text))
+            Err(ErrorResponse::new(StatusCode::REQUEST_TIMEOUT, text))
         })
     }
 
-    /// Closes idle connections, and the others after their response. Each posts [`Event::Served`].
+    /// Closes idle connections, and the others after their response. Each posts [`ShellEvent::Served`].
     pub(super) fn stop(&self) {
         self.stop.0.close();
     }
@@ -220,7 +227,7 @@ impl HttpServer {
     /// Answers a client that exceeds the connection limit with 503, without waiting, and closes its
     /// connection.
     fn refuse(&self, port: &str, mut stream: &TcpStream) {
-        Counters::add(&self.refused, 1);
+        SocketCounters::add(&self.refused, 1);
         self.report(port, &format!("a client got 503: all {} connections are in use", self.connections_max));
         let _best_effort = stream.write(TOO_MANY_CONNECTIONS).and_then(|_| stream.shutdown(Shutdown::Write));
     }
@@ -236,7 +243,7 @@ impl HttpServer {
     }
 
     fn on_malformed(&self, port: &str, error: &hyper::Error) {
-        Counters::add(&self.malformed, 1);
+        SocketCounters::add(&self.malformed, 1);
         let help = if error.is_parse_too_large() {
             "send fewer headers or fields"
         } else {
@@ -252,11 +259,11 @@ impl HttpServer {
         let traffic = socket.traffic();
         let stalled = async {
             traffic.stalled(self.times.write).await;
-            Counters::add(&self.stalled, 1);
+            SocketCounters::add(&self.stalled, 1);
         };
         or(self.serve_requests(&port, socket, &*handler), stalled).await;
         if self.is_stopping() {
-            self.inbox.push(Event::Served);
+            self.inbox.push(ShellEvent::Served);
         }
     }
 
@@ -275,7 +282,7 @@ impl HttpServer {
         });
 
         let connection = Builder::new()
-            .timer(Timers)
+            .timer(HyperTimer)
             .header_read_timeout(self.times.head)
             .max_buf_size(CONNECTION_BUFFER_BYTES)
             .max_header_size(HEAD_BYTES_MAX)
@@ -340,9 +347,9 @@ impl Body for ResponseBody {
 }
 
 /// smol's timers, for hyper.
-struct Timers;
+struct HyperTimer;
 
-impl hyper::rt::Timer for Timers {
+impl hyper::rt::Timer for HyperTimer {
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Sleep>> {
         Box::pin(TimerSleep(Timer::after(duration)))
     }

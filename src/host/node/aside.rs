@@ -19,7 +19,7 @@ use std::path::Path;
 use fogfun_core::admin::AlarmKind;
 use fogfun_disk::files::{FileDisk, create_directory, replace_file, sync_directory, unless_missing};
 use fogfun_process::clock::{utc, wall_ms};
-use fogfun_store::Disk;
+use fogfun_store::LogDirectory;
 
 use crate::cluster::exclusion_markers::LEFT_BEHIND;
 

@@ -4,20 +4,20 @@ use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
 use fogfun_process::inbox::Inbox;
-use fogfun_process::{AbortOnPanic, NoThread};
+use fogfun_process::{AbortOnPanic, SpawnError};
 
 use super::error::RunError;
 use super::start::{StartOptions, StartPurpose, assemble};
 use super::threads::Teardown;
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 #[derive(Debug)]
-pub struct Embedded {
-    inbox: Arc<Inbox<Event>>,
+pub struct EmbeddedNode {
+    inbox: Arc<Inbox<ShellEvent>>,
     thread: JoinHandle<Result<(), RunError>>,
 }
 
-impl Embedded {
+impl EmbeddedNode {
     /// Starts a node on a new thread. Returns once the node has recovered its state and opened its ports.
     pub fn start(start: StartOptions) -> Result<Self, RunError> {
         let (started, outcome) = mpsc::sync_channel(1);
@@ -37,7 +37,7 @@ impl Embedded {
             .name("fogfun".into())
             .stack_size(STACK_BYTES)
             .spawn(body)
-            .map_err(NoThread)?;
+            .map_err(SpawnError)?;
         match outcome.recv() {
             Ok(inbox) => Ok(Self { inbox, thread }),
             Err(_) => {
@@ -53,7 +53,7 @@ impl Embedded {
 
     /// Stops the node as SIGTERM would, and waits for its threads.
     pub fn stop(self) -> Result<(), RunError> {
-        self.inbox.push(Event::Stop);
+        self.inbox.push(ShellEvent::Stop);
         join(self.thread)
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use fogfun_core::admin::wording::with_data_in;
 use fogfun_core::state::base::BaseError;
 use fogfun_disk::files::{DirectoryError, OwnerError, PathError};
-use fogfun_process::NoThread;
+use fogfun_process::SpawnError;
 use fogfun_process::platform::platform;
 use fogfun_store::OpenError;
 use fogfun_store::part::NotTruncated;
@@ -18,7 +18,7 @@ use crate::cluster::member::rescue::FetchError;
 pub enum RunError {
     // The data directory.
     #[error(transparent)]
-    NoData(#[from] NoData),
+    NoData(#[from] MissingDataError),
     #[error(transparent)]
     Owner(#[from] OwnerError),
     #[error(transparent)]
@@ -45,7 +45,7 @@ pub enum RunError {
 
     // Threads and sockets.
     #[error(transparent)]
-    Thread(#[from] NoThread),
+    Thread(#[from] SpawnError),
     #[error("--compute: {0}")]
     Compute(#[source] io::Error),
     #[error("signals: {0}")]
@@ -94,7 +94,7 @@ const _: () = assert!(size_of::<RunError>() < 128);
 
 /// Why a command finds no node's data in the given data directory.
 #[derive(Debug, thiserror::Error)]
-pub enum NoData {
+pub enum MissingDataError {
     #[error("{0}: permission denied: {remedy}", remedy = platform().remedy_to_ask())]
     Denied(PathBuf),
     #[error("{0}: {why}", why = with_data_in(&OpenError::ManifestLost, .0))]

@@ -28,31 +28,33 @@ use fogfun_core::value::key_group::Placement;
 use fogfun_disk::base::{LmdbBase, LmdbReader};
 use fogfun_disk::files::FileDisk;
 use fogfun_module::Application;
-use fogfun_process::clock::{Clock, now, wall_ms};
+use fogfun_process::clock::{ClockAnchor, now, wall_ms};
 use fogfun_process::inbox::Inbox;
 use fogfun_process::notify::{ServiceManager, StartProgress};
 use fogfun_process::signals::ReloadCheck;
-use fogfun_process::{AbortOnPanic, NoThread, last_addresses, spawn_thread};
-use fogfun_store::{Recovered, Store};
+use fogfun_process::{AbortOnPanic, SpawnError, last_addresses, spawn_thread};
+use fogfun_store::{RecoveredState, Store};
 use fogfun_worker::Suspect;
 use smol::LocalExecutor;
 use smol::future::or;
 
-use self::follower::Follower;
+use self::follower::FollowerLoop;
 use self::open::{BoardResources, OpenedMember, seconds};
 use self::reports::ReportRouter;
 use super::error::RunError;
 use super::shell::{FollowerHandover, open_signals_and_admin};
 use super::snapshot::SnapshotSource;
-use super::start::{self, Services, StartOptions};
+use super::start::{self, EarlyServices, StartOptions};
 use super::threads::{self, StoreHandle, StoreJob};
 use super::{closing, readiness};
-use crate::cluster::copy::{self, Copier};
+use crate::cluster::copy::{self, DatabaseCopier};
 use crate::cluster::key::ClusterKey;
-use crate::cluster::member::{LastSupport, MemberCommand, MemberInbox, MemberThread, MemberWiring, Names};
+use crate::cluster::member::{
+    BoardNames, MemberCommand, MemberInbox, MemberThread, MemberWiring, StoredCapabilities,
+};
 use crate::cluster::{exclusion_markers, reexec};
 use crate::connections::listener::Ports;
-use crate::connections::listener::relay::Relay;
+use crate::connections::listener::relay::RelayState;
 use crate::connections::relay_probe::{RelayActivity, probe};
 use crate::http::ingress::relay::HttpRelay;
 use crate::operator::admin;
@@ -118,7 +120,7 @@ pub fn serve(start: StartOptions, others: ClusterOptions) -> Result<(), RunError
     let member_thread = board.spawn_member(&services, &others, &recovered, standing)?;
     supervisor.ready();
 
-    let follower = Follower::new(&board, &services, snapshots, about);
+    let follower = FollowerLoop::new(&board, &services, snapshots, about);
     let relaying = or(board.pass_clients_on(ports.as_ref()), board.serve_http(&services, page));
     let following = or(follower.wait_for_lead(), or(relaying, board.probe_relays()));
     let elected = smol::block_on(board.executor.run(following));
@@ -137,7 +139,7 @@ pub fn serve(start: StartOptions, others: ClusterOptions) -> Result<(), RunError
 
 /// What a board keeps from its start to its end, as a follower and as the leader.
 struct BoardContext {
-    relay: Arc<Relay>,
+    relay: Arc<RelayState>,
     http_relay: Rc<HttpRelay>,
     /// The inbox of the member thread.
     commands: Arc<Inbox<MemberCommand>>,
@@ -168,13 +170,13 @@ impl BoardContext {
         supervisor: &ServiceManager,
         store: StoreHandle,
         reader: LmdbReader,
-    ) -> Result<(Services, Self), RunError> {
+    ) -> Result<(EarlyServices, Self), RunError> {
         let application = Arc::clone(&start.application);
         let data = start.data.clone();
         let placement = Placement::new(usize::from(start.board.workers));
         let map_bytes = start::map_bytes(&start.board);
         let worker_memory_bytes = start.board.worker_memory_bytes();
-        let services = Services::new(start, true, supervisor.clone())?;
+        let services = EarlyServices::new(start, true, supervisor.clone())?;
         reexec::reap_children();
 
         let main = &services.inboxes.main;
@@ -182,7 +184,7 @@ impl BoardContext {
         let programs = Programs::of_node(&application, Some(&data), &executor, main);
         let commands = Arc::<Inbox<MemberCommand>>::default();
         readiness::watch(&application, &executor, main, &commands);
-        let relay = Relay::new(Arc::clone(main));
+        let relay = RelayState::new(Arc::clone(main));
         let http_relay = Rc::new(HttpRelay::new(http_ports(&application), Arc::clone(main)));
         let board = Self {
             relay,
@@ -201,7 +203,7 @@ impl BoardContext {
         Ok((services, board))
     }
 
-    fn start_compute(&self, services: &mut Services, id: BoardId) -> Result<(), RunError> {
+    fn start_compute(&self, services: &mut EarlyServices, id: BoardId) -> Result<(), RunError> {
         let commands = Arc::clone(&self.commands);
         services.start_compute(Some(id), move |report| match report {
             compute::ComputeReport::Send(messages) => commands.push(MemberCommand::Compute(messages)),
@@ -211,7 +213,11 @@ impl BoardContext {
 
     /// Opens the admin socket and watches for signals. The member (Raft) thread decides when the board may
     /// stop.
-    fn listen_to_operator(&self, services: &Services, reload: Option<&ReloadCheck>) -> Result<(), RunError> {
+    fn listen_to_operator(
+        &self,
+        services: &EarlyServices,
+        reload: Option<&ReloadCheck>,
+    ) -> Result<(), RunError> {
         let commands = Arc::clone(&self.commands);
         let supervisor = services.supervisor.clone();
         let stop = move || {
@@ -230,28 +236,32 @@ impl BoardContext {
 
     fn spawn_store(
         &self,
-        services: &Services,
+        services: &EarlyServices,
         store: Store<FileDisk, LmdbBase>,
-    ) -> Result<JoinHandle<()>, NoThread> {
+    ) -> Result<JoinHandle<()>, SpawnError> {
         let main = Arc::clone(&services.inboxes.main);
         let commands = Arc::clone(&self.commands);
         let answer = move |event| commands.input(ReplicatedInput::Store(event));
-        threads::spawn_store(store, Some(&self.reader), self.store.clone(), main, answer).map_err(NoThread)
+        threads::spawn_store(store, Some(&self.reader), self.store.clone(), main, answer).map_err(SpawnError)
     }
 
     /// Starts the member thread, and the thread that copies bases for it.
     fn spawn_member(
         &self,
-        services: &Services,
+        services: &EarlyServices,
         others: &ClusterOptions,
-        recovered: &Recovered,
+        recovered: &RecoveredState,
         standing: OpenedMember,
-    ) -> Result<JoinHandle<()>, NoThread> {
+    ) -> Result<JoinHandle<()>, SpawnError> {
         let commands = Arc::clone(&self.commands);
         let emit = Box::new(move |output| commands.push(MemberCommand::Copier(output)));
-        let copier =
-            Copier { data: self.data.clone(), map_bytes: self.map_bytes, reader: self.reader.clone(), emit };
-        let copy_jobs = copier.spawn().map_err(NoThread)?;
+        let copier = DatabaseCopier {
+            data: self.data.clone(),
+            map_bytes: self.map_bytes,
+            reader: self.reader.clone(),
+            emit,
+        };
+        let copy_jobs = copier.spawn().map_err(SpawnError)?;
 
         let settings = self.member_settings(services, others, recovered, &standing);
         let router = ReportRouter::new(self, services, copy_jobs);
@@ -268,8 +278,8 @@ impl BoardContext {
             }),
             store: Arc::clone(&self.store.summary),
             set_aside: exclusion_markers::set_aside(&self.data),
-            names: Names::read(&self.data),
-            support: LastSupport::read(&self.data),
+            names: BoardNames::read(&self.data),
+            support: StoredCapabilities::read(&self.data),
         };
 
         let member = MemberThread::new(Member::new(now(), standing.found, settings), standing.links, wiring);
@@ -278,14 +288,14 @@ impl BoardContext {
             reexec::take_signals();
             member.run();
         };
-        spawn_thread("member", body).map_err(NoThread)
+        spawn_thread("member", body).map_err(SpawnError)
     }
 
     fn member_settings(
         &self,
-        services: &Services,
+        services: &EarlyServices,
         others: &ClusterOptions,
-        recovered: &Recovered,
+        recovered: &RecoveredState,
         standing: &OpenedMember,
     ) -> MemberSettings {
         let suspects = services.markers.suspects().into_iter();
@@ -295,7 +305,7 @@ impl BoardContext {
         MemberSettings {
             sessions: self.application.brokered_count(),
             wall_ms: wall_ms(),
-            membership: membership::Settings {
+            membership: membership::MembershipSettings {
                 boards: others.boards,
                 replace_after: ticks(others.replace_after),
                 left_behind: standing.left_behind.clone(),
@@ -354,7 +364,7 @@ impl BoardContext {
     #[cfg_attr(not(feature = "page"), expect(unused_variables, reason = "only the page needs them"))]
     async fn serve_http(
         &self,
-        services: &Services,
+        services: &EarlyServices,
         page: Option<SocketAddr>,
     ) -> Result<Option<LeaderStart>, String> {
         let notice = cfg_select! {
@@ -365,7 +375,7 @@ impl BoardContext {
     }
 
     /// Builds the node and runs it. It continues where the last leader stopped, as after a crash.
-    fn take_over(&self, services: Services, lead: LeaderStart) -> Result<(), RunError> {
+    fn take_over(&self, services: EarlyServices, lead: LeaderStart) -> Result<(), RunError> {
         self.commands.input(MemberInput::RelayFailure(None));
         readiness::watch_modules(&self.application, &self.executor, &services.inboxes.main, &self.commands);
         readiness::watch_versions(&self.application, &self.executor, &services.inboxes.main, &self.commands);
@@ -376,7 +386,7 @@ impl BoardContext {
             relay: Arc::clone(&self.relay),
             http_ports: self.http_relay.take_ports(),
             commands: Arc::clone(&self.commands),
-            clock: lead.handoff.runtime.read(now()).map(Clock::start),
+            clock: lead.handoff.runtime.read(now()).map(ClockAnchor::start),
             suspects: lead.suspects,
             support: lead.support,
             is_takeover: lead.is_takeover,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fogfun_core::admin::{AlarmKind, NameCheck};
 use fogfun_core::wiring::Wiring;
-use fogfun_engine::Delivery;
+use fogfun_engine::RoutedInput;
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::Broadcast;
@@ -14,7 +14,7 @@ use smol::channel::{Receiver, Sender};
 use smol::{LocalExecutor, Task};
 
 use crate::connections::timeout::timeout;
-use crate::event::Event;
+use crate::event::ShellEvent;
 use crate::programs::Programs;
 use crate::programs::declaration::check_name;
 
@@ -29,7 +29,7 @@ impl NameChecks {
     pub(super) fn start(
         application: &Arc<Application>,
         executor: &LocalExecutor<'static>,
-        inbox: &Arc<Inbox<Event>>,
+        inbox: &Arc<Inbox<ShellEvent>>,
         programs: Rc<Programs>,
     ) -> Self {
         let (wake, woken) = smol::channel::bounded(1);
@@ -47,7 +47,7 @@ impl NameChecks {
 
 async fn repeat(
     application: Arc<Application>,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
     programs: Rc<Programs>,
     woken: Receiver<()>,
 ) {
@@ -57,12 +57,12 @@ async fn repeat(
             let check = check_name(&application, &programs, rename).await;
             have_all_passed &= check == NameCheck::Passed;
             if check == NameCheck::Failed {
-                inbox.push(Event::Alarm {
+                inbox.push(ShellEvent::Alarm {
                     kind: AlarmKind::MigrationUnfinished,
                     text: rename.mismatch().into(),
                 });
             }
-            inbox.push(Event::Deliver(Delivery::EveryWorker(Broadcast::NameChecked(index, check))));
+            inbox.push(ShellEvent::Deliver(RoutedInput::EveryWorker(Broadcast::NameChecked(index, check))));
         }
         if !have_all_passed {
             timeout(RETRY_PAUSE, woken.recv()).await;

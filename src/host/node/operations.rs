@@ -6,17 +6,17 @@ use std::sync::Arc;
 
 use fogfun_core::function::{AsyncOperation, panicked};
 use fogfun_core::value::TypedValue;
-use fogfun_engine::Delivery;
+use fogfun_engine::RoutedInput;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::{OperationNumber, WorkerIndex, WorkerInput};
 use smol::LocalExecutor;
 
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 /// Starts an operation. Its result arrives as a [`WorkerInput::Operated`].
 pub fn begin(
     executor: &LocalExecutor<'static>,
-    inbox: &Arc<Inbox<Event>>,
+    inbox: &Arc<Inbox<ShellEvent>>,
     worker: WorkerIndex,
     number: OperationNumber,
     operation: Arc<dyn AsyncOperation>,
@@ -31,7 +31,10 @@ pub fn begin(
     executor
         .spawn(async move {
             let result = run.await;
-            inbox.push(Event::Deliver(Delivery::Worker(worker, WorkerInput::Operated { number, result })));
+            inbox.push(ShellEvent::Deliver(RoutedInput::Worker(
+                worker,
+                WorkerInput::Operated { number, result },
+            )));
         })
         .detach();
 }

@@ -10,31 +10,31 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use fogfun_cluster::peer_info::Fault;
+use fogfun_cluster::peer_info::BoardFault;
 use fogfun_core::admin::FaultKind;
 use fogfun_core::admin::wording::without_error_number;
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::probe::ProbePurpose;
-use fogfun_core::remote::url::Server;
+use fogfun_core::remote::url::ServerAddress;
 use fogfun_module::{DeclaredSettings, Specification};
 use fogfun_mqtt::codec::Connect;
 use fogfun_mqtt::config::SessionConfig;
 use fogfun_process::detach;
 
-use crate::connections::mqtt_client::{ClientError, Dialer};
+use crate::connections::mqtt_client::{BrokerDialer, ClientError};
 use crate::connections::{dial, network, probe};
 
 /// The brokers and endpoints that a board probes.
 pub(super) struct Prober {
-    logins: Vec<Login>,
+    logins: Vec<BrokerLogin>,
     /// The connectors other than MQTT sessions that log in to a server, such as Kafka's. Each brings its own
     /// probes.
     others: Vec<Arc<dyn ConnectorConfig>>,
-    servers: BTreeSet<Server>,
+    servers: BTreeSet<ServerAddress>,
 }
 
 /// A login at a broker, which is probed once for all sessions that use it.
-struct Login {
+struct BrokerLogin {
     first: DeclaredSettings<SessionConfig>,
     sessions: usize,
     /// Whether the broker is known to replace the client id.
@@ -43,7 +43,7 @@ struct Login {
 
 impl Prober {
     pub(super) fn new(module: &Specification) -> Arc<Self> {
-        let mut logins = Vec::<Login>::new();
+        let mut logins = Vec::<BrokerLogin>::new();
         for session in module.at_brokers.iter().filter(|session| !session.is_shared_outbox()) {
             let wanted = (&session.broker, &session.user, session.password_file());
             match logins
@@ -51,7 +51,11 @@ impl Prober {
                 .find(|it| (&it.first.broker, &it.first.user, it.first.password_file()) == wanted)
             {
                 Some(login) => login.sessions += 1,
-                None => logins.push(Login { first: session.clone(), sessions: 1, replaces_id: false.into() }),
+                None => logins.push(BrokerLogin {
+                    first: session.clone(),
+                    sessions: 1,
+                    replaces_id: false.into(),
+                }),
             }
         }
         Arc::new(Self {
@@ -86,7 +90,7 @@ impl Prober {
     pub(super) fn find_obstacles(
         self: &Arc<Self>,
         with_brokers: bool,
-        report: impl FnOnce(Vec<Fault>) + Send + 'static,
+        report: impl FnOnce(Vec<BoardFault>) + Send + 'static,
     ) {
         let prober = Arc::clone(self);
         let find = move || {
@@ -99,13 +103,13 @@ impl Prober {
 
     /// Probes `logins[index]`, or an entry of `others` if `index` is past the logins, and returns the fault
     /// if this board cannot use that broker. Entries of `others` that share a login are probed only once.
-    fn broker_obstacle(&self, index: usize) -> Option<Fault> {
+    fn broker_obstacle(&self, index: usize) -> Option<BoardFault> {
         let Some(index) = index.checked_sub(self.logins.len()) else { return self.logins[index].obstacle() };
         let config = &self.others[index];
         if self.others[..index].iter().any(|earlier| earlier.login() == config.login()) {
             return None;
         }
-        Some(Fault::new(FaultKind::NoBroker, &obstacle_of(config)?))
+        Some(BoardFault::new(FaultKind::NoBroker, &obstacle_of(config)?))
     }
 }
 
@@ -117,8 +121,8 @@ fn obstacle_of(config: &Arc<dyn ConnectorConfig>) -> Option<String> {
     })
 }
 
-impl Login {
-    fn obstacle(&self) -> Option<Fault> {
+impl BrokerLogin {
+    fn obstacle(&self) -> Option<BoardFault> {
         let error = smol::block_on(self.probe("ready")).err()?;
         let what = format!("There is no connection to the broker {}", self.first.broker.place());
         Some(obstacle(FaultKind::NoBroker, &what, &error))
@@ -133,7 +137,7 @@ impl Login {
             return Ok(());
         }
         let client_id = format!("{}-{name}-{:016x}", session.client_id_of(0), fastrand::u64(..));
-        let dialer = Dialer::of(session);
+        let dialer = BrokerDialer::of(session);
         let connect = Connect::of_session(session, client_id);
         if !self.may_be_client_id() {
             return dialer.end_session(connect).await;
@@ -162,7 +166,7 @@ impl Login {
 }
 
 /// Connects once to the server of an endpoint's URL, and sends nothing.
-fn endpoint_obstacle(server: &Server) -> Option<Fault> {
+fn endpoint_obstacle(server: &ServerAddress) -> Option<BoardFault> {
     let error = smol::block_on(dial::open(server, async { Ok(None) }, CONNECT_TIME_MAX)).err()?;
     Some(obstacle(FaultKind::NoFunctions, "Functions do not answer", &error))
 }
@@ -178,10 +182,10 @@ fn concurrently<P: Send, F: Send>(
     })
 }
 
-fn obstacle(kind: FaultKind, what: &str, error: &dyn std::error::Error) -> Fault {
+fn obstacle(kind: FaultKind, what: &str, error: &dyn std::error::Error) -> BoardFault {
     let error = error.to_string();
     let cause = without_error_number(&error);
-    Fault::new(kind, &format!("{what}: {cause}"))
+    BoardFault::new(kind, &format!("{what}: {cause}"))
 }
 
 /// The timeout of a test connection to an endpoint. It is shorter than the time that a leader waits before it

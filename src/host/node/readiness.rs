@@ -8,25 +8,25 @@ use std::time::Duration;
 
 use fogfun_advice::judgement::obstacles;
 use fogfun_cluster::MemberInput;
-use fogfun_cluster::peer_info::Fault;
+use fogfun_cluster::peer_info::BoardFault;
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminAnswer, AdminRequest};
 use fogfun_core::connector::ConnectorRole;
 use fogfun_core::connector::flink_move::{GATEWAY, LaggingBoards};
-use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
+use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_disk::files::hash;
-use fogfun_engine::Delivery;
+use fogfun_engine::RoutedInput;
 use fogfun_module::Application;
 use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::Input;
+use fogfun_mqtt::listener::io::ListenerInput;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::Broadcast;
 use smol::{LocalExecutor, Timer};
 
 use crate::cluster::member::{MemberCommand, MemberInbox};
 use crate::connections::listener::input_event;
-use crate::event::Event;
+use crate::event::ShellEvent;
 use crate::operator::admin;
 use crate::programs::fingerprint::{of_binary, of_programs};
 
@@ -35,7 +35,7 @@ use crate::programs::fingerprint::{of_binary, of_programs};
 pub(super) fn watch(
     module: &Arc<Application>,
     executor: &LocalExecutor<'static>,
-    main: &Arc<Inbox<Event>>,
+    main: &Arc<Inbox<ShellEvent>>,
     commands: &Arc<Inbox<MemberCommand>>,
 ) {
     let module = Arc::clone(module);
@@ -66,7 +66,7 @@ pub(super) fn watch(
             if !module.endpoints.is_empty()
                 && let Some(AdminAnswer::Status(status)) = admin::request(&main, AdminRequest::Status).await
             {
-                let seen = obstacles::seen(&status).into_iter().map(|it| Fault::new(it.kind, &it.text));
+                let seen = obstacles::seen(&status).into_iter().map(|it| BoardFault::new(it.kind, &it.text));
                 commands.input(MemberInput::Seen(seen.collect()));
                 // Fingerprint the code again whenever a program has restarted, because it then runs the files
                 // that are on disk now.
@@ -87,7 +87,7 @@ pub(super) fn watch(
 pub(super) fn watch_versions(
     module: &Application,
     executor: &LocalExecutor<'static>,
-    main: &Arc<Inbox<Event>>,
+    main: &Arc<Inbox<ShellEvent>>,
     commands: &Arc<Inbox<MemberCommand>>,
 ) {
     let listener = module.of_kind::<ListenerConfig>().pop().map(|(connector, _)| connector);
@@ -105,8 +105,12 @@ pub(super) fn watch_versions(
             let is_done = Arc::clone(&is_done);
             commands.push(MemberCommand::Status(Box::new(move |cluster: ClusterStatus| {
                 if let Some(connector) = gateway {
-                    let parcel = DriverParcel::new(lagging_boards(&cluster));
-                    main.push(Event::Parcel { connector, group: KeyGroup::of(GATEWAY.as_str()), parcel });
+                    let parcel = DriverMessage::new(lagging_boards(&cluster));
+                    main.push(ShellEvent::Parcel {
+                        connector,
+                        group: KeyGroup::of(GATEWAY.as_str()),
+                        parcel,
+                    });
                 }
 
                 if let Some(connector) = listener
@@ -115,7 +119,7 @@ pub(super) fn watch_versions(
                     let older = cluster.boards.into_iter().filter(|board| board.lacks_listener);
                     let older: Vec<_> = older.map(|board| board.name).collect();
                     is_done.store(older.is_empty(), Ordering::Relaxed);
-                    main.push(input_event(connector, Input::OlderBoards(older)));
+                    main.push(input_event(connector, ListenerInput::OlderBoards(older)));
                 }
             })));
             Timer::after(POLL_INTERVAL).await;
@@ -129,7 +133,7 @@ pub(super) fn watch_versions(
 pub(super) fn watch_modules(
     module: &Application,
     executor: &LocalExecutor<'static>,
-    main: &Arc<Inbox<Event>>,
+    main: &Arc<Inbox<ShellEvent>>,
     commands: &Arc<Inbox<MemberCommand>>,
 ) {
     let is_done = Arc::new(AtomicBool::new(module.renames().is_empty()));
@@ -142,7 +146,7 @@ pub(super) fn watch_modules(
             commands.push(MemberCommand::Status(Box::new(move |cluster: ClusterStatus| {
                 if !cluster.boards.is_empty() && lagging_boards(&cluster).0.is_empty() {
                     is_done.store(true, Ordering::Relaxed);
-                    main.push(Event::Deliver(Delivery::EveryWorker(Broadcast::SameModule)));
+                    main.push(ShellEvent::Deliver(RoutedInput::EveryWorker(Broadcast::SameModule)));
                 }
             })));
             Timer::after(POLL_INTERVAL).await;

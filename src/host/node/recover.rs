@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
-use fogfun_cluster::LifeWatch;
+use fogfun_cluster::MissingMemberWatch;
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest};
 use fogfun_module::Application;
@@ -25,7 +25,8 @@ pub(super) fn begin(
     application: &Arc<Application>,
     answer: Sender<AdminAnswer>,
 ) {
-    let recovery = Recovery { commands: Arc::clone(commands), application: Arc::clone(application), answer };
+    let recovery =
+        RecoverCommand { commands: Arc::clone(commands), application: Arc::clone(application), answer };
     let asked = move |cluster: ClusterStatus| {
         // If the thread cannot start, the client sees that its request went unanswered.
         let _no_thread = spawn_thread("recover", move || recovery.run(cluster.number));
@@ -33,13 +34,13 @@ pub(super) fn begin(
     commands.push(MemberCommand::Status(Box::new(asked)));
 }
 
-struct Recovery {
+struct RecoverCommand {
     commands: Arc<Inbox<MemberCommand>>,
     application: Arc<Application>,
     answer: Sender<AdminAnswer>,
 }
 
-impl Recovery {
+impl RecoverCommand {
     /// Watches for other running boards, and then either starts `cluster recover` or answers with a refusal.
     /// `cluster` is the identity in the cluster's client ids.
     fn run(self, cluster: Option<u64>) {
@@ -79,7 +80,7 @@ impl Recovery {
 
     /// Asks the member thread for other boards' signs of life since `watch` began. Without a watch, begins
     /// one.
-    fn check_boards(&self, watch: Option<LifeWatch>) -> Result<LifeWatch, String> {
+    fn check_boards(&self, watch: Option<MissingMemberWatch>) -> Result<MissingMemberWatch, String> {
         let (answer, answered) = sync_channel(1);
         self.commands.push(MemberCommand::WatchForLife { watch, answer });
         answered.recv().map_err(|_| "the node is stopping".to_owned())?
@@ -90,7 +91,7 @@ impl Recovery {
 /// variable, which only builds with failpoints read.
 fn watch_time() -> Duration {
     let shortened = if failpoint::IS_BUILT_IN { std::env::var("FOGFUN_RECOVER_WATCH_MS").ok() } else { None };
-    shortened.and_then(|ms| ms.parse().ok()).map_or(LifeWatch::TIME.into(), Duration::from_millis)
+    shortened.and_then(|ms| ms.parse().ok()).map_or(MissingMemberWatch::TIME.into(), Duration::from_millis)
 }
 
 /// How often `cluster recover` checks for signs that another board is running. It is shorter than a round of

@@ -13,31 +13,33 @@ use fogfun_core::admin::AdminAnswer;
 use fogfun_module::{Application, DeclaredSettings};
 use fogfun_mqtt::codec::{Connect, Filter, Packet, RetainHandling};
 use fogfun_mqtt::config::{Qos, SessionConfig};
-use fogfun_objects::refresh::{FieldRefresh, Input, Output, Request, Response, RetainedValues};
-use fogfun_process::clock::Clock;
+use fogfun_objects::refresh::{
+    FieldRefresh, RefreshInput, RefreshOutput, RefreshRequest, RefreshResponse, RetainedValues,
+};
+use fogfun_process::clock::ClockAnchor;
 use fogfun_process::inbox::Inbox;
 use smol::channel::{Receiver, Sender};
 use smol::{LocalExecutor, Task};
 
-use crate::connections::mqtt_client::{ClientError, Dialer, REFUSED};
+use crate::connections::mqtt_client::{BrokerDialer, ClientError, REFUSED};
 use crate::connections::timeout::{between, timeout};
-use crate::event::Event;
+use crate::event::ShellEvent;
 use crate::operator::{admin, declarations};
 
 /// The handle of the task that drives a [`FieldRefresh`]. Dropping it stops the task.
 pub(super) struct RefreshTask {
     machine: Rc<RefCell<FieldRefresh>>,
-    clock: Clock,
+    clock: ClockAnchor,
     wake: Sender<()>,
     _task: Task<()>,
 }
 
-struct Driver {
+struct RefreshDriver {
     machine: Rc<RefCell<FieldRefresh>>,
-    clock: Clock,
+    clock: ClockAnchor,
     woken: Receiver<()>,
     application: Arc<Application>,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
     data: PathBuf,
 }
 
@@ -45,13 +47,13 @@ impl RefreshTask {
     pub(super) fn start(
         application: &Arc<Application>,
         executor: &LocalExecutor<'static>,
-        inbox: &Arc<Inbox<Event>>,
+        inbox: &Arc<Inbox<ShellEvent>>,
         data: PathBuf,
     ) -> Option<Self> {
-        let clock = Clock::start(embassy_time::Instant::MIN);
+        let clock = ClockAnchor::start(embassy_time::Instant::MIN);
         let machine = Rc::new(RefCell::new(FieldRefresh::new(clock.now(), application)?));
         let (wake, woken) = smol::channel::bounded(1);
-        let driver = Driver {
+        let driver = RefreshDriver {
             machine: Rc::clone(&machine),
             clock,
             woken,
@@ -62,44 +64,46 @@ impl RefreshTask {
         Some(Self { machine, clock, wake, _task: executor.spawn(driver.run()) })
     }
 
-    pub(super) fn handle_input(&self, input: Input) {
+    pub(super) fn handle_input(&self, input: RefreshInput) {
         self.machine.borrow_mut().handle_input(self.clock.now(), input);
         let _is_woken_already = self.wake.try_send(());
     }
 }
 
-impl Driver {
+impl RefreshDriver {
     async fn run(self) {
         loop {
             let now = self.clock.now();
             let output = self.machine.borrow_mut().poll_output(now);
             let due = self.machine.borrow().poll_timeout();
             match (output, due) {
-                (Some(Output::Request(request)), _) => {
+                (Some(RefreshOutput::Request(request)), _) => {
                     let response = self.respond(request).await;
-                    self.machine.borrow_mut().handle_input(self.clock.now(), Input::Response(response));
+                    self.machine
+                        .borrow_mut()
+                        .handle_input(self.clock.now(), RefreshInput::Response(response));
                 }
-                (Some(Output::Warning(text)), _) => log::warn!("{text}"),
+                (Some(RefreshOutput::Warning(text)), _) => log::warn!("{text}"),
                 (None, Some(due)) => _ = timeout(between(now, due), self.woken.recv()).await,
                 (None, None) => _ = self.woken.recv().await,
             }
         }
     }
 
-    async fn respond(&self, request: Request) -> Response {
+    async fn respond(&self, request: RefreshRequest) -> RefreshResponse {
         match request {
-            Request::Declarations => {
-                Response::Declarations(declarations::read_aside(self.data.clone()).await.objects)
+            RefreshRequest::Declarations => {
+                RefreshResponse::Declarations(declarations::read_aside(self.data.clone()).await.objects)
             }
-            Request::Retained(egress, filters) => {
+            RefreshRequest::Retained(egress, filters) => {
                 match read_retained(&self.application.at_brokers[egress.0], filters).await {
-                    Ok(values) => Response::Retained(values),
-                    Err(error) => Response::Failed(error.to_string()),
+                    Ok(values) => RefreshResponse::Retained(values),
+                    Err(error) => RefreshResponse::Failed(error.to_string()),
                 }
             }
-            Request::Admin(request) => match admin::request(&self.inbox, *request).await {
-                Some(AdminAnswer::Reply(reply)) => Response::Admin(reply),
-                _ => Response::Failed("the node is not committing changes".to_owned()),
+            RefreshRequest::Admin(request) => match admin::request(&self.inbox, *request).await {
+                Some(AdminAnswer::Reply(reply)) => RefreshResponse::Admin(reply),
+                _ => RefreshResponse::Failed("the node is not committing changes".to_owned()),
             },
         }
     }
@@ -113,7 +117,7 @@ async fn read_retained(
 ) -> Result<RetainedValues, ClientError> {
     let client_id = format!("{}-read", session.client_id_of(fastrand::u64(..)));
     let (mut client, _) =
-        Dialer::of(session).connect(Connect::of_session(session, client_id).clean()).await?;
+        BrokerDialer::of(session).connect(Connect::of_session(session, client_id).clean()).await?;
     let filter = |filter| Filter { filter, qos: Qos::AtMostOnce, retain_handling: RetainHandling::Always };
     client.send(&[Packet::Subscribe { id: 1, filters: filters.into_iter().map(filter).collect() }]).await?;
 

@@ -11,14 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use embassy_time::Instant;
-use fogfun_cluster::scheduler::io::{ComputeInput, Job};
+use fogfun_cluster::scheduler::io::{ComputeInput, HelperJob};
 use fogfun_cluster::{MemberInput, MemberOutput, RaftEvent, RaftInput, ReplicatedInput, ReplicatedOutput};
 use fogfun_core::admin::status::{ClusterStatus, HostStatus};
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, AlarmKind, EventText};
 use fogfun_core::backoff::ticks;
-use fogfun_core::connector::flink_move::FunctionsLeft;
+use fogfun_core::connector::flink_move::FunctionsMovedNotice;
 use fogfun_core::connector::io::{
-    ClockSource, ConnectionNumber, ConnectorInput, ConnectorNotice, DriverParcel, SocketRequest,
+    ClockSource, ConnectionNumber, ConnectorInput, ConnectorNotice, DriverMessage, SocketRequest,
 };
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::support::ClusterCapabilities;
@@ -27,11 +27,11 @@ use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_disk::base::LmdbReader;
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_engine::leadership_check::LeadershipCheck;
-use fogfun_engine::{Delivery, Engine};
+use fogfun_engine::{Engine, RoutedInput};
 use fogfun_journal::Journal;
 use fogfun_module::Application;
-use fogfun_objects::refresh::Input as RefreshInput;
-use fogfun_process::clock::{self, Clock};
+use fogfun_objects::refresh::RefreshInput;
+use fogfun_process::clock::{self, ClockAnchor};
 use fogfun_process::failpoint;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::notify::ServiceManager;
@@ -46,27 +46,27 @@ use super::error::RunError;
 use super::refresh::RefreshTask;
 use super::threads::{StoreHandle, StoreJob, invoke_for_a_turn};
 use super::usage::UnusedStateTask;
-use super::watchdog::Watchdog;
+use super::watchdog::WatchdogWaker;
 use super::{operations, snapshot};
 use crate::clock_file;
 use crate::cluster::member::{MemberCommand, MemberInbox};
 use crate::compute::ComputeHandle;
 use crate::connections::driver::{ConnectorDriver, DriverStart};
-use crate::connections::listener::relay::Relay;
+use crate::connections::listener::relay::RelayState;
 use crate::connections::listener::{self, Ports};
-use crate::connections::network::{Network, peer_of_session};
+use crate::connections::network::{BrokerConnections, peer_of_session};
 use crate::connections::reactor::Reactor;
 use crate::connections::session_cleanup::SessionCleanup;
-use crate::connections::timeout::KeptTimer;
+use crate::connections::timeout::ReusedTimer;
 use crate::connections::tls::expiry::CertificateWatch;
 use crate::crash_markers::WorkerMonitor;
 use crate::dev::DevUse;
 use crate::drivers::DRIVERS;
-use crate::event::{Event, Inboxes};
+use crate::event::{Inboxes, ShellEvent};
 use crate::node::wall_clock::WallClockReader;
 use crate::operator::alarms::Alarms;
 use crate::operator::metrics::MetricsPort;
-use crate::operator::ready::{self, FirstConnect};
+use crate::operator::ready::{self, FirstConnectOutcome};
 use crate::operator::{admin, metrics, reports};
 use crate::programs::Programs;
 
@@ -116,7 +116,7 @@ pub struct FollowerHandover {
     /// The executor that already serves signals and the admin socket.
     pub executor: Rc<LocalExecutor<'static>>,
     pub programs: Rc<Programs>,
-    pub relay: Arc<Relay>,
+    pub relay: Arc<RelayState>,
     /// The open HTTP ports, by their addresses in the module. Clients may wait in their backlogs.
     pub http_ports: Vec<(std::net::SocketAddr, std::net::TcpListener)>,
     /// The inbox of the cluster thread, which connects the coordinator, the store and the other boards.
@@ -129,21 +129,21 @@ pub struct FollowerHandover {
     /// Whether another board was active a moment ago.
     pub is_takeover: bool,
     /// The cluster's monotonic clock (runtime time); `None` if all boards have just started.
-    pub clock: Option<Clock>,
+    pub clock: Option<ClockAnchor>,
 }
 
 pub struct Shell {
     config: ShellConfig,
-    clock: Arc<Clock>,
+    clock: Arc<ClockAnchor>,
     /// The coordinator and worker 0.
     engine: Engine<LmdbReader, WorkerMonitor>,
-    watchdog: Arc<Watchdog>,
+    watchdog: Arc<WatchdogWaker>,
     inboxes: Inboxes,
     store: StoreHandle,
     /// This thread's own `ppoll` loop, which needs fewer system calls. Set only if the application uses
     /// nothing but MQTT. Without it, the thread always waits in smol's reactor.
     reactor: Option<Rc<Reactor>>,
-    network: Network,
+    network: BrokerConnections,
     /// For each connector, whether its login takes the session at its broker away from any other board.
     has_session: Vec<bool>,
     session_cleanup: SessionCleanup,
@@ -159,7 +159,7 @@ pub struct Shell {
     refresh: Option<RefreshTask>,
     alarms: Alarms,
     /// The outcome of each session's first connection attempt; `None` after `ready` is logged.
-    attempts: Option<Vec<FirstConnect>>,
+    attempts: Option<Vec<FirstConnectOutcome>>,
     started: std::time::Instant,
     /// When to check again whether the wall clock is synchronised, and pass its time to the coordinator.
     clock_proof_due: Instant,
@@ -192,7 +192,7 @@ struct PendingAdminRequest {
 enum PendingAction {
     Connect { connector: ConnectorIndex, connection: ConnectionNumber },
     Input { connector: ConnectorIndex, input: ConnectorInput },
-    Parcel { connector: ConnectorIndex, parcel: DriverParcel },
+    Parcel { connector: ConnectorIndex, parcel: DriverMessage },
     Admin { request: AdminRequest, answer: Sender<AdminAnswer> },
     Operate { worker: WorkerIndex, number: OperationNumber, operation: TypeName, request: TypedValue },
 }
@@ -201,9 +201,9 @@ impl Shell {
     /// Creates the shell. Worker 0 and the other threads must already have started.
     pub fn new(
         mut config: ShellConfig,
-        clock: Arc<Clock>,
+        clock: Arc<ClockAnchor>,
         engine: Engine<LmdbReader, WorkerMonitor>,
-        watchdog: Arc<Watchdog>,
+        watchdog: Arc<WatchdogWaker>,
         inboxes: Inboxes,
         store: StoreHandle,
     ) -> Self {
@@ -211,7 +211,7 @@ impl Shell {
         let application = &config.application;
         let inbox = &inboxes.main;
         let brokers = application.at_brokers.iter().map(|it| peer_of_session(it, it.password_file()));
-        let network = Network::new(brokers.collect(), Rc::clone(&executor), Arc::clone(inbox));
+        let network = BrokerConnections::new(brokers.collect(), Rc::clone(&executor), Arc::clone(inbox));
         let reactor = application.is_mqtt_only().then(Reactor::new).and_then(Result::ok).map(Rc::new);
         let programs = match &config.member {
             Some(member) => Rc::clone(&member.programs),
@@ -232,7 +232,7 @@ impl Shell {
         let listener = listener::start(&node, config.ports.take(), relay.clone(), Arc::clone(&clock));
         let drivers = DRIVERS.iter().map(|driver| (driver.start)(&node)).chain(listener).collect();
 
-        let attempts = Some(vec![FirstConnect::UnderWay; application.at_brokers.len()]);
+        let attempts = Some(vec![FirstConnectOutcome::UnderWay; application.at_brokers.len()]);
         let has_session = application.connectors().iter().map(|config| config.has_session()).collect();
         let is_takeover = config.member.as_ref().is_some_and(|member| member.is_takeover);
         let clock_proof_due = clock.now() + ticks(clock::CLOCK_PROOF_INTERVAL);
@@ -269,7 +269,7 @@ impl Shell {
         }
     }
 
-    pub fn inbox(&self) -> Arc<Inbox<Event>> {
+    pub fn inbox(&self) -> Arc<Inbox<ShellEvent>> {
         Arc::clone(&self.inboxes.main)
     }
 
@@ -328,7 +328,7 @@ impl Shell {
                 let supervisor = &self.config.supervisor;
                 let reload = self.config.reload.as_ref();
                 let main = Arc::clone(&self.inboxes.main);
-                let stop = move || main.push(Event::Stop);
+                let stop = move || main.push(ShellEvent::Stop);
                 open_signals_and_admin(data, &executor, &self.inboxes, stop, supervisor, reload)?;
             }
         }
@@ -390,7 +390,7 @@ impl Shell {
     /// Runs the event loop until the node has stopped, or must switch between its own reactor and smol's.
     async fn turn_in(&mut self, reactor: Option<&Reactor>) -> ControlFlow<()> {
         let mut events = VecDeque::new();
-        let mut timer = KeptTimer::default();
+        let mut timer = ReusedTimer::default();
         loop {
             self.inboxes.main.take(&mut events);
             let now = self.clock.now();
@@ -457,7 +457,7 @@ impl Shell {
                 self.prove_clock(now);
             }
             let notice = Broadcast::Notice(ConnectorNotice::Clock(reading));
-            self.deliver(now, Delivery::EveryWorker(notice));
+            self.deliver(now, RoutedInput::EveryWorker(notice));
             self.drain(now);
         }
     }
@@ -469,14 +469,14 @@ impl Shell {
             // Subtract the time that has passed since `now`, because the coordinator pairs the wall time with
             // that instant.
             let wall_ms = wall_ms.saturating_sub((self.clock.now() - now).as_millis());
-            self.deliver(now, Delivery::Coordinator(CoordinatorInput::ClockProven { wall_ms }));
+            self.deliver(now, RoutedInput::Coordinator(CoordinatorInput::ClockProven { wall_ms }));
             self.drain(now);
         }
     }
 
-    fn on_event(&mut self, now: Instant, event: Event) {
+    fn on_event(&mut self, now: Instant, event: ShellEvent) {
         match event {
-            Event::Worker { deliveries, taken } => {
+            ShellEvent::Worker { deliveries, taken } => {
                 for (connector, connection, bytes) in taken {
                     self.network.taken(connector, connection, bytes);
                 }
@@ -485,43 +485,43 @@ impl Shell {
                     self.drain(now);
                 }
             }
-            Event::WorkerFailed { worker, text } => {
+            ShellEvent::WorkerFailed { worker, text } => {
                 self.failure = Some(RunError::Worker { index: worker.0, why: text })
             }
-            Event::Deliver(delivery) => {
+            ShellEvent::Deliver(delivery) => {
                 match delivery {
-                    Delivery::EveryWorker(Broadcast::Serving(..)) => self.on_serving(),
-                    Delivery::EveryWorker(Broadcast::Reloaded) => self.alarms.on_reload(),
+                    RoutedInput::EveryWorker(Broadcast::Serving(..)) => self.on_serving(),
+                    RoutedInput::EveryWorker(Broadcast::Reloaded) => self.alarms.on_reload(),
                     _ => {}
                 }
-                if let (Some(usage), Delivery::EveryWorker(broadcast)) = (&self.usage, &delivery) {
+                if let (Some(usage), RoutedInput::EveryWorker(broadcast)) = (&self.usage, &delivery) {
                     usage.on_broadcast(*broadcast);
                 }
                 self.deliver(now, delivery);
             }
-            Event::Member(output) => self.on_member(now, output),
-            Event::Network { connector, input } => self.on_network(now, connector, input),
-            Event::Computed(answers) => {
+            ShellEvent::Member(output) => self.on_member(now, output),
+            ShellEvent::Network { connector, input } => self.on_network(now, connector, input),
+            ShellEvent::Computed(answers) => {
                 for (worker, number, outcome) in answers {
-                    self.deliver(now, Delivery::Worker(worker, WorkerInput::Computed { number, outcome }));
+                    self.deliver(now, RoutedInput::Worker(worker, WorkerInput::Computed { number, outcome }));
                 }
             }
-            Event::Parcel { connector, group, parcel } => {
+            ShellEvent::Parcel { connector, group, parcel } => {
                 let owner = Placement::new(self.worker_count()).owner(group);
-                self.deliver(now, Delivery::Worker(owner, WorkerInput::Parcel { connector, parcel }));
+                self.deliver(now, RoutedInput::Worker(owner, WorkerInput::Parcel { connector, parcel }));
             }
-            Event::Confirm { connector, parcel } => {
+            ShellEvent::Confirm { connector, parcel } => {
                 self.confirm(now, None, PendingAction::Parcel { connector, parcel })
             }
             // Only wakes the loop, which checks after every turn whether the node may stop.
-            Event::Served => {}
-            Event::Alarm { kind, text } => self.on_counted(now, kind, &text),
-            Event::Admin { request, answer } => self.on_admin_request(now, request, answer, None),
-            Event::Status { cluster, answer } => {
+            ShellEvent::Served => {}
+            ShellEvent::Alarm { kind, text } => self.on_counted(now, kind, &text),
+            ShellEvent::Admin { request, answer } => self.on_admin_request(now, request, answer, None),
+            ShellEvent::Status { cluster, answer } => {
                 self.on_admin_request(now, AdminRequest::Status, answer, Some(*cluster));
             }
-            Event::Snapshot { to } => self.config.snapshots.send(to),
-            Event::Stop => self.on_stop(now),
+            ShellEvent::Snapshot { to } => self.config.snapshots.send(to),
+            ShellEvent::Stop => self.on_stop(now),
         }
     }
 
@@ -560,7 +560,7 @@ impl Shell {
             PendingAction::Parcel { connector, parcel } => {
                 self.deliver(
                     now,
-                    Delivery::Worker(WorkerIndex(0), WorkerInput::Parcel { connector, parcel }),
+                    RoutedInput::Worker(WorkerIndex(0), WorkerInput::Parcel { connector, parcel }),
                 );
             }
             PendingAction::Admin { request, answer } => self.ask_workers(now, request, answer, None),
@@ -587,7 +587,7 @@ impl Shell {
         let Some(&worker) = self.config.connector_workers.get(connector.0) else {
             unreachable!("every session has a worker")
         };
-        self.deliver(now, Delivery::Worker(worker, WorkerInput::Connector { connector, input }));
+        self.deliver(now, RoutedInput::Worker(worker, WorkerInput::Connector { connector, input }));
         // Workers on other threads send their own reports of the received bytes that they have consumed.
         if let (WorkerIndex(0), Some((connection, bytes))) = (worker, received) {
             self.network.taken(connector, connection, bytes);
@@ -602,25 +602,25 @@ impl Shell {
     }
 
     /// Passes `delivery` to its state machine, on this or another thread.
-    fn deliver(&mut self, now: Instant, delivery: Delivery) {
+    fn deliver(&mut self, now: Instant, delivery: RoutedInput) {
         if let Some(outside) = self.engine.deliver(now, delivery) {
             self.carry_out(now, outside);
         }
     }
 
-    fn carry_out(&mut self, now: Instant, delivery: Delivery) {
+    fn carry_out(&mut self, now: Instant, delivery: RoutedInput) {
         match delivery {
-            Delivery::Worker(to, input) => self.inboxes.inbox_of(to).push(input),
-            Delivery::EveryWorker(broadcast) => {
+            RoutedInput::Worker(to, input) => self.inboxes.inbox_of(to).push(input),
+            RoutedInput::EveryWorker(broadcast) => {
                 let _pending_or_no_page = self.page_commits.try_send(());
                 self.inboxes.workers.iter().for_each(|inbox| inbox.push(WorkerInput::Broadcast(broadcast)));
             }
-            Delivery::Coordinator(_) => unreachable!("the coordinator lives on this thread"),
-            Delivery::Store(command) => match &self.config.member {
+            RoutedInput::Coordinator(_) => unreachable!("the coordinator lives on this thread"),
+            RoutedInput::Store(command) => match &self.config.member {
                 Some(member) => member.commands.input(ReplicatedInput::Coordinator(command)),
                 None => self.store.jobs.push(StoreJob::Command(command)),
             },
-            Delivery::ShellRequest(worker, shell_request) => self.run_request(now, worker, shell_request),
+            RoutedInput::ShellRequest(worker, shell_request) => self.run_request(now, worker, shell_request),
         }
     }
 
@@ -646,9 +646,9 @@ impl Shell {
                 let Some(compute) = &self.config.compute else {
                     unreachable!("workers share the coordinator's mode")
                 };
-                compute.push(ComputeInput::Submit(Job { worker, number, request }));
+                compute.push(ComputeInput::Submit(HelperJob { worker, number, request }));
             }
-            ShellRequest::Parcel { parcel, .. } if parcel.get::<FunctionsLeft>().is_some() => {
+            ShellRequest::Parcel { parcel, .. } if parcel.get::<FunctionsMovedNotice>().is_some() => {
                 self.programs.stop()
             }
             ShellRequest::Parcel { connector, parcel } => {
@@ -683,7 +683,8 @@ impl Shell {
                 // Record the outcome of the first connection attempt, for the `ready` line. A session in a
                 // damaged key group never connects, but reports an outcome too.
                 if let Some(attempt) = self.attempts.as_mut().and_then(|all| all.get_mut(connector.0)) {
-                    *attempt = if is_reached { FirstConnect::Reached } else { FirstConnect::Failed };
+                    *attempt =
+                        if is_reached { FirstConnectOutcome::Reached } else { FirstConnectOutcome::Failed };
                 }
                 if let Some(member) = &self.config.member
                     && let Some(session) = self.config.application.brokered_position(connector)
@@ -699,12 +700,12 @@ impl Shell {
     fn on_member(&mut self, now: Instant, output: MemberOutput) {
         match output {
             MemberOutput::Replicated(ReplicatedOutput::Coordinator(event)) => {
-                self.deliver(now, Delivery::Coordinator(CoordinatorInput::Store(event)))
+                self.deliver(now, RoutedInput::Coordinator(CoordinatorInput::Store(event)))
             }
             MemberOutput::Replicated(ReplicatedOutput::FoldWanted) => {
                 self.deliver(
                     now,
-                    Delivery::Coordinator(CoordinatorInput::FoldWanted { worker: WorkerIndex(0) }),
+                    RoutedInput::Coordinator(CoordinatorInput::FoldWanted { worker: WorkerIndex(0) }),
                 );
             }
             MemberOutput::Replicated(ReplicatedOutput::Raft(RaftEvent::Confirmed { question })) => {
@@ -747,7 +748,7 @@ impl Shell {
             member.commands.push(MemberCommand::Stop);
         }
         self.stop_deadline = Some(deadline + ticks(STOP_GRACE));
-        self.deliver(now, Delivery::Coordinator(CoordinatorInput::Stop { deadline }));
+        self.deliver(now, RoutedInput::Coordinator(CoordinatorInput::Stop { deadline }));
     }
 
     fn is_stopped(&self) -> bool {
@@ -774,7 +775,8 @@ impl Shell {
     }
 
     fn report_ready(&mut self) {
-        let is_over = |attempts: &mut Vec<FirstConnect>| attempts.iter().all(FirstConnect::is_over);
+        let is_over =
+            |attempts: &mut Vec<FirstConnectOutcome>| attempts.iter().all(FirstConnectOutcome::is_over);
         if self.config.data.is_some()
             && let Some(attempts) = self.attempts.take_if(is_over)
         {

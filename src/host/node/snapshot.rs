@@ -10,7 +10,7 @@
 //!
 //! A snapshot of damaged storage says what is missing from it. Its header repeats the losses that the node
 //! has recorded. The writer compares each key group with its checksum, and lists the groups that differ in
-//! `Gaps`.
+//! `MissingDataBlock`.
 
 use std::fmt::Display;
 use std::io::{ErrorKind, Read, Write};
@@ -29,7 +29,7 @@ use fogfun_disk::base::{LmdbReader, decode_mark};
 use fogfun_process::clock::wall_ms;
 use fogfun_process::spawn_thread;
 use fogfun_store::audit::{self, weight};
-use fogfun_store::part::{PART_BYTES, Part};
+use fogfun_store::part::{BaseChunk, PART_BYTES};
 use fogfun_store::{LogPosition, StoreStatus, sealed_block};
 
 use super::snapshot_status::SnapshotStatus;
@@ -39,7 +39,7 @@ use crate::operator::admin;
 
 #[derive(minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
-pub struct Header {
+pub struct SnapshotHeader {
     #[n(0)]
     format: u32,
     /// The identity of the cluster, or of a single board's data directory. Message ids and client ids contain
@@ -65,7 +65,7 @@ pub struct Header {
 /// match the checksums in its header.
 #[derive(minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
-struct Gaps {
+struct MissingDataBlock {
     /// For each key group, the checksum of the entries that the snapshot really contains.
     #[cbor(n(0), with = "minicbor::bytes")]
     sums: Vec<u8>,
@@ -79,7 +79,7 @@ impl GroupSums {
         Self([0; KEY_GROUPS as usize])
     }
 
-    fn add(&mut self, part: &Part) {
+    fn add(&mut self, part: &BaseChunk) {
         let mut records = &part.records[..];
         let mut sealed = Vec::new();
         while let Some((key, Some(value))) = take_record(&mut records) {
@@ -189,7 +189,7 @@ pub fn write(
     let members = decode_mark(&mark).and_then(|mark| Members::decode(&mark.members));
     let board = members.as_ref().map(|_| identity);
     let identity = members.map_or(identity, |members| members.cluster);
-    let head = Header { format: FORMAT, identity, made_ms: wall_ms(), mark, sums, board, lacks };
+    let head = SnapshotHeader { format: FORMAT, identity, made_ms: wall_ms(), mark, sums, board, lacks };
     let mut block = Vec::new();
     let mut from_key = Vec::new();
     let mut sums = GroupSums::new();
@@ -201,7 +201,7 @@ pub fn write(
         sums.add(&part);
         let is_last = part.next_key.is_empty();
         if is_last && sums.encode() != head.sums {
-            sealed_block::seal(&mut block, GAPS_MAGIC, &Gaps { sums: sums.encode() });
+            sealed_block::seal(&mut block, GAPS_MAGIC, &MissingDataBlock { sums: sums.encode() });
         }
         part.encode(&mut block);
         if is_last {
@@ -216,7 +216,7 @@ pub struct IncomingSnapshot<'r> {
     input: &'r mut dyn Read,
     /// The last block read, still encoded.
     block: Vec<u8>,
-    pub head: Header,
+    pub head: SnapshotHeader,
     pub mark: LogPosition,
 }
 
@@ -224,7 +224,7 @@ impl<'r> IncomingSnapshot<'r> {
     pub fn open(input: &'r mut dyn Read) -> Result<Self, ReadError> {
         let mut block = Vec::new();
         read_block(input, &[MAGIC], &mut block)?;
-        let head: Header = sealed_block::unseal(&block, MAGIC).ok_or(ReadError::HeaderDamaged)?;
+        let head: SnapshotHeader = sealed_block::unseal(&block, MAGIC).ok_or(ReadError::HeaderDamaged)?;
         if head.format != FORMAT {
             return Err(ReadError::Format(head.format));
         }
@@ -238,20 +238,20 @@ impl<'r> IncomingSnapshot<'r> {
     /// damaged.
     pub fn read(
         mut self,
-        take: &mut dyn FnMut(&[u8], &Part) -> std::io::Result<()>,
+        take: &mut dyn FnMut(&[u8], &BaseChunk) -> std::io::Result<()>,
     ) -> Result<Option<String>, ReadError> {
         let mut sums = GroupSums::new();
-        let mut gaps = None::<Gaps>;
-        let none = Part { records: Vec::new(), next_key: Vec::new() };
+        let mut gaps = None::<MissingDataBlock>;
+        let none = BaseChunk { records: Vec::new(), next_key: Vec::new() };
         take(&self.block, &none).map_err(ReadError::NotTaken)?;
         loop {
-            read_block(self.input, &[Part::MAGIC, GAPS_MAGIC], &mut self.block)?;
+            read_block(self.input, &[BaseChunk::MAGIC, GAPS_MAGIC], &mut self.block)?;
             if let Some(read) = sealed_block::unseal(&self.block, GAPS_MAGIC) {
                 gaps = Some(read);
                 take(&self.block, &none).map_err(ReadError::NotTaken)?;
                 continue;
             }
-            let part = Part::decode(&self.block).ok_or(ReadError::Damaged)?;
+            let part = BaseChunk::decode(&self.block).ok_or(ReadError::Damaged)?;
             sums.add(&part);
             take(&self.block, &part).map_err(ReadError::NotTaken)?;
             if part.next_key.is_empty() {
@@ -363,7 +363,7 @@ mod tests {
         write(&reader.into(), 7, None, &mut file).unwrap();
         let mut input = &file[..];
         let mut keys = 0;
-        let mut count = |_: &[u8], part: &Part| {
+        let mut count = |_: &[u8], part: &BaseChunk| {
             keys += part.records.len();
             Ok(())
         };

@@ -10,10 +10,10 @@ use fogfun_core::admin::status::SnapshotsStatus;
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Default)]
-pub struct SnapshotStatus(Arc<Mutex<Shared>>);
+pub struct SnapshotStatus(Arc<Mutex<SharedStatus>>);
 
 #[derive(Default)]
-struct Shared {
+struct SharedStatus {
     /// `None` if periodic snapshots are off.
     schedule: Option<SnapshotSchedule>,
     /// The callback that tells the other boards the outcome of each snapshot. `None` outside a cluster.
@@ -84,7 +84,7 @@ impl SnapshotStatus {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Shared> {
+    fn lock(&self) -> MutexGuard<'_, SharedStatus> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -30,27 +30,27 @@ use fogfun_disk::dev_mark;
 use fogfun_disk::files::{self, FileDisk, LOCK_WAIT_MAX, PathError, create_directory};
 use fogfun_disk::survey::{BoardCount, DamageSurvey, survey};
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_engine::start::{EngineConfig, LogReplay, WorkerSeed};
-use fogfun_engine::time::ClockReadings;
-use fogfun_engine::{Delivery, Engine};
+use fogfun_engine::start::{EngineConfig, LogReplay, WorkerBlueprint};
+use fogfun_engine::time::StartupClocks;
+use fogfun_engine::{Engine, RoutedInput};
 use fogfun_journal::Journal;
 use fogfun_module::Application;
-use fogfun_process::clock::{Clock, proven_wall_ms};
+use fogfun_process::clock::{ClockAnchor, proven_wall_ms};
 use fogfun_process::inbox::Inbox;
 use fogfun_process::notify::{ServiceManager, StartProgress};
 use fogfun_process::platform::platform;
 use fogfun_process::signals::ReloadCheck;
-use fogfun_process::{NoThread, allocator, failpoint, runtime};
-use fogfun_store::{OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
+use fogfun_process::{SpawnError, allocator, failpoint, runtime};
+use fogfun_store::{OpenError, RecoveredState, Store, StoreCommand, StoreEvent, StoreLimits};
 
-use super::error::{NoData, RunError};
+use super::error::{MissingDataError, RunError};
 use super::pause::RepairPause;
 use super::shell::{FollowerHandover, Shell, ShellConfig};
 use super::snapshot::{self, SnapshotSource};
 use super::snapshot_status::SnapshotStatus;
 use super::threads::{self, NodeWorker, StoreHandle, Teardown};
 use super::view::SnapshotView;
-use super::watchdog::Watchdog;
+use super::watchdog::WatchdogWaker;
 use super::{aside, closing};
 use crate::clock_file;
 use crate::cluster::{copy, exclusion_markers};
@@ -59,7 +59,7 @@ use crate::connections::listener::Ports;
 use crate::connections::tls::expiry::CertificateWatch;
 use crate::crash_markers::{CrashMarkerFile, WorkerMonitor};
 use crate::dev::{DevUse, is_under_dev};
-use crate::event::{Event, Inboxes};
+use crate::event::{Inboxes, ShellEvent};
 use crate::operator::admin;
 use crate::operator::metrics::MetricsPort;
 use crate::ram;
@@ -75,7 +75,7 @@ pub struct StartOptions {
     pub page: Option<std::net::SocketAddr>,
     /// The status of periodic snapshots.
     pub kept: SnapshotStatus,
-    pub compute: compute::Options,
+    pub compute: compute::ComputeOptions,
     /// Set if the node runs inside another program, which owns the signals and the service manager.
     pub embedded: Option<Teardown>,
 }
@@ -91,7 +91,7 @@ impl StartOptions {
             metrics: None,
             page: None,
             kept: SnapshotStatus::default(),
-            compute: compute::Options::default(),
+            compute: compute::ComputeOptions::default(),
             embedded: None,
         }
     }
@@ -136,7 +136,7 @@ pub fn serve(start: StartOptions) -> Result<(), RunError> {
 ///
 /// A read-only request leaves the directory unchanged. For other requests, a process that runs as root first
 /// switches to the user who owns the directory.
-pub fn ask_at_rest(
+pub fn ask_offline(
     board: fogfun_module::BoardProfile,
     data: &Path,
     request: AdminRequest,
@@ -146,7 +146,7 @@ pub fn ask_at_rest(
     Ok((line.ok_or(RunError::NoAnswer)?, is_degraded))
 }
 
-/// Like [`ask_at_rest`], for a `client` that sends several requests. `request` decides whether the directory
+/// Like [`ask_offline`], for a `client` that sends several requests. `request` decides whether the directory
 /// is opened for writing, so no other request may need more access.
 pub fn with_offline_node<T: Send + 'static>(
     board: fogfun_module::BoardProfile,
@@ -169,7 +169,7 @@ pub fn with_offline_node<T: Send + 'static>(
     let is_degraded = shell.is_degraded();
     let client = std::thread::spawn(move || {
         let result = client(&|request| ask_until_found(&main, request));
-        main.push(Event::Stop);
+        main.push(ShellEvent::Stop);
         result
     });
     shell.run()?;
@@ -180,7 +180,7 @@ pub fn with_offline_node<T: Send + 'static>(
 
 /// Returns the reply. Pages through a state listing until a page has entries, because each further offline
 /// request would have to replay the log again.
-fn ask_until_found(main: &Inbox<Event>, mut request: AdminRequest) -> Option<String> {
+fn ask_until_found(main: &Inbox<ShellEvent>, mut request: AdminRequest) -> Option<String> {
     loop {
         let answer = smol::block_on(admin::request(main, request.clone()))?;
         match (&mut request, answer) {
@@ -242,7 +242,7 @@ pub(crate) fn assemble(
     }
 
     let is_embedded = start.embedded.is_some();
-    let mut services = Services { ports, metrics, ..Services::new(start, is_served, supervisor)? };
+    let mut services = EarlyServices { ports, metrics, ..EarlyServices::new(start, is_served, supervisor)? };
     services.start_compute(None, drop)?;
     if let Some(compute) = &services.compute {
         compute.push(ComputeInput::Lead { term: 0 });
@@ -252,11 +252,12 @@ pub(crate) fn assemble(
     let path = StoreHandle { pause, is_embedded, ..StoreHandle::default() };
     let shell = services.build(&mut recovered, replayed, &reader, path.clone(), None)?;
     let answered = Arc::clone(&main);
-    let answer =
-        move |event| answered.push(Event::Deliver(Delivery::Coordinator(CoordinatorInput::Store(event))));
+    let answer = move |event| {
+        answered.push(ShellEvent::Deliver(RoutedInput::Coordinator(CoordinatorInput::Store(event))))
+    };
     Ok((
         shell,
-        threads::spawn_store(store, is_served.then_some(&reader), path, main, answer).map_err(NoThread)?,
+        threads::spawn_store(store, is_served.then_some(&reader), path, main, answer).map_err(SpawnError)?,
     ))
 }
 
@@ -269,7 +270,7 @@ fn warn_of_old_copy() {
 }
 
 /// The parts of a node that exist before its state is read.
-pub(crate) struct Services {
+pub(crate) struct EarlyServices {
     start: StartOptions,
     is_served: bool,
     dev_use: DevUse,
@@ -277,13 +278,13 @@ pub(crate) struct Services {
     pub(crate) journal: Journal,
     pub(crate) markers: Arc<CrashMarkerFile>,
     pub(crate) inboxes: Inboxes,
-    pub(crate) watchdog: Arc<Watchdog>,
+    pub(crate) watchdog: Arc<WatchdogWaker>,
     pub(crate) compute: Option<ComputeHandle>,
     pub(crate) ports: Option<Ports>,
     metrics: Option<MetricsPort>,
 }
 
-impl Services {
+impl EarlyServices {
     pub(crate) fn new(
         start: StartOptions,
         is_served: bool,
@@ -315,8 +316,8 @@ impl Services {
         let watched = supervisor.clone();
         let woken = inboxes.clone();
         let bound = start.board.invocation_max();
-        let (watchdog, thread) =
-            Watchdog::start(own, workers, bound, watched, move || woken.wake_up()).map_err(NoThread)?;
+        let (watchdog, thread) = WatchdogWaker::start(own, workers, bound, watched, move || woken.wake_up())
+            .map_err(SpawnError)?;
         if let Some(teardown) = &start.embedded {
             let watchdog = Arc::clone(&watchdog);
             teardown.defer(move || watchdog.end(thread));
@@ -350,7 +351,7 @@ impl Services {
     ) -> Result<(), RunError> {
         let main = Arc::clone(&self.inboxes.main);
         let limit = self.start.board.invocation_max();
-        let answer = move |answers| main.push(Event::Computed(answers));
+        let answer = move |answers| main.push(ShellEvent::Computed(answers));
         let spawned = ComputeHandle::spawn(&self.start.compute, board, limit, answer, report);
         self.compute = spawned.map_err(RunError::Compute)?;
         Ok(())
@@ -359,7 +360,7 @@ impl Services {
     /// Builds the node, its workers and the shell from the recovered state.
     pub(crate) fn build(
         self,
-        recovered: &mut Recovered,
+        recovered: &mut RecoveredState,
         replayed: LogReplay,
         reader: &LmdbReader,
         store: StoreHandle,
@@ -453,7 +454,7 @@ impl Services {
                 Arc::clone(&watchdog),
                 build,
             )
-            .map_err(NoThread)?;
+            .map_err(SpawnError)?;
             if let Some(teardown) = &embedded {
                 let inboxes = inboxes.clone();
                 teardown.defer(move || {
@@ -472,25 +473,25 @@ impl Services {
     /// Starts the process's clock where runtime time left off. Also returns the readings that it has used.
     fn resume_clock(
         &self,
-        recovered: &mut Recovered,
+        recovered: &mut RecoveredState,
         member: Option<&FollowerHandover>,
-    ) -> (Arc<Clock>, ClockReadings) {
+    ) -> (Arc<ClockAnchor>, StartupClocks) {
         let saved = clock_file::read(&self.start.data, recovered.identity);
         let wall_ms = proven_wall_ms();
         let of_cluster = member.and_then(|joined| joined.clock).map(|clock| clock.now());
-        let readings = ClockReadings { continued: of_cluster.or(saved.continued), wall_ms, ..saved };
+        let readings = StartupClocks { continued: of_cluster.or(saved.continued), wall_ms, ..saved };
 
-        let clock = Arc::new(Clock::start(readings.resume(&mut recovered.time)));
+        let clock = Arc::new(ClockAnchor::start(readings.resume(&mut recovered.time)));
         if self.is_served {
             clock_file::save(&self.start.data, recovered.identity, *clock, recovered.time.proven);
         }
-        Clock::install(Arc::clone(&clock));
+        ClockAnchor::install(Arc::clone(&clock));
         (clock, readings)
     }
 }
 
 fn build_worker(
-    seed: WorkerSeed,
+    seed: WorkerBlueprint,
     now: embassy_time::Instant,
     base: LmdbReader,
     markers: WorkerMonitor,
@@ -504,7 +505,7 @@ fn build_worker(
 pub fn open_shared(
     board: &fogfun_module::BoardProfile,
     data: &Path,
-) -> Result<(Store<FileDisk, LmdbBase>, Recovered, LmdbReader), RunError> {
+) -> Result<(Store<FileDisk, LmdbBase>, RecoveredState, LmdbReader), RunError> {
     let failed = PathError::at(data);
     create_directory(data).map_err(failed)?;
     let mut locked = FileDisk::open_waiting(&data.join("log"), LOCK_WAIT_MAX)?;
@@ -529,7 +530,7 @@ fn open_store(
     data: &Path,
     purpose: StartPurpose,
     replay: &mut dyn FnMut(&[u8], Option<&[u8]>),
-) -> Result<(Store<FileDisk, LmdbBase>, Recovered, LmdbReader), RunError> {
+) -> Result<(Store<FileDisk, LmdbBase>, RecoveredState, LmdbReader), RunError> {
     if matches!(purpose, StartPurpose::Serve | StartPurpose::Change) {
         // An offline command does not wait for the lock: if a node runs, that node answers.
         let wait_max = if purpose == StartPurpose::Serve { LOCK_WAIT_MAX } else { Duration::ZERO };
@@ -563,8 +564,8 @@ fn open_to_write(
         LmdbBase,
         StoreLimits,
         u64,
-    ) -> Result<(Store<FileDisk, LmdbBase>, Recovered), OpenError>,
-) -> Result<(Store<FileDisk, LmdbBase>, Recovered, LmdbReader), RunError> {
+    ) -> Result<(Store<FileDisk, LmdbBase>, RecoveredState), OpenError>,
+) -> Result<(Store<FileDisk, LmdbBase>, RecoveredState, LmdbReader), RunError> {
     create_directory(data).map_err(PathError::at(data))?;
     allocator::return_large_buffers();
     let disk = FileDisk::open_waiting(&data.join("log"), wait_max)?;
@@ -599,7 +600,7 @@ pub fn store_limits(board: &fogfun_module::BoardProfile, base: &LmdbReader) -> S
 ///
 /// A replicated log is folded into the LMDB base only if this board has left the cluster: a member alone
 /// cannot tell which entries are committed.
-pub(crate) fn snapshot_at_rest(data: &Path, to: &mut dyn std::io::Write) -> Result<(), Box<dyn Error>> {
+pub(crate) fn snapshot_offline(data: &Path, to: &mut dyn std::io::Write) -> Result<(), Box<dyn Error>> {
     require_data(data)?;
     files::become_owner(data)?;
     let board = fogfun_module::BoardProfile::default();
@@ -630,14 +631,16 @@ pub fn map_bytes(board: &fogfun_module::BoardProfile) -> usize {
     usize::try_from(board.mapped_base_bytes()).unwrap_or(usize::MAX)
 }
 
-pub fn require_data(data: &Path) -> Result<(), NoData> {
+pub fn require_data(data: &Path) -> Result<(), MissingDataError> {
     let path = data.to_owned();
     match data.join("log").metadata() {
         Ok(log) if log.is_dir() => Ok(()),
-        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => Err(NoData::Denied(path)),
-        _ if data.join("base").is_dir() => Err(NoData::LogLost(path)),
-        _ if data.is_dir() => Err(NoData::Unused(path)),
-        _ => Err(NoData::Missing(path)),
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+            Err(MissingDataError::Denied(path))
+        }
+        _ if data.join("base").is_dir() => Err(MissingDataError::LogLost(path)),
+        _ if data.is_dir() => Err(MissingDataError::Unused(path)),
+        _ => Err(MissingDataError::Missing(path)),
     }
 }
 
@@ -648,7 +651,7 @@ fn cannot_start(error: &BaseError) -> String {
     }
 }
 
-pub fn about(recovered: &Recovered, board: &fogfun_module::BoardProfile) -> HostStatus {
+pub fn about(recovered: &RecoveredState, board: &fogfun_module::BoardProfile) -> HostStatus {
     HostStatus {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         pid: std::process::id().into(),

@@ -14,22 +14,22 @@ use fogfun_core::admin::{AdminAnswer, AdminReply, AlarmKind, EventText};
 use fogfun_core::state::base::BaseError;
 use fogfun_core::value::key_group::Placement;
 use fogfun_disk::base::LmdbReader;
-use fogfun_engine::Delivery;
+use fogfun_engine::RoutedInput;
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_engine::start::LogReplay;
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
-use fogfun_process::clock::Clock;
+use fogfun_process::clock::ClockAnchor;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::{AbortOnPanic, allocator, spawn_thread};
-use fogfun_store::{Base, Disk, Recovered, Store, StoreCommand, StoreEvent, StoreStatus};
+use fogfun_store::{BaseWriter, LogDirectory, RecoveredState, Store, StoreCommand, StoreEvent, StoreStatus};
 use fogfun_worker::Worker;
 use fogfun_worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
 
 use super::pause::{DamagedBaseReply, RepairPause};
 use super::view::SnapshotView;
-use super::watchdog::Watchdog;
+use super::watchdog::WatchdogWaker;
 use crate::crash_markers::WorkerMonitor;
-use crate::event::{Event, Inboxes};
+use crate::event::{Inboxes, ShellEvent};
 
 /// The maximum number of invocations between two polls of the inbox. More starves the sockets; fewer wastes
 /// polls.
@@ -44,8 +44,8 @@ pub type NodeWorker = Worker<LmdbReader, WorkerMonitor>;
 pub fn spawn_worker(
     index: WorkerIndex,
     inboxes: Inboxes,
-    clock: Arc<Clock>,
-    watchdog: Arc<Watchdog>,
+    clock: Arc<ClockAnchor>,
+    watchdog: Arc<WatchdogWaker>,
     build: impl FnOnce(Instant) -> Result<NodeWorker, String> + Send + 'static,
 ) -> std::io::Result<JoinHandle<()>> {
     let body = move || {
@@ -62,7 +62,7 @@ pub fn spawn_worker(
                 deliveries: Vec::new(),
             }
             .run(),
-            Err(text) => inboxes.main.push(Event::WorkerFailed { worker: index, text }),
+            Err(text) => inboxes.main.push(ShellEvent::WorkerFailed { worker: index, text }),
         }
     };
     spawn_thread(&format!("worker-{}", index.0), body)
@@ -72,10 +72,10 @@ struct WorkerThread {
     index: WorkerIndex,
     worker: NodeWorker,
     inboxes: Inboxes,
-    clock: Arc<Clock>,
-    watchdog: Arc<Watchdog>,
+    clock: Arc<ClockAnchor>,
+    watchdog: Arc<WatchdogWaker>,
     /// The worker's outputs in the current iteration of its loop.
-    deliveries: Vec<Delivery>,
+    deliveries: Vec<RoutedInput>,
     /// The bytes that the connectors have consumed in this turn, per connection.
     taken: Vec<(ConnectorIndex, ConnectionNumber, usize)>,
 }
@@ -132,7 +132,7 @@ impl WorkerThread {
 
     fn drain(&mut self) {
         while let Some(output) = self.worker.poll_output() {
-            self.deliveries.push(Delivery::of_worker(self.index, output));
+            self.deliveries.push(RoutedInput::of_worker(self.index, output));
         }
     }
 
@@ -142,13 +142,15 @@ impl WorkerThread {
         let mut deliveries = Vec::with_capacity(self.deliveries.len());
         for delivery in self.deliveries.drain(..) {
             match delivery {
-                Delivery::Worker(to, input) if to != WorkerIndex(0) => self.inboxes.inbox_of(to).push(input),
+                RoutedInput::Worker(to, input) if to != WorkerIndex(0) => {
+                    self.inboxes.inbox_of(to).push(input)
+                }
                 other => deliveries.push(other),
             }
         }
         let taken = std::mem::take(&mut self.taken);
         if !deliveries.is_empty() || !taken.is_empty() {
-            self.inboxes.main.push_waiting(Event::Worker { deliveries, taken });
+            self.inboxes.main.push_waiting(ShellEvent::Worker { deliveries, taken });
         }
     }
 }
@@ -204,7 +206,7 @@ pub enum StoreJob {
     Read {
         last: u64,
         placement: Placement,
-        answer: std::sync::mpsc::SyncSender<(Recovered, LogReplay)>,
+        answer: std::sync::mpsc::SyncSender<(RecoveredState, LogReplay)>,
     },
     /// Returns a consistent view of the state. First folds the log into the LMDB base, unless that needs a
     /// repair.
@@ -233,11 +235,11 @@ pub enum StoreJob {
 
 /// Spawns the store thread. `answer` receives the result of each [`StoreJob::Command`]. If `audited` is
 /// given, a second thread verifies the LMDB base's checksums for as long as the store thread runs.
-pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'static>(
+pub fn spawn_store<D: LogDirectory<File: Send> + Send + 'static, B: BaseWriter + Send + 'static>(
     store: Store<D, B>,
     audited: Option<&LmdbReader>,
     path: StoreHandle,
-    main: Arc<Inbox<Event>>,
+    main: Arc<Inbox<ShellEvent>>,
     answer: impl Fn(StoreEvent) + Send + 'static,
 ) -> std::io::Result<JoinHandle<()>> {
     let damaged = store.status().damaged;
@@ -257,10 +259,10 @@ pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'stati
 
 /// The store and the jobs that wait for it. The status is published before each reply, so that a requester
 /// never reads a stale one.
-struct StoreThread<D: Disk, B: Base> {
+struct StoreThread<D: LogDirectory, B: BaseWriter> {
     store: Store<D, B>,
     path: StoreHandle,
-    main: Arc<Inbox<Event>>,
+    main: Arc<Inbox<ShellEvent>>,
     holds: Holds,
     /// The description of the base's damage in the last published status. An alarm is raised when it changes.
     damaged: Option<String>,
@@ -268,7 +270,7 @@ struct StoreThread<D: Disk, B: Base> {
     was_blocked: bool,
 }
 
-impl<D: Disk, B: Base> StoreThread<D, B> {
+impl<D: LogDirectory, B: BaseWriter> StoreThread<D, B> {
     fn run(&mut self, report: &impl Fn(StoreEvent)) {
         let mut jobs = VecDeque::new();
         loop {
@@ -351,7 +353,7 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
         };
         let _gone = answer.try_send(AdminAnswer::Reply(reply.encode()));
         if pause.is_some() {
-            self.main.push(Event::Stop);
+            self.main.push(ShellEvent::Stop);
         }
     }
 
@@ -364,8 +366,10 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
                     "cannot write to storage: {why}; this board keeps retrying, and acknowledges no \
                         messages until a write succeeds"
                 );
-                self.main
-                    .push(Event::Alarm { kind: AlarmKind::Latched, text: EventText::new("storage", &text) });
+                self.main.push(ShellEvent::Alarm {
+                    kind: AlarmKind::Latched,
+                    text: EventText::new("storage", &text),
+                });
             }
             (true, None) => log::info!("storage accepts writes again"),
             _ => {}
@@ -373,8 +377,10 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
         if let Some(text) = &now.damaged
             && now.damaged != self.damaged
         {
-            self.main
-                .push(Event::Alarm { kind: AlarmKind::BaseDamaged, text: EventText::new("storage", text) });
+            self.main.push(ShellEvent::Alarm {
+                kind: AlarmKind::BaseDamaged,
+                text: EventText::new("storage", text),
+            });
         }
         self.damaged.clone_from(&now.damaged);
         *self.path.summary.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
@@ -382,7 +388,7 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
 }
 
 /// Closes the store. A failure loses nothing: the next start is like one after a power cut.
-pub fn close<D: Disk, B: Base>(store: &mut Store<D, B>) {
+pub fn close<D: LogDirectory, B: BaseWriter>(store: &mut Store<D, B>) {
     if let Err(error) = store.close() {
         log::warn!(
             "cannot record the end of the log: {error}; the next start will recover as after \
@@ -395,20 +401,20 @@ type Holds = VecDeque<(u64, LmdbReader, std::sync::mpsc::SyncSender<Result<Snaps
 
 /// Answers each waiting snapshot request with a view of the LMDB base, if the base now includes the log entry
 /// that the request waits for. Requests another fold if any requests remain.
-fn hold<D: Disk, B: Base>(store: &Store<D, B>, holds: &mut Holds, main: &Inbox<Event>) {
+fn hold<D: LogDirectory, B: BaseWriter>(store: &Store<D, B>, holds: &mut Holds, main: &Inbox<ShellEvent>) {
     while let Some((_, reader, answer)) = holds.pop_front_if(|(entry, ..)| store.is_folded(*entry)) {
         // The requester may have ended.
         let _gone = answer.send(reader.hold().map(SnapshotView::from));
     }
     if !holds.is_empty() {
-        main.push(Event::Deliver(Delivery::Coordinator(CoordinatorInput::FoldWanted {
+        main.push(ShellEvent::Deliver(RoutedInput::Coordinator(CoordinatorInput::FoldWanted {
             worker: WorkerIndex(0),
         })));
     }
 }
 
 /// Accepts the loss. Replies with the number of lost epochs, plus one for any other loss.
-fn accept_degraded<D: Disk, B: Base>(store: &mut Store<D, B>) -> AdminReply {
+fn accept_degraded<D: LogDirectory, B: BaseWriter>(store: &mut Store<D, B>) -> AdminReply {
     let StoreStatus { degraded, lacks, .. } = store.status();
     let epochs = degraded.map_or(0, |lost| lost.last().0 - lost.first().0 + 1);
     match store.accept_degraded() {

@@ -21,10 +21,10 @@ use fogfun_core::admin::{
 };
 use fogfun_core::remote::call::{CallFailure, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::UrlTemplate;
-use fogfun_core::remote::declaration::Declaration;
+use fogfun_core::remote::declaration::FunctionDeclaration;
 use fogfun_core::remote::outcome::judge;
 use fogfun_core::value::TypeName;
-use fogfun_core::wiring::Binding;
+use fogfun_core::wiring::FunctionBinding;
 use fogfun_core::wiring::Wiring;
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
@@ -34,7 +34,7 @@ use smol::{LocalExecutor, Task, Timer};
 
 use super::name_checks::NameChecks;
 use crate::connections::timeout::timeout;
-use crate::event::Event;
+use crate::event::ShellEvent;
 use crate::operator::admin;
 use crate::programs::Programs;
 use crate::programs::declaration::declaration_call;
@@ -59,7 +59,7 @@ struct SurveyResult {
 
 struct UnusedStateScan {
     application: Arc<Application>,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
     programs: Rc<Programs>,
     result: Rc<SurveyResult>,
 }
@@ -72,7 +72,7 @@ impl UnusedStateTask {
     pub(super) fn start(
         application: &Arc<Application>,
         executor: &LocalExecutor<'static>,
-        inbox: &Arc<Inbox<Event>>,
+        inbox: &Arc<Inbox<ShellEvent>>,
         programs: Rc<Programs>,
     ) -> Self {
         let result = Rc::new(SurveyResult::default());
@@ -196,8 +196,8 @@ impl UnusedStateScan {
             let Ok(parsed) = TypeName::parse(function_type) else { continue };
             let whole = UnusedStates { function_type: function_type.clone(), name: None, ids, program: None };
             let endpoint = match self.application.binding(&parsed) {
-                Some(Binding::Remote(endpoint)) => endpoint,
-                Some(Binding::Embedded) => continue,
+                Some(FunctionBinding::Remote(endpoint)) => endpoint,
+                Some(FunctionBinding::Embedded) => continue,
                 None => {
                     unused.push(whole);
                     continue;
@@ -207,8 +207,10 @@ impl UnusedStateScan {
             let whole = UnusedStates { program: Some(program.to_string()), ..whole };
             let before = unused.len();
             match self.ask_program(endpoint, parsed).await {
-                Some(Declaration::NotServed) => unused.push(whole),
-                Some(Declaration::States(declared)) => unused.extend(undeclared(stored, &whole, &declared)),
+                Some(FunctionDeclaration::NotServed) => unused.push(whole),
+                Some(FunctionDeclaration::States(declared)) => {
+                    unused.extend(undeclared(stored, &whole, &declared))
+                }
                 None => {}
             }
             if unused.len() > before {
@@ -218,7 +220,11 @@ impl UnusedStateScan {
         unused
     }
 
-    async fn ask_program(&self, endpoint: EndpointIndex, function_type: TypeName) -> Option<Declaration> {
+    async fn ask_program(
+        &self,
+        endpoint: EndpointIndex,
+        function_type: TypeName,
+    ) -> Option<FunctionDeclaration> {
         let config = &self.application.endpoints[endpoint.0];
         let call = declaration_call(&self.application, endpoint, function_type)?;
         let outcome = self.programs.perform(&call).await;
@@ -226,13 +232,13 @@ impl UnusedStateScan {
             self.result.depends_on_program.set(true);
         }
         let reply = judge(&outcome, &config.retry).ok()?.body;
-        Declaration::decode(&reply)
+        FunctionDeclaration::decode(&reply)
     }
 
     fn publish(&self, unused: Vec<UnusedStates>) {
         for new in unused.iter().filter(|new| !self.result.unused.borrow().contains(new)) {
             let text = format!("{}; `fogfun status` says what to do", new.text());
-            self.inbox.push(Event::Alarm { kind: AlarmKind::StatesUnused, text: text.into() });
+            self.inbox.push(ShellEvent::Alarm { kind: AlarmKind::StatesUnused, text: text.into() });
         }
         self.result.unused.replace(unused);
         self.result.is_current.set(true);

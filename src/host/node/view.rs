@@ -15,7 +15,7 @@ use fogfun_core::state::key::group_number;
 use fogfun_disk::base::{LmdbReader, encode_mark};
 use fogfun_store::PendingFold;
 use fogfun_store::audit::{GroupChecksums, seal};
-use fogfun_store::part::{PART_BYTES, Part};
+use fogfun_store::part::{BaseChunk, PART_BYTES};
 
 #[derive(Debug)]
 pub struct SnapshotView {
@@ -62,8 +62,8 @@ impl SnapshotView {
 
     /// Reads the next part of a snapshot, from `from_key` on. If a key group turns out to be damaged,
     /// discards what was read of it from the base, and keeps only its changes in the log.
-    pub(super) fn read_part(&self, mut from_key: Vec<u8>) -> Result<Part, BaseError> {
-        let mut part = Part { records: Vec::new(), next_key: Vec::new() };
+    pub(super) fn read_part(&self, mut from_key: Vec<u8>) -> Result<BaseChunk, BaseError> {
+        let mut part = BaseChunk { records: Vec::new(), next_key: Vec::new() };
         for group in group_number(&from_key)..KEY_GROUPS {
             let before = part.records.len();
             let of_base = |visit: &mut EntryVisitor<'_>| {
@@ -91,7 +91,7 @@ impl SnapshotView {
     /// group, until the part is full.
     fn fill(
         &self,
-        part: &mut Part,
+        part: &mut BaseChunk,
         from_key: &[u8],
         of_base: &dyn Fn(&mut EntryVisitor<'_>) -> Result<(), BaseError>,
     ) -> Result<(), BaseError> {

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::{ClockSource, WallClock};
 use fogfun_disk::files::read_small_text;
-use fogfun_process::clock::{Clock, boot_micros, boot_name, proven_wall_ms, wall_ms};
+use fogfun_process::clock::{ClockAnchor, boot_micros, boot_name, proven_wall_ms, wall_ms};
 use fogfun_process::spawn_thread;
 
 pub(super) struct WallClockReader {
@@ -61,7 +61,7 @@ impl WallClockReader {
         Self { due: Instant::MIN, evidence, file, boot }
     }
 
-    pub(super) fn read(&mut self, clock: &Clock) -> WallClock {
+    pub(super) fn read(&mut self, clock: &ClockAnchor) -> WallClock {
         // Read the wall clock first. If the thread is suspended between the two readings, a schedule tick
         // then fires late instead of early.
         let (source, unix_ms) = self.judge();

@@ -28,7 +28,7 @@ pub const FEEDS_PER_INTERVAL: u32 = 3;
 /// Each side sets its own flag and then reads the other's, with sequential consistency. So either the
 /// watchdog sees the busy worker, or the worker sees that the watchdog is asleep.
 #[derive(Debug)]
-pub struct Watchdog {
+pub struct WatchdogWaker {
     busy: AtomicUsize,
     turns: Vec<AtomicU64>,
     asleep: AtomicBool,
@@ -37,7 +37,7 @@ pub struct Watchdog {
     wake: Condvar,
 }
 
-impl Watchdog {
+impl WatchdogWaker {
     /// Starts the watchdog thread. `wake_up` must make every worker run its loop once, even if it has nothing
     /// to do.
     pub fn start(
@@ -165,7 +165,7 @@ impl WatchedTime {
 }
 
 #[derive(Debug)]
-pub struct BusyGuard<'a>(&'a Watchdog);
+pub struct BusyGuard<'a>(&'a WatchdogWaker);
 
 impl Drop for BusyGuard<'_> {
     fn drop(&mut self) {
@@ -265,7 +265,7 @@ mod tests {
             own.fetch_add(1, Ordering::Relaxed);
         };
         let bound = Duration::from_secs(600);
-        let (watchdog, _) = Watchdog::start(markers, 1, bound, supervisor, wake_up).unwrap();
+        let (watchdog, _) = WatchdogWaker::start(markers, 1, bound, supervisor, wake_up).unwrap();
         drop(watchdog.busy(0));
         for _ in 0..3 {
             let mut heard = [0; 64];

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fogfun_cluster::LifeWatch;
+use fogfun_cluster::MissingMemberWatch;
 use fogfun_core::admin::busy::{BUSY, CLIENTS_MAX};
 use fogfun_core::admin::sentences::invalid_request;
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest};
@@ -19,7 +19,7 @@ use smol::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
 use smol::{Async, LocalExecutor};
 
 use crate::connections::accept::serve_clients;
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 /// The longest request in bytes: twice the largest value in base64. A longer one is refused.
 pub const REQUEST_BYTES_MAX: u64 = 1024 * 1024;
@@ -51,12 +51,12 @@ fn usable_socket_path(data: &Path) -> io::Result<PathBuf> {
     Err(io::Error::new(io::ErrorKind::InvalidInput, text))
 }
 
-/// Posts every request as an [`Event::Admin`]. Replaces a socket left by a killed process, which is safe
+/// Posts every request as an [`ShellEvent::Admin`]. Replaces a socket left by a killed process, which is safe
 /// because the caller holds the directory's lock.
 pub fn listen(
     data: &Path,
     executor: &Rc<LocalExecutor<'static>>,
-    inbox: &Arc<Inbox<Event>>,
+    inbox: &Arc<Inbox<ShellEvent>>,
 ) -> io::Result<()> {
     let path = usable_socket_path(data)?;
     unless_missing(std::fs::remove_file(&path))?;
@@ -75,7 +75,7 @@ pub fn listen(
     Ok(())
 }
 
-async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()> {
+async fn serve(stream: Async<UnixStream>, inbox: &Inbox<ShellEvent>) -> io::Result<()> {
     let mut lines = smol::io::BufReader::new(&stream);
     loop {
         let mut line = Vec::new();
@@ -89,7 +89,7 @@ async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()
                 drop(lines);
                 let to = stream.into_inner()?;
                 to.set_nonblocking(false)?;
-                inbox.push(Event::Snapshot { to });
+                inbox.push(ShellEvent::Snapshot { to });
                 return Ok(());
             }
             Ok(AdminRequest::Recover) => {
@@ -116,9 +116,9 @@ async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()
 }
 
 /// Asks the node of this process. Returns `None` if it stops without an answer.
-pub async fn request(inbox: &Inbox<Event>, request: AdminRequest) -> Option<AdminAnswer> {
+pub async fn request(inbox: &Inbox<ShellEvent>, request: AdminRequest) -> Option<AdminAnswer> {
     let (answer, answered) = smol::channel::bounded(1);
-    inbox.push(Event::Admin { request, answer });
+    inbox.push(ShellEvent::Admin { request, answer });
     answered.recv().await.ok()
 }
 
@@ -139,7 +139,7 @@ pub fn commit_failure(line: &str) -> Option<String> {
 /// Asks the node that runs on a data directory; `None` if none runs. Waits while the node is busy.
 pub fn ask(data: &Path, request: &AdminRequest) -> io::Result<Option<String>> {
     let answer_time_max = match request {
-        AdminRequest::Recover => Duration::from(LifeWatch::TIME) + ANSWER_TIME_MAX,
+        AdminRequest::Recover => Duration::from(MissingMemberWatch::TIME) + ANSWER_TIME_MAX,
         // A small board needs a minute or two to search a full journal of past calls.
         AdminRequest::Why { query: Some(query), .. } if query.is_search() => 10 * ANSWER_TIME_MAX,
         _ => ANSWER_TIME_MAX,

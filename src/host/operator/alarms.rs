@@ -1,13 +1,13 @@
 //! Rate-limits alarms: each problem is logged at once, and then once a minute with the number of repeats.
 //!
-//! Two events are the same problem if they have the same kind and the same [`Fingerprint`], which their
+//! Two events are the same problem if they have the same kind and the same [`EventFingerprint`], which their
 //! producers supply. Every event is counted. Memory is bounded: beyond the bounds, an event counts as a
 //! repeat of the most similar problem.
 
 use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::{AlarmKind, EventText, Fingerprint};
+use fogfun_core::admin::{AlarmKind, EventFingerprint, EventText};
 
 #[derive(Debug, Default)]
 pub struct Alarms {
@@ -21,7 +21,7 @@ pub struct Alarms {
 #[derive(Debug)]
 struct LoggedAlarm {
     kind: AlarmKind,
-    fingerprint: Fingerprint,
+    fingerprint: EventFingerprint,
     text: String,
     /// Repeats since the problem was last logged.
     repeats: u64,

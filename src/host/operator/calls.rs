@@ -14,7 +14,7 @@ use fogfun_core::value::suggest;
 
 /// What has become of a call. Its text says whether the call has had an effect, and whether it can still
 /// happen.
-pub enum Outcome {
+pub enum OperatorCallOutcome {
     Returned(AdminValue),
     /// The method has run, but the continuation that replies for it has not replied in time.
     Deferred,
@@ -30,7 +30,7 @@ pub enum Outcome {
     Unknown,
 }
 
-impl Outcome {
+impl OperatorCallOutcome {
     pub fn of(answer: ObjectAnswer) -> Self {
         match answer {
             ObjectAnswer { unanswered: Some(why), .. } => Self::NotDelivered(why),
@@ -47,7 +47,7 @@ impl Outcome {
     }
 }
 
-impl fmt::Display for Outcome {
+impl fmt::Display for OperatorCallOutcome {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Returned(_) => write!(formatter, "the method has run"),

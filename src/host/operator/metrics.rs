@@ -13,7 +13,7 @@ use fogfun_process::inbox::Inbox;
 use smol::LocalExecutor;
 
 use super::admin;
-use crate::event::Event;
+use crate::event::ShellEvent;
 use crate::sensors;
 
 mod listener;
@@ -31,7 +31,7 @@ pub fn publish(
     data: &Path,
     seed: u64,
     executor: &Rc<LocalExecutor<'static>>,
-    inbox: &Arc<Inbox<Event>>,
+    inbox: &Arc<Inbox<ShellEvent>>,
 ) -> Result<(), String> {
     let Some(config) = &application.metrics else { return Ok(()) };
     match application.of_kind::<ListenerConfig>().pop() {
@@ -41,7 +41,7 @@ pub fn publish(
 }
 
 /// The node's status and the board's sensors; `None` if the node is about to end.
-async fn measured(inbox: &Inbox<Event>) -> Option<(Box<Status>, HostSensors)> {
+async fn measured(inbox: &Inbox<ShellEvent>) -> Option<(Box<Status>, HostSensors)> {
     let AdminAnswer::Status(status) = admin::request(inbox, AdminRequest::Status).await? else { return None };
     Some((status, smol::unblock(sensors::read).await))
 }

@@ -8,7 +8,7 @@ use fogfun_mqtt::client::session::ConnectorInput;
 
 /// The outcome of a session's first attempt to connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum FirstConnect {
+pub(crate) enum FirstConnectOutcome {
     UnderWay,
     /// The socket is open. The `ready` line waits for the broker's answer until the time `until`.
     Unanswered {
@@ -19,7 +19,7 @@ pub(crate) enum FirstConnect {
     Reached,
 }
 
-impl FirstConnect {
+impl FirstConnectOutcome {
     pub(crate) fn on_input(&mut self, now: Instant, input: &ConnectorInput) {
         match input {
             ConnectorInput::Connected { .. } if *self == Self::UnderWay => {
@@ -53,7 +53,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the log's `ready` line, which lists the functions and the brokers that are or are not connected.
 /// `attempts` has one entry per session of the application, in order.
-pub(crate) fn words(application: &Application, attempts: &[FirstConnect]) -> String {
+pub(crate) fn words(application: &Application, attempts: &[FirstConnectOutcome]) -> String {
     let mut brokers = BTreeMap::new();
     for (session, attempt) in application.at_brokers.iter().zip(attempts) {
         let best = brokers.entry(session.broker.place()).or_insert(*attempt);
@@ -70,8 +70,8 @@ pub(crate) fn words(application: &Application, attempts: &[FirstConnect]) -> Str
         [only] => words.push(format!("function {only}")),
         several => words.push(format!("{} functions", several.len())),
     }
-    let reached = those(FirstConnect::Reached);
-    let away = those(FirstConnect::Failed);
+    let reached = those(FirstConnectOutcome::Reached);
+    let away = those(FirstConnectOutcome::Failed);
     if !reached.is_empty() {
         words.push(format!("connected to {reached}"));
     }
@@ -92,12 +92,12 @@ mod tests {
     fn an_open_socket_is_no_connection_and_delays_the_line_only_briefly() {
         let now = Instant::from_secs(1);
         let connection = fogfun_core::connector::io::ConnectionNumber(1);
-        let mut attempt = FirstConnect::UnderWay;
+        let mut attempt = FirstConnectOutcome::UnderWay;
         attempt.on_input(now, &ConnectorInput::Connected { connection });
         attempt.handle_timeout(now);
         assert!(!attempt.is_over());
         attempt.handle_timeout(attempt.poll_timeout().unwrap());
-        assert_eq!(attempt, FirstConnect::Failed);
+        assert_eq!(attempt, FirstConnectOutcome::Failed);
     }
 
     #[test]
@@ -112,7 +112,8 @@ mod tests {
         let specification = Specification::parse("m", &yaml, &|_| None).unwrap();
         let module = Module::new().function("a/f", || Nothing);
         let application = Application::link(module, specification).unwrap();
-        let attempts = [FirstConnect::Failed, FirstConnect::Reached, FirstConnect::Failed];
+        let attempts =
+            [FirstConnectOutcome::Failed, FirstConnectOutcome::Reached, FirstConnectOutcome::Failed];
         let expected = "ready, function a/f, connected to cellar:1883, no connection yet to attic:1";
         assert_eq!(words(&application, &attempts), expected);
     }

@@ -9,7 +9,7 @@ use fogfun_advice::judgement::judge;
 use fogfun_advice::methods::only_skipping;
 use fogfun_core::admin::{AdminAnswer, AdminRequest, ReportedAlarm, SiteReport, Status};
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
+use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::Application;
 use fogfun_process::clock::wall_ms;
@@ -17,7 +17,7 @@ use fogfun_process::inbox::Inbox;
 use smol::{LocalExecutor, Timer};
 
 use super::admin;
-use crate::event::Event;
+use crate::event::ShellEvent;
 use crate::programs::fingerprint;
 use crate::sensors;
 
@@ -26,7 +26,7 @@ pub(crate) fn start(
     application: &Arc<Application>,
     data: &Path,
     executor: &LocalExecutor<'static>,
-    inbox: &Arc<Inbox<Event>>,
+    inbox: &Arc<Inbox<ShellEvent>>,
 ) {
     if application.reporters.is_empty() {
         return;
@@ -75,14 +75,14 @@ fn report_of(status: &Status, application_version: &str, data: &Path) -> Option<
     Some(report.bounded())
 }
 
-fn offer(report: &SiteReport, application: &Application, inbox: &Inbox<Event>) {
+fn offer(report: &SiteReport, application: &Application, inbox: &Inbox<ShellEvent>) {
     for (index, session) in application.at_brokers.iter().enumerate() {
         if application.reporters.contains(&session.name) {
             let group = KeyGroup::of(session.home_id());
-            inbox.push(Event::Parcel {
+            inbox.push(ShellEvent::Parcel {
                 connector: ConnectorIndex(index),
                 group,
-                parcel: DriverParcel::new(report.clone()),
+                parcel: DriverMessage::new(report.clone()),
             });
         }
     }

@@ -14,15 +14,15 @@ use std::time::{Duration, Instant};
 use fogfun_core::admin::ProgramState;
 use fogfun_core::admin::status::ProgramStatus;
 use fogfun_core::remote::frames;
-use fogfun_core::remote::program::{Process, Program, SOCKET_VARIABLE};
-use fogfun_core::remote::url::{Server, Url};
+use fogfun_core::remote::program::{Program, ProgramProcess, SOCKET_VARIABLE};
+use fogfun_core::remote::url::{ServerAddress, Url};
 use fogfun_disk::files::unless_missing;
-use fogfun_supervisor::Input;
+use fogfun_supervisor::SupervisorInput;
 use smol::io::AsyncReadExt;
 use smol::{Async, Timer};
 
 use super::interpreter;
-use super::link::Link;
+use super::link::FrameConnection;
 use super::load::CpuLoad;
 use super::output::{self, OutputTail};
 use super::shim::{ProgramExit, SHIM_COMMAND};
@@ -37,10 +37,10 @@ const LAST_WORDS_TIME_MAX: Duration = Duration::from_millis(200);
 /// Linux's limit on the path of a UNIX socket.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 
-pub(super) struct Child {
-    pub(super) process: Process,
+pub(super) struct ChildProcess {
+    pub(super) process: ProgramProcess,
     /// `None` unless the current process accepts calls in frames.
-    pub(super) link: RefCell<Option<Link>>,
+    pub(super) link: RefCell<Option<FrameConnection>>,
     /// Whether this version of the program has ever [served](super::proven_programs) on the data directory.
     pub(super) is_proven: Cell<bool>,
     /// The number of times that a started process has begun to listen on its socket.
@@ -56,8 +56,8 @@ pub(super) struct Child {
     remedy: Cell<&'static str>,
 }
 
-impl Child {
-    pub(super) fn new(process: Process, socket: PathBuf) -> Self {
+impl ChildProcess {
+    pub(super) fn new(process: ProgramProcess, socket: PathBuf) -> Self {
         Self {
             output: RefCell::new(OutputTail::new(process.to_string())),
             process,
@@ -109,7 +109,7 @@ impl Child {
     }
 
     pub(super) fn url(&self) -> Url {
-        Url { tls: false, server: Server::Unix { path: self.socket.clone() }, path: "/".to_owned() }
+        Url { tls: false, server: ServerAddress::Unix { path: self.socket.clone() }, path: "/".to_owned() }
     }
 
     /// Reads the replies that have arrived from the process, and passes them to `report`. Without a
@@ -118,7 +118,7 @@ impl Child {
         &self,
         context: &mut Context<'_>,
         reactor: Option<&Reactor>,
-        report: &mut dyn FnMut(Input),
+        report: &mut dyn FnMut(SupervisorInput),
     ) {
         let mut slot = self.link.borrow_mut();
         while let Some(link) = &mut *slot {
@@ -210,7 +210,7 @@ impl Child {
         self.load.replace(CpuLoad::of_peer(socket.get_ref()));
         drop(socket);
         let path = self.socket.with_extension(frames::SOCKET_EXTENSION);
-        let link = Async::<UnixStream>::connect(&path).await.ok().map(Link::new);
+        let link = Async::<UnixStream>::connect(&path).await.ok().map(FrameConnection::new);
         self.link.replace(link);
         let _absent = std::fs::remove_file(path);
         true

@@ -2,11 +2,11 @@
 //! that.
 
 use fogfun_core::admin::{NameCheck, Rename};
-use fogfun_core::remote::call::{Call, CallKind, CallNumber, EndpointIndex};
-use fogfun_core::remote::declaration::Declaration;
+use fogfun_core::remote::call::{CallAttempt, CallKind, CallNumber, EndpointIndex};
+use fogfun_core::remote::declaration::FunctionDeclaration;
 use fogfun_core::remote::outcome::{AttemptResult, judge};
 use fogfun_core::value::{Address, TypeName};
-use fogfun_core::wiring::{Binding, Wiring};
+use fogfun_core::wiring::{FunctionBinding, Wiring};
 use fogfun_module::Application;
 
 use super::Programs;
@@ -16,7 +16,7 @@ use super::Programs;
 pub async fn check_name(application: &Application, programs: &Programs, rename: &Rename) -> NameCheck {
     if let Some(function_type) = rename.present_type()
         && application.is_in_program(&function_type)
-        && let Some(Binding::Remote(endpoint)) = application.binding(&function_type)
+        && let Some(FunctionBinding::Remote(endpoint)) = application.binding(&function_type)
         && let Some(call) = declaration_call(application, endpoint, function_type)
     {
         let outcome = programs.perform(&call).await;
@@ -25,22 +25,29 @@ pub async fn check_name(application: &Application, programs: &Programs, rename: 
     NameCheck::Passed
 }
 
-/// The call that a program answers with a [`Declaration`].
+/// The call that a program answers with a [`FunctionDeclaration`].
 pub(crate) fn declaration_call(
     application: &Application,
     endpoint: EndpointIndex,
     function_type: TypeName,
-) -> Option<Call> {
+) -> Option<CallAttempt> {
     let url = application.endpoints[endpoint.0].url.url(&function_type)?;
-    let body = Declaration::request(&Address::new(function_type, "check").ok()?);
-    Some(Call { number: CallNumber(0), endpoint, url, body, kind: CallKind::Probe, reply_bytes_max: None })
+    let body = FunctionDeclaration::request(&Address::new(function_type, "check").ok()?);
+    Some(CallAttempt {
+        number: CallNumber(0),
+        endpoint,
+        url,
+        body,
+        kind: CallKind::Probe,
+        reply_bytes_max: None,
+    })
 }
 
 fn judge_name(rename: &Rename, result: &AttemptResult) -> NameCheck {
     let has_name = match result {
-        Ok(reply) => match Declaration::decode(&reply.body) {
-            Some(Declaration::States(names)) => rename.name.is_none() || names.contains(&rename.to),
-            Some(Declaration::NotServed) => false,
+        Ok(reply) => match FunctionDeclaration::decode(&reply.body) {
+            Some(FunctionDeclaration::States(names)) => rename.name.is_none() || names.contains(&rename.to),
+            Some(FunctionDeclaration::NotServed) => false,
             None => true,
         },
         // An SDK answers with an error if it lacks the function.

@@ -13,14 +13,14 @@ use std::task::{Context, Poll};
 use bytes::{Buf, Bytes};
 use fogfun_core::remote::call::{CallFailure, CallOutcome};
 use fogfun_core::remote::frames::{FrameWriter, ReplyReader};
-use fogfun_supervisor::{AttemptNumber, Input};
+use fogfun_supervisor::{AttemptNumber, SupervisorInput};
 use smol::Async;
 use smol::io::AsyncWrite;
 
 /// The most bytes of one read. Chosen: more than the replies to a frame of small calls.
 const READ_BYTES: usize = 32 * 1024;
 
-pub(super) struct Link {
+pub(super) struct FrameConnection {
     pub(super) socket: Rc<Async<UnixStream>>,
     /// The rest of the frame that is being written.
     unwritten: Bytes,
@@ -43,7 +43,7 @@ struct UnansweredCall {
     unix_us: Option<u64>,
 }
 
-impl Link {
+impl FrameConnection {
     pub(super) fn new(socket: Async<UnixStream>) -> Self {
         Self {
             socket: Rc::new(socket),
@@ -93,7 +93,7 @@ impl Link {
 
     /// Reads once, and reports the outcome of each call whose reply is complete. After an error the
     /// connection is of no further use.
-    pub(super) fn read(&mut self, report: &mut dyn FnMut(Input)) -> io::Result<()> {
+    pub(super) fn read(&mut self, report: &mut dyn FnMut(SupervisorInput)) -> io::Result<()> {
         let count = match self.socket.get_ref().read(&mut self.buffer) {
             Ok(0) => return Err(io::Error::other("the program has closed it")),
             Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
@@ -108,21 +108,22 @@ impl Link {
                 if let CallOutcome::Answered { unix_us, .. } = &mut outcome {
                     *unix_us = call.unix_us;
                 }
-                report(Input::Attempted(AttemptNumber(number), outcome));
+                report(SupervisorInput::Attempted(AttemptNumber(number), outcome));
             }
         }
     }
 
     /// Fails each call that has no reply: as broken if it was already sent, and otherwise as unreachable.
-    pub(super) fn close(self, why: &io::Error, report: &mut dyn FnMut(Input)) {
+    pub(super) fn close(self, why: &io::Error, report: &mut dyn FnMut(SupervisorInput)) {
         for call in self.calls {
             let number = AttemptNumber(call.number);
             let text = why.to_string();
             report(match call.unix_us {
-                Some(_) => Input::Broke(number, text),
-                None => {
-                    Input::Attempted(number, CallOutcome::Failed { failure: CallFailure::Unreachable, text })
-                }
+                Some(_) => SupervisorInput::Broke(number, text),
+                None => SupervisorInput::Attempted(
+                    number,
+                    CallOutcome::Failed { failure: CallFailure::Unreachable, text },
+                ),
             });
         }
     }

@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 use rustix::net::sockopt::socket_peercred;
 
 #[derive(Default)]
-pub(super) struct CpuLoad(Option<Samples>);
+pub(super) struct CpuLoad(Option<CpuSamples>);
 
 /// Two samples of a process's CPU time. Under load, `earlier` is one to two times `SPAN_MIN` old.
-struct Samples {
+struct CpuSamples {
     pid: i32,
-    earlier: Sample,
-    latest: Sample,
+    earlier: CpuSample,
+    latest: CpuSample,
 }
 
 #[derive(Clone, Copy)]
-struct Sample {
+struct CpuSample {
     at: Instant,
     cpu_ms: u64,
 }
@@ -30,8 +30,8 @@ impl CpuLoad {
     pub(super) fn of_peer(socket: &UnixStream) -> Self {
         let samples = socket_peercred(socket).ok().and_then(|peer| {
             let pid = peer.pid.as_raw_pid();
-            let first = Sample::read(pid, Instant::now())?;
-            Some(Samples { pid, earlier: first, latest: first })
+            let first = CpuSample::read(pid, Instant::now())?;
+            Some(CpuSamples { pid, earlier: first, latest: first })
         });
         Self(samples)
     }
@@ -41,21 +41,22 @@ impl CpuLoad {
             && now >= samples.latest.at + PERIOD
         {
             samples.earlier = samples.latest;
-            samples.latest = Sample::read(samples.pid, now).unwrap_or(Sample { at: now, ..samples.latest });
+            samples.latest =
+                CpuSample::read(samples.pid, now).unwrap_or(CpuSample { at: now, ..samples.latest });
         }
     }
 
     pub(super) fn percent(&mut self, now: Instant) -> Option<u64> {
         self.sample(now);
-        let Samples { pid, earlier, latest } = self.0.as_ref()?;
+        let CpuSamples { pid, earlier, latest } = self.0.as_ref()?;
         // After an idle period, the earlier sample would average the idle time into the current load.
         let since = if now >= latest.at + SPAN_MIN { latest } else { earlier };
         let span_ms = u64::try_from((now - since.at).max(SPAN_MIN).as_millis()).ok()?;
-        Some(Sample::read(*pid, now)?.cpu_ms.saturating_sub(since.cpu_ms) * 100 / span_ms)
+        Some(CpuSample::read(*pid, now)?.cpu_ms.saturating_sub(since.cpu_ms) * 100 / span_ms)
     }
 }
 
-impl Sample {
+impl CpuSample {
     fn read(pid: i32, at: Instant) -> Option<Self> {
         let cpu_ms = fogfun_process::usage::cpu_ms(pid.unsigned_abs())?;
         Some(Self { at, cpu_ms })

@@ -37,26 +37,30 @@ use std::time::Duration;
 use async_signal::{Signal, Signals};
 use fogfun_core::admin::status::ProgramStatus;
 use fogfun_core::admin::{ProgramState, ReplicaStatus};
-use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallNumber, CallOutcome, Failure};
-use fogfun_core::remote::url::{Server, Url};
-use fogfun_engine::Delivery;
+use fogfun_core::remote::call::{
+    AttemptFailure, CallAttempt, CallFailure, CallKind, CallNumber, CallOutcome,
+};
+use fogfun_core::remote::url::{ServerAddress, Url};
+use fogfun_engine::RoutedInput;
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::{clock, runtime};
-pub use fogfun_supervisor::Role;
-use fogfun_supervisor::{AttemptNumber, CallTarget, Caller, Input, Output, ProcessNumber, Supervisor};
+pub use fogfun_supervisor::HostProcessKind;
+use fogfun_supervisor::{
+    AttemptNumber, CallTarget, Caller, ProcessNumber, Supervisor, SupervisorInput, SupervisorOutput,
+};
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 use smol::channel::Sender;
 use smol::stream::StreamExt;
 use smol::{LocalExecutor, Task, Timer};
 
-use self::child::{Child, POLL_INTERVAL};
-use self::link::Link;
+use self::child::{ChildProcess, POLL_INTERVAL};
+use self::link::FrameConnection;
 use self::shim::STOP_TIMEOUT;
 use crate::connections::reactor::Reactor;
-use crate::connections::timeout::{KeptTimer, timeout};
+use crate::connections::timeout::{ReusedTimer, timeout};
 use crate::dev::is_under_dev;
-use crate::event::Event;
+use crate::event::ShellEvent;
 use crate::http::client::{HttpClient, by_address};
 
 /// How often the host names in `--replicas` are resolved again. Chosen: less than a `fogfun replica` needs to
@@ -64,11 +68,11 @@ use crate::http::client::{HttpClient, by_address};
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the supervisor's role in a node or command: with `--replicas`, under `fogfun dev`, or ordinary.
-pub fn role_of(application: &Application) -> Role {
+pub fn role_of(application: &Application) -> HostProcessKind {
     match &application.replicas {
-        Some(_) => Role::NodeWithReplicas,
-        None if is_under_dev() => Role::Dev,
-        None => Role::Node,
+        Some(_) => HostProcessKind::NodeWithReplicas,
+        None if is_under_dev() => HostProcessKind::Dev,
+        None => HostProcessKind::Node,
     }
 }
 
@@ -76,7 +80,7 @@ pub fn role_of(application: &Application) -> Role {
 pub struct Programs {
     pub(crate) client: HttpClient,
     supervisor: RefCell<Supervisor>,
-    children: Vec<Child>,
+    children: Vec<ChildProcess>,
     /// The attempts that travel over HTTP. Dropping a task closes its connection.
     requests: RefCell<BTreeMap<AttemptNumber, Task<()>>>,
     /// For each call made through [`perform`](Self::perform), the channel on which its caller awaits the
@@ -86,7 +90,7 @@ pub struct Programs {
     is_stopped: Cell<bool>,
     /// Wakes the task that carries out the supervisor's outputs (`flush`).
     waker: RefCell<Waker>,
-    timer: RefCell<KeptTimer>,
+    timer: RefCell<ReusedTimer>,
     /// While the thread waits in this reactor, the node's event loop reads the programs' replies, and the
     /// background task does not.
     reactor: RefCell<Option<Rc<Reactor>>>,
@@ -94,7 +98,7 @@ pub struct Programs {
     replayed_unix_us: Cell<Option<u64>>,
     /// Weak, because the executor owns the tasks that hold this struct.
     executor: Weak<LocalExecutor<'static>>,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
 }
 
 /// Cancels a call whose future is dropped.
@@ -108,10 +112,10 @@ impl Programs {
     /// `data`. Without `data`, as in an offline command, no function can be called.
     pub fn start(
         application: &Application,
-        role: Role,
+        role: HostProcessKind,
         data: Option<&Path>,
         executor: &Rc<LocalExecutor<'static>>,
-        inbox: &Arc<Inbox<Event>>,
+        inbox: &Arc<Inbox<ShellEvent>>,
     ) -> Rc<Self> {
         let endpoints = if data.is_some() { &application.endpoints[..] } else { &[] };
         let endpoints: Vec<_> = endpoints.iter().map(|endpoint| Arc::clone(&endpoint.config)).collect();
@@ -121,7 +125,7 @@ impl Programs {
         let directory = std::path::absolute(&directory).unwrap_or(directory);
         let socket = |number: usize| directory.join(format!("functions-{number}.sock"));
         let children =
-            supervisor.processes().zip(1..).map(|(it, number)| Child::new(it.clone(), socket(number)));
+            supervisor.processes().zip(1..).map(|(it, number)| ChildProcess::new(it.clone(), socket(number)));
 
         let programs = Rc::new(Self {
             client: HttpClient::new(endpoints, executor, Arc::clone(inbox)).with_module(application),
@@ -156,24 +160,24 @@ impl Programs {
 
     /// Starts a worker's call. A call to a program is only queued, and is sent at the next
     /// [`flush`](Self::flush).
-    pub(crate) fn call(&self, worker: WorkerIndex, call: Call) {
-        if !matches!(call.url.server, Server::Program(_)) {
+    pub(crate) fn call(&self, worker: WorkerIndex, call: CallAttempt) {
+        if !matches!(call.url.server, ServerAddress::Program(_)) {
             return self.client.call(worker, call);
         }
         self.client.count_call();
-        self.handle(Input::Call(Caller::Worker(worker), call));
+        self.handle(SupervisorInput::Call(Caller::Worker(worker), call));
     }
 
     /// Performs a call, and returns its outcome to the caller instead of a worker.
-    pub async fn perform(&self, call: &Call) -> CallOutcome {
-        if !matches!(call.url.server, Server::Program(_)) {
+    pub async fn perform(&self, call: &CallAttempt) -> CallOutcome {
+        if !matches!(call.url.server, ServerAddress::Program(_)) {
             return self.client.perform(call).await;
         }
         let number = CallNumber(self.asked.replace(self.asked.get() + 1));
         let (sender, outcome) = smol::channel::bounded(1);
         self.askers.borrow_mut().insert(number, sender);
         let _asker = CancelOnDrop { programs: self, number };
-        self.report(Input::Call(Caller::Shell, Call { number, ..call.clone() }));
+        self.report(SupervisorInput::Call(Caller::Shell, CallAttempt { number, ..call.clone() }));
         let Ok(outcome) = outcome.recv().await else { unreachable!("each call gets an outcome") };
         outcome
     }
@@ -224,7 +228,7 @@ impl Programs {
 
     /// Whether any program has yet to reply to a call on its socket for framed calls.
     pub(crate) fn owe_replies(&self) -> bool {
-        self.children.iter().any(|child| child.link.borrow().as_ref().is_some_and(Link::has_calls))
+        self.children.iter().any(|child| child.link.borrow().as_ref().is_some_and(FrameConnection::has_calls))
     }
 
     /// For a replay: sets the time that later calls pass to the programs, in place of the wall clock.
@@ -245,10 +249,10 @@ impl Programs {
     }
 
     /// Waits until all programs serve. Fails if one has ended.
-    pub async fn all_serve(&self) -> Result<(), NotStarted> {
+    pub async fn all_serve(&self) -> Result<(), ProgramStartError> {
         loop {
             if let Some((program, why)) = self.statuses().find_map(|(_, it)| Some((it.program, it.ended?))) {
-                return Err(NotStarted { program, why });
+                return Err(ProgramStartError { program, why });
             }
             if self.first_not_serving().is_none() {
                 return Ok(());
@@ -264,7 +268,7 @@ impl Programs {
     /// Stops all programs permanently. `status` no longer lists them.
     pub fn stop(&self) {
         self.is_stopped.set(true);
-        self.report(Input::Stop);
+        self.report(SupervisorInput::Stop);
     }
 
     /// Stops all programs, and waits until they have ended.
@@ -272,7 +276,7 @@ impl Programs {
         self.stop();
         self.flush();
         let ended = async {
-            while self.children.iter().any(Child::is_running) {
+            while self.children.iter().any(ChildProcess::is_running) {
                 Timer::after(POLL_INTERVAL).await;
             }
         };
@@ -289,18 +293,18 @@ impl Programs {
     }
 
     /// What the supervisor knows of each process that it has not stopped.
-    fn statuses(&self) -> impl Iterator<Item = (&Child, ProgramStatus)> {
+    fn statuses(&self) -> impl Iterator<Item = (&ChildProcess, ProgramStatus)> {
         let status = |number| self.supervisor.borrow().process_status(clock::now(), ProcessNumber(number));
         self.children.iter().enumerate().filter_map(move |(number, child)| Some((child, status(number)?)))
     }
 
-    fn handle(&self, input: Input) {
+    fn handle(&self, input: SupervisorInput) {
         self.supervisor.borrow_mut().handle_input(clock::now(), input);
     }
 
     /// Passes an input from a background task to the supervisor, and wakes the task that carries out its
     /// outputs.
-    fn report(&self, input: Input) {
+    fn report(&self, input: SupervisorInput) {
         self.handle(input);
         self.waker.borrow().wake_by_ref();
     }
@@ -328,17 +332,17 @@ impl Programs {
         now.is_some()
     }
 
-    fn carry_out(self: &Rc<Self>, output: Output) {
+    fn carry_out(self: &Rc<Self>, output: SupervisorOutput) {
         match output {
-            Output::Start(number) => self.start_child(number),
-            Output::End(number) => {
+            SupervisorOutput::Start(number) => self.start_child(number),
+            SupervisorOutput::End(number) => {
                 // Close the idle HTTP connections first, because a program may wait for its open connections
                 // before it exits.
                 self.client.close_idle();
                 self.children[number.0].end();
             }
-            Output::Send(number, place, call) => self.send(number, place, call),
-            Output::Abandon(number) => {
+            SupervisorOutput::Send(number, place, call) => self.send(number, place, call),
+            SupervisorOutput::Abandon(number) => {
                 self.requests.borrow_mut().remove(&number);
                 for child in &self.children {
                     if let Some(link) = &mut *child.link.borrow_mut() {
@@ -346,25 +350,25 @@ impl Programs {
                     }
                 }
             }
-            Output::Probe(peer) => {
+            SupervisorOutput::Probe(peer) => {
                 let programs = Rc::clone(self);
                 self.detach(async move {
                     let result = programs.client.probe_replica(&peer).await;
-                    programs.report(Input::Probed(peer, result));
+                    programs.report(SupervisorInput::Probed(peer, result));
                 });
             }
-            Output::Called(Caller::Worker(worker), call, outcome) => {
-                self.deliver(Delivery::Worker(worker, WorkerInput::Called { call, outcome }));
+            SupervisorOutput::Called(Caller::Worker(worker), call, outcome) => {
+                self.deliver(RoutedInput::Worker(worker, WorkerInput::Called { call, outcome }));
             }
-            Output::Called(Caller::Shell, number, outcome) => {
+            SupervisorOutput::Called(Caller::Shell, number, outcome) => {
                 if let Some(asker) = self.askers.borrow_mut().remove(&number) {
                     let _gone = asker.try_send(outcome);
                 }
             }
-            Output::Serving(endpoint, process) => {
-                self.deliver(Delivery::EveryWorker(Broadcast::Serving(endpoint, process)));
+            SupervisorOutput::Serving(endpoint, process) => {
+                self.deliver(RoutedInput::EveryWorker(Broadcast::Serving(endpoint, process)));
             }
-            Output::Alarm(kind, text) => self.inbox.push(Event::Alarm { kind, text }),
+            SupervisorOutput::Alarm(kind, text) => self.inbox.push(ShellEvent::Alarm { kind, text }),
         }
     }
 
@@ -372,13 +376,13 @@ impl Programs {
         let programs = Rc::clone(self);
         let pair = self.children[number.0].prepare();
         self.detach(async move {
-            let on_listening = || programs.report(Input::Listens(number));
+            let on_listening = || programs.report(SupervisorInput::Listens(number));
             let why = programs.children[number.0].run(pair, &on_listening).await;
-            programs.report(Input::Ended(number, why));
+            programs.report(SupervisorInput::Ended(number, why));
         });
     }
 
-    fn send(self: &Rc<Self>, number: AttemptNumber, place: CallTarget, call: Call) {
+    fn send(self: &Rc<Self>, number: AttemptNumber, place: CallTarget, call: CallAttempt) {
         // Send the call in a frame if the process supports that. A probe (a request without messages) goes
         // over HTTP, because it may ask for a declaration, which frames do not carry.
         if let CallTarget::Process(process) = place
@@ -393,12 +397,12 @@ impl Programs {
         self.requests.borrow_mut().insert(number, request);
     }
 
-    async fn request(self: Rc<Self>, number: AttemptNumber, place: CallTarget, call: Call) {
+    async fn request(self: Rc<Self>, number: AttemptNumber, place: CallTarget, call: CallAttempt) {
         let result = match place {
             CallTarget::Replica(peer) => self.client.call_replica(&peer, &call).await,
             CallTarget::Process(process) => {
                 let child = &self.children[process.0];
-                let result = self.client.attempt(&Call { url: Arc::new(child.url()), ..call }).await;
+                let result = self.client.attempt(&CallAttempt { url: Arc::new(child.url()), ..call }).await;
                 if result.is_ok() {
                     child.on_answer();
                 }
@@ -409,10 +413,10 @@ impl Programs {
             this_task.detach();
         }
         self.report(match result {
-            Ok(outcome) => Input::Attempted(number, outcome),
-            Err(Failure { kind: CallFailure::Broken, text }) => Input::Broke(number, text),
-            Err(Failure { kind, text }) => {
-                Input::Attempted(number, CallOutcome::Failed { failure: kind, text })
+            Ok(outcome) => SupervisorInput::Attempted(number, outcome),
+            Err(AttemptFailure { kind: CallFailure::Broken, text }) => SupervisorInput::Broke(number, text),
+            Err(AttemptFailure { kind, text }) => {
+                SupervisorInput::Attempted(number, CallOutcome::Failed { failure: kind, text })
             }
         });
     }
@@ -420,20 +424,20 @@ impl Programs {
     async fn follow_name(self: Rc<Self>, named: Url) {
         loop {
             let urls = by_address(&named).await;
-            self.report(Input::Found { named: named.clone(), urls });
+            self.report(SupervisorInput::Found { named: named.clone(), urls });
             Timer::after(LOOKUP_INTERVAL).await;
         }
     }
 
     async fn reload_on(self: Rc<Self>, mut signals: Signals) {
         while signals.next().await.is_some() {
-            self.report(Input::Reload);
-            self.deliver(Delivery::EveryWorker(Broadcast::Reloaded));
+            self.report(SupervisorInput::Reload);
+            self.deliver(RoutedInput::EveryWorker(Broadcast::Reloaded));
         }
     }
 
-    fn deliver(&self, delivery: Delivery) {
-        self.inbox.push(Event::Deliver(delivery));
+    fn deliver(&self, delivery: RoutedInput) {
+        self.inbox.push(ShellEvent::Deliver(delivery));
     }
 
     fn detach(&self, task: impl Future<Output = ()> + 'static) {
@@ -446,7 +450,7 @@ impl Programs {
 impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         if self.programs.askers.borrow_mut().remove(&self.number).is_some() {
-            self.programs.report(Input::Cancel(self.number));
+            self.programs.report(SupervisorInput::Cancel(self.number));
         }
     }
 }
@@ -454,7 +458,7 @@ impl Drop for CancelOnDrop<'_> {
 /// The error when a program exits before all programs have begun to serve.
 #[derive(Debug, thiserror::Error)]
 #[error("`{program}` does not start: {why}")]
-pub struct NotStarted {
+pub struct ProgramStartError {
     program: String,
     why: String,
 }

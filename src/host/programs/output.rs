@@ -224,7 +224,7 @@ impl OutputTail {
     }
 
     fn log(&mut self, line: &str) {
-        if self.has_room() {
+        if self.admit_line() {
             log::info!("{}: {line}", self.name);
         }
     }
@@ -236,7 +236,7 @@ impl OutputTail {
         self.refilled_at = now;
     }
 
-    fn has_room(&mut self) -> bool {
+    fn admit_line(&mut self) -> bool {
         if self.room < 1.0 {
             self.left_out += 1;
             return false;

@@ -21,10 +21,10 @@ use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
 use smol::{LocalExecutor, Timer};
 
-use super::child::Child;
+use super::child::ChildProcess;
 use super::fingerprint::of_application;
 use super::{Programs, role_of};
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 /// The most fingerprints in the file `served`. Chosen: enough for the programs of many versions, and they fit
 /// in one disk sector.
@@ -38,7 +38,7 @@ impl Programs {
         application: &Application,
         data: Option<&Path>,
         executor: &Rc<LocalExecutor<'static>>,
-        inbox: &Arc<Inbox<Event>>,
+        inbox: &Arc<Inbox<ShellEvent>>,
     ) -> Rc<Self> {
         let programs = Self::start(application, role_of(application), data, executor, inbox);
         if let Some(data) = data {
@@ -54,7 +54,7 @@ async fn prove_all(programs: Rc<Programs>, file: PathBuf) {
     }
 }
 
-async fn prove(processes: &[Child], file: &Path) {
+async fn prove(processes: &[ChildProcess], file: &Path) {
     // Compute the fingerprint separately for the lookup and for the write, because the program's files may be
     // corrected while the node waits for it to serve.
     let with_fingerprint = |step: fn(&Path, &str) -> bool| {

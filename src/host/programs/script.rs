@@ -15,7 +15,7 @@ const LINE_BYTES_MAX: u64 = 256;
 const SHELLS: [&str; 6] = ["sh", "ash", "bash", "dash", "ksh", "zsh"];
 
 /// An executable file that begins with `#!`.
-pub(super) struct Script {
+pub(super) struct ShebangScript {
     path: PathBuf,
     pub(super) interpreter: String,
     /// The rest of the line, which the kernel passes as one argument.
@@ -23,7 +23,7 @@ pub(super) struct Script {
     is_from_windows: bool,
 }
 
-impl Script {
+impl ShebangScript {
     /// Finds `program` as `execvp` does. Returns `None` if it is not a script.
     pub(super) fn find(program: &str) -> Option<Self> {
         let is_executable = |path: &PathBuf| path.is_file() && access(path, Access::EXEC_OK).is_ok();

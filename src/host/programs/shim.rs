@@ -25,7 +25,7 @@ use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, wait,
 };
 
-use super::script::Script;
+use super::script::ShebangScript;
 use crate::cluster::reexec::take_signals;
 
 /// The hidden command that runs this binary as a shim: `program-shim PROGRAM ARGUMENT …`, with the node's
@@ -101,7 +101,7 @@ fn reap_until(program: Pid) -> io::Result<ExitStatus> {
 }
 
 fn start(program: &str, arguments: &[&str]) -> Result<Child, String> {
-    let script = Script::find(program);
+    let script = ShebangScript::find(program);
     let mut command = match &script {
         Some(script) => script.command(program)?,
         None => Command::new(program),
@@ -111,9 +111,9 @@ fn start(program: &str, arguments: &[&str]) -> Result<Child, String> {
     command.spawn().map_err(|error| cannot_start(program, script.as_ref(), &error))
 }
 
-fn cannot_start(program: &str, script: Option<&Script>, error: &io::Error) -> String {
+fn cannot_start(program: &str, script: Option<&ShebangScript>, error: &io::Error) -> String {
     match (error.kind(), script) {
-        (io::ErrorKind::NotFound, Some(Script { interpreter, .. })) => {
+        (io::ErrorKind::NotFound, Some(ShebangScript { interpreter, .. })) => {
             format!(
                 "the first line of `{program}` specifies the interpreter `{interpreter}`, which \
                 does not exist"

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use fogfun_cluster::BoardId;
-use fogfun_cluster::peer_info::{Fault, SnapshotsInfo, StoredSnapshot};
+use fogfun_cluster::peer_info::{BoardFault, SnapshotsInfo, StoredSnapshot};
 use fogfun_core::admin::{AdminRequest, Status};
 use fogfun_core::connector::flink_move::{MovePhase, PHASE_KEY};
 use fogfun_core::state::base::{BaseError, BaseRead};
@@ -30,7 +30,7 @@ use fogfun_module::{RestoreImpact, renew};
 use fogfun_process::platform::platform;
 use fogfun_process::spawn_thread;
 use fogfun_store::audit::GroupChecksums;
-use fogfun_store::{Base, Disk, LogPosition, OpenError, found, set_aside};
+use fogfun_store::{BaseWriter, LogDirectory, LogPosition, OpenError, found, set_aside};
 
 use self::place::{Destination, PlaceError, name_end};
 use self::writers::delay_in;
@@ -43,7 +43,7 @@ use crate::operator::admin;
 pub fn request(data: &Path) -> Result<UnixStream, RequestError> {
     match ask(data)? {
         Some(stream) => Ok(stream),
-        None => Ok(ask_at_rest(data)?),
+        None => Ok(ask_offline(data)?),
     }
 }
 
@@ -53,12 +53,12 @@ fn ask(data: &Path) -> Result<Option<UnixStream>, PathError> {
     asked.map_err(PathError::at(&admin::socket_path(data)))
 }
 
-fn ask_at_rest(data: &Path) -> io::Result<UnixStream> {
+fn ask_offline(data: &Path) -> io::Result<UnixStream> {
     let (ours, theirs) = UnixStream::pair()?;
     let data = data.to_owned();
     // Read the data directory on a separate thread. Only that thread switches to the directory's owner, so
     // this one still writes the snapshot with the caller's permissions.
-    spawn(theirs, move |to| start::snapshot_at_rest(&data, to))?;
+    spawn(theirs, move |to| start::snapshot_offline(&data, to))?;
     Ok(ours)
 }
 
@@ -109,7 +109,7 @@ impl SnapshotTask {
             return Ok(());
         };
         let made = self.make(late, progress, kept).map_err(|error| error.to_string());
-        let failure = made.as_ref().err().map(|text| text.chars().take(Fault::TEXT_CHARS_MAX).collect());
+        let failure = made.as_ref().err().map(|text| text.chars().take(BoardFault::TEXT_CHARS_MAX).collect());
         kept.gossip(SnapshotsInfo { has_destination: true, failure, newest: progress.newest.clone() });
         let pause = made?;
         kept.note(Ok(()));

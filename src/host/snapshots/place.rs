@@ -11,7 +11,7 @@ use fogfun_process::clock::utc;
 
 use super::bucket::Bucket;
 pub use super::bucket::BucketError;
-use crate::node::snapshot::{Header, IncomingSnapshot};
+use crate::node::snapshot::{IncomingSnapshot, SnapshotHeader};
 
 pub enum Destination {
     Directory(PathBuf),
@@ -107,7 +107,7 @@ impl Destination {
 
     /// Saves a snapshot. Its name appears only when it is complete and durable.
     pub fn save(&self, incoming: IncomingSnapshot<'_>) -> Result<SavedSnapshot, PlaceError> {
-        let Header { identity, made_ms, board, .. } = incoming.head;
+        let SnapshotHeader { identity, made_ms, board, .. } = incoming.head;
         // The name has milliseconds, because several snapshots may be made in the same second.
         let time = utc(made_ms);
         let millis = made_ms % 1000;

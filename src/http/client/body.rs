@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Write};
 use bytes::Bytes;
 use flate2::write::MultiGzDecoder;
 use flate2::{Decompress, FlushDecompress, Status};
-use fogfun_core::remote::call::{CallFailure, Failure};
+use fogfun_core::remote::call::{AttemptFailure, CallFailure};
 use hyper::HeaderMap;
 use hyper::header::CONTENT_ENCODING;
 
@@ -18,7 +18,7 @@ const COPIED_BYTES_MAX: usize = 16 * 1024;
 
 /// A response body that is being received.
 pub struct PartialBody {
-    sink: Sink,
+    sink: BodyDecoder,
     /// The body, if it arrived uncompressed in one piece. A large one is not copied.
     whole: Option<Bytes>,
     received: usize,
@@ -27,21 +27,21 @@ pub struct PartialBody {
 
 impl PartialBody {
     /// Starts a body of at least `announced` bytes.
-    pub fn new(headers: &HeaderMap, announced: u64, bytes_max: usize) -> Result<Self, Failure> {
+    pub fn new(headers: &HeaderMap, announced: u64, bytes_max: usize) -> Result<Self, AttemptFailure> {
         let announced = usize::try_from(announced).unwrap_or(usize::MAX);
-        let sink = Sink::new(headers, bytes_max, announced.min(BODY_BYTES_FIRST))?;
+        let sink = BodyDecoder::new(headers, bytes_max, announced.min(BODY_BYTES_FIRST))?;
         if announced > bytes_max {
-            return Err(Failure::announced_too_large(announced, bytes_max));
+            return Err(AttemptFailure::announced_too_large(announced, bytes_max));
         }
         Ok(Self { sink, whole: None, received: 0, bytes_max })
     }
 
     /// Adds the next piece of the body. `is_last` is true for the final piece.
-    pub fn take(&mut self, data: Bytes, is_last: bool) -> Result<(), Failure> {
-        let is_whole = is_last && self.received == 0 && matches!(self.sink, Sink::Identity(_));
+    pub fn take(&mut self, data: Bytes, is_last: bool) -> Result<(), AttemptFailure> {
+        let is_whole = is_last && self.received == 0 && matches!(self.sink, BodyDecoder::Identity(_));
         self.received += data.len();
         if self.received > self.bytes_max {
-            return Err(Failure::too_large(self.bytes_max));
+            return Err(AttemptFailure::too_large(self.bytes_max));
         }
         if is_whole {
             let is_small = data.len() < COPIED_BYTES_MAX;
@@ -52,7 +52,7 @@ impl PartialBody {
     }
 
     /// Returns the complete body.
-    pub fn end(self) -> Result<Bytes, Failure> {
+    pub fn end(self) -> Result<Bytes, AttemptFailure> {
         match self.whole {
             Some(whole) => Ok(whole),
             None if self.received == 0 => Ok(Bytes::new()),
@@ -61,26 +61,26 @@ impl PartialBody {
     }
 }
 
-fn wrong(error: &io::Error, bytes_max: usize) -> Failure {
+fn wrong(error: &io::Error, bytes_max: usize) -> AttemptFailure {
     if error.kind() == ErrorKind::FileTooLarge {
-        Failure::too_large(bytes_max)
+        AttemptFailure::too_large(bytes_max)
     } else {
         malformed(format!("the body is not compressed as the response says: {error}"))
     }
 }
 
-fn malformed(text: String) -> Failure {
-    Failure::new(CallFailure::BadResponse, text)
+fn malformed(text: String) -> AttemptFailure {
+    AttemptFailure::new(CallFailure::BadResponse, text)
 }
 
-enum Sink {
+enum BodyDecoder {
     Identity(BoundedBuffer),
     Gzip(Box<MultiGzDecoder<BoundedBuffer>>),
-    Deflate(Box<Inflate>),
+    Deflate(Box<DeflateDecoder>),
 }
 
-impl Sink {
-    fn new(headers: &HeaderMap, bytes_max: usize, room: usize) -> Result<Self, Failure> {
+impl BodyDecoder {
+    fn new(headers: &HeaderMap, bytes_max: usize, room: usize) -> Result<Self, AttemptFailure> {
         let mut values = headers.get_all(CONTENT_ENCODING).iter();
         let first = values.next();
         let second = values.next();
@@ -93,7 +93,7 @@ impl Sink {
             }
             "gzip" | "x-gzip" if second.is_none() => Ok(Self::Gzip(Box::new(MultiGzDecoder::new(into)))),
             "deflate" if second.is_none() => {
-                Ok(Self::Deflate(Box::new(Inflate { state: None, is_ended: false, into })))
+                Ok(Self::Deflate(Box::new(DeflateDecoder { state: None, is_ended: false, into })))
             }
             _ => Err(malformed(format!("compressed as `{name}`, which was not asked for"))),
         }
@@ -120,13 +120,13 @@ impl Sink {
 }
 
 /// Decodes `deflate`: a zlib stream as RFC 9110 specifies, or the raw deflate stream that some servers send.
-struct Inflate {
+struct DeflateDecoder {
     state: Option<Decompress>,
     is_ended: bool,
     into: BoundedBuffer,
 }
 
-impl Inflate {
+impl DeflateDecoder {
     fn take(&mut self, mut data: &[u8]) -> io::Result<()> {
         let Some(first) = data.first() else { return Ok(()) };
         // Detects a zlib header by its compression method, 8. A raw deflate stream does not begin like that,

@@ -1,27 +1,27 @@
 //! Redirects: resolves a `location` header, and decides whether the client follows it.
 
-use fogfun_core::remote::call::{CallFailure, Failure};
-use fogfun_core::remote::url::{Server, Url, UrlError};
+use fogfun_core::remote::call::{AttemptFailure, CallFailure};
+use fogfun_core::remote::url::{ServerAddress, Url, UrlError};
 use hyper::Response;
 use hyper::header::LOCATION;
 
 /// The target of a redirect from `url`, if the response is one. 301, 302, 307 and 308 keep method and body.
-pub fn redirect<B>(url: &Url, response: &Response<B>) -> Option<Result<Url, Failure>> {
+pub fn redirect<B>(url: &Url, response: &Response<B>) -> Option<Result<Url, AttemptFailure>> {
     let is_redirect = matches!(response.status().as_u16(), 301 | 302 | 307 | 308);
     if is_redirect { location(url, response) } else { None }
 }
 
 /// Resolves the `location` of a response to a request for `url`.
-pub fn location<B>(url: &Url, response: &Response<B>) -> Option<Result<Url, Failure>> {
+pub fn location<B>(url: &Url, response: &Response<B>) -> Option<Result<Url, AttemptFailure>> {
     let location = response.headers().get(LOCATION)?;
     let location = String::from_utf8_lossy(location.as_bytes());
     let malformed =
-        |text| Failure::new(CallFailure::BadResponse, format!("redirected to `{location}`: {text}"));
+        |text| AttemptFailure::new(CallFailure::BadResponse, format!("redirected to `{location}`: {text}"));
     Some(target(url, &location).map_err(malformed))
 }
 
 /// Resolves `location` against `base`.
-fn target(base: &Url, location: &str) -> Result<Url, NotFollowed> {
+fn target(base: &Url, location: &str) -> Result<Url, RedirectRefusal> {
     let location = location.split('#').next().unwrap_or_default();
     let url = if let Some(rest) = location.strip_prefix("//") {
         let scheme = if base.tls { "https" } else { "http" };
@@ -34,11 +34,13 @@ fn target(base: &Url, location: &str) -> Result<Url, NotFollowed> {
         let checked = Url::parse(&format!("http://host{path}"))?;
         Url { path: checked.path, ..base.clone() }
     };
-    if matches!(url.server, Server::Unix { .. } | Server::Program(_)) && url.server != base.server {
-        return Err(NotFollowed::UnixSocket);
+    if matches!(url.server, ServerAddress::Unix { .. } | ServerAddress::Program(_))
+        && url.server != base.server
+    {
+        return Err(RedirectRefusal::UnixSocket);
     }
     if base.tls && !url.tls {
-        return Err(NotFollowed::WithoutTls);
+        return Err(RedirectRefusal::WithoutTls);
     }
     Ok(url)
 }
@@ -68,7 +70,7 @@ fn below(directory: &str, mut location: &str) -> String {
 
 /// Why the client does not follow a redirect.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-enum NotFollowed {
+enum RedirectRefusal {
     #[error(transparent)]
     Url(#[from] UrlError),
     #[error("a server may not redirect to a UNIX socket")]

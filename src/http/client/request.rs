@@ -1,8 +1,8 @@
 //! The request to an endpoint: a POST as StateFun sends it, with the user's own headers.
 
 use bytes::Bytes;
-use fogfun_core::remote::call::{Call, CallFailure, Failure};
-use fogfun_core::remote::config::Transport;
+use fogfun_core::remote::call::{AttemptFailure, CallAttempt, CallFailure};
+use fogfun_core::remote::config::TransportSettings;
 use fogfun_core::remote::url::Url;
 use hyper::header::{HOST, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, Uri};
@@ -19,7 +19,7 @@ pub struct Headers {
 
 impl Headers {
     /// Merges StateFun's headers with the user's, which take precedence. An error names an invalid header.
-    pub fn new(transport: &Transport) -> Result<Self, InvalidHeader> {
+    pub fn new(transport: &TransportSettings) -> Result<Self, InvalidHeader> {
         let mut own = HeaderMap::with_capacity(transport.headers.len() + HEADERS_ROOM);
         for (name, value) in &transport.headers {
             let wrong = || InvalidHeader { name: name.to_string() };
@@ -41,10 +41,10 @@ impl Headers {
     }
 
     /// Builds the request for `call`. `url` is the call's own or the target of a redirect.
-    pub fn request(&self, call: &Call, url: &Url) -> Result<Request<FullBody>, Failure> {
+    pub fn request(&self, call: &CallAttempt, url: &Url) -> Result<Request<FullBody>, AttemptFailure> {
         let unfit = |what: &str| {
             let text = format!("`{what}` is not valid in an HTTP request");
-            Failure::new(CallFailure::Unreachable, text)
+            AttemptFailure::new(CallFailure::Unreachable, text)
         };
         let host = url.host_header();
         let is_own = url.tls == call.url.tls && url.server == call.url.server;

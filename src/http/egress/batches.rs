@@ -1,7 +1,7 @@
 //! Sizes the batches of InfluxDB points. A failed request may halve the next batch, and a success doubles it.
 
 use super::lanes::{NumberedRecord, RecordDisposition};
-use super::outcome::{FailureCause, Outcome};
+use super::outcome::{FailureCause, RequestOutcome};
 
 pub(super) struct Batches {
     points_max: usize,
@@ -28,8 +28,8 @@ impl Batches {
 
     /// Decides what happens to the last batch, and adjusts the batch size. Must not be called for a failure
     /// that suggests a bad point.
-    pub(super) fn judge(&mut self, outcome: Outcome) -> RecordDisposition {
-        let Outcome::Failed(failure) = outcome else {
+    pub(super) fn judge(&mut self, outcome: RequestOutcome) -> RecordDisposition {
+        let RequestOutcome::Failed(failure) = outcome else {
             self.points_max = (2 * self.points_max).min(POINTS_MAX);
             return RecordDisposition::Taken(self.sent);
         };

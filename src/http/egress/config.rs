@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fogfun_core::connector::format::Format;
+use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use hyper::Method;
@@ -70,7 +70,7 @@ impl EgressConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BodyFormat {
     /// One value in each request.
-    Single(Format),
+    Single(PayloadFormat),
     /// One JSON object in each request, as the fields of a form.
     Form,
     /// Many values in each request, as the lines of InfluxDB's line protocol.
@@ -80,10 +80,10 @@ pub enum BodyFormat {
 impl BodyFormat {
     /// Each format with its name in `module.yaml`. Stored records use the same names.
     pub const ALL: [(&str, Self); 6] = [
-        ("raw", Self::Single(Format::Raw)),
-        ("text", Self::Single(Format::Text)),
-        ("json", Self::Single(Format::Json)),
-        ("number", Self::Single(Format::Number)),
+        ("raw", Self::Single(PayloadFormat::Raw)),
+        ("text", Self::Single(PayloadFormat::Text)),
+        ("json", Self::Single(PayloadFormat::Json)),
+        ("number", Self::Single(PayloadFormat::Number)),
         ("form", Self::Form),
         ("influx", Self::Influx),
     ];
@@ -94,10 +94,12 @@ impl BodyFormat {
 
     pub(super) fn content_type(self) -> &'static str {
         match self {
-            Self::Single(Format::Raw) => "application/octet-stream",
-            Self::Single(Format::Json) => "application/json",
+            Self::Single(PayloadFormat::Raw) => "application/octet-stream",
+            Self::Single(PayloadFormat::Json) => "application/json",
             Self::Form => "application/x-www-form-urlencoded",
-            Self::Single(Format::Text | Format::Number) | Self::Influx => "text/plain; charset=utf-8",
+            Self::Single(PayloadFormat::Text | PayloadFormat::Number) | Self::Influx => {
+                "text/plain; charset=utf-8"
+            }
         }
     }
 }

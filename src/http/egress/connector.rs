@@ -13,7 +13,7 @@ use fogfun_core::admin::{
 };
 use fogfun_core::backoff::ticks;
 use fogfun_core::connector::durable_queue::DurableQueue;
-use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, DriverParcel};
+use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, DriverMessage};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorStart, DeadLetterReason, MemoryUse, OutgoingValue, SendError,
     SenderQueue, WorkerApi,
@@ -27,16 +27,17 @@ use fogfun_core::value::question::QUESTION_TYPENAME;
 
 use super::batches::Batches;
 use super::config::{BodyFormat, EgressConfig};
-use super::expiry::Expiry;
+use super::expiry::OutboxExpiry;
 use super::lanes::{
-    Deadline, FailureContext, NumberedRecord, RecordDisposition, RemovedRecords, SendTurn, SenderLanes,
+    FailureContext, NumberedRecord, QuestionDeadline, RecordDisposition, RemovedRecords, SendTurn,
+    SenderLanes,
 };
-use super::outcome::{Failure, FailureCause, Outcome, RequestReport};
+use super::outcome::{FailureCause, RequestFailure, RequestOutcome, RequestReport};
 use super::pace::RequestPacer;
 use super::point_times::PointTimes;
-use super::questions::{Questions, RecordOutcome};
-use super::record::{Record, SenderKey};
-use super::request::{AbortRequest, Request};
+use super::questions::{OpenQuestions, RecordOutcome};
+use super::record::{QueuedRecord, SenderKey};
+use super::request::{AbortRequest, OutgoingRequest};
 use super::search::BadPointSearch;
 use super::silence::ServerSilence;
 use super::stamp::ResultMetadata;
@@ -46,7 +47,7 @@ pub(super) struct Egress {
     config: Arc<EgressConfig>,
     circumstances: FailureContext,
     /// Numbers, stores and deletes the records.
-    outbox: DurableQueue<Box<Record>>,
+    outbox: DurableQueue<Box<QueuedRecord>>,
     tally: UnfinishedTotals,
     /// The number of records that have left the outbox undelivered since the node started.
     undelivered: u64,
@@ -56,8 +57,8 @@ pub(super) struct Egress {
     lanes: SenderLanes,
     batches: Batches,
     search: BadPointSearch,
-    expiry: Expiry,
-    questions: Questions,
+    expiry: OutboxExpiry,
+    questions: OpenQuestions,
     silence: ServerSilence,
     /// Set while the functions cannot accept answers, during a move to Flink. The egress then neither starts
     /// nor finishes a request.
@@ -83,22 +84,22 @@ struct ShutdownDeadlines {
 }
 
 impl Egress {
-    pub(super) fn new(now: Instant, config: Arc<EgressConfig>, opening: ConnectorStart<'_>) -> Self {
+    pub(super) fn new(now: Instant, config: Arc<EgressConfig>, start: ConnectorStart<'_>) -> Self {
         let lanes = SenderLanes::new(RequestPacer::new(ticks(config.spacing), config.answers), config.places);
-        let expiry = Expiry::new(now, config.give_up_after.map(ticks));
+        let expiry = OutboxExpiry::new(now, config.give_up_after.map(ticks));
 
         let mut tally = UnfinishedTotals::default();
         let mut next = 0;
         let mut times = None;
         let mut of_other_kind = 0;
         let mut recovered = Vec::new();
-        for (key, value) in opening.stored {
+        for (key, value) in start.stored {
             match Key::decode(&key) {
                 Some(Key::Outbox { incarnation: HTTP_OUTBOX, number, .. }) => {
                     // An unreadable record stays in storage, so reserve its number before trying to decode
                     // it.
                     next = number + 1;
-                    let Some(record) = Record::decode(&value) else {
+                    let Some(record) = QueuedRecord::decode(&value) else {
                         of_other_kind += 1;
                         continue;
                     };
@@ -122,10 +123,10 @@ impl Egress {
             batches: Batches::NEW,
             search: BadPointSearch::NEW,
             expiry,
-            questions: Questions::new(now, next),
+            questions: OpenQuestions::new(now, next),
             silence: ServerSilence::new(now, 0),
             is_paused: false,
-            salt: opening.seed,
+            salt: start.seed,
             times: PointTimes::new(now, times.as_deref()),
             now,
             answers: Vec::new(),
@@ -147,7 +148,7 @@ impl Egress {
         }
     }
 
-    fn queue(&mut self, now: Instant, number: u64, record: Box<Record>) {
+    fn queue(&mut self, now: Instant, number: u64, record: Box<QueuedRecord>) {
         self.expiry.watch(record.age());
         self.questions.on_queued(now, number, &record);
         self.lanes.push(number, record);
@@ -155,7 +156,7 @@ impl Egress {
 
     fn on_answer(&mut self, answered: RequestReport, worker: &mut dyn WorkerApi) {
         self.expiry.on_request_ended(self.now);
-        if !matches!(answered.outcome, Outcome::Failed(Failure { status: None, .. })) {
+        if !matches!(answered.outcome, RequestOutcome::Failed(RequestFailure { status: None, .. })) {
             self.lanes.on_response(self.now, answered.number);
             self.silence = ServerSilence::new(self.now, self.questions.count());
         }
@@ -166,7 +167,7 @@ impl Egress {
 
         let RequestReport { number, outcome, reply, .. } = answered;
         let disposition = match (sender, outcome) {
-            (SenderKey::Points, Outcome::Failed(failure)) if failure.may_be_of_point() => {
+            (SenderKey::Points, RequestOutcome::Failed(failure)) if failure.may_be_of_point() => {
                 if !self.lanes.has_suspects() {
                     self.search.begin(self.batches.sent());
                 }
@@ -174,7 +175,10 @@ impl Egress {
             }
             (SenderKey::Points, outcome) => self.batches.judge(outcome),
             (SenderKey::Suspects, outcome) => self.search.judge(outcome),
-            (SenderKey::Caller(_), Outcome::Failed(Failure { cause: FailureCause::SeeOther, text, .. })) => {
+            (
+                SenderKey::Caller(_),
+                RequestOutcome::Failed(RequestFailure { cause: FailureCause::SeeOther, text, .. }),
+            ) => {
                 worker.event(AlarmKind::HttpSeeOther, &format!("{text}. The result counts as delivered"));
                 RecordDisposition::Taken(1)
             }
@@ -235,7 +239,7 @@ impl Egress {
         &mut self,
         removed: Vec<RemovedRecords>,
         kind: DeadLetterKind,
-        what: fn(&Record) -> &'static str,
+        what: fn(&QueuedRecord) -> &'static str,
         worker: &mut dyn WorkerApi,
     ) {
         for RemovedRecords { sender, records, failure } in removed {
@@ -287,7 +291,7 @@ impl Egress {
                 self.skip(turn, worker);
             } else {
                 let request = self.start_request(turn, deadline);
-                worker.send_now(DriverParcel::new(request));
+                worker.send_now(DriverMessage::new(request));
             }
         }
     }
@@ -308,23 +312,26 @@ impl Egress {
         self.undelivered += 1;
     }
 
-    fn start_request(&mut self, turn: SendTurn, question_ends: Option<Instant>) -> Request {
+    fn start_request(&mut self, turn: SendTurn, question_ends: Option<Instant>) -> OutgoingRequest {
         let sender = turn.sender.clone();
-        let deadline = question_ends.map(|at| Deadline { at, answer_time: self.questions.answer_time() });
+        let deadline =
+            question_ends.map(|at| QuestionDeadline { at, answer_time: self.questions.answer_time() });
         let number = self.lanes.start(self.now, turn, deadline);
         let records = self.lanes.records_of(&sender);
         match sender {
             SenderKey::Caller(_) => {
                 let (first, record) = &records[0];
                 let see_other = self.questions.on_start(self.now, *first);
-                Request { question_ends, see_other, ..record.request(number) }
+                OutgoingRequest { question_ends, see_other, ..record.request(number) }
             }
-            SenderKey::Points => Request::of_points(number, self.batches.form(&mut records.iter()).into()),
-            SenderKey::Suspects => Request::of_points(number, self.search.form(records).into()),
+            SenderKey::Points => {
+                OutgoingRequest::of_points(number, self.batches.form(&mut records.iter()).into())
+            }
+            SenderKey::Suspects => OutgoingRequest::of_points(number, self.search.form(records).into()),
         }
     }
 
-    fn question_ends(&self, record: &Record) -> Option<Instant> {
+    fn question_ends(&self, record: &QueuedRecord) -> Option<Instant> {
         if record.is_question() { self.expiry.deadline(record.age()) } else { None }
     }
 
@@ -409,7 +416,7 @@ impl Connector for Egress {
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &DriverParcel, _: &mut dyn WorkerApi) {
+    fn handle_parcel(&mut self, parcel: &DriverMessage, _: &mut dyn WorkerApi) {
         let Some(answered) = parcel.get::<RequestReport>() else { unreachable!("the shell sends only this") };
         self.answers.push(answered.clone());
     }
@@ -433,7 +440,7 @@ impl Connector for Egress {
         }
         self.expire(worker);
         for request in self.lanes.take_abandoned() {
-            worker.send_now(DriverParcel::new(AbortRequest(request)));
+            worker.send_now(DriverMessage::new(AbortRequest(request)));
         }
         if self.may_start() {
             self.start_requests(worker);
@@ -463,7 +470,7 @@ impl Connector for Egress {
         // already has.
         let time_of = |series| envelope.time_ms().or_else(|| self.times.next(now, series));
         let stamp = ResultMetadata::read(envelope);
-        let mut record = Record::new(self.config.format, envelope, stamp.salted(message_id), time_of)?;
+        let mut record = QueuedRecord::new(self.config.format, envelope, stamp.salted(message_id), time_of)?;
         record.sent = stamp.sent;
         // A question has no send time if a commit stored it while it was in transit between two workers. Give
         // it one now.
@@ -580,7 +587,7 @@ impl Connector for Egress {
 }
 
 /// Returns the reason to report for a record that has expired.
-fn expired(record: &Record) -> &'static str {
+fn expired(record: &QueuedRecord) -> &'static str {
     if record.is_question() {
         "the timeout has passed"
     } else {
@@ -588,7 +595,7 @@ fn expired(record: &Record) -> &'static str {
     }
 }
 
-fn with_failure(what: &str, record: &Record, failure: Option<&String>) -> String {
+fn with_failure(what: &str, record: &QueuedRecord, failure: Option<&String>) -> String {
     match failure {
         None => what.to_owned(),
         // A function may quote this text in an error, which `deploy` compares between versions.

@@ -12,14 +12,14 @@ use serde_json::{Map, Value};
 /// The value is not a JSON object.
 #[derive(Debug, thiserror::Error)]
 #[error("`format: form` needs a dictionary as the value")]
-pub(super) struct NoObject;
+pub(super) struct NotAnObject;
 
 /// Encodes a JSON object as a form. Empty input gives an empty form.
-pub(super) fn encode(json: &[u8]) -> Result<Vec<u8>, NoObject> {
+pub(super) fn encode(json: &[u8]) -> Result<Vec<u8>, NotAnObject> {
     if json.is_empty() {
         return Ok(Vec::new());
     }
-    let object: Map<String, Value> = serde_json::from_slice(json).or(Err(NoObject))?;
+    let object: Map<String, Value> = serde_json::from_slice(json).or(Err(NotAnObject))?;
     let mut form = String::new();
     for (name, value) in &object {
         add(name, value, &mut form);

@@ -26,10 +26,10 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::Backoff;
 use fogfun_core::connector::queue::shrink;
 
-use super::outcome::{Failure, FailureCause, Outcome};
+use super::outcome::{FailureCause, RequestFailure, RequestOutcome};
 use super::pace::RequestPacer;
 use super::places::{InFlightLimit, InFlightPermit, PermitRenewals};
-use super::record::{Record, SenderKey};
+use super::record::{QueuedRecord, SenderKey};
 
 #[derive(Debug)]
 pub(super) struct SenderLanes {
@@ -42,7 +42,7 @@ pub(super) struct SenderLanes {
     resting: BTreeSet<(Instant, SenderKey)>,
     /// The senders that are due to send, but must wait until the wall clock is trusted.
     parked: Vec<SendTurn>,
-    in_flight: BTreeMap<u64, Attempt>,
+    in_flight: BTreeMap<u64, RequestAttempt>,
     places: InFlightLimit,
     renewals: PermitRenewals,
     /// The requests in flight whose records were removed. They are listed until the host is told to abort
@@ -58,13 +58,13 @@ pub(super) struct SenderLanes {
     failing: usize,
     /// Why the last attempt could not connect to the server.
     unreachable: Option<String>,
-    /// How many InfluxDB points from failed batches wait for each [row](Record::row), which is a series and a
+    /// How many InfluxDB points from failed batches wait for each [row](QueuedRecord::row), which is a series and a
     /// time.
     suspected: BTreeMap<u64, u64>,
 }
 
 /// A committed record, with its sequence number in the outbox.
-pub(super) type NumberedRecord = (u64, Box<Record>);
+pub(super) type NumberedRecord = (u64, Box<QueuedRecord>);
 
 #[derive(Debug, Default)]
 struct SenderLane {
@@ -102,7 +102,7 @@ pub(super) struct RemovedRecords {
 pub(super) struct FailureStreak {
     /// When the first of the failed requests began.
     pub(super) since: Instant,
-    pub(super) last: Failure,
+    pub(super) last: RequestFailure,
     failures: u32,
     conflicts: u32,
     /// Whether the server may still be processing one of the failed attempts.
@@ -121,12 +121,12 @@ pub(super) struct SendTurn {
 }
 
 #[derive(Debug)]
-struct Attempt {
+struct RequestAttempt {
     sender: SenderKey,
     place: InFlightPermit,
     is_repeat: bool,
     /// Set if the record is a question.
-    deadline: Option<Deadline>,
+    deadline: Option<QuestionDeadline>,
     /// The egress's pause and the number of accepted requests when this attempt started.
     pause: Duration,
     taken: u64,
@@ -134,14 +134,14 @@ struct Attempt {
 
 /// The time limit of a question.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Deadline {
+pub(super) struct QuestionDeadline {
     /// The time at which the question times out.
     pub(super) at: Instant,
     /// How long the server has lately needed for an answer.
     pub(super) answer_time: Duration,
 }
 
-impl Deadline {
+impl QuestionDeadline {
     /// The longest retry delay that still leaves time for an answer before the deadline. `took` is the
     /// duration of the failed attempt.
     fn wait_max(self, now: Instant, took: Duration) -> Duration {
@@ -157,13 +157,13 @@ pub(super) enum RecordDisposition {
     /// The server accepted this many records.
     Taken(usize),
     /// This many records become dead letters, with the failure as their reason.
-    Dead(usize, Failure),
+    Dead(usize, RequestFailure),
     /// The lane sends another request immediately.
     Again,
     /// The lane tries again later.
-    Wait(Failure),
+    Wait(RequestFailure),
     /// The batch is retried later, and its first InfluxDB point moves to the end of the queue.
-    Defer(Failure),
+    Defer(RequestFailure),
     /// This many InfluxDB points move to the queue that is searched for bad points. The others continue at
     /// once.
     Suspect(usize),
@@ -172,9 +172,9 @@ pub(super) enum RecordDisposition {
 impl RecordDisposition {
     /// Keeps a refused record waiting instead of making it a dead letter. After [`REFUSALS_MAX`] refusals in
     /// a row, the egress's settings are probably at fault.
-    pub(super) fn after_refusals(refusal: Failure) -> Self {
+    pub(super) fn after_refusals(refusal: RequestFailure) -> Self {
         let text = format!("{}. It has refused the last {REFUSALS_MAX} results too", refusal.text);
-        Self::Wait(Failure { cause: FailureCause::Denied, text, ..refusal })
+        Self::Wait(RequestFailure { cause: FailureCause::Denied, text, ..refusal })
     }
 }
 
@@ -210,7 +210,7 @@ impl SenderLanes {
         }
     }
 
-    pub(super) fn push(&mut self, number: u64, record: Box<Record>) {
+    pub(super) fn push(&mut self, number: u64, record: Box<QueuedRecord>) {
         let mut sender = record.sender();
         if sender == SenderKey::Points
             && let Some(count) = self.suspected.get_mut(&record.row)
@@ -242,12 +242,12 @@ impl SenderLanes {
     }
 
     /// Starts a request, and returns its number. `deadline` is that of a question.
-    pub(super) fn start(&mut self, now: Instant, turn: SendTurn, deadline: Option<Deadline>) -> u64 {
+    pub(super) fn start(&mut self, now: Instant, turn: SendTurn, deadline: Option<QuestionDeadline>) -> u64 {
         let SendTurn { sender, is_repeat } = turn;
         self.was_repeat = is_repeat;
         self.started += 1;
         let pause = self.pace.on_start(now);
-        let attempt = Attempt {
+        let attempt = RequestAttempt {
             sender,
             place: InFlightPermit::new(now),
             is_repeat,
@@ -317,10 +317,10 @@ impl SenderLanes {
     pub(super) fn judge(
         &self,
         request: u64,
-        outcome: Outcome,
+        outcome: RequestOutcome,
         circumstances: &FailureContext,
     ) -> RecordDisposition {
-        let Outcome::Failed(failure) = outcome else { return RecordDisposition::Taken(1) };
+        let RequestOutcome::Failed(failure) = outcome else { return RecordDisposition::Taken(1) };
         let attempt = &self.in_flight[&request];
         let lane = &self.lanes[&attempt.sender];
         let streak = lane.streak.as_deref();
@@ -474,7 +474,7 @@ impl SenderLanes {
         }
     }
 
-    fn on_failure(&mut self, now: Instant, attempt: Attempt, failure: &Failure) {
+    fn on_failure(&mut self, now: Instant, attempt: RequestAttempt, failure: &RequestFailure) {
         self.pace.on_failure(now, attempt.pause, failure);
         if failure.cause == FailureCause::Unreachable {
             self.unreachable = Some(failure.text.clone());

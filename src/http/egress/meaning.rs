@@ -11,21 +11,21 @@ use serde_json::Value;
 #[derive(Clone, Debug, Default)]
 pub struct ResponseRules {
     /// If set, only these statuses count as a successful delivery.
-    pub delivered: Option<Statuses>,
+    pub delivered: Option<StatusCodeSet>,
     /// A field that the response's JSON body must also contain to count as a delivery.
-    pub field: Option<Field>,
+    pub field: Option<JsonFieldCondition>,
     /// The statuses that make a dead letter, unless the answer is a delivery.
-    pub refused: Statuses,
+    pub refused: StatusCodeSet,
     /// Whether each record supplies its own credentials in a header. If the server refuses them, the operator
     /// cannot correct them in `module.yaml`.
     pub has_own_login: bool,
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Statuses(pub Vec<RangeInclusive<u16>>);
+pub struct StatusCodeSet(pub Vec<RangeInclusive<u16>>);
 
 #[derive(Clone, Debug)]
-pub struct Field {
+pub struct JsonFieldCondition {
     /// A JSON pointer.
     pub pointer: String,
     /// The content of a string, or the JSON of another value.
@@ -46,13 +46,13 @@ impl ResponseRules {
     }
 }
 
-impl Statuses {
+impl StatusCodeSet {
     pub(super) fn contains(&self, status: StatusCode) -> bool {
         self.0.iter().any(|range| range.contains(&status.as_u16()))
     }
 }
 
-impl Field {
+impl JsonFieldCondition {
     fn is_in(&self, body: &[u8]) -> bool {
         let Ok(json) = serde_json::from_slice::<Value>(body) else { return false };
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);

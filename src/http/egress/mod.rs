@@ -57,9 +57,9 @@ use std::sync::Arc;
 use embassy_time::Instant;
 use fogfun_core::admin::sentences::connection_cause;
 use fogfun_core::connector::expiry;
-use fogfun_core::connector::probe::{Grade, ProbeVerdict};
+use fogfun_core::connector::probe::{ProbeGrade, ProbeVerdict};
 use fogfun_core::connector::{
-    Connector, ConnectorConfig, ConnectorRole, ConnectorStart, OutgoingValue, SendError, StandIn,
+    Connector, ConnectorConfig, ConnectorRole, ConnectorStart, DryRunSubstitute, OutgoingValue, SendError,
 };
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
@@ -67,12 +67,12 @@ use serde_json::json;
 
 pub use self::config::{BodyFormat, EgressConfig, InvalidSecret};
 pub use self::mask::{SecretMask, secrets_in};
-pub use self::meaning::{Field, ResponseRules, Statuses};
-pub use self::outcome::{FailureCause, Outcome, RequestReport};
+pub use self::meaning::{JsonFieldCondition, ResponseRules, StatusCodeSet};
+pub use self::outcome::{FailureCause, RequestOutcome, RequestReport};
 pub use self::places::{InFlightLimit, REQUESTS_MAX};
-use self::record::Record;
+use self::record::QueuedRecord;
 pub use self::reply::{REPLY_BYTES_MAX, Reply};
-pub use self::request::{AbortRequest, FilledRequest, OWN_HEADERS, Request, UnfitRecord};
+pub use self::request::{AbortRequest, FilledRequest, OWN_HEADERS, OutgoingRequest, RequestBuildError};
 pub use self::template::{DotSegment, FillError, Template, TemplateError, UrlTemplate};
 
 impl ConnectorConfig for EgressConfig {
@@ -88,8 +88,8 @@ impl ConnectorConfig for EgressConfig {
         self.url.origin()
     }
 
-    fn open(self: Arc<Self>, now: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
-        Box::new(connector::Egress::new(now, self, opening))
+    fn open(self: Arc<Self>, now: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {
+        Box::new(connector::Egress::new(now, self, start))
     }
 
     fn orders_by_sender(&self) -> bool {
@@ -141,14 +141,14 @@ impl ConnectorConfig for EgressConfig {
 
     /// A dry run keeps this egress unchanged, because the host then prints each request instead of sending
     /// it.
-    fn stand_in(&self, _: Option<SocketAddr>) -> StandIn {
-        StandIn::Same
+    fn stand_in(&self, _: Option<SocketAddr>) -> DryRunSubstitute {
+        DryRunSubstitute::Same
     }
 
     /// Returns the egress's name and the request body. Does not read secret files, because a machine that
     /// only runs tests does not have them.
     fn show(&self, value: &OutgoingValue<'_>) -> Result<(String, Vec<u8>), String> {
-        let request = match Record::new(self.format, value.envelope, value.message_id, |_| Some(0)) {
+        let request = match QueuedRecord::new(self.format, value.envelope, value.message_id, |_| Some(0)) {
             Ok(record) => record.request(0),
             Err(SendError::Unfit(reason)) => return Err(reason),
             Err(SendError::NoRoom { .. }) => unreachable!("only a point without a time gets `NoRoom`"),
@@ -161,25 +161,25 @@ impl ConnectorConfig for EgressConfig {
 
 impl EgressConfig {
     /// Turns the outcome of `fogfun doctor`'s test request to the server into a verdict.
-    pub fn verdict(&self, probed: &Outcome) -> ProbeVerdict {
+    pub fn verdict(&self, probed: &RequestOutcome) -> ProbeVerdict {
         let place = self.place();
         let (text, grade) = match probed {
-            Outcome::Taken if self.format == BodyFormat::Influx => {
-                ("accepted an empty test batch".to_owned(), Grade::Ok)
+            RequestOutcome::Taken if self.format == BodyFormat::Influx => {
+                ("accepted an empty test batch".to_owned(), ProbeGrade::Ok)
             }
-            Outcome::Taken => ("connected; path and login were not tested".to_owned(), Grade::Ok),
-            Outcome::Failed(failure) if failure.cause.is_refusal() => {
+            RequestOutcome::Taken => ("connected; path and login were not tested".to_owned(), ProbeGrade::Ok),
+            RequestOutcome::Failed(failure) if failure.cause.is_refusal() => {
                 let advice = "correct the egress's `url`, unless the server rejects only the empty test";
-                (format!("for an empty test batch, {}", failure.text), Grade::Warn { advice })
+                (format!("for an empty test batch, {}", failure.text), ProbeGrade::Warn { advice })
             }
-            Outcome::Failed(failure) => {
+            RequestOutcome::Failed(failure) => {
                 let advice =
                     "check the egress's `url` and login, and that the server is running. Results wait for it";
                 let cause = match failure.cause {
                     FailureCause::Unreachable => connection_cause(&failure.text, &place),
                     _ => &failure.text,
                 };
-                (cause.to_owned(), Grade::Fail { advice })
+                (cause.to_owned(), ProbeGrade::Fail { advice })
             }
         };
         ProbeVerdict { check: format!("http {}", self.name), text: format!("{place}: {text}"), grade }

@@ -19,7 +19,7 @@ use super::reply::{Reply, decompressed};
 #[derive(Debug, Clone)]
 pub struct RequestReport {
     pub number: u64,
-    pub outcome: Outcome,
+    pub outcome: RequestOutcome,
     /// The server's response. Set only if the record is a question and the server responded.
     pub reply: Option<Reply>,
     /// The path to which the server redirected a question to fetch its answer.
@@ -27,14 +27,14 @@ pub struct RequestReport {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum Outcome {
+pub enum RequestOutcome {
     /// The server accepted the request: its response matches `delivered`, which by default is every 2xx.
     Taken,
-    Failed(Failure),
+    Failed(RequestFailure),
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct Failure {
+pub struct RequestFailure {
     pub cause: FailureCause,
     /// What happened, for the operator. It contains no secret.
     pub text: String,
@@ -84,10 +84,10 @@ pub enum FailureCause {
     Unfit,
 }
 
-impl Outcome {
+impl RequestOutcome {
     pub fn failed(cause: FailureCause, text: String) -> Self {
         let may_have_effect = cause == FailureCause::Unanswered;
-        Self::Failed(Failure { cause, text, status: None, retry_after: None, may_have_effect })
+        Self::Failed(RequestFailure { cause, text, status: None, retry_after: None, may_have_effect })
     }
 
     /// Judges a response. The beginning of its body is enough. `unix_ms` is the board's time.
@@ -122,7 +122,7 @@ impl Outcome {
 
         let is_refusal = is_refusal_status(status.as_u16());
         let is_listed_success = is_listed && status.is_success();
-        Self::Failed(Failure {
+        Self::Failed(RequestFailure {
             cause,
             text,
             status: Some(status.as_u16()),
@@ -153,7 +153,7 @@ impl Outcome {
     }
 
     /// Judges an attempt that ended without a response.
-    pub fn of_failure(failure: &call::Failure, mask: &SecretMask) -> Self {
+    pub fn of_failure(failure: &call::AttemptFailure, mask: &SecretMask) -> Self {
         let text = mask.quote(&failure.text);
         match failure.kind {
             CallFailure::Unreachable => Self::failed(FailureCause::Unreachable, text),
@@ -162,7 +162,7 @@ impl Outcome {
     }
 }
 
-impl Failure {
+impl RequestFailure {
     /// Whether a bad point may have caused the failure. A 5xx other than 500 concerns the server or a
     /// gateway, not a point.
     pub(super) fn may_be_of_point(&self) -> bool {
@@ -315,13 +315,13 @@ const RETRY_AFTER_SECONDS_MAX: u64 = 3_600;
 mod tests {
     use super::*;
 
-    fn failure(status: u16, headers: &[(&str, &str)], body: &'static str) -> Failure {
+    fn failure(status: u16, headers: &[(&str, &str)], body: &'static str) -> RequestFailure {
         let response = headers.iter().fold(Response::builder(), |it, (name, value)| it.header(*name, *value));
         let response = response.status(status).body(Bytes::from(body)).unwrap();
         let mask = SecretMask::new([Secret("topsecret".to_owned())].iter());
-        match Outcome::of_response(&response, &ResponseRules::default(), &mask, 784_111_767_000) {
-            Outcome::Failed(failure) => failure,
-            Outcome::Taken => panic!("{status} is taken"),
+        match RequestOutcome::of_response(&response, &ResponseRules::default(), &mask, 784_111_767_000) {
+            RequestOutcome::Failed(failure) => failure,
+            RequestOutcome::Taken => panic!("{status} is taken"),
         }
     }
 
@@ -376,9 +376,13 @@ mod tests {
         for status in 300..=308 {
             let response = Response::builder().status(status).header("location", "/authorizations/7");
             let response = response.body(Bytes::new()).unwrap();
-            let outcome =
-                Outcome::of_answer(&response, &ResponseRules::default(), &SecretMask::new([].iter()), 0);
-            let Outcome::Failed(failure) = outcome else { panic!("{status} is taken") };
+            let outcome = RequestOutcome::of_answer(
+                &response,
+                &ResponseRules::default(),
+                &SecretMask::new([].iter()),
+                0,
+            );
+            let RequestOutcome::Failed(failure) = outcome else { panic!("{status} is taken") };
             assert!(failure.cause.ends_question(), "{status}");
             assert_eq!([failure.is_ordinary_refusal(), !failure.may_have_effect], [status == 304; 2]);
         }

@@ -15,7 +15,7 @@
 use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::Backoff;
 
-use super::outcome::{Failure, FailureCause};
+use super::outcome::{FailureCause, RequestFailure};
 
 #[derive(Debug)]
 pub(super) struct RequestPacer {
@@ -79,7 +79,7 @@ impl RequestPacer {
 
     /// Lengthens the pause between requests after a failure. Requests that started under the same pause
     /// (`pause_at_start`) lengthen it only once, because they tend to fail together.
-    pub(super) fn on_failure(&mut self, now: Instant, pause_at_start: Duration, failure: &Failure) {
+    pub(super) fn on_failure(&mut self, now: Instant, pause_at_start: Duration, failure: &RequestFailure) {
         let backoff = match failure.cause {
             FailureCause::Unreachable => UNREACHABLE,
             cause if cause == FailureCause::Busy || cause.is_of_settings() => OF_SERVER,

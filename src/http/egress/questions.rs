@@ -16,13 +16,13 @@ use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::question::RawAnswer;
 
 use super::answer_times::AnswerTimes;
-use super::outcome::{Failure, FailureCause, Outcome, RequestReport};
-use super::record::Record;
+use super::outcome::{FailureCause, RequestFailure, RequestOutcome, RequestReport};
+use super::record::QueuedRecord;
 use super::reply::Reply;
 
-pub(super) struct Questions {
+pub(super) struct OpenQuestions {
     /// The questions that are in a lane, by the numbers of their records.
-    open: BTreeMap<u64, Progress>,
+    open: BTreeMap<u64, QuestionProgress>,
     times: AnswerTimes,
     /// Records below this number were stored before the node started, so the server may have received them
     /// already.
@@ -38,7 +38,7 @@ pub(super) struct Questions {
     last_crowded: Option<Address>,
 }
 
-struct Progress {
+struct QuestionProgress {
     /// When the question entered its sender's queue.
     queued: Instant,
     /// When its request in flight began.
@@ -56,14 +56,14 @@ struct Progress {
 #[derive(Clone, Copy)]
 pub(super) enum RecordOutcome<'a> {
     Taken(Option<&'a Reply>),
-    Refused(&'a Failure, Option<&'a Reply>),
+    Refused(&'a RequestFailure, Option<&'a Reply>),
     /// The egress gave up the record before the server accepted or refused it. The text says why.
     GivenUp(&'a str),
     /// The question waited so long for its turn that it is not sent.
     TooLate,
 }
 
-impl Questions {
+impl OpenQuestions {
     pub(super) fn new(start: Instant, recovered: u64) -> Self {
         Self {
             open: BTreeMap::new(),
@@ -78,14 +78,14 @@ impl Questions {
     }
 
     /// Starts tracking a record that was queued for sending, if it is a question.
-    pub(super) fn on_queued(&mut self, now: Instant, number: u64, record: &Record) {
+    pub(super) fn on_queued(&mut self, now: Instant, number: u64, record: &QueuedRecord) {
         if !record.is_question() {
             return;
         }
         // After a restore, a record from the snapshot's backlog may already have been sent.
         let is_older = record.sent.is_some_and(|sent| sent.runtime_ms < self.start.as_millis());
         let is_in_doubt = number < self.recovered || is_older;
-        let progress = Progress {
+        let progress = QuestionProgress {
             queued: now,
             attempt: None,
             is_in_doubt,
@@ -123,7 +123,7 @@ impl Questions {
             progress.see_other.clone_from(&answered.see_other);
             progress.is_in_doubt = true;
         }
-        let Outcome::Failed(failure) = &answered.outcome else {
+        let RequestOutcome::Failed(failure) = &answered.outcome else {
             self.last_answer = Some(now);
             return self.times.on_answer(now, took);
         };
@@ -144,7 +144,7 @@ impl Questions {
     }
 
     /// Creates the answer for a finished record, if the record is a question.
-    pub(super) fn finish(&mut self, number: u64, record: &Record, end: RecordOutcome<'_>) {
+    pub(super) fn finish(&mut self, number: u64, record: &QueuedRecord, end: RecordOutcome<'_>) {
         let Some(progress) = self.open.remove(&number) else { return };
         let Some((asker, question)) = record.question() else { unreachable!("the record is a question") };
 
@@ -200,7 +200,7 @@ impl Questions {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.open.len() * 2 * size_of::<(u64, Progress)>()
+        self.open.len() * 2 * size_of::<(u64, QuestionProgress)>()
     }
 }
 

@@ -7,7 +7,7 @@
 
 use std::num::NonZeroU64;
 
-use fogfun_core::connector::format::{Format, JSON_TYPENAME};
+use fogfun_core::connector::format::{JSON_TYPENAME, PayloadFormat};
 use fogfun_core::connector::{MessageId, SendError};
 use fogfun_core::state::value::{Envelope, encode};
 use fogfun_core::value::message::Headers;
@@ -24,10 +24,10 @@ use super::config::BodyFormat;
 use super::expiry::{RecordAge, SentAt};
 use super::form;
 use super::influx::Point;
-use super::request::Request;
+use super::request::OutgoingRequest;
 
 #[derive(Debug)]
-pub(super) struct Record {
+pub(super) struct QueuedRecord {
     caller: Option<Address>,
     value: TypedValue,
     format: BodyFormat,
@@ -84,7 +84,7 @@ struct StoredRecord<'a> {
     sent_unix_ms: Option<u64>,
 }
 
-impl Record {
+impl QueuedRecord {
     /// Makes a record of a value that a function has sent. `time_of` returns the time for an InfluxDB point
     /// without one, given its series.
     pub(super) fn new(
@@ -142,7 +142,9 @@ impl Record {
     /// earlier versions can read it.
     fn parse_point(&mut self) -> Result<Point, String> {
         Point::parse(&self.body).or_else(|error| {
-            let Ok(Some(fixed)) = Format::Json.check(&self.body.to_bytes(), None) else { return Err(error) };
+            let Ok(Some(fixed)) = PayloadFormat::Json.check(&self.body.to_bytes(), None) else {
+                return Err(error);
+            };
             self.value = TypedValue::new(JSON_TYPENAME, fixed);
             Point::parse(self.value.bytes())
         })
@@ -219,10 +221,10 @@ impl Record {
     }
 
     /// The request for this record alone.
-    pub(super) fn request(&self, number: u64) -> Request {
+    pub(super) fn request(&self, number: u64) -> OutgoingRequest {
         let body = self.body.to_bytes();
         let request = if self.has_parameters { HttpRequest::parse(self.value.bytes()).ok() } else { None };
-        Request {
+        OutgoingRequest {
             number,
             caller: self.caller.clone(),
             key: Some(self.key()),
@@ -269,10 +271,10 @@ fn body_of(
     let encoding = match format {
         BodyFormat::Single(format) => format,
         // The JSON may also be in a string, which is the easiest way in some SDKs.
-        BodyFormat::Form | BodyFormat::Influx => Format::Text,
+        BodyFormat::Form | BodyFormat::Influx => PayloadFormat::Text,
     };
     let body: Payload = match request {
-        Some(request) if encoding == Format::Json => request.json_body().into(),
+        Some(request) if encoding == PayloadFormat::Json => request.json_body().into(),
         Some(request) => request.plain_body().into(),
         None => encoding.encode(value).map_err(unfit)?,
     };
@@ -295,13 +297,13 @@ const HAS_TOPIC: &str = "the record names a topic, but an HTTP egress has none: 
 mod tests {
     use super::*;
 
-    fn record(format: BodyFormat, id: &str, value: TypedValue) -> Record {
+    fn record(format: BodyFormat, id: &str, value: TypedValue) -> QueuedRecord {
         let caller = Address::new(TypeName::from_static("a/b"), id).ok();
         let envelope = Envelope { caller, value, headers: None };
-        Record::new(format, &envelope, MessageId::from_text("1-2-3").unwrap(), |_| Some(1_000)).unwrap()
+        QueuedRecord::new(format, &envelope, MessageId::from_text("1-2-3").unwrap(), |_| Some(1_000)).unwrap()
     }
 
-    fn stored(record: &Record) -> Vec<u8> {
+    fn stored(record: &QueuedRecord) -> Vec<u8> {
         let mut bytes = Vec::new();
         record.encode(&mut bytes);
         bytes
@@ -309,9 +311,10 @@ mod tests {
 
     #[test]
     fn a_stored_record_has_its_golden_bytes_and_its_golden_request() {
-        let bytes = stored(&record(BodyFormat::Single(Format::Json), "c", TypedValue::new("t", &b"[1]"[..])));
+        let bytes =
+            stored(&record(BodyFormat::Single(PayloadFormat::Json), "c", TypedValue::new("t", &b"[1]"[..])));
         assert_eq!(hex::encode(&bytes), "8601646a736f6e65312d322d338263612f6261636174435b315d");
-        let request = Record::decode(&bytes).unwrap().request(0);
+        let request = QueuedRecord::decode(&bytes).unwrap().request(0);
         assert_eq!((request.key.unwrap().as_str(), &*request.body), ("1-2-3-47e53880", &b"[1]"[..]));
     }
 
@@ -321,30 +324,31 @@ mod tests {
         let bytes = stored(&record(BodyFormat::Influx, "c", TypedValue::new("t", &json[..])));
         let golden = format!("870166696e666c7578608263612f62616361745824{}1903e8", hex::encode(json));
         assert_eq!(hex::encode(&bytes), golden);
-        assert_eq!(&*Record::decode(&bytes).unwrap().body, b"m f=1 1000000000\n");
+        assert_eq!(&*QueuedRecord::decode(&bytes).unwrap().body, b"m f=1 1000000000\n");
     }
 
     #[test]
     fn an_age_follows_the_fields_that_earlier_versions_read() {
-        let mut record = record(BodyFormat::Single(Format::Json), "c", TypedValue::new("t", &b"[1]"[..]));
+        let mut record =
+            record(BodyFormat::Single(PayloadFormat::Json), "c", TypedValue::new("t", &b"[1]"[..]));
         record.sent = Some(SentAt { runtime_ms: 7, unix_ms: Some(8) });
         let bytes = stored(&record);
         assert_eq!(hex::encode(&bytes), "8901646a736f6e65312d322d338263612f6261636174435b315df60708");
-        assert_eq!(stored(&Record::decode(&bytes).unwrap()), bytes);
+        assert_eq!(stored(&QueuedRecord::decode(&bytes).unwrap()), bytes);
     }
 
     #[test]
     fn a_stored_question_has_its_golden_bytes_and_a_version_that_earlier_ones_leave_unread() {
         let json = br#"{"ticket":"7","timeout_ms":9,"value":"on"}"#;
         let question = TypedValue::new(QUESTION_TYPENAME, &json[..]);
-        let bytes = stored(&record(BodyFormat::Single(Format::Text), "c", question));
+        let bytes = stored(&record(BodyFormat::Single(PayloadFormat::Text), "c", question));
         let typename = hex::encode(QUESTION_TYPENAME);
         let json = hex::encode(json);
         assert_eq!(
             hex::encode(&bytes),
             format!("8602647465787465312d322d338263612f62616375{typename}582a{json}")
         );
-        let record = Record::decode(&bytes).unwrap();
+        let record = QueuedRecord::decode(&bytes).unwrap();
         assert!(record.is_question());
         assert_eq!(&*record.request(0).body, b"on");
     }
@@ -359,7 +363,7 @@ mod tests {
             hex::encode(&bytes),
             format!("860364666f726d65312d322d338263612f6261637819{typename}582d{json}")
         );
-        let request = Record::decode(&bytes).unwrap().request(0);
+        let request = QueuedRecord::decode(&bytes).unwrap().request(0);
         assert_eq!((&*request.body, &*request.parameters[0].name), (&b"a=b%20c"[..], "page"));
     }
 
@@ -369,26 +373,28 @@ mod tests {
             let json = br#"{"ticket":"7","timeout_ms":9,"value":"on"}"#;
             let value = TypedValue::new(QUESTION_TYPENAME, &json[..]);
             let envelope = Envelope { caller, value, headers: None };
-            match Record::new(format, &envelope, MessageId::from_text("1-2-3").unwrap(), |_| Some(1_000)) {
+            match QueuedRecord::new(format, &envelope, MessageId::from_text("1-2-3").unwrap(), |_| {
+                Some(1_000)
+            }) {
                 Err(SendError::Unfit(reason)) => reason,
                 other => panic!("{other:?}"),
             }
         };
         let caller = Address::new(TypeName::from_static("a/b"), "c").ok();
-        assert_eq!(refusal(BodyFormat::Single(Format::Text), None), NO_CALLER);
+        assert_eq!(refusal(BodyFormat::Single(PayloadFormat::Text), None), NO_CALLER);
         assert_eq!(refusal(BodyFormat::Influx, caller), NO_ANSWERS);
     }
 
     #[test]
     fn a_record_of_a_later_version_is_not_read() {
-        let mut bytes = stored(&record(BodyFormat::Single(Format::Text), "c", "on".into()));
+        let mut bytes = stored(&record(BodyFormat::Single(PayloadFormat::Text), "c", "on".into()));
         bytes[1] = VERSION + 1;
-        assert!(Record::decode(&bytes).is_none());
+        assert!(QueuedRecord::decode(&bytes).is_none());
     }
 
     #[test]
     fn another_record_with_the_same_message_id_has_another_key() {
-        let key = |id, text: &str| record(BodyFormat::Single(Format::Text), id, text.into()).key();
+        let key = |id, text: &str| record(BodyFormat::Single(PayloadFormat::Text), id, text.into()).key();
         assert_ne!(key("c", "on"), key("c", "off"));
         assert_ne!(key("c", "on"), key("d", "on"));
     }

@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 use encoding_rs::Encoding;
-use fogfun_core::connector::format::Format;
-use fogfun_core::remote::call::{CallFailure, Failure};
+use fogfun_core::connector::format::PayloadFormat;
+use fogfun_core::remote::call::{AttemptFailure, CallFailure};
 use fogfun_core::value::question::{AnswerFormat, BODY_BYTES_MAX, RawAnswer, body_too_long};
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Response, StatusCode};
@@ -63,14 +63,15 @@ impl Reply {
             }
             _ => body.clone(),
         };
-        let corrected = if format == AnswerFormat::Json { Format::Json.check(&text, None) } else { Ok(None) };
+        let corrected =
+            if format == AnswerFormat::Json { PayloadFormat::Json.check(&text, None) } else { Ok(None) };
         corrected.ok().flatten().unwrap_or(text)
     }
 }
 
 /// Returns the body without its `Content-Encoding`. Some servers compress although no request asks for it.
 /// Others name a charset in that header, so an unknown encoding means none.
-pub(super) fn decompressed(response: &Response<Bytes>) -> Result<Bytes, Failure> {
+pub(super) fn decompressed(response: &Response<Bytes>) -> Result<Bytes, AttemptFailure> {
     let values = response.headers().get_all(CONTENT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     let mut names = values.flat_map(|value| value.split(',')).map(str::trim);
     let known = |name: &str| ENCODINGS.into_iter().find(|known| known.eq_ignore_ascii_case(name));

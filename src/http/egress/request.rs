@@ -29,7 +29,7 @@ use crate::client::location;
 /// The connector's order to the host to send one HTTP request. The host replies with one `RequestReport`,
 /// unless the request is aborted.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Request {
+pub struct OutgoingRequest {
     pub number: u64,
     pub caller: Option<Address>,
     /// The `Idempotency-Key`. A batch of points has none.
@@ -59,7 +59,7 @@ pub struct FilledRequest {
     pub see_other: Option<Secret>,
 }
 
-impl Request {
+impl OutgoingRequest {
     /// A batch of points, or an empty one that tests the URL.
     pub fn of_points(number: u64, lines: Bytes) -> Self {
         Self {
@@ -85,7 +85,7 @@ impl Request {
     }
 
     /// Fills URL and headers. `files` has the contents of the egress's secret files.
-    pub fn fill(&self, config: &EgressConfig, files: &[Secret]) -> Result<FilledRequest, UnfitRecord> {
+    pub fn fill(&self, config: &EgressConfig, files: &[Secret]) -> Result<FilledRequest, RequestBuildError> {
         let is_used = |name: &str| config.templates().flat_map(Template::names).any(|used| used == name);
         let key = self.key.as_deref();
         let filling = PlaceholderValues {
@@ -97,7 +97,7 @@ impl Request {
         };
         let url = config.url.fill(&filling)?;
         if let Some(unused) = self.parameters.iter().find(|parameter| !is_used(&parameter.name)) {
-            return Err(UnfitRecord::Unused(unused.name.clone()));
+            return Err(RequestBuildError::Unused(unused.name.clone()));
         }
 
         let body = (config.method != Method::GET).then(|| self.body.clone());
@@ -114,7 +114,9 @@ impl Request {
         }
         for (name, template) in &config.headers {
             let filled = template.fill_header(&filling);
-            if let Some(value) = filled.map_err(|why| UnfitRecord::Header { name: name.clone(), why })? {
+            if let Some(value) =
+                filled.map_err(|why| RequestBuildError::Header { name: name.clone(), why })?
+            {
                 headers.insert(name, value);
             }
         }
@@ -186,7 +188,7 @@ pub const OWN_HEADERS: [&str; 5] =
 
 /// Why no valid request can be built from a record.
 #[derive(Debug, thiserror::Error)]
-pub enum UnfitRecord {
+pub enum RequestBuildError {
     #[error(transparent)]
     Url(#[from] FillError),
     #[error(transparent)]

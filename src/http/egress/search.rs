@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::batches::Batches;
 use super::lanes::{NumberedRecord, REFUSALS_MAX, RecordDisposition};
-use super::outcome::{Failure, FailureCause, Outcome};
+use super::outcome::{FailureCause, RequestFailure, RequestOutcome};
 
 pub(super) struct BadPointSearch {
     batches: Batches,
@@ -30,7 +30,7 @@ pub(super) struct BadPointSearch {
     first: u64,
     /// Set if the server refused a batch with only the point `first`. The next request tests whether the
     /// point or the egress's settings caused the refusal.
-    refusal: Option<Failure>,
+    refusal: Option<RequestFailure>,
     /// The number of points that the server has refused since it last accepted one.
     refused: usize,
     /// The number of batches that the server has accepted, both ordinary ones and those of the search.
@@ -75,7 +75,7 @@ impl BadPointSearch {
     }
 
     /// Judges the outcome of the last request.
-    pub(super) fn judge(&mut self, outcome: Outcome) -> RecordDisposition {
+    pub(super) fn judge(&mut self, outcome: RequestOutcome) -> RecordDisposition {
         if let Some(refusal) = self.refusal.take() {
             let disposition = if self.batches.sent() > 0 {
                 self.judge_newest(refusal, outcome)
@@ -86,7 +86,7 @@ impl BadPointSearch {
             return disposition;
         }
         let failure = match outcome {
-            Outcome::Failed(failure) if failure.may_be_of_point() => failure,
+            RequestOutcome::Failed(failure) if failure.may_be_of_point() => failure,
             other => return self.batches.judge(other),
         };
         self.batches.halve(self.batches.sent());
@@ -123,7 +123,7 @@ impl BadPointSearch {
         self.batches.sent()
     }
 
-    fn strike(&mut self, failure: Failure) -> RecordDisposition {
+    fn strike(&mut self, failure: RequestFailure) -> RecordDisposition {
         let strikes = self.strikes.entry(self.first).or_default();
         strikes.count = strikes.count.saturating_add(1);
         let takes_others = self.taken > strikes.taken;
@@ -139,28 +139,28 @@ impl BadPointSearch {
         self.refused >= REFUSALS_MAX
     }
 
-    fn judge_newest(&mut self, refusal: Failure, outcome: Outcome) -> RecordDisposition {
+    fn judge_newest(&mut self, refusal: RequestFailure, outcome: RequestOutcome) -> RecordDisposition {
         match outcome {
-            Outcome::Taken => {
+            RequestOutcome::Taken => {
                 self.refused = 0;
                 RecordDisposition::Dead(1, refusal)
             }
-            Outcome::Failed(failure) if failure.cause.is_refusal() => {
+            RequestOutcome::Failed(failure) if failure.cause.is_refusal() => {
                 RecordDisposition::after_refusals(refusal)
             }
-            Outcome::Failed(failure) => RecordDisposition::Wait(failure),
+            RequestOutcome::Failed(failure) => RecordDisposition::Wait(failure),
         }
     }
 }
 
-fn judge_empty(refusal: Failure, outcome: Outcome) -> RecordDisposition {
+fn judge_empty(refusal: RequestFailure, outcome: RequestOutcome) -> RecordDisposition {
     match outcome {
-        Outcome::Failed(failure) if !failure.cause.is_refusal() => RecordDisposition::Wait(failure),
-        Outcome::Failed(failure) if is_alike(&failure.text, &refusal.text) => {
-            RecordDisposition::Wait(Failure { cause: FailureCause::Denied, status: None, ..failure })
+        RequestOutcome::Failed(failure) if !failure.cause.is_refusal() => RecordDisposition::Wait(failure),
+        RequestOutcome::Failed(failure) if is_alike(&failure.text, &refusal.text) => {
+            RecordDisposition::Wait(RequestFailure { cause: FailureCause::Denied, status: None, ..failure })
         }
         // Some servers refuse every empty batch, but with a different error text.
-        Outcome::Failed(_) | Outcome::Taken => RecordDisposition::Dead(1, refusal),
+        RequestOutcome::Failed(_) | RequestOutcome::Taken => RecordDisposition::Dead(1, refusal),
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use fogfun_core::connector::SenderQueue;
 
-use super::record::{Record, SenderKey};
+use super::record::{QueuedRecord, SenderKey};
 
 #[derive(Default)]
 pub(super) struct UnfinishedTotals {
@@ -17,14 +17,14 @@ pub(super) struct UnfinishedTotals {
 }
 
 impl UnfinishedTotals {
-    pub(super) fn add(&mut self, record: &Record) {
+    pub(super) fn add(&mut self, record: &QueuedRecord) {
         let bytes = record.memory_bytes();
         self.count += 1;
         self.bytes += bytes;
         self.senders.entry(record.sender()).or_default().bytes += bytes;
     }
 
-    pub(super) fn finish(&mut self, record: &Record) {
+    pub(super) fn finish(&mut self, record: &QueuedRecord) {
         let bytes = record.memory_bytes();
         self.count -= 1;
         self.bytes -= bytes;

@@ -7,7 +7,7 @@
 use std::fmt;
 
 use fogfun_core::limits::HEADER_BYTES_MAX;
-use fogfun_core::remote::url::{Server, Url, UrlError};
+use fogfun_core::remote::url::{ServerAddress, Url, UrlError};
 use fogfun_core::value::Address;
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::percent::percent_encode;
@@ -24,10 +24,10 @@ pub struct UrlTemplate {
 
 /// Text with placeholders. `Debug` does not show it, because it may contain a secret.
 #[derive(Clone)]
-pub struct Template(Vec<Part>);
+pub struct Template(Vec<TemplatePart>);
 
 #[derive(Clone, PartialEq)]
-enum Part {
+enum TemplatePart {
     Text(String),
     CallerId,
     CallerType,
@@ -85,7 +85,7 @@ impl UrlTemplate {
         self.root.to_string().trim_end_matches('/').to_owned()
     }
 
-    pub fn server(&self) -> &Server {
+    pub fn server(&self) -> &ServerAddress {
         &self.root.server
     }
 
@@ -102,14 +102,16 @@ impl UrlTemplate {
         for part in &self.path.0 {
             let is_in_query = path.contains('?');
             match (part, part.fill(filling)?) {
-                (Part::Text(text), _) => path.push_str(text),
+                (TemplatePart::Text(text), _) => path.push_str(text),
                 // An empty segment would name another resource.
-                (Part::Named(name), None | Some([])) if !is_in_query => {
+                (TemplatePart::Named(name), None | Some([])) if !is_in_query => {
                     return Err(FillError::EmptySegment(name.clone()));
                 }
                 (_, None) => path.push(LEFT_OUT),
                 // The secret of a webhook may be several segments of the path.
-                (Part::File(_), Some(bytes)) if !is_in_query => percent_encode(bytes, b"/:@", &mut path),
+                (TemplatePart::File(_), Some(bytes)) if !is_in_query => {
+                    percent_encode(bytes, b"/:@", &mut path)
+                }
                 (_, Some(bytes)) => percent_encode(bytes, b"", &mut path),
             }
         }
@@ -135,34 +137,43 @@ impl Template {
                 rest = behind;
                 continue;
             };
-            parts.push(Part::Text(std::mem::take(&mut literal)));
-            parts.push(Part::named(name, add_file)?);
+            parts.push(TemplatePart::Text(std::mem::take(&mut literal)));
+            parts.push(TemplatePart::named(name, add_file)?);
             rest = after;
         }
-        parts.push(Part::Text(literal + rest));
+        parts.push(TemplatePart::Text(literal + rest));
         Ok(Self(parts))
     }
 
     /// The texts before, between and behind the placeholders.
     pub fn literals(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter_map(|part| if let Part::Text(text) = part { Some(text.as_str()) } else { None })
+        self.0
+            .iter()
+            .filter_map(|part| if let TemplatePart::Text(text) = part { Some(text.as_str()) } else { None })
     }
 
     pub fn varies_by_record(&self) -> bool {
-        let varies = [Part::CallerId, Part::CallerType, Part::CallerNamespace, Part::Value];
+        let varies = [
+            TemplatePart::CallerId,
+            TemplatePart::CallerType,
+            TemplatePart::CallerNamespace,
+            TemplatePart::Value,
+        ];
         self.0.iter().any(|part| varies.contains(part)) || self.names().next().is_some()
     }
 
     /// The names of the placeholders that a record's parameters fill.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter_map(|part| if let Part::Named(name) = part { Some(name.as_str()) } else { None })
+        self.0
+            .iter()
+            .filter_map(|part| if let TemplatePart::Named(name) = part { Some(name.as_str()) } else { None })
     }
 
     /// Whether a named placeholder is treated as a secret, because its name or the name of its query
     /// parameter suggests one.
     pub(super) fn takes_secret(&self, placeholder: &str) -> bool {
-        let fills_secret = |parts: &[Part]| match parts {
-            [Part::Text(before), Part::Named(name)] if name == placeholder => {
+        let fills_secret = |parts: &[TemplatePart]| match parts {
+            [TemplatePart::Text(before), TemplatePart::Named(name)] if name == placeholder => {
                 let parameter = before.rsplit(['?', '&']).next().and_then(|last| last.split_once('='));
                 names_secret(name) || parameter.is_some_and(|(parameter, _)| names_secret(parameter))
             }
@@ -174,20 +185,20 @@ impl Template {
     /// The template with `x` in place of all that may be secret. It keeps what decides whether a record can
     /// fill it: the record's placeholders, and the `/`, `?` and `.` around them.
     pub fn shape(&self) -> String {
-        let shape = |part: &Part| match part {
-            Part::Text(text) => text.replace(|letter| !"/?.".contains(letter), "x"),
-            Part::CallerId => "{caller.id}".to_owned(),
-            Part::CallerType => "{caller.type}".to_owned(),
-            Part::CallerNamespace => "{caller.namespace}".to_owned(),
-            Part::Value => "{value}".to_owned(),
-            Part::Named(name) => format!("{{{name}}}"),
-            Part::IdempotencyKey | Part::File(_) => "x".to_owned(),
+        let shape = |part: &TemplatePart| match part {
+            TemplatePart::Text(text) => text.replace(|letter| !"/?.".contains(letter), "x"),
+            TemplatePart::CallerId => "{caller.id}".to_owned(),
+            TemplatePart::CallerType => "{caller.type}".to_owned(),
+            TemplatePart::CallerNamespace => "{caller.namespace}".to_owned(),
+            TemplatePart::Value => "{value}".to_owned(),
+            TemplatePart::Named(name) => format!("{{{name}}}"),
+            TemplatePart::IdempotencyKey | TemplatePart::File(_) => "x".to_owned(),
         };
         self.0.iter().map(shape).collect()
     }
 
     pub fn has_key(&self) -> bool {
-        self.0.contains(&Part::IdempotencyKey)
+        self.0.contains(&TemplatePart::IdempotencyKey)
     }
 
     /// Returns the value of a header, unless it is left out. The error is a sentence without its subject.
@@ -220,7 +231,7 @@ impl fmt::Debug for Template {
     }
 }
 
-impl Part {
+impl TemplatePart {
     fn named(name: &str, add_file: &mut dyn FnMut(&str) -> usize) -> Result<Self, TemplateError> {
         match (name, name.strip_prefix(FILE)) {
             (_, Some(path)) => Ok(Self::File(add_file(path))),

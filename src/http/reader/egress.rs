@@ -11,7 +11,7 @@ use fogfun_document::error::ErrorCollector;
 use fogfun_document::fields::{self, MappingReader};
 use fogfun_document::keys;
 use fogfun_document::settings::{DeclaredSettings, FileUse, NamedFile};
-use fogfun_document::yaml::{Entry, Value, Yaml};
+use fogfun_document::yaml::{MappingEntry, Value, Yaml};
 use hyper::Method;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName};
 
@@ -128,7 +128,7 @@ fn headers(
 }
 
 fn header_name(
-    entry: &Entry,
+    entry: &MappingEntry,
     earlier: &[(HeaderName, Template)],
     report: &mut ErrorCollector,
 ) -> Option<HeaderName> {

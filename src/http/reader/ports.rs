@@ -13,7 +13,7 @@ use fogfun_document::settings::DeclaredSettings;
 use fogfun_document::yaml::Yaml;
 
 use crate::config::{
-    HttpConfig, HttpIngress, HttpRole, PLAYGROUND_EGRESS, PLAYGROUND_INGRESS, RequestFormat, Targets,
+    AllowedTargets, HttpConfig, HttpIngress, HttpRole, PLAYGROUND_EGRESS, PLAYGROUND_INGRESS, RequestFormat,
 };
 
 pub(super) fn read_ingress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<HttpConfig>> {
@@ -33,7 +33,7 @@ pub(super) fn read_ingress(spec: &Yaml, report: &mut ErrorCollector) -> Option<D
     let ingress = HttpIngress {
         dialect: RequestFormat::Fogfun,
         path: path.unwrap_or_default(),
-        targets: targets.map_or(Targets::Every, Targets::Listed),
+        targets: targets.map_or(AllowedTargets::Every, AllowedTargets::Listed),
         function_methods: function_methods.unwrap_or_default(),
         origins: origins.unwrap_or_default(),
         allows_get: allows_get.unwrap_or(false),
@@ -55,7 +55,7 @@ pub(super) fn read_playground_ingress(
     let role = HttpRole::Ingress(HttpIngress {
         dialect: RequestFormat::Playground,
         path: String::new(),
-        targets: Targets::Every,
+        targets: AllowedTargets::Every,
         function_methods: Vec::new(),
         origins: Vec::new(),
         allows_get: true,

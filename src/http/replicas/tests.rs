@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fogfun_core::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{CallAttempt, CallFailure, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::outcome::CONTENT_TYPE;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::Secret;
@@ -41,7 +41,8 @@ fn a_call_and_each_outcome_cross_the_wire_unchanged() {
         let endpoint = EndpointIndex(2);
         let reply_bytes_max = Some(9);
         let url = Arc::new(url());
-        let call = Call { number: CallNumber(0), endpoint, url, body: Bytes::new(), kind, reply_bytes_max };
+        let call =
+            CallAttempt { number: CallNumber(0), endpoint, url, body: Bytes::new(), kind, reply_bytes_max };
         let request = wire::request(&own, &call.url, Some(&call)).unwrap();
         assert_eq!(
             wire::read_request(&own, &request).unwrap(),

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `authorization` | each request | `Bearer` and the secret, if there is one |
 //! | `fogfun-version` | each request | the fingerprint of the code |
-//! | `fogfun-endpoint`, `fogfun-trial`, `fogfun-reply-bytes` | a call | those of the [`Call`] |
+//! | `fogfun-endpoint`, `fogfun-trial`, `fogfun-reply-bytes` | a call | those of the [`CallAttempt`] |
 //! | `fogfun-outcome` | a response | the program's status, or the name of a [`CallFailure`] |
 //! | `fogfun-time` | a response | the Unix microseconds that the function was told |
 //!
@@ -14,7 +14,9 @@
 //! from 400 to 499 is about that request alone, and any other about the replica.
 
 use bytes::Bytes;
-use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallOutcome, EndpointIndex, Failure};
+use fogfun_core::remote::call::{
+    AttemptFailure, CallAttempt, CallFailure, CallKind, CallOutcome, EndpointIndex,
+};
 use fogfun_core::remote::outcome::printable;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::is_same;
@@ -24,14 +26,14 @@ use hyper::{Method, Request, Response, StatusCode};
 use super::Credentials;
 use crate::FullBody;
 use crate::server::answer;
-use crate::server::request::Refusal;
+use crate::server::request::ErrorResponse;
 
 /// Builds the request for a call, or a probe if there is no call. `url` is the URL that the user configured.
 pub fn request(
     credentials: &Credentials,
     url: &Url,
-    call: Option<&Call>,
-) -> Result<Request<FullBody>, Failure> {
+    call: Option<&CallAttempt>,
+) -> Result<Request<FullBody>, AttemptFailure> {
     let mut request =
         Request::get(&url.path).header(HOST, url.host_header()).header(VERSION, credentials.version);
     if let Some(secret) = &credentials.secret {
@@ -47,7 +49,7 @@ pub fn request(
         }
     }
     let body = FullBody(call.map(|call| call.body.clone()));
-    request.body(body).map_err(|error| Failure::new(CallFailure::Unreachable, error.to_string()))
+    request.body(body).map_err(|error| AttemptFailure::new(CallFailure::Unreachable, error.to_string()))
 }
 
 /// A node's HTTP request to a `fogfun replica`, which runs functions for it: a health probe or a call.
@@ -58,22 +60,25 @@ pub enum ReplicaRequest {
 }
 
 /// Parses the head of a request to a `fogfun replica`. Refuses it unless secret and code version match.
-pub fn read_request<B>(credentials: &Credentials, request: &Request<B>) -> Result<ReplicaRequest, Refusal> {
+pub fn read_request<B>(
+    credentials: &Credentials,
+    request: &Request<B>,
+) -> Result<ReplicaRequest, ErrorResponse> {
     let headers = request.headers();
     // Refuses browsers. After DNS rebinding a web page could send `fogfun-version`, but its browser would
     // also send one of these headers.
     if headers.contains_key("origin") || headers.contains_key("sec-fetch-site") {
-        return Err(Refusal::new(StatusCode::FORBIDDEN, NOT_A_NODE));
+        return Err(ErrorResponse::new(StatusCode::FORBIDDEN, NOT_A_NODE));
     }
     let Some(version) = number::<u64>(headers, VERSION) else {
-        return Err(Refusal::new(StatusCode::BAD_REQUEST, NOT_A_NODE));
+        return Err(ErrorResponse::new(StatusCode::BAD_REQUEST, NOT_A_NODE));
     };
     let sent = text(headers, AUTHORIZATION).and_then(|value| value.strip_prefix(BEARER)).unwrap_or_default();
     if credentials.secret.as_ref().is_some_and(|secret| !is_same(secret.0.as_bytes(), sent.as_bytes())) {
-        return Err(Refusal::new(StatusCode::UNAUTHORIZED, OTHER_SECRET));
+        return Err(ErrorResponse::new(StatusCode::UNAUTHORIZED, OTHER_SECRET));
     }
     if version != credentials.version {
-        return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, OTHER_VERSION));
+        return Err(ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, OTHER_VERSION));
     }
     if request.method() == Method::GET {
         return Ok(ReplicaRequest::Probe);
@@ -81,7 +86,7 @@ pub fn read_request<B>(credentials: &Credentials, request: &Request<B>) -> Resul
     let endpoint = number(headers, ENDPOINT).map(EndpointIndex);
     let kind = text(headers, CALL_KIND).and_then(|name| named(&CALL_KINDS, name));
     let (Some(endpoint), Some(kind)) = (endpoint, kind) else {
-        return Err(Refusal::new(StatusCode::BAD_REQUEST, NOT_A_NODE));
+        return Err(ErrorResponse::new(StatusCode::BAD_REQUEST, NOT_A_NODE));
     };
     Ok(ReplicaRequest::Call { endpoint, kind, reply_bytes_max: number(headers, REPLY_BYTES) })
 }

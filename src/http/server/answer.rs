@@ -7,7 +7,7 @@ use fogfun_core::value::{Builtin, TypedValue};
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use hyper::{Response, StatusCode};
 
-use super::request::{JSON, Refusal, TYPE_HEADER};
+use super::request::{ErrorResponse, JSON, TYPE_HEADER};
 use crate::FullBody;
 use crate::config::RequestFormat;
 
@@ -37,7 +37,7 @@ pub fn replied(value: &TypedValue, wait: Option<Duration>) -> Response<FullBody>
 }
 
 /// The response to a refused request. `methods` are those that the port allows.
-pub fn refused(refusal: &Refusal, methods: &'static str) -> Response<FullBody> {
+pub fn refused(refusal: &ErrorResponse, methods: &'static str) -> Response<FullBody> {
     let mut response = text(refusal.status, &refusal.text);
     let extra = match refusal.status {
         StatusCode::METHOD_NOT_ALLOWED => Some((ALLOW, HeaderValue::from_static(methods))),
@@ -66,7 +66,7 @@ pub fn text(status: StatusCode, text: &str) -> Response<FullBody> {
     whole(status, Some(PLAIN_TEXT), format!("{text}\n").into())
 }
 
-/// Renders a string as text, other built-in types and JSON as JSON, and everything else as bytes.
+/// Renders a string as text, other built-in types and JSON, and everything else as bytes.
 fn body_of(value: &TypedValue) -> (Option<&'static str>, Bytes) {
     let Some(payload) = &value.value else { return (None, Bytes::new()) };
     match Builtin::decode(&value.typename, payload) {
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn refusals_say_what_would_be_right() {
-        let refusal = |status| refused(&Refusal::new(status, "why"), "POST");
+        let refusal = |status| refused(&ErrorResponse::new(status, "why"), "POST");
         assert_eq!(refusal(StatusCode::METHOD_NOT_ALLOWED).headers()[ALLOW], "POST");
         assert_eq!(refusal(StatusCode::SERVICE_UNAVAILABLE).headers()[RETRY_AFTER], "1");
         let not_found = refusal(StatusCode::NOT_FOUND);

@@ -8,7 +8,7 @@ use fogfun_core::value::TypedValue;
 use hyper::StatusCode;
 
 use super::BODY_BYTES_MAX;
-use super::request::{BodyType, Refusal};
+use super::request::{BodyType, ErrorResponse};
 
 /// A request body that is being received. Holds its share of the budget until dropped.
 pub struct PartialBody {
@@ -24,7 +24,7 @@ pub struct PartialBody {
 
 impl PartialBody {
     /// Starts a body of at least `announced` bytes.
-    pub fn new(under_way: &Rc<Cell<usize>>, announced: u64, bytes_max: usize) -> Result<Self, Refusal> {
+    pub fn new(under_way: &Rc<Cell<usize>>, announced: u64, bytes_max: usize) -> Result<Self, ErrorResponse> {
         let body = Self {
             bytes: Vec::new(),
             bytes_max,
@@ -36,7 +36,7 @@ impl PartialBody {
         if fits { Ok(body) } else { Err(body.too_large(announced)) }
     }
 
-    pub fn take(&mut self, data: &[u8]) -> Result<(), Refusal> {
+    pub fn take(&mut self, data: &[u8]) -> Result<(), ErrorResponse> {
         self.hold(data.len())?;
         self.bytes.extend_from_slice(data);
         Ok(())
@@ -44,7 +44,7 @@ impl PartialBody {
 
     /// Converts the received bytes into a value. If that makes a form or repaired JSON larger, the extra
     /// bytes count against the budget too.
-    pub fn value(&mut self, body_type: BodyType) -> Result<TypedValue, Refusal> {
+    pub fn value(&mut self, body_type: BodyType) -> Result<TypedValue, ErrorResponse> {
         let may_grow = matches!(body_type, BodyType::Form { .. } | BodyType::Json(_));
         let value = body_type.value(self.bytes())?;
         if may_grow {
@@ -53,13 +53,13 @@ impl PartialBody {
         Ok(value)
     }
 
-    fn hold(&mut self, bytes: usize) -> Result<(), Refusal> {
+    fn hold(&mut self, bytes: usize) -> Result<(), ErrorResponse> {
         if bytes > self.bytes_max - self.held {
             return Err(self.too_large((self.held + bytes) as u64));
         }
         let under_way = self.under_way.get() + bytes;
         if under_way > self.budget {
-            return Err(Refusal::new(
+            return Err(ErrorResponse::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "too many bodies are arriving at once",
             ));
@@ -74,9 +74,9 @@ impl PartialBody {
         std::mem::take(&mut self.bytes).into()
     }
 
-    fn too_large(&self, bytes: u64) -> Refusal {
+    fn too_large(&self, bytes: u64) -> ErrorResponse {
         let text = format!("the body has at least {bytes} bytes; the limit is {} bytes", self.bytes_max);
-        Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+        ErrorResponse::new(StatusCode::PAYLOAD_TOO_LARGE, text)
     }
 }
 

@@ -15,7 +15,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use fogfun_core::connector::format::Format;
+use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::limits::MESSAGE_ID_BYTES_MAX;
 use fogfun_core::value::message::{Headers, METHOD};
 use fogfun_core::value::{Address, TypeName};
@@ -27,18 +27,18 @@ use hyper::{Method, StatusCode, Uri};
 use smol_str::SmolStr;
 
 use self::url::Url;
-use crate::config::{HttpIngress, RequestFormat, Targets};
+use crate::config::{AllowedTargets, HttpIngress, RequestFormat};
 
 pub mod form;
 mod url;
 
 /// The functions that the application binds.
-pub trait Functions {
+pub trait BoundFunctions {
     /// Whether this type is bound, by name or through its namespace.
     fn is_bound(&self, function_type: &TypeName) -> bool;
 
     /// Suggests what a client may have meant, among the `targets`.
-    fn suggest(&self, unbound: &TypeName, targets: &Targets) -> String;
+    fn suggest(&self, unbound: &TypeName, targets: &AllowedTargets) -> String;
 }
 
 /// The interpreted head of a request.
@@ -66,12 +66,12 @@ pub enum BodyType {
 }
 
 #[derive(Debug, PartialEq)]
-pub struct Refusal {
+pub struct ErrorResponse {
     pub status: StatusCode,
     pub text: String,
 }
 
-impl Refusal {
+impl ErrorResponse {
     pub fn new(status: StatusCode, text: impl Into<String>) -> Self {
         Self { status, text: text.into() }
     }
@@ -79,11 +79,11 @@ impl Refusal {
 
 pub fn read(
     ingress: &HttpIngress,
-    functions: &impl Functions,
+    functions: &impl BoundFunctions,
     method: &Method,
     uri: &Uri,
     headers: &HeaderMap,
-) -> Result<RequestHead, Refusal> {
+) -> Result<RequestHead, ErrorResponse> {
     refuse_pages(&ingress.origins, headers)?;
 
     let url = match ingress.dialect {
@@ -93,13 +93,13 @@ pub fn read(
     let (target, function_method) = target(ingress, functions, url.path)?;
     if headers.contains_key(CONTENT_ENCODING) {
         let text = "compressed bodies are not supported: send a plain body without `content-encoding`";
-        return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
+        return Err(ErrorResponse::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     }
 
     if ingress.dialect == RequestFormat::Playground {
         if url.query.is_some() {
             let text = "a query string is not allowed here; a `?` in an id is written `%3F`";
-            return Err(Refusal::new(StatusCode::BAD_REQUEST, text));
+            return Err(ErrorResponse::new(StatusCode::BAD_REQUEST, text));
         }
         let body = playground_type(headers);
         return Ok(RequestHead { target, body, headers: None, idempotency: None, wait: None });
@@ -124,7 +124,7 @@ pub fn read(
 ///
 /// Browsers send `origin` with every POST, even to the same site, so this also covers DNS rebinding. They
 /// send `sec-fetch-site` for links and images, which have no origin. Other clients send neither.
-pub fn refuse_pages(origins: &[String], headers: &HeaderMap) -> Result<(), Refusal> {
+pub fn refuse_pages(origins: &[String], headers: &HeaderMap) -> Result<(), ErrorResponse> {
     let mut of_pages = headers.get_all(ORIGIN).iter().peekable();
     let is_page = match of_pages.peek() {
         Some(_) => !of_pages.all(|origin| origins.iter().any(|allowed| origin == allowed.as_str())),
@@ -132,7 +132,7 @@ pub fn refuse_pages(origins: &[String], headers: &HeaderMap) -> Result<(), Refus
     };
     if is_page {
         let text = "requests from a web page are refused unless module.yaml lists its site under `origins`";
-        return Err(Refusal::new(StatusCode::FORBIDDEN, text));
+        return Err(ErrorResponse::new(StatusCode::FORBIDDEN, text));
     }
     Ok(())
 }
@@ -142,18 +142,18 @@ pub fn refuse_pages(origins: &[String], headers: &HeaderMap) -> Result<(), Refus
 /// [`refuse_pages`] is not enough for a GET: over plain HTTP, browsers send neither of its headers for links
 /// and images. The user agent of every browser begins with `Mozilla/`, and a page cannot change that without
 /// a CORS preflight, which fails here.
-fn check_method(ingress: &HttpIngress, method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
+fn check_method(ingress: &HttpIngress, method: &Method, headers: &HeaderMap) -> Result<(), ErrorResponse> {
     if *method == Method::POST {
         return Ok(());
     }
     if *method != Method::GET || !ingress.allows_get {
         let or = if *method == Method::GET { ", or set `allowGet: true` in module.yaml" } else { "" };
         let text = format!("`{method}` is not allowed here: use `POST`{or}");
-        return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, text));
+        return Err(ErrorResponse::new(StatusCode::METHOD_NOT_ALLOWED, text));
     }
     if headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/")) {
         let text = "a `GET` from a browser is refused, because any web page could cause it; try it with curl";
-        return Err(Refusal::new(StatusCode::FORBIDDEN, text));
+        return Err(ErrorResponse::new(StatusCode::FORBIDDEN, text));
     }
     Ok(())
 }
@@ -161,9 +161,9 @@ fn check_method(ingress: &HttpIngress, method: &Method, headers: &HeaderMap) -> 
 /// Returns the address, and the method if the ingress names methods of that function.
 fn target<'i>(
     ingress: &'i HttpIngress,
-    functions: &impl Functions,
+    functions: &impl BoundFunctions,
     path: &str,
-) -> Result<(Address, Option<&'i str>), Refusal> {
+) -> Result<(Address, Option<&'i str>), ErrorResponse> {
     let form = || format!("the path must be `{}/<namespace>/<name>/<id>`", ingress.path);
     let nowhere = |text: String| {
         // StateFun's playground answers 500 to a path without a valid target.
@@ -171,7 +171,7 @@ fn target<'i>(
             RequestFormat::Fogfun => StatusCode::NOT_FOUND,
             RequestFormat::Playground => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        Refusal::new(status, text)
+        ErrorResponse::new(status, text)
     };
 
     let rest = path.strip_prefix(ingress.path.as_str()).and_then(|rest| rest.strip_prefix('/'));
@@ -182,7 +182,7 @@ fn target<'i>(
 
     let undecodable = || {
         let text = format!("`{path}` is not valid percent-encoded UTF-8");
-        Refusal::new(StatusCode::BAD_REQUEST, text)
+        ErrorResponse::new(StatusCode::BAD_REQUEST, text)
     };
     let decoded = |text: &str| percent_decoded(text).ok_or_else(undecodable);
     let function_type = format!("{}/{}", decoded(namespace)?, decoded(name)?);
@@ -191,17 +191,20 @@ fn target<'i>(
     if !functions.is_bound(&function_type) || !ingress.targets.allow(&function_type) {
         let help = functions.suggest(&function_type, &ingress.targets);
         let text = format!("no function `{function_type}` is a target of this ingress; {help}");
-        return Err(Refusal::new(StatusCode::NOT_FOUND, text));
+        return Err(ErrorResponse::new(StatusCode::NOT_FOUND, text));
     }
 
     let (id, method) = split_method(id, &ingress.methods_of(function_type.as_str()))?;
     let address = Address::new(function_type, &decoded(id)?)
-        .map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, format!("the id {error}")))?;
+        .map_err(|error| ErrorResponse::new(StatusCode::BAD_REQUEST, format!("the id {error}")))?;
     Ok((address, method))
 }
 
 /// Splits the end of a path into the id and one of the function's `methods`, if it has any.
-fn split_method<'p, 'i>(end: &'p str, methods: &[&'i str]) -> Result<(&'p str, Option<&'i str>), Refusal> {
+fn split_method<'p, 'i>(
+    end: &'p str,
+    methods: &[&'i str],
+) -> Result<(&'p str, Option<&'i str>), ErrorResponse> {
     if methods.is_empty() {
         return Ok((end, None));
     }
@@ -212,7 +215,7 @@ fn split_method<'p, 'i>(end: &'p str, methods: &[&'i str]) -> Result<(&'p str, O
         return Ok((id, Some(method)));
     }
     let text = format!("the path must end with `/<id>/<method>`; the methods are: {}", methods.join(", "));
-    Err(Refusal::new(StatusCode::NOT_FOUND, text))
+    Err(ErrorResponse::new(StatusCode::NOT_FOUND, text))
 }
 
 pub fn percent_decoded(text: &str) -> Option<String> {
@@ -242,9 +245,9 @@ fn playground_type(headers: &HeaderMap) -> BodyType {
 }
 
 /// Decides where the value is: in the query string, in the body, or for a form in both.
-fn body_type(method: &Method, query: Option<&str>, headers: &HeaderMap) -> Result<BodyType, Refusal> {
+fn body_type(method: &Method, query: Option<&str>, headers: &HeaderMap) -> Result<BodyType, ErrorResponse> {
     let named = one(headers, TYPE_HEADER)?.map(|name| TypeName::parse(name.trim())).transpose();
-    let wrong = |error| Refusal::new(StatusCode::BAD_REQUEST, format!("`{TYPE_HEADER}`: {error}"));
+    let wrong = |error| ErrorResponse::new(StatusCode::BAD_REQUEST, format!("`{TYPE_HEADER}`: {error}"));
     let named = named.map_err(wrong)?;
     let fields = |typename| BodyType::Form { query: query.unwrap_or_default().to_owned(), typename };
     let json_typename = named.as_ref().map_or_else(|| JSON.to_owned(), ToString::to_string);
@@ -271,8 +274,8 @@ fn has_body(headers: &HeaderMap) -> bool {
 }
 
 /// The type of a body, from its content type and the type that `fogfun-type` has `named`.
-fn declared_type(headers: &HeaderMap, named: Option<TypeName>) -> Result<BodyType, Refusal> {
-    let unsupported = |text: String| Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
+fn declared_type(headers: &HeaderMap, named: Option<TypeName>) -> Result<BodyType, ErrorResponse> {
+    let unsupported = |text: String| Err(ErrorResponse::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     let content_type = one(headers, CONTENT_TYPE.as_str())?.unwrap_or_default();
     let (essence, parameters) = content_type.split_once(';').unwrap_or((content_type, ""));
     let essence = essence.trim();
@@ -305,8 +308,8 @@ fn declared_type(headers: &HeaderMap, named: Option<TypeName>) -> Result<BodyTyp
     }
 }
 
-fn idempotency(ingress: &HttpIngress, headers: &HeaderMap) -> Result<Option<(Vec<u8>, u16)>, Refusal> {
-    let wrong = |text: String| Err(Refusal::new(StatusCode::BAD_REQUEST, text));
+fn idempotency(ingress: &HttpIngress, headers: &HeaderMap) -> Result<Option<(Vec<u8>, u16)>, ErrorResponse> {
+    let wrong = |text: String| Err(ErrorResponse::new(StatusCode::BAD_REQUEST, text));
     let mut values = headers.get_all(IDEMPOTENCY_HEADER).iter();
     let Some(key) = values.next() else { return Ok(None) };
     if values.next().is_some() {
@@ -335,7 +338,11 @@ fn wait(ingress: &HttpIngress, headers: &HeaderMap) -> Option<Duration> {
 
 /// Builds the record's headers from the method's name, the fields of `query`, and the few HTTP headers that a
 /// function may see. None of those HTTP headers is meant for secrets.
-fn passed_on(headers: &HeaderMap, query: &str, method: Option<&str>) -> Result<Option<Headers>, Refusal> {
+fn passed_on(
+    headers: &HeaderMap,
+    query: &str,
+    method: Option<&str>,
+) -> Result<Option<Headers>, ErrorResponse> {
     let mut passed = Headers::new();
     if let Some(method) = method {
         passed.push(METHOD, method.as_bytes());
@@ -355,32 +362,33 @@ fn passed_on(headers: &HeaderMap, query: &str, method: Option<&str>) -> Result<O
     Ok((!is_empty).then_some(passed))
 }
 
-fn one<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Refusal> {
+fn one<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, ErrorResponse> {
     let mut values = headers.get_all(name).iter();
     let first = values.next();
     let second = values.next();
     match (first.map(|value| value.to_str()), second) {
         (None, _) => Ok(None),
         (Some(Ok(text)), None) => Ok(Some(text)),
-        (Some(_), _) => {
-            Err(Refusal::new(StatusCode::BAD_REQUEST, format!("header `{name}` is repeated or not ASCII")))
-        }
+        (Some(_), _) => Err(ErrorResponse::new(
+            StatusCode::BAD_REQUEST,
+            format!("header `{name}` is repeated or not ASCII"),
+        )),
     }
 }
 
 impl BodyType {
-    pub fn value(self, body: Bytes) -> Result<TypedValue, Refusal> {
+    pub fn value(self, body: Bytes) -> Result<TypedValue, ErrorResponse> {
         let (format, typename): (_, Option<SmolStr>) = match self {
-            Self::Text => (Format::Text, None),
-            Self::Json(typename) => (Format::Json, Some(typename.into())),
-            Self::Bytes(typename) => (Format::Raw, Some(typename.into())),
+            Self::Text => (PayloadFormat::Text, None),
+            Self::Json(typename) => (PayloadFormat::Json, Some(typename.into())),
+            Self::Bytes(typename) => (PayloadFormat::Raw, Some(typename.into())),
             Self::Form { query, typename } => {
                 return Self::Json(typename).value(form::json_of(&query, &body)?.into());
             }
         };
         let checked = format.check(&body, typename.as_deref());
         let value = checked.and_then(|corrected| format.decode(&corrected.unwrap_or(body), typename));
-        value.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error.to_string()))
+        value.map_err(|error| ErrorResponse::new(StatusCode::BAD_REQUEST, error.to_string()))
     }
 }
 

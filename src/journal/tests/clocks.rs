@@ -9,7 +9,7 @@ const YEAR_MS: i64 = 365 * 24 * 60 * 60_000;
 /// A board whose calls are known by their runtime time. That runs as the true time does.
 struct Board {
     data: Data,
-    writer: Writer,
+    writer: JournalWriter,
     runs: u64,
     wrong_by_ms: i64,
     /// The true Unix time and the runtime time of each call.
@@ -44,7 +44,7 @@ impl Board {
         }
     }
 
-    fn restart(&mut self, end: Job, away_ms: u64, wrong_by_ms: i64) {
+    fn restart(&mut self, end: WriterCommand, away_ms: u64, wrong_by_ms: i64) {
         self.writer.carry_out(end).unwrap();
         self.data.pass(away_ms);
         self.set_clock(wrong_by_ms);
@@ -60,15 +60,16 @@ impl Board {
     /// The runtime times of the calls that `why` shows, and of those that a saved recording replays.
     fn covered(&self, since: u64, until: Option<u64>) -> [Vec<u64>; 2] {
         let shown = self.why(since, until).calls.iter().rev().map(|call| call.at_ms).collect();
-        self.writer.carry_out(Job::Flush).unwrap();
-        let files = Files::of(self.data.path()).list().unwrap();
+        self.writer.carry_out(WriterCommand::Flush).unwrap();
+        let files = JournalDirectory::of(self.data.path()).list().unwrap();
         let Some(excerpt) = Excerpt::of_files(files, Some(since), until, self.data.now().unix_ms) else {
             return [shown, Vec::new()];
         };
         let mut file = Vec::new();
         excerpt.save(&mut file).unwrap();
         let recording = Recording::decode(&file).unwrap();
-        let calls = recording.entries().flatten().filter(|entry| matches!(entry.event, Event::Call(_)));
+        let calls =
+            recording.entries().flatten().filter(|entry| matches!(entry.event, JournalEvent::Call(_)));
         let start = *recording.span_of_entries().start();
         let replayed = calls.skip_while(|entry| entry.unix_ms < start);
         [shown, replayed.map(|entry| entry.runtime_ms()).collect()]
@@ -85,7 +86,7 @@ fn a_boot_with_a_clock_behind_hides_no_call_whether_it_is_corrected_or_not() {
     for is_corrected in [true, false] {
         let mut board = Board::new();
         board.work(70);
-        board.restart(Job::Flush, MINUTE_MS, BEHIND_MS);
+        board.restart(WriterCommand::Flush, MINUTE_MS, BEHIND_MS);
         board.work(3);
         if is_corrected {
             board.set_clock(0);
@@ -120,7 +121,7 @@ fn a_clock_that_was_briefly_ahead_ends_no_span_widens_none_and_deletes_nothing()
 fn old_files_go_once_the_clock_has_settled() {
     let mut board = Board::new();
     board.work(1);
-    board.restart(Job::Flush, 9 * DAY_MS, 0);
+    board.restart(WriterCommand::Flush, 9 * DAY_MS, 0);
     board.writer.write_due();
     assert_eq!(board.why(0, None).calls.len(), 1);
     board.data.pass(DAY_MS / 2);
@@ -137,7 +138,10 @@ fn no_step_crash_or_takeover_takes_a_call_out_of_its_span() {
         for _ in 0..12 {
             let wrong_by_ms = random.choice([0, 5_000, BEHIND_MS, -BEHIND_MS, YEAR_MS, -YEAR_MS]).unwrap();
             // A board that hands over only flushes, and is then a standby for some time.
-            match random.choice([None, Some(Job::Flush), Some(Job::Close { is_last: true })]).unwrap() {
+            match random
+                .choice([None, Some(WriterCommand::Flush), Some(WriterCommand::Close { is_last: true })])
+                .unwrap()
+            {
                 Some(end) => board.restart(end, random.u64(0..60) * MINUTE_MS, wrong_by_ms),
                 None => board.set_clock(wrong_by_ms),
             }

@@ -11,7 +11,7 @@ use super::BatchError::{self, Malformed, TooLarge};
 /// Decompresses `input` to at most `bytes_max` bytes. `codec` is Kafka's number: 1 gzip, 2 snappy, 3 lz4, 4
 /// zstd.
 pub(super) fn inflate(codec: u16, input: &[u8], bytes_max: usize) -> Result<Vec<u8>, BatchError> {
-    let mut out = Output { bytes: Vec::new(), bytes_max };
+    let mut out = BoundedOutput { bytes: Vec::new(), bytes_max };
     match codec {
         1 => out.copy(&mut flate2::bufread::MultiGzDecoder::new(input))?,
         2 => snappy(input, &mut out)?,
@@ -23,12 +23,12 @@ pub(super) fn inflate(codec: u16, input: &[u8], bytes_max: usize) -> Result<Vec<
     Ok(out.bytes)
 }
 
-struct Output {
+struct BoundedOutput {
     bytes: Vec<u8>,
     bytes_max: usize,
 }
 
-impl Output {
+impl BoundedOutput {
     fn copy(&mut self, from: &mut dyn Read) -> Result<(), BatchError> {
         let room = (self.bytes_max - self.bytes.len()) as u64;
         from.take(room + 1).read_to_end(&mut self.bytes).map_err(|_| Malformed)?;
@@ -49,7 +49,7 @@ impl Output {
 
 /// Decompresses both forms of Snappy: Java's clients write a header and blocks with their lengths, while
 /// librdkafka writes one bare block.
-fn snappy(input: &[u8], out: &mut Output) -> Result<(), BatchError> {
+fn snappy(input: &[u8], out: &mut BoundedOutput) -> Result<(), BatchError> {
     let mut block = |block: &[u8]| {
         let room = out.extend(snap::raw::decompress_len(block).map_err(|_| Malformed)?)?;
         snap::raw::Decoder::new().decompress(block, room).map(drop).map_err(|_| Malformed)
@@ -64,7 +64,7 @@ fn snappy(input: &[u8], out: &mut Output) -> Result<(), BatchError> {
 
 /// Reads an LZ4 frame of independent blocks. Skips the frame's checksums, because the batch's checksum
 /// already protects the data.
-fn lz4(input: &[u8], out: &mut Output) -> Result<(), BatchError> {
+fn lz4(input: &[u8], out: &mut BoundedOutput) -> Result<(), BatchError> {
     let Some([flags, sizes, rest @ ..]) = input.strip_prefix(b"\x04\x22\x4d\x18") else {
         return Err(Malformed);
     };
@@ -93,7 +93,7 @@ fn lz4(input: &[u8], out: &mut Output) -> Result<(), BatchError> {
     }
 }
 
-fn zstd(mut input: &[u8], out: &mut Output) -> Result<(), BatchError> {
+fn zstd(mut input: &[u8], out: &mut BoundedOutput) -> Result<(), BatchError> {
     while !input.is_empty() {
         match StreamingDecoder::new_with_max_window_size(&mut input, ZSTD_WINDOW_BYTES_MAX as u64) {
             Ok(mut decoder) => out.copy(&mut decoder)?,

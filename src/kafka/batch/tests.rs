@@ -5,7 +5,7 @@ use super::*;
 type Pack = fn(&[u8]) -> Vec<u8>;
 
 fn batch(first: i64, producer: i64, attributes: u16, values: &[&[u8]], pack: Pack) -> Vec<u8> {
-    let mut writer = Writer::default();
+    let mut writer = BatchWriter::default();
     values.iter().for_each(|value| writer.push(Some(b"k"), Some(value), ("h", b"v")));
     writer.records = pack(&writer.records);
     let mut bytes = writer.finish(ProducerStamp { producer, epoch: 0, sequence: 0 }, -1, attributes);
@@ -99,7 +99,7 @@ fn a_record_has_its_own_time_or_the_brokers_or_none() {
     for (first_ms, attributes, expected) in
         [(1_000, 0, Some(1_003)), (1_000, APPEND_TIME, Some(2_000)), (-4, 0, None)]
     {
-        let mut writer = Writer::default();
+        let mut writer = BatchWriter::default();
         writer.push(None, None, ("", b""));
         // After its length and attributes, the record has its distance from the first time, as a zigzag.
         writer.records[2] = 2 * 3;

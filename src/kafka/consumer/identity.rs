@@ -5,28 +5,28 @@
 //! lost records. A witness that is gone proves nothing, because retention and compaction remove records.
 
 use crate::batch::FetchedRecords;
-use crate::values::Witness;
+use crate::values::RecordFingerprint;
 
 /// Detects that a topic without an id was created again, by remembering the last record read from a partition
 /// (the *witness*).
 #[derive(Default)]
 pub(super) struct TopicIdentity {
-    witness: Option<Witness>,
+    witness: Option<RecordFingerprint>,
     /// Whether the last record that was read has been fetched again and compared, since the node started and
     /// since the last error.
     is_checked: bool,
 }
 
 impl TopicIdentity {
-    pub(super) fn stored(witness: Option<Witness>) -> Self {
+    pub(super) fn stored(witness: Option<RecordFingerprint>) -> Self {
         Self { witness, is_checked: false }
     }
 
-    pub(super) fn just_read(witness: Option<Witness>) -> Self {
+    pub(super) fn just_read(witness: Option<RecordFingerprint>) -> Self {
         Self { witness, is_checked: true }
     }
 
-    pub(super) fn witness(&self) -> Option<Witness> {
+    pub(super) fn witness(&self) -> Option<RecordFingerprint> {
         self.witness
     }
 
@@ -49,7 +49,7 @@ impl TopicIdentity {
         let witness = self.witness?;
         let mut from = witness.offset;
         let found = fetched.read(&mut from, bytes_max).ok()??;
-        if found.offset != witness.offset || Witness::of(&found) == witness {
+        if found.offset != witness.offset || RecordFingerprint::of(&found) == witness {
             return None;
         }
         self.witness = None;

@@ -5,20 +5,20 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{QueueKind, QueueStatus};
-use fogfun_core::watch::{Arrivals, QueueTrend};
+use fogfun_core::watch::{ArrivalTimes, QueueTrend};
 
 use super::partition::Partition;
 
 /// Watches the records that the ingress may read as one queue. Their ages count from when the ingress learnt
 /// of them, because their timestamps may come from any clock.
 #[derive(Default)]
-pub(super) struct Backlog {
+pub(super) struct LagMonitor {
     unread: u64,
-    arrivals: Arrivals,
+    arrivals: ArrivalTimes,
     trend: QueueTrend,
 }
 
-impl Backlog {
+impl LagMonitor {
     pub(super) fn observe<'a>(&mut self, now: Instant, partitions: impl Iterator<Item = &'a Partition>) {
         let mut unread = 0_u64;
         let mut measured = 0_u64;

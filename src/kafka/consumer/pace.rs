@@ -4,7 +4,7 @@
 //! Copying is needed only if a function is stuck, so that the records for other functions can overtake its
 //! records.
 //!
-//! Topics take [turns](TopicTurns), so that a slow function's backlog in one topic does not hold up the
+//! Topics take [turns](TopicScheduler), so that a slow function's backlog in one topic does not hold up the
 //! others.
 
 use embassy_time::{Duration, Instant};
@@ -48,7 +48,7 @@ impl IngressThrottle {
 ///
 /// If a topic's records held the ingress back for some time, the other topics have priority for the same
 /// length of time.
-pub(super) struct TopicTurns {
+pub(super) struct TopicScheduler {
     /// For each topic, the time at which it is due again. The topic with the earliest time passes its records
     /// to the worker next.
     due: Vec<Instant>,
@@ -56,7 +56,7 @@ pub(super) struct TopicTurns {
     last: Option<(usize, Instant)>,
 }
 
-impl TopicTurns {
+impl TopicScheduler {
     pub(super) fn new(topics: usize) -> Self {
         Self { due: vec![Instant::MIN; topics], last: None }
     }
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_slow_topic_and_a_fast_one_get_the_same_time_however_many_partitions_they_have() {
-        let mut turns = TopicTurns::new(2);
+        let mut turns = TopicScheduler::new(2);
         let mut now = Instant::MIN;
         let mut used_ms = [0, 0];
         let waiting = [0, 0, 0, 1];

@@ -4,14 +4,14 @@ use embassy_time::Instant;
 
 use super::identity::TopicIdentity;
 use crate::config::EARLIEST;
-use crate::values::Position;
+use crate::values::ConsumerPosition;
 
 #[derive(Default)]
 pub(super) struct Partition {
     /// The offset of the next record to read; [`EARLIEST`] while that is not known yet.
     pub(super) next: i64,
     /// Set while the position to read from is being looked up at Kafka. The result replaces `next`.
-    pub(super) seek: Option<Seek>,
+    pub(super) seek: Option<SeekTarget>,
     /// The lower 64 bits of Kafka's topic id, which changes if the topic is created again; 0 if unknown.
     pub(super) topic_id: u64,
     /// The leader epoch of the record before `next`, by which a broker notices that it has lost that record.
@@ -56,7 +56,7 @@ pub(super) struct Partition {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Seek {
+pub(super) enum SeekTarget {
     Group,
     Time(i64),
     /// Look up the partition's end offset, and move `next` back to it if the partition has shrunk.
@@ -73,10 +73,10 @@ pub(super) enum EndOffsetKind {
 
 impl Partition {
     pub(super) fn at(next: i64) -> Self {
-        Self { next, seek: (next < 0).then_some(Seek::Time(EARLIEST)), ..Self::default() }
+        Self { next, seek: (next < 0).then_some(SeekTarget::Time(EARLIEST)), ..Self::default() }
     }
 
-    pub(super) fn stored(position: &Position) -> Self {
+    pub(super) fn stored(position: &ConsumerPosition) -> Self {
         Self {
             topic_id: position.topic_id,
             last_epoch: position.last_epoch,
@@ -88,8 +88,8 @@ impl Partition {
         }
     }
 
-    pub(super) fn position(&self) -> Position {
-        Position {
+    pub(super) fn position(&self) -> ConsumerPosition {
+        ConsumerPosition {
             next: self.next,
             topic_id: self.topic_id,
             last_epoch: self.last_epoch,

@@ -17,11 +17,11 @@ use itoa::Buffer;
 
 use super::RecordOrigin;
 use crate::batch::Record;
-use crate::config::Topic;
+use crate::config::TopicConfig;
 
 /// Has the worker route a record, or make a dead letter of it. Returns about how much memory that takes.
 pub(super) fn accept(
-    topic: &Topic,
+    topic: &TopicConfig,
     origin: RecordOrigin,
     record: &Record,
     worker: &mut dyn WorkerApi,
@@ -69,7 +69,7 @@ pub(super) fn accept(
 }
 
 /// Routes a dead letter of this ingress again.
-pub(super) fn accept_again(topics: &[Topic], letter: &Envelope, worker: &mut dyn WorkerApi) {
+pub(super) fn accept_again(topics: &[TopicConfig], letter: &Envelope, worker: &mut dyn WorkerApi) {
     let all = letter.headers.clone().unwrap_or_default();
     let mut headers = Headers::new();
     all.iter().filter(|(name, _)| *name != KEY).for_each(|(name, value)| headers.push(name, value));
@@ -79,7 +79,7 @@ pub(super) fn accept_again(topics: &[Topic], letter: &Envelope, worker: &mut dyn
 }
 
 fn route(
-    topic: Option<&Topic>,
+    topic: Option<&TopicConfig>,
     key: Option<&[u8]>,
     value: Option<&Bytes>,
     headers: Headers,
@@ -90,7 +90,7 @@ fn route(
 }
 
 fn decode<'a>(
-    topic: Option<&'a Topic>,
+    topic: Option<&'a TopicConfig>,
     key: Option<&[u8]>,
     value: Option<&Bytes>,
     headers: &Arc<Headers>,

@@ -7,15 +7,15 @@ use fogfun_core::connector::io::IntakeState;
 
 use super::Consumer;
 use super::lag::MEASURE_EVERY;
-use super::partition::{EndOffsetKind, Partition, Seek};
+use super::partition::{EndOffsetKind, Partition, SeekTarget};
 use crate::config::LATEST;
-use crate::wire::{Action, PartitionEntry, TopicPartition};
+use crate::wire::{PartitionEntry, PartitionRequestKind, TopicPartition};
 
 impl Consumer {
     /// Fetches start offsets from the consumer group, or commits to it the offsets that the node has stored.
     pub(super) fn ask_coordinator(&mut self) {
         let Some(group) = &self.config.group else { return };
-        let seeks = |partition: &Partition| partition.seek == Some(Seek::Group) && !partition.is_busy;
+        let seeks = |partition: &Partition| partition.seek == Some(SeekTarget::Group) && !partition.is_busy;
         let is_seeking = self.partitions.values().any(seeks);
         let is_due =
             self.report_at.is_none() && self.partitions.values().any(|it| it.committed != it.reported);
@@ -32,7 +32,8 @@ impl Consumer {
                 parts.push(PartitionEntry::at(of, committed));
             }
         }
-        let action = if is_seeking { Action::OffsetFetch } else { Action::OffsetCommit };
+        let action =
+            if is_seeking { PartitionRequestKind::OffsetFetch } else { PartitionRequestKind::OffsetCommit };
         self.brokers.ask_about(self.now, id, action(group.clone()), parts);
         if !is_seeking {
             self.repeat_at = Some(self.now + REPEAT_EVERY);
@@ -64,7 +65,8 @@ impl Consumer {
                 }
             }
             for (id, parts) in led {
-                let action = Action::ListOffsets { is_read_committed: end == EndOffsetKind::LastStable };
+                let action =
+                    PartitionRequestKind::ListOffsets { is_read_committed: end == EndOffsetKind::LastStable };
                 self.brokers.ask_about(self.now, id, action, parts);
             }
         }
@@ -95,7 +97,7 @@ impl Consumer {
             let is_partial = partitions.iter().any(|(_, partition)| partition.is_busy);
             let action = if partitions.iter().any(|(_, partition)| time_to_look_up(partition).is_some()) {
                 partitions.retain(|(_, partition)| time_to_look_up(partition).is_some());
-                Action::ListOffsets { is_read_committed }
+                PartitionRequestKind::ListOffsets { is_read_committed }
             } else if self.intake != IntakeState::Closed
                 && has_room
                 && (!is_partial || self.pace.held_until().is_some() && keep_idle_topics(&mut partitions))
@@ -122,7 +124,7 @@ impl Consumer {
                 };
                 let wait_ms = if suspect.is_some() { 0 } else { wait_ms };
                 let partition_bytes_max = self.config.partition_bytes_max.min(bytes_max);
-                Action::Fetch { wait_ms, bytes_max, partition_bytes_max, is_read_committed }
+                PartitionRequestKind::Fetch { wait_ms, bytes_max, partition_bytes_max, is_read_committed }
             } else {
                 continue;
             };
@@ -141,9 +143,9 @@ impl Consumer {
 fn time_to_look_up(partition: &Partition) -> Option<i64> {
     match partition.seek {
         _ if partition.is_busy => None,
-        Some(Seek::Time(time)) => Some(time),
-        Some(Seek::Back) => Some(LATEST),
-        Some(Seek::Group) | None => None,
+        Some(SeekTarget::Time(time)) => Some(time),
+        Some(SeekTarget::Back) => Some(LATEST),
+        Some(SeekTarget::Group) | None => None,
     }
 }
 

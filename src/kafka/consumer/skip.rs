@@ -6,7 +6,7 @@ use fogfun_core::connector::WorkerApi;
 
 use super::Consumer;
 use super::identity::TopicIdentity;
-use super::partition::Seek;
+use super::partition::SeekTarget;
 use crate::batch::BatchError;
 use crate::wire::TopicPartition;
 
@@ -33,7 +33,7 @@ impl Consumer {
 
         let text = match (target, partition.end, batch_end) {
             (Some(_), None, _) => {
-                partition.seek = Some(Seek::Back);
+                partition.seek = Some(SeekTarget::Back);
                 return;
             }
             (Some(offset), Some(end), _) if offset <= end => {

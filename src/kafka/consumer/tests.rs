@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use super::requests::keep_idle_topics;
 use super::*;
-use crate::config::{Cluster, KafkaConfig, Role};
+use crate::config::{ClusterConfig, KafkaConfig, Role};
 use crate::wire::TopicMetadata;
 
 #[test]
 fn a_topic_that_is_created_again_loses_its_offsets_and_alarms() {
-    let ingress = Ingress {
+    let ingress = IngressConfig {
         topics: Vec::new(),
         group: None,
-        start: Start::Time(LATEST),
+        start: StartPosition::Time(LATEST),
         stored_as: None,
         reset: LATEST,
         skips_after_gap: false,
@@ -21,7 +21,7 @@ fn a_topic_that_is_created_again_loses_its_offsets_and_alarms() {
     };
     let name = TypeName::from_static("a/in");
     let now = Instant::MIN;
-    let cluster = Cluster { bootstrap: Vec::new(), client_id: String::new(), tls: None, login: None };
+    let cluster = ClusterConfig { bootstrap: Vec::new(), client_id: String::new(), tls: None, login: None };
     let config = KafkaConfig { name: name.clone(), cluster, role: Role::Ingress(ingress.clone()) };
     let mut consumer =
         Consumer::new(now, name, ingress, Brokers::new(now, Arc::new(config), 1, 0), Vec::new());

@@ -6,11 +6,11 @@ use std::io::Write;
 use bytes::{Buf, Bytes};
 use flate2::write::GzEncoder;
 
-use super::{Caller, PlantedMistake};
-use crate::batch::{Batch, CONTROL, FetchedRecords, ProducerStamp, Record, TRANSACTIONAL, Writer};
+use super::{PlantedMistake, RequestContext};
+use crate::batch::{Batch, BatchWriter, CONTROL, FetchedRecords, ProducerStamp, Record, TRANSACTIONAL};
 
 #[derive(Default)]
-pub struct Log {
+pub struct PartitionLog {
     pub leader: i32,
     /// The first offset that retention has kept.
     pub start: i64,
@@ -26,14 +26,14 @@ pub struct Log {
 }
 
 #[derive(Default)]
-pub(super) struct Read {
+pub(super) struct FetchResult {
     pub(super) end: i64,
     pub(super) stable_end: i64,
     pub(super) aborted: Vec<[i64; 2]>,
     pub(super) records: Vec<u8>,
 }
 
-impl Log {
+impl PartitionLog {
     pub fn led_by(leader: i32) -> Self {
         Self { leader, ..Self::default() }
     }
@@ -44,7 +44,7 @@ impl Log {
     }
 
     pub fn write_bytes(&mut self, records: &[(String, impl AsRef<[u8]>)], transaction: Option<bool>) {
-        let mut writer = Writer::default();
+        let mut writer = BatchWriter::default();
         let first = self.end;
         for (key, value) in records {
             writer.push(
@@ -66,7 +66,7 @@ impl Log {
         ));
         if let Some(is_committed) = transaction {
             self.aborted.extend((!is_committed).then_some([OTHER_PRODUCER, first, self.end]));
-            let mut marker = Writer::default();
+            let mut marker = BatchWriter::default();
             marker.push(Some(&[0, 0, 0, is_committed.into()]), Some(&[0; 6]), ("", b""));
             self.append(marker.finish(stamp, -1, TRANSACTIONAL | CONTROL));
         }
@@ -74,7 +74,7 @@ impl Log {
 
     /// Appends a record without a value.
     pub fn write_tombstone(&mut self, key: &str) {
-        let mut writer = Writer::default();
+        let mut writer = BatchWriter::default();
         writer.push(Some(key.as_bytes()), None, ("from", b"sim"));
         self.append(writer.finish(ProducerStamp { producer: OTHER_PRODUCER, epoch: 0, sequence: 0 }, -1, 0));
     }
@@ -100,7 +100,7 @@ impl Log {
     pub(super) fn produce(
         &mut self,
         bytes: &Bytes,
-        caller: Caller,
+        caller: RequestContext,
         mistake: Option<PlantedMistake>,
     ) -> Result<i64, i16> {
         let Ok(Some(batch)) = Batch::take(&mut bytes.clone()) else { unreachable!("a batch is sound") };
@@ -134,13 +134,13 @@ impl Log {
         (bytes_max, is_first): (usize, bool),
         is_committed: bool,
         mistake: Option<PlantedMistake>,
-    ) -> Result<Read, i16> {
+    ) -> Result<FetchResult, i16> {
         let offset = if mistake == Some(PlantedMistake::HidesGap) { offset.max(self.start) } else { offset };
         if !(self.start..=self.end).contains(&offset) {
             return Err(1);
         }
         if mistake == Some(PlantedMistake::SkipsReadBack) && !is_committed {
-            return Ok(Read { end: offset, ..Read::default() });
+            return Ok(FetchResult { end: offset, ..FetchResult::default() });
         }
         let stable_end = if is_committed { self.open_from.unwrap_or(self.end) } else { self.end };
         let batches = self.batches.range(offset + 1..).take_while(|(after, _)| **after <= stable_end);
@@ -155,7 +155,7 @@ impl Log {
         let is_listed =
             |it: &&[i64; 3]| is_committed && offset <= it[2] && mistake != Some(PlantedMistake::ReadsAborted);
         let aborted = self.aborted.iter().filter(is_listed).map(|it| [it[0], it[1]]).collect();
-        Ok(Read { end: self.end, stable_end, aborted, records })
+        Ok(FetchResult { end: self.end, stable_end, aborted, records })
     }
 
     fn append(&mut self, mut batch: Vec<u8>) -> i64 {

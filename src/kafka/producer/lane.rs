@@ -22,7 +22,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::state::epoch::Epoch;
 
 use super::record::Record;
-use crate::batch::{self, ProducerStamp, Writer};
+use crate::batch::{self, BatchWriter, ProducerStamp};
 use crate::quota::STARVED_TIME;
 use crate::values::StoredBatch;
 use crate::wire::code;
@@ -36,7 +36,7 @@ pub(super) struct PartitionLane {
     pub(super) is_changed: bool,
     /// The id that the topic had when the last record was queued; 0 if it is unknown.
     pub(super) topic_id: u128,
-    batch: Option<Batch>,
+    batch: Option<PendingBatch>,
     /// The producer id, epoch and sequence number for the next batch, which continue those of the last
     /// delivered one.
     following: Option<ProducerStamp>,
@@ -64,11 +64,11 @@ struct OffsetGap {
     count: usize,
 }
 
-struct Batch {
+struct PendingBatch {
     stamp: ProducerStamp,
     floor: i64,
     records: Vec<Record>,
-    step: Step,
+    step: BatchState,
     /// How many attempts to send this batch the broker may have written to the partition.
     attempts: u32,
     /// The offset up to which the last complete search of the partition did not find this batch.
@@ -83,7 +83,7 @@ struct Batch {
 }
 
 #[derive(Clone, Copy)]
-enum Step {
+enum BatchState {
     Committing {
         epoch: Epoch,
         until: Instant,
@@ -100,8 +100,8 @@ enum Step {
     },
 }
 
-impl Batch {
-    fn new(stamp: ProducerStamp, floor: i64, records: Vec<Record>, step: Step, attempts: u32) -> Self {
+impl PendingBatch {
+    fn new(stamp: ProducerStamp, floor: i64, records: Vec<Record>, step: BatchState, attempts: u32) -> Self {
         Self {
             stamp,
             floor,
@@ -127,8 +127,8 @@ pub(super) enum LaneRequest {
 
 impl PartitionLane {
     pub(super) fn recovered(stamp: ProducerStamp, floor: i64, records: Vec<Record>) -> Self {
-        let step = Step::Unsure { from: floor, bytes: 0 };
-        let batch = (!records.is_empty()).then(|| Batch::new(stamp, floor, records, step, 1));
+        let step = BatchState::Unsure { from: floor, bytes: 0 };
+        let batch = (!records.is_empty()).then(|| PendingBatch::new(stamp, floor, records, step, 1));
         Self { is_changed: batch.is_none(), batch, ..Self::default() }
     }
 
@@ -158,15 +158,15 @@ impl PartitionLane {
             return (!self.queue.is_empty() && !self.can_form(now)).then_some(LaneRequest::Floor);
         };
         match batch.step {
-            Step::Committing { .. } => None,
-            Step::Ready { until } if now < until => Some(LaneRequest::Send),
+            BatchState::Committing { .. } => None,
+            BatchState::Ready { until } if now < until => Some(LaneRequest::Send),
             // The last check is too old: a late attempt may have arrived since, or another board may have
             // become the Raft leader. Search the partition again.
-            Step::Ready { .. } => {
-                batch.step = Step::Unsure { from: batch.floor, bytes: 0 };
+            BatchState::Ready { .. } => {
+                batch.step = BatchState::Unsure { from: batch.floor, bytes: 0 };
                 Some(LaneRequest::ReadBack)
             }
-            Step::Unsure { .. } => Some(LaneRequest::ReadBack),
+            BatchState::Unsure { .. } => Some(LaneRequest::ReadBack),
         }
     }
 
@@ -193,13 +193,13 @@ impl PartitionLane {
         self.queue.shrink_to(2 * self.queue.len());
         let first = ProducerStamp { producer: id, epoch: id_epoch, sequence: 0 };
         let stamp = self.following.filter(|it| (it.producer, it.epoch) == (id, id_epoch)).unwrap_or(first);
-        let step = Step::Committing { epoch, until: now + FRESH };
-        self.batch = Some(Batch::new(stamp, floor, records, step, 0));
+        let step = BatchState::Committing { epoch, until: now + FRESH };
+        self.batch = Some(PendingBatch::new(stamp, floor, records, step, 0));
         self.is_changed = true;
     }
 
     pub(super) fn stored<'a>(&self, topic: &'a str) -> Option<StoredBatch<'a>> {
-        let Batch { stamp: ProducerStamp { producer, epoch, sequence }, floor, ref records, .. } =
+        let PendingBatch { stamp: ProducerStamp { producer, epoch, sequence }, floor, ref records, .. } =
             *self.batch.as_ref()?;
         let numbers = records.iter().map(|record| record.number).collect();
         Some(StoredBatch { topic, producer, epoch, sequence, floor, numbers })
@@ -207,19 +207,19 @@ impl PartitionLane {
 
     pub(super) fn commit(&mut self, committed: Epoch) {
         if let Some(batch) = &mut self.batch
-            && let Step::Committing { epoch, until } = batch.step
+            && let BatchState::Committing { epoch, until } = batch.step
             && epoch <= committed
         {
-            batch.step = Step::Ready { until };
+            batch.step = BatchState::Ready { until };
         }
     }
 
     /// Encodes the batch for [`LaneRequest::Send`], and counts an attempt to send it.
     pub(super) fn send(&mut self, time_ms: i64) -> Bytes {
         let Some(batch) = &mut self.batch else { unreachable!("a lane without a batch has nothing to send") };
-        batch.step = Step::Unsure { from: batch.floor, bytes: 0 };
+        batch.step = BatchState::Unsure { from: batch.floor, bytes: 0 };
         batch.attempts = batch.attempts.saturating_add(1);
-        let mut writer = Writer::default();
+        let mut writer = BatchWriter::default();
         batch.records.iter().for_each(|record| record.write(&mut writer));
         writer.finish(batch.stamp, time_ms, 0).into()
     }
@@ -228,7 +228,7 @@ impl PartitionLane {
     pub(super) fn reading_from(&self) -> i64 {
         match (&self.between, self.batch.as_ref().map(|batch| batch.step)) {
             (Some(between), _) => between.offsets.start,
-            (None, Some(Step::Unsure { from, .. })) => from,
+            (None, Some(BatchState::Unsure { from, .. })) => from,
             _ => unreachable!("only an unsure batch is read back"),
         }
     }
@@ -249,7 +249,7 @@ impl PartitionLane {
         }
 
         let Some(batch) = &mut self.batch else { return Vec::new() };
-        let Step::Unsure { from: before, bytes } = batch.step else { return Vec::new() };
+        let BatchState::Unsure { from: before, bytes } = batch.step else { return Vec::new() };
         let mut from = before;
         let bytes = bytes + fetched.len();
         while let Ok(Some(found)) = batch::Batch::take(&mut fetched) {
@@ -262,12 +262,12 @@ impl PartitionLane {
         }
 
         if end <= from && !batch.may_be_compacted {
-            batch.step = Step::Ready { until: now + FRESH };
+            batch.step = BatchState::Ready { until: now + FRESH };
             batch.read_to = Some(from);
         } else if end <= from || from == before || bytes > READ_BACK_BYTES_MAX {
             self.give_up_reading(now);
         } else {
-            batch.step = Step::Unsure { from, bytes };
+            batch.step = BatchState::Unsure { from, bytes };
         }
         Vec::new()
     }
@@ -288,7 +288,7 @@ impl PartitionLane {
         if let Some(between) = self.between.take() {
             self.doubt = Some(between.count);
         } else if let Some(batch) = &mut self.batch {
-            batch.step = Step::Ready { until: now + FRESH };
+            batch.step = BatchState::Ready { until: now + FRESH };
             batch.read_to = None;
             if batch.attempts > 0 && !batch.is_doubted {
                 batch.is_doubted = true;
@@ -305,7 +305,8 @@ impl PartitionLane {
     /// Records that the batch was written to the partition, at `offset` unless that is negative. Returns its
     /// records.
     pub(super) fn acknowledge(&mut self, now: Instant, offset: i64) -> Vec<Record> {
-        let Some(Batch { stamp, records, attempts, read_to, is_doubted, .. }) = self.batch.take() else {
+        let Some(PendingBatch { stamp, records, attempts, read_to, is_doubted, .. }) = self.batch.take()
+        else {
             return Vec::new();
         };
         let from = read_to.filter(|from| attempts > 1 && offset > *from && !is_doubted);
@@ -404,7 +405,7 @@ mod tests {
 
     /// Batches of one record, each given by its offset and producer.
     fn log(batches: &[(i64, i64)]) -> Bytes {
-        let mut writer = Writer::default();
+        let mut writer = BatchWriter::default();
         writer.push(None, None, ("", b""));
         let encode = |&(offset, producer): &(i64, i64)| {
             [&offset.to_be_bytes(), &writer.finish(stamp(producer), -1, 0)[8..]].concat()

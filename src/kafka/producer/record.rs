@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use fogfun_core::connector::format::UnfitValue;
+use fogfun_core::connector::format::UnencodableValue;
 use fogfun_core::connector::{MessageId, OutgoingValue};
 use fogfun_core::state::value::{Envelope, encode};
 use fogfun_core::value::TypedValue;
@@ -13,8 +13,8 @@ use fogfun_core::value::protobuf::WireError;
 use fogfun_core::value::topic_records::{KAFKA_PRODUCER_RECORD, KafkaRecord, MQTT_RECORD, NOTHING_AT};
 use smol_str::SmolStr;
 
-use crate::batch::Writer;
-use crate::config::{Egress, InvalidTopic, check_topic};
+use crate::batch::BatchWriter;
+use crate::config::{EgressConfig, InvalidTopic, check_topic};
 use crate::values::StoredRecord;
 
 pub(super) struct Record {
@@ -27,7 +27,7 @@ pub(super) struct Record {
 
 /// Converts a function's value to the Kafka record that Flink's egress expects. Fails if it cannot be
 /// converted.
-pub fn producer_record(config: &Egress, envelope: &Envelope) -> Result<TypedValue, RecordError> {
+pub fn producer_record(config: &EgressConfig, envelope: &Envelope) -> Result<TypedValue, RecordError> {
     let (topic, record) =
         Record::of(config, 0, &OutgoingValue { envelope, message_id: MessageId::NONE, has_room: true })?;
     match (&record.value, record.key.as_deref().map(std::str::from_utf8)) {
@@ -39,7 +39,7 @@ pub fn producer_record(config: &Egress, envelope: &Envelope) -> Result<TypedValu
 
 /// Converts a function's value for display: returns its topic, and its Kafka record as `KEY:VALUE`.
 pub(crate) fn shown_record(
-    config: &Egress,
+    config: &EgressConfig,
     outgoing: &OutgoingValue<'_>,
 ) -> Result<(SmolStr, Vec<u8>), RecordError> {
     let (topic, record) = Record::of(config, 0, outgoing)?;
@@ -60,7 +60,7 @@ impl Record {
     /// Converts a function's value to a Kafka record with the outbox number `number`, and returns it with its
     /// topic.
     pub(super) fn of(
-        config: &Egress,
+        config: &EgressConfig,
         number: u64,
         outgoing: &OutgoingValue<'_>,
     ) -> Result<(SmolStr, Self), RecordError> {
@@ -97,7 +97,7 @@ impl Record {
         encode(&StoredRecord { topic, key, value, message_id: self.message_id.as_str() }, out);
     }
 
-    pub(super) fn write(&self, batch: &mut Writer) {
+    pub(super) fn write(&self, batch: &mut BatchWriter) {
         batch.push(
             self.key.as_deref(),
             self.value.as_deref(),
@@ -177,7 +177,7 @@ pub enum RecordError {
     #[error("an MQTT record cannot be sent to Kafka")]
     Mqtt,
     #[error(transparent)]
-    Format(#[from] UnfitValue),
+    Format(#[from] UnencodableValue),
     #[error("neither the egress nor the record names a topic")]
     NoTopic,
     #[error(transparent)]
@@ -194,8 +194,11 @@ mod tests {
 
     #[test]
     fn a_dead_letter_tells_a_tombstone_from_an_empty_value() {
-        let config =
-            Egress { topic: None, format: fogfun_core::connector::format::Format::Raw, batch_bytes_max: 1 };
+        let config = EgressConfig {
+            topic: None,
+            format: fogfun_core::connector::format::PayloadFormat::Raw,
+            batch_bytes_max: 1,
+        };
         let message_id = MessageId::NONE;
         for value in [None, Some(Payload::EMPTY)] {
             let record = Record { number: 0, key: None, value, message_id };

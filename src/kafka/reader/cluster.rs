@@ -8,16 +8,16 @@ use fogfun_document::keys;
 use fogfun_document::settings::{FileUse, NamedFile};
 use fogfun_document::yaml::Yaml;
 
-use super::properties::{LOGINS, Properties};
+use super::properties::{LOGINS, UnreadProperties};
 use super::word;
-use crate::config::{BrokerAddress, Cluster, Login, Mechanism};
+use crate::config::{BrokerAddress, ClusterConfig, SaslCredentials, SaslMechanism};
 
 pub fn read<'n>(
     fields: &mut MappingReader<'n>,
-    properties: &mut Properties<'n>,
+    properties: &mut UnreadProperties<'n>,
     files: &mut Vec<NamedFile>,
     report: &mut ErrorCollector,
-) -> Cluster {
+) -> ClusterConfig {
     let address = match properties.take("bootstrap.servers") {
         Some(servers) => fields.optional("address").or(Some(servers)),
         None => fields.required("address", "kafka:9092"),
@@ -64,7 +64,7 @@ pub fn read<'n>(
         );
     }
 
-    Cluster {
+    ClusterConfig {
         bootstrap: address.and_then(|node| addresses(node, report)).unwrap_or_default(),
         client_id: client_id.unwrap_or_else(|| "fogfun".to_owned()),
         tls: is_tls.then(|| tls(fields, properties, files, report)),
@@ -101,7 +101,7 @@ fn addresses(node: &Yaml, report: &mut ErrorCollector) -> Option<Vec<BrokerAddre
 
 fn tls<'n>(
     fields: &mut MappingReader<'n>,
-    properties: &mut Properties<'n>,
+    properties: &mut UnreadProperties<'n>,
     files: &mut Vec<NamedFile>,
     report: &mut ErrorCollector,
 ) -> TlsFiles {
@@ -133,7 +133,11 @@ fn tls<'n>(
 }
 
 /// Returns the location of Java's trust store or key store, if that is a PEM file.
-fn store<'n>(name: &str, properties: &mut Properties<'n>, report: &mut ErrorCollector) -> Option<&'n Yaml> {
+fn store<'n>(
+    name: &str,
+    properties: &mut UnreadProperties<'n>,
+    report: &mut ErrorCollector,
+) -> Option<&'n Yaml> {
     let store_type = properties.take(&format!("ssl.{name}.type")).and_then(Yaml::text).unwrap_or("JKS");
     let location = properties.take(&format!("ssl.{name}.location"))?;
     if store_type.eq_ignore_ascii_case("PEM") {
@@ -146,9 +150,9 @@ fn store<'n>(name: &str, properties: &mut Properties<'n>, report: &mut ErrorColl
 fn login(
     user: Option<String>,
     password_file: Option<std::path::PathBuf>,
-    properties: &mut Properties<'_>,
+    properties: &mut UnreadProperties<'_>,
     report: &mut ErrorCollector,
-) -> Option<Login> {
+) -> Option<SaslCredentials> {
     let named = properties.take("sasl.mechanism");
     let jaas_node = properties.take("sasl.jaas.config");
     let jaas = jaas_node.and_then(Yaml::text).unwrap_or_default();
@@ -169,16 +173,16 @@ fn login(
     }
 
     let mechanism = match named {
-        Some(node) => word(node, &Mechanism::ALL.map(|mechanism| (mechanism.name(), mechanism)), report)?,
+        Some(node) => word(node, &SaslMechanism::ALL.map(|mechanism| (mechanism.name(), mechanism)), report)?,
         None if module == "ScramLoginModule" => {
             return report.reject(jaas_node?.place, "SCRAM requires `sasl.mechanism`", LOGINS.to_owned());
         }
-        None => Mechanism::Plain,
+        None => SaslMechanism::Plain,
     };
 
     let password = jaas_node.and_then(|node| password(node, &jaas_option(jaas, "password")?, report));
     let user = user.or_else(|| jaas_option(jaas, "username"))?;
-    (password.is_some() || password_file.is_some()).then_some(Login {
+    (password.is_some() || password_file.is_some()).then_some(SaslCredentials {
         mechanism,
         user,
         password,

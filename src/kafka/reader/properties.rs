@@ -2,12 +2,12 @@
 
 use fogfun_document::error::ErrorCollector;
 use fogfun_document::fields;
-use fogfun_document::yaml::{Entry, Value, Yaml};
+use fogfun_document::yaml::{MappingEntry, Value, Yaml};
 
 /// The `properties` of a Kafka document that the parser has not consumed yet.
-pub struct Properties<'n>(Vec<&'n Entry>);
+pub struct UnreadProperties<'n>(Vec<&'n MappingEntry>);
 
-impl<'n> Properties<'n> {
+impl<'n> UnreadProperties<'n> {
     pub fn read(node: Option<&'n Yaml>, report: &mut ErrorCollector) -> Self {
         Self(node.map(|node| pairs(node, report)).unwrap_or_default())
     }
@@ -24,7 +24,7 @@ impl<'n> Properties<'n> {
     /// Reports the properties that were not consumed: as errors if ignoring them would change login, TLS or a
     /// Java class, and otherwise as warnings.
     pub fn finish(self, report: &mut ErrorCollector) {
-        for Entry { key, key_place, .. } in self.0 {
+        for MappingEntry { key, key_place, .. } in self.0 {
             let help = match key.as_str() {
                 _ if key.ends_with(".class") || key.ends_with(".classes") => "FogFun runs no Java classes",
                 _ if key.starts_with("sasl.kerberos.") || key.starts_with("sasl.oauthbearer.") => LOGINS,
@@ -43,7 +43,7 @@ impl<'n> Properties<'n> {
 }
 
 /// The entries of a list of mappings, as StateFun writes pairs, or of one mapping.
-pub(super) fn pairs<'n>(node: &'n Yaml, report: &mut ErrorCollector) -> Vec<&'n Entry> {
+pub(super) fn pairs<'n>(node: &'n Yaml, report: &mut ErrorCollector) -> Vec<&'n MappingEntry> {
     let items = if let Value::Sequence(items) = &node.value { items } else { std::slice::from_ref(node) };
     for item in items.iter().filter(|item| !matches!(item.value, Value::Mapping(_) | Value::Broken)) {
         // Do not show the item in the error, because it may hold a password.

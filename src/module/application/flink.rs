@@ -7,9 +7,9 @@ use fogfun_core::connector::ConnectorRole;
 use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::config::RetryPolicy;
 use fogfun_core::value::TypeName;
-use fogfun_core::wiring::{Binding, Wiring};
-use fogfun_flink::serve::{Endpoint, Functions};
-use fogfun_flink::{ApplicationSummary, Deployment, FlinkConfig, RecordPath, UnfitForFlink};
+use fogfun_core::wiring::{FunctionBinding, Wiring};
+use fogfun_flink::serve::{EndpointState, ServedFunctions};
+use fogfun_flink::{ApplicationSummary, FlinkApplication, FlinkConfig, RecordPath, UnfitForFlink};
 use fogfun_kafka::config::KafkaConfig;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -18,7 +18,7 @@ use crate::BoardProfile;
 
 impl Application {
     /// Describes the application as it runs on Flink. The error lists every part that cannot run there.
-    pub fn deployment(&self) -> Result<Deployment, UnfitForFlink> {
+    pub fn deployment(&self) -> Result<FlinkApplication, UnfitForFlink> {
         let mut outline = self.outline();
         let (name, edge) = match self.of_kind::<FlinkConfig>().pop() {
             Some((_, flink)) => (flink.name.clone(), RecordPath::Node(flink)),
@@ -41,12 +41,12 @@ impl Application {
             down_statuses: Vec::new(),
         };
         let endpoints = self.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.config)).collect();
-        Ok(Deployment { name, outline, edge, endpoints, retry, zone: self.named_zone() })
+        Ok(FlinkApplication { name, outline, edge, endpoints, retry, zone: self.named_zone() })
     }
 
     /// Makes the endpoint that Flink calls.
-    pub fn flink_endpoint(self: &Arc<Self>) -> Result<Endpoint, UnfitForFlink> {
-        Ok(Endpoint::new(Arc::clone(self) as _, self.deployment()?))
+    pub fn flink_endpoint(self: &Arc<Self>) -> Result<EndpointState, UnfitForFlink> {
+        Ok(EndpointState::new(Arc::clone(self) as _, self.deployment()?))
     }
 
     /// Stores an outline of the application in the settings of the Flink gateway, once the functions are
@@ -114,11 +114,11 @@ impl Application {
     }
 }
 
-impl Functions for Application {
+impl ServedFunctions for Application {
     fn endpoint_of(&self, function_type: &TypeName) -> Option<EndpointIndex> {
         match self.binding(function_type)? {
-            Binding::Remote(endpoint) => Some(endpoint),
-            Binding::Embedded => None,
+            FunctionBinding::Remote(endpoint) => Some(endpoint),
+            FunctionBinding::Embedded => None,
         }
     }
 }

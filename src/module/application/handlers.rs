@@ -2,7 +2,7 @@
 //!
 //! Such mismatches are only warnings, because earlier FogFun versions accept these programs.
 
-use fogfun_core::connector::format::Format;
+use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::function::Handlers;
 use fogfun_core::value::{TypeName, Value};
 use fogfun_mqtt::config::{Role, Subscription};
@@ -39,8 +39,8 @@ impl Application {
 
 fn typename_of(subscription: &Subscription) -> &str {
     subscription.value_type.as_deref().unwrap_or(match subscription.format {
-        Format::Number => f64::TYPENAME,
-        Format::Text => String::TYPENAME,
-        Format::Json | Format::Raw => "",
+        PayloadFormat::Number => f64::TYPENAME,
+        PayloadFormat::Text => String::TYPENAME,
+        PayloadFormat::Json | PayloadFormat::Raw => "",
     })
 }

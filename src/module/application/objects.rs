@@ -4,7 +4,7 @@ use fogfun_core::value::TypeName;
 use serde_json::{Value, json};
 
 use super::{Application, Module};
-use crate::kinds::{OwnDocuments, REVIEW_MARK};
+use crate::kinds::{REVIEW_MARK, UserDocumentFacts};
 
 /// The description of an application's Rust objects, which their `App` passes to the module.
 #[doc(hidden)]
@@ -63,7 +63,7 @@ impl Module {
     pub fn with_wiring(&self, text: &str) -> String {
         self.objects
             .as_ref()
-            .map_or_else(|| text.to_owned(), |it| OwnDocuments::of(text).join(text, &it.wiring))
+            .map_or_else(|| text.to_owned(), |it| UserDocumentFacts::of(text).join(text, &it.wiring))
     }
 
     fn printed(&self, objects: &Objects) -> String {

@@ -1,4 +1,4 @@
-use fogfun_core::compute::helper::Provider;
+use fogfun_core::compute::helper::FunctionSource;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::router::Downstream;
 use fogfun_core::function::testing::Nothing;
@@ -154,10 +154,10 @@ fn functions_behind_endpoints_are_bound_like_others() {
         Module::new().function("remote/fridge", || Nothing).namespace("example", |_| Box::new(Nothing));
     let application = link(module, REMOTE).unwrap();
     let binding = |name| application.binding(&TypeName::from_static(name));
-    assert_eq!(binding("example/oven"), Some(Binding::Remote(EndpointIndex(0))));
-    assert_eq!(binding("example/fridge"), Some(Binding::Embedded));
-    assert_eq!(binding("remote/fridge"), Some(Binding::Embedded));
-    assert_eq!(binding("remote/any"), Some(Binding::Remote(EndpointIndex(1))));
+    assert_eq!(binding("example/oven"), Some(FunctionBinding::Remote(EndpointIndex(0))));
+    assert_eq!(binding("example/fridge"), Some(FunctionBinding::Embedded));
+    assert_eq!(binding("remote/fridge"), Some(FunctionBinding::Embedded));
+    assert_eq!(binding("remote/any"), Some(FunctionBinding::Remote(EndpointIndex(1))));
     assert_eq!(binding("other/any"), None);
     assert!(application.binds_function(&TypeName::from_static("remote/any")));
     assert!(application.make_function(&TypeName::from_static("remote/any")).is_none());

@@ -4,29 +4,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::admin::Rename;
-use fogfun_core::compute::helper::Provider;
+use fogfun_core::compute::helper::FunctionSource;
 use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, MessageId, RetiredSession, StoredEntries};
 use fogfun_core::function::StatefulFunction;
 use fogfun_core::function::router::Router;
 use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::NamedZone;
-use fogfun_core::state::key::{Kind, kind_prefix};
+use fogfun_core::state::key::{KeyKind, kind_prefix};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, TypeName, TypedValue};
-use fogfun_core::wiring::{Binding, WhenFull, Wiring};
+use fogfun_core::wiring::{FunctionBinding, WhenFull, Wiring};
 use fogfun_mqtt::config::Role;
 use fogfun_mqtt::format::outbox_of;
 use jiff::tz::TimeZone;
 
-use super::{Application, BoundTo};
+use super::{Application, BindingTarget};
 use crate::protocols;
 
-impl Provider for Application {
+impl FunctionSource for Application {
     fn make_function(&self, function_type: &TypeName) -> Option<Box<dyn StatefulFunction>> {
         match self.bound(function_type)? {
-            BoundTo::Embedded(provider) => Some(provider(function_type)),
-            BoundTo::Remote(_) => None,
+            BindingTarget::Embedded(provider) => Some(provider(function_type)),
+            BindingTarget::Remote(_) => None,
         }
     }
 
@@ -36,10 +36,10 @@ impl Provider for Application {
 }
 
 impl Wiring for Application {
-    fn binding(&self, function_type: &TypeName) -> Option<Binding> {
+    fn binding(&self, function_type: &TypeName) -> Option<FunctionBinding> {
         self.bound(function_type).map(|bound| match bound {
-            BoundTo::Embedded(_) => Binding::Embedded,
-            BoundTo::Remote(endpoint) => Binding::Remote(*endpoint),
+            BindingTarget::Embedded(_) => FunctionBinding::Embedded,
+            BindingTarget::Remote(endpoint) => FunctionBinding::Remote(*endpoint),
         })
     }
 
@@ -47,7 +47,7 @@ impl Wiring for Application {
         !self.endpoints.is_empty()
             && matches!(
                 self.bound(function_type),
-                Some(BoundTo::Remote(at)) if self.endpoints[at.0].is_program()
+                Some(BindingTarget::Remote(at)) if self.endpoints[at.0].is_program()
             )
     }
 
@@ -83,7 +83,7 @@ impl Wiring for Application {
     }
 
     fn abandoned_queues(&self) -> Option<(&'static str, Vec<u8>)> {
-        let prefix = kind_prefix(KeyGroup::FIRST, Kind::Queued);
+        let prefix = kind_prefix(KeyGroup::FIRST, KeyKind::Queued);
         self.listener.is_none().then(|| (fogfun_mqtt::listener::NAME.as_str(), prefix.to_vec()))
     }
 

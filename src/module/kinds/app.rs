@@ -1,6 +1,6 @@
 //! `fogfun.python.v1/app`: a Python file that prints further documents, its *wiring*.
 //!
-//! The caller runs the file, and [`OwnDocuments::join`] appends its output to the module's text. So all later
+//! The caller runs the file, and [`UserDocumentFacts::join`] appends its output to the module's text. So all later
 //! steps read one ordinary module, and errors find their [`origin`] in that text. The YAML generated for a
 //! Rust application's objects is appended in the same way.
 
@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use super::mqtt_broker::{self, kind_of};
 use super::{ENDPOINT_V1, ENDPOINT_V2, Specification, twice};
-use crate::error::{ErrorCollector, Source};
+use crate::error::{ErrorCollector, SourceFile};
 use crate::fields::{self, MappingReader};
 use crate::origin;
-use crate::yaml::{self, Entry, Value, Yaml};
+use crate::yaml::{self, MappingEntry, Value, Yaml};
 
 pub(super) const KIND: &str = "fogfun.python.v1/app";
 /// Marks the line of JSON, with declarations and warnings, that an application prints after its generated
@@ -23,14 +23,14 @@ const RENAME: &str = "fogfun.state.v1/rename";
 const NAMING_KEYS: [&str; 5] = ["id", "functions", "function", "formerly", "name"];
 
 /// The Python application that a module names.
-pub struct App {
+pub struct PythonApp {
     /// The name of a file beside the module.
     pub file: String,
 }
 
 /// The facts from the user's documents in `module.yaml` that affect how an application's generated YAML is
 /// added.
-pub struct OwnDocuments {
+pub struct UserDocumentFacts {
     /// The `spec` of each rename document, as written. A change of the code that one covers needs no warning.
     pub renames: Vec<BTreeMap<String, String>>,
     /// The address for the broker document that is added to the generated YAML. `None` if the module has its
@@ -38,7 +38,7 @@ pub struct OwnDocuments {
     default_broker: Option<&'static str>,
 }
 
-impl App {
+impl PythonApp {
     /// Returns the text of a module that only names `file`.
     pub fn document(file: &str) -> String {
         format!("kind: {KIND}\nspec: {{file: '{}'}}", file.replace('\'', "''"))
@@ -65,7 +65,7 @@ impl App {
     }
 }
 
-impl OwnDocuments {
+impl UserDocumentFacts {
     pub fn of(text: &str) -> Self {
         let documents = documents_of(text);
         let of_kind = |kind| documents.iter().filter(move |document| kind_of(document) == kind);
@@ -97,11 +97,11 @@ impl OwnDocuments {
 
 /// Parses the YAML documents and ignores errors, which [`Specification::parse`] reports later.
 fn documents_of(text: &str) -> Vec<Yaml> {
-    yaml::read(text, None, &mut ErrorCollector::new(Arc::new(Source::default())))
+    yaml::read(text, None, &mut ErrorCollector::new(Arc::new(SourceFile::default())))
 }
 
 fn texts_of(spec: &Yaml) -> BTreeMap<String, String> {
-    let text = |entry: &Entry| Some((entry.key.clone(), entry.value.text()?.to_owned()));
+    let text = |entry: &MappingEntry| Some((entry.key.clone(), entry.value.text()?.to_owned()));
     spec.entries().iter().filter_map(text).collect()
 }
 
@@ -147,7 +147,7 @@ fn is_same(one: &Yaml, other: &Yaml) -> bool {
 
 /// Adds the generated keys (`printed`) to the user's document. The user's keys win, but overriding a list is
 /// an error, because the application's methods would silently lose their topics or schedules.
-fn add_keys(own: &mut Vec<Entry>, printed: &[Entry], report: &mut ErrorCollector) {
+fn add_keys(own: &mut Vec<MappingEntry>, printed: &[MappingEntry], report: &mut ErrorCollector) {
     for entry in printed {
         match own.iter().find(|other| other.key == entry.key) {
             None => own.push(entry.clone()),

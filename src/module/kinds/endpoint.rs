@@ -24,7 +24,7 @@ use crate::yaml::Yaml;
 
 /// The version of the endpoint kind, which determines how the transport is configured.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Version {
+pub(super) enum EndpointVersion {
     /// The transport is always `okhttp`, and `timeouts` is directly in `spec`.
     V1,
     /// `transport` selects and configures one of two transports.
@@ -33,12 +33,12 @@ pub(super) enum Version {
 
 pub(super) fn read(
     spec: &Yaml,
-    version: Version,
+    version: EndpointVersion,
     report: &mut ErrorCollector,
 ) -> Option<DeclaredSettings<EndpointConfig>> {
     let what = match version {
-        Version::V1 => "`spec` of `io.statefun.endpoints.v1/http`",
-        Version::V2 => "`spec` of `io.statefun.endpoints.v2/http`",
+        EndpointVersion::V1 => "`spec` of `io.statefun.endpoints.v1/http`",
+        EndpointVersion::V2 => "`spec` of `io.statefun.endpoints.v2/http`",
     };
     let mut fields = MappingReader::of(spec, what, report)?;
     let mut files = Vec::new();
@@ -68,8 +68,8 @@ pub(super) fn read(
     let threshold = threshold.and_then(|node| threshold_of_batch(node, report)).unwrap_or(BATCH_INVOCATIONS);
     let batch = batch(fields.optional("batch"), threshold, report);
     let mut transport = match version {
-        Version::V1 => transport::okhttp(fields.optional("timeouts"), report),
-        Version::V2 => transport::read(fields.optional("transport"), &mut files, report),
+        EndpointVersion::V1 => transport::okhttp(fields.optional("timeouts"), report),
+        EndpointVersion::V2 => transport::read(fields.optional("transport"), &mut files, report),
     };
     let retry = retry(fields.optional("retry"), report);
     let words = [("dead-letter", OnFailure::DeadLetter), ("block", OnFailure::Block)];
@@ -77,8 +77,8 @@ pub(super) fn read(
     transport.headers = headers(fields.optional("headers"), &mut files, report);
 
     let hint = match version {
-        Version::V1 => v1_hint,
-        Version::V2 => v2_hint,
+        EndpointVersion::V1 => v1_hint,
+        EndpointVersion::V2 => v2_hint,
     };
     fields.finish_leniently(hint, report);
 
@@ -110,11 +110,11 @@ fn v2_hint(key: &str) -> Option<&'static str> {
 }
 
 /// Removes the ignored keys that [`DeclaredSettings::explicit`] would later take for settings.
-fn without_ignored(spec: &Yaml, version: Version) -> Yaml {
+fn without_ignored(spec: &Yaml, version: EndpointVersion) -> Yaml {
     let mut spec = spec.clone();
     let key_of_other_version = match version {
-        Version::V1 => "transport",
-        Version::V2 => "timeouts",
+        EndpointVersion::V1 => "transport",
+        EndpointVersion::V2 => "timeouts",
     };
     spec.remove(key_of_other_version);
     if let Some(node) = spec.find_mut("transport") {

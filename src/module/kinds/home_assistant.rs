@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use fogfun_mqtt::config::{DiscoveryEntity, OfCaller, Role, SessionConfig, TopicTemplate};
+use fogfun_mqtt::config::{CallerAddressPart, DiscoveryEntity, Role, SessionConfig, TopicTemplate};
 use serde_json::{Map, Number, Value as Json};
 
 use super::{Specification, mqtt};
 use crate::error::{ErrorCollector, Span};
 use crate::fields::{self, MappingReader};
-use crate::yaml::{Entry, Value, Yaml};
+use crate::yaml::{MappingEntry, Value, Yaml};
 
 mod vocabulary;
 
@@ -40,7 +40,7 @@ fn entity(node: &Yaml, topic: &TopicTemplate, report: &mut ErrorCollector) -> Op
     let component = fields.required("component", "sensor").and_then(|node| component(node, report));
     let prefix = fields.optional("discoveryPrefix").and_then(|node| prefix(node, report));
     let device = fields.optional("device").and_then(|node| device(node, topic, report));
-    let is_of_each = topic.placeholders().any(|of_caller| of_caller == OfCaller::Id);
+    let is_of_each = topic.placeholders().any(|of_caller| of_caller == CallerAddressPart::Id);
     let of_each = || if is_of_each { TopicTemplate::parse("{caller.id}").ok() } else { None };
     let given =
         fields.optional("discovery").filter(|node| MappingReader::of(node, "`discovery`", report).is_some());
@@ -123,9 +123,13 @@ fn device(node: &Yaml, topic: &TopicTemplate, report: &mut ErrorCollector) -> Op
     Some(device)
 }
 
-fn mapping(entries: &[Entry], topic: &TopicTemplate, report: &mut ErrorCollector) -> Map<String, Json> {
+fn mapping(
+    entries: &[MappingEntry],
+    topic: &TopicTemplate,
+    report: &mut ErrorCollector,
+) -> Map<String, Json> {
     let mut mapping = Map::new();
-    for Entry { key, value, .. } in entries {
+    for MappingEntry { key, value, .. } in entries {
         // Home Assistant compares these with payloads, and would turn a bool into `True`.
         let is_text = key.starts_with("payload_") || key.starts_with("state_");
         let typed = if is_text { None } else { value.text().and_then(typed) };

@@ -1,7 +1,7 @@
 //! A target id written as text: fixed (`hall`), or with captures and JSON fields (`"{room}/{/sensor/id}"`).
 
 use fogfun_core::limits::ID_BYTES_MAX;
-use fogfun_mqtt::config::{Format, IdPart, TopicPattern};
+use fogfun_mqtt::config::{IdPart, PayloadFormat, TopicPattern};
 
 use crate::error::{ErrorCollector, help_or};
 use crate::fields;
@@ -12,7 +12,7 @@ use crate::yaml::Yaml;
 pub(super) fn read(
     node: &Yaml,
     pattern: &TopicPattern,
-    format: Option<Format>,
+    format: Option<PayloadFormat>,
     report: &mut ErrorCollector,
 ) -> Option<Vec<IdPart>> {
     let text = fields::text(node, report)?;
@@ -74,7 +74,7 @@ pub(super) fn capture(
 pub(super) fn json_pointer(
     node: &Yaml,
     pointer: &str,
-    format: Option<Format>,
+    format: Option<PayloadFormat>,
     report: &mut ErrorCollector,
 ) -> Option<String> {
     let escapes_end_well = pointer.split('~').skip(1).all(|behind| behind.starts_with(['0', '1']));
@@ -86,7 +86,7 @@ pub(super) fn json_pointer(
         );
         return report.reject(node.place, message, help);
     }
-    if format.is_some_and(|format| format != Format::Json) {
+    if format.is_some_and(|format| format != PayloadFormat::Json) {
         return report.reject(node.place, "a JSON pointer needs `format: json`", None);
     }
     Some(pointer.to_owned())

@@ -21,7 +21,7 @@ use fogfun_http::replicas::ReplicaSettings;
 use fogfun_mqtt::config::{MetricsConfig, Role, SessionConfig};
 use fogfun_mqtt::listener::ListenerConfig;
 
-use super::error::{ErrorCollector, LoadError, Source, Span};
+use super::error::{ErrorCollector, LoadError, SourceFile, Span};
 use super::protocols::PROTOCOLS;
 use super::settings::{DeclaredSettings, FileUse, NamedFile};
 use super::yaml::Yaml;
@@ -51,50 +51,54 @@ mod time;
 mod transport;
 
 pub(super) use app::merge_wiring;
-pub use app::{App, OwnDocuments, REVIEW_MARK};
-use endpoint::Version;
+pub use app::{PythonApp, REVIEW_MARK, UserDocumentFacts};
+use endpoint::EndpointVersion;
 pub(super) use mqtt_broker::share_broker;
 pub(super) use program::EACH_CORE;
 pub use result_sources::without_sources;
 pub(super) use schedule::read_zone_file;
 pub(super) use time::{KIND as TIME_KIND, TimeSettings};
 
-pub(super) struct Kind {
+pub(super) struct DocumentKind {
     /// The value of `kind:`.
     pub(super) name: &'static str,
     /// Reads the document's `spec:` node.
     pub(super) read: fn(spec: &Yaml, module: &mut Specification, report: &mut ErrorCollector),
 }
 
-pub(super) const KINDS: &[Kind] = &[
-    Kind {
+pub(super) const KINDS: &[DocumentKind] = &[
+    DocumentKind {
         name: "fogfun.mqtt.v1/ingress",
         read: |spec, module, report| module.at_brokers.extend(mqtt_ingress::read(spec, report)),
     },
-    Kind {
+    DocumentKind {
         name: "fogfun.mqtt.v1/egress",
         read: |spec, module, report| module.at_brokers.extend(mqtt_egress::read(spec, report)),
     },
-    Kind { name: mqtt_broker::KIND, read: |spec, _, report| mqtt_broker::check(spec, report) },
-    Kind { name: "fogfun.mqtt.v1/listener", read: mqtt_listener::read },
-    Kind {
+    DocumentKind { name: mqtt_broker::KIND, read: |spec, _, report| mqtt_broker::check(spec, report) },
+    DocumentKind { name: "fogfun.mqtt.v1/listener", read: mqtt_listener::read },
+    DocumentKind {
         name: "fogfun.schedule.v1/ingress",
         read: |spec, module, report| {
             module.others.extend(schedule::read(spec, &module.time, report).map(DeclaredSettings::erase))
         },
     },
-    Kind { name: app::KIND, read: app::read },
-    Kind { name: time::KIND, read: time::read },
-    Kind { name: "fogfun.metrics.v1/mqtt", read: Specification::read_metrics },
-    Kind { name: "fogfun.dead-letters.v1/policy", read: Specification::read_dead_letters },
-    Kind { name: "fogfun.state.v1/rename", read: rename::read },
-    Kind {
+    DocumentKind { name: app::KIND, read: app::read },
+    DocumentKind { name: time::KIND, read: time::read },
+    DocumentKind { name: "fogfun.metrics.v1/mqtt", read: Specification::read_metrics },
+    DocumentKind { name: "fogfun.dead-letters.v1/policy", read: Specification::read_dead_letters },
+    DocumentKind { name: "fogfun.state.v1/rename", read: rename::read },
+    DocumentKind {
         name: ENDPOINT_V2,
-        read: |spec, module, report| module.endpoints.extend(endpoint::read(spec, Version::V2, report)),
+        read: |spec, module, report| {
+            module.endpoints.extend(endpoint::read(spec, EndpointVersion::V2, report))
+        },
     },
-    Kind {
+    DocumentKind {
         name: ENDPOINT_V1,
-        read: |spec, module, report| module.endpoints.extend(endpoint::read(spec, Version::V1, report)),
+        read: |spec, module, report| {
+            module.endpoints.extend(endpoint::read(spec, EndpointVersion::V1, report))
+        },
     },
 ];
 
@@ -129,7 +133,7 @@ pub struct Specification {
     pub warnings: Vec<LoadError>,
     pub(super) when_full_place: Option<Span>,
     pub(super) app_place: Option<Span>,
-    pub(super) source: Arc<Source>,
+    pub(super) source: Arc<SourceFile>,
 }
 
 impl Specification {

@@ -5,7 +5,9 @@ use std::time::Duration;
 use fogfun_core::limits::MQTT_PAYLOAD_BYTES_MAX;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::suggest::nearest;
-use fogfun_mqtt::config::{Broker, IDENTITY, LISTENER, Protocol, Qos, Role, SessionConfig, TopicTemplate};
+use fogfun_mqtt::config::{
+    BrokerConfig, IDENTITY, LISTENER, Protocol, Qos, Role, SessionConfig, TopicTemplate,
+};
 
 use crate::board::BoardProfile;
 use crate::broker_url::BrokerUrl;
@@ -92,7 +94,7 @@ pub(super) fn broker(
     fields: &mut MappingReader<'_>,
     files: &mut Vec<NamedFile>,
     report: &mut ErrorCollector,
-) -> Broker {
+) -> BrokerConfig {
     let address_node = fields.required("address", "mqtt://localhost");
     let is_listener = address_node.and_then(Yaml::text) == Some(LISTENER);
     let url_node = if is_listener { None } else { address_node };
@@ -130,7 +132,7 @@ pub(super) fn broker(
 
     let without_url = if is_listener { LISTENER } else { "" };
     let (host, port) = url.map_or_else(|| (without_url.to_owned(), 0), |url| (url.host, url.port));
-    Broker { host, port, protocol, tls: tls.then_some(tls_files), web_socket_path, alpn }
+    BrokerConfig { host, port, protocol, tls: tls.then_some(tls_files), web_socket_path, alpn }
 }
 
 /// Reads `alpn`, a protocol name for TLS. `plain_scheme` is the address's scheme if that has no TLS, which is

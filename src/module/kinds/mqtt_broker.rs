@@ -10,7 +10,7 @@ use super::{Specification, mqtt, mqtt_one_session, twice};
 use crate::error::{ErrorCollector, Span};
 use crate::fields::{self, MappingReader};
 use crate::suggest;
-use crate::yaml::{Entry, Value, Yaml};
+use crate::yaml::{MappingEntry, Value, Yaml};
 
 pub(super) const KIND: &str = "fogfun.mqtt.v1/broker";
 
@@ -42,7 +42,7 @@ pub(super) fn find<'n>(documents: &'n [Yaml], name: Option<&str>) -> Option<&'n 
 }
 
 /// Returns the keys that an ingress or egress gets from its broker.
-fn shared_with(spec: &Yaml, brokers: &[Yaml], report: &mut ErrorCollector) -> Vec<Entry> {
+fn shared_with(spec: &Yaml, brokers: &[Yaml], report: &mut ErrorCollector) -> Vec<MappingEntry> {
     let has_address = spec.find("address").is_some();
     let Some(node) = spec.find("broker").filter(|node| node.value != Value::Null) else {
         return if has_address { Vec::new() } else { find(brokers, None).map(keys_of).unwrap_or_default() };
@@ -65,9 +65,9 @@ fn shared_with(spec: &Yaml, brokers: &[Yaml], report: &mut ErrorCollector) -> Ve
     vec![broken_address(node.place)]
 }
 
-pub(super) fn keys_of(broker: &Yaml) -> Vec<Entry> {
+pub(super) fn keys_of(broker: &Yaml) -> Vec<MappingEntry> {
     let entries = broker.find("spec").map_or(&[][..], Yaml::entries);
-    let mut keys: Vec<Entry> =
+    let mut keys: Vec<MappingEntry> =
         entries.iter().filter(|entry| KEYS.contains(&entry.key.as_str())).cloned().collect();
     // `check` reports a missing address at the broker's document.
     if keys.iter().all(|entry| entry.key != "address") {
@@ -78,8 +78,8 @@ pub(super) fn keys_of(broker: &Yaml) -> Vec<Entry> {
 
 /// Returns an `address` that is marked as broken, so that a mistake about a broker causes no second error
 /// about a missing address.
-fn broken_address(place: Span) -> Entry {
-    Entry { key: "address".to_owned(), key_place: place, value: Yaml { value: Value::Broken, place } }
+fn broken_address(place: Span) -> MappingEntry {
+    MappingEntry { key: "address".to_owned(), key_place: place, value: Yaml { value: Value::Broken, place } }
 }
 
 fn name_of(broker: &Yaml) -> Option<&str> {

@@ -2,7 +2,7 @@
 
 use fogfun_core::connector::expiry::{AGE_MAX, AGE_MIN};
 use fogfun_mqtt::codec::RECEIVE_MAXIMUM_V311;
-use fogfun_mqtt::config::{EgressConfig, Format, Protocol, Role, SessionConfig};
+use fogfun_mqtt::config::{EgressConfig, PayloadFormat, Protocol, Role, SessionConfig};
 
 use super::mqtt_one_session::has_qos_2;
 use super::{Specification, home_assistant, mqtt, result_sources};
@@ -52,7 +52,7 @@ pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredS
         qos,
         // Without retain, Home Assistant has no value after each of its starts until the next record.
         retain: retain.unwrap_or(!home_assistant.is_empty()),
-        format: format.unwrap_or(Format::Raw),
+        format: format.unwrap_or(PayloadFormat::Raw),
         home_assistant,
         give_up_after: fields.duration("giveUpAfter", AGE_MIN, AGE_MAX, report),
         spacing: keys::spacing(&mut fields, "records", report),

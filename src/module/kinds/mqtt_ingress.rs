@@ -2,8 +2,8 @@
 
 use fogfun_core::limits::{INGRESS_TOPICS_MAX, MESSAGE_IDS_REMEMBERED_MAX};
 use fogfun_mqtt::config::{
-    Format, IdScope, IdSource, MessageIdSource, Protocol, Retained, Role, SessionConfig, Subscription,
-    TopicPattern,
+    IdScope, IdSource, MessageIdSource, PayloadFormat, Protocol, RetainedPolicy, Role, SessionConfig,
+    Subscription, TopicPattern,
 };
 use fogfun_mqtt::routes;
 use smol_str::SmolStr;
@@ -92,9 +92,10 @@ impl Topic {
         let topic_node = fields.required("topic", "fridge/{id}/temperature");
         let pattern = topic_node.and_then(|node| pattern(node, report));
         let qos = mqtt::qos(&mut fields, report);
-        let retained_words = [("taken", Retained::Taken), ("ignored", Retained::Ignored)];
+        let retained_words = [("taken", RetainedPolicy::Taken), ("ignored", RetainedPolicy::Ignored)];
         let retained = fields.one_of("retained", &retained_words, report);
-        let format = fields.optional("format").map_or(Some(Format::Raw), |node| keys::format(node, report));
+        let format =
+            fields.optional("format").map_or(Some(PayloadFormat::Raw), |node| keys::format(node, report));
         let value_type = keys::value_type(&mut fields, format, report);
         let targets = keys::targets(fields.optional("targets"), report);
         let method = fields.optional("method").and_then(|node| fields::text(node, report)).map(SmolStr::from);
@@ -107,8 +108,8 @@ impl Topic {
             subscription: Subscription {
                 pattern: pattern?,
                 qos,
-                retained: retained.unwrap_or(Retained::Taken),
-                format: format.unwrap_or(Format::Raw),
+                retained: retained.unwrap_or(RetainedPolicy::Taken),
+                format: format.unwrap_or(PayloadFormat::Raw),
                 value_type,
                 targets,
                 method,
@@ -123,7 +124,7 @@ impl Topic {
 /// A field is `None` if it already has an error.
 struct IdSourceContext<'a> {
     pattern: Option<&'a TopicPattern>,
-    format: Option<Format>,
+    format: Option<PayloadFormat>,
     protocol: Protocol,
 }
 

@@ -15,7 +15,7 @@ use crate::error::ErrorCollector;
 use crate::fields::{self, MappingReader};
 use crate::keys;
 use crate::settings::{DeclaredSettings, FileUse, NamedFile};
-use crate::users::Users;
+use crate::users::PasswordFile;
 use crate::yaml::{Value, Yaml};
 
 pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCollector) {
@@ -127,7 +127,7 @@ fn read_tls(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut ErrorCollector
 
 fn check_users(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: &mut ErrorCollector) {
     let path = file.path.display();
-    match Users::read(bytes) {
+    match PasswordFile::read(bytes) {
         Err(error) => report.add(file.place, format!("`{path}`: {error}"), None),
         Ok(users) if users.is_empty() => {
             let help = format!("`fogfun passwd --file {path} NAME` adds one");

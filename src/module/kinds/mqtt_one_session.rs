@@ -13,7 +13,7 @@ use super::{Specification, mqtt};
 use crate::error::{ErrorCollector, Span};
 use crate::fields::{self, MappingReader};
 use crate::settings::DeclaredSettings;
-use crate::yaml::{Entry, Value, Yaml};
+use crate::yaml::{MappingEntry, Value, Yaml};
 
 /// Checks a broker document's `oneSession`, and rejects session keys such as `keepAlive` without it.
 pub(super) fn check(fields: &mut MappingReader<'_>, report: &mut ErrorCollector) {
@@ -101,8 +101,8 @@ pub(super) fn has_qos_2(session: &SessionConfig) -> bool {
     matches!(&session.role, Role::Egress(egress) if egress.qos == Qos::ExactlyOnce)
 }
 
-pub(super) fn text_entry(key: &str, text: String, place: Span) -> Entry {
-    Entry { key: key.to_owned(), key_place: place, value: Yaml { place, value: Value::Text(text) } }
+pub(super) fn text_entry(key: &str, text: String, place: Span) -> MappingEntry {
+    MappingEntry { key: key.to_owned(), key_place: place, value: Yaml { place, value: Value::Text(text) } }
 }
 
 /// The `spec` of each broker document with `oneSession: true`.

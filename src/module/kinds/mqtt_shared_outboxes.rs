@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::connector::shared_session::ResultSource;
-use fogfun_core::support::Feature;
+use fogfun_core::support::DataFeature;
 use fogfun_core::value::TypeName;
 use fogfun_mqtt::config::{IDENTITY, Protocol, SessionConfig, SessionSharing, SharedSession};
 
@@ -57,8 +57,11 @@ impl Specification {
                 separate_until: None,
             };
             for member in members {
-                let feature =
-                    if member.crosses_output { Feature::CrossingFields } else { Feature::SharedOutboxes };
+                let feature = if member.crosses_output {
+                    DataFeature::CrossingFields
+                } else {
+                    DataFeature::SharedOutboxes
+                };
                 let config = Arc::make_mut(&mut self.at_brokers[member.index].config);
                 config.shared = Some(SharedSession { separate_until: Some(feature), ..shared.clone() });
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::value::{Address, TypeName};
-use fogfun_schedule::rule::{Rule, Sun};
+use fogfun_schedule::rule::{ScheduleRule, SunRule};
 use fogfun_schedule::zone::Zone;
 use fogfun_schedule::{ClockTrust, EARLIEST_MS, MissedTickPolicy, Schedule, SchedulesConfig};
 use solar_positioning::{Horizon, Location};
@@ -64,7 +64,7 @@ pub(super) fn read(
             let help = "remove it, or give it a `name`".to_owned();
             report.add(node.begin(), format!("the schedule `{}` is declared twice", schedule.name), help);
         } else if let Some(zone) = &zone
-            && !matches!(schedule.rule, Rule::Start)
+            && !matches!(schedule.rule, ScheduleRule::Start)
             && schedule.rule.next(EARLIEST_MS, zone).is_none()
         {
             report.add(
@@ -137,7 +137,7 @@ fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut ErrorColl
         }
     };
     if let Some(offset) = offset
-        && rule.as_ref().is_some_and(|rule| !matches!(rule, Rule::Sun(_)))
+        && rule.as_ref().is_some_and(|rule| !matches!(rule, ScheduleRule::Sun(_)))
     {
         report.add(offset.place, "only a sun event, such as `at: sunset`, can have an `offset`", None);
     }
@@ -193,9 +193,9 @@ fn read_targets(list: &Yaml, report: &mut ErrorCollector) -> Option<Vec<TypeName
 }
 
 /// The hash under which a schedule's progress is stored.
-fn schedule_number(name: &str, expression: &str, rule: &Rule, id: Option<&str>) -> u64 {
+fn schedule_number(name: &str, expression: &str, rule: &ScheduleRule, id: Option<&str>) -> u64 {
     let sun = match rule {
-        Rule::Sun(Sun { location, offset_ms, .. }) => {
+        ScheduleRule::Sun(SunRule { location, offset_ms, .. }) => {
             format!("{} {} {offset_ms}", location.latitude, location.longitude)
         }
         _ => String::new(),
@@ -204,9 +204,9 @@ fn schedule_number(name: &str, expression: &str, rule: &Rule, id: Option<&str>) 
     xxh3_64(identity.as_bytes())
 }
 
-fn read_cron(node: &Yaml, report: &mut ErrorCollector) -> Option<Rule> {
+fn read_cron(node: &Yaml, report: &mut ErrorCollector) -> Option<ScheduleRule> {
     let text = fields::text(node, report)?;
-    let (why, help) = match (Rule::cron(text), cron_mistake(text)) {
+    let (why, help) = match (ScheduleRule::cron(text), cron_mistake(text)) {
         (Ok(rule), None) => return Some(rule),
         (_, Some(mistake)) => mistake,
         (Err(why), None) => (why.to_string(), CRON_HELP.to_owned()),
@@ -233,14 +233,14 @@ fn cron_mistake(text: &str) -> Option<(String, String)> {
         let help = if step.is_some_and(|step| step > most - least + 1) {
             "a step counts only within its field: write `every: 90 min` or the like".to_owned()
         } else {
-            Rule::cron(&alone.collect::<Vec<_>>().join(" ")).err()?;
+            ScheduleRule::cron(&alone.collect::<Vec<_>>().join(" ")).err()?;
             format!("{least} to {most}, `*`, `*/2`, lists, and ascending ranges: for 22-6 write `22-23,0-6`")
         };
         Some((format!("its {name} cannot be `{}`", parts[at]), help))
     })
 }
 
-fn read_every(node: &Yaml, report: &mut ErrorCollector) -> Option<Rule> {
+fn read_every(node: &Yaml, report: &mut ErrorCollector) -> Option<ScheduleRule> {
     if parse_duration(fields::text(node, report)?).is_none() {
         return fields::expected(
             node.place,
@@ -251,7 +251,7 @@ fn read_every(node: &Yaml, report: &mut ErrorCollector) -> Option<Rule> {
     }
     let period = fields::duration(node, EVERY_MIN, EVERY_MAX, report)?;
     has_unit(node, report)?;
-    Some(Rule::Every(period.as_millis().try_into().ok()?))
+    Some(ScheduleRule::Every(period.as_millis().try_into().ok()?))
 }
 
 fn read_at(
@@ -259,10 +259,10 @@ fn read_at(
     offset: Option<&Yaml>,
     location: Option<Location>,
     report: &mut ErrorCollector,
-) -> Option<Rule> {
+) -> Option<ScheduleRule> {
     let text = fields::text(node, report)?;
     let (horizon, is_rising) = match text {
-        "start" => return Some(Rule::Start),
+        "start" => return Some(ScheduleRule::Start),
         "dawn" | "dusk" => (Horizon::CivilTwilight, text == "dawn"),
         "sunrise" | "sunset" => (Horizon::SunriseSunset, text == "sunrise"),
         _ => {
@@ -286,18 +286,18 @@ fn read_at(
         let help = format!("{remedy}; south and west are negative");
         return report.reject(node.place, format!("`{text}` needs the board's location"), help);
     };
-    Some(Rule::Sun(Sun { location, horizon, is_rising, offset_ms }))
+    Some(ScheduleRule::Sun(SunRule { location, horizon, is_rising, offset_ms }))
 }
 
 /// Reads `7:30` or `07:30:15`.
-fn time_of_day(text: &str) -> Option<Rule> {
+fn time_of_day(text: &str) -> Option<ScheduleRule> {
     let parts = text.split(':').map(|part| part.parse().ok()).collect::<Option<Vec<u8>>>()?;
     let (hour, minute, second) = match parts[..] {
         [hour, minute] => (hour, minute, 0),
         [hour, minute, second] => (hour, minute, second),
         _ => return None,
     };
-    Rule::cron(&format!("{second} {minute} {hour} * * *")).ok()
+    ScheduleRule::cron(&format!("{second} {minute} {hour} * * *")).ok()
 }
 
 fn read_offset(node: &Yaml, report: &mut ErrorCollector) -> Option<i64> {

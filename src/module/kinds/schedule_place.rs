@@ -1,7 +1,7 @@
 //! Compares the schedules' latitude and longitude with their time zone, to find a forgotten minus sign.
 
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_schedule::rule::Rule;
+use fogfun_schedule::rule::ScheduleRule;
 use fogfun_schedule::{EARLIEST_MS, SchedulesConfig};
 use solar_positioning::Location;
 
@@ -47,7 +47,7 @@ pub(super) fn check(
 /// The configured latitude and longitude, if any schedule follows the sun.
 fn location(config: &SchedulesConfig) -> Option<Location> {
     config.schedules.iter().find_map(|schedule| match schedule.rule {
-        Rule::Sun(sun) => Some(sun.location),
+        ScheduleRule::Sun(sun) => Some(sun.location),
         _ => None,
     })
 }

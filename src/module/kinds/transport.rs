@@ -8,7 +8,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fogfun_core::remote::config::Transport;
+use fogfun_core::remote::config::TransportSettings;
 use fogfun_core::value::credentials::TlsFiles;
 
 use crate::error::{ErrorCollector, Span};
@@ -22,7 +22,7 @@ pub(super) fn read(
     node: Option<&Yaml>,
     files: &mut Vec<NamedFile>,
     report: &mut ErrorCollector,
-) -> Transport {
+) -> TransportSettings {
     let Some(mut fields) = node.and_then(|node| MappingReader::of(node, "`transport`", report)) else {
         return transport(ASYNC_CALL, ASYNC_CONNECT);
     };
@@ -54,8 +54,9 @@ fn report_unknown(name: &str, place: Span, report: &mut ErrorCollector) {
     }
 }
 
-pub(super) fn okhttp(timeouts: Option<&Yaml>, report: &mut ErrorCollector) -> Transport {
-    let mut times = Transport { read: Some(SILENCE), write: Some(SILENCE), ..transport(CALL, CONNECT) };
+pub(super) fn okhttp(timeouts: Option<&Yaml>, report: &mut ErrorCollector) -> TransportSettings {
+    let mut times =
+        TransportSettings { read: Some(SILENCE), write: Some(SILENCE), ..transport(CALL, CONNECT) };
     if let Some(mut fields) = timeouts.and_then(|node| MappingReader::of(node, "`timeouts`", report)) {
         times.call = fields.duration("call", TIME_MIN, TIME_MAX, report).unwrap_or(CALL);
         let call = times.call;
@@ -75,7 +76,7 @@ pub(super) fn okhttp(timeouts: Option<&Yaml>, report: &mut ErrorCollector) -> Tr
         times.write = Some(part("write", SILENCE));
         fields.finish_leniently(hint, report);
     }
-    Transport { redirects_max: OKHTTP_REDIRECTS_MAX, pool_ttl: OKHTTP_POOL_TTL, ..times }
+    TransportSettings { redirects_max: OKHTTP_REDIRECTS_MAX, pool_ttl: OKHTTP_POOL_TTL, ..times }
 }
 
 /// Says where a key of an endpoint belongs that is often written elsewhere.
@@ -117,7 +118,7 @@ fn read_async(
     mut fields: MappingReader<'_>,
     files: &mut Vec<NamedFile>,
     report: &mut ErrorCollector,
-) -> Transport {
+) -> TransportSettings {
     let call_node = fields.optional("call");
     let connect_node = fields.optional("connect");
     let mut time =
@@ -155,7 +156,7 @@ fn read_async(
     }
     let tls = tls(&mut fields, files, report);
     fields.finish_leniently(hint, report);
-    Transport { pool_ttl: pool_ttl.unwrap_or(ASYNC_POOL_TTL), tls, ..times }
+    TransportSettings { pool_ttl: pool_ttl.unwrap_or(ASYNC_POOL_TTL), tls, ..times }
 }
 
 fn tls(fields: &mut MappingReader<'_>, files: &mut Vec<NamedFile>, report: &mut ErrorCollector) -> TlsFiles {
@@ -201,8 +202,8 @@ fn file(
 }
 
 /// Creates a transport with these timeouts. The limits that depend on the board are filled in later.
-fn transport(call: Duration, connect: Duration) -> Transport {
-    Transport {
+fn transport(call: Duration, connect: Duration) -> TransportSettings {
+    TransportSettings {
         call,
         connect,
         read: None,

@@ -1,7 +1,7 @@
 //! How the wiring of a Python application joins its module.
 
 use super::parse;
-use crate::{App, OwnDocuments, Specification};
+use crate::{PythonApp, Specification, UserDocumentFacts};
 
 const WIRING: &str = "\
 kind: fogfun.mqtt.v1/ingress  # app.py:3
@@ -13,9 +13,9 @@ spec:
 ";
 
 fn joined(own: &str, wiring: &str) -> Result<Specification, String> {
-    let module = format!("{own}\n---\n{}", App::document("app.py"));
-    let whole = OwnDocuments::of(&module).join(&module, wiring);
-    assert!(App::named_in(&whole).is_none());
+    let module = format!("{own}\n---\n{}", PythonApp::document("app.py"));
+    let whole = UserDocumentFacts::of(&module).join(&module, wiring);
+    assert!(PythonApp::named_in(&whole).is_none());
     parse(&whole)
 }
 

@@ -1,10 +1,13 @@
 //! Tests the settings of endpoints and HTTP ports, and the translation of Stateful Functions modules.
 
 use fogfun_core::remote::config::{
-    BatchLimits, DOWN_STATUSES, EndpointConfig, OnFailure, RetryPolicy, ServedTypes, Transport, UrlTemplate,
+    BatchLimits, DOWN_STATUSES, EndpointConfig, OnFailure, RetryPolicy, ServedTypes, TransportSettings,
+    UrlTemplate,
 };
 use fogfun_core::wiring::Wiring;
-use fogfun_http::config::{HttpConfig, HttpIngress, HttpRole, PLAYGROUND_EGRESS, RequestFormat, Targets};
+use fogfun_http::config::{
+    AllowedTargets, HttpConfig, HttpIngress, HttpRole, PLAYGROUND_EGRESS, RequestFormat,
+};
 
 use super::*;
 
@@ -60,7 +63,7 @@ fn every_field_of_an_endpoint_means_what_it_says() {
         functions: ServedTypes::Namespace("example".into()),
         url: UrlTemplate::parse("https://functions:8000/{function.name}").unwrap(),
         batch: BatchLimits { invocations_max: 7, bytes_max: 8000 },
-        transport: Transport {
+        transport: TransportSettings {
             call: Duration::from_secs(120),
             connect: Duration::from_secs(3),
             read: None,
@@ -304,7 +307,7 @@ spec: {id: example/all, port: 8091}
         role: HttpRole::Ingress(HttpIngress {
             dialect: RequestFormat::Fogfun,
             path: "/records".into(),
-            targets: Targets::Listed(vec![
+            targets: AllowedTargets::Listed(vec![
                 ServedTypes::Function(TypeName::from_static("example/order")),
                 ServedTypes::Namespace("other".into()),
             ]),
@@ -319,7 +322,7 @@ spec: {id: example/all, port: 8091}
     assert_eq!(*http[0], expected);
     assert_eq!(http[1].listen, "127.0.0.1:8091".parse().unwrap());
     let HttpRole::Ingress(all) = &http[1].role else { panic!("an ingress") };
-    assert_eq!((&all.targets, all.idempotency_keys), (&Targets::Every, 32));
+    assert_eq!((&all.targets, all.idempotency_keys), (&AllowedTargets::Every, 32));
 }
 
 #[test]

@@ -45,7 +45,7 @@ fn head(lines: &[(&str, &str)]) -> HeaderMap {
 }
 
 /// Asks the n-th port.
-fn ask(port: usize, method: &str, uri: &str, lines: &[(&str, &str)]) -> Result<RequestHead, Refusal> {
+fn ask(port: usize, method: &str, uri: &str, lines: &[(&str, &str)]) -> Result<RequestHead, ErrorResponse> {
     let application = application();
     let HttpRole::Ingress(ingress) = &application.of_kind::<HttpConfig>()[port].1.role else {
         panic!("an ingress")
@@ -54,7 +54,7 @@ fn ask(port: usize, method: &str, uri: &str, lines: &[(&str, &str)]) -> Result<R
     read(ingress, &application, &method, &uri.parse().unwrap(), &head(lines))
 }
 
-fn post(uri: &str, lines: &[(&str, &str)]) -> Result<RequestHead, Refusal> {
+fn post(uri: &str, lines: &[(&str, &str)]) -> Result<RequestHead, ErrorResponse> {
     let lines = [&[("content-length", "1")], lines].concat();
     ask(0, "POST", uri, &lines)
 }

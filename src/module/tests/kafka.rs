@@ -23,7 +23,7 @@ fn warnings(module: &Specification) -> String {
     module.warnings.iter().map(ToString::to_string).collect()
 }
 
-fn settings(module: &Specification) -> Ingress {
+fn settings(module: &Specification) -> IngressConfig {
     let Role::Ingress(ingress) = &module.of_kind::<KafkaConfig>()[0].1.role else { panic!("an ingress") };
     ingress.clone()
 }
@@ -31,18 +31,18 @@ fn settings(module: &Specification) -> Ingress {
 #[test]
 fn all_five_start_positions_are_read() {
     for (position, expected) in [
-        ("{type: earliest}", Start::Time(EARLIEST)),
-        ("{type: latest}", Start::Time(LATEST)),
-        ("{type: group-offsets}", Start::Offsets(Vec::new())),
-        ("{type: specific-offsets, offsets: [t/2: 91]}", Start::Offsets(vec![("t".into(), 2, 91)])),
-        ("{type: date, date: 2020-02-01 04:15:00.00 Z}", Start::Time(1_580_530_500_000)),
-        ("{type: date, date: 2024-03-01 00:00:00.250 -0130}", Start::Time(1_709_256_600_250)),
+        ("{type: earliest}", StartPosition::Time(EARLIEST)),
+        ("{type: latest}", StartPosition::Time(LATEST)),
+        ("{type: group-offsets}", StartPosition::Offsets(Vec::new())),
+        ("{type: specific-offsets, offsets: [t/2: 91]}", StartPosition::Offsets(vec![("t".into(), 2, 91)])),
+        ("{type: date, date: 2020-02-01 04:15:00.00 Z}", StartPosition::Time(1_580_530_500_000)),
+        ("{type: date, date: 2024-03-01 00:00:00.250 -0130}", StartPosition::Time(1_709_256_600_250)),
     ] {
         let module =
             parse(&ingress(&format!("  consumerGroupId: g\n  startupPosition: {position}\n"))).unwrap();
         assert_eq!((&settings(&module).start, &warnings(&module)[..]), (&expected, ""));
     }
-    assert_eq!(settings(&parse(&ingress("")).unwrap()).start, Start::Time(LATEST));
+    assert_eq!(settings(&parse(&ingress("")).unwrap()).start, StartPosition::Time(LATEST));
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn javas_properties_set_up_tls_and_a_login_without_showing_the_password() {
     .unwrap();
     let cluster = &module.of_kind::<KafkaConfig>()[0].1.cluster;
     let login = cluster.login.as_ref().unwrap();
-    assert_eq!((login.mechanism, &login.user[..]), (Mechanism::ScramSha512, "password="));
+    assert_eq!((login.mechanism, &login.user[..]), (SaslMechanism::ScramSha512, "password="));
     assert_eq!(login.password.as_ref().unwrap().0, "hunter\"2");
     assert_eq!(cluster.tls.as_ref().unwrap().ca, Some("ca.pem".into()));
     assert_eq!((settings(&module).group.as_deref(), settings(&module).reset), (Some("g"), EARLIEST));

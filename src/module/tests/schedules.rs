@@ -6,17 +6,17 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ScheduleStatus};
 use fogfun_core::connector::io::{
-    ClockSource, ConnectorInput, ConnectorNotice, DriverParcel, IdPage, IdQuery, Ids, IntakeState,
+    ClockSource, ConnectorInput, ConnectorNotice, DriverMessage, IdPage, IdQuery, IdSelection, IntakeState,
     SessionStart, WallClock,
 };
 use fogfun_core::connector::{
     Connector, ConnectorConfig, ConnectorStart, DeadLetterReason, DecodedRecord, FunctionApi, GatewayApi,
-    KeyApi, OfferOutcome, PeerApi, PostApi, SharedApi, UndecodableReason, WorkerApi,
+    OfferOutcome, PeerApi, RecordExchangeApi, SharedSessionApi, StoredKeysApi, UndecodableReason, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::{FrameBuilder, read_sections};
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::Features;
+use fogfun_core::support::DataFeatures;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_schedule::SchedulesConfig;
 use fogfun_schedule::zone::Zone;
@@ -71,15 +71,15 @@ impl WorkerApi for Recorded {
 
     fn count(&mut self, _: fogfun_core::admin::Counter) {}
 
-    fn send_after_commit(&mut self, _: DriverParcel) {}
+    fn send_after_commit(&mut self, _: DriverMessage) {}
 
-    fn send_now(&mut self, _: DriverParcel) {}
+    fn send_now(&mut self, _: DriverMessage) {}
 
     fn peer(&mut self) -> &mut dyn PeerApi {
         unreachable!()
     }
 
-    fn keys(&mut self) -> &mut dyn KeyApi {
+    fn keys(&mut self) -> &mut dyn StoredKeysApi {
         unreachable!()
     }
 
@@ -87,7 +87,7 @@ impl WorkerApi for Recorded {
         self
     }
 
-    fn posts(&mut self) -> &mut dyn PostApi {
+    fn posts(&mut self) -> &mut dyn RecordExchangeApi {
         unreachable!()
     }
 
@@ -95,7 +95,7 @@ impl WorkerApi for Recorded {
         unreachable!()
     }
 
-    fn shared(&mut self) -> &mut dyn SharedApi {
+    fn shared(&mut self) -> &mut dyn SharedSessionApi {
         unreachable!("it shares no session")
     }
 }
@@ -143,17 +143,17 @@ fn unix_ms(time: &str) -> u64 {
 
 fn open(config: &Arc<SchedulesConfig>, stored: &BTreeMap<Vec<u8>, Vec<u8>>) -> Box<dyn Connector> {
     let stored = stored.clone().into_iter().collect();
-    let opening = ConnectorStart {
+    let connector_start = ConnectorStart {
         stored,
         first_waiting: None,
         start: SessionStart::Resume,
-        features: Features::ALL,
+        features: DataFeatures::ALL,
         identity: 1,
         memory_bytes: 1 << 20,
         seed: 1,
         module: &Arc::default(),
     };
-    config.clone().open(Instant::MIN, opening)
+    config.clone().open(Instant::MIN, connector_start)
 }
 
 impl Bench {
@@ -183,8 +183,9 @@ impl Bench {
     fn input(&mut self, input: ConnectorInput) -> &mut Self {
         self.connector.handle_input(self.now, input);
         self.connector.flush(self.now, &mut self.worker);
-        let is_taken =
-            |query: &IdQuery, down| matches!(query.ids, Ids::Only(_)) && query.function_type.as_str() != down;
+        let is_taken = |query: &IdQuery, down| {
+            matches!(query.ids, IdSelection::Only(_)) && query.function_type.as_str() != down
+        };
         while let Some(at) = self.worker.queries.iter().position(|query| is_taken(query, self.worker.down)) {
             let number = self.worker.queries.remove(at).number;
             let page = IdPage { number, ..IdPage::default() };
@@ -485,7 +486,7 @@ fn a_start_fires_once_and_the_operator_fires_by_name() {
 fn all_ids_get_a_tick_from_the_stored_cursor_on() {
     let mut bench = Bench::at(&berlin("cron: 30 * * * *, ids: all"), NOON);
     bench.wait(1_800).answer(&["a", "b"], Some(b"b")).restart("2027-01-10T13:45:00+01:00", SYNCHRONISED);
-    assert_eq!(bench.worker.queries.last().unwrap().ids, Ids::After(b"b".to_vec()));
+    assert_eq!(bench.worker.queries.last().unwrap().ids, IdSelection::After(b"b".to_vec()));
     bench.answer(&["c"], None).answer(&["a"], None);
     let ids: Vec<_> = bench.worker.ticks.iter().map(|(id, _)| id.as_str()).collect();
     assert_eq!(ids, ["a", "b", "c", "a"]);

@@ -9,24 +9,24 @@
 use crate::error::{ErrorCollector, Span};
 use crate::fields::{self, MappingReader};
 use crate::kinds::{ENDPOINT_V1, ENDPOINT_V2, kind_names};
-use crate::yaml::{Entry, Value, Yaml};
+use crate::yaml::{MappingEntry, Value, Yaml};
 use crate::{plug_in, suggest};
 
 /// The legacy form of StateFun 3.0 or of 2.x.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Version {
+pub(super) enum LegacyVersion {
     V3,
     V2,
 }
 
 /// Returns the document's version. Reports an unknown one and returns `None`.
-pub(super) fn version(document: &Yaml, report: &mut ErrorCollector) -> Option<Version> {
+pub(super) fn version(document: &Yaml, report: &mut ErrorCollector) -> Option<LegacyVersion> {
     let node = document.find("version")?;
     let help = "use `\"3.0\"`; later modules have documents with `kind` and `spec`".to_owned();
     match &node.value {
         Value::Text(text) => match text.as_str() {
-            "3.0" => Some(Version::V3),
-            "1.0" | "2.0" => Some(Version::V2),
+            "3.0" => Some(LegacyVersion::V3),
+            "1.0" | "2.0" => Some(LegacyVersion::V2),
             other => report.reject(node.place, format!("unknown legacy module version `{other}`"), help),
         },
         other => fields::expected(node.place, "`\"3.0\"`", other, report),
@@ -34,7 +34,7 @@ pub(super) fn version(document: &Yaml, report: &mut ErrorCollector) -> Option<Ve
 }
 
 /// Returns the equivalent documents with `kind` and `spec`.
-pub(super) fn documents(document: &Yaml, version: Version, report: &mut ErrorCollector) -> Vec<Yaml> {
+pub(super) fn documents(document: &Yaml, version: LegacyVersion, report: &mut ErrorCollector) -> Vec<Yaml> {
     let Some(spec) = module_spec(document, report) else {
         return Vec::new();
     };
@@ -42,7 +42,7 @@ pub(super) fn documents(document: &Yaml, version: Version, report: &mut ErrorCol
         return Vec::new();
     };
     let mut documents = Vec::new();
-    if version == Version::V3 {
+    if version == LegacyVersion::V3 {
         for part in parts(spec.optional("endpoints"), "endpoint", report) {
             documents.extend(endpoint(&part, report));
         }
@@ -130,7 +130,7 @@ fn endpoint(part: &ListItem<'_>, report: &mut ErrorCollector) -> Option<Yaml> {
 fn ingress_or_egress(
     part: &ListItem<'_>,
     what: &str,
-    version: Version,
+    version: LegacyVersion,
     report: &mut ErrorCollector,
 ) -> Option<Yaml> {
     let mut meta = MappingReader::of(part.meta, "`meta` of an ingress or egress", report)?;
@@ -144,7 +144,7 @@ fn ingress_or_egress(
         plug_in::report_kind(written, kind_node.place, report);
         return None;
     }
-    let kinds = if version == Version::V3 { V3_KINDS } else { V2_KINDS };
+    let kinds = if version == LegacyVersion::V3 { V3_KINDS } else { V2_KINDS };
     let known = kinds.iter().filter(|(_, modern)| modern.ends_with(what));
     let Some((_, modern)) = known.clone().find(|(old, modern)| *old == written || *modern == written) else {
         let help = suggest::help(written, known.map(|(old, _)| *old));
@@ -185,7 +185,8 @@ fn function(part: &ListItem<'_>) -> Option<Yaml> {
     spec.push(entry("urlPathTemplate", own("endpoint")?));
     spec.extend(own("maxNumBatchRequests").map(|node| entry("maxNumBatchRequests", node)));
     let times = [("call", own("timeout")), ("connect", own("connectTimeout"))];
-    let times: Vec<Entry> = times.into_iter().filter_map(|(key, node)| Some(entry(key, node?))).collect();
+    let times: Vec<MappingEntry> =
+        times.into_iter().filter_map(|(key, node)| Some(entry(key, node?))).collect();
     if !times.is_empty() {
         spec.push(entry("transport", Yaml { place: part.place, value: Value::Mapping(times) }));
     }
@@ -216,8 +217,8 @@ fn document(place: Span, kind_place: Span, kind: &str, spec: Yaml) -> Yaml {
     Yaml { place, value: Value::Mapping(vec![entry("kind", kind), entry("spec", spec)]) }
 }
 
-fn entry(key: &str, value: Yaml) -> Entry {
-    Entry { key: key.to_owned(), key_place: value.place, value }
+fn entry(key: &str, value: Yaml) -> MappingEntry {
+    MappingEntry { key: key.to_owned(), key_place: value.place, value }
 }
 
 /// Each ingress or egress type of StateFun 3.0, with its modern kind.

@@ -71,8 +71,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::error::{ErrorCollector, Source, Span};
-    use crate::yaml::{self, Entry};
+    use crate::error::{ErrorCollector, SourceFile, Span};
+    use crate::yaml::{self, MappingEntry};
 
     fn without_places(node: &Yaml) -> Yaml {
         let place = Span::NOWHERE;
@@ -81,7 +81,7 @@ mod tests {
             Value::Mapping(entries) => Value::Mapping(
                 entries
                     .iter()
-                    .map(|entry| Entry {
+                    .map(|entry| MappingEntry {
                         key: entry.key.clone(),
                         key_place: place,
                         value: without_places(&entry.value),
@@ -105,7 +105,7 @@ mod tests {
                     entries
                         .into_iter()
                         .filter(|(key, _)| key != "<<")
-                        .map(|(key, value)| Entry { key, key_place: Span::NOWHERE, value })
+                        .map(|(key, value)| MappingEntry { key, key_place: Span::NOWHERE, value })
                         .collect()
                 )),
             ]
@@ -120,7 +120,7 @@ mod tests {
         fn what_is_written_reads_back_as_the_same_tree(tree in tree()) {
             prop_assume!(tree.value != Value::Null);
             let text = lines(&tree).join("\n");
-            let mut report = ErrorCollector::new(Arc::new(Source::new("m", &text)));
+            let mut report = ErrorCollector::new(Arc::new(SourceFile::new("m", &text)));
             let read: Vec<Yaml> = yaml::read(&text, None, &mut report).iter().map(without_places).collect();
             prop_assert_eq!(read, vec![tree], "{}", text);
         }

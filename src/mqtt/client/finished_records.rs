@@ -21,10 +21,10 @@ use super::stored_values::AcceptedValue;
 #[derive(Debug)]
 pub(super) struct FinishedRecords {
     /// The records, in the order in which they finished.
-    records: VecDeque<Record>,
+    records: VecDeque<FinishedRecord>,
     /// The finished records that are not yet merged into a stored page, in the order of
     /// [`ProgressRecorder::deletable`](super::window::ProgressRecorder).
-    loose: VecDeque<Record>,
+    loose: VecDeque<FinishedRecord>,
     /// For each stored page of finished records: its entry number, and the 32-bit packet id of its last
     /// record.
     pages: VecDeque<(u64, u32)>,
@@ -34,7 +34,7 @@ pub(super) struct FinishedRecords {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-struct Record {
+struct FinishedRecord {
     place: u32,
     hash: u32,
     message_id: MessageIdHash,
@@ -68,10 +68,10 @@ impl FinishedRecords {
             let (id, hash) = bytes.split_first_chunk()?;
             let hash = u32::from_be_bytes(hash.try_into().ok()?);
             let message_id = value.message_id(position);
-            Some(Record { place: self.place_of(u16::from_be_bytes(*id)), hash, message_id })
+            Some(FinishedRecord { place: self.place_of(u16::from_be_bytes(*id)), hash, message_id })
         });
         let place = self.place;
-        let records: Vec<Record> =
+        let records: Vec<FinishedRecord> =
             earlier.chain([record]).filter(|record| is_near(record.place, place)).collect();
         let is_page = !value.earlier.is_empty();
         if is_page {
@@ -131,7 +131,7 @@ impl FinishedRecords {
 
     /// Returns whether a record with this content was finished under this id.
     pub(super) fn holds(&self, id: u16, content: ContentFingerprint) -> bool {
-        let Record { place, hash, message_id } = self.record_of(id, content);
+        let FinishedRecord { place, hash, message_id } = self.record_of(id, content);
         self.records
             .iter()
             .any(|it| it.place == place && it.hash == hash && it.message_id.may_equal(message_id))
@@ -179,7 +179,7 @@ impl FinishedRecords {
         // The page is stored under the highest of the merged entry numbers, because recovery reads the newest
         // packet id from the last stored entry.
         let records = self.loose.drain(..done.len());
-        let mut entries: Vec<(u64, Record)> = done.drain(..).zip(records).collect();
+        let mut entries: Vec<(u64, FinishedRecord)> = done.drain(..).zip(records).collect();
         entries.sort_unstable_by_key(|(number, _)| *number);
         let message_ids: Vec<MessageIdHash> = entries.iter().map(|(_, record)| record.message_id).collect();
         let (number, last) = entries.pop()?;
@@ -199,11 +199,15 @@ impl FinishedRecords {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        (self.records.len() + self.loose.len()) * size_of::<Record>()
+        (self.records.len() + self.loose.len()) * size_of::<FinishedRecord>()
     }
 
-    fn record_of(&self, id: u16, ContentFingerprint { hash, message_id }: ContentFingerprint) -> Record {
-        Record { place: self.place_of(id), hash: upper_half(hash), message_id }
+    fn record_of(
+        &self,
+        id: u16,
+        ContentFingerprint { hash, message_id }: ContentFingerprint,
+    ) -> FinishedRecord {
+        FinishedRecord { place: self.place_of(id), hash: upper_half(hash), message_id }
     }
 
     /// Extends a packet id to 32 bits: returns the latest value that ends in `id` and is not ahead of the

@@ -6,14 +6,14 @@ use std::time::Duration;
 use fogfun_core::value::credentials::Secret;
 
 use crate::codec::Connect;
-use crate::config::Broker;
+use crate::config::BrokerConfig;
 
 /// A broker session that the module no longer uses and the node must discard, and how to reach its broker.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SessionToDiscard {
     /// The ingress or egress that owned the session.
     pub name: String,
-    pub broker: Broker,
+    pub broker: BrokerConfig,
     pub client_id: String,
     pub login: Option<(String, Secret)>,
     /// Whether a current session has the same client id at another address.

@@ -29,14 +29,14 @@ use super::finished_records::FinishedRecords;
 use super::io::ConnectionNumber;
 use super::progress::HandshakeStage;
 use super::stored_values::{AcceptedValue, RecoveredSession};
-use super::window::{HandshakeWindow, State};
+use super::window::{HandshakeState, HandshakeWindow};
 use super::wire::OutputBuffer;
 use crate::codec::{Packet, Publish};
 use crate::config::Qos;
 
 /// The handshakes of the records that the broker sends to the session.
 #[derive(Debug)]
-pub(super) struct Inbound {
+pub(super) struct InboundHandshakes {
     pub(super) window: HandshakeWindow<AcceptedPublish>,
     by_packet: BTreeMap<u16, u64>,
     /// The QoS 1 records that are accepted and not yet acknowledged, by packet id.
@@ -81,7 +81,7 @@ struct Qos1Publish {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DuplicateCheck {
-    /// The PUBLISH is new. The caller accepts it with [`Inbound::accept`].
+    /// The PUBLISH is new. The caller accepts it with [`InboundHandshakes::accept`].
     New,
     /// The PUBLISH is a repeat and needs no further handling.
     Repeat,
@@ -103,7 +103,7 @@ enum PacketIdMatch {
     Other(u64),
 }
 
-impl Inbound {
+impl InboundHandshakes {
     pub(super) fn new(
         recovered: &mut RecoveredSession,
         incarnation: u64,
@@ -168,7 +168,8 @@ impl Inbound {
         if self.finished.is_counting() && !(self.finished.is_empty() && self.by_packet.is_empty()) {
             self.catching_up = Some(now + PROBE_DELAY);
         }
-        let released = self.window.iter().filter(|(_, entry)| matches!(entry.state, State::Released { .. }));
+        let released =
+            self.window.iter().filter(|(_, entry)| matches!(entry.state, HandshakeState::Released { .. }));
         self.unproven.extend(released.map(|(number, _)| (number, now)));
     }
 
@@ -198,7 +199,7 @@ impl Inbound {
         match self.known(publish, content, wire.connection) {
             PacketIdMatch::Nothing => return DuplicateCheck::New,
             PacketIdMatch::Other(number) => {
-                if self.window.entry(number).is_some_and(|entry| entry.state == State::Open) {
+                if self.window.entry(number).is_some_and(|entry| entry.state == HandshakeState::Open) {
                     wire.event(
                         AlarmKind::PacketIdReused,
                         format!(
@@ -265,8 +266,12 @@ impl Inbound {
             None => PacketIdMatch::Nothing,
             Some((number, entry)) if !content.may_repeat(entry.of.content) => PacketIdMatch::Other(number),
             Some((number, entry)) => match entry.state {
-                State::Open if is_again || entry.of.came_on == connection => PacketIdMatch::Accepted(number),
-                State::Released { .. } if publish.dup || is_again && entry.of.came_on != connection => {
+                HandshakeState::Open if is_again || entry.of.came_on == connection => {
+                    PacketIdMatch::Accepted(number)
+                }
+                HandshakeState::Released { .. }
+                    if publish.dup || is_again && entry.of.came_on != connection =>
+                {
                     PacketIdMatch::Released(number)
                 }
                 _ => PacketIdMatch::Other(number),
@@ -358,7 +363,7 @@ impl Inbound {
             return None;
         }
         let hash = ContentFingerprint::of(publish).hash;
-        let open = || self.window.iter().filter(|(_, entry)| entry.state != State::Done);
+        let open = || self.window.iter().filter(|(_, entry)| entry.state != HandshakeState::Done);
         if self.finished.holds_anywhere(hash) || open().any(|(_, entry)| entry.of.content.hash == hash) {
             return Some(true);
         }
@@ -403,9 +408,9 @@ impl Inbound {
             return;
         };
         match entry.state {
-            State::Open if number < committed => self.release(now, number),
-            State::Open => entry.of.released_early = true,
-            State::Released { record } => {
+            HandshakeState::Open if number < committed => self.release(now, number),
+            HandshakeState::Open => entry.of.released_early = true,
+            HandshakeState::Released { record } => {
                 self.forget_proof(number);
                 if record <= wire.synced {
                     self.complete(now, number, wire);
@@ -413,7 +418,7 @@ impl Inbound {
                     self.window.owe(record, number);
                 }
             }
-            State::Refused | State::Done => self.complete_unknown(id, wire),
+            HandshakeState::Refused | HandshakeState::Done => self.complete_unknown(id, wire),
         }
     }
 
@@ -509,7 +514,7 @@ impl Inbound {
         self.window.cut(epoch, (id, incarnation), frame, |entry| {
             let AcceptedPublish { packet_id, content, .. } = entry.of;
             let value = AcceptedValue::new(packet_id, content.hash, Vec::new(), &[content.message_id]);
-            (entry.state != State::Done).then_some(move |out: &mut Vec<u8>| encode(&value, out))
+            (entry.state != HandshakeState::Done).then_some(move |out: &mut Vec<u8>| encode(&value, out))
         });
     }
 
@@ -526,7 +531,8 @@ impl Inbound {
     }
 
     fn entry_committed(&mut self, now: Instant, number: u64, wire: &mut OutputBuffer) {
-        let Some(entry) = self.window.entry(number).filter(|entry| entry.state == State::Open) else {
+        let Some(entry) = self.window.entry(number).filter(|entry| entry.state == HandshakeState::Open)
+        else {
             return;
         };
         if wire.connection.is_none() || entry.of.came_on != wire.connection {

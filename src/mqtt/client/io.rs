@@ -6,7 +6,7 @@ use fogfun_core::admin::AlarmKind;
 pub use fogfun_core::connector::MessageId;
 pub use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, IntakeState, SessionStart};
 
-pub use super::location::Location;
+pub use super::location::SessionLocation;
 pub use crate::publish::{OutboxRecord, ReceivedPublish};
 
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub enum SessionOutput {
     /// sessions.
     GiveWay { until: Instant },
     /// Discard the sessions at these former brokers or client ids, which module.yaml no longer names.
-    Leave { locations: Vec<Location> },
+    Leave { locations: Vec<SessionLocation> },
     /// An event to count and possibly log.
     Event(SessionEvent),
     /// Answers [`ConnectorInput::Stop`]: the session has disconnected and has no further output.

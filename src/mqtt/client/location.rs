@@ -2,12 +2,12 @@
 
 use minicbor::{Decode, Encode};
 
-use crate::config::{Broker, Protocol, SessionConfig};
+use crate::config::{BrokerConfig, Protocol, SessionConfig};
 
 /// The broker and client id that identify a session, and how to connect to it.
 #[derive(Encode, Decode, Clone, PartialEq, Debug)]
 #[cbor(map)]
-pub struct Location {
+pub struct SessionLocation {
     #[n(0)]
     pub client_id: String,
     #[n(1)]
@@ -22,10 +22,10 @@ pub struct Location {
     pub web_socket_path: Option<String>,
 }
 
-impl Location {
+impl SessionLocation {
     /// Returns the location of `config`, whose client id must have its placeholder filled in.
     pub(super) fn of(config: &SessionConfig) -> Self {
-        let Broker { host, port, protocol, tls, web_socket_path, .. } = &config.broker;
+        let BrokerConfig { host, port, protocol, tls, web_socket_path, .. } = &config.broker;
         Self {
             client_id: config.client_id.clone(),
             host: host.clone(),
@@ -36,7 +36,7 @@ impl Location {
         }
     }
 
-    pub fn is_at(&self, broker: &Broker) -> bool {
+    pub fn is_at(&self, broker: &BrokerConfig) -> bool {
         (&self.host, self.port) == (&broker.host, broker.port)
     }
 

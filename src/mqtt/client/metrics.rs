@@ -1,6 +1,6 @@
 //! The topics of a node's metrics, one retained value each: `$fogfun/<node>/<metric>`.
 //!
-//! Some brokers refuse topics that begin with `$`. [`RootChoice`] decides when to try `fogfun/…` instead, and
+//! Some brokers refuse topics that begin with `$`. [`TopicPrefixChoice`] decides when to try `fogfun/…` instead, and
 //! [`PublishedMetrics`] decides which values must be sent. The host's I/O code owns the connection.
 
 use std::collections::BTreeMap;
@@ -54,14 +54,14 @@ pub fn connect(config: &MetricsConfig, node: &str) -> Connect {
 /// Chooses whether metrics are published under `$fogfun/` or `fogfun/`. Switches to the other prefix each
 /// time the broker refuses the current one.
 #[derive(Debug)]
-pub struct RootChoice {
+pub struct TopicPrefixChoice {
     root: MetricsRoot,
     /// How many connections in a row the broker has closed at a PUBLISH under the current topic prefix. A
     /// reason code that blames the topic counts as several.
     closes: u8,
 }
 
-impl RootChoice {
+impl TopicPrefixChoice {
     pub fn new(root: MetricsRoot) -> Self {
         Self { root, closes: 0 }
     }

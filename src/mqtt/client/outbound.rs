@@ -31,7 +31,7 @@ use super::progress::HandshakeStage;
 use super::reason::{QUOTA_EXCEEDED, describe_reason, describe_throttling};
 use super::stored_values::{RecoveredSession, encode_outbox};
 use super::subscriptions::REQUEST_PACKET_ID;
-use super::window::{HandshakeWindow, RELEASED_BEFORE_START, State};
+use super::window::{HandshakeState, HandshakeWindow, RELEASED_BEFORE_START};
 use super::wire::OutputBuffer;
 use crate::codec::Packet;
 use crate::config::Qos;
@@ -181,7 +181,7 @@ impl Outbound {
     pub(super) fn on_connection_lost(&mut self, wire: &mut OutputBuffer) -> bool {
         let sent = self.window.iter().take_while(|(number, _)| *number < self.cursor);
         let unanswered =
-            sent.filter(|(_, entry)| entry.state == State::Open && entry.of.qos.is_some()).last();
+            sent.filter(|(_, entry)| entry.state == HandshakeState::Open && entry.of.qos.is_some()).last();
         let verdict = self.suspects.on_connection_lost(unanswered.map(|(number, _)| number + 1));
         if let Verdict::Guilty(number) = verdict
             && !self.learned.try_lower_qos(wire.protocol, self.qos_of(number))
@@ -263,7 +263,7 @@ impl Outbound {
         }
         while self.cursor < end {
             let number = self.cursor;
-            let is_open = self.window.entry(number).is_some_and(|entry| entry.state == State::Open);
+            let is_open = self.window.entry(number).is_some_and(|entry| entry.state == HandshakeState::Open);
             // A suspect waits for the handshakes before it, or a lost session would repeat those for ever.
             if is_open && self.suspects.contains(number) && number > self.window.first() {
                 break;
@@ -306,15 +306,15 @@ impl Outbound {
         };
 
         match entry.state {
-            State::Done | State::Refused => {}
-            State::Released { record } => {
+            HandshakeState::Done | HandshakeState::Refused => {}
+            HandshakeState::Released { record } => {
                 if self.unknown == UnknownIdAnswer::NotAsked && self.is_doubted(number, record) {
                     self.unknown = UnknownIdAnswer::IsSuccess;
                     wire.send(&Packet::PubRel { id: REQUEST_PACKET_ID, reason: 0 });
                 }
                 self.send_pubrel(number, record, wire);
             }
-            State::Open => {
+            HandshakeState::Open => {
                 let Some(record) = &entry.of.record else { return };
                 let qos = record.qos.min(peer.qos_max);
                 let packet = packet_of(record, qos, packet_id(number), peer);
@@ -347,7 +347,7 @@ impl Outbound {
 
     pub(super) fn on_puback(&mut self, now: Instant, id: u16, reason: u8, wire: &mut OutputBuffer) {
         match self.outstanding(id) {
-            Some((number, State::Open, Some(qos))) => {
+            Some((number, HandshakeState::Open, Some(qos))) => {
                 self.learned.on_puback(qos);
                 if reason < 0x80 {
                     self.finish(now, number);
@@ -365,14 +365,16 @@ impl Outbound {
             self.learned.on_pubrec();
         }
         match outstanding {
-            Some((number, State::Open, Some(Qos::ExactlyOnce)))
+            Some((number, HandshakeState::Open, Some(Qos::ExactlyOnce)))
                 if reason < 0x80 || reason == PACKET_ID_IN_USE && self.may_be_there(number) =>
             {
                 self.on_answered(number);
                 self.window.release(now, number, now);
             }
-            Some((number, State::Open, Some(Qos::ExactlyOnce))) => self.on_failure(now, number, reason, wire),
-            Some((number, State::Released { record }, _)) => self.send_pubrel(number, record, wire),
+            Some((number, HandshakeState::Open, Some(Qos::ExactlyOnce))) => {
+                self.on_failure(now, number, reason, wire)
+            }
+            Some((number, HandshakeState::Released { record }, _)) => self.send_pubrel(number, record, wire),
             _ if reason < 0x80 => {
                 wire.event(AlarmKind::UnknownPubrec, unexpected(id));
                 wire.send(&Packet::PubRel { id, reason: PACKET_ID_NOT_FOUND });
@@ -383,7 +385,7 @@ impl Outbound {
 
     pub(super) fn on_pubcomp(&mut self, now: Instant, id: u16, reason: u8, wire: &mut OutputBuffer) {
         match self.outstanding(id) {
-            Some((number, State::Released { record }, _)) => {
+            Some((number, HandshakeState::Released { record }, _)) => {
                 let is_proof = reason != PACKET_ID_NOT_FOUND && self.unknown == UnknownIdAnswer::IsNotFound;
                 if !is_proof && self.is_doubted(number, record) {
                     self.log_unproven(number, wire);
@@ -439,7 +441,7 @@ impl Outbound {
     }
 
     /// Finds the entry with this packet id among those sent on this connection.
-    fn outstanding(&self, id: u16) -> Option<(u64, State, Option<Qos>)> {
+    fn outstanding(&self, id: u16) -> Option<(u64, HandshakeState, Option<Qos>)> {
         let offset = u64::from(id.checked_sub(1)?);
         let first = self.window.first();
         let number = first + (offset + PACKET_IDS - first % PACKET_IDS) % PACKET_IDS;
@@ -453,7 +455,7 @@ impl Outbound {
         let Some(entry) = self.window.entry_mut(number) else {
             return;
         };
-        entry.state = State::Refused;
+        entry.state = HandshakeState::Refused;
         let Some(record) = entry.of.record.take() else { return };
         self.on_answered(number);
         self.bytes -= record_bytes(&record);
@@ -467,7 +469,7 @@ impl Outbound {
         let mut count = 0;
         for (number, entry) in (self.window.first()..).zip(self.window.iter_mut()) {
             let Some(record) = entry.of.record.take() else { continue };
-            entry.state = State::Refused;
+            entry.state = HandshakeState::Refused;
             self.bytes -= record_bytes(&record);
             self.refused.push((number, None));
             count += 1;
@@ -545,7 +547,8 @@ impl Outbound {
     /// Marks all records that await PUBCOMP as possibly lost, because the broker may have lost the session
     /// unnoticed.
     pub(super) fn doubt(&mut self) {
-        let released = self.window.iter().filter(|(_, entry)| matches!(entry.state, State::Released { .. }));
+        let released =
+            self.window.iter().filter(|(_, entry)| matches!(entry.state, HandshakeState::Released { .. }));
         self.doubted = released.map(|(number, _)| number).collect();
     }
 
@@ -608,8 +611,10 @@ impl Outbound {
         let number = self.window.first();
         let oldest = if self.in_flight() > 0 { self.window.entry(number)? } else { return None };
         match oldest.state {
-            State::Open if oldest.of.qos.is_some() => Some(UnansweredPacket::Publish(number)),
-            State::Released { record } if record <= wire.synced => Some(UnansweredPacket::PubRel(number)),
+            HandshakeState::Open if oldest.of.qos.is_some() => Some(UnansweredPacket::Publish(number)),
+            HandshakeState::Released { record } if record <= wire.synced => {
+                Some(UnansweredPacket::PubRel(number))
+            }
             _ => None,
         }
     }

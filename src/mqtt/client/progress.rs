@@ -28,7 +28,7 @@ pub(super) struct HandshakeProgress {
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
-struct ProgressStored {
+struct StoredProgress {
     #[n(0)]
     first: u64,
     /// The stages of the handshakes from `first` on, run-length encoded: each run is `count * 4 + mark`.
@@ -79,12 +79,12 @@ impl HandshakeProgress {
             }
         }
         let mut out = Vec::with_capacity(16);
-        encode(&ProgressStored { first: self.first, runs }, &mut out);
+        encode(&StoredProgress { first: self.first, runs }, &mut out);
         out
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let stored: ProgressStored = minicbor::decode(bytes).ok()?;
+        let stored: StoredProgress = minicbor::decode(bytes).ok()?;
         let mut marks = VecDeque::new();
         for run in stored.runs {
             let mark = match run & 3 {

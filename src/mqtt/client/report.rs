@@ -22,7 +22,7 @@ use crate::codec::{Packet, Publish, REPORT_TOPIC};
 use crate::config::Qos;
 
 #[derive(Debug, Default)]
-pub(super) struct Reports {
+pub(super) struct SiteReporter {
     hub: HubState,
     /// Rate-limits reports: each changed report advances this time by [`PAUSE`], and no changed report is
     /// sent while this time is too far in the future.
@@ -43,7 +43,7 @@ enum HubState {
     },
 }
 
-impl Reports {
+impl SiteReporter {
     pub(super) fn connected(&mut self, wants_reports: bool) {
         self.hub = if wants_reports { HubState::Lacks } else { HubState::Declines };
     }

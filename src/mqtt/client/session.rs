@@ -35,15 +35,15 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::value::credentials::Secret;
 
-use super::inbound::{DuplicateCheck, Inbound};
+use super::inbound::{DuplicateCheck, InboundHandshakes};
 pub use super::io::{
-    ConnectionNumber, ConnectorInput, IntakeState, Location, MessageId, OutboxRecord, ReceivedPublish,
-    RefusalScope, SessionEvent, SessionOutput, SessionStart,
+    ConnectionNumber, ConnectorInput, IntakeState, MessageId, OutboxRecord, ReceivedPublish, RefusalScope,
+    SessionEvent, SessionLocation, SessionOutput, SessionStart,
 };
 use super::outbound::{BrokerLimits, Outbound};
 use super::reason::{describe_reason, describe_throttling};
 use super::reconnect::{RECONNECT, TAKEN_BACK_WITHIN, TakeoverDetector, USEFUL_AFTER};
-use super::report::Reports;
+use super::report::SiteReporter;
 pub use super::stored_values::{AbandonedSession, RecoveredSession, outdated, repeating};
 pub(crate) use super::stored_values::{decode_outbox, encode_outbox};
 use super::subscriptions::Subscriptions;
@@ -66,10 +66,10 @@ mod stale_ids;
 use catch_up::CatchUp;
 use connection::{peer_of, run_id_of};
 use held_publishes::{HeldPublishes, IncomingPublish};
-use identity::Identity;
+use identity::SessionIdentity;
 use liveness::{Liveness, MissingAnswer, ReadState};
 use overflow::InboundOverflow;
-use reader::Reader;
+use reader::PacketReader;
 use renewal::LossPeriod;
 use stale_ids::StaleIds;
 
@@ -98,11 +98,11 @@ pub struct Session {
     state: ConnectionState,
     last_connection: ConnectionNumber,
     wire: OutputBuffer,
-    reader: Reader,
-    inbound: Inbound,
+    reader: PacketReader,
+    inbound: InboundHandshakes,
     outbound: Outbound,
     subscriptions: Subscriptions,
-    identity: Identity,
+    identity: SessionIdentity,
     password: Option<Secret>,
     /// Until this time, the broker may have replaced the session without this client noticing.
     doubts_until: Instant,
@@ -121,7 +121,7 @@ pub struct Session {
     liveness: Liveness,
     losses: LossPeriod,
     catch_up: CatchUp,
-    reports: Reports,
+    reports: SiteReporter,
     run_id: Option<String>,
     stopping: Option<Instant>,
     received_by_qos: [u64; 3],
@@ -157,11 +157,15 @@ impl Session {
         seed: u64,
     ) -> Self {
         let is_clean = matches!(start, SessionStart::Clean | SessionStart::Alone { is_clean: true });
-        let identity = Identity::recover(&config, &recovered, is_clean);
+        let identity = SessionIdentity::recover(&config, &recovered, is_clean);
         let incarnation = identity.incarnation();
         let unreadable = recovered.unreadable;
-        let inbound =
-            Inbound::new(&mut recovered, incarnation, identity.is_outdated(), config.receive_maximum);
+        let inbound = InboundHandshakes::new(
+            &mut recovered,
+            incarnation,
+            identity.is_outdated(),
+            config.receive_maximum,
+        );
         let outbound = Outbound::new(&mut recovered, incarnation, ticks(config.spacing()));
         let shares_qos_2 = config.shared.as_ref().is_some_and(|shared| shared.has_qos_2);
 
@@ -179,7 +183,7 @@ impl Session {
             state: ConnectionState::Idle,
             last_connection: ConnectionNumber(0),
             wire,
-            reader: Reader::default(),
+            reader: PacketReader::default(),
             inbound,
             outbound,
             password: config.password.clone(),
@@ -197,7 +201,7 @@ impl Session {
             liveness: Liveness::new(ticks(config.keep_alive)),
             losses: LossPeriod::default(),
             catch_up: CatchUp::default(),
-            reports: Reports::default(),
+            reports: SiteReporter::default(),
             run_id: config.is_at_hub.then(|| run_id_of(seed)),
             stopping: None,
             received_by_qos: [0; 3],

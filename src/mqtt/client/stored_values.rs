@@ -12,7 +12,7 @@ use minicbor::{Decode, Encode};
 
 use super::content::MessageIdHash;
 use super::io::{MessageId, OutboxRecord};
-use super::location::Location;
+use super::location::SessionLocation;
 use super::progress::{HandshakeProgress, HandshakeStage};
 use crate::config::Qos;
 
@@ -36,10 +36,10 @@ pub(super) struct SessionValue {
     pub(super) is_outdated: bool,
     /// The session's broker and client id.
     #[n(4)]
-    pub(super) location: Option<Location>,
+    pub(super) location: Option<SessionLocation>,
     /// The former brokers and client ids whose sessions must still be discarded.
     #[cbor(n(5), skip_if = "Vec::is_empty")]
-    pub(super) left: Vec<Location>,
+    pub(super) left: Vec<SessionLocation>,
     /// Whether the broker's session must be discarded, as after a run whose module.yaml omitted it: another
     /// session may already have applied the records that the broker has queued for it since.
     #[cbor(n(6), skip_if = "std::ops::Not::not")]
@@ -57,7 +57,7 @@ pub struct AbandonedSession {
     /// The `Session` value to store now, with `is_left` set. It is `None` if that flag was already set.
     pub marked: Option<Vec<u8>>,
     /// The brokers and client ids whose sessions must be discarded.
-    pub locations: Vec<Location>,
+    pub locations: Vec<SessionLocation>,
     /// The `Session` value to store once all those brokers have discarded the session.
     pub ended: Vec<u8>,
 }
@@ -368,7 +368,7 @@ mod tests {
 
     #[test]
     fn an_abandoned_session_says_where_it_is_until_that_is_ended() {
-        let location = |client_id: &str| Location {
+        let location = |client_id: &str| SessionLocation {
             client_id: client_id.into(),
             host: "broker".into(),
             port: 1883,

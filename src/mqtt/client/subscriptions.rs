@@ -34,7 +34,7 @@ use super::reason::describe_reason;
 use super::stored_values::ConfirmedSubscription;
 use super::wire::OutputBuffer;
 use crate::codec::{ConnAck, Filter, Packet, RetainHandling};
-use crate::config::{Protocol, Qos, Retained, Role, SessionConfig, TopicPattern};
+use crate::config::{Protocol, Qos, RetainedPolicy, Role, SessionConfig, TopicPattern};
 use crate::home_assistant::birth_topics;
 use crate::routes::{self, WidestFilter};
 
@@ -51,7 +51,7 @@ pub(super) struct Subscriptions {
     has_identifiers: bool,
     qos_2: Qos2Answer,
     /// The outstanding request. There is at most one, because requests share a packet id.
-    request: Option<Request>,
+    request: Option<PendingSubscription>,
     /// Whether the broker has exactly the wanted subscriptions. It saves comparing them after each input.
     is_settled: bool,
     /// Filters that the broker refused, each with the time of its retry.
@@ -85,7 +85,7 @@ struct WantedSubscription {
 }
 
 #[derive(Debug)]
-struct Request {
+struct PendingSubscription {
     of: SubscriptionRequest,
     since: Instant,
     /// Whether a PINGREQ was sent after the request timed out.
@@ -112,7 +112,9 @@ impl Subscriptions {
             Role::Egress(egress) => {
                 let patterns = birth_topics(egress).into_iter().flat_map(|topic| TopicPattern::parse(&topic));
                 patterns
-                    .map(|pattern| WantedSubscription::new(pattern, Qos::AtLeastOnce, Retained::Ignored))
+                    .map(|pattern| {
+                        WantedSubscription::new(pattern, Qos::AtLeastOnce, RetainedPolicy::Ignored)
+                    })
                     .collect()
             }
             Role::Ingress { subscriptions } => {
@@ -140,7 +142,8 @@ impl Subscriptions {
 
     /// Marks all subscriptions as unconfirmed for a new connection, and notes what its broker supports.
     pub(super) fn connected(&mut self, now: Instant, ack: &ConnAck, wire: &mut OutputBuffer) {
-        if let Some(Request { of: SubscriptionRequest::Subscribe(filters), .. }) = self.request.take()
+        if let Some(PendingSubscription { of: SubscriptionRequest::Subscribe(filters), .. }) =
+            self.request.take()
             && self.are_optional
         {
             let filters = filters.into_iter().map(|filter| filter.filter);
@@ -223,7 +226,7 @@ impl Subscriptions {
             wire.send(&Packet::Unsubscribe { id: REQUEST_PACKET_ID, filters: unwanted.clone() });
             SubscriptionRequest::Unsubscribe(unwanted)
         };
-        self.request = Some(Request { of, since: now, is_probed: false });
+        self.request = Some(PendingSubscription { of, since: now, is_probed: false });
     }
 
     /// Sends a SUBSCRIBE for the next batch of the `missing` filters, and returns the filters that it
@@ -478,10 +481,10 @@ impl Subscriptions {
 }
 
 impl WantedSubscription {
-    fn new(pattern: TopicPattern, qos: Qos, retained: Retained) -> Self {
+    fn new(pattern: TopicPattern, qos: Qos, retained: RetainedPolicy) -> Self {
         let retain_handling = match retained {
-            Retained::Taken => RetainHandling::WhenNew,
-            Retained::Ignored => RetainHandling::Never,
+            RetainedPolicy::Taken => RetainHandling::WhenNew,
+            RetainedPolicy::Ignored => RetainHandling::Never,
         };
         let filter = Filter { filter: pattern.filter.clone(), qos, retain_handling };
         Self { filter, pattern, identifier: None, is_confirmed: false, is_repeated: false, is_followed: true }

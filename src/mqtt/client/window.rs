@@ -26,7 +26,7 @@ use super::wire::OutputBuffer;
 #[derive(Debug)]
 pub(super) struct HandshakeWindow<T> {
     pub(super) recorder: ProgressRecorder,
-    queue: DurableQueue<Entry<T>>,
+    queue: DurableQueue<HandshakeEntry<T>>,
     /// The PUBRELs or PUBCOMPs that wait for a disk sync, as (log entry number, handshake number). The log
     /// entry number is [`UNRECORDED`] until that entry is emitted.
     owed: VecDeque<(u64, u64)>,
@@ -36,13 +36,13 @@ pub(super) struct HandshakeWindow<T> {
 
 /// One handshake: its state, and the data that its direction keeps for it.
 #[derive(Debug)]
-pub(super) struct Entry<T> {
-    pub(super) state: State,
+pub(super) struct HandshakeEntry<T> {
+    pub(super) state: HandshakeState,
     pub(super) of: T,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum State {
+pub(super) enum HandshakeState {
     Open,
     // PUBREC (outgoing) or PUBREL (incoming) has arrived. `record` is the number of the log entry that notes
     // this.
@@ -65,16 +65,18 @@ impl<T: Default> HandshakeWindow<T> {
         let mut window = Self { recorder, queue, owed: VecDeque::new(), releasing: Vec::new() };
         for number in window.first()..end {
             let state = match (stored.contains_key(&number), window.recorder.progress.mark(number)) {
-                (true, HandshakeStage::Released) => State::Released { record: RELEASED_BEFORE_START },
-                (true, HandshakeStage::Open) => State::Open,
+                (true, HandshakeStage::Released) => {
+                    HandshakeState::Released { record: RELEASED_BEFORE_START }
+                }
+                (true, HandshakeStage::Open) => HandshakeState::Open,
                 // The entry was finished, or was refused and deleted by the frame that holds its dead letter.
-                (_, HandshakeStage::Done) | (false, _) => State::Done,
+                (_, HandshakeStage::Done) | (false, _) => HandshakeState::Done,
             };
-            if state == State::Done {
+            if state == HandshakeState::Done {
                 window.recorder.progress.advance(number, HandshakeStage::Done);
             }
             let of = stored.remove(&number).unwrap_or_default();
-            window.queue.push_recovered(Entry { state, of });
+            window.queue.push_recovered(HandshakeEntry { state, of });
             window.close_up();
         }
         window
@@ -82,14 +84,14 @@ impl<T: Default> HandshakeWindow<T> {
 
     /// Starts the handshake of a record in the current epoch, and returns the handshake's number.
     pub(super) fn push(&mut self, of: T) -> u64 {
-        self.queue.push(Entry { state: State::Open, of })
+        self.queue.push(HandshakeEntry { state: HandshakeState::Open, of })
     }
 
     /// Notes that PUBREC or PUBREL has arrived for handshake `number`. The answer to the broker waits until
     /// this is synced to disk, which is due by `sync_by`.
     pub(super) fn release(&mut self, now: Instant, number: u64, sync_by: Instant) {
         if let Some(entry) = self.entry_mut(number) {
-            entry.state = State::Released { record: UNRECORDED };
+            entry.state = HandshakeState::Released { record: UNRECORDED };
         }
         self.releasing.push(number);
         self.owe(UNRECORDED, number);
@@ -126,9 +128,9 @@ impl<T: Default> HandshakeWindow<T> {
         }
         for number in std::mem::take(&mut self.releasing) {
             if let Some(entry) = self.entry_mut(number)
-                && entry.state == (State::Released { record: UNRECORDED })
+                && entry.state == (HandshakeState::Released { record: UNRECORDED })
             {
-                entry.state = State::Released { record };
+                entry.state = HandshakeState::Released { record };
             }
         }
     }
@@ -136,10 +138,10 @@ impl<T: Default> HandshakeWindow<T> {
     /// Marks `number` as done. Returns its data, unless it was already done.
     pub(super) fn finish(&mut self, now: Instant, number: u64) -> Option<T> {
         let is_cut = self.is_cut(number);
-        let entry = self.entry_mut(number).filter(|entry| entry.state != State::Done)?;
-        let is_stored = is_cut && entry.state != State::Refused;
-        let is_released = matches!(entry.state, State::Released { .. });
-        entry.state = State::Done;
+        let entry = self.entry_mut(number).filter(|entry| entry.state != HandshakeState::Done)?;
+        let is_stored = is_cut && entry.state != HandshakeState::Refused;
+        let is_released = matches!(entry.state, HandshakeState::Released { .. });
+        entry.state = HandshakeState::Done;
         let of = std::mem::take(&mut entry.of);
         let wait =
             if is_released && self.recorder.direction == Direction::Out { RIDE_SYNC } else { LAZY_SYNC };
@@ -149,13 +151,15 @@ impl<T: Default> HandshakeWindow<T> {
     }
 
     fn close_up(&mut self) {
-        self.queue.remove_while(|entry| entry.state == State::Done);
+        self.queue.remove_while(|entry| entry.state == HandshakeState::Done);
     }
 
     /// Restarts the numbering after the broker has lost the session, and schedules the stored entries for
     /// deletion. Returns the entries of the old window, in order.
-    pub(super) fn start_over(&mut self, incarnation: u64) -> VecDeque<Entry<T>> {
-        let is_stored = |entry: &Entry<T>| matches!(entry.state, State::Open | State::Released { .. });
+    pub(super) fn start_over(&mut self, incarnation: u64) -> VecDeque<HandshakeEntry<T>> {
+        let is_stored = |entry: &HandshakeEntry<T>| {
+            matches!(entry.state, HandshakeState::Open | HandshakeState::Released { .. })
+        };
         let entries = self.queue.start_over(incarnation, is_stored);
         self.queue.delete(self.recorder.start_over().into_iter().map(|number| (incarnation, number)));
         self.owed.clear();
@@ -165,7 +169,7 @@ impl<T: Default> HandshakeWindow<T> {
 }
 
 impl<T> Deref for HandshakeWindow<T> {
-    type Target = DurableQueue<Entry<T>>;
+    type Target = DurableQueue<HandshakeEntry<T>>;
 
     fn deref(&self) -> &Self::Target {
         &self.queue
@@ -183,7 +187,7 @@ impl<T> DerefMut for HandshakeWindow<T> {
 pub(super) struct ProgressRecorder {
     direction: Direction,
     pub(super) progress: HandshakeProgress,
-    due: Option<Deadlines>,
+    due: Option<ProgressDeadlines>,
     /// The number and sync deadline of the last log entry with this progress. An entry that replaces an
     /// unsynced one inherits that deadline if it is earlier.
     last: Option<(u64, Instant)>,
@@ -195,7 +199,7 @@ pub(super) struct ProgressRecorder {
 
 /// When changed progress must be emitted, and when it must be durable.
 #[derive(Debug, Clone, Copy)]
-struct Deadlines {
+struct ProgressDeadlines {
     emit_at: Instant,
     sync_by: Instant,
 }
@@ -277,7 +281,7 @@ impl ProgressRecorder {
     }
 
     fn want(&mut self, emit_at: Instant, sync_by: Instant) {
-        let due = self.due.get_or_insert(Deadlines { emit_at, sync_by });
+        let due = self.due.get_or_insert(ProgressDeadlines { emit_at, sync_by });
         due.emit_at = due.emit_at.min(emit_at);
         due.sync_by = due.sync_by.min(sync_by);
     }

@@ -31,7 +31,7 @@ pub(crate) mod code {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Version {
+pub(crate) enum ProtocolVersion {
     V31,
     V311,
     V5,
@@ -39,18 +39,18 @@ pub(crate) enum Version {
 
 /// Why a packet cannot be read, or why the listener closes a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct DisconnectReason {
     pub(crate) code: u8,
     /// What the peer did wrong, as a phrase for the log, such as "a truncated packet".
     pub(crate) text: &'static str,
 }
 
-pub(crate) fn refuse<T>(code: u8, text: &'static str) -> Result<T, Refusal> {
-    Err(Refusal { code, text })
+pub(crate) fn refuse<T>(code: u8, text: &'static str) -> Result<T, DisconnectReason> {
+    Err(DisconnectReason { code, text })
 }
 
 /// The unread part of a packet.
-pub(crate) struct Cursor<'a>(pub(crate) &'a [u8]);
+pub(crate) struct PacketCursor<'a>(pub(crate) &'a [u8]);
 
 #[derive(Default)]
 pub(crate) struct Property<'a> {
@@ -64,20 +64,20 @@ pub(crate) struct Property<'a> {
     pub(crate) encoded: &'a [u8],
 }
 
-impl<'a> Cursor<'a> {
-    pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], Refusal> {
+impl<'a> PacketCursor<'a> {
+    pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], DisconnectReason> {
         self.0.split_off(..count).ok_or(TRUNCATED)
     }
 
-    pub(crate) fn byte(&mut self) -> Result<u8, Refusal> {
+    pub(crate) fn byte(&mut self) -> Result<u8, DisconnectReason> {
         self.0.split_off_first().copied().ok_or(TRUNCATED)
     }
 
-    pub(crate) fn u16(&mut self) -> Result<u16, Refusal> {
+    pub(crate) fn u16(&mut self) -> Result<u16, DisconnectReason> {
         Ok(u16::from_be_bytes([self.byte()?, self.byte()?]))
     }
 
-    pub(crate) fn packet_id(&mut self) -> Result<u16, Refusal> {
+    pub(crate) fn packet_id(&mut self) -> Result<u16, DisconnectReason> {
         match self.u16()? {
             0 => refuse(code::PROTOCOL_ERROR, "the packet id 0"),
             id => Ok(id),
@@ -85,52 +85,52 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads a Variable Byte Integer. MQTT 5 allows only the shortest form [1.5.5-1].
-    pub(crate) fn variable(&mut self, version: Version) -> Result<u32, Refusal> {
+    pub(crate) fn variable(&mut self, version: ProtocolVersion) -> Result<u32, DisconnectReason> {
         let (size, number) = match read_variable(self.0) {
             Ok(Some(read)) => read,
             Ok(None) => return Err(TRUNCATED),
             Err(OverlongNumber) => return refuse(code::MALFORMED, "a length field of more than four bytes"),
         };
-        if matches!(self.take(size)?, [_, .., 0]) && version == Version::V5 {
+        if matches!(self.take(size)?, [_, .., 0]) && version == ProtocolVersion::V5 {
             return refuse(code::MALFORMED, "a length field that is longer than necessary");
         }
         Ok(number)
     }
 
     /// Reads a Variable Byte Integer in any of the forms that MQTT 3.1.1 allows.
-    pub(super) fn any_variable(&mut self) -> Result<u32, Refusal> {
-        self.variable(Version::V311)
+    pub(super) fn any_variable(&mut self) -> Result<u32, DisconnectReason> {
+        self.variable(ProtocolVersion::V311)
     }
 
-    pub(crate) fn binary(&mut self) -> Result<&'a [u8], Refusal> {
+    pub(crate) fn binary(&mut self) -> Result<&'a [u8], DisconnectReason> {
         let length = self.u16()?;
         self.take(length.into())
     }
 
     /// Reads UTF-8 without U+0000 [1.5.4-1, -2].
-    pub(crate) fn text(&mut self) -> Result<&'a str, Refusal> {
+    pub(crate) fn text(&mut self) -> Result<&'a str, DisconnectReason> {
         match str::from_utf8(self.binary()?) {
             Ok(text) if !text.as_bytes().contains(&0) => Ok(text),
             _ => refuse(code::MALFORMED, "a string that is not UTF-8, or contains U+0000"),
         }
     }
 
-    pub(crate) fn end(&self) -> Result<(), Refusal> {
+    pub(crate) fn end(&self) -> Result<(), DisconnectReason> {
         if self.0.is_empty() { Ok(()) } else { refuse(code::MALFORMED, "a packet with trailing bytes") }
     }
 
     /// Visits a packet's properties, if its version has any. User properties are always `allowed`.
     pub(crate) fn properties(
         &mut self,
-        version: Version,
+        version: ProtocolVersion,
         allowed: &[u8],
         visit: &mut dyn FnMut(Property<'a>),
-    ) -> Result<(), Refusal> {
-        if version != Version::V5 {
+    ) -> Result<(), DisconnectReason> {
+        if version != ProtocolVersion::V5 {
             return Ok(());
         }
         let length = self.variable(version)?;
-        let mut all = Cursor(self.take(length as usize)?);
+        let mut all = PacketCursor(self.take(length as usize)?);
         let mut seen = 0_u64;
         while !all.0.is_empty() {
             let one = all.property()?;
@@ -148,13 +148,13 @@ impl<'a> Cursor<'a> {
     }
 
     /// Splits off the properties of an MQTT 5 packet without reading them.
-    pub(super) fn unchecked_properties(&mut self) -> Result<Self, Refusal> {
+    pub(super) fn unchecked_properties(&mut self) -> Result<Self, DisconnectReason> {
         let length = self.any_variable()?;
         self.take(length as usize).map(Self)
     }
 
     /// Reads one of the properties that a client may send.
-    pub(crate) fn property(&mut self) -> Result<Property<'a>, Refusal> {
+    pub(crate) fn property(&mut self) -> Result<Property<'a>, DisconnectReason> {
         use property::*;
 
         let before = self.0;
@@ -165,7 +165,7 @@ impl<'a> Cursor<'a> {
             MESSAGE_EXPIRY | SESSION_EXPIRY | WILL_DELAY | PACKET_MAXIMUM => {
                 one.number = u32::from(self.u16()?) << 16 | u32::from(self.u16()?);
             }
-            SUBSCRIPTION_ID => one.number = self.variable(Version::V5)?,
+            SUBSCRIPTION_ID => one.number = self.variable(ProtocolVersion::V5)?,
             CONTENT_TYPE | RESPONSE_TOPIC | METHOD | SERVER_REFERENCE | REASON_STRING => {
                 one.text = self.text()?
             }
@@ -197,7 +197,7 @@ pub(crate) fn is_name(topic: &str) -> bool {
 }
 
 /// A packet's first byte and lengths.
-pub(crate) struct Header {
+pub(crate) struct FixedHeader {
     pub(crate) first: u8,
     /// The offset of the body.
     pub(crate) start: usize,
@@ -205,10 +205,10 @@ pub(crate) struct Header {
     pub(crate) end: usize,
 }
 
-impl Header {
+impl FixedHeader {
     /// Returns `None` if the header is incomplete.
-    pub(crate) fn read(bytes: &[u8], version: Version) -> Result<Option<Self>, Refusal> {
-        let mut cursor = Cursor(bytes);
+    pub(crate) fn read(bytes: &[u8], version: ProtocolVersion) -> Result<Option<Self>, DisconnectReason> {
+        let mut cursor = PacketCursor(bytes);
         match cursor.byte().and_then(|first| Ok((first, cursor.variable(version)?))) {
             Ok((first, length)) => {
                 let start = bytes.len() - cursor.0.len();
@@ -220,4 +220,5 @@ impl Header {
     }
 }
 
-pub(crate) const TRUNCATED: Refusal = Refusal { code: code::MALFORMED, text: "a truncated packet" };
+pub(crate) const TRUNCATED: DisconnectReason =
+    DisconnectReason { code: code::MALFORMED, text: "a truncated packet" };

@@ -2,7 +2,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::cursor::Cursor;
+use super::cursor::PacketCursor;
 use super::fields::{PublishLayout, property, put_binary};
 use super::reader::PublishStart;
 use super::{CodecError, fixed_header, malformed, variable_length};
@@ -133,9 +133,9 @@ pub fn read_publish_head(
 
 /// Parses a PUBLISH. `kind` is the packet's first byte; `body` follows the Remaining Length.
 pub(super) fn read_publish(kind: u8, mut body: Bytes, protocol: Protocol) -> Result<Publish, CodecError> {
-    let mut cursor = Cursor(&body);
+    let mut cursor = PacketCursor(&body);
     let PublishStart { is_dup, qos, retain, topic, id } =
-        PublishStart::read(kind, &mut cursor, Cursor::binary)?;
+        PublishStart::read(kind, &mut cursor, PacketCursor::binary)?;
     let topic = body.slice_ref(topic);
     let mut publish = Publish { dup: is_dup, retain, id, ..Publish::new(topic, Bytes::new(), qos) };
     if protocol == Protocol::V5 {
@@ -151,7 +151,11 @@ pub(super) fn read_publish(kind: u8, mut body: Bytes, protocol: Protocol) -> Res
 }
 
 /// Reads the next of the `properties`, which are a part of `body`.
-fn read_property(properties: &mut Cursor<'_>, body: &Bytes, publish: &mut Publish) -> Result<(), CodecError> {
+fn read_property(
+    properties: &mut PacketCursor<'_>,
+    body: &Bytes,
+    publish: &mut Publish,
+) -> Result<(), CodecError> {
     match properties.byte()? {
         property::RESPONSE_TOPIC => publish.response_topic = Some(read_string(properties)?),
         property::CORRELATION_DATA => publish.correlation_data = Some(body.slice_ref(properties.binary()?)),
@@ -167,7 +171,7 @@ fn read_property(properties: &mut Cursor<'_>, body: &Bytes, publish: &mut Publis
     Ok(())
 }
 
-fn read_string(cursor: &mut Cursor<'_>) -> Result<String, CodecError> {
+fn read_string(cursor: &mut PacketCursor<'_>) -> Result<String, CodecError> {
     str::from_utf8(cursor.binary()?).map(str::to_owned).map_err(malformed)
 }
 

@@ -6,7 +6,7 @@
 //! client accepts whatever it can understand of a broker.
 
 use super::RUN_ID_PROPERTY;
-use super::cursor::{Cursor, Header, Refusal, Version, code, is_name, refuse};
+use super::cursor::{DisconnectReason, FixedHeader, PacketCursor, ProtocolVersion, code, is_name, refuse};
 use super::fields::{kind, property};
 use crate::config::Qos;
 
@@ -69,20 +69,24 @@ pub(crate) struct PublishStart<Topic> {
 impl<'a> ConnectFields<'a> {
     /// Reads a whole packet whose body begins at `start`. Sets `version` as soon as that is known, since the
     /// answer to an error depends on it.
-    pub(crate) fn read(packet: &'a [u8], start: usize, version: &mut Version) -> Result<Self, Refusal> {
-        let mut body = Cursor(packet);
+    pub(crate) fn read(
+        packet: &'a [u8],
+        start: usize,
+        version: &mut ProtocolVersion,
+    ) -> Result<Self, DisconnectReason> {
+        let mut body = PacketCursor(packet);
         body.take(start)?;
         let name = body.binary()?;
         let level = body.byte()?;
         *version = match (name, level) {
-            (b"MQIsdp", 3 | 0x83) => Version::V31,
-            (b"MQTT", 4 | 0x84) => Version::V311,
-            (b"MQTT", 5) => Version::V5,
+            (b"MQIsdp", 3 | 0x83) => ProtocolVersion::V31,
+            (b"MQTT", 4 | 0x84) => ProtocolVersion::V311,
+            (b"MQTT", 5) => ProtocolVersion::V5,
             (b"MQTT" | b"MQIsdp", _) => {
                 // Refuse a client of a version after MQTT 5 with an MQTT 5 CONNACK, which it is most likely
                 // to understand.
                 if level & 0x7F > 5 {
-                    *version = Version::V5;
+                    *version = ProtocolVersion::V5;
                 }
                 return refuse(code::UNSUPPORTED_VERSION, "an unknown version of MQTT");
             }
@@ -90,22 +94,22 @@ impl<'a> ConnectFields<'a> {
         };
         // Check the Remaining Length again now that the version is known: MQTT 5 allows only its shortest
         // encoding.
-        Header::read(packet, *version)?;
-        if packet.first() != Some(&kind::CONNECT) && *version != Version::V31 {
+        FixedHeader::read(packet, *version)?;
+        if packet.first() != Some(&kind::CONNECT) && *version != ProtocolVersion::V31 {
             return refuse(code::MALFORMED, "a CONNECT with forbidden flags");
         }
         Ok(Self { is_bridge: level >= 0x80, ..Self::read_body(body, *version)? })
     }
 
-    fn read_body(mut body: Cursor<'a>, version: Version) -> Result<Self, Refusal> {
+    fn read_body(mut body: PacketCursor<'a>, version: ProtocolVersion) -> Result<Self, DisconnectReason> {
         let flags = body.byte()?;
         let keep_alive_s = body.u16()?;
         let [is_reserved, is_clean_start, has_will, has_password, has_user] =
             [1, 2, 4, 0x40, 0x80].map(|bit| flags & bit != 0);
         let will_qos = flags >> 3 & 3;
-        let is_v5 = version == Version::V5;
+        let is_v5 = version == ProtocolVersion::V5;
         // MQTT 3.1 does not prescribe the value of unused bits.
-        let has_unused = version != Version::V31 && (is_reserved || !has_will && flags & 0x38 != 0);
+        let has_unused = version != ProtocolVersion::V31 && (is_reserved || !has_will && flags & 0x38 != 0);
         if has_unused || has_will && will_qos == 3 || has_password && !has_user && !is_v5 {
             return refuse(code::MALFORMED, "a CONNECT with forbidden flags");
         }
@@ -118,7 +122,7 @@ impl<'a> ConnectFields<'a> {
         let client_id = body.text()?;
         let will = if has_will { Some(WillFields::read(&mut body, version, flags)?) } else { None };
         // MQTT 3.1 allows the packet to end before the user name or password, even if their flags are set.
-        let is_omitted = |body: &Cursor<'_>| version == Version::V31 && body.0.is_empty();
+        let is_omitted = |body: &PacketCursor<'_>| version == ProtocolVersion::V31 && body.0.is_empty();
         let user = if has_user && !is_omitted(&body) { body.text()? } else { "" };
         let password = if has_password && !is_omitted(&body) { body.binary()? } else { &[] };
         body.end()?;
@@ -142,7 +146,7 @@ impl<'a> ConnectFields<'a> {
 }
 
 impl<'a> ConnectProperties<'a> {
-    fn read(body: &mut Cursor<'a>, version: Version) -> Result<Self, Refusal> {
+    fn read(body: &mut PacketCursor<'a>, version: ProtocolVersion) -> Result<Self, DisconnectReason> {
         use property::*;
         let mut read = Self::default();
         let limits = [SESSION_EXPIRY, RECEIVE_MAXIMUM, PACKET_MAXIMUM, ALIAS_MAXIMUM];
@@ -162,7 +166,11 @@ impl<'a> ConnectProperties<'a> {
 }
 
 impl<'a> WillFields<'a> {
-    fn read(body: &mut Cursor<'a>, version: Version, flags: u8) -> Result<Self, Refusal> {
+    fn read(
+        body: &mut PacketCursor<'a>,
+        version: ProtocolVersion,
+        flags: u8,
+    ) -> Result<Self, DisconnectReason> {
         use property::*;
         let mut will = Self { qos: flags >> 3 & 3, retain: flags & 0x20 != 0, ..Self::default() };
         let allowed =
@@ -184,10 +192,10 @@ impl<'a> WillFields<'a> {
 /// Visits the filters that follow the packet id of a SUBSCRIBE or UNSUBSCRIBE, whose first byte is `first`.
 pub(crate) fn read_filters<'a>(
     first: u8,
-    body: &mut Cursor<'a>,
-    version: Version,
-    visit: &mut dyn FnMut(FilterFields<'a>) -> Result<(), Refusal>,
-) -> Result<(), Refusal> {
+    body: &mut PacketCursor<'a>,
+    version: ProtocolVersion,
+    visit: &mut dyn FnMut(FilterFields<'a>) -> Result<(), DisconnectReason>,
+) -> Result<(), DisconnectReason> {
     let has_options = first == kind::SUBSCRIBE;
     let mut identifier = 0;
     let allowed: &[u8] = if has_options { &[property::SUBSCRIPTION_ID] } else { &[] };
@@ -198,7 +206,7 @@ pub(crate) fn read_filters<'a>(
     while !body.0.is_empty() {
         let filter = body.text()?;
         let bits = if has_options { body.byte()? } else { 0 };
-        if bits & if version == Version::V5 { 0xC0 } else { 0xFC } != 0 {
+        if bits & if version == ProtocolVersion::V5 { 0xC0 } else { 0xFC } != 0 {
             return refuse(code::MALFORMED, "a subscription with reserved bits");
         } else if bits & 3 == 3 || bits >> 4 == 3 || bits & 4 != 0 && filter.starts_with("$share/") {
             return refuse(code::PROTOCOL_ERROR, "a subscription with forbidden options");
@@ -213,9 +221,9 @@ impl<Topic> PublishStart<Topic> {
     #[inline]
     pub(crate) fn read<'a>(
         first: u8,
-        body: &mut Cursor<'a>,
-        read_topic: impl FnOnce(&mut Cursor<'a>) -> Result<Topic, Refusal>,
-    ) -> Result<Self, Refusal> {
+        body: &mut PacketCursor<'a>,
+        read_topic: impl FnOnce(&mut PacketCursor<'a>) -> Result<Topic, DisconnectReason>,
+    ) -> Result<Self, DisconnectReason> {
         let qos = Qos::from_number(first >> 1 & 3).ok_or(FORBIDDEN_PUBLISH_FLAGS)?;
         let topic = read_topic(body)?;
         let id = if qos == Qos::AtMostOnce { 0 } else { body.packet_id()? };
@@ -223,5 +231,5 @@ impl<Topic> PublishStart<Topic> {
     }
 }
 
-pub(crate) const FORBIDDEN_PUBLISH_FLAGS: Refusal =
-    Refusal { code: code::MALFORMED, text: "a PUBLISH with forbidden flags" };
+pub(crate) const FORBIDDEN_PUBLISH_FLAGS: DisconnectReason =
+    DisconnectReason { code: code::MALFORMED, text: "a PUBLISH with forbidden flags" };

@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 use fogfun_core::admin::objects::{ANNOUNCE_TYPENAME, FORGET_TYPENAME};
-use fogfun_core::connector::{AllConfigs, KeyApi, OutgoingValue, RENEWAL_MS, SendError};
+use fogfun_core::connector::{AllConfigs, OutgoingValue, RENEWAL_MS, SendError, StoredKeysApi};
 use fogfun_core::limits::Limit;
 use fogfun_core::state::key::{Key, address_of};
 use fogfun_core::state::value::Envelope;
@@ -111,7 +111,7 @@ impl DiscoveryAnnouncer {
         incarnation: u64,
         value: &Envelope,
         topic: &str,
-        worker: &mut dyn KeyApi,
+        worker: &mut dyn StoredKeysApi,
     ) -> Vec<OutboxRecord> {
         let caller = value.caller.as_ref();
         match value.value.typename.as_str() {
@@ -127,7 +127,7 @@ impl DiscoveryAnnouncer {
     }
 
     /// Withdraws the entities whose discovery topics are the lines of `value`, unless an egress has them.
-    fn withdraw_replaced(&self, value: &Envelope, worker: &mut dyn KeyApi) -> Vec<OutboxRecord> {
+    fn withdraw_replaced(&self, value: &Envelope, worker: &mut dyn StoredKeysApi) -> Vec<OutboxRecord> {
         let caller = value.caller.as_ref();
         let mut records = Vec::new();
         for announced_at in String::from_utf8_lossy(value.value.bytes()).lines() {
@@ -145,7 +145,7 @@ impl DiscoveryAnnouncer {
         &mut self,
         caller: Option<&Address>,
         topic: &str,
-        worker: &mut dyn KeyApi,
+        worker: &mut dyn StoredKeysApi,
     ) -> Vec<OutboxRecord> {
         self.known.clear();
         let mut records = Vec::new();
@@ -167,7 +167,7 @@ impl DiscoveryAnnouncer {
         incarnation: u64,
         caller: Option<&Address>,
         topic: &str,
-        worker: &mut dyn KeyApi,
+        worker: &mut dyn StoredKeysApi,
     ) -> Vec<OutboxRecord> {
         let mut records = Vec::new();
         if !self.cache_topic(now, xxh3_64(topic.as_bytes()), incarnation) {
@@ -201,7 +201,7 @@ impl DiscoveryAnnouncer {
         now: Instant,
         incarnation: u64,
         outbox_bytes: usize,
-        worker: &mut dyn KeyApi,
+        worker: &mut dyn StoredKeysApi,
     ) -> Vec<OutboxRecord> {
         let mut records = Vec::new();
         for (topic, stored) in self.round.poll_page(now, outbox_bytes, worker) {

@@ -9,14 +9,14 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use fogfun_core::connector::io::DriverParcel;
+use fogfun_core::connector::io::DriverMessage;
 use fogfun_core::connector::{AllConfigs, LeftoverKeys, RetiredSession};
 use fogfun_core::state::key::Key;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 
 use crate::client::former_session::SessionToDiscard;
-use crate::client::session::{AbandonedSession, Location, RecoveredSession};
-use crate::config::{Broker, Protocol, SessionConfig};
+use crate::client::session::{AbandonedSession, RecoveredSession, SessionLocation};
+use crate::config::{BrokerConfig, Protocol, SessionConfig};
 use crate::listener::ListenerConfig;
 
 /// Decides how to clean up after an ingress or egress that module.yaml no longer names: what to store, and at
@@ -48,7 +48,7 @@ impl CurrentSessions {
             return RetiredSession {
                 unsent,
                 marked,
-                to_delete: Some((DriverParcel::new(formers), ended)),
+                to_delete: Some((DriverMessage::new(formers), ended)),
                 ..RetiredSession::default()
             };
         }
@@ -62,13 +62,13 @@ impl CurrentSessions {
         }
     }
 
-    pub(super) fn formers(&self, name: &str, locations: &[Location]) -> Vec<SessionToDiscard> {
+    pub(super) fn formers(&self, name: &str, locations: &[SessionLocation]) -> Vec<SessionToDiscard> {
         locations.iter().filter_map(|location| self.former(name, location)).collect()
     }
 
     /// Returns how to reach the broker at `location` to discard a former session. Returns `None` if a current
     /// ingress or egress uses that session, or if the node's own listener now has that address.
-    fn former(&self, name: &str, location: &Location) -> Option<SessionToDiscard> {
+    fn former(&self, name: &str, location: &SessionLocation) -> Option<SessionToDiscard> {
         if self.configs::<ListenerConfig>().any(|listener| listener.is_at(&location.host, location.port)) {
             return None;
         }
@@ -96,7 +96,7 @@ impl CurrentSessions {
 
         Some(SessionToDiscard {
             name: name.to_owned(),
-            broker: Broker {
+            broker: BrokerConfig {
                 host: location.host.clone(),
                 port: location.port,
                 protocol,

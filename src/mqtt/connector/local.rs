@@ -36,8 +36,8 @@ use crate::listener::record::{ForwardReason, POSTED_TYPES, Record};
 use crate::listener::{ListenerConfig, NAME};
 use crate::publish::OutboxRecord;
 
-pub(super) fn open(config: Arc<SessionConfig>, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
-    let ConnectorStart { stored, first_waiting, identity, module, .. } = opening;
+pub(super) fn open(config: Arc<SessionConfig>, connector_start: ConnectorStart<'_>) -> Box<dyn Connector> {
+    let ConnectorStart { stored, first_waiting, identity, module, .. } = connector_start;
     let index_of = |name| ConnectorIndex(module.iter().take_while(|other| other.name() != name).count());
     let listener = module.iter().find_map(|other| (&**other as &dyn Any).downcast_ref::<ListenerConfig>());
 

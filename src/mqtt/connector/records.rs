@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::post::SessionMessage;
 use crate::client::session::RefusalScope;
-use crate::config::{Format, Qos, Retained, SessionConfig, Subscription};
+use crate::config::{PayloadFormat, Qos, RetainedPolicy, SessionConfig, Subscription};
 use crate::format::record_of;
 use crate::listener::record::Record;
 use crate::publish::{OutboxRecord, ReceivedPublish};
@@ -150,7 +150,7 @@ fn decode_each(
     take: &mut dyn FnMut(Decoding<'_>, Option<&str>),
 ) {
     let topics = config.subscriptions();
-    let delivery = routes::Delivery::of(topics, &publish.topic, &publish.subscription_ids);
+    let delivery = routes::ReceivedCopy::of(topics, &publish.topic, &publish.subscription_ids);
     let mut matching = routes::matching(topics, &publish.topic);
     match (matching.next(), matching.next()) {
         (Some(only), None) if delivery.is_for(only) => take(decode(only, 0, publish), None),
@@ -171,12 +171,14 @@ fn decode_each(
 
 /// Decodes a record for one topic of an ingress. `position` counts the earlier topics that match it too.
 fn decode<'a>(subscription: &'a Subscription, position: usize, publish: &ReceivedPublish) -> Decoding<'a> {
-    if publish.retain && subscription.retained == Retained::Ignored {
+    if publish.retain && subscription.retained == RetainedPolicy::Ignored {
         return Err(UndecodableReason::Ignored(Counter::RecordsRetainedIgnored));
     }
     // Ignore an empty payload, which is neither a number nor JSON: it only clears a retained topic. The
     // RETAIN flag cannot identify it, because brokers forward it to subscribers without that flag.
-    if publish.payload.is_empty() && matches!(subscription.format, Format::Number | Format::Json) {
+    if publish.payload.is_empty()
+        && matches!(subscription.format, PayloadFormat::Number | PayloadFormat::Json)
+    {
         return Err(UndecodableReason::Ignored(Counter::RecordsEmpty));
     }
     let mut record = record_of(subscription, publish)?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use embassy_time::Instant;
 use fogfun_core::backoff::ticks;
-use fogfun_core::connector::expiry::{Expiry, RecordAge, SentAt};
+use fogfun_core::connector::expiry::{OutboxExpiry, RecordAge, SentAt};
 use fogfun_core::connector::io::ConnectorNotice;
 use fogfun_core::connector::{AllConfigs, MessageId, NOT_AN_EGRESS, OutgoingValue, SendError, WorkerApi};
 use fogfun_core::state::value::Envelope;
@@ -24,7 +24,7 @@ use crate::publish::OutboxRecord;
 pub(super) struct ResultPreparer {
     announcer: Option<Box<DiscoveryAnnouncer>>,
     /// Decides when a waiting result is too old to send. It is `None` without `giveUpAfter`.
-    expiry: Option<Expiry>,
+    expiry: Option<OutboxExpiry>,
 }
 
 impl ResultPreparer {
@@ -36,7 +36,7 @@ impl ResultPreparer {
     ) -> Self {
         Self {
             announcer: DiscoveryAnnouncer::of(config, incarnation, module),
-            expiry: config.give_up_after().map(|age| Expiry::new(now, Some(ticks(age)))),
+            expiry: config.give_up_after().map(|age| OutboxExpiry::new(now, Some(ticks(age)))),
         }
     }
 
@@ -115,7 +115,7 @@ impl ResultPreparer {
     /// Until when the egress holds back its waiting results because the system clock is not trusted yet. The
     /// correct time may show that they have expired.
     pub(super) fn held_until(&self, now: Instant) -> Option<Instant> {
-        self.expiry.as_ref().map(Expiry::held_until).filter(|until| now < *until)
+        self.expiry.as_ref().map(OutboxExpiry::held_until).filter(|until| now < *until)
     }
 
     pub(super) fn expire(&self) -> bool {

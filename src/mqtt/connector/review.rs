@@ -4,7 +4,7 @@
 //! stored, so a start with unchanged settings writes nothing, and after a crash the review begins again.
 
 use embassy_time::Instant;
-use fogfun_core::connector::KeyApi;
+use fogfun_core::connector::StoredKeysApi;
 use fogfun_core::value::TypeName;
 
 use super::round::{OUTBOX_BYTES_MAX, PAGE_ENTRIES, PAGE_PAUSE, POSITION, page_after};
@@ -33,7 +33,7 @@ impl DiscoveryCleanup {
         &mut self,
         now: Instant,
         outbox_bytes: usize,
-        worker: &dyn KeyApi,
+        worker: &dyn StoredKeysApi,
     ) -> Vec<(u64, Vec<u8>)> {
         let Some(after) = self.after else { return Vec::new() };
         if self.next_at.is_some_and(|next_at| now < next_at) {

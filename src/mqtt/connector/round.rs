@@ -5,9 +5,9 @@
 //! does not extend the life of a stored announcement: that of a topic without records still expires.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::KeyApi;
+use fogfun_core::connector::StoredKeysApi;
 use fogfun_core::limits::Limit;
-use fogfun_core::state::key::{Key, Kind, id_prefix};
+use fogfun_core::state::key::{Key, KeyKind, id_prefix};
 use fogfun_core::value::TypeName;
 
 #[derive(Debug)]
@@ -16,11 +16,11 @@ pub(super) struct DiscoveryRepublish {
     /// The generation number of the broker session at the last connect, or 0 before the first. A change means
     /// a lost session.
     incarnation: u64,
-    position: Position,
+    position: RoundPosition,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Position {
+enum RoundPosition {
     /// The node has just started, and has not yet read from storage whether republishing was under way.
     Unread,
     Done,
@@ -34,19 +34,19 @@ enum Position {
 
 impl DiscoveryRepublish {
     pub(super) fn new(egress: TypeName, incarnation: u64) -> Self {
-        Self { egress, incarnation, position: Position::Unread }
+        Self { egress, incarnation, position: RoundPosition::Unread }
     }
 
     /// Starts republishing all announcements. If that is already under way, it restarts from the first one,
     /// but no sooner than the next batch was due.
-    pub(super) fn begin(&mut self, now: Instant, worker: &mut dyn KeyApi) {
+    pub(super) fn begin(&mut self, now: Instant, worker: &mut dyn StoredKeysApi) {
         let next_at = self.poll_timeout().unwrap_or(now);
-        self.move_to(Position::After { topic: POSITION, next_at }, worker);
+        self.move_to(RoundPosition::After { topic: POSITION, next_at }, worker);
     }
 
     /// Starts republishing all announcements if the broker has lost the session, as a changed `incarnation`
     /// shows.
-    pub(super) fn on_incarnation(&mut self, now: Instant, incarnation: u64, worker: &mut dyn KeyApi) {
+    pub(super) fn on_incarnation(&mut self, now: Instant, incarnation: u64, worker: &mut dyn StoredKeysApi) {
         let before = std::mem::replace(&mut self.incarnation, incarnation);
         if before != 0 && before != incarnation {
             self.begin(now, worker);
@@ -55,8 +55,8 @@ impl DiscoveryRepublish {
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         match self.position {
-            Position::After { next_at, .. } => Some(next_at),
-            Position::Unread | Position::Done => None,
+            RoundPosition::After { next_at, .. } => Some(next_at),
+            RoundPosition::Unread | RoundPosition::Done => None,
         }
     }
 
@@ -66,12 +66,12 @@ impl DiscoveryRepublish {
         &mut self,
         now: Instant,
         outbox_bytes: usize,
-        worker: &mut dyn KeyApi,
+        worker: &mut dyn StoredKeysApi,
     ) -> Vec<(u64, Vec<u8>)> {
-        if matches!(self.position, Position::Unread) {
+        if matches!(self.position, RoundPosition::Unread) {
             self.position = self.stored_position(now, worker);
         }
-        let Position::After { topic, next_at } = &mut self.position else { return Vec::new() };
+        let RoundPosition::After { topic, next_at } = &mut self.position else { return Vec::new() };
         if now < *next_at {
             return Vec::new();
         }
@@ -83,24 +83,27 @@ impl DiscoveryRepublish {
         let next_at = *next_at;
         let page = page_after(&self.egress, after, worker);
         let last = page.get(PAGE_ENTRIES.get() - 1);
-        self.move_to(last.map_or(Position::Done, |&(topic, _)| Position::After { topic, next_at }), worker);
+        self.move_to(
+            last.map_or(RoundPosition::Done, |&(topic, _)| RoundPosition::After { topic, next_at }),
+            worker,
+        );
         page
     }
 
-    fn stored_position(&self, now: Instant, worker: &dyn KeyApi) -> Position {
+    fn stored_position(&self, now: Instant, worker: &dyn StoredKeysApi) -> RoundPosition {
         let stored = worker.recall(&self.key(POSITION).to_vec(), &[], 1);
         let topic = stored.first().and_then(|(_, value)| value.first_chunk());
-        topic.map_or(Position::Done, |topic| Position::After {
+        topic.map_or(RoundPosition::Done, |topic| RoundPosition::After {
             topic: u64::from_be_bytes(*topic),
             next_at: now,
         })
     }
 
-    fn move_to(&mut self, position: Position, worker: &mut dyn KeyApi) {
+    fn move_to(&mut self, position: RoundPosition, worker: &mut dyn StoredKeysApi) {
         self.position = position;
         let value: &[u8] = match position {
-            Position::After { topic, .. } => &topic.to_be_bytes(),
-            Position::Unread | Position::Done => &[],
+            RoundPosition::After { topic, .. } => &topic.to_be_bytes(),
+            RoundPosition::Unread | RoundPosition::Done => &[],
         };
         worker.remember(&self.key(POSITION), value);
     }
@@ -111,8 +114,8 @@ impl DiscoveryRepublish {
 }
 
 /// Returns the keys and values of an egress's next stored announcements after the topic hash `topic`.
-pub(super) fn page_after(egress: &TypeName, topic: u64, worker: &dyn KeyApi) -> Vec<(u64, Vec<u8>)> {
-    let prefix = id_prefix(Kind::Announced, egress.as_str(), None);
+pub(super) fn page_after(egress: &TypeName, topic: u64, worker: &dyn StoredKeysApi) -> Vec<(u64, Vec<u8>)> {
+    let prefix = id_prefix(KeyKind::Announced, egress.as_str(), None);
     let after = Key::Announced { id: egress.as_str(), topic }.to_vec();
     let page = worker.recall(&prefix, &after, PAGE_ENTRIES.get()).into_iter();
     page.filter_map(|(key, value)| Some((u64::from_be_bytes(*key.last_chunk()?), value))).collect()

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_core::connector::{ConnectorConfig, ConnectorRole};
-use fogfun_core::support::Features;
+use fogfun_core::support::DataFeatures;
 
 use crate::config::SessionConfig;
 
@@ -22,7 +22,7 @@ pub(super) mod owner;
 pub(super) fn possible_former_members(
     owner: &SessionConfig,
     module: &[Arc<dyn ConnectorConfig>],
-    features: Features,
+    features: DataFeatures,
 ) -> Vec<ConnectorIndex> {
     if owner.role() == ConnectorRole::Egress || owner.owner().is_some() || owner.broker.is_listener() {
         return Vec::new();

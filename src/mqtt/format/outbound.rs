@@ -1,7 +1,7 @@
 //! Converts a value sent to an egress into a PUBLISH: topic, payload, QoS, retain flag and properties.
 
 use fogfun_core::connector::MessageId;
-use fogfun_core::connector::format::UnfitValue;
+use fogfun_core::connector::format::UnencodableValue;
 use fogfun_core::limits::{MQTT_PAYLOAD_BYTES_MAX, TOPIC_BYTES_MAX};
 use fogfun_core::value::payload::Payload;
 use fogfun_core::value::protobuf::Reader;
@@ -9,7 +9,7 @@ use fogfun_core::value::topic_records::{KAFKA_PRODUCER_RECORD, KafkaRecord, NOTH
 use fogfun_core::value::{Address, TypedValue};
 use smol_str::SmolStr;
 
-use crate::config::{EgressConfig, Format};
+use crate::config::{EgressConfig, PayloadFormat};
 use crate::publish::{CORRELATION_DATA, OutboxRecord, RESPONSE_TOPIC};
 use crate::record::{MqttRecord, MqttRecordError};
 use crate::topic::{TopicError, check_topic_name, refused_character};
@@ -33,7 +33,7 @@ pub fn outbox_of(
         KAFKA_PRODUCER_RECORD => {
             let KafkaRecord { key, value: payload, topic } = KafkaRecord::decode(value.bytes())
                 .map_err(|error| EncodeError::KafkaProducerRecord { cause: error.to_string() })?;
-            if config.format != Format::Raw && is_encoded(payload) {
+            if config.format != PayloadFormat::Raw && is_encoded(payload) {
                 return Err(EncodeError::Encoded);
             }
             let topic = match topic {
@@ -48,8 +48,11 @@ pub fn outbox_of(
             outbox(config, topic, Payload::copy_from(payload))
         }
         NOTHING_AT => {
-            let payload =
-                if config.format == Format::Json { Payload::copy_from(b"null") } else { Payload::EMPTY };
+            let payload = if config.format == PayloadFormat::Json {
+                Payload::copy_from(b"null")
+            } else {
+                Payload::EMPTY
+            };
             outbox(config, named(&String::from_utf8_lossy(value.bytes()))?, payload)
         }
         MqttRecord::TYPENAME => {
@@ -116,7 +119,7 @@ pub enum EncodeError {
     #[error("not an MQTT record: {0}")]
     MqttRecord(#[from] MqttRecordError),
     #[error(transparent)]
-    Value(#[from] UnfitValue),
+    Value(#[from] UnencodableValue),
     #[error("the property `{name}` has U+{code:04X}, a character that brokers refuse")]
     Character { name: String, code: u32 },
     #[error("the name or value of a property has {bytes} bytes; MQTT allows {TOPIC_BYTES_MAX}")]

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::connector::format::{Format, RECORD_TYPENAME};
+use fogfun_core::connector::format::{PayloadFormat, RECORD_TYPENAME};
 use fogfun_core::value::TypedValue;
 use serde::Serialize;
 
@@ -38,14 +38,14 @@ struct RecordJson<'a> {
 pub(super) fn described<'a>(
     publish: &'a ReceivedPublish,
     captures: impl Iterator<Item = (&'a str, &'a str)>,
-    format: Format,
+    format: PayloadFormat,
     payload: &TypedValue,
 ) -> TypedValue {
     let (format, payload) = match format {
-        Format::Raw => ("raw", text(&BASE64_STANDARD.encode(payload.bytes()))),
-        Format::Json => ("json", payload.bytes().to_vec()),
-        Format::Text => ("text", text(&payload.get::<String>().unwrap_or_default())),
-        Format::Number => (
+        PayloadFormat::Raw => ("raw", text(&BASE64_STANDARD.encode(payload.bytes()))),
+        PayloadFormat::Json => ("json", payload.bytes().to_vec()),
+        PayloadFormat::Text => ("text", text(&payload.get::<String>().unwrap_or_default())),
+        PayloadFormat::Number => (
             "number",
             serde_json::Value::from(payload.get::<f64>().unwrap_or_default()).to_string().into_bytes(),
         ),

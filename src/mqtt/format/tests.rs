@@ -13,11 +13,11 @@ use crate::config::*;
 use crate::publish::{OutboxRecord, ReceivedPublish};
 use crate::record::MqttRecord;
 
-fn subscription(format: Format, value_type: Option<&str>) -> Subscription {
+fn subscription(format: PayloadFormat, value_type: Option<&str>) -> Subscription {
     Subscription {
         pattern: TopicPattern::parse("fridge/{id}/+").unwrap(),
         qos: Qos::ExactlyOnce,
-        retained: Retained::Taken,
+        retained: RetainedPolicy::Taken,
         format,
         value_type: value_type.map(Into::into),
         targets: Vec::new(),
@@ -47,13 +47,13 @@ fn decoded(subscription: &Subscription, payload: &[u8]) -> Result<DecodedRecord<
     Ok(DecodedRecord { targets: &[], id, value, headers, repeat_key, reply_to })
 }
 
-fn value(format: Format, value_type: Option<&str>, payload: &[u8]) -> Result<TypedValue, String> {
+fn value(format: PayloadFormat, value_type: Option<&str>, payload: &[u8]) -> Result<TypedValue, String> {
     decoded(&subscription(format, value_type), payload).map(|decoded| decoded.value)
 }
 
 #[test]
 fn a_record_says_all_that_its_publish_said() {
-    let record = decoded(&subscription(Format::Raw, Some("a/b")), b"x").unwrap();
+    let record = decoded(&subscription(PayloadFormat::Raw, Some("a/b")), b"x").unwrap();
     assert_eq!(record.id.as_deref(), Some("7"));
     assert_eq!(record.value, TypedValue::new("a/b", b"x".as_slice()));
     let headers: Vec<_> = record.headers.as_deref().unwrap().iter().collect();
@@ -73,62 +73,69 @@ fn a_record_says_all_that_its_publish_said() {
 
 #[test]
 fn the_method_is_the_first_header() {
-    let subscription = Subscription { method: Some("reading".into()), ..subscription(Format::Raw, None) };
+    let subscription =
+        Subscription { method: Some("reading".into()), ..subscription(PayloadFormat::Raw, None) };
     let headers = decoded(&subscription, b"x").unwrap().headers.unwrap();
     assert_eq!(headers.iter().next(), Some(("method", b"reading".as_slice())));
 }
 
 #[test]
 fn payloads_become_statefun_values() {
-    let double = |bytes: &[u8]| value(Format::Number, None, bytes).unwrap();
+    let double = |bytes: &[u8]| value(PayloadFormat::Number, None, bytes).unwrap();
     assert_eq!(double(b"21.5"), TypedValue::from(21.5_f64));
     assert_eq!(double(b" -1e3\n"), TypedValue::from(-1000.0_f64));
     assert_eq!(double(b"0"), TypedValue::new("io.statefun.types/double", Vec::new()));
     assert_eq!(
-        value(Format::Number, Some("io.statefun.types/int"), b"-7").unwrap(),
+        value(PayloadFormat::Number, Some("io.statefun.types/int"), b"-7").unwrap(),
         TypedValue::from(-7_i32)
     );
     assert_eq!(
-        value(Format::Number, Some("io.statefun.types/long"), b"9007199254740993").unwrap(),
+        value(PayloadFormat::Number, Some("io.statefun.types/long"), b"9007199254740993").unwrap(),
         TypedValue::from(9_007_199_254_740_993_i64)
     );
     assert_eq!(
-        value(Format::Number, Some("io.statefun.types/float"), b"0.1").unwrap(),
+        value(PayloadFormat::Number, Some("io.statefun.types/float"), b"0.1").unwrap(),
         TypedValue::from(0.1_f32)
     );
     assert_eq!(
-        value(Format::Text, None, b"hi").unwrap(),
+        value(PayloadFormat::Text, None, b"hi").unwrap(),
         TypedValue::new("io.statefun.types/string", vec![0x0a, 2, b'h', b'i'])
     );
-    assert_eq!(value(Format::Text, Some("a/b"), b"hi").unwrap(), TypedValue::new("a/b", b"hi".as_slice()));
-    assert_eq!(value(Format::Json, Some("a/b"), b"{}").unwrap(), TypedValue::new("a/b", b"{}".as_slice()));
+    assert_eq!(
+        value(PayloadFormat::Text, Some("a/b"), b"hi").unwrap(),
+        TypedValue::new("a/b", b"hi".as_slice())
+    );
+    assert_eq!(
+        value(PayloadFormat::Json, Some("a/b"), b"{}").unwrap(),
+        TypedValue::new("a/b", b"{}".as_slice())
+    );
 }
 
 #[test]
 fn a_payload_that_is_not_its_format_is_reported() {
     let long = "io.statefun.types/long";
     for (format, value_type, payload, error) in [
-        (Format::Number, None, "warm", "`warm` is not a decimal number"),
-        (Format::Number, None, "", "`` is not a decimal number"),
-        (Format::Number, None, "inf", "`inf` is not a decimal number"),
-        (Format::Number, None, "NaN", "`NaN` is not a decimal number"),
-        (Format::Number, None, "1e999", "`1e999` does not fit io.statefun.types/double"),
-        (Format::Number, Some(long), "1.5", "`1.5` does not fit io.statefun.types/long"),
-        (Format::Number, Some(long), "--1", "`--1` is not a decimal number"),
+        (PayloadFormat::Number, None, "warm", "`warm` is not a decimal number"),
+        (PayloadFormat::Number, None, "", "`` is not a decimal number"),
+        (PayloadFormat::Number, None, "inf", "`inf` is not a decimal number"),
+        (PayloadFormat::Number, None, "NaN", "`NaN` is not a decimal number"),
+        (PayloadFormat::Number, None, "1e999", "`1e999` does not fit io.statefun.types/double"),
+        (PayloadFormat::Number, Some(long), "1.5", "`1.5` does not fit io.statefun.types/long"),
+        (PayloadFormat::Number, Some(long), "--1", "`--1` is not a decimal number"),
         (
-            Format::Number,
+            PayloadFormat::Number,
             Some("io.statefun.types/int"),
             "2147483648",
             "`2147483648` does not fit io.statefun.types/int",
         ),
         (
-            Format::Number,
+            PayloadFormat::Number,
             Some("io.statefun.types/float"),
             "1e39",
             "`1e39` does not fit io.statefun.types/float",
         ),
         (
-            Format::Json,
+            PayloadFormat::Json,
             Some("a/b"),
             "{",
             "the payload is not JSON: EOF while parsing an object at line 1 column 1",
@@ -136,9 +143,9 @@ fn a_payload_that_is_not_its_format_is_reported() {
     ] {
         assert_eq!(value(format, value_type, payload.as_bytes()).unwrap_err(), error);
     }
-    assert_eq!(value(Format::Text, None, b"\xff").unwrap_err(), "the payload is not UTF-8");
+    assert_eq!(value(PayloadFormat::Text, None, b"\xff").unwrap_err(), "the payload is not UTF-8");
     assert_eq!(
-        value(Format::Raw, Some("a/b"), &vec![0; MQTT_PAYLOAD_BYTES_MAX + 1]).unwrap_err(),
+        value(PayloadFormat::Raw, Some("a/b"), &vec![0; MQTT_PAYLOAD_BYTES_MAX + 1]).unwrap_err(),
         "the payload has 262145 bytes; the limit is 262144"
     );
 }
@@ -146,13 +153,15 @@ fn a_payload_that_is_not_its_format_is_reported() {
 #[test]
 fn json_that_a_correction_makes_too_long_is_refused() {
     let json = [b"\"".as_slice(), &vec![0xb0; MQTT_PAYLOAD_BYTES_MAX - 2], b"\""].concat();
-    assert!(value(Format::Json, Some("a/b"), &json).unwrap_err().starts_with("the corrected JSON has"));
+    assert!(
+        value(PayloadFormat::Json, Some("a/b"), &json).unwrap_err().starts_with("the corrected JSON has")
+    );
 }
 
 #[test]
 fn an_id_comes_from_where_the_topic_says() {
     let id = |source, payload: &str| {
-        let subscription = Subscription { id: source, ..subscription(Format::Raw, Some("a/b")) };
+        let subscription = Subscription { id: source, ..subscription(PayloadFormat::Raw, Some("a/b")) };
         decoded(&subscription, payload.as_bytes()).map(|decoded| decoded.id)
     };
     let pointer = |pointer: &str| IdSource::JsonPointer(pointer.into());
@@ -177,7 +186,7 @@ fn an_id_comes_from_where_the_topic_says() {
     );
     let elsewhere = ReceivedPublish { topic: "oven/7/t".into(), ..publish(b"") };
     assert_eq!(
-        record_of(&subscription(Format::Raw, Some("a/b")), &elsewhere).unwrap_err().to_string(),
+        record_of(&subscription(PayloadFormat::Raw, Some("a/b")), &elsewhere).unwrap_err().to_string(),
         "the topic `oven/7/t` does not match `fridge/{id}/+`"
     );
 }
@@ -187,7 +196,7 @@ fn a_message_id_is_unique_within_its_scope() {
     let message_id = |scope, source| {
         let subscription = Subscription {
             message_id: Some(MessageIdSource { source, scope, remembered: 1 }),
-            ..subscription(Format::Raw, Some("a/b"))
+            ..subscription(PayloadFormat::Raw, Some("a/b"))
         };
         decoded(&subscription, b"{}")
             .map(|decoded| decoded.repeat_key.map(|key| (key.scope, key.id)).unwrap())
@@ -202,7 +211,7 @@ fn a_message_id_is_unique_within_its_scope() {
     );
 }
 
-fn egress(topic: Option<&str>, format: Format) -> EgressConfig {
+fn egress(topic: Option<&str>, format: PayloadFormat) -> EgressConfig {
     EgressConfig {
         keyed_topics: Vec::new(),
         topic: topic.map(|text| TopicTemplate::parse(text).unwrap()),
@@ -223,17 +232,17 @@ fn sent(config: &EgressConfig, value: impl Into<TypedValue>) -> Result<OutboxRec
 
 #[test]
 fn built_ins_go_out_as_plain_text() {
-    let cases: [(Format, TypedValue, &str); 10] = [
-        (Format::Text, "hi".into(), "hi"),
-        (Format::Text, false.into(), "false"),
-        (Format::Text, 21.5_f64.into(), "21.5"),
-        (Format::Number, 21.5_f64.into(), "21.5"),
-        (Format::Number, i64::MIN.into(), "-9223372036854775808"),
-        (Format::Number, 0_i32.into(), "0"),
-        (Format::Number, 0.1_f32.into(), "0.1"),
-        (Format::Json, "a\"b".into(), r#""a\"b""#),
-        (Format::Json, true.into(), "true"),
-        (Format::Json, 1e300_f64.into(), "1e300"),
+    let cases: [(PayloadFormat, TypedValue, &str); 10] = [
+        (PayloadFormat::Text, "hi".into(), "hi"),
+        (PayloadFormat::Text, false.into(), "false"),
+        (PayloadFormat::Text, 21.5_f64.into(), "21.5"),
+        (PayloadFormat::Number, 21.5_f64.into(), "21.5"),
+        (PayloadFormat::Number, i64::MIN.into(), "-9223372036854775808"),
+        (PayloadFormat::Number, 0_i32.into(), "0"),
+        (PayloadFormat::Number, 0.1_f32.into(), "0.1"),
+        (PayloadFormat::Json, "a\"b".into(), r#""a\"b""#),
+        (PayloadFormat::Json, true.into(), "true"),
+        (PayloadFormat::Json, 1e300_f64.into(), "1e300"),
     ];
     for (format, value, text) in cases {
         let record = sent(&egress(Some("out/{caller.id}"), format), value).unwrap();
@@ -241,27 +250,35 @@ fn built_ins_go_out_as_plain_text() {
         assert_eq!((record.topic.as_str(), record.message_id.as_str()), ("out/7", "m-1"));
     }
     let absent = TypedValue { typename: "io.statefun.types/int".into(), ..TypedValue::default() };
-    assert_eq!(&*sent(&egress(Some("a"), Format::Number), absent).unwrap().payload, b"");
+    assert_eq!(&*sent(&egress(Some("a"), PayloadFormat::Number), absent).unwrap().payload, b"");
 }
 
 #[test]
 fn own_types_go_out_as_they_are_if_the_format_allows() {
     let own = |bytes: &[u8]| TypedValue::new("a/b", bytes);
-    assert_eq!(&*sent(&egress(Some("a"), Format::Raw), own(b"\xff")).unwrap().payload, b"\xff");
-    assert_eq!(&*sent(&egress(Some("a"), Format::Text), own(b"x")).unwrap().payload, b"x");
-    assert_eq!(&*sent(&egress(Some("a"), Format::Json), own(b"[1]")).unwrap().payload, b"[1]");
+    assert_eq!(&*sent(&egress(Some("a"), PayloadFormat::Raw), own(b"\xff")).unwrap().payload, b"\xff");
+    assert_eq!(&*sent(&egress(Some("a"), PayloadFormat::Text), own(b"x")).unwrap().payload, b"x");
+    assert_eq!(&*sent(&egress(Some("a"), PayloadFormat::Json), own(b"[1]")).unwrap().payload, b"[1]");
     for (format, value, error) in [
-        (Format::Text, own(b"\xff"), "the value of type a/b is not UTF-8 text"),
+        (PayloadFormat::Text, own(b"\xff"), "the value of type a/b is not UTF-8 text"),
         (
-            Format::Json,
+            PayloadFormat::Json,
             own(b"[1"),
             "the value of type a/b is not JSON: EOF while parsing a list at line 1 column 2",
         ),
-        (Format::Number, own(b"1"), "a value of type a/b is not a finite number"),
-        (Format::Number, "1".into(), "a value of type io.statefun.types/string is not a finite number"),
-        (Format::Json, f64::NAN.into(), "a value of type io.statefun.types/double is not a finite number"),
+        (PayloadFormat::Number, own(b"1"), "a value of type a/b is not a finite number"),
         (
-            Format::Text,
+            PayloadFormat::Number,
+            "1".into(),
+            "a value of type io.statefun.types/string is not a finite number",
+        ),
+        (
+            PayloadFormat::Json,
+            f64::NAN.into(),
+            "a value of type io.statefun.types/double is not a finite number",
+        ),
+        (
+            PayloadFormat::Text,
             TypedValue::new("io.statefun.types/int", b"1".as_slice()),
             "the bytes are not a valid io.statefun.types/int",
         ),
@@ -269,14 +286,14 @@ fn own_types_go_out_as_they_are_if_the_format_allows() {
         assert_eq!(sent(&egress(Some("a"), format), value).unwrap_err(), error);
     }
     assert_eq!(
-        sent(&egress(Some("a"), Format::Raw), own(&vec![0; MQTT_PAYLOAD_BYTES_MAX + 1])).unwrap_err(),
+        sent(&egress(Some("a"), PayloadFormat::Raw), own(&vec![0; MQTT_PAYLOAD_BYTES_MAX + 1])).unwrap_err(),
         "the payload has 262145 bytes; the limit for MQTT is 262144 on every board"
     );
 }
 
 #[test]
 fn the_key_of_a_record_for_a_keyed_topic_is_its_last_level() {
-    let config = EgressConfig { keyed_topics: vec!["bills".to_owned()], ..egress(None, Format::Raw) };
+    let config = EgressConfig { keyed_topics: vec!["bills".to_owned()], ..egress(None, PayloadFormat::Raw) };
     let topic_of = |topic, key| {
         let record = fogfun_core::value::topic_records::KafkaRecord { key, value: b"v", topic }.encode();
         sent(&config, TypedValue::new(KAFKA_PRODUCER_RECORD, record)).map(|record| record.topic)
@@ -298,7 +315,7 @@ fn records_choose_their_own_topic() {
         put_bytes(3, topic.as_bytes(), &mut record);
         TypedValue::new(KAFKA_PRODUCER_RECORD, record)
     };
-    let any = egress(None, Format::Number);
+    let any = egress(None, PayloadFormat::Number);
     let record = sent(&any, kafka("k/1")).unwrap();
     assert_eq!((record.topic.as_str(), &*record.payload, record.qos), ("k/1", &b"v"[..], Qos::AtLeastOnce));
     assert_eq!(sent(&any, kafka("")).unwrap_err(), "neither the egress nor the record names a topic");
@@ -306,7 +323,7 @@ fn records_choose_their_own_topic() {
         sent(&any, kafka("a/#")).unwrap_err(),
         "a topic to publish to must not contain a wildcard (`+`, `#`)"
     );
-    assert_eq!(sent(&egress(Some("t"), Format::Raw), kafka("")).unwrap().topic, "t");
+    assert_eq!(sent(&egress(Some("t"), PayloadFormat::Raw), kafka("")).unwrap().topic, "t");
     // Fields that a fork added are skipped.
     let mut forked = kafka("k").bytes().to_vec();
     forked.extend_from_slice(b"\x22\x01h");
@@ -332,7 +349,9 @@ fn records_choose_their_own_topic() {
 
 #[test]
 fn nothing_for_a_topic_of_its_own_is_null_only_in_json() {
-    for (format, payload) in [(Format::Raw, ""), (Format::Text, ""), (Format::Json, "null")] {
+    for (format, payload) in
+        [(PayloadFormat::Raw, ""), (PayloadFormat::Text, ""), (PayloadFormat::Json, "null")]
+    {
         let record =
             sent(&egress(None, format), TypedValue::new("fogfun.types/nothing-at", b"a/b".as_slice()));
         let record = record.unwrap();
@@ -359,14 +378,14 @@ fn a_number_in_a_record_for_kafka_names_the_way_to_send_it() {
     let ints = [0, 42, -7].map(|value: i32| value.to_be_bytes().to_vec());
     let encoded = typed.iter().map(|value| value.bytes().to_vec()).chain(doubles).chain(ints);
     for value in encoded {
-        for format in [Format::Text, Format::Number, Format::Json] {
+        for format in [PayloadFormat::Text, PayloadFormat::Number, PayloadFormat::Json] {
             let error = sent(&egress(Some("t"), format), kafka(&value)).unwrap_err();
             assert!(error.contains("`egress_message_builder`"), "{value:?}: {error}");
         }
-        assert_eq!(&*sent(&egress(None, Format::Raw), kafka(&value)).unwrap().payload, value);
+        assert_eq!(&*sent(&egress(None, PayloadFormat::Raw), kafka(&value)).unwrap().payload, value);
     }
     for text in ["", "21.5", "a\nb\t", "12345678", "\n{\"a\": 1}", "größer", "{}"] {
-        let record = sent(&egress(Some("t"), Format::Text), kafka(text.as_bytes())).unwrap();
+        let record = sent(&egress(Some("t"), PayloadFormat::Text), kafka(text.as_bytes())).unwrap();
         assert_eq!(&*record.payload, text.as_bytes());
     }
 }
@@ -382,7 +401,7 @@ fn foreign_encoding(tag: u8, value: Vec<u8>) -> impl Strategy<Value = Vec<u8>> {
 
 fn leaves<T: Value + std::fmt::Debug + std::str::FromStr>(bytes: &[u8]) {
     let Ok(read) = T::decode(bytes) else { return };
-    let record = sent(&egress(Some("a"), Format::Text), TypedValue::new(T::TYPENAME, bytes));
+    let record = sent(&egress(Some("a"), PayloadFormat::Text), TypedValue::new(T::TYPENAME, bytes));
     let payload = record.unwrap_or_else(|error| panic!("{read:?} as {bytes:?}: {error}")).payload;
     let Ok(left) = std::str::from_utf8(&payload).unwrap().parse::<T>() else { panic!("{payload:?}") };
     assert_eq!(format!("{left:?}"), format!("{read:?}"), "{bytes:?}");
@@ -416,7 +435,7 @@ proptest! {
 #[test]
 fn what_a_broker_would_close_the_connection_for_is_refused() {
     let refused = ["\n", "\u{1}", "\u{7f}", "\u{85}", "\u{fdd0}", "\u{ffff}", "\u{1fffe}"];
-    let any = egress(None, Format::Raw);
+    let any = egress(None, PayloadFormat::Raw);
     let caller = |id: &str| Address::new(TypeName::from_static("a/b"), id).unwrap();
     for character in refused {
         let code = format!("U+{:04X}", u32::from(character.chars().next().unwrap()));
@@ -430,7 +449,7 @@ fn what_a_broker_would_close_the_connection_for_is_refused() {
         ] {
             assert!(sent(&any, value).unwrap_err().contains(&code));
         }
-        let templated = egress(Some("out/{caller.id}"), Format::Raw);
+        let templated = egress(Some("out/{caller.id}"), PayloadFormat::Raw);
         let outbox = outbox_of(&templated, Some(&caller(&name)), &1_i32.into(), MessageId::NONE);
         assert!(outbox.unwrap_err().to_string().contains(&code));
     }
@@ -447,7 +466,7 @@ fn what_a_broker_would_close_the_connection_for_is_refused() {
 #[test]
 fn a_property_that_no_packet_can_carry_is_refused() {
     let sent = |name: &str, value: &str| {
-        sent(&egress(None, Format::Raw), MqttRecord::new("a", "b").property(name, value)).map(|_| ())
+        sent(&egress(None, PayloadFormat::Raw), MqttRecord::new("a", "b").property(name, value)).map(|_| ())
     };
     let longest = "x".repeat(65_535);
     let long = "x".repeat(65_536);
@@ -465,18 +484,18 @@ fn a_record_that_is_asked_for_says_where_it_came_from() {
         assert_eq!(value.typename, RECORD_TYPENAME);
         serde_json::from_slice::<serde_json::Value>(value.bytes()).unwrap()
     };
-    let record = described(Format::Json, br#"{"b": [1, "c"]}"#);
+    let record = described(PayloadFormat::Json, br#"{"b": [1, "c"]}"#);
     let expected = serde_json::json!({
         "topic": "fridge/7/t", "captures": {"id": "7"}, "retained": true, "qos": 1,
         "properties": [["n", "5"], ["p", "q"], ["p", "r"]], "responseTopic": "answer", "correlationData": "/w==",
         "format": "json", "payload": {"b": [1, "c"]},
     });
     assert_eq!(record, expected);
-    assert_eq!(described(Format::Number, b" 5 ")["payload"], serde_json::json!(5.0));
-    assert_eq!(described(Format::Text, "a\"ä".as_bytes())["payload"], "a\"ä");
-    assert_eq!(described(Format::Raw, b"\xff")["payload"], "/w==");
+    assert_eq!(described(PayloadFormat::Number, b" 5 ")["payload"], serde_json::json!(5.0));
+    assert_eq!(described(PayloadFormat::Text, "a\"ä".as_bytes())["payload"], "a\"ä");
+    assert_eq!(described(PayloadFormat::Raw, b"\xff")["payload"], "/w==");
     let full = vec![b'x'; MQTT_PAYLOAD_BYTES_MAX];
-    assert!(value(Format::Text, Some(RECORD_TYPENAME), &full).unwrap_err().contains("with its topic"));
+    assert!(value(PayloadFormat::Text, Some(RECORD_TYPENAME), &full).unwrap_err().contains("with its topic"));
 }
 
 #[test]
@@ -487,26 +506,26 @@ fn an_id_may_have_several_captures() {
         false => IdPart::Text(text.into()),
     };
     let id = IdSource::Template(parts.map(part).collect());
-    let subscription = Subscription { id, ..subscription(Format::Text, None) };
+    let subscription = Subscription { id, ..subscription(PayloadFormat::Text, None) };
     assert_eq!(decoded(&subscription, b"").unwrap().id.as_deref(), Some("fridge 7/7"));
 }
 
 #[test]
 fn json_with_a_number_that_a_sensor_does_not_have_is_read() {
-    let value = value(Format::Json, Some(JSON_TYPENAME), b"{\"t\": nan, \"h\": 4}").unwrap();
+    let value = value(PayloadFormat::Json, Some(JSON_TYPENAME), b"{\"t\": nan, \"h\": 4}").unwrap();
     assert_eq!(value.bytes(), b"{\"t\": null, \"h\": 4}");
-    assert!(self::value(Format::Json, Some(JSON_TYPENAME), b"{\"t\": nan").is_err());
+    assert!(self::value(PayloadFormat::Json, Some(JSON_TYPENAME), b"{\"t\": nan").is_err());
 }
 
 #[test]
 fn json_under_a_custom_type_name_is_never_changed() {
-    assert!(value(Format::Json, Some("a/b"), b"{\"t\": nan, \"h\": 4}").is_err());
+    assert!(value(PayloadFormat::Json, Some("a/b"), b"{\"t\": nan, \"h\": 4}").is_err());
 }
 
 #[test]
 fn a_number_as_json_keeps_every_digit_of_an_integer() {
     let json = fogfun_core::connector::format::JSON_TYPENAME;
-    let decode = |text: &'static str| Format::Number.decode(&text.into(), Some(json.into()));
+    let decode = |text: &'static str| PayloadFormat::Number.decode(&text.into(), Some(json.into()));
     for (text, expected) in [
         ("18446744073709551617", "18446744073709551617"),
         (" +007 ", "7"),

@@ -7,7 +7,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::config::{DiscoveryEntity, Format};
+use crate::config::{DiscoveryEntity, PayloadFormat};
 
 /// Whether the announcement sets `true` and `false` as the payloads. A light or a fan keeps `ON` and `OFF`,
 /// because its commands may need those payloads.
@@ -23,7 +23,10 @@ fn has_state_template(entity: &DiscoveryEntity) -> bool {
 
 /// Returns the discovery key and the Jinja template that extract the entity's state from a payload. Returns
 /// `None` if FogFun adds no template.
-pub(super) fn state_template(entity: &DiscoveryEntity, format: Format) -> Option<(&'static str, String)> {
+pub(super) fn state_template(
+    entity: &DiscoveryEntity,
+    format: PayloadFormat,
+) -> Option<(&'static str, String)> {
     if !has_state_template(entity) {
         return Some(("value_template", template(entity, format)?));
     }
@@ -33,13 +36,13 @@ pub(super) fn state_template(entity: &DiscoveryEntity, format: Format) -> Option
     Some(("state_value_template", template(entity, format)?))
 }
 
-fn template(entity: &DiscoveryEntity, format: Format) -> Option<String> {
+fn template(entity: &DiscoveryEntity, format: PayloadFormat) -> Option<String> {
     let component = entity.component.as_str();
     let can_be_unknown = CAN_BE_UNKNOWN.contains(&component) || has_state_template(entity);
     let takes_text = can_be_unknown || OTHERS_WITH_TEXT.contains(&component);
     let state = match &entity.value_template {
         Some(template) => Some(template.as_str()),
-        None if format == Format::Json && takes_text && !expects_quotes(entity) => Some(TEXT_OF_JSON),
+        None if format == PayloadFormat::Json && takes_text && !expects_quotes(entity) => Some(TEXT_OF_JSON),
         None => None,
     };
     if !can_be_unknown {

@@ -18,33 +18,33 @@ use super::filter_tree::{is_filter, matches, matches_by};
 
 #[derive(Debug, Default, PartialEq)]
 pub struct AccessList {
-    anonymous: Vec<Rule>,
-    users: BTreeMap<String, Vec<Rule>>,
-    patterns: Vec<Rule>,
+    anonymous: Vec<AccessRule>,
+    users: BTreeMap<String, Vec<AccessRule>>,
+    patterns: Vec<AccessRule>,
 }
 
 #[derive(Debug, PartialEq)]
-struct Rule {
-    right: Right,
+struct AccessRule {
+    right: AccessRight,
     filter: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Right {
-    Only(Action),
+enum AccessRight {
+    Only(TopicAction),
     Both,
     Deny,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum TopicAction {
     Read,
     Write,
 }
 
 /// What the access list knows of a client.
 #[derive(Clone, Copy)]
-pub(super) struct Identity<'a> {
+pub(super) struct ClientIdentity<'a> {
     pub(super) client_id: &'a str,
     /// The user whose password was checked.
     pub(super) user: Option<&'a str>,
@@ -77,10 +77,10 @@ impl AccessList {
             match (first_word(text), user) {
                 (("user" | "topic" | "pattern", ""), _) => return Err(AccessError::Incomplete { line }),
                 (("user", name), _) => user = Some(name),
-                (("pattern", rest), _) => list.patterns.push(Rule::read(rest, line)?),
-                (("topic", rest), None) => list.anonymous.push(Rule::read(rest, line)?),
+                (("pattern", rest), _) => list.patterns.push(AccessRule::read(rest, line)?),
+                (("topic", rest), None) => list.anonymous.push(AccessRule::read(rest, line)?),
                 (("topic", rest), Some(name)) => {
-                    list.users.entry(name.to_owned()).or_default().push(Rule::read(rest, line)?);
+                    list.users.entry(name.to_owned()).or_default().push(AccessRule::read(rest, line)?);
                 }
                 _ => return Err(AccessError::Keyword { line }),
             }
@@ -99,7 +99,7 @@ impl AccessList {
         !self.users.is_empty() || self.patterns.iter().any(|rule| rule.filter.contains(USER))
     }
 
-    pub(super) fn allows(&self, client: Identity<'_>, action: Action, topic: &str) -> bool {
+    pub(super) fn allows(&self, client: ClientIdentity<'_>, action: TopicAction, topic: &str) -> bool {
         let own = match client.user {
             None => self.anonymous.as_slice(),
             Some(user) => self.users.get(user).map(Vec::as_slice).unwrap_or_default(),
@@ -115,26 +115,26 @@ impl AccessList {
 }
 
 /// Returns whether the rules allow the action on a topic, or `None` if none of them applies. `deny` wins.
-fn decide(rules: &[Rule], action: Action, matches: &dyn Fn(&str) -> bool) -> Option<bool> {
+fn decide(rules: &[AccessRule], action: TopicAction, matches: &dyn Fn(&str) -> bool) -> Option<bool> {
     let mut decision = None;
     for rule in rules.iter().filter(|rule| matches(&rule.filter)) {
         match rule.right {
-            Right::Deny => return Some(false),
-            Right::Only(other) if other != action => {}
-            Right::Only(_) | Right::Both => decision = Some(true),
+            AccessRight::Deny => return Some(false),
+            AccessRight::Only(other) if other != action => {}
+            AccessRight::Only(_) | AccessRight::Both => decision = Some(true),
         }
     }
     decision
 }
 
-impl Rule {
+impl AccessRule {
     fn read(text: &str, line: usize) -> Result<Self, AccessError> {
         let (right, filter) = match first_word(text) {
-            (filter, "") => (Right::Both, filter),
-            ("read", filter) => (Right::Only(Action::Read), filter),
-            ("write", filter) => (Right::Only(Action::Write), filter),
-            ("readwrite", filter) => (Right::Both, filter),
-            ("deny", filter) => (Right::Deny, filter),
+            (filter, "") => (AccessRight::Both, filter),
+            ("read", filter) => (AccessRight::Only(TopicAction::Read), filter),
+            ("write", filter) => (AccessRight::Only(TopicAction::Write), filter),
+            ("readwrite", filter) => (AccessRight::Both, filter),
+            ("deny", filter) => (AccessRight::Deny, filter),
             _ => return Err(AccessError::Right { line }),
         };
         if !is_filter(filter) {
@@ -144,7 +144,7 @@ impl Rule {
     }
 }
 
-impl Identity<'_> {
+impl ClientIdentity<'_> {
     /// Whether one level of a pattern equals `level` once `%u` and `%c` are replaced by the user and the
     /// client id.
     fn expands_to(self, mut pattern: &str, level: &str) -> bool {
@@ -190,13 +190,13 @@ pattern write log/%c-of-%u
 pattern deny cmnd/%u/reset
 ";
 
-    fn allows(user: Option<&str>, client_id: &str, action: Action, topic: &str) -> bool {
-        AccessList::read(LIST.as_bytes()).unwrap().allows(Identity { client_id, user }, action, topic)
+    fn allows(user: Option<&str>, client_id: &str, action: TopicAction, topic: &str) -> bool {
+        AccessList::read(LIST.as_bytes()).unwrap().allows(ClientIdentity { client_id, user }, action, topic)
     }
 
     #[test]
     fn a_client_has_the_rights_of_its_user_and_of_the_patterns() {
-        use Action::{Read, Write};
+        use TopicAction::{Read, Write};
         for (user, action, topic, expected) in [
             (None, Read, "public/weather", true),
             (None, Write, "public/weather", false),
@@ -221,11 +221,11 @@ pattern deny cmnd/%u/reset
 
     #[test]
     fn a_name_with_a_wildcard_or_a_slash_matches_no_level() {
-        assert!(!allows(Some("#"), "one", Action::Read, "cmnd/lamp/power"));
-        assert!(!allows(Some("+"), "one", Action::Read, "cmnd/lamp/power"));
-        assert!(!allows(Some("lamp/power"), "one", Action::Read, "cmnd/lamp/power"));
-        assert!(!allows(Some("lamp"), "#", Action::Write, "log/one-of-lamp"));
-        assert!(allows(Some("lamp"), "home/lamp", Action::Read, "cmnd/lamp/power"), "it has no `%c`");
+        assert!(!allows(Some("#"), "one", TopicAction::Read, "cmnd/lamp/power"));
+        assert!(!allows(Some("+"), "one", TopicAction::Read, "cmnd/lamp/power"));
+        assert!(!allows(Some("lamp/power"), "one", TopicAction::Read, "cmnd/lamp/power"));
+        assert!(!allows(Some("lamp"), "#", TopicAction::Write, "log/one-of-lamp"));
+        assert!(allows(Some("lamp"), "home/lamp", TopicAction::Read, "cmnd/lamp/power"), "it has no `%c`");
     }
 
     #[test]
@@ -250,8 +250,8 @@ pattern deny cmnd/%u/reset
     #[test]
     fn the_list_of_the_swarm_stack_is_read() {
         let list = AccessList::read(include_bytes!("../../../cross/stack/access.acl")).unwrap();
-        let home = Identity { client_id: "phone", user: Some("home") };
-        assert!(list.allows(home, Action::Read, "$fogfun/board/status"));
-        assert!(!list.allows(home, Action::Write, "greetings/ada"));
+        let home = ClientIdentity { client_id: "phone", user: Some("home") };
+        assert!(list.allows(home, TopicAction::Read, "$fogfun/board/status"));
+        assert!(!list.allows(home, TopicAction::Write, "greetings/ada"));
     }
 }

@@ -6,23 +6,23 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ListenerStatus, ListenerTrouble, LostResult};
-use fogfun_core::connector::PostApi;
-use fogfun_core::connector::io::{ConnectionNumber, DriverParcel};
+use fogfun_core::connector::RecordExchangeApi;
+use fogfun_core::connector::io::{ConnectionNumber, DriverMessage};
 use fogfun_core::state::epoch::Epoch;
-use fogfun_core::watch::Outcomes;
+use fogfun_core::watch::RecentOutcomes;
 use smol_str::SmolStr;
 
-use super::access::{AccessList, Action, Identity};
+use super::access::{AccessList, ClientIdentity, TopicAction};
 use super::client_faults::ClientFaults;
 use super::config::ListenerConfig;
-use super::io::Output;
+use super::io::SocketCommand;
 use super::records::pool::RecordPool;
 use super::records::publish_order::HeldRecords;
 use super::records::retained_in_memory::RetainedInMemory;
 
 pub(super) struct ListenerContext<'a> {
     pub(super) now: Instant,
-    pub(super) worker: &'a mut dyn PostApi,
+    pub(super) worker: &'a mut dyn RecordExchangeApi,
     pub(super) state: &'a mut ListenerState,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct ListenerState {
     pub(super) status: ListenerStatus,
     /// Counts the records that clients have published, and the records and clients that the listener has
     /// refused.
-    pub(super) outcomes: Outcomes,
+    pub(super) outcomes: RecentOutcomes,
     /// The recent errors of each client whose session module.yaml declares, by client id.
     pub(super) client_faults: BTreeMap<SmolStr, ClientFaults>,
     /// For each topic, the latest result that reached no site and no subscriber. The newest comes first.
@@ -71,7 +71,7 @@ impl ListenerState {
         topic.clone_into(&mut self.status.unrouted_topic);
     }
 
-    pub(super) fn allows(&self, session: Identity<'_>, action: Action, topic: &str) -> bool {
+    pub(super) fn allows(&self, session: ClientIdentity<'_>, action: TopicAction, topic: &str) -> bool {
         self.access.as_ref().is_none_or(|access| access.allows(session, action, topic))
     }
 }
@@ -195,7 +195,7 @@ impl ListenerContext<'_> {
     pub(super) fn finish(self) {
         self.state.wire.seal();
         if !self.state.wire.outputs.is_empty() {
-            self.worker.send_now(DriverParcel::new(std::mem::take(&mut self.state.wire.outputs)));
+            self.worker.send_now(DriverMessage::new(std::mem::take(&mut self.state.wire.outputs)));
         }
     }
 }
@@ -213,7 +213,7 @@ pub(super) fn quoted_excerpt(text: &str) -> String {
 /// The outputs for the sockets from one call. Consecutive packets for one connection become one `Transmit`.
 #[derive(Default)]
 pub(super) struct SocketOutputs {
-    outputs: Vec<Output>,
+    outputs: Vec<SocketCommand>,
     connection: ConnectionNumber,
     bytes: Vec<u8>,
 }
@@ -228,7 +228,7 @@ impl SocketOutputs {
         &mut self.bytes
     }
 
-    pub(super) fn push(&mut self, output: Output) {
+    pub(super) fn push(&mut self, output: SocketCommand) {
         self.seal();
         self.outputs.push(output);
     }
@@ -236,7 +236,7 @@ impl SocketOutputs {
     fn seal(&mut self) {
         if !self.bytes.is_empty() {
             let bytes = bytes::Bytes::copy_from_slice(&self.bytes);
-            self.outputs.push(Output::Transmit { connection: self.connection, bytes });
+            self.outputs.push(SocketCommand::Transmit { connection: self.connection, bytes });
             self.bytes.clear();
         }
     }

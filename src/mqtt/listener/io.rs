@@ -12,7 +12,7 @@ use fogfun_core::connector::io::ConnectionNumber;
 use super::access::AccessList;
 
 #[derive(Debug, Clone)]
-pub enum Input {
+pub enum ListenerInput {
     /// The operator has run `doctor --accept`, so `status` stops reporting the records lost in a restore.
     LossAccepted,
     /// The boards of the cluster that may run a version too old to read the listener's stored data. A
@@ -45,7 +45,7 @@ pub enum Input {
     Opened {
         connection: ConnectionNumber,
         peer: SocketAddr,
-        reached: FirstContact,
+        reached: FirstContactTime,
     },
     /// The client of a new connection speaks TLS. This input comes before the first bytes.
     Encrypted {
@@ -70,7 +70,7 @@ pub enum Input {
     Moved {
         connection: ConnectionNumber,
     },
-    /// Answers [`Output::Admit`] with the result of the login check, once this board is confirmed as the
+    /// Answers [`SocketCommand::Admit`] with the result of the login check, once this board is confirmed as the
     /// leader.
     Admitted {
         connection: ConnectionNumber,
@@ -80,7 +80,7 @@ pub enum Input {
     Congested {
         connection: ConnectionNumber,
     },
-    /// The socket has accepted all transmitted bytes. Answers [`Output::Drain`], or follows `Congested`.
+    /// The socket has accepted all transmitted bytes. Answers [`SocketCommand::Drain`], or follows `Congested`.
     Drained {
         connection: ConnectionNumber,
     },
@@ -97,14 +97,14 @@ pub enum Input {
 
 /// When a connection first reached any board, on the node's runtime clock. It may have waited there for long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FirstContact {
+pub enum FirstContactTime {
     At(Instant),
     /// The connection arrived before this time, at which a follower passed it on. Followers of older versions
     /// do not report a connection's age.
     Before(Instant),
 }
 
-impl FirstContact {
+impl FirstContactTime {
     pub fn latest(self) -> Instant {
         match self {
             Self::At(time) | Self::Before(time) => time,
@@ -115,7 +115,7 @@ impl FirstContact {
 /// The listener's commands for its sockets. One for a closed connection has no effect, except that an `Admit`
 /// without a login is still answered.
 #[derive(Debug, Clone)]
-pub enum Output {
+pub enum SocketCommand {
     /// The listener has read its sessions. Accept connections from now on.
     Ready,
     /// Check the login, if there is one, confirm that this board is still the leader, and answer with

@@ -1,7 +1,7 @@
 //! Finds the queued records of declared sessions that a restore discards.
 
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::key::{Kind, PREFIX_BYTES, listener_key};
+use fogfun_core::state::key::{KeyKind, PREFIX_BYTES, listener_key};
 use fogfun_core::state::value::to_cbor;
 
 use super::sessions::queue::is_release;
@@ -17,7 +17,7 @@ impl LostQueue {
     /// restore discards those sessions. Empty queues are omitted.
     pub fn find_all(reader: &impl BaseRead) -> Result<Vec<Self>, BaseError> {
         let mut declared = Vec::new();
-        reader.visit_prefix(&listener_key(Kind::Client, &[]), &mut |key, value| {
+        reader.visit_prefix(&listener_key(KeyKind::Client, &[]), &mut |key, value| {
             if let Ok(StoredSession { session_number, declaration: Some(declaration), .. }) =
                 minicbor::decode(value)
             {
@@ -28,7 +28,7 @@ impl LostQueue {
         })?;
         let mut queues = Vec::new();
         for (session_number, mut queue) in declared {
-            let prefix = session_prefix(Kind::Queued, session_number);
+            let prefix = session_prefix(KeyKind::Queued, session_number);
             reader.visit_prefix(&prefix, &mut |_, value| queue.records += u64::from(!is_release(value)))?;
             if queue.records > 0 {
                 queues.push(queue);

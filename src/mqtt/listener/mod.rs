@@ -59,7 +59,7 @@ pub use declarations::{DeclaredSession, SitePattern};
 use embassy_time::{Duration, Instant};
 pub use filter_tree::is_filter;
 use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, LISTENER_NAME, ListenerStatus, WorkerStatus};
-use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, DriverParcel, SessionStart};
+use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, DriverMessage, SessionStart};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, MemoryUse, OutgoingValue,
     SendError, WorkerApi,
@@ -68,7 +68,7 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypeName;
-use io::{Input, Output};
+use io::{ListenerInput, SocketCommand};
 pub use lost_queues::LostQueue;
 pub(super) use records::record;
 use records::record::{POSTED_TYPES, Record};
@@ -99,23 +99,22 @@ impl ConnectorConfig for ListenerConfig {
         self.addresses()[0].to_string()
     }
 
-    fn open(self: Arc<Self>, _: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
-        let is_outdated =
-            matches!(opening.start, SessionStart::Clean | SessionStart::Alone { is_clean: true });
+    fn open(self: Arc<Self>, _: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {
+        let is_outdated = matches!(start.start, SessionStart::Clean | SessionStart::Alone { is_clean: true });
         Box::new(ListenerConnector::new(
             self,
-            &opening,
-            Phase::Unread { is_outdated, older_boards: None, users: None },
+            &start,
+            ListenerPhase::Unread { is_outdated, older_boards: None, users: None },
         ))
     }
 
     /// Opens the listener although its stored data is damaged. It then only forwards QoS 0 between its
     /// clients.
-    fn open_without_storage(self: Arc<Self>, opening: ConnectorStart<'_>) -> Option<Box<dyn Connector>> {
+    fn open_without_storage(self: Arc<Self>, start: ConnectorStart<'_>) -> Option<Box<dyn Connector>> {
         let mut listener = ListenerConnector::new(
             self,
-            &opening,
-            Phase::Unread { is_outdated: false, older_boards: None, users: None },
+            &start,
+            ListenerPhase::Unread { is_outdated: false, older_boards: None, users: None },
         );
         listener.state.is_damaged = true;
         Some(Box::new(listener))
@@ -125,12 +124,12 @@ impl ConnectorConfig for ListenerConfig {
 struct ListenerConnector {
     server: Server,
     state: ListenerState,
-    phase: Phase,
+    phase: ListenerPhase,
     /// The inputs since the last call of `flush`.
-    inputs: Vec<Input>,
+    inputs: Vec<ListenerInput>,
 }
 
-enum Phase {
+enum ListenerPhase {
     /// The listener has not read its stored sessions yet. `older_boards` and `users` are `None` until the I/O
     /// layer has sent them.
     Unread {
@@ -168,32 +167,39 @@ impl Connector for ListenerConnector {
                 self.server.dispatcher.connectors.on_intake(of, is_closed)
             }
             ConnectorInput::Notice(ConnectorNotice::Hold(hold)) => self.server.catch_up.on_hold(hold),
-            ConnectorInput::Notice(ConnectorNotice::LossAccepted) => self.inputs.push(Input::LossAccepted),
+            ConnectorInput::Notice(ConnectorNotice::LossAccepted) => {
+                self.inputs.push(ListenerInput::LossAccepted)
+            }
             ConnectorInput::Notice(ConnectorNotice::Frozen) => {
                 self.server.catch_up.on_freeze(now, &self.server.sessions)
             }
             ConnectorInput::Stop { deadline } => {
                 self.server.begin_stop();
                 self.phase = match self.has_served() {
-                    true => {
-                        Phase::Stopping { drain_until: Some(deadline.min(now + DRAIN_TIMEOUT)), deadline }
-                    }
-                    false => Phase::Stopped { has_served: false },
+                    true => ListenerPhase::Stopping {
+                        drain_until: Some(deadline.min(now + DRAIN_TIMEOUT)),
+                        deadline,
+                    },
+                    false => ListenerPhase::Stopped { has_served: false },
                 };
             }
             _ => {}
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &DriverParcel, _: &mut dyn WorkerApi) {
-        let Some(inputs) = parcel.get::<Vec<Input>>() else { unreachable!("the driver sends only inputs") };
+    fn handle_parcel(&mut self, parcel: &DriverMessage, _: &mut dyn WorkerApi) {
+        let Some(inputs) = parcel.get::<Vec<ListenerInput>>() else {
+            unreachable!("the driver sends only inputs")
+        };
         for input in inputs {
             match (input, &mut self.phase) {
-                (Input::OlderBoards(names), Phase::Unread { older_boards, .. }) => {
+                (ListenerInput::OlderBoards(names), ListenerPhase::Unread { older_boards, .. }) => {
                     *older_boards = Some(names.clone())
                 }
-                (Input::Users(names), Phase::Unread { users, .. }) => *users = Some(Arc::clone(names)),
-                (Input::Access(access), _) => self.state.access = Some(Arc::clone(access)),
+                (ListenerInput::Users(names), ListenerPhase::Unread { users, .. }) => {
+                    *users = Some(Arc::clone(names))
+                }
+                (ListenerInput::Access(access), _) => self.state.access = Some(Arc::clone(access)),
                 _ => self.inputs.push(input.clone()),
             }
         }
@@ -201,10 +207,12 @@ impl Connector for ListenerConnector {
 
     fn poll_timeout(&self) -> Option<Instant> {
         let due = match self.phase {
-            Phase::Unread { .. } | Phase::Retained => [self.state.retry_at, self.state.lazy_due, None],
-            Phase::Serving => [self.state.retry_at, self.state.lazy_due, self.server.poll_timeout()],
-            Phase::Stopping { drain_until, deadline } => [drain_until, Some(deadline), None],
-            Phase::Stopped { .. } => return None,
+            ListenerPhase::Unread { .. } | ListenerPhase::Retained => {
+                [self.state.retry_at, self.state.lazy_due, None]
+            }
+            ListenerPhase::Serving => [self.state.retry_at, self.state.lazy_due, self.server.poll_timeout()],
+            ListenerPhase::Stopping { drain_until, deadline } => [drain_until, Some(deadline), None],
+            ListenerPhase::Stopped { .. } => return None,
         };
         due.into_iter().flatten().min()
     }
@@ -212,19 +220,19 @@ impl Connector for ListenerConnector {
     fn flush(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
         let Self { server, state, phase, inputs } = self;
         let mut context = ListenerContext { now, worker: worker.posts(), state };
-        if matches!(phase, Phase::Unread { .. } | Phase::Retained) {
+        if matches!(phase, ListenerPhase::Unread { .. } | ListenerPhase::Retained) {
             phase.begin(server, &mut context);
         }
-        if !matches!(phase, Phase::Unread { .. } | Phase::Retained) {
+        if !matches!(phase, ListenerPhase::Unread { .. } | ListenerPhase::Retained) {
             server.resume(&mut context);
             inputs.drain(..).for_each(|input| server.handle_input(input, &mut context));
-            if matches!(phase, Phase::Stopped { .. }) {
+            if matches!(phase, ListenerPhase::Stopped { .. }) {
                 server.close_all(&mut context);
             }
             server.serve(&mut context);
             phase.end(server, &mut context);
         }
-        let is_stopped = matches!(phase, Phase::Stopped { .. });
+        let is_stopped = matches!(phase, ListenerPhase::Stopped { .. });
         if context.state.lazy_due.take_if(|due| *due <= now || is_stopped).is_some() {
             context.worker.commit();
         }
@@ -259,7 +267,7 @@ impl Connector for ListenerConnector {
             is_dirty: false,
             is_away: !self.is_open(),
             is_closed: !self.is_open(),
-            delays_stop: !matches!(self.phase, Phase::Stopped { .. }),
+            delays_stop: !matches!(self.phase, ListenerPhase::Stopped { .. }),
         }
     }
 
@@ -299,8 +307,8 @@ impl Connector for ListenerConnector {
 }
 
 impl ListenerConnector {
-    fn new(config: Arc<ListenerConfig>, opening: &ConnectorStart<'_>, phase: Phase) -> Self {
-        let server = Server::new(SubscribedConnectors::of(opening.module), opening.seed);
+    fn new(config: Arc<ListenerConfig>, start: &ConnectorStart<'_>, phase: ListenerPhase) -> Self {
+        let server = Server::new(SubscribedConnectors::of(start.module), start.seed);
         Self { server, state: ListenerState::new(config), phase, inputs: Vec::new() }
     }
 
@@ -311,13 +319,18 @@ impl ListenerConnector {
     }
 
     fn has_served(&self) -> bool {
-        matches!(self.phase, Phase::Serving | Phase::Stopping { .. } | Phase::Stopped { has_served: true })
+        matches!(
+            self.phase,
+            ListenerPhase::Serving
+                | ListenerPhase::Stopping { .. }
+                | ListenerPhase::Stopped { has_served: true }
+        )
     }
 
     fn listener_status(&self) -> ListenerStatus {
         let mut status = status::of(&self.server, &self.state);
-        status.is_serving = matches!(self.phase, Phase::Serving);
-        if let Phase::Unread { older_boards: Some(names), .. } = &self.phase {
+        status.is_serving = matches!(self.phase, ListenerPhase::Serving);
+        if let ListenerPhase::Unread { older_boards: Some(names), .. } = &self.phase {
             status.older_boards.clone_from(names);
         }
         if self.is_open() {
@@ -328,7 +341,7 @@ impl ListenerConnector {
     }
 }
 
-impl Phase {
+impl ListenerPhase {
     /// Performs the startup steps that are possible now: reads the stored sessions, delivers retained values
     /// to new filters of ingresses, and then begins to accept clients.
     fn begin(&mut self, server: &mut Server, context: &mut ListenerContext<'_>) {
@@ -338,7 +351,7 @@ impl Phase {
         }
         if context.state.is_damaged {
             *self = Self::Serving;
-            return context.state.wire.push(Output::Ready);
+            return context.state.wire.push(SocketCommand::Ready);
         }
 
         if let Self::Unread { is_outdated, older_boards, users } = self {
@@ -363,7 +376,7 @@ impl Phase {
 
         if matches!(self, Self::Retained) && server.dispatcher.connectors.read_retained(context) {
             *self = Self::Serving;
-            context.state.wire.push(Output::Ready);
+            context.state.wire.push(SocketCommand::Ready);
             if !server.dispatcher.roster.is_empty() {
                 server.dispatcher.roster.begin_wait(context.now);
                 server.dispatcher.missed.begin();

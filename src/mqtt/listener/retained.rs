@@ -20,13 +20,13 @@ use fogfun_core::admin::AlarmKind;
 use super::context::{LAZILY, ListenerContext, quoted_excerpt};
 use super::filter_tree::matches;
 use super::records::pool::SharedRecord;
-use super::records::record::{Parts, Record};
+use super::records::record::{Record, RecordFields};
 use super::records::retained_in_memory::{RECORD_BYTES, Values, memory_bytes};
 use super::records::topic_hash::TopicHash;
 use super::storage_format::{PAGE_BYTES, retained_key, retained_prefix};
 
 /// One batch of the retained values that match a topic filter.
-pub(super) struct Page {
+pub(super) struct RetainedPage {
     pub(super) records: Vec<Rc<SharedRecord>>,
     /// The key after which the next batch begins; `None` if this is the last batch.
     pub(super) after: Option<Vec<u8>>,
@@ -45,11 +45,11 @@ struct PreviousValue {
 
 /// Returns the topic and the payload of a stored retained value.
 pub fn decode_retained(stored: &[u8]) -> Option<(&str, &[u8])> {
-    Parts::decode(stored).map(|parts| (parts.topic, parts.payload))
+    RecordFields::decode(stored).map(|parts| (parts.topic, parts.payload))
 }
 
 /// Stores or deletes the value of the record's topic [3.3.1-5 to -7].
-pub(super) fn retain(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) {
+pub(super) fn retain(record: &Record, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
     let key = retained_key(parts.topic);
     let before = value_before(&key, record, context);
     let is_same = before.is_some_and(|before| before.is_same);
@@ -86,7 +86,7 @@ pub(super) fn retain(record: &Record, parts: &Parts<'_>, context: &mut ListenerC
 }
 
 /// Sets or clears the retained value of one of the node's metrics, in memory only.
-pub(super) fn retain_metric(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) {
+pub(super) fn retain_metric(record: &Record, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
     let key = retained_key(parts.topic);
     if parts.payload.is_empty() {
         context.state.retained.metrics.remove(&key);
@@ -126,26 +126,30 @@ pub(super) fn measure(context: &mut ListenerContext<'_>) -> Option<()> {
 }
 
 /// Reads the next batch of retained values that match `filter`, after the key `after`. Deletes expired ones.
-pub(super) fn read_page(filter: &str, after: &[u8], context: &mut ListenerContext<'_>) -> Option<Page> {
+pub(super) fn read_page(
+    filter: &str,
+    after: &[u8],
+    context: &mut ListenerContext<'_>,
+) -> Option<RetainedPage> {
     let fixed = filter.find(['+', '#']).map(|at| filter[..at].strip_suffix('/').unwrap_or(""));
     let prefix = fixed.map_or_else(|| retained_key(filter), retained_prefix);
 
     let pool = context.state.pool.clone();
     let now = context.now;
-    let mut page = Page { records: Vec::new(), after: None, cost: 1 };
+    let mut page = RetainedPage { records: Vec::new(), after: None, cost: 1 };
     let mut bytes = 0;
     let mut expired = Vec::new();
     scan(filter, &prefix, after, context, &mut |key, value| {
         match value.parts() {
             Some(parts) if parts.is_expired(now) => {
-                if let Value::Stored(stored) = value {
+                if let RetainedValue::Stored(stored) = value {
                     expired.push((key.to_vec(), (key.len() + stored.len()) as u64));
                 }
             }
             Some(parts) if matches(filter, parts.topic) => {
                 let record = match value {
-                    Value::Stored(stored) => pool.load(stored),
-                    Value::InMemory(record) => Some(Rc::clone(record)),
+                    RetainedValue::Stored(stored) => pool.load(stored),
+                    RetainedValue::InMemory(record) => Some(Rc::clone(record)),
                 };
                 bytes += record.as_ref().map_or(0, |record| record.bytes().len()) + RECORD_BYTES;
                 page.records.extend(record);
@@ -167,21 +171,21 @@ pub(super) fn read_page(filter: &str, after: &[u8], context: &mut ListenerContex
 }
 
 #[derive(Clone, Copy)]
-enum Value<'a> {
+enum RetainedValue<'a> {
     Stored(&'a [u8]),
     InMemory(&'a Rc<SharedRecord>),
 }
 
-impl<'a> Value<'a> {
-    fn parts(self) -> Option<Parts<'a>> {
+impl<'a> RetainedValue<'a> {
+    fn parts(self) -> Option<RecordFields<'a>> {
         match self {
-            Self::Stored(bytes) => Parts::decode(bytes),
+            Self::Stored(bytes) => RecordFields::decode(bytes),
             Self::InMemory(record) => Some(record.parts()),
         }
     }
 }
 
-type Visit<'a> = dyn FnMut(&[u8], Value<'_>) -> ControlFlow<()> + 'a;
+type Visit<'a> = dyn FnMut(&[u8], RetainedValue<'_>) -> ControlFlow<()> + 'a;
 
 /// Visits, in key order, the retained values whose keys begin with `prefix` and are greater than `after`. A
 /// value that is still in memory replaces the stored one.
@@ -204,7 +208,7 @@ fn scan(
         let earlier = std::iter::from_fn(|| newer.next_if(|(other, _)| other.as_slice() <= key));
         flow = visit_memory(earlier, visit);
         if flow.is_continue() && !unwritten.contains_key(key) {
-            flow = visit(key, Value::Stored(value));
+            flow = visit(key, RetainedValue::Stored(value));
         }
         flow
     });
@@ -231,7 +235,7 @@ fn visit_memory<'a>(
 ) -> ControlFlow<()> {
     for (key, value) in values {
         if let Some(record) = value {
-            visit(key, Value::InMemory(record))?;
+            visit(key, RetainedValue::InMemory(record))?;
         }
     }
     ControlFlow::Continue(())
@@ -252,7 +256,7 @@ fn value_before(key: &[u8], record: &Record, context: &mut ListenerContext<'_>) 
     before
 }
 
-fn fits_base(growth: u64, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> bool {
+fn fits_base(growth: u64, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) -> bool {
     let fits = context.state.status.retained_bytes + growth <= context.state.config.stored_bytes_max;
     if !fits {
         let topic = quoted_excerpt(parts.topic);
@@ -262,7 +266,7 @@ fn fits_base(growth: u64, parts: &Parts<'_>, context: &mut ListenerContext<'_>) 
     fits
 }
 
-fn fits_memory(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> bool {
+fn fits_memory(record: &Record, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) -> bool {
     let fits = context.state.retained.unwritten_bytes + record.bytes().len() <= unwritten_bytes_max(context);
     if !fits {
         let topic = quoted_excerpt(parts.topic);
@@ -275,7 +279,7 @@ fn fits_memory(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext
     fits
 }
 
-fn write(key: Vec<u8>, value: Option<&Record>, parts: &Parts<'_>, context: &mut ListenerContext<'_>) {
+fn write(key: Vec<u8>, value: Option<&Record>, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
     let topic = TopicHash::of(parts.topic);
     let value = value.map(|record| record.bytes().to_vec());
     context.state.retained.forget_unwritten(&key);

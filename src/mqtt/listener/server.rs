@@ -19,35 +19,35 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::wording;
 use fogfun_core::connector::io::ConnectionNumber;
 use fogfun_core::state::epoch::Epoch;
-use fogfun_core::state::key::Kind;
+use fogfun_core::state::key::KeyKind;
 
 use super::context::{ListenerContext, advance};
 use super::hub::{self, Hub};
-use super::io::Input;
+use super::io::ListenerInput;
 use super::records::record::Record;
 use super::retained;
 use super::routing::connectors::SubscribedConnectors;
 use super::routing::dispatcher::Dispatcher;
 use super::sessions::catch_up::CatchUp;
-use super::sessions::cleanup::Cleanup;
+use super::sessions::cleanup::PendingDeletions;
 use super::sessions::connection::{SMALL_BYTES_MAX, STUCK_BYTES_MAX};
 use super::sessions::inherited_wills::InheritedWills;
 use super::sessions::session::{ClientLimits, NextStep, Session};
-use super::sessions::table::Sessions;
+use super::sessions::table::SessionTable;
 use super::sessions::waiting_publishes::WaitingBounds;
 use super::storage_format::client_key;
-use super::wire::handshakes::{CONNECT_TIME_MAX, Handshakes};
+use super::wire::handshakes::{CONNECT_TIME_MAX, PendingConnects};
 use super::wire::outdated_connections::EndedSessions;
-use crate::codec::cursor::{Refusal, code};
+use crate::codec::cursor::{DisconnectReason, code};
 
 #[derive(Default)]
 pub(super) struct Server {
-    pub(super) sessions: Sessions,
+    pub(super) sessions: SessionTable,
     pub(super) dispatcher: Dispatcher,
     pub(super) catch_up: CatchUp,
     pub(super) hub: Hub,
-    handshakes: Handshakes,
-    cleanup: Cleanup,
+    handshakes: PendingConnects,
+    cleanup: PendingDeletions,
     ended: EndedSessions,
     wills: InheritedWills,
     /// The highest session number in use.
@@ -75,64 +75,64 @@ impl Server {
         Self { dispatcher: Dispatcher::new(connectors), seed, ..Self::default() }
     }
 
-    pub(super) fn handle_input(&mut self, input: Input, context: &mut ListenerContext<'_>) {
+    pub(super) fn handle_input(&mut self, input: ListenerInput, context: &mut ListenerContext<'_>) {
         match input {
             // Nothing to do: `ListenerConnector::handle_parcel` has already applied these inputs.
-            Input::OlderBoards(_) | Input::Access(_) => {}
-            Input::Users(users) => hub::users::follow(&users, self, context),
-            Input::SomeUsers(users) => hub::users::add(&users, self, context),
-            Input::Revoked(users) => self.revoke(&users, context),
-            Input::LossAccepted => hub::operator::accept_losses(&mut self.sessions, context),
-            Input::Trouble { kind, text } => context.event(kind, &text),
-            Input::TroubleEnded { kind } => {
+            ListenerInput::OlderBoards(_) | ListenerInput::Access(_) => {}
+            ListenerInput::Users(users) => hub::users::follow(&users, self, context),
+            ListenerInput::SomeUsers(users) => hub::users::add(&users, self, context),
+            ListenerInput::Revoked(users) => self.revoke(&users, context),
+            ListenerInput::LossAccepted => hub::operator::accept_losses(&mut self.sessions, context),
+            ListenerInput::Trouble { kind, text } => context.event(kind, &text),
+            ListenerInput::TroubleEnded { kind } => {
                 context.state.status.troubles.retain(|trouble| trouble.kind != kind)
             }
-            Input::Metrics(metrics) => {
+            ListenerInput::Metrics(metrics) => {
                 for (topic, payload) in metrics {
                     self.dispatcher.relay_metric(&topic, &payload, &mut self.sessions, context);
                 }
             }
-            Input::Encrypted { connection } => self.handshakes.on_encrypted(connection),
-            Input::ForeignOrigin { connection, origin } => {
+            ListenerInput::Encrypted { connection } => self.handshakes.on_encrypted(connection),
+            ListenerInput::ForeignOrigin { connection, origin } => {
                 self.handshakes.on_foreign_origin(connection, &origin)
             }
-            Input::Opened { connection, peer, reached } => {
+            ListenerInput::Opened { connection, peer, reached } => {
                 self.handshakes.on_opened(context.now, connection, peer, reached);
                 advance(&mut self.sweep_at, context.now + CONNECT_TIME_MAX);
             }
-            Input::TurnedAway { peer, connections_max } => {
+            ListenerInput::TurnedAway { peer, connections_max } => {
                 let text = format!(
                     "a client at {} is refused: {connections_max} are connected, which is the limit",
                     peer.ip()
                 );
                 context.refuse(AlarmKind::ListenerFull, 1, &text);
             }
-            Input::Received { connection, bytes } => self.on_received(connection, &bytes, context),
-            Input::Moved { connection } => {
+            ListenerInput::Received { connection, bytes } => self.on_received(connection, &bytes, context),
+            ListenerInput::Moved { connection } => {
                 let session = self.sessions.touch_connected(connection);
                 if let Some(accepted) = session.and_then(|session| session.connection.as_mut()) {
                     accepted.restart_timeout(context.now);
                 }
             }
-            Input::Admitted { connection, is_login_right } => {
+            ListenerInput::Admitted { connection, is_login_right } => {
                 if let Some(arrival) = self.handshakes.on_admitted(connection, is_login_right, context) {
                     self.on_arrival(arrival, context);
                 }
             }
-            Input::Congested { connection } => {
+            ListenerInput::Congested { connection } => {
                 let session = self.sessions.touch_connected(connection);
                 if let Some(accepted) = session.and_then(|session| session.connection.as_mut()) {
                     accepted.writer.on_congested(context.now);
                 }
             }
-            Input::Drained { connection } => {
+            ListenerInput::Drained { connection } => {
                 let session = self.sessions.touch_connected(connection);
                 if let Some(accepted) = session.and_then(|session| session.connection.as_mut()) {
                     accepted.writer.on_drained();
                 }
             }
-            Input::Closed { connection } => self.on_closed(connection, context),
-            Input::Interrupted { connection } => self.on_interrupted(connection, context),
+            ListenerInput::Closed { connection } => self.on_closed(connection, context),
+            ListenerInput::Interrupted { connection } => self.on_interrupted(connection, context),
         }
     }
 
@@ -259,7 +259,7 @@ impl Server {
         &mut self,
         session_number: u64,
         context: &mut ListenerContext<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), DisconnectReason> {
         let Some(connection) = self.sessions.connection_mut(session_number) else { return Ok(()) };
         connection.release(context);
         if connection.has_waiting() {
@@ -299,7 +299,11 @@ impl Server {
 
     /// Enforces the memory limit for large packets. Clients that have stalled within such a packet are
     /// disconnected first.
-    fn check_large(&mut self, session_number: u64, context: &mut ListenerContext<'_>) -> Result<(), Refusal> {
+    fn check_large(
+        &mut self,
+        session_number: u64,
+        context: &mut ListenerContext<'_>,
+    ) -> Result<(), DisconnectReason> {
         self.sessions.recount(session_number);
         let bytes_max = large_bytes_max(context).max(context.state.config.packet_bytes_max);
         let now = context.now;
@@ -308,10 +312,10 @@ impl Server {
         while self.sessions.usage().large > bytes_max {
             let Some(paused) = self.sessions.iter().find(has_paused).map(|it| it.session_number) else {
                 let text = "a large packet while other clients' large packets fill the memory";
-                return Err(Refusal { code: code::QUOTA_EXCEEDED, text });
+                return Err(DisconnectReason { code: code::QUOTA_EXCEEDED, text });
             };
             let text = "part of a large packet and then stalled, while other clients need the memory";
-            self.expel(paused, Refusal { code: code::KEEP_ALIVE_TIMEOUT, text }, context);
+            self.expel(paused, DisconnectReason { code: code::KEEP_ALIVE_TIMEOUT, text }, context);
             self.sessions.recount(paused);
         }
         Ok(())
@@ -350,7 +354,7 @@ impl Server {
     fn expel(
         &mut self,
         session_number: u64,
-        Refusal { code, text }: Refusal,
+        DisconnectReason { code, text }: DisconnectReason,
         context: &mut ListenerContext<'_>,
     ) {
         let text = format!(
@@ -463,7 +467,7 @@ fn is_live(session: &Session) -> bool {
 }
 
 /// The kinds of storage keys that begin with a session number.
-const SESSION_KINDS: [Kind; 3] = [Kind::Filter, Kind::Held, Kind::Queued];
+const SESSION_KINDS: [KeyKind; 3] = [KeyKind::Filter, KeyKind::Held, KeyKind::Queued];
 /// The upper limit on the memory for all clients' partly received large packets, in bytes.
 const LARGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A timeout that fires this late shows that the node was suspended, so the clients' timeouts are restarted.

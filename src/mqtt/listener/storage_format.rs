@@ -13,7 +13,7 @@
 //! 0 for its own data: the filters of ingresses, the list of connected subscribers, and the records that have
 //! not reached all subscribers yet.
 
-use fogfun_core::state::key::{Kind, PREFIX_BYTES, listener_key};
+use fogfun_core::state::key::{KeyKind, PREFIX_BYTES, listener_key};
 use minicbor::bytes::ByteSlice;
 use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_128;
@@ -132,11 +132,14 @@ pub(super) const DISPATCHER: u64 = 0;
 pub(super) const INTERRUPTED_ID: u16 = 0;
 
 pub(super) fn client_key(id: &str) -> Vec<u8> {
-    listener_key(Kind::Client, &[id.as_bytes()])
+    listener_key(KeyKind::Client, &[id.as_bytes()])
 }
 
 pub(super) fn filter_key(session_number: u64, filter: &str) -> Vec<u8> {
-    listener_key(Kind::Filter, &[&session_number.to_be_bytes(), &xxh3_128(filter.as_bytes()).to_be_bytes()])
+    listener_key(
+        KeyKind::Filter,
+        &[&session_number.to_be_bytes(), &xxh3_128(filter.as_bytes()).to_be_bytes()],
+    )
 }
 
 pub(super) fn roster_key(client_hash: u64) -> Vec<u8> {
@@ -144,15 +147,15 @@ pub(super) fn roster_key(client_hash: u64) -> Vec<u8> {
 }
 
 pub(super) fn roster_prefix() -> Vec<u8> {
-    listener_key(Kind::Filter, &[&DISPATCHER.to_be_bytes(), b"\0\0roster"])
+    listener_key(KeyKind::Filter, &[&DISPATCHER.to_be_bytes(), b"\0\0roster"])
 }
 
 pub(super) fn held_key(session_number: u64, id: u16) -> Vec<u8> {
-    listener_key(Kind::Held, &[&session_number.to_be_bytes(), &id.to_be_bytes()])
+    listener_key(KeyKind::Held, &[&session_number.to_be_bytes(), &id.to_be_bytes()])
 }
 
 pub(super) fn queued_key(session_number: u64, number: u64) -> Vec<u8> {
-    listener_key(Kind::Queued, &[&session_number.to_be_bytes(), &number.to_be_bytes()])
+    listener_key(KeyKind::Queued, &[&session_number.to_be_bytes(), &number.to_be_bytes()])
 }
 
 pub(super) fn retained_key(topic: &str) -> Vec<u8> {
@@ -165,10 +168,10 @@ pub(super) fn retained_key(topic: &str) -> Vec<u8> {
 
 /// The common prefix of the keys of all topics that begin with `start`.
 pub(super) fn retained_prefix(start: &str) -> Vec<u8> {
-    listener_key(Kind::Retained, &[&start.as_bytes()[..start.len().min(TOPIC_BYTES_IN_KEY)]])
+    listener_key(KeyKind::Retained, &[&start.as_bytes()[..start.len().min(TOPIC_BYTES_IN_KEY)]])
 }
 
-pub(super) fn session_prefix(kind: Kind, session_number: u64) -> Vec<u8> {
+pub(super) fn session_prefix(kind: KeyKind, session_number: u64) -> Vec<u8> {
     listener_key(kind, &[&session_number.to_be_bytes()])
 }
 

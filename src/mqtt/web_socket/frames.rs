@@ -40,9 +40,9 @@ pub enum CloseReason {
 /// Extracts the payload from the WebSocket frames that one side sends. It buffers at most a header and two
 /// pings.
 #[derive(Debug)]
-pub struct Decoder {
+pub struct FrameDecoder {
     writer: Side,
-    state: State,
+    state: DecoderState,
     /// The incomplete header, or the incomplete payload of a ping.
     partial: Vec<u8>,
     /// Whether a message has begun whose last frame is still to come.
@@ -52,7 +52,7 @@ pub struct Decoder {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum State {
+enum DecoderState {
     Header,
     /// Reading a frame's payload, of which `left` bytes remain. `mask` is rotated so that its first byte
     /// comes next.
@@ -64,9 +64,9 @@ enum State {
     Ended(CloseReason),
 }
 
-impl Decoder {
+impl FrameDecoder {
     pub fn new(writer: Side) -> Self {
-        Self { writer, state: State::Header, partial: Vec::new(), is_in_message: false, ping: None }
+        Self { writer, state: DecoderState::Header, partial: Vec::new(), is_in_message: false, ping: None }
     }
 
     /// Decodes received bytes in place: strips the frame headers, moves the unmasked payload to the start of
@@ -76,13 +76,13 @@ impl Decoder {
         let mut written = 0;
         while let Some(&byte) = bytes.get(read) {
             match self.state {
-                State::Ended(_) => break,
-                State::Header => {
+                DecoderState::Ended(_) => break,
+                DecoderState::Header => {
                     self.partial.push(byte);
                     read += 1;
                     self.read_header();
                 }
-                State::Payload { opcode, left, mut mask } => {
+                DecoderState::Payload { opcode, left, mut mask } => {
                     let count = (bytes.len() - read).min(usize::try_from(left).unwrap_or(usize::MAX));
                     let part = read..read + count;
                     read += count;
@@ -104,7 +104,7 @@ impl Decoder {
     }
 
     pub fn end(&self) -> Option<CloseReason> {
-        if let State::Ended(end) = self.state { Some(end) } else { None }
+        if let DecoderState::Ended(end) = self.state { Some(end) } else { None }
     }
 
     pub fn has_ping(&self) -> bool {
@@ -139,7 +139,7 @@ impl Decoder {
         self.partial.clear();
         match self.check(first, second, length) {
             Ok(opcode) => self.expect_payload(opcode, length, mask),
-            Err(what) => self.state = State::Ended(CloseReason::Invalid(what)),
+            Err(what) => self.state = DecoderState::Ended(CloseReason::Invalid(what)),
         }
     }
 
@@ -175,13 +175,13 @@ impl Decoder {
 
     fn expect_payload(&mut self, opcode: Opcode, left: u64, mask: [u8; 4]) {
         self.state = match opcode {
-            _ if left > 0 => State::Payload { opcode, left, mask },
-            Opcode::Close => State::Ended(CloseReason::Closed),
+            _ if left > 0 => DecoderState::Payload { opcode, left, mask },
+            Opcode::Close => DecoderState::Ended(CloseReason::Closed),
             Opcode::Ping => {
                 self.ping = Some(std::mem::take(&mut self.partial));
-                State::Header
+                DecoderState::Header
             }
-            Opcode::Binary | Opcode::Continuation | Opcode::Pong => State::Header,
+            Opcode::Binary | Opcode::Continuation | Opcode::Pong => DecoderState::Header,
         };
     }
 }

@@ -17,6 +17,6 @@ mod server;
 mod tests;
 mod upgrade;
 
-pub use frames::{CloseReason, Decoder, Opcode, Side, frame, header};
-pub use server::{Received, Server};
+pub use frames::{CloseReason, FrameDecoder, Opcode, Side, frame, header};
+pub use server::{ReadResult, ServerConnection};
 pub use upgrade::{ClientHandshake, UpgradeError, is_request};

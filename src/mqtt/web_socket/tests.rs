@@ -16,14 +16,14 @@ fn written(unwritten: &mut VecDeque<Bytes>) -> Vec<u8> {
 }
 
 /// Returns the answer to the request with these further headers.
-fn upgrade(server: &mut Server, headers: &str) -> (String, Received) {
+fn upgrade(server: &mut ServerConnection, headers: &str) -> (String, ReadResult) {
     let unwritten = &mut VecDeque::new();
     let received = server.receive(format!("{REQUEST}{headers}\r\n").into(), unwritten);
     (String::from_utf8(written(unwritten)).unwrap(), received)
 }
 
-fn open() -> Server {
-    let mut server = Server::default();
+fn open() -> ServerConnection {
+    let mut server = ServerConnection::default();
     upgrade(&mut server, "");
     server
 }
@@ -31,11 +31,12 @@ fn open() -> Server {
 #[test]
 fn the_answer_proves_the_key_and_chooses_an_offered_subprotocol() {
     for (offered, chosen) in [("chat, mqtt", "mqtt"), ("mqttv3.1", "mqttv3.1")] {
-        let (answer, _) = upgrade(&mut Server::default(), &format!("Sec-WebSocket-Protocol: {offered}\r\n"));
+        let (answer, _) =
+            upgrade(&mut ServerConnection::default(), &format!("Sec-WebSocket-Protocol: {offered}\r\n"));
         assert!(answer.contains("\r\nSec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"), "{answer}");
         assert!(answer.ends_with(&format!("\r\nSec-WebSocket-Protocol: {chosen}\r\n\r\n")), "{answer}");
     }
-    assert!(!upgrade(&mut Server::default(), "").0.contains("Protocol:"));
+    assert!(!upgrade(&mut ServerConnection::default(), "").0.contains("Protocol:"));
 }
 
 #[test]
@@ -46,7 +47,7 @@ fn every_origin_is_reported_however_it_is_written() {
         ("Origin:\r\n", Some("")),
         ("Origin: http://pi\r\nOrigin: http://other\r\n", Some("http://pi,http://other")),
     ] {
-        assert_eq!(upgrade(&mut Server::default(), headers).1.origin.as_deref(), origin);
+        assert_eq!(upgrade(&mut ServerConnection::default(), headers).1.origin.as_deref(), origin);
     }
 }
 
@@ -62,7 +63,7 @@ fn other_requests_are_refused_and_nothing_behind_them_is_read() {
         "GET / HTTP/1.1\r\nHost: pi\r\n".to_owned(),
     ] {
         let unwritten = &mut VecDeque::new();
-        let mut server = Server::default();
+        let mut server = ServerConnection::default();
         let received = server.receive(format!("{request}\r\n").into(), unwritten);
         assert!(matches!(received.end, Some(CloseReason::Invalid(_))), "{request}");
         assert!(written(unwritten).starts_with(b"HTTP/1.1 400 "));
@@ -87,7 +88,7 @@ fn the_client_accepts_only_the_answer_to_its_own_key() {
     assert!(request.starts_with("GET /mqtt?a=b HTTP/1.1\r\nHost: [fe80::1]:9001\r\n"), "{request}");
     assert!(request.contains("\r\nUser-Agent: fogfun\r\n"), "{request}");
     let unwritten = &mut VecDeque::new();
-    assert_eq!(Server::default().receive(request.into(), unwritten).origin, None);
+    assert_eq!(ServerConnection::default().receive(request.into(), unwritten).origin, None);
     let answer = written(unwritten);
     assert_eq!(offer.read_answer(&answer[..answer.len() - 1]), Ok(None));
     assert_eq!(offer.read_answer(&answer), Ok(Some(answer.len())));
@@ -107,7 +108,7 @@ fn frames_have_these_bytes() {
 fn a_ping_may_stand_between_the_frames_of_a_message() {
     let frames = [&b"\x02\x02ab"[..], b"\x89\x01p", b"\x00\x00", b"\x80\x01c", b"\x8a\x01q", b"\x88\x00"];
     let mut bytes = [&frames.concat(), &b"\x82\x01d"[..]].concat();
-    let mut decoder = Decoder::new(Side::Server);
+    let mut decoder = FrameDecoder::new(Side::Server);
     let length = decoder.decode(&mut bytes);
     assert_eq!((&bytes[..length], decoder.end()), (&b"abc"[..], Some(CloseReason::Closed)));
     assert_eq!(decoder.take_ping().unwrap(), b"p");
@@ -160,7 +161,7 @@ proptest! {
     ) {
         let mut bytes = format!("{REQUEST}\r\n").into_bytes();
         bytes.extend(parts.iter().flat_map(|part| frame(Opcode::Binary, part, Some(mask))));
-        let mut server = Server::default();
+        let mut server = ServerConnection::default();
         let reads = bytes.chunks(read_bytes).map(|read| server.receive(read.to_vec(), &mut VecDeque::new()));
         prop_assert_eq!(reads.flat_map(|received| received.mqtt).collect::<Vec<_>>(), parts.concat());
     }

@@ -11,7 +11,7 @@ pub fn is_request(first: u8) -> bool {
 
 /// A request that the server accepts.
 #[derive(Debug)]
-pub(super) struct Request {
+pub(super) struct UpgradeRequest {
     /// The length of the HTTP request line and headers, in bytes.
     pub(super) length: usize,
     pub(super) answer: String,
@@ -19,7 +19,7 @@ pub(super) struct Request {
     pub(super) origin: Option<String>,
 }
 
-impl Request {
+impl UpgradeRequest {
     /// Parses a WebSocket upgrade request, or returns `None` while it is incomplete. The error says what the
     /// client has sent. Any path is accepted, because clients differ in their defaults.
     pub(super) fn read(bytes: &[u8]) -> Result<Option<Self>, &'static str> {

@@ -2,11 +2,11 @@
 //!
 //! A call stores its arguments as the caller has written them: by position, or in Python also by name.
 
-use super::types::Comparison;
+use super::types::TypeComparison;
 use crate::declarations::DeclaredParameter;
 
 pub(super) fn problems(
-    mut comparison: Comparison<'_>,
+    mut comparison: TypeComparison<'_>,
     title: &str,
     before: &[DeclaredParameter],
     now: &[DeclaredParameter],

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::declarations::Language;
 use crate::shape::{Attribute, Kind, Shape, Structs};
 
-pub(super) struct Comparison<'a> {
+pub(super) struct TypeComparison<'a> {
     before: &'a Structs,
     now: &'a Structs,
     /// The language of the old code.
@@ -20,7 +20,7 @@ pub(super) struct Comparison<'a> {
     open: Vec<(String, String)>,
 }
 
-impl<'a> Comparison<'a> {
+impl<'a> TypeComparison<'a> {
     pub(super) fn new(
         before: &'a Structs,
         now: &'a Structs,

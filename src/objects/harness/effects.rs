@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::Result;
 use crate::encoding::decode_text;
-use crate::shape::Tracer;
+use crate::shape::ShapeTracer;
 
 /// What has left the application in one step of a [`Harness`](crate::Harness).
 #[derive(Default, Debug, Clone, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Sent {
     /// # Errors
     /// If the payload does not fit the type.
     pub fn value<T: DeserializeOwned>(&self) -> Result<T> {
-        let shape = Tracer::default().shape_of::<T>();
+        let shape = ShapeTracer::default().shape_of::<T>();
         if shape.is_optional() && self.bytes.is_empty() {
             return Ok(T::deserialize(Value::Null)?);
         }

@@ -75,7 +75,7 @@ pub(super) fn request(application: &Application, path: &str, json: &str) -> Resu
     })
 }
 
-pub(super) fn call(message: call::Message) -> Result<Message> {
+pub(super) fn call(message: call::CallMessage) -> Result<Message> {
     let argument = json_value(CALL_TYPENAME, &serde_json::to_vec(&message.call)?);
     Ok(Message { target: message.to, caller: Some(Address::new(TEST, "test")?), argument, headers: None })
 }

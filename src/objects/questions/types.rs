@@ -7,11 +7,11 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::Result;
-use crate::call::{Call, Message};
+use crate::call::{Call, CallMessage};
 use crate::encoding::{BYTES_TYPENAME, decode, decode_text, lacks_float};
-use crate::lenient::Respeller;
+use crate::lenient::JsonNormaliser;
 use crate::outputs::{Placeholders, QuestionTarget, Request, Service, Task};
-use crate::shape::{Kind, Tracer};
+use crate::shape::{Kind, ShapeTracer};
 
 const NO_NUMBER: &str = "the result has NaN, infinity or no value in place of a number";
 
@@ -39,7 +39,7 @@ pub trait Ask {
 pub struct Part(pub(super) PartKind);
 
 pub(super) enum PartKind {
-    Object(Message),
+    Object(CallMessage),
     Outside { asked: QuestionTarget, body: Box<RawValue>, placeholders: Placeholders },
 }
 
@@ -176,7 +176,7 @@ fn read_body<T: DeserializeOwned>(answer: &RawAnswer, context: &Context<'_>) -> 
     if size_of::<T>() == 0 {
         return T::deserialize(Value::Null).ok();
     }
-    let mut tracer = Tracer::default();
+    let mut tracer = ShapeTracer::default();
     let shape = tracer.shape_of::<T>();
     if shape.is_bytes() {
         return decode(BYTES_TYPENAME, &answer.body_bytes()).ok();
@@ -189,7 +189,7 @@ fn read_body<T: DeserializeOwned>(answer: &RawAnswer, context: &Context<'_>) -> 
     };
     strictly.ok().or_else(|| {
         let given = serde_json::from_str(body).unwrap_or_else(|_| body.into());
-        T::deserialize(Respeller::new(&tracer.structs, context).respelled(given, &shape)).ok()
+        T::deserialize(JsonNormaliser::new(&tracer.structs, context).respelled(given, &shape)).ok()
     })
 }
 

@@ -20,10 +20,10 @@ use fogfun_module::Application;
 
 use super::retained::RetainedValues;
 use super::rule::{ClassRule, RetainedTopics};
-use super::settings::Settings;
+use super::settings::EgressSettings;
 
 /// What the shell must read or send.
-pub enum Request {
+pub enum RefreshRequest {
     /// Reads the classes from the declarations in the data directory.
     Declarations,
     /// Reads the retained values that match the topic filters, through a second connection to the broker of
@@ -33,8 +33,8 @@ pub enum Request {
     Admin(Box<AdminRequest>),
 }
 
-/// The outcome of a [`Request`].
-pub enum Response {
+/// The outcome of a [`RefreshRequest`].
+pub enum RefreshResponse {
     /// The classes, by function type.
     Declarations(BTreeMap<String, Class>),
     /// The values at the broker.
@@ -45,44 +45,44 @@ pub enum Response {
     Failed(String),
 }
 
-pub(super) struct Attempt {
+pub(super) struct RefreshAttempt {
     pub(super) began: Instant,
-    pub(super) scope: Scope,
-    pub(super) failure: Option<Failure>,
+    pub(super) scope: RefreshScope,
+    pub(super) failure: Option<RefreshFailure>,
     application: Arc<Application>,
     /// The work that is left. An open request belongs to the first step.
-    steps: VecDeque<Step>,
+    steps: VecDeque<RefreshStep>,
     /// `None` while the stored settings are unknown.
-    settings: Option<Settings>,
+    settings: Option<EgressSettings>,
     retained: RetainedTopics,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(super) enum RefreshScope {
     /// The attempt only records which settings have changed.
     Settings,
     Comparison,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(super) enum RefreshFailure {
     #[error("{0}. The node compares them again when a program starts")]
     Unanswered(String),
     #[error("{0}")]
     Other(String),
 }
 
-enum Step {
+enum RefreshStep {
     ReadSettings,
     StoreSettings,
     ReadDeclarations,
     ReadListener { after: Option<String> },
     ReadBroker(ConnectorIndex, Vec<String>),
-    Compare(Box<ClassPass>),
+    Compare(Box<ObjectScan>),
 }
 
 /// Lists the objects of one class page by page, and sends them the requests that the rule finds.
-struct ClassPass {
+struct ObjectScan {
     rule: ClassRule,
     reader: RowReader<'static>,
     asks: VecDeque<ObjectAsk>,
@@ -90,11 +90,11 @@ struct ClassPass {
     is_complete: bool,
 }
 
-impl Attempt {
-    pub(super) fn new(now: Instant, application: &Arc<Application>, scope: Scope) -> Self {
-        let mut steps = VecDeque::from([Step::ReadSettings, Step::StoreSettings]);
-        if scope == Scope::Comparison {
-            steps.push_back(Step::ReadDeclarations);
+impl RefreshAttempt {
+    pub(super) fn new(now: Instant, application: &Arc<Application>, scope: RefreshScope) -> Self {
+        let mut steps = VecDeque::from([RefreshStep::ReadSettings, RefreshStep::StoreSettings]);
+        if scope == RefreshScope::Comparison {
+            steps.push_back(RefreshStep::ReadDeclarations);
         }
         Self {
             began: now,
@@ -112,23 +112,27 @@ impl Attempt {
     }
 
     /// Returns `None` when the attempt is over.
-    pub(super) fn next_request(&mut self) -> Option<Request> {
+    pub(super) fn next_request(&mut self) -> Option<RefreshRequest> {
         loop {
             let request = match self.steps.front_mut()? {
-                Step::ReadDeclarations => return Some(Request::Declarations),
-                Step::ReadBroker(egress, filters) => {
+                RefreshStep::ReadDeclarations => return Some(RefreshRequest::Declarations),
+                RefreshStep::ReadBroker(egress, filters) => {
                     self.retained.at_broker = None;
-                    return Some(Request::Retained(*egress, filters.clone()));
+                    return Some(RefreshRequest::Retained(*egress, filters.clone()));
                 }
-                Step::ReadSettings => Some(AdminRequest::EntitySettingsGet),
-                Step::StoreSettings => self.settings.as_mut().and_then(Settings::request_to_store),
-                Step::ReadListener { after } => Some(AdminRequest::RetainedList { after: after.clone() }),
-                Step::Compare(pass) => pass.next_request(),
+                RefreshStep::ReadSettings => Some(AdminRequest::EntitySettingsGet),
+                RefreshStep::StoreSettings => {
+                    self.settings.as_mut().and_then(EgressSettings::request_to_store)
+                }
+                RefreshStep::ReadListener { after } => {
+                    Some(AdminRequest::RetainedList { after: after.clone() })
+                }
+                RefreshStep::Compare(pass) => pass.next_request(),
             };
             if let Some(request) = request {
-                return Some(Request::Admin(Box::new(request)));
+                return Some(RefreshRequest::Admin(Box::new(request)));
             }
-            if let Some(Step::Compare(pass)) = self.steps.pop_front()
+            if let Some(RefreshStep::Compare(pass)) = self.steps.pop_front()
                 && pass.is_complete
                 && let Some(settings) = &mut self.settings
             {
@@ -137,64 +141,69 @@ impl Attempt {
         }
     }
 
-    pub(super) fn handle_response(&mut self, response: Response) {
+    pub(super) fn handle_response(&mut self, response: RefreshResponse) {
         let Some(step) = self.steps.pop_front() else { return };
         if let Some(why) = response.why_unanswered() {
-            self.failure = Some(Failure::Unanswered(why.to_owned()));
+            self.failure = Some(RefreshFailure::Unanswered(why.to_owned()));
         }
         match (step, response) {
-            (Step::ReadSettings, Response::Admin(AdminReply::EntitySettings { json })) => {
-                self.settings = Some(Settings::new(&self.application, &json));
+            (RefreshStep::ReadSettings, RefreshResponse::Admin(AdminReply::EntitySettings { json })) => {
+                self.settings = Some(EgressSettings::new(&self.application, &json));
             }
-            (Step::StoreSettings, Response::Admin(AdminReply::Done { .. })) => {}
-            (Step::ReadSettings | Step::StoreSettings, _) => self.settings = None,
-            (_, Response::Declarations(classes)) => self.plan(&classes),
-            (_, Response::Retained(values)) => self.retained.at_broker = Some(values),
-            (_, Response::Admin(AdminReply::Retained { records, next })) => {
+            (RefreshStep::StoreSettings, RefreshResponse::Admin(AdminReply::Done { .. })) => {}
+            (RefreshStep::ReadSettings | RefreshStep::StoreSettings, _) => self.settings = None,
+            (_, RefreshResponse::Declarations(classes)) => self.plan(&classes),
+            (_, RefreshResponse::Retained(values)) => self.retained.at_broker = Some(values),
+            (_, RefreshResponse::Admin(AdminReply::Retained { records, next })) => {
                 self.retained.at_listener.get_or_insert_default().insert_stored(&records);
                 if next.is_some() {
-                    self.steps.push_front(Step::ReadListener { after: next });
+                    self.steps.push_front(RefreshStep::ReadListener { after: next });
                 }
             }
-            (step, Response::Failed(why) | Response::Admin(AdminReply::Error { text: why })) => {
+            (
+                step,
+                RefreshResponse::Failed(why) | RefreshResponse::Admin(AdminReply::Error { text: why }),
+            ) => {
                 self.fail(&step, why);
             }
-            (Step::Compare(mut pass), Response::Admin(reply)) => {
+            (RefreshStep::Compare(mut pass), RefreshResponse::Admin(reply)) => {
                 if pass.handle_reply(reply, &self.retained) {
-                    self.steps.push_front(Step::Compare(pass));
+                    self.steps.push_front(RefreshStep::Compare(pass));
                 }
             }
-            (step, Response::Admin(_)) => self.fail(&step, "storage is damaged".to_owned()),
+            (step, RefreshResponse::Admin(_)) => self.fail(&step, "storage is damaged".to_owned()),
         }
     }
 
     fn plan(&mut self, classes: &BTreeMap<String, Class>) {
         let rules = ClassRule::of_all(&self.application, classes, self.settings.as_ref());
         if rules.iter().any(ClassRule::reads_listener) {
-            self.steps.push_back(Step::ReadListener { after: None });
+            self.steps.push_back(RefreshStep::ReadListener { after: None });
         }
         for rule in rules {
             if let Some((egress, filters)) = rule.filters_at_broker() {
-                self.steps.push_back(Step::ReadBroker(egress, filters));
+                self.steps.push_back(RefreshStep::ReadBroker(egress, filters));
             }
             let reader = RowReader::new(&rule.function_type, None);
-            let pass = ClassPass { rule, reader, asks: VecDeque::new(), is_complete: true };
-            self.steps.push_back(Step::Compare(Box::new(pass)));
+            let pass = ObjectScan { rule, reader, asks: VecDeque::new(), is_complete: true };
+            self.steps.push_back(RefreshStep::Compare(Box::new(pass)));
         }
-        self.steps.push_back(Step::StoreSettings);
+        self.steps.push_back(RefreshStep::StoreSettings);
     }
 
-    fn fail(&mut self, step: &Step, why: String) {
-        self.failure.get_or_insert(Failure::Other(why));
+    fn fail(&mut self, step: &RefreshStep, why: String) {
+        self.failure.get_or_insert(RefreshFailure::Other(why));
         match step {
-            Step::ReadListener { .. } => self.retained.at_listener = None,
-            Step::ReadBroker(..) => self.steps.retain(|step| !matches!(step, Step::ReadBroker(..))),
+            RefreshStep::ReadListener { .. } => self.retained.at_listener = None,
+            RefreshStep::ReadBroker(..) => {
+                self.steps.retain(|step| !matches!(step, RefreshStep::ReadBroker(..)))
+            }
             _ => {}
         }
     }
 }
 
-impl ClassPass {
+impl ObjectScan {
     fn next_request(&mut self) -> Option<AdminRequest> {
         if self.asks.is_empty() {
             return self.reader.next_request();
@@ -229,7 +238,7 @@ impl ClassPass {
     }
 }
 
-impl Response {
+impl RefreshResponse {
     /// Whether the workers were busy with the request until this response.
     pub(super) fn is_work(&self) -> bool {
         let Self::Admin(reply) = self else { return false };

@@ -15,7 +15,7 @@ use fogfun_mqtt::config::{DiscoveryEntity, Role, SessionConfig};
 use fogfun_mqtt::home_assistant::{discovery_topic, is_control};
 
 use super::retained::RetainedValues;
-use super::settings::{Settings, entities_of};
+use super::settings::{EgressSettings, entities_of};
 
 /// Applies the rule to the objects of one class, as they are listed.
 pub(super) struct ClassRule {
@@ -47,17 +47,17 @@ struct EntityField {
     egress: String,
     is_control: bool,
     /// Where the field's values are retained; `None` if the node never repeats them.
-    place: Option<RetainedAt>,
-    announcement: Announcement,
+    place: Option<RetainedLocation>,
+    announcement: DiscoveryState,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum RetainedAt {
+enum RetainedLocation {
     Broker(ConnectorIndex),
     Listener,
 }
 
-enum Announcement {
+enum DiscoveryState {
     /// The stored settings cannot be read, so nothing is announced.
     Unknown,
     Current,
@@ -79,7 +79,7 @@ impl ClassRule {
     pub(super) fn of_all(
         application: &Arc<Application>,
         classes: &BTreeMap<String, Class>,
-        settings: Option<&Settings>,
+        settings: Option<&EgressSettings>,
     ) -> Vec<Self> {
         let mut rules = Vec::new();
         for (function_type, class) in classes {
@@ -100,7 +100,12 @@ impl ClassRule {
         rules
     }
 
-    fn add_field(&mut self, field: &Field, classes: &BTreeMap<String, Class>, settings: Option<&Settings>) {
+    fn add_field(
+        &mut self,
+        field: &Field,
+        classes: &BTreeMap<String, Class>,
+        settings: Option<&EgressSettings>,
+    ) {
         let Some(topic) = &field.topic else { return };
         let all_fields = classes.values().flat_map(|class| &class.fields);
         let has_topic = |other: &&Field| other.topic == field.topic && !other.has_broker;
@@ -108,11 +113,11 @@ impl ClassRule {
         for (place, session) in egresses_of(&self.application, field) {
             let egress = session.name.to_string();
             let announcement = match settings {
-                None => Announcement::Unknown,
+                None => DiscoveryState::Unknown,
                 Some(settings) if settings.is_announced(&egress, &self.name_of(field)) => {
-                    Announcement::Current
+                    DiscoveryState::Current
                 }
-                Some(settings) => Announcement::Due { replaced: settings.replaced(&egress) },
+                Some(settings) => DiscoveryState::Due { replaced: settings.replaced(&egress) },
             };
             self.fields.push(EntityField {
                 field: field.clone(),
@@ -131,14 +136,14 @@ impl ClassRule {
     }
 
     pub(super) fn reads_listener(&self) -> bool {
-        self.fields.iter().any(|field| field.place == Some(RetainedAt::Listener))
+        self.fields.iter().any(|field| field.place == Some(RetainedLocation::Listener))
     }
 
     /// Returns the topic filters of the values to read from the broker, and an egress at that broker.
     pub(super) fn filters_at_broker(&self) -> Option<(ConnectorIndex, Vec<String>)> {
         let mut found = None;
         for field in &self.fields {
-            if let Some(RetainedAt::Broker(egress)) = field.place {
+            if let Some(RetainedLocation::Broker(egress)) = field.place {
                 let (_, filters) = found.get_or_insert((egress, Vec::new()));
                 filters.push(field.filter());
             }
@@ -154,9 +159,9 @@ impl ClassRule {
         // no record that would bring its own back.
         let has_lost = refresh.is_some();
         let announce = self.announce(&row.id, |field| match &field.announcement {
-            Announcement::Unknown => false,
-            Announcement::Current => has_lost && field.is_control && !field.is_published(&row),
-            Announcement::Due { replaced } => field.is_shown(&row) || !replaced.is_empty(),
+            DiscoveryState::Unknown => false,
+            DiscoveryState::Current => has_lost && field.is_control && !field.is_published(&row),
+            DiscoveryState::Due { replaced } => field.is_shown(&row) || !replaced.is_empty(),
         });
         match (&self.class.id, &self.owner) {
             (Some(fixed), _) if *fixed != row.id => {}
@@ -188,7 +193,7 @@ impl ClassRule {
     }
 
     /// Records that all objects of the class have announced the current settings.
-    pub(super) fn note_announced(&self, settings: &mut Settings) {
+    pub(super) fn note_announced(&self, settings: &mut EgressSettings) {
         for field in &self.fields {
             settings.note_announced(&field.egress, self.name_of(&field.field));
         }
@@ -225,11 +230,11 @@ impl ClassRule {
 fn egresses_of<'a>(
     application: &'a Application,
     field: &'a Field,
-) -> impl Iterator<Item = (RetainedAt, &'a DeclaredSettings<SessionConfig>)> {
+) -> impl Iterator<Item = (RetainedLocation, &'a DeclaredSettings<SessionConfig>)> {
     let template = field.topic_of("{caller.id}");
     let at_brokers =
-        (0..).map(|index| RetainedAt::Broker(ConnectorIndex(index))).zip(&application.at_brokers);
-    let at_listener = application.at_listener.iter().map(|session| (RetainedAt::Listener, session));
+        (0..).map(|index| RetainedLocation::Broker(ConnectorIndex(index))).zip(&application.at_brokers);
+    let at_listener = application.at_listener.iter().map(|session| (RetainedLocation::Listener, session));
     at_brokers.chain(at_listener).filter(move |(_, session)| {
         let Role::Egress(egress) = &session.role else { return false };
         egress.topic.as_ref().map(|topic| &topic.text) == template.as_ref()
@@ -240,7 +245,7 @@ fn egresses_of<'a>(
 
 impl EntityField {
     fn is_due(&self) -> bool {
-        matches!(self.announcement, Announcement::Due { .. })
+        matches!(self.announcement, DiscoveryState::Due { .. })
     }
 
     /// A field that expires has a second state while its default is what it has last published.
@@ -257,8 +262,8 @@ impl EntityField {
 
     fn is_outdated(&self, row: &Row, retained: &RetainedTopics) -> bool {
         let values = match self.place {
-            Some(RetainedAt::Broker(_)) => &retained.at_broker,
-            Some(RetainedAt::Listener) => &retained.at_listener,
+            Some(RetainedLocation::Broker(_)) => &retained.at_broker,
+            Some(RetainedLocation::Listener) => &retained.at_listener,
             None => return false,
         };
         let Some(values) = values else { return false };
@@ -274,7 +279,7 @@ impl EntityField {
 
     /// The discovery topics of the object's entities that the current ones replace.
     fn replaced_topics(&self, id: &str) -> Vec<String> {
-        let Announcement::Due { replaced } = &self.announcement else { return Vec::new() };
+        let DiscoveryState::Due { replaced } = &self.announcement else { return Vec::new() };
         replaced.iter().map(|entity| discovery_topic(entity, &self.topic_of(id))).collect()
     }
 

@@ -12,7 +12,7 @@ use fogfun_mqtt::home_assistant::settings_hash;
 use serde::{Deserialize, Serialize};
 
 /// Both maps are keyed by the name of the egress.
-pub(super) struct Settings {
+pub(super) struct EgressSettings {
     current: BTreeMap<String, OfEgress>,
     stored: BTreeMap<String, OfEgress>,
 }
@@ -46,7 +46,7 @@ pub(super) fn entities_of(session: &SessionConfig) -> &[DiscoveryEntity] {
     }
 }
 
-impl Settings {
+impl EgressSettings {
     /// Compares the application with the stored `json`. If that is empty or unreadable, all entities are new.
     pub(super) fn new(application: &Application, json: &str) -> Self {
         let stored: BTreeMap<String, OfEgress> = serde_json::from_str(json).unwrap_or_default();

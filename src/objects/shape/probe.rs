@@ -27,7 +27,7 @@ pub(super) enum PathStep {
 
 /// What a type asks its deserializer for.
 #[derive(Clone, Default)]
-pub(super) enum Form {
+pub(super) enum RequestedForm {
     #[default]
     Any,
     Scalar(Kind),
@@ -53,7 +53,7 @@ pub(super) struct NamedType {
 
 #[derive(Default)]
 pub(super) struct ProbeResult {
-    pub(super) form: Form,
+    pub(super) form: RequestedForm,
     pub(super) is_optional: bool,
     /// Whether the part has accepted the sample, or why not.
     pub(super) verdict: Option<Result<(), String>>,
@@ -67,18 +67,18 @@ const WRAPPERS_MAX: usize = 64;
 /// Finds the form of the part at `path`. With a `sample` of JSON, finds whether the part accepts that.
 pub(super) fn probe<T: DeserializeOwned>(path: &[PathStep], sample: Option<&str>) -> ProbeResult {
     let found = RefCell::default();
-    let _always_fails = Probe { path, sample, found: &found }.enter(PhantomData::<T>);
+    let _always_fails = ProbeDeserializer { path, sample, found: &found }.enter(PhantomData::<T>);
     found.into_inner()
 }
 
 #[derive(Clone, Copy)]
-struct Probe<'a> {
+struct ProbeDeserializer<'a> {
     path: &'a [PathStep],
     sample: Option<&'a str>,
     found: &'a RefCell<ProbeResult>,
 }
 
-impl<'a> Probe<'a> {
+impl<'a> ProbeDeserializer<'a> {
     fn enter<S: DeserializeSeed<'a>>(self, seed: S) -> Result<S::Value, Error> {
         let ([], Some(sample)) = (self.path, self.sample) else { return seed.deserialize(self) };
         self.found.borrow_mut().verdict = Some(read(seed, sample).map(drop).map_err(|it| it.to_string()));
@@ -87,12 +87,12 @@ impl<'a> Probe<'a> {
 
     /// At the end of the path, records which form the type asked for and stops. Otherwise descends one step
     /// further.
-    fn visit<V: Visitor<'a>>(self, form: Form, visitor: V) -> Result<V::Value, Error> {
+    fn visit<V: Visitor<'a>>(self, form: RequestedForm, visitor: V) -> Result<V::Value, Error> {
         let Some((step, path)) = self.path.split_first() else {
             self.found.borrow_mut().form = form;
             return Err(ended());
         };
-        let access = Access { step, inner: Self { path, ..self }, position: 0 };
+        let access = SinglePartAccess { step, inner: Self { path, ..self }, position: 0 };
         match step {
             PathStep::Field(_) | PathStep::Key | PathStep::Entry(_) => visitor.visit_map(access),
             PathStep::Variant(_) => visitor.visit_enum(access),
@@ -127,32 +127,32 @@ macro_rules! plain_forms {
     )*};
 }
 
-impl<'a> de::Deserializer<'a> for Probe<'a> {
+impl<'a> de::Deserializer<'a> for ProbeDeserializer<'a> {
     type Error = Error;
 
     plain_forms! {
-        deserialize_any => Form::Any,
-        deserialize_identifier => Form::Any,
-        deserialize_ignored_any => Form::Any,
-        deserialize_bytes => Form::Any,
-        deserialize_byte_buf => Form::Any,
-        deserialize_unit => Form::Unit,
-        deserialize_map => Form::Map,
-        deserialize_bool => Form::Scalar(Kind::Bool),
-        deserialize_i8 => Form::Scalar(Kind::I8),
-        deserialize_i16 => Form::Scalar(Kind::I16),
-        deserialize_i32 => Form::Scalar(Kind::I32),
-        deserialize_i64 => Form::Scalar(Kind::Int),
-        deserialize_i128 => Form::Scalar(Kind::I128),
-        deserialize_u8 => Form::Scalar(Kind::U8),
-        deserialize_u16 => Form::Scalar(Kind::U16),
-        deserialize_u32 => Form::Scalar(Kind::U32),
-        deserialize_u64 => Form::Scalar(Kind::U64),
-        deserialize_u128 => Form::Scalar(Kind::U128),
-        deserialize_f32 => Form::Scalar(Kind::F32),
-        deserialize_f64 => Form::Scalar(Kind::Float),
-        deserialize_char => Form::Scalar(Kind::Char),
-        deserialize_string => Form::Scalar(Kind::Text),
+        deserialize_any => RequestedForm::Any,
+        deserialize_identifier => RequestedForm::Any,
+        deserialize_ignored_any => RequestedForm::Any,
+        deserialize_bytes => RequestedForm::Any,
+        deserialize_byte_buf => RequestedForm::Any,
+        deserialize_unit => RequestedForm::Unit,
+        deserialize_map => RequestedForm::Map,
+        deserialize_bool => RequestedForm::Scalar(Kind::Bool),
+        deserialize_i8 => RequestedForm::Scalar(Kind::I8),
+        deserialize_i16 => RequestedForm::Scalar(Kind::I16),
+        deserialize_i32 => RequestedForm::Scalar(Kind::I32),
+        deserialize_i64 => RequestedForm::Scalar(Kind::Int),
+        deserialize_i128 => RequestedForm::Scalar(Kind::I128),
+        deserialize_u8 => RequestedForm::Scalar(Kind::U8),
+        deserialize_u16 => RequestedForm::Scalar(Kind::U16),
+        deserialize_u32 => RequestedForm::Scalar(Kind::U32),
+        deserialize_u64 => RequestedForm::Scalar(Kind::U64),
+        deserialize_u128 => RequestedForm::Scalar(Kind::U128),
+        deserialize_f32 => RequestedForm::Scalar(Kind::F32),
+        deserialize_f64 => RequestedForm::Scalar(Kind::Float),
+        deserialize_char => RequestedForm::Scalar(Kind::Char),
+        deserialize_string => RequestedForm::Scalar(Kind::Text),
     }
 
     /// Recognises jiff's `DateTime` and `ZonedDateTime` by the visitor's name, because no sample value
@@ -160,10 +160,10 @@ impl<'a> de::Deserializer<'a> for Probe<'a> {
     fn deserialize_str<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
         let is_of = |owner: &str| type_name::<V>().contains(&format!("::deserialize::{owner}Visitor"));
         if is_of("ZonedDateTime") {
-            return self.visit(Form::ZonedDateTime, visitor);
+            return self.visit(RequestedForm::ZonedDateTime, visitor);
         }
         let kind = if is_of("DateTime") { Kind::CivilDateTime } else { Kind::Text };
-        self.visit(Form::Scalar(kind), visitor)
+        self.visit(RequestedForm::Scalar(kind), visitor)
     }
 
     fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -176,17 +176,17 @@ impl<'a> de::Deserializer<'a> for Probe<'a> {
     }
 
     fn deserialize_unit_struct<V: Visitor<'a>>(self, _: &str, visitor: V) -> Result<V::Value, Error> {
-        self.visit(Form::Unit, visitor)
+        self.visit(RequestedForm::Unit, visitor)
     }
 
     /// serde reads a set as a list. Only the name of its visitor tells them apart.
     fn deserialize_seq<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
         let owner = type_name::<V>().split("::deserialize::").next().unwrap_or_default();
-        self.visit(if owner.contains("Set<") { Form::Set } else { Form::List }, visitor)
+        self.visit(if owner.contains("Set<") { RequestedForm::Set } else { RequestedForm::List }, visitor)
     }
 
     fn deserialize_tuple<V: Visitor<'a>>(self, length: usize, visitor: V) -> Result<V::Value, Error> {
-        self.visit(Form::Tuple(length), visitor)
+        self.visit(RequestedForm::Tuple(length), visitor)
     }
 
     fn deserialize_tuple_struct<V: Visitor<'a>>(
@@ -195,7 +195,7 @@ impl<'a> de::Deserializer<'a> for Probe<'a> {
         length: usize,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.visit(Form::Tuple(length), visitor)
+        self.visit(RequestedForm::Tuple(length), visitor)
     }
 
     fn deserialize_struct<V: Visitor<'a>>(
@@ -204,7 +204,7 @@ impl<'a> de::Deserializer<'a> for Probe<'a> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.visit(Form::Struct(named::<V>(name, fields)), visitor)
+        self.visit(RequestedForm::Struct(named::<V>(name, fields)), visitor)
     }
 
     fn deserialize_enum<V: Visitor<'a>>(
@@ -213,18 +213,18 @@ impl<'a> de::Deserializer<'a> for Probe<'a> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.visit(Form::Enum(named::<V>(name, variants)), visitor)
+        self.visit(RequestedForm::Enum(named::<V>(name, variants)), visitor)
     }
 }
 
 /// Presents serde's visitor with a map, list or enum that leads only to the part which `step` selects.
-struct Access<'a> {
+struct SinglePartAccess<'a> {
     step: &'a PathStep,
-    inner: Probe<'a>,
+    inner: ProbeDeserializer<'a>,
     position: usize,
 }
 
-impl<'a> Access<'a> {
+impl<'a> SinglePartAccess<'a> {
     fn key<S: DeserializeSeed<'a>>(&self, seed: S) -> Result<S::Value, Error> {
         match self.step {
             PathStep::Field(name) | PathStep::Variant(name) => seed.deserialize(StrDeserializer::new(name)),
@@ -234,7 +234,7 @@ impl<'a> Access<'a> {
     }
 }
 
-impl<'a> de::MapAccess<'a> for Access<'a> {
+impl<'a> de::MapAccess<'a> for SinglePartAccess<'a> {
     type Error = Error;
 
     fn next_key_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
@@ -247,7 +247,7 @@ impl<'a> de::MapAccess<'a> for Access<'a> {
     }
 }
 
-impl<'a> de::SeqAccess<'a> for Access<'a> {
+impl<'a> de::SeqAccess<'a> for SinglePartAccess<'a> {
     type Error = Error;
 
     fn next_element_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
@@ -260,21 +260,24 @@ impl<'a> de::SeqAccess<'a> for Access<'a> {
     }
 }
 
-impl<'a> de::EnumAccess<'a> for Access<'a> {
+impl<'a> de::EnumAccess<'a> for SinglePartAccess<'a> {
     type Error = Error;
-    type Variant = Probe<'a>;
+    type Variant = ProbeDeserializer<'a>;
 
-    fn variant_seed<S: DeserializeSeed<'a>>(self, seed: S) -> Result<(S::Value, Probe<'a>), Error> {
+    fn variant_seed<S: DeserializeSeed<'a>>(
+        self,
+        seed: S,
+    ) -> Result<(S::Value, ProbeDeserializer<'a>), Error> {
         Ok((self.key(seed)?, self.inner))
     }
 }
 
 /// Probes an enum variant's content. Only a newtype variant contains a separate type to descend into.
-impl<'a> de::VariantAccess<'a> for Probe<'a> {
+impl<'a> de::VariantAccess<'a> for ProbeDeserializer<'a> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<(), Error> {
-        self.found.borrow_mut().form = Form::Unit;
+        self.found.borrow_mut().form = RequestedForm::Unit;
         Err(ended())
     }
 
@@ -283,7 +286,7 @@ impl<'a> de::VariantAccess<'a> for Probe<'a> {
     }
 
     fn tuple_variant<V: Visitor<'a>>(self, length: usize, visitor: V) -> Result<V::Value, Error> {
-        self.enter(Content { form: Form::Tuple(length), visitor })
+        self.enter(VariantContent { form: RequestedForm::Tuple(length), visitor })
     }
 
     fn struct_variant<V: Visitor<'a>>(
@@ -291,23 +294,25 @@ impl<'a> de::VariantAccess<'a> for Probe<'a> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.enter(Content { form: Form::Struct(named::<V>("variant", fields)), visitor })
+        self.enter(VariantContent { form: RequestedForm::Struct(named::<V>("variant", fields)), visitor })
     }
 }
 
 /// Reads the content of a variant as a tuple or a struct.
-struct Content<V> {
-    form: Form,
+struct VariantContent<V> {
+    form: RequestedForm,
     visitor: V,
 }
 
-impl<'a, V: Visitor<'a>> DeserializeSeed<'a> for Content<V> {
+impl<'a, V: Visitor<'a>> DeserializeSeed<'a> for VariantContent<V> {
     type Value = V::Value;
 
     fn deserialize<D: de::Deserializer<'a>>(self, deserializer: D) -> Result<V::Value, D::Error> {
         match self.form {
-            Form::Struct(named) => deserializer.deserialize_struct(named.name, named.members, self.visitor),
-            Form::Tuple(length) => deserializer.deserialize_tuple(length, self.visitor),
+            RequestedForm::Struct(named) => {
+                deserializer.deserialize_struct(named.name, named.members, self.visitor)
+            }
+            RequestedForm::Tuple(length) => deserializer.deserialize_tuple(length, self.visitor),
             _ => deserializer.deserialize_any(self.visitor),
         }
     }

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::probe::{Form, NamedType, PathStep, ProbeResult, probe};
+use super::probe::{NamedType, PathStep, ProbeResult, RequestedForm, probe};
 use super::{Attribute, Kind, Shape, Structs};
 
 /// Discovers the shapes of types through serde, and collects the structs that occur in them.
 #[derive(Default)]
-pub struct Tracer {
+pub struct ShapeTracer {
     pub(crate) structs: Structs,
     /// The shape of each struct and enum by its serde visitor's type name. It has no sample JSON yet while
     /// its parts are traced.
@@ -30,7 +30,7 @@ struct TracedType {
 
 /// One type, and the path to the part that is being traced.
 struct TypeWalk<'a> {
-    tracer: &'a mut Tracer,
+    tracer: &'a mut ShapeTracer,
     probe: fn(&[PathStep], Option<&str>) -> ProbeResult,
     path: Vec<PathStep>,
 }
@@ -52,7 +52,7 @@ const TEXTS: [(Kind, &str); 8] = [
     (Kind::Uuid, "00000000-0000-0000-0000-000000000000"),
 ];
 
-impl Tracer {
+impl ShapeTracer {
     pub fn shape_of<T: DeserializeOwned>(&mut self) -> Shape {
         TypeWalk { tracer: self, probe: probe::<T>, path: Vec::new() }.trace().shape
     }
@@ -79,25 +79,29 @@ impl TypeWalk<'_> {
         let found = (self.probe)(&self.path, None);
         let traced = match found.form {
             _ if self.path.len() > DEPTH_MAX => self.any(),
-            Form::Any => self.tagged().unwrap_or_else(|| self.any()),
-            Form::Unit => sampled(Shape::Scalar(Kind::Unit), "null"),
-            Form::Scalar(Kind::Text) => self.text(),
-            Form::Scalar(kind @ Kind::CivilDateTime) => {
+            RequestedForm::Any => self.tagged().unwrap_or_else(|| self.any()),
+            RequestedForm::Unit => sampled(Shape::Scalar(Kind::Unit), "null"),
+            RequestedForm::Scalar(Kind::Text) => self.text(),
+            RequestedForm::Scalar(kind @ Kind::CivilDateTime) => {
                 sampled(Shape::Scalar(kind), "\"2000-01-01T00:00:00\"")
             }
-            Form::ZonedDateTime => {
+            RequestedForm::ZonedDateTime => {
                 self.tracer.has_found_zone = true;
                 self.any()
             }
-            Form::Scalar(kind @ Kind::Bool) => sampled(Shape::Scalar(kind), "true"),
-            Form::Scalar(kind @ Kind::Char) => sampled(Shape::Scalar(kind), "\"a\""),
-            Form::Scalar(kind) => sampled(Shape::Scalar(kind), "1"),
-            Form::List => sampled(Shape::List(self.part(PathStep::Item(Vec::new())).shape.into()), "[]"),
-            Form::Set => sampled(Shape::Set(self.part(PathStep::Item(Vec::new())).shape.into()), "[]"),
-            Form::Map => self.map(),
-            Form::Tuple(length) => self.tuple(length),
-            Form::Struct(named) => self.once(&named, Self::structure),
-            Form::Enum(named) => self.once(&named, Self::enumeration),
+            RequestedForm::Scalar(kind @ Kind::Bool) => sampled(Shape::Scalar(kind), "true"),
+            RequestedForm::Scalar(kind @ Kind::Char) => sampled(Shape::Scalar(kind), "\"a\""),
+            RequestedForm::Scalar(kind) => sampled(Shape::Scalar(kind), "1"),
+            RequestedForm::List => {
+                sampled(Shape::List(self.part(PathStep::Item(Vec::new())).shape.into()), "[]")
+            }
+            RequestedForm::Set => {
+                sampled(Shape::Set(self.part(PathStep::Item(Vec::new())).shape.into()), "[]")
+            }
+            RequestedForm::Map => self.map(),
+            RequestedForm::Tuple(length) => self.tuple(length),
+            RequestedForm::Struct(named) => self.once(&named, Self::structure),
+            RequestedForm::Enum(named) => self.once(&named, Self::enumeration),
         };
         if found.is_optional { sampled(Shape::Optional(traced.shape.into()), "null") } else { traced }
     }

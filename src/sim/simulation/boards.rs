@@ -8,28 +8,28 @@ use fogfun_cluster::MemberInput;
 use fogfun_cluster::repair::RepairHistory;
 use fogfun_cluster::scheduler::io::ComputeInput;
 use fogfun_core::connector::io::SocketRequest;
-use fogfun_core::journal::{Entry, GapCause};
+use fogfun_core::journal::{GapCause, JournalEntry};
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::limits::channel_bytes_max;
-use fogfun_core::support::{ClusterCapabilities, Features};
+use fogfun_core::support::{ClusterCapabilities, DataFeatures};
 use fogfun_core::value::key_group::Placement;
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_engine::start::{EngineConfig, LogReplay, WorkerSeed};
-use fogfun_engine::{Delivery, Engine};
+use fogfun_engine::start::{EngineConfig, LogReplay, WorkerBlueprint};
+use fogfun_engine::{Engine, RoutedInput};
 use fogfun_mqtt::fake_broker::BrokerInput;
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::{CrashMode, SimDisk};
-use fogfun_store::{Recovered, Store};
+use fogfun_store::{RecoveredState, Store};
 use fogfun_worker::Worker;
 use fogfun_worker::io::{Broadcast, ShellRequest, WorkerIndex, WorkerInput};
 
 use super::copies::DurableLog;
 use super::event::{BoardEvent, BoardIndex, SupervisorHost};
-use super::helpers::Helpers;
-use super::invocations::{Invocations, SimMonitor};
+use super::helpers::HelperProcesses;
+use super::invocations::{InvocationTracker, SimMonitor};
 use super::members::{ClusterMachines, LeaderAction};
 use super::programs::Programs;
-use super::sabotage::{Sabotage, SabotageState};
+use super::sabotage::{PlantedBug, SabotageState};
 use super::{Event, PipeId, Simulation, WALL_MS, below};
 use crate::watch::DurabilityChecker;
 
@@ -47,7 +47,7 @@ pub(super) struct SimBoard {
     /// The process's cluster state machines; `None` on a single board.
     pub(super) member: Option<ClusterMachines>,
     /// The scheduler and its helpers; `None` with `--compute leader`.
-    pub(super) helpers: Option<Helpers>,
+    pub(super) helpers: Option<HelperProcesses>,
     /// Node and workers; `None` on a standby.
     pub(super) running: Option<ActiveNode>,
     /// The part of the replicated log that is on this board's disk.
@@ -72,7 +72,7 @@ pub(super) struct SimBoard {
     pub(super) wall_ms: u64,
     /// Whether the power has failed since the last node was built.
     pub(super) has_rebooted: bool,
-    pub(super) invocations: Invocations,
+    pub(super) invocations: InvocationTracker,
     pub(super) watch: DurabilityChecker,
     /// Sessions that the broker has lost since the last complete fold.
     pub(super) sessions_lost: u64,
@@ -134,7 +134,7 @@ impl SimBoard {
             clock: (Instant::MIN, Instant::MIN),
             wall_ms: super::WALL_MS,
             has_rebooted: false,
-            invocations: Invocations::default(),
+            invocations: InvocationTracker::default(),
             watch: DurabilityChecker::default(),
             sessions_lost: 0,
             backlog_bytes: 0,
@@ -385,12 +385,12 @@ impl Simulation {
     }
 
     /// Builds node and workers from what was read.
-    pub(super) fn serve(&mut self, index: BoardIndex, recovered: &Recovered, read: LoadedState) {
+    pub(super) fn serve(&mut self, index: BoardIndex, recovered: &RecoveredState, read: LoadedState) {
         let LoadedState { placement, replayed, values } = read;
         let workers = placement.worker_count();
         let mut limits = self.plan.limits.clone();
         limits.memory_bytes = match self.plan.sabotage {
-            Sabotage::SharesNoMemory => limits.memory_bytes * self.plan.workers.end(),
+            PlantedBug::SharesNoMemory => limits.memory_bytes * self.plan.workers.end(),
             _ => self.memory_share(workers),
         };
         let board = &mut self.boards[index.0];
@@ -400,7 +400,7 @@ impl Simulation {
             application: Arc::clone(&self.application) as _,
             placement,
             limits,
-            features: Features::ALL,
+            features: DataFeatures::ALL,
             pause: self.plan.pause,
             late: self.plan.late,
             epoch_age: Duration::from_millis(1),
@@ -411,7 +411,7 @@ impl Simulation {
         };
         let runtime = board.runtime(self.now);
         let coordinator = engine_config.coordinator(recovered, runtime);
-        let build = |seed: WorkerSeed| {
+        let build = |seed: WorkerBlueprint| {
             let monitor = board.invocations.monitor(seed.index());
             seed.build(runtime, board.base.clone(), monitor).unwrap_or_else(|error| {
                 unreachable!("seed {}: the store holds unreadable data: {error}", self.plan.seed)
@@ -420,7 +420,7 @@ impl Simulation {
         let mut board_workers: Vec<_> = engine_config.workers(recovered, replayed).map(build).collect();
         if let Some(journals) = &mut self.journals {
             board_workers.iter_mut().for_each(Worker::start_journal);
-            Entry::gap(WALL_MS, WALL_MS, GapCause::Interrupted).append_to(&mut journals[index.0]);
+            JournalEntry::gap(WALL_MS, WALL_MS, GapCause::Interrupted).append_to(&mut journals[index.0]);
         }
         let recovered_bytes = board_workers.iter().map(Worker::memory_bytes).collect();
         let machines = Engine { coordinator, workers: board_workers };
@@ -469,7 +469,7 @@ impl Simulation {
             (BoardEvent::Worker { worker, mut input }, Some(running)) => {
                 let working = running.machines.workers[worker.0].working_epoch();
                 sabotaged.note_delivery(self.plan.sabotage, worker, working, &mut input);
-                let outside = running.machines.deliver(now, Delivery::Worker(worker, input));
+                let outside = running.machines.deliver(now, RoutedInput::Worker(worker, input));
                 assert!(outside.is_none(), "every worker lives here");
                 self.schedule_run(board, worker);
             }
@@ -510,7 +510,7 @@ impl Simulation {
             && let Some(delivery) = running.machines.poll_delivery()
         {
             // This output stays on the board, so a crash here would equal a crash at the next output.
-            if let Delivery::ShellRequest(
+            if let RoutedInput::ShellRequest(
                 _,
                 ShellRequest::Socket { connector, request: SocketRequest::Reached { is_reached } },
             ) = delivery
@@ -538,7 +538,7 @@ impl Simulation {
     pub(super) fn timer(&self) -> Option<Instant> {
         let awake = self.boards.iter().filter(|board| board.frozen.is_none());
         let member = |board: &SimBoard| board.member.as_ref().map(ClusterMachines::poll_timeout);
-        let helpers = |board: &SimBoard| board.helpers.as_ref().and_then(Helpers::poll_timeout);
+        let helpers = |board: &SimBoard| board.helpers.as_ref().and_then(HelperProcesses::poll_timeout);
         awake.flat_map(|board| board.timer().into_iter().chain(member(board)).chain(helpers(board))).min()
     }
 

@@ -4,11 +4,11 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::{ClockSource, ConnectorNotice, WallClock};
 use fogfun_core::state::epoch::TimeStamp;
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_engine::time::{ClockReadings, downtime_ms};
+use fogfun_engine::time::{StartupClocks, downtime_ms};
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 
 use super::event::{BoardEvent, BoardIndex};
-use super::sabotage::Sabotage;
+use super::sabotage::PlantedBug;
 use super::{Simulation, WALL_MS};
 
 impl Simulation {
@@ -42,7 +42,7 @@ impl Simulation {
             };
         }
         let wall_ms = (synchronised_after == Some(0)).then(|| self.wall_ms(index));
-        let runtime = ClockReadings { continued, wall_ms, ..ClockReadings::default() }.resume(stamp);
+        let runtime = StartupClocks { continued, wall_ms, ..StartupClocks::default() }.resume(stamp);
         let board = &mut self.boards[index.0];
         board.set_runtime(self.now, runtime);
         board.has_rebooted = false;
@@ -56,7 +56,7 @@ impl Simulation {
         let wall_ms = self.wall_ms(index);
         let board = &mut self.boards[index.0];
         let runtime = board.runtime(self.now);
-        if self.plan.sabotage == Sabotage::AgesFreshData
+        if self.plan.sabotage == PlantedBug::AgesFreshData
             && let Some(before) = board.sabotaged.awaited_proof.take()
         {
             let downtime = Duration::from_millis(downtime_ms(before, (runtime.as_millis(), wall_ms)));
@@ -76,7 +76,7 @@ impl Simulation {
         let mut readings = vec![(self.now, right)];
         if self.plan.faults.syncs_late && self.chance(2) {
             let unix_ms = unix_ms + self.random.u64(0..2 * JUMP_MS_MAX) - JUMP_MS_MAX;
-            let is_trusted = self.plan.sabotage == Sabotage::TrustsGuess;
+            let is_trusted = self.plan.sabotage == PlantedBug::TrustsGuess;
             let guess =
                 WallClock { at, unix_ms, source: if is_trusted { right.source } else { ClockSource::Guess } };
             let later = self.now + Duration::from_millis(self.random.u64(1..SYNC_MS_MAX));

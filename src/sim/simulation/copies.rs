@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_cluster::checkpoint::Checkpoint;
-use fogfun_cluster::{BoardId, Members, Position};
+use fogfun_cluster::checkpoint::CheckpointHash;
+use fogfun_cluster::{BoardId, EntryPosition, Members};
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
-use fogfun_store::{Base, Store};
+use fogfun_store::{BaseWriter, Store};
 
 use super::Simulation;
 use super::event::BoardIndex;
@@ -41,11 +41,11 @@ impl DurableLog {
 /// The first digest reported for each checkpoint, and the board that reported it. The key includes the
 /// branch, because two branches use the same terms and indexes for different entries.
 #[derive(Default)]
-pub(super) struct Digests(BTreeMap<(u64, Position), (u64, BoardIndex)>);
+pub(super) struct CheckpointDigests(BTreeMap<(u64, EntryPosition), (u64, BoardIndex)>);
 
-impl Digests {
+impl CheckpointDigests {
     /// Returns the first report for this checkpoint, which may be this one.
-    fn first(&mut self, members: &Members, report: Checkpoint, board: BoardIndex) -> (u64, BoardIndex) {
+    fn first(&mut self, members: &Members, report: CheckpointHash, board: BoardIndex) -> (u64, BoardIndex) {
         *self.0.entry((members.branch(), report.position)).or_insert((report.digest, board))
     }
 }
@@ -95,7 +95,7 @@ impl Simulation {
         let (digest, first) = self.digests.first(&members, reported, index);
         self.counts.comparisons += u64::from(first != index);
         if digest != reported.digest {
-            let Position { index: entry, .. } = reported.position;
+            let EntryPosition { index: entry, .. } = reported.position;
             let text =
                 format!("boards {} and {} hold different things at checkpoint {entry}", first.0, index.0);
             board.watch.violation(text);
@@ -148,11 +148,12 @@ mod tests {
 
     #[test]
     fn checkpoints_are_compared_only_within_a_branch() {
-        let report = |digest| Checkpoint { position: Position { term: 5, index: 9 }, digest, runtime_ms: 0 };
+        let report =
+            |digest| CheckpointHash { position: EntryPosition { term: 5, index: 9 }, digest, runtime_ms: 0 };
         let majority = Members::of([1, 2, 3].map(BoardId));
         let alone = Members::founder(BoardId(1), 4, 1);
         let raised = majority.raised_above(alone.generation);
-        let mut digests = Digests::default();
+        let mut digests = CheckpointDigests::default();
         assert_eq!(digests.first(&alone, report(7), BoardIndex(0)), (7, BoardIndex(0)));
         assert_eq!(digests.first(&majority, report(8), BoardIndex(1)), (8, BoardIndex(1)));
         assert_eq!(digests.first(&raised, report(9), BoardIndex(2)), (8, BoardIndex(1)));

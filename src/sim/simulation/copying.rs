@@ -5,15 +5,15 @@
 use embassy_time::Duration;
 use fogfun_cluster::{BoardId, MemberInput};
 use fogfun_store::fake::base::SimBase;
-use fogfun_store::part::{IncomingCopy, Part};
-use fogfun_store::{Base, LogPosition};
+use fogfun_store::part::{BaseChunk, IncomingCopy};
+use fogfun_store::{BaseWriter, LogPosition};
 
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
-use super::sabotage::Sabotage;
+use super::sabotage::PlantedBug;
 use super::{PipeId, Simulation};
 
 /// An incoming copy of a base.
-pub(super) struct Download {
+pub(super) struct DatabaseDownload {
     from: BoardId,
     copy: IncomingCopy<SimBase>,
     /// Counts this process's requests for parts.
@@ -34,7 +34,7 @@ impl Simulation {
         let download = &mut cluster_machines.download;
         let asked = download.as_ref().map_or(0, |download| download.asked);
         self.trace.remark(self.now, &format!("board {} asks for a base", index.0));
-        *download = Some(Download { from, copy: IncomingCopy::into_empty(base), asked });
+        *download = Some(DatabaseDownload { from, copy: IncomingCopy::into_empty(base), asked });
         self.ask_for_part(index);
     }
 
@@ -70,7 +70,7 @@ impl Simulation {
     pub(super) fn read_part(&mut self, index: BoardIndex, to: BoardId, from_key: Vec<u8>) {
         let base = &self.boards[index.0].base;
         // The mark is read first: the values may be newer than the mark, but never older.
-        if let (Ok(mark), Ok(part)) = (base.mark(), Part::read(base, &from_key, PART_BYTES)) {
+        if let (Ok(mark), Ok(part)) = (base.mark(), BaseChunk::read(base, &from_key, PART_BYTES)) {
             self.send_to_peer(index, to, PeerMessage::Part { from_key, mark, part });
         }
     }
@@ -81,7 +81,7 @@ impl Simulation {
         from: BoardId,
         from_key: &[u8],
         mark: Option<LogPosition>,
-        part: Part,
+        part: BaseChunk,
     ) {
         let own = entry_of(&self.boards[index.0].base);
         let Some(cluster_machines) = &mut self.boards[index.0].member else { return };
@@ -95,8 +95,8 @@ impl Simulation {
         let last_mark = mark.clone();
         // Fails if the disk has failed, or if the part answers an abandoned request.
         let Ok(true) = now.copy.take(from_key, mark, part) else { return };
-        let is_planted = matches!(self.plan.sabotage, Sabotage::HalfACopy | Sabotage::CopyBehindFold);
-        if now.copy.wanted().is_some() && self.plan.sabotage != Sabotage::HalfACopy {
+        let is_planted = matches!(self.plan.sabotage, PlantedBug::HalfACopy | PlantedBug::CopyBehindFold);
+        if now.copy.wanted().is_some() && self.plan.sabotage != PlantedBug::HalfACopy {
             return self.ask_for_part(index);
         }
         let Some(mut base) = download.take().map(|download| download.copy.into_base()) else { return };

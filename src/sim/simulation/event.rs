@@ -2,12 +2,12 @@
 
 use fogfun_cluster::scheduler::io::ComputeInput;
 use fogfun_cluster::{BoardId, LeaderHandoff, MemberInput};
-use fogfun_core::compute::message::Message;
-use fogfun_core::remote::call::Call;
+use fogfun_core::compute::message::SchedulerMessage;
+use fogfun_core::remote::call::CallAttempt;
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_store::part::Part;
+use fogfun_store::part::BaseChunk;
 use fogfun_store::{LogPosition, StoreCommand};
-use fogfun_supervisor::{AttemptNumber, Input, ProcessNumber};
+use fogfun_supervisor::{AttemptNumber, ProcessNumber, SupervisorInput};
 use fogfun_worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
 
 /// The index of a board in the simulation.
@@ -74,7 +74,7 @@ pub(super) enum BoardEvent {
 /// The messages between boards that the host sends as opaque frames.
 #[derive(Clone, Debug)]
 pub(super) enum PeerMessage {
-    Compute(Message),
+    Compute(SchedulerMessage),
     /// Requests the part of the base that begins at this key.
     Ask {
         from_key: Vec<u8>,
@@ -82,7 +82,7 @@ pub(super) enum PeerMessage {
     Part {
         from_key: Vec<u8>,
         mark: Option<LogPosition>,
-        part: Part,
+        part: BaseChunk,
     },
 }
 
@@ -95,7 +95,7 @@ pub(super) enum SupervisorHost {
 
 #[derive(Debug)]
 pub(super) enum ProgramEvent {
-    Input(Input),
+    Input(SupervisorInput),
     Timeout,
     /// The process begins to listen, unless its start fails.
     Starts {
@@ -106,7 +106,7 @@ pub(super) enum ProgramEvent {
         process: ProcessNumber,
         life: u64,
         attempt: AttemptNumber,
-        call: Call,
+        call: CallAttempt,
     },
 }
 

@@ -6,20 +6,20 @@ use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_cluster::ReplicatedInput;
 use fogfun_core::fake::endpoint::{answered, bounded, messages_in};
-use fogfun_core::remote::call::{Call, CallFailure, CallOutcome};
+use fogfun_core::remote::call::{CallAttempt, CallFailure, CallOutcome};
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_mqtt::fake_broker::{BrokerInput, BrokerSettings};
-use fogfun_store::fake::disk::Fault;
+use fogfun_store::fake::disk::DiskFault;
 use fogfun_store::{LogFill, StoreCommand, StoreEvent};
 use fogfun_worker::Worker;
 use fogfun_worker::io::{ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
 
-use super::sabotage::Sabotage;
+use super::sabotage::PlantedBug;
 use super::{BoardEvent, BoardIndex, Event, PipeId, Simulation};
 
 /// The faults of a board's environment, drawn from the seed. The default has none.
 #[derive(Clone, Debug, Default)]
-pub struct Faults {
+pub struct FaultPlan {
     pub broker: BrokerSettings,
     /// Whether a broken connection loses the bytes in transit. Otherwise the broker still reads them.
     pub loses_tails: bool,
@@ -148,7 +148,8 @@ impl Simulation {
                 }
             }
         }
-        if self.plan.sabotage == Sabotage::AnswersBeforeSync && matches!(event, StoreEvent::Appended { .. }) {
+        if self.plan.sabotage == PlantedBug::AnswersBeforeSync && matches!(event, StoreEvent::Appended { .. })
+        {
             return;
         }
         let at = self.arrival(PipeId::FromStore(index));
@@ -181,10 +182,10 @@ impl Simulation {
         let base = self.boards[index.0].base.clone();
         let operation = disk.operations();
         if dies {
-            disk.plan(operation + self.random.u64(0..6), Fault::Crash);
+            disk.plan(operation + self.random.u64(0..6), DiskFault::Crash);
         } else if self.chance(self.plan.faults.store_fails_one_in) {
             let kind = if self.random.bool() { io::ErrorKind::StorageFull } else { io::ErrorKind::Other };
-            disk.plan(operation + self.random.u64(0..4), Fault::Fails(kind));
+            disk.plan(operation + self.random.u64(0..4), DiskFault::Fails(kind));
         }
         // A disk stays full or read-only until a later command clears the fault.
         if self.chance(self.plan.faults.disk_refuses_one_in) {
@@ -209,7 +210,7 @@ impl Simulation {
     }
 
     /// Calls the endpoint, possibly with a fault, and schedules the outcome.
-    pub(super) fn call_endpoint(&mut self, board: BoardIndex, worker: WorkerIndex, call: &Call) {
+    pub(super) fn call_endpoint(&mut self, board: BoardIndex, worker: WorkerIndex, call: &CallAttempt) {
         let failed = |failure, text: &str| CallOutcome::Failed { failure, text: text.to_owned() };
         let fails = self.chance(self.plan.faults.endpoint_fails_one_in);
         let kind = if fails { self.random.u8(0..10) } else { u8::MAX };
@@ -245,7 +246,7 @@ impl Simulation {
                 endpoint.restart();
                 failed(CallFailure::Unreachable, "redeployed")
             }
-            _ if is_late && self.plan.sabotage == Sabotage::RepeatsSlowBatch => {
+            _ if is_late && self.plan.sabotage == PlantedBug::RepeatsSlowBatch => {
                 failed(CallFailure::Unreachable, "too slow")
             }
             _ if is_late => failed(CallFailure::TimedOut, "too slow"),
@@ -259,7 +260,7 @@ impl Simulation {
     }
 
     /// The time that the remote function needs for the messages of a call.
-    fn work_ms(&mut self, call: &Call) -> u64 {
+    fn work_ms(&mut self, call: &CallAttempt) -> u64 {
         let messages = if self.plan.faults.endpoint_turns_slow { messages_in(&call.body) } else { 0 };
         self.is_endpoint_slow |= messages * SLOW_MESSAGE_MS >= CALL_TIME_MS;
         if self.is_endpoint_slow { messages * SLOW_MESSAGE_MS } else { 0 }
@@ -291,8 +292,8 @@ impl Simulation {
     ) -> Instant {
         if items.iter().any(|item| matches!(item, ChannelItem::Barrier(_))) {
             match self.plan.sabotage {
-                Sabotage::BarrierOvertakes => return self.now,
-                Sabotage::BarrierLags => return self.now + 4 * self.plan.delay_max,
+                PlantedBug::BarrierOvertakes => return self.now,
+                PlantedBug::BarrierLags => return self.now + 4 * self.plan.delay_max,
                 _ => {}
             }
         }
@@ -339,7 +340,7 @@ impl Simulation {
     pub(super) fn sabotage_sent(&self, input: BrokerInput) -> BrokerInput {
         match input {
             BrokerInput::Received { connection, bytes }
-                if self.plan.sabotage == Sabotage::ResendsWithDup
+                if self.plan.sabotage == PlantedBug::ResendsWithDup
                     && !self.clients.iter().any(|(client, _)| *client == connection) =>
             {
                 let bytes = self.boards[0].sabotaged.wire.with_dup(connection, &bytes);
@@ -357,10 +358,10 @@ impl Simulation {
         connector: ConnectorIndex,
         bytes: &[u8],
     ) {
-        if self.plan.sabotage == Sabotage::ResendsWithDup {
+        if self.plan.sabotage == PlantedBug::ResendsWithDup {
             self.boards[board.0].sabotaged.wire.note_sent(link, bytes);
         }
-        if self.plan.sabotage != Sabotage::HearsOldSession {
+        if self.plan.sabotage != PlantedBug::HearsOldSession {
             return;
         }
         let bytes = self.boards[board.0].sabotaged.wire.stale_answers(connector, bytes);
@@ -370,7 +371,7 @@ impl Simulation {
     }
 
     pub(super) fn answer_before_sync(&mut self, board: BoardIndex, command: &StoreCommand) {
-        if self.plan.sabotage == Sabotage::AnswersBeforeSync && matches!(command, StoreCommand::Append(_)) {
+        if self.plan.sabotage == PlantedBug::AnswersBeforeSync && matches!(command, StoreCommand::Append(_)) {
             let event = StoreEvent::Appended { synced: u64::MAX, log: LogFill::Room };
             self.schedule_for(board, self.now, BoardEvent::Coordinator(CoordinatorInput::Store(event)));
         }

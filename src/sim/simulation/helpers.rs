@@ -9,37 +9,37 @@ use std::collections::BTreeMap;
 use embassy_time::{Duration, Instant};
 use fogfun_cluster::BoardId;
 use fogfun_cluster::scheduler::Scheduler;
-use fogfun_cluster::scheduler::io::{ComputeInput, ComputeOutput, Job, Settings};
-use fogfun_core::compute::Mode;
-use fogfun_core::compute::helper::Helper;
-use fogfun_core::compute::message::{Message, Offer, Outcome, Ticket};
-use fogfun_core::compute::request::Request;
-use fogfun_core::compute::response::Step;
+use fogfun_cluster::scheduler::io::{ComputeInput, ComputeOutput, HelperJob, SchedulerSettings};
+use fogfun_core::compute::ComputeMode;
+use fogfun_core::compute::helper::HelperFunctions;
+use fogfun_core::compute::message::{AttemptId, CapacityOffer, HelperOutcome, SchedulerMessage};
+use fogfun_core::compute::request::HelperRequest;
+use fogfun_core::compute::response::InvocationResult;
 use fogfun_core::state::value::encode;
 use fogfun_worker::CRASHES_MAX;
 use fogfun_worker::io::{WorkerIndex, WorkerInput};
 
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
-use super::sabotage::Sabotage;
+use super::sabotage::PlantedBug;
 use super::{PipeId, Simulation};
 
 /// The part of a board's process that exists only with `--compute`.
-pub(super) struct Helpers {
+pub(super) struct HelperProcesses {
     scheduler: Scheduler,
-    processes: [Helper; HELPERS as usize],
+    processes: [HelperFunctions; HELPERS as usize],
     /// The address of each open request.
     open: BTreeMap<(WorkerIndex, u64), FunctionAddress>,
     /// The address of each call to another board, and whether its reply has arrived.
     called: BTreeMap<u64, (FunctionAddress, bool)>,
     /// Ignored replies that a planted mistake applies in place of the address's next one.
-    ghosts: BTreeMap<FunctionAddress, Outcome>,
+    ghosts: BTreeMap<FunctionAddress, HelperOutcome>,
 }
 
 /// What the faults remember across processes.
 #[derive(Default)]
 pub(super) struct HelperFaults {
     /// The last reply that a board has received with each call number.
-    replies: BTreeMap<(BoardIndex, u64), (Ticket, Outcome)>,
+    replies: BTreeMap<(BoardIndex, u64), (AttemptId, HelperOutcome)>,
     /// How often a helper has crashed with a request of each address.
     crashes: BTreeMap<FunctionAddress, u64>,
 }
@@ -47,7 +47,7 @@ pub(super) struct HelperFaults {
 /// A function type and an id.
 type FunctionAddress = (String, String);
 
-impl Helpers {
+impl HelperProcesses {
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         self.scheduler.poll_timeout()
     }
@@ -55,17 +55,23 @@ impl Helpers {
 
 impl Simulation {
     pub(super) fn start_helpers(&mut self, index: BoardIndex) {
-        if self.plan.compute == Mode::Leader {
+        if self.plan.compute == ComputeMode::Leader {
             return;
         }
         let board = self.id_of(index);
         let has_peers = self.boards.len() > 1;
         // Helpers always respond here. The time limit has tests of its own.
         let invocation_max = Duration::MAX;
-        let settings =
-            Settings { board, module: MODULE, cores: 1, helpers: HELPERS, invocation_max, has_peers };
+        let settings = SchedulerSettings {
+            board,
+            module: MODULE,
+            cores: 1,
+            helpers: HELPERS,
+            invocation_max,
+            has_peers,
+        };
         self.boards[index.0].invocations.start_clock();
-        self.boards[index.0].helpers = Some(Helpers {
+        self.boards[index.0].helpers = Some(HelperProcesses {
             scheduler: Scheduler::new(self.now, settings),
             processes: Default::default(),
             open: BTreeMap::new(),
@@ -75,10 +81,12 @@ impl Simulation {
     }
 
     /// Sends a worker's request on its way to the scheduler.
-    pub(super) fn submit(&mut self, index: BoardIndex, job: Job) {
+    pub(super) fn submit(&mut self, index: BoardIndex, job: HelperJob) {
         let board = &mut self.boards[index.0];
         let name = name_of(&job.request);
-        let Some(Helpers { open, .. }) = &mut board.helpers else { unreachable!("workers share the mode") };
+        let Some(HelperProcesses { open, .. }) = &mut board.helpers else {
+            unreachable!("workers share the mode")
+        };
         if open.values().any(|other| *other == name) {
             board.watch.violation("an address has two requests at a time".to_owned());
         }
@@ -88,13 +96,13 @@ impl Simulation {
     }
 
     pub(super) fn send_to_scheduler(&mut self, index: BoardIndex, input: ComputeInput) {
-        if let Some(Helpers { scheduler, .. }) = &mut self.boards[index.0].helpers {
+        if let Some(HelperProcesses { scheduler, .. }) = &mut self.boards[index.0].helpers {
             scheduler.handle_input(self.now, input);
         }
     }
 
     pub(super) fn fire_scheduler_timer(&mut self, index: BoardIndex) {
-        if let Some(Helpers { scheduler, .. }) = &mut self.boards[index.0].helpers
+        if let Some(HelperProcesses { scheduler, .. }) = &mut self.boards[index.0].helpers
             && scheduler.poll_timeout().is_some_and(|due| due <= self.now)
         {
             scheduler.handle_timeout(self.now);
@@ -102,13 +110,13 @@ impl Simulation {
     }
 
     /// Delivers a message from another board, a reply together with its stale copies.
-    pub(super) fn receive_compute(&mut self, index: BoardIndex, from: BoardId, message: Message) {
-        let Message::Reply(ticket, outcome) = message else {
+    pub(super) fn receive_compute(&mut self, index: BoardIndex, from: BoardId, message: SchedulerMessage) {
+        let SchedulerMessage::Reply(ticket, outcome) = message else {
             return self.send_to_scheduler(index, ComputeInput::Message { from, message });
         };
         let earlier = self.tampering.replies.insert((index, ticket.number), (ticket, outcome.clone()));
         if let Some((old, outcome)) = earlier.filter(|(old, _)| old.term < ticket.term && self.may_fail()) {
-            let old = if self.plan.sabotage == Sabotage::TakesOlderTerm { ticket } else { old };
+            let old = if self.plan.sabotage == PlantedBug::TakesOlderTerm { ticket } else { old };
             self.receive_reply(index, from, old, outcome);
         }
         if self.chance(REPEATS_ONE_IN) {
@@ -117,14 +125,15 @@ impl Simulation {
         self.receive_reply(index, from, ticket, outcome);
     }
 
-    fn receive_reply(&mut self, index: BoardIndex, from: BoardId, ticket: Ticket, outcome: Outcome) {
+    fn receive_reply(&mut self, index: BoardIndex, from: BoardId, ticket: AttemptId, outcome: HelperOutcome) {
         // The answers that are ready must leave before a ghost can take their place.
         self.drain_scheduler(index);
-        let Some(Helpers { scheduler, called, ghosts, .. }) = &mut self.boards[index.0].helpers else {
+        let Some(HelperProcesses { scheduler, called, ghosts, .. }) = &mut self.boards[index.0].helpers
+        else {
             return;
         };
         let before = scheduler.replies_ignored();
-        let message = Message::Reply(ticket, outcome.clone());
+        let message = SchedulerMessage::Reply(ticket, outcome.clone());
         scheduler.handle_input(self.now, ComputeInput::Message { from, message });
         let is_ignored = before < scheduler.replies_ignored();
         self.counts.replies_ignored += u64::from(is_ignored);
@@ -134,8 +143,8 @@ impl Simulation {
         }
         let Some((name, has_arrived)) = called.get_mut(&ticket.number) else { return };
         let mistake = match std::mem::replace(has_arrived, true) {
-            true => Sabotage::TakesReplyTwice,
-            false => Sabotage::TakesLateReply,
+            true => PlantedBug::TakesReplyTwice,
+            false => PlantedBug::TakesLateReply,
         };
         if is_ignored && self.plan.sabotage == mistake {
             ghosts.insert(name.clone(), outcome);
@@ -148,7 +157,7 @@ impl Simulation {
         {
             match output {
                 ComputeOutput::Send { to, message } => {
-                    if let Message::Call(ticket, request) = &message {
+                    if let SchedulerMessage::Call(ticket, request) = &message {
                         helpers.called.insert(ticket.number, (name_of(request), false));
                     }
                     let message = self.as_other_module(index, message);
@@ -184,16 +193,16 @@ impl Simulation {
         let crashes = crashes && *crashed + 1 < CRASHES_MAX;
         *crashed += u64::from(crashes);
         let board = &mut self.boards[index.0];
-        let Some(Helpers { processes, .. }) = &mut board.helpers else { return };
+        let Some(HelperProcesses { processes, .. }) = &mut board.helpers else { return };
         let input = if fails {
             ComputeInput::NotStarted { helper, why: "no memory".to_owned() }
         } else if crashes {
-            processes[helper] = Helper::default();
-            ComputeInput::Finished { helper, outcome: Outcome::Ended("it aborted".to_owned()) }
+            processes[helper] = HelperFunctions::default();
+            ComputeInput::Finished { helper, outcome: HelperOutcome::Ended("it aborted".to_owned()) }
         } else {
             let clock_us = || board.invocations.in_helper();
             let response = processes[helper].respond(&*self.application, request, &clock_us);
-            ComputeInput::Finished { helper, outcome: Outcome::Returned(response) }
+            ComputeInput::Finished { helper, outcome: HelperOutcome::Returned(response) }
         };
         let took_us_max = if self.chance(self.plan.faults.slow_one_in) { SLOW_US_MAX } else { QUICK_US_MAX };
         let took = Duration::from_micros(self.random.u64(0..took_us_max));
@@ -201,25 +210,25 @@ impl Simulation {
     }
 
     /// Alters what the last board tells a leader, if this run gives that board another module.
-    fn as_other_module(&self, index: BoardIndex, message: Message) -> Message {
+    fn as_other_module(&self, index: BoardIndex, message: SchedulerMessage) -> SchedulerMessage {
         if index.0 + 1 < self.boards.len() || !self.plan.seed.is_multiple_of(3) {
             return message;
         }
-        let module = if self.plan.sabotage == Sabotage::TakesOtherModule { MODULE } else { MODULE + 1 };
+        let module = if self.plan.sabotage == PlantedBug::TakesOtherModule { MODULE } else { MODULE + 1 };
         match message {
-            Message::Offer(offer) => Message::Offer(Offer { module, ..offer }),
-            Message::Reply(ticket, _) => {
+            SchedulerMessage::Offer(offer) => SchedulerMessage::Offer(CapacityOffer { module, ..offer }),
+            SchedulerMessage::Reply(ticket, _) => {
                 let mut response = Vec::new();
-                encode(&Step::Invoked(0, Vec::new()), &mut response);
-                Message::Reply(Ticket { module, ..ticket }, Outcome::Returned(response))
+                encode(&InvocationResult::Invoked(0, Vec::new()), &mut response);
+                SchedulerMessage::Reply(AttemptId { module, ..ticket }, HelperOutcome::Returned(response))
             }
-            Message::Probe(_) | Message::Call(..) => message,
+            SchedulerMessage::Probe(_) | SchedulerMessage::Call(..) => message,
         }
     }
 }
 
 fn name_of(request: &[u8]) -> FunctionAddress {
-    Request::decode(request).map(|request| (request.function_type, request.id)).unwrap_or_default()
+    HelperRequest::decode(request).map(|request| (request.function_type, request.id)).unwrap_or_default()
 }
 
 const MODULE: u64 = 1;

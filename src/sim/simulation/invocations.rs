@@ -16,10 +16,10 @@ use super::WALL_MS;
 
 /// Tracks all invocations since the last start. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Invocations(Rc<RefCell<Observations>>);
+pub(super) struct InvocationTracker(Rc<RefCell<TrackerState>>);
 
 #[derive(Debug, Default)]
-struct Observations {
+struct TrackerState {
     owners: BTreeMap<u64, WorkerIndex>,
     running: BTreeSet<u64>,
     count: u64,
@@ -30,7 +30,7 @@ struct Observations {
     violation: Option<String>,
 }
 
-impl Observations {
+impl TrackerState {
     /// Counts an invocation. Phases of cheap and costly ones alternate, so that `auto` switches both ways.
     fn tick(&mut self) -> u64 {
         self.count += 1;
@@ -40,7 +40,7 @@ impl Observations {
     }
 }
 
-impl Invocations {
+impl InvocationTracker {
     /// Resets the checker at a start, where addresses may move to other workers.
     pub(super) fn started(&self) {
         let mut known = self.0.borrow_mut();
@@ -79,7 +79,7 @@ impl Invocations {
 pub(super) struct SimMonitor {
     worker: WorkerIndex,
     running: Option<u64>,
-    invocations: Invocations,
+    invocations: InvocationTracker,
 }
 
 impl InvocationMonitor for SimMonitor {
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn an_address_of_two_workers_is_a_violation() {
-        let invocations = Invocations::default();
+        let invocations = InvocationTracker::default();
         let mut one = invocations.monitor(WorkerIndex(0));
         let mut other = invocations.monitor(WorkerIndex(1));
         one.begin(7, 0);
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn two_invocations_at_a_time_are_a_violation() {
-        let invocations = Invocations::default();
+        let invocations = InvocationTracker::default();
         let mut one = invocations.monitor(WorkerIndex(0));
         let mut same = invocations.monitor(WorkerIndex(0));
         one.begin(7, 0);

@@ -9,11 +9,11 @@ use bytes::{Buf, Bytes};
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::flink_move::{GATEWAY, LaggingBoards};
 use fogfun_core::connector::io::{
-    ConnectionNumber, ConnectorIndex, ConnectorInput, DriverParcel, IntakeState, SocketRequest,
+    ConnectionNumber, ConnectorIndex, ConnectorInput, DriverMessage, IntakeState, SocketRequest,
 };
 use fogfun_core::value::key_group::Placement;
 use fogfun_flink::FlinkConfig;
-use fogfun_kafka::fake_broker::{BROKERS, Caller, FakeKafka, PORT, PRODUCE, PlantedMistake};
+use fogfun_kafka::fake_broker::{BROKERS, FakeKafka, PORT, PRODUCE, PlantedMistake, RequestContext};
 use fogfun_worker::io::WorkerInput;
 
 use super::{BoardEvent, BoardIndex, Event, PipeId, Simulation, WALL_MS, below};
@@ -68,7 +68,7 @@ impl Simulation {
     pub(super) fn tell_gateway(&mut self, board: BoardIndex, lagging: Vec<String>) {
         let Some((connector, _)) = self.application.of_kind::<FlinkConfig>().pop() else { return };
         let worker = Placement::new(self.boards[board.0].workers()).owner_of(GATEWAY.as_str());
-        let input = WorkerInput::Parcel { connector, parcel: DriverParcel::new(LaggingBoards(lagging)) };
+        let input = WorkerInput::Parcel { connector, parcel: DriverMessage::new(LaggingBoards(lagging)) };
         self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
     }
 
@@ -147,7 +147,7 @@ impl Simulation {
             return;
         }
         let KafkaRequest { link, broker, .. } = request;
-        let caller = Caller { broker, link, wall_ms: WALL_MS + self.now.as_millis() };
+        let caller = RequestContext { broker, link, wall_ms: WALL_MS + self.now.as_millis() };
         let mut answer = self.kafka.kafka.answer(caller, request.bytes.clone());
         if answer.wait_ms > 0 && !request.has_waited {
             let at = self.now + Duration::from_millis(answer.wait_ms.into());
@@ -192,7 +192,7 @@ impl Simulation {
     fn acknowledge_early(&mut self, request: &KafkaRequest) {
         let mut empty = FakeKafka::default();
         empty.topic("out").iter_mut().for_each(|log| log.leader = request.broker);
-        let caller = Caller { broker: request.broker, link: request.link, wall_ms: u64::MAX / 2 };
+        let caller = RequestContext { broker: request.broker, link: request.link, wall_ms: u64::MAX / 2 };
         let bytes = empty.answer(caller, request.bytes.clone()).frame;
         self.pass_from_kafka(request.link, |connection| ConnectorInput::Received { connection, bytes });
     }

@@ -10,16 +10,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::io::{ConnectionNumber, DriverParcel};
+use fogfun_core::connector::io::{ConnectionNumber, DriverMessage};
 use fogfun_mqtt::codec::{Packet, read, write};
 use fogfun_mqtt::config::{Protocol, Qos};
 use fogfun_mqtt::fake_broker::BrokerInput;
 use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::{FirstContact, Input, Output};
+use fogfun_mqtt::listener::io::{FirstContactTime, ListenerInput, SocketCommand};
 use fogfun_worker::io::{WorkerIndex, WorkerInput};
 
 use super::members::LeaderAction;
-use super::sabotage::{ListenerMistake, Sabotage};
+use super::sabotage::{ListenerMistake, PlantedBug};
 use super::{BoardEvent, BoardIndex, Event, PipeId, Simulation, below};
 use crate::device::Device;
 
@@ -47,7 +47,7 @@ struct Socket {
     board: BoardIndex,
     connection: ConnectionNumber,
     /// What has arrived while the listener has paused reading; `None` while it reads.
-    unread: Option<Vec<Input>>,
+    unread: Option<Vec<ListenerInput>>,
     /// Transmitted bytes that have not reached the client.
     held_bytes: usize,
 }
@@ -123,7 +123,7 @@ impl Simulation {
     /// Tells a listener that all boards can read its keys.
     pub(super) fn start_listener(&mut self, board: BoardIndex) {
         if self.application.listener.is_some() {
-            self.tell_listener(board, self.now, Input::OlderBoards(Vec::new()));
+            self.tell_listener(board, self.now, ListenerInput::OlderBoards(Vec::new()));
         }
     }
 
@@ -199,38 +199,40 @@ impl Simulation {
         let board = *board;
         let connection = *connection;
         match (bytes, unread) {
-            (Some(bytes), Some(unread)) => unread.push(Input::Received { connection, bytes }),
-            (Some(bytes), None) => self.tell_listener(board, self.now, Input::Received { connection, bytes }),
+            (Some(bytes), Some(unread)) => unread.push(ListenerInput::Received { connection, bytes }),
+            (Some(bytes), None) => {
+                self.tell_listener(board, self.now, ListenerInput::Received { connection, bytes })
+            }
             (None, _) => {
                 self.listener.sockets.remove(&link);
-                self.tell_listener(board, self.now, Input::Closed { connection });
+                self.tell_listener(board, self.now, ListenerInput::Closed { connection });
             }
         }
     }
 
-    pub(super) fn run_listener_output(&mut self, board: BoardIndex, output: Output) {
+    pub(super) fn run_listener_output(&mut self, board: BoardIndex, output: SocketCommand) {
         let connection = match output {
-            Output::Ready => {
+            SocketCommand::Ready => {
                 self.listener.listening.insert(board, self.boards[board.0].start);
                 return;
             }
-            Output::Admit { connection, .. } => {
-                let event = self.listener_event(Input::Admitted { connection, is_login_right: true });
+            SocketCommand::Admit { connection, .. } => {
+                let event = self.listener_event(ListenerInput::Admitted { connection, is_login_right: true });
                 let held = LeaderAction::Admit { event: Box::new(event), is_late: self.is_succeeded(board) };
                 return match self.plan.sabotage {
-                    Sabotage::Listener(ListenerMistake::AnswersFromOldSession) => self.release(board, held),
+                    PlantedBug::Listener(ListenerMistake::AnswersFromOldSession) => self.release(board, held),
                     _ => self.confirm(board, held),
                 };
             }
-            Output::Transmit { connection, .. }
-            | Output::Drain { connection }
-            | Output::Read { connection, .. }
-            | Output::Close { connection } => connection,
+            SocketCommand::Transmit { connection, .. }
+            | SocketCommand::Drain { connection }
+            | SocketCommand::Read { connection, .. }
+            | SocketCommand::Close { connection } => connection,
         };
         let found = self.listener.sockets.iter_mut().find(|(_, socket)| socket.connection == connection);
         let Some((&link, socket)) = found else { return };
         match output {
-            Output::Transmit { bytes, .. } => {
+            SocketCommand::Transmit { bytes, .. } => {
                 socket.held_bytes += bytes.len();
                 if socket.held_bytes > HELD_BYTES_MAX {
                     self.boards[board.0].watch.violation("a socket holds too many bytes".to_owned());
@@ -239,13 +241,13 @@ impl Simulation {
                 let at = self.arrival(PipeId::FromBroker(link));
                 self.schedule_at(at, Event::FromBroker { link, bytes });
             }
-            Output::Drain { .. } => {
-                let is_early = self.plan.sabotage == Sabotage::Listener(ListenerMistake::IgnoresFullSocket);
+            SocketCommand::Drain { .. } => {
+                let is_early = self.plan.sabotage == PlantedBug::Listener(ListenerMistake::IgnoresFullSocket);
                 let at = if is_early { self.now } else { self.arrival(PipeId::FromBroker(link)) };
-                self.tell_listener(board, at, Input::Drained { connection });
+                self.tell_listener(board, at, ListenerInput::Drained { connection });
             }
-            Output::Read { is_wanted: false, .. } => _ = socket.unread.get_or_insert_default(),
-            Output::Read { .. } => {
+            SocketCommand::Read { is_wanted: false, .. } => _ = socket.unread.get_or_insert_default(),
+            SocketCommand::Read { .. } => {
                 for input in socket.unread.take().unwrap_or_default() {
                     self.tell_listener(board, self.now, input);
                 }
@@ -282,9 +284,11 @@ impl Simulation {
         self.listener.sockets.insert(link, Socket { board, connection, unread: None, held_bytes: 0 });
         match self.listener.delayed.remove(&link) {
             Some(delayed) => self.pass_delayed(board, link, connection, delayed),
-            None => {
-                self.tell_opened(board, connection, FirstContact::At(self.boards[board.0].runtime(self.now)))
-            }
+            None => self.tell_opened(
+                board,
+                connection,
+                FirstContactTime::At(self.boards[board.0].runtime(self.now)),
+            ),
         }
     }
 
@@ -298,23 +302,23 @@ impl Simulation {
     ) {
         let runtime = self.boards[board.0].runtime(self.now);
         let is_standby_older = self.random.u8(0..4) == 0;
-        let reached = if self.plan.sabotage == Sabotage::Listener(ListenerMistake::AdmitsOutdated) {
-            FirstContact::At(runtime)
+        let reached = if self.plan.sabotage == PlantedBug::Listener(ListenerMistake::AdmitsOutdated) {
+            FirstContactTime::At(runtime)
         } else if is_standby_older {
-            FirstContact::Before(runtime)
+            FirstContactTime::Before(runtime)
         } else {
-            FirstContact::At(runtime.checked_sub(self.now - delayed.since).unwrap_or(Instant::MIN))
+            FirstContactTime::At(runtime.checked_sub(self.now - delayed.since).unwrap_or(Instant::MIN))
         };
         self.tell_opened(board, connection, reached);
-        self.tell_listener(board, self.now, Input::Received { connection, bytes: delayed.bytes });
+        self.tell_listener(board, self.now, ListenerInput::Received { connection, bytes: delayed.bytes });
         if is_standby_older || self.random.bool() {
             self.arrive_at_listener(BrokerInput::Closed { connection: link });
         }
     }
 
-    fn tell_opened(&mut self, board: BoardIndex, connection: ConnectionNumber, reached: FirstContact) {
+    fn tell_opened(&mut self, board: BoardIndex, connection: ConnectionNumber, reached: FirstContactTime) {
         let peer = ([10, 0, 0, 1], 1_000).into();
-        self.tell_listener(board, self.now, Input::Opened { connection, peer, reached });
+        self.tell_listener(board, self.now, ListenerInput::Opened { connection, peer, reached });
     }
 
     fn close_towards_client(&mut self, link: u64) {
@@ -322,21 +326,21 @@ impl Simulation {
         self.schedule_at(at, Event::BrokerClosed { link });
     }
 
-    fn tell_listener(&mut self, board: BoardIndex, at: Instant, input: Input) {
+    fn tell_listener(&mut self, board: BoardIndex, at: Instant, input: ListenerInput) {
         self.schedule_for(board, at, self.listener_event(input));
     }
 
-    fn listener_event(&self, input: Input) -> BoardEvent {
+    fn listener_event(&self, input: ListenerInput) -> BoardEvent {
         let Some((connector, _)) = self.application.of_kind::<ListenerConfig>().pop() else {
             unreachable!("only a module with a listener has its sockets")
         };
-        let input = WorkerInput::Parcel { connector, parcel: DriverParcel::new(vec![input]) };
+        let input = WorkerInput::Parcel { connector, parcel: DriverMessage::new(vec![input]) };
         BoardEvent::Worker { worker: WorkerIndex(0), input }
     }
 
     /// The packets in these bytes, if this mistake is planted and the link is that of a plain publisher.
     fn packets_for(&self, mistake: ListenerMistake, link: u64, bytes: &[u8]) -> Option<Vec<Packet>> {
-        if self.plan.sabotage != Sabotage::Listener(mistake) {
+        if self.plan.sabotage != PlantedBug::Listener(mistake) {
             return None;
         }
         let device = self.listener.device_at(link);

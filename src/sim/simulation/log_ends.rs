@@ -8,7 +8,7 @@
 //! No other fault begins meanwhile, because a second lost disk would be more than three boards can bear.
 
 use embassy_time::Duration;
-use fogfun_store::Base;
+use fogfun_store::BaseWriter;
 
 use super::event::BoardIndex;
 use super::{Event, Simulation, below};
@@ -116,14 +116,17 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
 mod tests {
-    use crate::simulation::sabotage::Sabotage;
-    use crate::workload::Case;
+    use crate::simulation::sabotage::PlantedBug;
+    use crate::workload::SimulationCase;
 
     /// Otherwise the planted mistake would be "found" whether or not it has any effect.
     #[test]
     fn a_lost_log_end_costs_nothing_unless_a_mistake_is_planted() {
         let losses = (0..12).map(|seed| {
-            let case = Case { sabotage: Sabotage::None, ..Case::planted(seed, Sabotage::ForgetsLogEnd) };
+            let case = SimulationCase {
+                sabotage: PlantedBug::None,
+                ..SimulationCase::planted(seed, PlantedBug::ForgetsLogEnd)
+            };
             case.run().unwrap_or_else(|error| panic!("seed {seed}: {error}")).counts.log_ends_lost
         });
         assert!(losses.sum::<u64>() > 6);

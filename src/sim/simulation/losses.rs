@@ -6,7 +6,7 @@ use embassy_time::Duration;
 use fogfun_cluster::{BoardId, Members};
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
-use fogfun_store::{Entry, Store};
+use fogfun_store::{ReplicatedEntry, Store};
 
 use super::boards::LoadedState;
 use super::event::BoardIndex;
@@ -16,7 +16,7 @@ use super::{Event, Simulation, below};
 
 /// Tracks recoveries from the loss of a majority.
 #[derive(Default)]
-pub(super) struct Recoveries {
+pub(super) struct MajorityRecoveries {
     /// The latest branch in which a board has been active.
     pub(super) branch: u64,
     /// The state with which the first leader of that branch started.
@@ -65,7 +65,7 @@ impl Simulation {
             let log = store.shared_log();
             let committed = status.committed;
             let entries = (log.mark.entry + 1..=committed).zip(&log.entries).map(|(_, entry)| entry);
-            let last = entries.filter(|entry| entry.kind == Entry::MEMBERS).last();
+            let last = entries.filter(|entry| entry.kind == ReplicatedEntry::MEMBERS).last();
             let members = last.map_or(&log.mark.members, |entry| &entry.payload);
             Members::decode(members).is_some_and(|members| members.voters == all)
                 && status.members.voters == all

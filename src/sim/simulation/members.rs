@@ -8,8 +8,8 @@
 //! A new leader reads its state as the host does. A deposed leader restarts from its disk.
 
 use embassy_time::{Duration, Instant};
-use fogfun_cluster::checkpoint::Checkpoint;
-use fogfun_cluster::membership::Settings;
+use fogfun_cluster::checkpoint::CheckpointHash;
+use fogfun_cluster::membership::MembershipSettings;
 use fogfun_cluster::peer_info::PeerInfo;
 use fogfun_cluster::scheduler::io::ComputeInput;
 use fogfun_cluster::twins::TwinDetector;
@@ -25,26 +25,26 @@ use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
 use fogfun_store::part::truncate_contradicted;
-use fogfun_store::{OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
+use fogfun_store::{OpenError, RecoveredState, Store, StoreCommand, StoreEvent, StoreLimits};
 use fogfun_worker::io::{ConnectorIndex, OperationNumber, WorkerIndex, WorkerInput};
 
-use super::copying::Download;
+use super::copying::DatabaseDownload;
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
-use super::sabotage::Sabotage;
+use super::sabotage::PlantedBug;
 use super::{PipeId, Simulation};
 
 /// The state machines that a board's process runs only in a cluster.
 pub(super) struct ClusterMachines {
     pub(super) machine: Member,
     pub(super) twins: TwinDetector,
-    pub(super) download: Option<Download>,
+    pub(super) download: Option<DatabaseDownload>,
     leadership_check: LeadershipCheck<HeldAction>,
     /// Whether the board is stopping and has told its member so.
     pub(super) is_ending: bool,
     /// While the board leads: its term, and the last entry that is on the disks of a majority.
     pub(super) lead: Option<(u64, u64)>,
     /// The last checkpoint that the board has reported.
-    pub(super) compared: Option<Checkpoint>,
+    pub(super) compared: Option<CheckpointHash>,
 }
 
 /// An action that waits for a leadership check.
@@ -99,7 +99,7 @@ impl ClusterMachines {
         self.machine.membership()
     }
 
-    pub(super) fn checkpoint(&self) -> Option<Checkpoint> {
+    pub(super) fn checkpoint(&self) -> Option<CheckpointHash> {
         self.membership().member()?.checkpoint()
     }
 }
@@ -135,8 +135,14 @@ impl Simulation {
         let served = std::mem::take(&mut board.served);
         let ago = |at: Instant| (self.now - at).as_millis();
         let served = served.into_iter().map(|(begin, end)| (ago(begin), ago(end))).collect();
-        let membership =
-            Settings { boards, replace_after: REPLACE_AFTER, left_behind, brings, at_seconds, served };
+        let membership = MembershipSettings {
+            boards,
+            replace_after: REPLACE_AFTER,
+            left_behind,
+            brings,
+            at_seconds,
+            served,
+        };
         let repairs = board.repairs;
         let about = PeerInfo::default();
         let settings =
@@ -153,8 +159,8 @@ impl Simulation {
     pub(super) fn open_store<S>(
         &mut self,
         index: BoardIndex,
-        open: impl FnOnce(SimDisk, SimBase, StoreLimits, u64) -> Result<(S, Recovered), OpenError>,
-    ) -> (S, Recovered) {
+        open: impl FnOnce(SimDisk, SimBase, StoreLimits, u64) -> Result<(S, RecoveredState), OpenError>,
+    ) -> (S, RecoveredState) {
         let board = &mut self.boards[index.0];
         board.disk.lie(self.plan.sabotage.lie_at_start());
         let disk = board.disk.clone();
@@ -200,7 +206,7 @@ impl Simulation {
         let (Some(member), store) = (&mut board.member, &board.store) else { return };
         if member.poll_timeout() <= now {
             let status = || match self.plan.sabotage {
-                Sabotage::HidesDamage => None,
+                PlantedBug::HidesDamage => None,
                 _ => store.as_ref().map(Store::status),
             };
             member.machine.handle_timeout(now, wall_ms, status);
@@ -361,11 +367,11 @@ impl Simulation {
         member.lead = Some((term, up_to));
         let mut recovered = store.read(up_to, &mut |key, value| read.take(key, value));
         handoff.adopt(&mut recovered);
-        if self.plan.sabotage == Sabotage::IdsAgain {
+        if self.plan.sabotage == PlantedBug::IdsAgain {
             recovered.ids = 0;
         }
         let continued = match self.plan.sabotage {
-            Sabotage::ForgetsTime => None,
+            PlantedBug::ForgetsTime => None,
             _ => handoff.runtime.read(self.now),
         };
         self.start_clock(index, continued, &mut recovered.time);
@@ -383,12 +389,12 @@ impl Simulation {
         match event {
             // Two mistakes that may be planted.
             BoardEvent::Worker { input: WorkerInput::Connector { .. }, .. }
-                if self.plan.sabotage == Sabotage::ConnectsLate =>
+                if self.plan.sabotage == PlantedBug::ConnectsLate =>
             {
                 false
             }
             BoardEvent::Worker { input: WorkerInput::Admin { .. }, .. }
-                if self.plan.sabotage == Sabotage::AnswersAlone =>
+                if self.plan.sabotage == PlantedBug::AnswersAlone =>
             {
                 false
             }

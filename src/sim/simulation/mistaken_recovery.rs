@@ -135,14 +135,17 @@ const CUT_OFF_MS_MAX: u64 = 60_000;
 
 #[cfg(test)]
 mod tests {
-    use crate::simulation::sabotage::Sabotage;
-    use crate::workload::Case;
+    use crate::simulation::sabotage::PlantedBug;
+    use crate::workload::SimulationCase;
 
     /// Otherwise the planted mistake would be "found" whether or not it has any effect.
     #[test]
     fn the_majority_wins_unless_a_mistake_is_planted() {
         for seed in 0..crate::effort::quick_or_thorough(2, 10) {
-            let case = Case { sabotage: Sabotage::None, ..Case::planted(seed, Sabotage::MistakeWins) };
+            let case = SimulationCase {
+                sabotage: PlantedBug::None,
+                ..SimulationCase::planted(seed, PlantedBug::MistakeWins)
+            };
             assert_eq!(case.run().err(), None, "seed {seed}");
         }
     }

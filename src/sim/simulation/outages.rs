@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 use fogfun_cluster::MemberInput;
-use fogfun_cluster::peer_info::Fault;
+use fogfun_cluster::peer_info::BoardFault;
 use fogfun_core::admin::FaultKind;
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use fogfun_worker::io::{ConnectorIndex, WorkerInput};
@@ -107,7 +107,8 @@ impl Simulation {
             (FaultKind::NoBroker, lacks_broker),
             (FaultKind::NoFunctions, self.outages.without_endpoint == Some(index)),
         ];
-        let obstacles = lacks.into_iter().filter(|it| it.1).map(|(kind, _)| Fault::new(kind, "no route"));
+        let obstacles =
+            lacks.into_iter().filter(|it| it.1).map(|(kind, _)| BoardFault::new(kind, "no route"));
         self.handle_member(index, MemberInput::Unreachable(obstacles.collect()));
     }
 

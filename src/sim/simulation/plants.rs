@@ -5,23 +5,24 @@ use fogfun_cluster::founding::MemberList;
 use fogfun_cluster::members::MembershipRelation;
 use fogfun_cluster::message::Rpc;
 use fogfun_cluster::{
-    Frame, MemberInput, MemberOutput, MemberStart, Message, ReplicatedInput, ReplicatedOutput, RestartReason,
+    Frame, MemberInput, MemberOutput, MemberStart, RaftMessage, ReplicatedInput, ReplicatedOutput,
+    RestartReason,
 };
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_store::{Base, LogFill, StoreCommand, StoreEvent, TermAndVote};
+use fogfun_store::{BaseWriter, LogFill, StoreCommand, StoreEvent, TermAndVote};
 use fogfun_worker::io::WorkerInput;
 
 use super::Simulation;
 use super::event::{BoardEvent, BoardIndex};
-use super::sabotage::{ListenerMistake, Sabotage};
+use super::sabotage::{ListenerMistake, PlantedBug};
 
 impl Simulation {
     /// Alters the state that a member reads at its start.
     pub(super) fn sabotage_start(&self, start: &mut MemberStart) {
         match self.plan.sabotage {
-            Sabotage::MarkWithoutTerm => start.raft.folded.position.term = 1,
-            Sabotage::ForgetsLogEnd => start.raft.lost_end = None,
-            Sabotage::VoteFreed => start.raft.ballot = TermAndVote::default(),
+            PlantedBug::MarkWithoutTerm => start.raft.folded.position.term = 1,
+            PlantedBug::ForgetsLogEnd => start.raft.lost_end = None,
+            PlantedBug::VoteFreed => start.raft.ballot = TermAndVote::default(),
             _ => {}
         }
     }
@@ -30,13 +31,13 @@ impl Simulation {
     pub(super) fn sabotage_disk(&mut self, index: BoardIndex, event: StoreEvent) -> Option<StoreEvent> {
         let board = &mut self.boards[index.0];
         match (self.plan.sabotage, &event) {
-            (Sabotage::SaysBeforeSync, StoreEvent::Appended { .. }) => return None,
-            (Sabotage::PublishesOwnSync | Sabotage::AcksAlone, StoreEvent::Appended { synced, .. }) => {
+            (PlantedBug::SaysBeforeSync, StoreEvent::Appended { .. }) => return None,
+            (PlantedBug::PublishesOwnSync | PlantedBug::AcksAlone, StoreEvent::Appended { synced, .. }) => {
                 let lead = board.member.as_ref().and_then(|member| member.lead);
                 let has_all = |(_, covered)| covered + board.watch.waiting() as u64 <= *synced;
                 if board.watch.waiting() > 0 && lead.is_some_and(has_all) {
                     match self.plan.sabotage {
-                        Sabotage::AcksAlone => self.report_records(index),
+                        PlantedBug::AcksAlone => self.report_records(index),
                         _ => self.report_committed(index),
                     }
                 }
@@ -54,18 +55,18 @@ impl Simulation {
         mut input: MemberInput,
     ) -> Option<MemberInput> {
         match (self.plan.sabotage, &mut input) {
-            (Sabotage::RecoveredAndBack, MemberInput::Received { frame: Frame::MemberList(list), .. })
+            (PlantedBug::RecoveredAndBack, MemberInput::Received { frame: Frame::MemberList(list), .. })
                 if self.is_left(board, list) =>
             {
                 self.recovery.returning.remove(&board);
                 return None;
             }
-            (Sabotage::MistakeWins, MemberInput::Received { frame: Frame::MemberList(list), .. }) => {
+            (PlantedBug::MistakeWins, MemberInput::Received { frame: Frame::MemberList(list), .. }) => {
                 list.began_ago_ms = None
             }
-            (Sabotage::ServesWithoutBroker, MemberInput::Probed { sessions, .. }) => *sessions = 0,
+            (PlantedBug::ServesWithoutBroker, MemberInput::Probed { sessions, .. }) => *sessions = 0,
             (
-                Sabotage::ServesWithoutBroker | Sabotage::ServesWithoutFunctions,
+                PlantedBug::ServesWithoutBroker | PlantedBug::ServesWithoutFunctions,
                 MemberInput::Unreachable(obstacles),
             ) => obstacles.clear(),
             _ => {}
@@ -80,21 +81,21 @@ impl Simulation {
         mut output: MemberOutput,
     ) -> Option<MemberOutput> {
         match (self.plan.sabotage, &mut output) {
-            (Sabotage::CommitsAsFollower, MemberOutput::Restart(RestartReason::Deposed)) => {
+            (PlantedBug::CommitsAsFollower, MemberOutput::Restart(RestartReason::Deposed)) => {
                 self.report_committed(board);
                 let event = BoardEvent::End { is_undisturbed: false };
                 self.schedule_for(board, self.now + Duration::from_millis(100), event);
                 return None;
             }
             (
-                Sabotage::Listener(ListenerMistake::ServesWithoutMajority),
+                PlantedBug::Listener(ListenerMistake::ServesWithoutMajority),
                 MemberOutput::Restart(RestartReason::Deposed),
             ) => return None,
-            (Sabotage::WaitsForEver, MemberOutput::Restart(RestartReason::Recheck)) => return None,
+            (PlantedBug::WaitsForEver, MemberOutput::Restart(RestartReason::Recheck)) => return None,
             (
-                Sabotage::LateYes,
+                PlantedBug::LateYes,
                 MemberOutput::Send {
-                    frame: Frame::Raft(Message { rpc: Rpc::AppendAck { round, .. }, .. }),
+                    frame: Frame::Raft(RaftMessage { rpc: Rpc::AppendAck { round, .. }, .. }),
                     ..
                 },
             ) => *round = u64::MAX,
@@ -114,24 +115,28 @@ impl Simulation {
         mut output: ReplicatedOutput,
     ) -> Option<ReplicatedOutput> {
         match (self.plan.sabotage, &mut output) {
-            (Sabotage::PublishesOwnSync, ReplicatedOutput::Coordinator(StoreEvent::Appended { .. })) => {
+            (PlantedBug::PublishesOwnSync, ReplicatedOutput::Coordinator(StoreEvent::Appended { .. })) => {
                 return None;
             }
-            (Sabotage::SaysBeforeSync, ReplicatedOutput::Store(StoreCommand::Write { .. })) => {
+            (PlantedBug::SaysBeforeSync, ReplicatedOutput::Store(StoreCommand::Write { .. })) => {
                 let event = StoreEvent::Appended { synced: 0, log: LogFill::Room };
                 self.schedule_for(board, self.now, BoardEvent::Member(ReplicatedInput::Store(event).into()));
             }
-            (Sabotage::FoldsUncommitted, ReplicatedOutput::Store(StoreCommand::FoldUpTo { last: up_to })) => {
-                *up_to = u64::MAX
-            }
-            (Sabotage::PassesCheckpoint, ReplicatedOutput::Store(StoreCommand::FoldUpTo { last: up_to })) => {
+            (
+                PlantedBug::FoldsUncommitted,
+                ReplicatedOutput::Store(StoreCommand::FoldUpTo { last: up_to }),
+            ) => *up_to = u64::MAX,
+            (
+                PlantedBug::PassesCheckpoint,
+                ReplicatedOutput::Store(StoreCommand::FoldUpTo { last: up_to }),
+            ) => {
                 let status = self.boards[board.0]
                     .member
                     .as_ref()
                     .and_then(|cluster_machines| cluster_machines.membership().status());
                 *up_to = status.map_or(*up_to, |status| status.committed);
             }
-            (Sabotage::ChangesBase, ReplicatedOutput::Store(StoreCommand::FoldUpTo { .. }))
+            (PlantedBug::ChangesBase, ReplicatedOutput::Store(StoreCommand::FoldUpTo { .. }))
                 if board == BoardIndex(0) =>
             {
                 let mut base = self.boards[0].base.clone();
@@ -142,7 +147,7 @@ impl Simulation {
                 }
             }
             (
-                Sabotage::FoldsBelowStart,
+                PlantedBug::FoldsBelowStart,
                 ReplicatedOutput::Coordinator(StoreEvent::Folded { complete, .. }),
             ) => {
                 *complete = self.boards[board.0].sabotaged.has_folded;

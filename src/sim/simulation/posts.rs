@@ -7,15 +7,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use embassy_time::Duration;
-use fogfun_core::connector::io::DriverParcel;
+use fogfun_core::connector::io::DriverMessage;
 use fogfun_core::connector::{OfferOutcome, REPLY_TYPE};
 use fogfun_core::value::key_group::Placement;
 use fogfun_core::value::{Address, TypedValue};
 use fogfun_http::config::HttpConfig;
-use fogfun_http::connector::{CommitNotice, TakeRecord, TakenRecord};
+use fogfun_http::connector::{AcceptRequest, CommitNotice, PostedRecord};
 use fogfun_worker::io::WorkerInput;
 
-use super::sabotage::Sabotage;
+use super::sabotage::PlantedBug;
 use super::{BoardEvent, BoardIndex, Simulation};
 
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(super) struct HttpPosts {
     /// The target of each record, by number.
     targets: Vec<Address>,
     /// The records that are not confirmed yet, by number.
-    open: BTreeMap<u64, TakenRecord>,
+    open: BTreeMap<u64, PostedRecord>,
     /// Numbers that each function replied.
     replies: BTreeMap<Address, BTreeSet<i64>>,
 }
@@ -34,7 +34,7 @@ impl Simulation {
         let idempotency = Some((number.to_be_bytes().to_vec(), KEYS_REMEMBERED));
         let reply_to = Address::new(REPLY_TYPE, &number.to_string()).ok();
         self.posts.targets.push(target.clone());
-        self.posts.open.insert(number, TakenRecord { target, value, headers: None, idempotency, reply_to });
+        self.posts.open.insert(number, PostedRecord { target, value, headers: None, idempotency, reply_to });
         self.post_again(number);
     }
 
@@ -54,7 +54,7 @@ impl Simulation {
         let (Some(record), Some(board)) = (self.posts.open.get(&number).cloned(), self.serving()) else {
             return;
         };
-        if self.plan.sabotage == Sabotage::AnswersPostsEarly {
+        if self.plan.sabotage == PlantedBug::AnswersPostsEarly {
             self.posts.open.remove(&number);
         }
         let worker = Placement::new(self.boards[board.0].workers()).owner(record.target.key_group());
@@ -62,12 +62,12 @@ impl Simulation {
         let Some((connector, _)) = self.application.of_kind::<HttpConfig>().pop() else {
             unreachable!("a workload that posts has an HTTP ingress")
         };
-        let parcel = DriverParcel::new(TakeRecord { request: number, record });
+        let parcel = DriverMessage::new(AcceptRequest { request: number, record });
         let input = WorkerInput::Parcel { connector, parcel };
         self.schedule_for(board, self.now + after, BoardEvent::Worker { worker, input });
     }
 
-    pub(super) fn answer_post(&mut self, parcel: &DriverParcel) {
+    pub(super) fn answer_post(&mut self, parcel: &DriverMessage) {
         let Some(&CommitNotice::Taken { request: number, ref taken }) = parcel.get() else {
             unreachable!("there is no playground here")
         };

@@ -4,14 +4,17 @@
 //! all. Sickness never strikes at a suspect's call, because no rule could tell that from a bad message.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{CallAttempt, CallFailure, CallKind, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::UrlTemplate;
-use fogfun_supervisor::{AttemptNumber, CallTarget, Caller, Input, Output, ProcessNumber, Role, Supervisor};
+use fogfun_supervisor::{
+    AttemptNumber, CallTarget, Caller, HostProcessKind, ProcessNumber, Supervisor, SupervisorInput,
+    SupervisorOutput,
+};
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 
 use super::Simulation;
 use super::event::{BoardEvent, BoardIndex, ProgramEvent, SupervisorHost};
-use super::sabotage::Sabotage;
+use super::sabotage::PlantedBug;
 
 /// A supervisor and its processes.
 pub(super) struct Programs {
@@ -37,21 +40,21 @@ impl Simulation {
     }
 
     /// A board starts its programs at the first call, so that a standby costs no events.
-    pub(super) fn call_program(&mut self, board: BoardIndex, worker: WorkerIndex, mut call: Call) {
+    pub(super) fn call_program(&mut self, board: BoardIndex, worker: WorkerIndex, mut call: CallAttempt) {
         let host = SupervisorHost::Board(board);
         if self.boards[board.0].programs.is_none() && self.plan.faults.replicas == 0 {
-            self.start_programs(host, Role::Node);
+            self.start_programs(host, HostProcessKind::Node);
         } else if self.boards[board.0].programs.is_none() {
-            self.start_programs(host, Role::NodeWithReplicas);
+            self.start_programs(host, HostProcessKind::NodeWithReplicas);
             self.find_replicas(board);
         }
-        if self.plan.sabotage == Sabotage::BlamesBystanders && call.kind != CallKind::Probe {
+        if self.plan.sabotage == PlantedBug::BlamesBystanders && call.kind != CallKind::Probe {
             call.kind = CallKind::Ordinary;
         }
-        self.supervise(host, Input::Call(Caller::Worker(worker), call));
+        self.supervise(host, SupervisorInput::Call(Caller::Worker(worker), call));
     }
 
-    pub(super) fn start_programs(&mut self, host: SupervisorHost, role: Role) {
+    pub(super) fn start_programs(&mut self, host: SupervisorHost, role: HostProcessKind) {
         let endpoints = self.application.endpoints.iter().map(|endpoint| endpoint.config.clone()).collect();
         let supervisor = Supervisor::new(self.now, role, endpoints);
         let processes = supervisor.processes().map(|_| Process::default()).collect();
@@ -72,15 +75,18 @@ impl Simulation {
             ProgramEvent::Starts { process, life } | ProgramEvent::Runs { process, life, .. }
                 if life != programs.processes[process.0].life => {}
             ProgramEvent::Starts { process, .. } if self.is_unlucky() => self.end_process(host, process),
-            ProgramEvent::Starts { process, .. } => self.supervise(host, Input::Listens(process)),
+            ProgramEvent::Starts { process, .. } => self.supervise(host, SupervisorInput::Listens(process)),
             ProgramEvent::Runs { process, attempt, call, .. } => self.run_call(host, process, attempt, &call),
         }
     }
 
-    pub(super) fn supervise(&mut self, host: SupervisorHost, input: Input) {
+    pub(super) fn supervise(&mut self, host: SupervisorHost, input: SupervisorInput) {
         let input = match input {
-            Input::Broke(attempt, text) if self.plan.sabotage == Sabotage::BlamesBystanders => {
-                Input::Attempted(attempt, CallOutcome::Failed { failure: CallFailure::Broken, text })
+            SupervisorInput::Broke(attempt, text) if self.plan.sabotage == PlantedBug::BlamesBystanders => {
+                SupervisorInput::Attempted(
+                    attempt,
+                    CallOutcome::Failed { failure: CallFailure::Broken, text },
+                )
             }
             input => input,
         };
@@ -104,50 +110,56 @@ impl Simulation {
         }
     }
 
-    fn carry_out_supervision(&mut self, host: SupervisorHost, output: Output) {
+    fn carry_out_supervision(&mut self, host: SupervisorHost, output: SupervisorOutput) {
         match (output, host) {
-            (Output::Start(process), _) => self.start_process(host, process),
-            (Output::End(process), _) => {
+            (SupervisorOutput::Start(process), _) => self.start_process(host, process),
+            (SupervisorOutput::End(process), _) => {
                 self.counts.programs_replaced += 1;
                 self.end_process(host, process);
             }
-            (Output::Send(attempt, CallTarget::Process(process), call), _) => {
+            (SupervisorOutput::Send(attempt, CallTarget::Process(process), call), _) => {
                 self.send_to_process(host, process, attempt, call);
             }
-            (Output::Send(attempt, CallTarget::Replica(peer), call), SupervisorHost::Board(board)) => {
+            (
+                SupervisorOutput::Send(attempt, CallTarget::Replica(peer), call),
+                SupervisorHost::Board(board),
+            ) => {
                 self.send_to_replica(board, &peer, attempt, call);
             }
-            (Output::Probe(peer), SupervisorHost::Board(board)) => self.probe_replica(board, peer),
-            (Output::Abandon(attempt), SupervisorHost::Board(board)) => {
+            (SupervisorOutput::Probe(peer), SupervisorHost::Board(board)) => self.probe_replica(board, peer),
+            (SupervisorOutput::Abandon(attempt), SupervisorHost::Board(board)) => {
                 self.cancel_at_replicas(board, attempt)
             }
-            (Output::Called(Caller::Worker(worker), call, mut outcome), SupervisorHost::Board(board)) => {
+            (
+                SupervisorOutput::Called(Caller::Worker(worker), call, mut outcome),
+                SupervisorHost::Board(board),
+            ) => {
                 if let CallOutcome::Failed { failure: failure @ CallFailure::Hung, .. } = &mut outcome
-                    && self.plan.sabotage == Sabotage::BlamesNoMessage
+                    && self.plan.sabotage == PlantedBug::BlamesNoMessage
                 {
                     *failure = CallFailure::TimedOut;
                 }
                 let input = WorkerInput::Called { call, outcome };
                 self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
             }
-            (Output::Called(Caller::Shell, call, outcome), SupervisorHost::Replica(replica)) => {
+            (SupervisorOutput::Called(Caller::Shell, call, outcome), SupervisorHost::Replica(replica)) => {
                 self.answer_from_replica(replica, call, outcome);
             }
-            (Output::Serving(endpoint, process), SupervisorHost::Board(board)) => {
+            (SupervisorOutput::Serving(endpoint, process), SupervisorHost::Board(board)) => {
                 // Workers must hear of it after the outcomes that came before it.
                 for worker in (0..self.boards[board.0].workers()).map(WorkerIndex) {
                     let input = WorkerInput::Broadcast(Broadcast::Serving(endpoint, process));
                     self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
                 }
             }
-            (Output::Serving(..) | Output::Abandon(_), SupervisorHost::Replica(_))
-            | (Output::Alarm(..), _) => {}
+            (SupervisorOutput::Serving(..) | SupervisorOutput::Abandon(_), SupervisorHost::Replica(_))
+            | (SupervisorOutput::Alarm(..), _) => {}
             (output, _) => unreachable!("{output:?} is not for {host:?}"),
         }
     }
 
     fn start_process(&mut self, host: SupervisorHost, number: ProcessNumber) {
-        let stays_hung = self.plan.sabotage == Sabotage::KeepsHungProgram;
+        let stays_hung = self.plan.sabotage == PlantedBug::KeepsHungProgram;
         let process = self.process(host, number);
         let life = process.life + 1;
         let is_blocked = process.is_blocked && stays_hung;
@@ -165,12 +177,16 @@ impl Simulation {
         }
         process.life += 1;
         for attempt in std::mem::take(&mut process.attempts) {
-            let broke = Input::Broke(attempt, "closed".to_owned());
+            let broke = SupervisorInput::Broke(attempt, "closed".to_owned());
             self.schedule_program(host, self.now, ProgramEvent::Input(broke));
         }
         let time_ms_max = if self.is_unlucky() { LATE_END_MS_MAX } else { WORK_MS_MAX };
         let at = self.within(time_ms_max);
-        self.schedule_program(host, at, ProgramEvent::Input(Input::Ended(number, "killed".to_owned())));
+        self.schedule_program(
+            host,
+            at,
+            ProgramEvent::Input(SupervisorInput::Ended(number, "killed".to_owned())),
+        );
     }
 
     fn send_to_process(
@@ -178,11 +194,11 @@ impl Simulation {
         host: SupervisorHost,
         number: ProcessNumber,
         attempt: AttemptNumber,
-        call: Call,
+        call: CallAttempt,
     ) {
         let process = self.process(host, number);
         if !process.is_running {
-            let refused = Input::Attempted(attempt, unreachable("refused"));
+            let refused = SupervisorInput::Attempted(attempt, unreachable("refused"));
             return self.schedule_program(host, self.now, ProgramEvent::Input(refused));
         }
         process.attempts.push(attempt);
@@ -191,7 +207,13 @@ impl Simulation {
         self.schedule_program(host, at, event);
     }
 
-    fn run_call(&mut self, host: SupervisorHost, number: ProcessNumber, attempt: AttemptNumber, call: &Call) {
+    fn run_call(
+        &mut self,
+        host: SupervisorHost,
+        number: ProcessNumber,
+        attempt: AttemptNumber,
+        call: &CallAttempt,
+    ) {
         if self.process(host, number).is_blocked {
             return;
         }
@@ -215,7 +237,7 @@ impl Simulation {
             (CallOutcome::Failed { .. }, _) => self.end_process(host, number),
             (answer, _) => {
                 self.process(host, number).attempts.retain(|other| *other != attempt);
-                self.supervise(host, Input::Attempted(attempt, answer));
+                self.supervise(host, SupervisorInput::Attempted(attempt, answer));
             }
         }
     }

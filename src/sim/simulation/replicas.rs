@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::remote::call::{Call, CallNumber, CallOutcome};
-use fogfun_core::remote::url::{Server, Url};
-use fogfun_supervisor::{AttemptNumber, Caller, Input, ProbeResult, ReplicaUrls, Role};
+use fogfun_core::remote::call::{CallAttempt, CallNumber, CallOutcome};
+use fogfun_core::remote::url::{ServerAddress, Url};
+use fogfun_supervisor::{AttemptNumber, Caller, HostProcessKind, ProbeResult, ReplicaUrls, SupervisorInput};
 
 use super::event::{BoardEvent, BoardIndex, ProgramEvent, SupervisorHost};
 use super::programs::{Programs, unreachable};
-use super::sabotage::Sabotage;
+use super::sabotage::PlantedBug;
 use super::{Event, Simulation, below};
 
 #[derive(Default)]
@@ -49,17 +49,17 @@ impl Simulation {
         }
         let url = |port| Url {
             tls: false,
-            server: Server::Tcp { host: "replicas".to_owned(), port },
+            server: ServerAddress::Tcp { host: "replicas".to_owned(), port },
             path: "/".to_owned(),
         };
         let urls = (0..).take(self.replicas.len()).map(url).collect();
-        self.supervise(SupervisorHost::Board(board), Input::Found { named: url(0), urls });
+        self.supervise(SupervisorHost::Board(board), SupervisorInput::Found { named: url(0), urls });
     }
 
     pub(super) fn start_replica(&mut self, replica: usize) {
         self.break_requests(replica);
         self.replicas[replica].outage = None;
-        self.start_programs(SupervisorHost::Replica(replica), Role::Replica);
+        self.start_programs(SupervisorHost::Replica(replica), HostProcessKind::Replica);
     }
 
     /// Begins an outage, and returns its end. A single replica is soon back, because all ids wait for it.
@@ -80,13 +80,13 @@ impl Simulation {
         let took = if replica.outage == Some(Outage::NoPower) { PROBE_TIME_MAX } else { LATENCY };
         let result = match replica.outage {
             None => obstacle.map_or(ProbeResult::Passed, ProbeResult::Refused),
-            Some(Outage::NoPower) if self.plan.sabotage == Sabotage::TrustsSilentReplica => {
+            Some(Outage::NoPower) if self.plan.sabotage == PlantedBug::TrustsSilentReplica => {
                 ProbeResult::Passed
             }
             Some(Outage::NoPower | Outage::Killed) => ProbeResult::Unanswered("no answer".to_owned()),
             Some(Outage::OtherVersion) => ProbeResult::Refused("other code".to_owned()),
         };
-        let event = BoardEvent::Program(ProgramEvent::Input(Input::Probed(peer, result)));
+        let event = BoardEvent::Program(ProgramEvent::Input(SupervisorInput::Probed(peer, result)));
         self.schedule_for(board, self.now + took, event);
     }
 
@@ -95,19 +95,19 @@ impl Simulation {
         board: BoardIndex,
         peer: &ReplicaUrls,
         attempt: AttemptNumber,
-        call: Call,
+        call: CallAttempt,
     ) {
         let request = Request { board, start: self.boards[board.0].start, attempt };
         let replica = &mut self.replicas[index_of(peer)];
         if matches!(replica.outage, Some(Outage::Killed | Outage::OtherVersion)) {
-            return self.respond(request, Input::Attempted(attempt, unreachable("refused")));
+            return self.respond(request, SupervisorInput::Attempted(attempt, unreachable("refused")));
         }
         replica.requests_taken += 1;
         let number = CallNumber(replica.requests_taken);
         replica.requests.insert(number, request);
         self.supervise(
             SupervisorHost::Replica(index_of(peer)),
-            Input::Call(Caller::Shell, Call { number, ..call }),
+            SupervisorInput::Call(Caller::Shell, CallAttempt { number, ..call }),
         );
     }
 
@@ -116,7 +116,7 @@ impl Simulation {
         for replica in 0..self.replicas.len() {
             let cancelled = self.replicas[replica].requests.extract_if(.., |_, it| *it == request).next();
             if let Some((number, _)) = cancelled {
-                self.supervise(SupervisorHost::Replica(replica), Input::Cancel(number));
+                self.supervise(SupervisorHost::Replica(replica), SupervisorInput::Cancel(number));
             }
         }
     }
@@ -125,7 +125,7 @@ impl Simulation {
         let Some(request) = self.replicas[replica].requests.remove(&number) else {
             unreachable!("a call has one outcome, and a cancelled one has none")
         };
-        self.respond(request, Input::Attempted(request.attempt, outcome));
+        self.respond(request, SupervisorInput::Attempted(request.attempt, outcome));
     }
 
     pub(super) fn schedule_in_replica(&mut self, replica: usize, at: Instant, event: ProgramEvent) {
@@ -154,18 +154,18 @@ impl Simulation {
 
     fn break_requests(&mut self, replica: usize) {
         for request in std::mem::take(&mut self.replicas[replica].requests).into_values() {
-            self.respond(request, Input::Broke(request.attempt, "reset".to_owned()));
+            self.respond(request, SupervisorInput::Broke(request.attempt, "reset".to_owned()));
         }
     }
 
-    fn respond(&mut self, Request { board, start, .. }: Request, input: Input) {
+    fn respond(&mut self, Request { board, start, .. }: Request, input: SupervisorInput) {
         let event = Box::new(BoardEvent::Program(ProgramEvent::Input(input)));
         self.schedule_at(self.now + LATENCY, Event::Board { board, start, event });
     }
 }
 
 fn index_of(peer: &ReplicaUrls) -> usize {
-    let Server::Tcp { port, .. } = peer.url.server else { unreachable!("a replica has a port") };
+    let ServerAddress::Tcp { port, .. } = peer.url.server else { unreachable!("a replica has a port") };
     port.into()
 }
 

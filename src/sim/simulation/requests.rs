@@ -6,17 +6,18 @@
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::ticks;
-use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
+use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
 use fogfun_core::value::credentials::Secret;
 use fogfun_http::egress::{
-    EgressConfig, FailureCause, Outcome, Reply, Request, RequestReport, ResponseRules, SecretMask,
+    EgressConfig, FailureCause, OutgoingRequest, Reply, RequestOutcome, RequestReport, ResponseRules,
+    SecretMask,
 };
 use fogfun_worker::io::WorkerInput;
 use hyper::{Response, StatusCode};
 
-use super::sabotage::Sabotage;
+use super::sabotage::PlantedBug;
 use super::{BoardEvent, BoardIndex, Event, Simulation};
-use crate::web_server::{Mistake, WebServer};
+use crate::web_server::{EgressMistake, WebServer};
 
 #[derive(Default)]
 pub(super) struct WebRoutes {
@@ -28,13 +29,13 @@ pub(super) struct WebRoutes {
 #[derive(Debug)]
 pub(super) struct WebRequest {
     url: String,
-    request: Request,
+    request: OutgoingRequest,
     /// `None` if the egress gets something else than the server's answer.
-    asker: Option<Asker>,
+    asker: Option<RequestOrigin>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Asker {
+struct RequestOrigin {
     board: BoardIndex,
     /// The start of the board's process.
     start: u64,
@@ -47,24 +48,34 @@ impl Simulation {
         &mut self.web.server
     }
 
-    pub(super) fn send_request(&mut self, board: BoardIndex, connector: ConnectorIndex, request: &Request) {
+    pub(super) fn send_request(
+        &mut self,
+        board: BoardIndex,
+        connector: ConnectorIndex,
+        request: &OutgoingRequest,
+    ) {
         let egresses = self.application.of_kind::<EgressConfig>();
         let Some((_, config)) = egresses.iter().find(|(own, _)| *own == connector) else {
             unreachable!("only an HTTP egress sends requests")
         };
-        let asker = Asker { board, start: self.boards[board.0].start, connector, number: request.number };
+        let asker =
+            RequestOrigin { board, start: self.boards[board.0].start, connector, number: request.number };
         let soon = self.now + Duration::from_ticks(self.random.u64(1..=1 + self.plan.delay_max.as_ticks()));
         let url = match request.fill(config, &vec![Secret("secret".to_owned()); config.secret_files.len()]) {
             Ok(filled) => filled.url.to_string(),
             Err(error) => {
-                return self.answer(soon, asker, Outcome::failed(FailureCause::Unfit, error.to_string()));
+                return self.answer(
+                    soon,
+                    asker,
+                    RequestOutcome::failed(FailureCause::Unfit, error.to_string()),
+                );
             }
         };
         if Some(self.now) < self.web.down_until && !self.is_healing {
             return self.answer(
                 soon,
                 asker,
-                Outcome::failed(FailureCause::Unreachable, "refused".to_owned()),
+                RequestOutcome::failed(FailureCause::Unreachable, "refused".to_owned()),
             );
         }
         let question_ends = request.question_ends.unwrap_or(Instant::MAX);
@@ -74,12 +85,16 @@ impl Simulation {
         if self.chance(self.plan.faults.endpoint_fails_one_in) {
             let timeout = (self.now + ticks(config.result_timeout())).min(question_ends).max(self.now);
             let late = timeout + Duration::from_millis(self.random.u64(0..LATE_MS_MAX));
-            let silence = Outcome::failed(FailureCause::Unanswered, "no answer".to_owned());
+            let silence = RequestOutcome::failed(FailureCause::Unanswered, "no answer".to_owned());
             let (at, outcome);
             (arrival, at, outcome) = match self.random.u8(0..6) {
                 0 => (None, timeout, silence),
                 1 => (Some(late), timeout, silence),
-                2 => (Some(soon), soon, Outcome::failed(FailureCause::Unanswered, "not HTTP".to_owned())),
+                2 => (
+                    Some(soon),
+                    soon,
+                    RequestOutcome::failed(FailureCause::Unanswered, "not HTTP".to_owned()),
+                ),
                 3 => (Some(soon), soon, self.garbage(&[408, 500, 502, 599])),
                 4 => (None, soon, self.garbage(&[302, 401, 429, 503])),
                 _ => {
@@ -110,7 +125,7 @@ impl Simulation {
     }
 
     /// An answer with one of these statuses, random bytes, and a `Retry-After` that may be nonsense.
-    fn garbage(&mut self, statuses: &[u16; 4]) -> Outcome {
+    fn garbage(&mut self, statuses: &[u16; 4]) -> RequestOutcome {
         let status = statuses[usize::from(self.random.u8(0..4))];
         let retry_after =
             ["0", "3", "soon", "Sun, 06 Nov 1994 08:49:37 GMT"][usize::from(self.random.u8(0..4))];
@@ -118,38 +133,38 @@ impl Simulation {
         judged(status, Some(retry_after), body.into())
     }
 
-    fn answer(&mut self, at: Instant, asker: Asker, outcome: Outcome) {
+    fn answer(&mut self, at: Instant, asker: RequestOrigin, outcome: RequestOutcome) {
         self.answer_with(at, asker, outcome, None);
     }
 
     fn answer_with(
         &mut self,
         at: Instant,
-        Asker { board, start, connector, number }: Asker,
-        mut outcome: Outcome,
+        RequestOrigin { board, start, connector, number }: RequestOrigin,
+        mut outcome: RequestOutcome,
         reply: Option<Reply>,
     ) {
         if start != self.boards[board.0].start {
             return;
         }
         let is_silence =
-            matches!(&outcome, Outcome::Failed(failure) if failure.cause == FailureCause::Unanswered);
+            matches!(&outcome, RequestOutcome::Failed(failure) if failure.cause == FailureCause::Unanswered);
         match self.plan.sabotage {
-            Sabotage::Http(Mistake::TrustsSilence) if is_silence => outcome = Outcome::Taken,
-            Sabotage::CallsSilenceRejected if is_silence => outcome = judged(400, None, Bytes::new()),
+            PlantedBug::Http(EgressMistake::TrustsSilence) if is_silence => outcome = RequestOutcome::Taken,
+            PlantedBug::CallsSilenceRejected if is_silence => outcome = judged(400, None, Bytes::new()),
             _ => {}
         }
         let input = WorkerInput::Parcel {
             connector,
-            parcel: DriverParcel::new(RequestReport { number, outcome, reply, see_other: None }),
+            parcel: DriverMessage::new(RequestReport { number, outcome, reply, see_other: None }),
         };
         self.schedule_for(board, at, BoardEvent::Worker { worker: self.owner(board, connector), input });
     }
 
-    fn sabotage_request(&self, asker: Asker, mut request: Request) -> Request {
+    fn sabotage_request(&self, asker: RequestOrigin, mut request: OutgoingRequest) -> OutgoingRequest {
         match (self.plan.sabotage, &mut request.key) {
-            (Sabotage::Http(Mistake::RenewsKey), Some(key)) => *key += &asker.start.to_string(),
-            (Sabotage::Http(Mistake::SharesTimes), None) => {
+            (PlantedBug::Http(EgressMistake::RenewsKey), Some(key)) => *key += &asker.start.to_string(),
+            (PlantedBug::Http(EgressMistake::SharesTimes), None) => {
                 let text = String::from_utf8_lossy(&request.body).into_owned();
                 let in_seconds = |line: &str| format!("{}000000000\n", &line[..line.len() - 9]);
                 request.body = text.lines().map(in_seconds).collect::<String>().into();
@@ -166,12 +181,12 @@ fn response(status: u16, body: Bytes) -> Response<Bytes> {
     response
 }
 
-fn judged(status: u16, retry_after: Option<&'static str>, body: Bytes) -> Outcome {
+fn judged(status: u16, retry_after: Option<&'static str>, body: Bytes) -> RequestOutcome {
     let mut response = response(status, body);
     if let Some(text) = retry_after {
         response.headers_mut().insert("retry-after", hyper::header::HeaderValue::from_static(text));
     }
-    Outcome::of_response(
+    RequestOutcome::of_response(
         &response,
         &ResponseRules::default(),
         &SecretMask::new(std::iter::empty()),

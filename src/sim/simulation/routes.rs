@@ -3,44 +3,44 @@
 use bytes::Bytes;
 use embassy_time::Duration;
 use fogfun_cluster::ReplicatedInput;
-use fogfun_cluster::scheduler::io::Job;
+use fogfun_cluster::scheduler::io::HelperJob;
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::connector::flink_move::FunctionsLeft;
+use fogfun_core::connector::flink_move::FunctionsMovedNotice;
 use fogfun_core::connector::io::SocketRequest;
 use fogfun_core::value::{TypeName, TypedValue};
-use fogfun_engine::Delivery;
+use fogfun_engine::RoutedInput;
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_http::egress::AbortRequest;
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use fogfun_mqtt::fake_broker::{BrokerInput, BrokerOutput};
-use fogfun_mqtt::listener::io::Output;
+use fogfun_mqtt::listener::io::SocketCommand;
 use fogfun_worker::io::{Broadcast, ConnectorIndex, OperationNumber, ShellRequest, WorkerIndex, WorkerInput};
 
 use super::members::LeaderAction;
-use super::sabotage::Sabotage;
+use super::sabotage::PlantedBug;
 use super::{BoardEvent, BoardIndex, BrokerConnection, Event, PipeId, SimBoard, Simulation};
 
 impl Simulation {
     /// Schedules the delivery of an output, after all earlier outputs in the same pipe.
-    pub(super) fn send(&mut self, board: BoardIndex, delivery: Delivery) {
+    pub(super) fn send(&mut self, board: BoardIndex, delivery: RoutedInput) {
         match delivery {
-            Delivery::Worker(to, WorkerInput::Channel { from, items }) => {
+            RoutedInput::Worker(to, WorkerInput::Channel { from, items }) => {
                 let items = self.sabotage_channel(board, from, to, items);
                 let at = self.arrival_of_items(board, from, to, &items);
                 let input = WorkerInput::Channel { from, items };
                 self.schedule_for(board, at, BoardEvent::Worker { worker: to, input });
             }
-            Delivery::Worker(to, input) => self.send_to_worker(board, to, input),
+            RoutedInput::Worker(to, input) => self.send_to_worker(board, to, input),
             // A planted mistake: the workers never learn that the log is full.
-            Delivery::EveryWorker(Broadcast::LogFull(_))
-                if self.plan.sabotage == Sabotage::IgnoresFullLog => {}
-            Delivery::EveryWorker(broadcast) => {
+            RoutedInput::EveryWorker(Broadcast::LogFull(_))
+                if self.plan.sabotage == PlantedBug::IgnoresFullLog => {}
+            RoutedInput::EveryWorker(broadcast) => {
                 for worker in 0..self.boards[board.0].workers() {
                     self.send_to_worker(board, WorkerIndex(worker), WorkerInput::Broadcast(broadcast));
                 }
             }
-            Delivery::Coordinator(input) => self.send_to_coordinator(board, input),
-            Delivery::Store(command) => {
+            RoutedInput::Coordinator(input) => self.send_to_coordinator(board, input),
+            RoutedInput::Store(command) => {
                 self.answer_before_sync(board, &command);
                 if self.boards[board.0].member.is_some() {
                     return self.send_to_member(board, ReplicatedInput::Coordinator(command));
@@ -48,7 +48,9 @@ impl Simulation {
                 let at = self.arrival(PipeId::Store(board));
                 self.schedule_for(board, at, BoardEvent::Store(command));
             }
-            Delivery::ShellRequest(worker, shell_request) => self.run_request(board, worker, shell_request),
+            RoutedInput::ShellRequest(worker, shell_request) => {
+                self.run_request(board, worker, shell_request)
+            }
         }
     }
 
@@ -67,10 +69,10 @@ impl Simulation {
             }
             CoordinatorInput::SessionEntry { worker, connector, number, .. } => {
                 match self.plan.sabotage {
-                    Sabotage::TellsRecordsBeforeSync => {
+                    PlantedBug::TellsRecordsBeforeSync => {
                         self.send_to_worker(index, worker, WorkerInput::Synced { connector, record: number });
                     }
-                    Sabotage::AcksAlone => {
+                    PlantedBug::AcksAlone => {
                         self.boards[index.0].sabotaged.records.push((worker, connector, number))
                     }
                     _ => {}
@@ -79,8 +81,8 @@ impl Simulation {
             }
             CoordinatorInput::Activity { worker, mut activity } => {
                 match self.plan.sabotage {
-                    Sabotage::DefersAwaited => activity.is_deferrable = !activity.has_result,
-                    Sabotage::ForgetsLateCut if activity.is_deferrable && !activity.urgent => {
+                    PlantedBug::DefersAwaited => activity.is_deferrable = !activity.has_result,
+                    PlantedBug::ForgetsLateCut if activity.is_deferrable && !activity.urgent => {
                         activity.first_effect = None
                     }
                     _ => {}
@@ -135,13 +137,15 @@ impl Simulation {
                 self.call_program(board, worker, call)
             }
             ShellRequest::Call(call) => self.call_endpoint(board, worker, &call),
-            ShellRequest::Compute { number, request } => self.submit(board, Job { worker, number, request }),
+            ShellRequest::Compute { number, request } => {
+                self.submit(board, HelperJob { worker, number, request })
+            }
             ShellRequest::Leave(leaving) => self.leave(board, worker, leaving),
             ShellRequest::Operate { number, operation, request } => {
                 let is_late = self.is_succeeded(board);
                 let held = LeaderAction::Operate { worker, number, operation, request, is_late };
                 match self.plan.sabotage {
-                    Sabotage::OperatesAfterUnknown => self.release(board, held),
+                    PlantedBug::OperatesAfterUnknown => self.release(board, held),
                     _ => self.confirm(board, held),
                 }
             }
@@ -152,7 +156,7 @@ impl Simulation {
                 }
             }
             ShellRequest::Event { kind: AlarmKind::ReleaseUnproven, .. }
-                if self.plan.sabotage == Sabotage::HidesLosses => {}
+                if self.plan.sabotage == PlantedBug::HidesLosses => {}
             ShellRequest::Event { kind, text } => {
                 self.logged.entry(kind.as_str()).or_default().push(text.to_string())
             }
@@ -162,16 +166,18 @@ impl Simulation {
             ShellRequest::Socket { request: SocketRequest::Reached { .. }, .. } => {
                 unreachable!("it was noted when it came out of the machines")
             }
-            ShellRequest::Parcel { parcel, .. } if parcel.get::<FunctionsLeft>().is_some() => {}
+            ShellRequest::Parcel { parcel, .. } if parcel.get::<FunctionsMovedNotice>().is_some() => {}
             // The request may have reached the server, which then handles it.
             ShellRequest::Parcel { parcel, .. } if parcel.get::<AbortRequest>().is_some() => {}
-            ShellRequest::Parcel { connector, parcel } => match (parcel.get::<Vec<Output>>(), parcel.get()) {
-                (Some(outputs), _) => {
-                    outputs.iter().for_each(|output| self.run_listener_output(board, output.clone()))
+            ShellRequest::Parcel { connector, parcel } => {
+                match (parcel.get::<Vec<SocketCommand>>(), parcel.get()) {
+                    (Some(outputs), _) => {
+                        outputs.iter().for_each(|output| self.run_listener_output(board, output.clone()))
+                    }
+                    (_, Some(request)) => self.send_request(board, connector, request),
+                    (None, None) => self.answer_post(&parcel),
                 }
-                (_, Some(request)) => self.send_request(board, connector, request),
-                (None, None) => self.answer_post(&parcel),
-            },
+            }
             ShellRequest::Journal(entries) => {
                 if let Some(journals) = &mut self.journals {
                     journals[board.0].extend(entries.bytes);

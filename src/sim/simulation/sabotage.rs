@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use fogfun_core::connector::io::TimerHold;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::{FrameBuilder, read_sections};
-use fogfun_core::state::key::{HTTP_OUTBOX, Key, Kind};
+use fogfun_core::state::key::{HTTP_OUTBOX, Key, KeyKind};
 use fogfun_core::state::value::{TimerMark, decode_closed_window, decode_timer_mark};
 use fogfun_kafka::fake_broker::PlantedMistake;
 use fogfun_store::fake::disk::IgnoredSyncs;
 use fogfun_worker::io::{CatchUpItem, ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
 
-use crate::web_server::Mistake as HttpMistake;
+use crate::web_server::EgressMistake as HttpMistake;
 
 mod channels;
 mod wire;
@@ -23,15 +23,15 @@ use channels::ChannelMistakes;
 use wire::WireMistakes;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Sabotage {
+pub enum PlantedBug {
     #[default]
     None,
     /// Frames omit all puts of this kind.
-    Forgets(Kind),
+    Forgets(KeyKind),
     /// Frames omit all deletes of this kind.
-    Keeps(Kind),
+    Keeps(KeyKind),
     /// Changes of this kind move to the next frame, outside the cut.
-    Defers(Kind),
+    Defers(KeyKind),
     /// The sections of all workers but the first move to the next frame.
     TearsFrame,
     /// Every epoch without a result may be cut late.
@@ -179,7 +179,7 @@ pub enum Sabotage {
     Listener(ListenerMistake),
 }
 
-/// A planted mistake of the listener. Those that concern its frames are other kinds of [`Sabotage`].
+/// A planted mistake of the listener. Those that concern its frames are other kinds of [`PlantedBug`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ListenerMistake {
     /// PUBACK leaves as soon as its PUBLISH is read.
@@ -202,15 +202,15 @@ pub enum ListenerMistake {
     ServesWithoutMajority,
 }
 
-impl Sabotage {
+impl PlantedBug {
     /// The mistakes that `fogfun sim --plant` accepts, by name.
     pub const NAMED: [(&'static str, Self); 114] = [
         ("acknowledges-before-sync", Self::AnswersBeforeSync),
         ("believes-record-before-sync", Self::TellsRecordsBeforeSync),
         ("forgets-late-messages", Self::ForgetsLate),
         ("frees-packet-id-early", Self::FreesPacketId),
-        ("accepted-outside-the-cut", Self::Defers(Kind::Accepted)),
-        ("outbox-outside-the-cut", Self::Defers(Kind::Outbox)),
+        ("accepted-outside-the-cut", Self::Defers(KeyKind::Accepted)),
+        ("outbox-outside-the-cut", Self::Defers(KeyKind::Outbox)),
         ("defers-awaited", Self::DefersAwaited),
         ("forgets-late-cut", Self::ForgetsLateCut),
         ("tears-frame", Self::TearsFrame),
@@ -278,13 +278,13 @@ impl Sabotage {
         ("barrier-lags", Self::BarrierLags),
         ("never-syncs", Self::Skips(IgnoredSyncs::Always)),
         ("never-syncs-directory", Self::Skips(IgnoredSyncs::OfDirectory)),
-        ("forgets-state", Self::Forgets(Kind::State)),
-        ("forgets-mailbox", Self::Forgets(Kind::Mailbox)),
-        ("forgets-outbox", Self::Forgets(Kind::Outbox)),
-        ("forgets-delayed", Self::Forgets(Kind::Delayed)),
-        ("forgets-dropped", Self::Forgets(Kind::Dropped)),
-        ("keeps-mailbox", Self::Keeps(Kind::Mailbox)),
-        ("keeps-delayed", Self::Keeps(Kind::Delayed)),
+        ("forgets-state", Self::Forgets(KeyKind::State)),
+        ("forgets-mailbox", Self::Forgets(KeyKind::Mailbox)),
+        ("forgets-outbox", Self::Forgets(KeyKind::Outbox)),
+        ("forgets-delayed", Self::Forgets(KeyKind::Delayed)),
+        ("forgets-dropped", Self::Forgets(KeyKind::Dropped)),
+        ("keeps-mailbox", Self::Keeps(KeyKind::Mailbox)),
+        ("keeps-delayed", Self::Keeps(KeyKind::Delayed)),
         ("kafka-forgets-batch", Self::Kafka(PlantedMistake::ForgetsBatch)),
         ("kafka-overlaps-batches", Self::Kafka(PlantedMistake::OverlapsBatches)),
         ("kafka-skips-read-back", Self::Kafka(PlantedMistake::SkipsReadBack)),
@@ -310,13 +310,13 @@ impl Sabotage {
         ("listener-admits-outdated", Self::Listener(ListenerMistake::AdmitsOutdated)),
         ("listener-forgets-roster", Self::Listener(ListenerMistake::ForgetsRoster)),
         ("listener-keeps-roster", Self::Listener(ListenerMistake::KeepsRoster)),
-        ("listener-forgets-session", Self::Forgets(Kind::Client)),
-        ("listener-forgets-subscription", Self::Forgets(Kind::Filter)),
-        ("listener-forgets-handshake", Self::Forgets(Kind::Held)),
-        ("listener-forgets-queue", Self::Forgets(Kind::Queued)),
-        ("listener-commits-record-before-copies", Self::Defers(Kind::Queued)),
-        ("listener-forgets-retained", Self::Forgets(Kind::Retained)),
-        ("listener-sends-old-value-last", Self::Defers(Kind::Retained)),
+        ("listener-forgets-session", Self::Forgets(KeyKind::Client)),
+        ("listener-forgets-subscription", Self::Forgets(KeyKind::Filter)),
+        ("listener-forgets-handshake", Self::Forgets(KeyKind::Held)),
+        ("listener-forgets-queue", Self::Forgets(KeyKind::Queued)),
+        ("listener-commits-record-before-copies", Self::Defers(KeyKind::Queued)),
+        ("listener-forgets-retained", Self::Forgets(KeyKind::Retained)),
+        ("listener-sends-old-value-last", Self::Defers(KeyKind::Retained)),
         ("listener-answers-from-old-session", Self::Listener(ListenerMistake::AnswersFromOldSession)),
         ("listener-serves-without-majority", Self::Listener(ListenerMistake::ServesWithoutMajority)),
     ];
@@ -424,26 +424,31 @@ pub(super) struct SabotageState {
 
 impl SabotageState {
     /// Alters a worker's sections on their way to the node.
-    pub(super) fn sections(&mut self, sabotage: Sabotage, worker: WorkerIndex, sections: Vec<u8>) -> Vec<u8> {
+    pub(super) fn sections(
+        &mut self,
+        sabotage: PlantedBug,
+        worker: WorkerIndex,
+        sections: Vec<u8>,
+    ) -> Vec<u8> {
         let (sabotage, only) = match sabotage {
-            Sabotage::NotesTickLate => (Sabotage::Defers(Kind::Accepted), Some(0)),
-            Sabotage::ForgetsTicks => (Sabotage::Forgets(Kind::Accepted), Some(0)),
+            PlantedBug::NotesTickLate => (PlantedBug::Defers(KeyKind::Accepted), Some(0)),
+            PlantedBug::ForgetsTicks => (PlantedBug::Forgets(KeyKind::Accepted), Some(0)),
             other => (other, None),
         };
         // Schedules store their progress under incarnation 0, which no MQTT session has.
         let is_spared = |key: &[u8]| matches!((Key::decode(key), only), (Some(Key::Accepted { incarnation, .. }), Some(only)) if incarnation != only);
-        let is_touched = |kind: Kind, key: &[u8], is_delete: bool| match sabotage {
-            Sabotage::Kafka(mistake) => {
+        let is_touched = |kind: KeyKind, key: &[u8], is_delete: bool| match sabotage {
+            PlantedBug::Kafka(mistake) => {
                 let of = if mistake == PlantedMistake::ForgetsBatch { "sim/out" } else { "sim/in" };
-                kind == Kind::Accepted && Key::decode(key).and_then(|key| key.session()) == Some(of)
+                kind == KeyKind::Accepted && Key::decode(key).and_then(|key| key.session()) == Some(of)
             }
-            Sabotage::DeletesQuestionLate => {
+            PlantedBug::DeletesQuestionLate => {
                 is_delete && matches!(Key::decode(key), Some(Key::Outbox { incarnation: HTTP_OUTBOX, .. }))
             }
-            Sabotage::Forgets(forgotten) => kind == forgotten && !is_delete,
-            Sabotage::Keeps(kept) => kind == kept && is_delete,
-            Sabotage::Defers(deferred) => kind == deferred,
-            Sabotage::TearsFrame => worker != WorkerIndex(0),
+            PlantedBug::Forgets(forgotten) => kind == forgotten && !is_delete,
+            PlantedBug::Keeps(kept) => kind == kept && is_delete,
+            PlantedBug::Defers(deferred) => kind == deferred,
+            PlantedBug::TearsFrame => worker != WorkerIndex(0),
             _ => false,
         };
         if !sabotage.is_of_frames() {
@@ -451,15 +456,15 @@ impl SabotageState {
         }
         let is_deferring = matches!(
             sabotage,
-            Sabotage::Defers(_)
-                | Sabotage::TearsFrame
-                | Sabotage::DeletesQuestionLate
-                | Sabotage::Kafka(PlantedMistake::DefersOffsets)
+            PlantedBug::Defers(_)
+                | PlantedBug::TearsFrame
+                | PlantedBug::DeletesQuestionLate
+                | PlantedBug::Kafka(PlantedMistake::DefersOffsets)
         );
         let mut changes = self.deferred.remove(&worker).unwrap_or_default();
         let mut deferred = BTreeMap::new();
         let read = read_sections(&sections, |key, value| {
-            let kind = Kind::ALL.into_iter().find(|kind| key.get(KIND_AT) == Some(&(*kind as u8)));
+            let kind = KeyKind::ALL.into_iter().find(|kind| key.get(KIND_AT) == Some(&(*kind as u8)));
             let value = value.map(<[u8]>::to_vec);
             if is_spared(key) || !kind.is_some_and(|kind| is_touched(kind, key, value.is_none())) {
                 changes.insert(key.to_vec(), value);
@@ -468,14 +473,14 @@ impl SabotageState {
             }
         });
         assert!(read.is_ok(), "sections are sections");
-        if sabotage == Sabotage::ForgetsLate {
+        if sabotage == PlantedBug::ForgetsLate {
             self.channels.forget_late(worker, &mut changes);
         }
-        if sabotage == Sabotage::ForgetsCancellation {
+        if sabotage == PlantedBug::ForgetsCancellation {
             changes
                 .retain(|key, value| !is_cancellation(key, value.as_deref()) || is_window(value.as_deref()));
         }
-        if sabotage == Sabotage::ForgetsTombstone {
+        if sabotage == PlantedBug::ForgetsTombstone {
             changes
                 .retain(|key, value| !is_cancellation(key, value.as_deref()) || !is_window(value.as_deref()));
         }
@@ -496,17 +501,17 @@ impl SabotageState {
     /// Observes or alters an input for a worker whose working epoch is `working`.
     pub(super) fn note_delivery(
         &mut self,
-        sabotage: Sabotage,
+        sabotage: PlantedBug,
         worker: WorkerIndex,
         working: Epoch,
         input: &mut WorkerInput,
     ) {
         let WorkerInput::Channel { from, items } = input else { return };
         match (sabotage, &mut items[..]) {
-            (Sabotage::ForgetsLate, items) => self.channels.note_late(worker, *from, working, items),
-            (Sabotage::ShortensPage, [.., ChannelItem::IdPage(page)]) => _ = page.1.addresses.pop(),
+            (PlantedBug::ForgetsLate, items) => self.channels.note_late(worker, *from, working, items),
+            (PlantedBug::ShortensPage, [.., ChannelItem::IdPage(page)]) => _ = page.1.addresses.pop(),
             (
-                Sabotage::FiresBeforeRecords | Sabotage::SortsOwnTimersOnly | Sabotage::HoldsLiveTimers,
+                PlantedBug::FiresBeforeRecords | PlantedBug::SortsOwnTimersOnly | PlantedBug::HoldsLiveTimers,
                 items,
             ) => {
                 items.iter_mut().for_each(|item| alter_catch_up(sabotage, item));
@@ -523,12 +528,14 @@ impl SabotageState {
     }
 }
 
-fn alter_catch_up(sabotage: Sabotage, item: &mut ChannelItem) {
+fn alter_catch_up(sabotage: PlantedBug, item: &mut ChannelItem) {
     let ChannelItem::CatchUp(item) = item else { return };
     match (sabotage, &mut **item) {
-        (Sabotage::FiresBeforeRecords, CatchUpItem::Round(round)) => round.hold = TimerHold::After(i64::MAX),
-        (Sabotage::SortsOwnTimersOnly, CatchUpItem::Report(report)) => report.first_timer_ms = None,
-        (Sabotage::HoldsLiveTimers, CatchUpItem::Live(sender)) => *sender = 0,
+        (PlantedBug::FiresBeforeRecords, CatchUpItem::Round(round)) => {
+            round.hold = TimerHold::After(i64::MAX)
+        }
+        (PlantedBug::SortsOwnTimersOnly, CatchUpItem::Report(report)) => report.first_timer_ms = None,
+        (PlantedBug::HoldsLiveTimers, CatchUpItem::Live(sender)) => *sender = 0,
         _ => {}
     }
 }

@@ -11,9 +11,9 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::renew;
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
-use fogfun_store::{Base, LogPosition, Recovered, Store, found, set_aside};
+use fogfun_store::{BaseWriter, LogPosition, RecoveredState, Store, found, set_aside};
 
-use super::copies::Digests;
+use super::copies::CheckpointDigests;
 use super::event::BoardIndex;
 use super::losses::TRIES_MAX;
 use super::{Event, Simulation, below};
@@ -54,7 +54,7 @@ impl Simulation {
         }
         // No remaining board knows the latest runtime time or the earlier checkpoints.
         self.shown_ms = 0;
-        self.digests = Digests::default();
+        self.digests = CheckpointDigests::default();
         self.run_until(self.now + Duration::from_secs(5));
         self.switch_on(&others);
         let before = self.recovery.branch;
@@ -83,7 +83,8 @@ impl Simulation {
             let (Some(values), Some(store)) = (board.state_at(status.committed), &board.store) else {
                 continue;
             };
-            let Recovered { entry, epoch, view, time, .. } = store.read(status.committed, &mut |_, _| ());
+            let RecoveredState { entry, epoch, view, time, .. } =
+                store.read(status.committed, &mut |_, _| ());
             return Some((values, LogPosition { entry, epoch, view, time, ..LogPosition::default() }));
         }
         None
@@ -119,7 +120,7 @@ impl Simulation {
         &mut self,
         index: BoardIndex,
         store: &mut Store<SimDisk, SimBase>,
-        recovered: &Recovered,
+        recovered: &RecoveredState,
     ) -> Option<String> {
         let has_it = |other: &BoardIndex| {
             let member = self.boards[other.0].member.as_ref().and_then(|member| member.membership().member());

@@ -23,7 +23,7 @@ use super::{BoardEvent, BoardIndex, Event};
 
 /// Keeps the last events of a run as text. Clones share the lines, so these survive a run that panics.
 #[derive(Clone, Default)]
-pub struct Recorder {
+pub struct RecentEvents {
     lines: Rc<RefCell<VecDeque<String>>>,
     /// If set, it gets the remarks, and the recorder keeps nothing.
     remarks: Option<Rc<OnRemark>>,
@@ -31,13 +31,13 @@ pub struct Recorder {
 
 type OnRemark = dyn Fn(Instant, &str);
 
-impl fmt::Debug for Recorder {
+impl fmt::Debug for RecentEvents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Recorder").field("lines", &self.lines).finish_non_exhaustive()
     }
 }
 
-impl Recorder {
+impl RecentEvents {
     /// A recorder that only passes on the remarks about faults.
     pub(crate) fn of_remarks(on_remark: impl Fn(Instant, &str) + 'static) -> Self {
         Self { remarks: Some(Rc::new(on_remark)), ..Self::default() }
@@ -65,8 +65,8 @@ impl Recorder {
 #[derive(Debug, Default)]
 pub(super) struct Trace {
     hash: u64,
-    scratch: Scratch,
-    pub(super) recorder: Option<Recorder>,
+    scratch: HashBuffer,
+    pub(super) recorder: Option<RecentEvents>,
 }
 
 impl Trace {
@@ -90,7 +90,7 @@ impl Trace {
     /// Adds a remark for the reader to the recorder. Remarks are not hashed.
     pub(super) fn remark(&self, now: Instant, what: &str) {
         match &self.recorder {
-            Some(Recorder { remarks: Some(on_remark), .. }) => on_remark(now, what),
+            Some(RecentEvents { remarks: Some(on_remark), .. }) => on_remark(now, what),
             Some(recorder) => recorder.add(now, &format_args!("--- {what}")),
             None => {}
         }
@@ -122,9 +122,9 @@ fn kind_of(command: &StoreCommand) -> u64 {
 
 /// The bytes for the next step of the hash.
 #[derive(Debug, Default)]
-struct Scratch(Vec<u8>);
+struct HashBuffer(Vec<u8>);
 
-impl Scratch {
+impl HashBuffer {
     fn event(&mut self, event: &Event) {
         match event {
             Event::Start(board) => {

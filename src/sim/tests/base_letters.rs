@@ -9,10 +9,10 @@ use fogfun_core::limits::{SizeLimits, WorkerLimits};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{Envelope, encode_envelope};
-use fogfun_core::support::Features;
+use fogfun_core::support::DataFeatures;
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::key_group::Placement;
-use fogfun_store::Base;
+use fogfun_store::BaseWriter;
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
 use fogfun_worker::NoMonitor;
@@ -47,7 +47,7 @@ fn worker(base: &SimBase) -> Worker<SimBase, NoMonitor> {
         seed: 1,
         renames: Vec::new(),
         suspects: Vec::new(),
-        compute: fogfun_core::compute::Mode::Leader,
+        compute: fogfun_core::compute::ComputeMode::Leader,
     };
     Worker::new(config, base.clone(), NoMonitor)
 }
@@ -83,7 +83,7 @@ fn started(in_base: &[u64], in_log: &[(u64, bool)]) -> Worker<SimBase, NoMonitor
         ids: 0,
         sessions,
         is_log_full: false,
-        features: Features::ALL,
+        features: DataFeatures::ALL,
     };
     worker.start(Instant::from_millis(1), start).unwrap();
     worker

@@ -6,13 +6,17 @@ use super::*;
 fn a_crash_loses_only_recent_readings_that_nothing_has_waited_for() {
     for (boards, count) in [(1, 30), (3, 10)] {
         let wanted: Vec<Wanted> = vec![("a lost reading", |counts| counts.readings_lost > 0)];
-        pass(|seed| Case { boards, ..Case::new(Workload::Readings, seed) }, seeds(count), wanted);
+        pass(
+            |seed| SimulationCase { boards, ..SimulationCase::new(Workload::Readings, seed) },
+            seeds(count),
+            wanted,
+        );
     }
 }
 
 #[test]
 fn a_cut_that_comes_too_late_is_found() {
-    for sabotage in [Sabotage::DefersAwaited, Sabotage::ForgetsLateCut] {
-        found_and_passes_without(|seed| Case::planted(seed, sabotage), "must count");
+    for sabotage in [PlantedBug::DefersAwaited, PlantedBug::ForgetsLateCut] {
+        found_and_passes_without(|seed| SimulationCase::planted(seed, sabotage), "must count");
     }
 }

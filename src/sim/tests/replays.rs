@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::compute::Mode;
+use fogfun_core::compute::ComputeMode;
 use fogfun_core::function::{
     Answer, Context, Expiration, FunctionError, Handlers, PersistedValue, Window, Windows,
 };
-use fogfun_core::journal::{Entry, Event, Outcome};
-use fogfun_core::remote::call::{Call, CallOutcome};
+use fogfun_core::journal::{JournalEntry, JournalEvent, RecordedOutcome};
+use fogfun_core::remote::call::{CallAttempt, CallOutcome};
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_core::value::{Address, TypeName};
 use fogfun_module::{Application, BoardProfile, Module};
 use fogfun_mqtt::config::Qos;
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
-use fogfun_worker::replay::{Replay, ReplayShell, Report};
+use fogfun_worker::replay::{Replay, ReplayReport, ReplayShell};
 use fogfun_worker::{NoMonitor, Worker, WorkerConfig};
 
 use super::seeds;
@@ -68,7 +68,11 @@ fn ring(delay_ms: u64) -> Arc<Application> {
 
 /// Returns the journal of each board that has made calls, in a run with the faults that the seed draws. Every
 /// second run has three boards, and the wall clock is set back and forth in all.
-fn record(seed: u64, application: Arc<Application>, mut payload: impl FnMut() -> String) -> Vec<Vec<Entry>> {
+fn record(
+    seed: u64,
+    application: Arc<Application>,
+    mut payload: impl FnMut() -> String,
+) -> Vec<Vec<JournalEntry>> {
     let mut plan = swarm::plan(seed, &BTreeSet::new());
     plan.boards = if seed.is_multiple_of(2) { 3 } else { 1 };
     let journals = Some(vec![Vec::new(); plan.boards]);
@@ -92,26 +96,27 @@ fn record(seed: u64, application: Arc<Application>, mut payload: impl FnMut() ->
     simulation.set_clock_step(0);
     simulation.heal();
     simulation.run_until(simulation.now() + embassy_time::Duration::from_secs(120));
-    let journals = simulation.journals.unwrap().into_iter().map(|bytes| Entry::decode_all(&bytes).unwrap());
+    let journals =
+        simulation.journals.unwrap().into_iter().map(|bytes| JournalEntry::decode_all(&bytes).unwrap());
     journals.filter(|journal| applied_calls(journal) > 0).collect()
 }
 
-fn applied_calls(journal: &[Entry]) -> u64 {
-    let is_applied = |entry: &&Entry| matches!(&entry.event, Event::Call(call) if !matches!(call.outcome, Outcome::Failed(_)));
+fn applied_calls(journal: &[JournalEntry]) -> u64 {
+    let is_applied = |entry: &&JournalEntry| matches!(&entry.event, JournalEvent::Call(call) if !matches!(call.outcome, RecordedOutcome::Failed(_)));
     journal.iter().filter(is_applied).count() as u64
 }
 
 struct NoShell;
 
 impl ReplayShell for NoShell {
-    fn call(&mut self, _: &Call, _: u64) -> CallOutcome {
+    fn call(&mut self, _: &CallAttempt, _: u64) -> CallOutcome {
         panic!("all functions are embedded")
     }
 
-    fn record(&mut self, _: &Entry) {}
+    fn record(&mut self, _: &JournalEntry) {}
 }
 
-fn replay(journal: &[Entry], since_unix_ms: u64, application: Arc<Application>) -> Report {
+fn replay(journal: &[JournalEntry], since_unix_ms: u64, application: Arc<Application>) -> ReplayReport {
     let config = WorkerConfig {
         index: WorkerIndex(0),
         placement: Placement::new(1),
@@ -119,7 +124,7 @@ fn replay(journal: &[Entry], since_unix_ms: u64, application: Arc<Application>) 
         limits: BoardProfile::default().worker_limits(0),
         seed: 0,
         suspects: Vec::new(),
-        compute: Mode::Leader,
+        compute: ComputeMode::Leader,
         renames: Vec::new(),
     };
     let new_worker = || Box::new(Worker::new(config.clone(), SimBase::new(&SimDisk::default()), NoMonitor));
@@ -131,7 +136,7 @@ fn replay(journal: &[Entry], since_unix_ms: u64, application: Arc<Application>) 
 }
 
 /// Replays the journal whole, and from its middle. Returns the report of the whole.
-fn assert_same(seed: u64, journal: &[Entry], application: &Arc<Application>) -> Report {
+fn assert_same(seed: u64, journal: &[JournalEntry], application: &Arc<Application>) -> ReplayReport {
     let [_, whole] = [journal[journal.len() / 2].unix_ms, 0].map(|since| {
         let report = replay(journal, since, Arc::clone(application));
         let counts = [report.results.count, report.states.count, report.unknown.count, report.calls_left_out];
@@ -157,7 +162,7 @@ fn unchanged_code_shows_no_difference_and_a_planted_change_does() {
             differences += replay(journal, 0, ring(51)).results.count;
             crashes += report.gaps.count - 1;
             let is_step_back =
-                |pair: &&[Entry]| pair[1].runtime_us > 0 && pair[1].unix_ms + 2_000 < pair[0].unix_ms;
+                |pair: &&[JournalEntry]| pair[1].runtime_us > 0 && pair[1].unix_ms + 2_000 < pair[0].unix_ms;
             steps_back += journal.windows(2).filter(is_step_back).count();
         }
         assert!(more_results_than_records && differences > 0, "seed {seed}");

@@ -14,7 +14,7 @@ use embassy_time::Duration;
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::fake::endpoint::Endpoint;
 use fogfun_core::remote::health::OUTAGE_GRACE;
-use fogfun_core::state::key::Kind;
+use fogfun_core::state::key::KeyKind;
 use fogfun_core::value::{Address, TypeName, Value};
 use fogfun_module::Application;
 use fogfun_mqtt::config::Qos;
@@ -23,14 +23,14 @@ use fogfun_mqtt::fake_broker::BrokerSettings;
 use self::checks::check_answer;
 use self::meddler::SimulatedOperator;
 use self::recovery::Recovery;
-use super::{BETWEEN_CHECKS, Case, FaultSelection, settle};
+use super::{BETWEEN_CHECKS, FaultSelection, SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::{
     CLOSES, FAILS, FAILS_ONCE, GARBAGE, MISNAMES, OVERSIZED, PANICS, counting, counting_in_one_session,
     counting_remotely, counting_renamed,
 };
-use crate::simulation::sabotage::Sabotage;
-use crate::simulation::{Faults, Plan, Recorder, Simulation, below};
+use crate::simulation::sabotage::PlantedBug;
+use crate::simulation::{FaultPlan, RecentEvents, Simulation, SimulationPlan, below};
 use crate::swarm::{self, Trouble};
 
 /// The number of counters.
@@ -41,7 +41,7 @@ pub(super) const SUBSCRIBER: usize = 1;
 
 /// What the workload publishes and which faults it injects: drawn from the seed, unless the case fixes it.
 struct Scenario {
-    plan: Plan,
+    plan: SimulationPlan,
     qos_in: Qos,
     qos_out: Qos,
     records: u64,
@@ -77,7 +77,7 @@ struct Scenario {
 }
 
 /// The node's sessions at the broker, and what the run has done to them.
-struct Sessions {
+struct BrokerSessions {
     ingress: Option<usize>,
     egress: Option<usize>,
     /// The records of the ingress that restored saves have lost.
@@ -85,12 +85,12 @@ struct Sessions {
     is_renamed: bool,
 }
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     Scenario::new(case).run(recorder)
 }
 
 impl Scenario {
-    fn new(case: &Case) -> Self {
+    fn new(case: &SimulationCase) -> Self {
         let mut random = fastrand::Rng::with_seed(case.seed ^ 0xface);
         let qos = [Qos::ExactlyOnce, Qos::ExactlyOnce, Qos::AtLeastOnce];
         let mut scenario = Self {
@@ -176,7 +176,7 @@ impl Scenario {
 
     /// Draws whether the run has one session. The checker knows a lost or restored session only for one
     /// direction.
-    fn with_sessions(mut self, case: &Case) -> Self {
+    fn with_sessions(mut self, case: &SimulationCase) -> Self {
         let keeps_sessions = !self.loses_sessions && !self.restores && !self.renames;
         if keeps_sessions && case.seed.is_multiple_of(SHARES_ONE_IN) && !case.leaves_out(Trouble::OneSession)
         {
@@ -208,8 +208,8 @@ impl Scenario {
     }
 
     /// Reduces the scenario to QoS 2 in both directions, crashes, and the faults that expose `sabotage`.
-    fn plain(mut self, sabotage: Sabotage) -> Self {
-        self.plan.faults = Faults::default();
+    fn plain(mut self, sabotage: PlantedBug) -> Self {
+        self.plan.faults = FaultPlan::default();
         self.plan.crash_one_in = 300;
         self.plan.store_crash_one_in = 20;
         self.qos_in = Qos::ExactlyOnce;
@@ -219,19 +219,19 @@ impl Scenario {
         self.loses_sessions = false;
         self.drops = false;
         self.meddles = false;
-        self.garbage = sabotage == Sabotage::Forgets(Kind::Dropped);
+        self.garbage = sabotage == PlantedBug::Forgets(KeyKind::Dropped);
         self.bursts = false;
         self.restores = false;
         self.oversizes = false;
-        self.forgets = sabotage == Sabotage::TrustsSession;
-        self.renames = sabotage == Sabotage::TrustsFormer;
-        self.posts = sabotage == Sabotage::AnswersPostsEarly;
-        self.loses_log_end = sabotage == Sabotage::ForgetsLogEnd;
-        self.begins_anew = matches!(sabotage, Sabotage::RecoveredAndBack | Sabotage::IdsAgain);
-        self.errs = sabotage == Sabotage::MistakeWins;
-        self.goes_back = sabotage == Sabotage::WaitsForEver;
-        self.clones = sabotage == Sabotage::SeeksTwinOnlyAtStart;
-        if sabotage == Sabotage::GuardOutlives {
+        self.forgets = sabotage == PlantedBug::TrustsSession;
+        self.renames = sabotage == PlantedBug::TrustsFormer;
+        self.posts = sabotage == PlantedBug::AnswersPostsEarly;
+        self.loses_log_end = sabotage == PlantedBug::ForgetsLogEnd;
+        self.begins_anew = matches!(sabotage, PlantedBug::RecoveredAndBack | PlantedBug::IdsAgain);
+        self.errs = sabotage == PlantedBug::MistakeWins;
+        self.goes_back = sabotage == PlantedBug::WaitsForEver;
+        self.clones = sabotage == PlantedBug::SeeksTwinOnlyAtStart;
+        if sabotage == PlantedBug::GuardOutlives {
             // No crashes: if the broker reuses packet ids at once, a record that it resends after a crash is
             // indistinguishable from an equal earlier record.
             self.plan.faults.broker.packet_ids_max = PACKET_IDS_FEW;
@@ -239,7 +239,7 @@ impl Scenario {
             self.plan.store_crash_one_in = 0;
             self.plan.disconnect_one_in = 0;
         }
-        if sabotage == Sabotage::RepeatsSlowBatch {
+        if sabotage == PlantedBug::RepeatsSlowBatch {
             // No crashes: a node that starts measures the function's speed anew.
             self.remote = true;
             self.bursts = true;
@@ -247,10 +247,10 @@ impl Scenario {
             self.plan.crash_one_in = 0;
             self.plan.store_crash_one_in = 0;
         }
-        if sabotage == Sabotage::SharesNoMemory {
+        if sabotage == PlantedBug::SharesNoMemory {
             self.flood();
         }
-        if sabotage == Sabotage::IgnoresFullLog {
+        if sabotage == PlantedBug::IgnoresFullLog {
             // The base stays full until the faults stop.
             self.flood();
             self.plan.store.log_bytes_max = 8 * 1024;
@@ -259,13 +259,13 @@ impl Scenario {
             self.plan.store_crash_one_in = 0;
         }
         self.expose_on_boards(sabotage);
-        if matches!(sabotage, Sabotage::ResendsWithDup | Sabotage::InUseIsRefusal) {
+        if matches!(sabotage, PlantedBug::ResendsWithDup | PlantedBug::InUseIsRefusal) {
             // Connections break with records in flight, of which only some arrive.
             self.plan.faults.broker.trusts_dup = true;
             self.plan.faults.loses_tails = true;
             self.plan.disconnect_one_in = 20;
         }
-        if matches!(sabotage, Sabotage::HearsOldSession | Sabotage::HidesLosses) {
+        if matches!(sabotage, PlantedBug::HearsOldSession | PlantedBug::HidesLosses) {
             // The broker loses sessions, and broken connections lose the bytes in transit.
             self.loses_sessions = true;
             self.plan.faults.loses_tails = true;
@@ -275,7 +275,7 @@ impl Scenario {
     }
 
     /// Plans the faults that expose a mistake of a cluster.
-    fn expose_on_boards(&mut self, sabotage: Sabotage) {
+    fn expose_on_boards(&mut self, sabotage: PlantedBug) {
         if sabotage.is_of_boards() {
             // The leader changes often, while the previous leader still runs.
             self.plan.faults.cables_fail_one_in = 50;
@@ -285,30 +285,30 @@ impl Scenario {
             self.plan.crash_one_in = 3_000;
             self.plan.store_crash_one_in = 200;
         }
-        if matches!(sabotage, Sabotage::HalfACopy | Sabotage::CopyBehindFold) {
+        if matches!(sabotage, PlantedBug::HalfACopy | PlantedBug::CopyBehindFold) {
             // Logs are short, disks are lost often, and folds continue during a copy.
             self.plan.faults.disks_lost_one_in = 1;
             self.plan.store.log_bytes_max = 8 * 1024;
             self.plan.crash_one_in = 300;
         }
         // This fault hits the board that is active when the other faults stop.
-        self.plan.faults.route_stays_lost = sabotage == Sabotage::ServesWithoutBroker;
-        if sabotage == Sabotage::ServesWithoutFunctions {
+        self.plan.faults.route_stays_lost = sabotage == PlantedBug::ServesWithoutBroker;
+        if sabotage == PlantedBug::ServesWithoutFunctions {
             self.remote = true;
             self.plan.faults.endpoint_stays_lost = true;
         }
-        if sabotage == Sabotage::VoteFreed {
+        if sabotage == PlantedBug::VoteFreed {
             // Boards crash during elections.
             self.plan.crash_one_in = 100;
             self.plan.delay_max = Duration::from_millis(3);
         }
-        if sabotage == Sabotage::ForgetsTime {
+        if sabotage == PlantedBug::ForgetsTime {
             // No crashes: a crash may hit the only board that knew the latest runtime time.
             self.plan.crash_one_in = 0;
             self.plan.store_crash_one_in = 0;
             self.plan.faults.freezes_one_in = 200;
         }
-        if sabotage == Sabotage::ConnectsLate {
+        if sabotage == PlantedBug::ConnectsLate {
             // Connections break with records in flight, and another board quickly takes them over.
             self.plan.disconnect_one_in = 20;
             self.plan.delay_max = Duration::from_millis(3);
@@ -323,7 +323,7 @@ impl Scenario {
         self.plan.fit_memory();
     }
 
-    fn run(self, recorder: Option<Recorder>) -> Result<Simulation, String> {
+    fn run(self, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
         let seed = self.plan.seed;
         let (mut simulation, mut sessions) = self.set_up();
         simulation.set_recorder(recorder);
@@ -332,7 +332,7 @@ impl Scenario {
             return Err("the ingress never subscribes".to_owned());
         }
         // Boards take over from a leader that answers, and writes no frames.
-        if self.plan.sabotage == Sabotage::ForgetsTime {
+        if self.plan.sabotage == PlantedBug::ForgetsTime {
             for _ in 0..30 {
                 simulation.run_until(simulation.now() + Duration::from_secs(1));
                 status(&mut simulation);
@@ -378,7 +378,7 @@ impl Scenario {
         Ok(simulation)
     }
 
-    fn set_up(&self) -> (Simulation, Sessions) {
+    fn set_up(&self) -> (Simulation, BrokerSessions) {
         let mut subscriber = Client::connect("subscriber");
         subscriber.subscribe("out/#");
         subscriber.subscribe("mirror/#");
@@ -391,8 +391,12 @@ impl Scenario {
         };
         let application = if self.shares_from == Some(0) { self.in_one_session() } else { application };
         let session = |name| application.at_brokers.iter().position(|session| session.name.as_str() == name);
-        let sessions =
-            Sessions { ingress: session(INGRESS), egress: session(EGRESS), forgotten: 0, is_renamed: false };
+        let sessions = BrokerSessions {
+            ingress: session(INGRESS),
+            egress: session(EGRESS),
+            forgotten: 0,
+            is_renamed: false,
+        };
         let mut plan = self.plan.clone();
         if self.garbage {
             plan.limits.dead_letters_max = DEAD_LETTERS_FEW;
@@ -483,10 +487,10 @@ impl Scenario {
         &self,
         number: u64,
         simulation: &mut Simulation,
-        sessions: &mut Sessions,
+        sessions: &mut BrokerSessions,
         random: &mut fastrand::Rng,
     ) -> Result<(), String> {
-        let Sessions { ingress, egress, .. } = *sessions;
+        let BrokerSessions { ingress, egress, .. } = *sessions;
         match (self.restores, random.u8(0..60), ingress) {
             (true, 0 | 1, Some(ingress)) => simulation.save_session(ingress),
             (true, 2, Some(ingress)) => {

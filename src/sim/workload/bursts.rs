@@ -12,13 +12,13 @@ use fogfun_module::Module;
 use fogfun_mqtt::config::Qos;
 
 use super::books::{PUBLISHER, count_of};
-use super::{Case, settle};
+use super::{SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::linked;
-use crate::simulation::{Recorder, Simulation, below};
+use crate::simulation::{RecentEvents, Simulation, below};
 use crate::swarm::MEMORY_BYTES_LITTLE;
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0xb0057);
     let mut plan = case.plan(case.seed ^ 0xb005);
     plan.workers = 1..=*plan.workers.end().min(&2);
@@ -28,7 +28,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     plan.limits.attempts_max = u32::MAX;
     plan.fit_memory();
     let (children, levels) = SHAPES[below(&mut random, SHAPES.len() as u64)];
-    let tree = Tree { children, levels, has_timers: random.bool() };
+    let tree = MessageTree { children, levels, has_timers: random.bool() };
     let node = move |context: &mut Context<'_>, _: &TypedValue| tree.grow(context);
     let module = Module::new().function(NODE, move || node).function(TALLY, || tally);
     let mut simulation = Simulation::new(plan, linked(module, MODULE), vec![Client::connect("publisher")]);
@@ -51,13 +51,13 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
 }
 
 #[derive(Clone, Copy)]
-struct Tree {
+struct MessageTree {
     children: u32,
     levels: u32,
     has_timers: bool,
 }
 
-impl Tree {
+impl MessageTree {
     /// An id is the path from its root, such as `2.0.7`.
     fn grow(self, context: &mut Context<'_>) -> Result<(), FunctionError> {
         let id = context.self_address().id();

@@ -18,15 +18,15 @@ use fogfun_mqtt::config::Qos;
 use fogfun_mqtt::record::MqttRecord;
 
 use super::books::{PUBLISHER, SUBSCRIBER};
-use super::{Case, FaultSelection, settle};
+use super::{FaultSelection, SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::linked;
-use crate::simulation::sabotage::Sabotage;
-use crate::simulation::{Plan, Recorder, Simulation};
+use crate::simulation::sabotage::PlantedBug;
+use crate::simulation::{RecentEvents, Simulation, SimulationPlan};
 use crate::swarm::Trouble;
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
-    if case.seed % 5 == 4 || matches!(case.manner, FaultSelection::Plain(Sabotage::HoldsLiveTimers)) {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
+    if case.seed % 5 == 4 || matches!(case.manner, FaultSelection::Plain(PlantedBug::HoldsLiveTimers)) {
         return valves::run(case, recorder);
     }
     let mut subscriber = Client::connect("subscriber");
@@ -68,7 +68,7 @@ fn check_catch_ups(simulation: Simulation) -> Result<Simulation, String> {
 
 /// Draws crashes and power cuts. It leaves out the faults that keep readings from a node that is running,
 /// since an alarm is right then.
-fn plan(case: &Case) -> Plan {
+fn plan(case: &SimulationCase) -> SimulationPlan {
     let mut calm = case.clone();
     calm.without.extend([
         Trouble::Disconnect,

@@ -17,15 +17,15 @@ use fogfun_mqtt::config::Qos;
 use fogfun_mqtt::record::MqttRecord;
 
 use super::books::{PUBLISHER, SUBSCRIBER, count_of, state_of};
-use super::{Case, settle};
+use super::{SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::linked;
-use crate::simulation::{Plan, Recorder, Simulation, below};
+use crate::simulation::{RecentEvents, Simulation, SimulationPlan, below};
 
 #[cfg(test)]
 mod tests;
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0x6207);
     let mut plan = case.plan(case.seed ^ 0x620);
     plan.workers = 1..=*plan.workers.end().min(&2);
@@ -35,7 +35,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
         plan.limits.backlog_bytes_max = MEMORY_BYTES as u64 / 2;
     }
     let life = StdDuration::from_millis([200, 2_000, 30_000][below(&mut random, 3)]);
-    let mut site = Site::new(plan, life, recorder)?;
+    let mut site = GrowthRun::new(plan, life, recorder)?;
     let leaves_at = if stays_away { 0 } else { random.u64(0..=case.records / 4) };
     for number in 0..case.records {
         if number == leaves_at {
@@ -57,7 +57,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
 }
 
 /// A simulation with its books.
-struct Site {
+struct GrowthRun {
     simulation: Simulation,
     /// Records by device.
     published: BTreeMap<String, i64>,
@@ -65,9 +65,13 @@ struct Site {
     received: BTreeMap<String, i64>,
 }
 
-impl Site {
+impl GrowthRun {
     /// `life` is both the lifetime of states and the delay of timers.
-    fn new(mut plan: Plan, life: StdDuration, recorder: Option<Recorder>) -> Result<Self, String> {
+    fn new(
+        mut plan: SimulationPlan,
+        life: StdDuration,
+        recorder: Option<RecentEvents>,
+    ) -> Result<Self, String> {
         plan.limits.memory_bytes = MEMORY_BYTES;
         plan.limits.attempts_max = 1;
         plan.fit_memory();

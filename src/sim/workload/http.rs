@@ -17,13 +17,13 @@ use fogfun_mqtt::config::Qos;
 use serde_json::json;
 
 use super::books::PUBLISHER;
-use super::{Case, FaultSelection, settle};
+use super::{FaultSelection, SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::linked;
-use crate::simulation::{Recorder, Simulation};
+use crate::simulation::{RecentEvents, Simulation};
 use crate::swarm::Trouble;
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0x4779);
     let mut plan = case.plan(case.seed ^ 0x4779);
     if case.manner != FaultSelection::Swarm {

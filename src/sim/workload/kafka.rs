@@ -10,17 +10,17 @@ use embassy_time::Duration;
 use fogfun_core::admin::{AdminReply, ConnectorStatus};
 use fogfun_core::function::{Context, FunctionError, PersistedValue};
 use fogfun_core::value::{TypeName, TypedValue};
-use fogfun_kafka::fake_broker::{Log, PlantedMistake};
+use fogfun_kafka::fake_broker::{PartitionLog, PlantedMistake};
 use fogfun_module::{Application, Module};
 
 use super::books::status;
-use super::{Case, FaultSelection, settle};
+use super::{FaultSelection, SimulationCase, settle};
 use crate::counting::linked;
-use crate::simulation::sabotage::Sabotage;
-use crate::simulation::{Recorder, Simulation};
+use crate::simulation::sabotage::PlantedBug;
+use crate::simulation::{RecentEvents, Simulation};
 use crate::swarm::{MEMORY_BYTES_LITTLE, Trouble};
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0x6aff);
     let mut plan = case.plan(case.seed ^ 0x6aff);
     plan.faults.kafka_fails_one_in = [0, 4, 20][usize::from(random.u8(0..3))];
@@ -33,11 +33,11 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     if case.leaves_out(Trouble::Disconnect) {
         plan.faults.kafka_fails_one_in = 0;
     }
-    let mistake = if let Sabotage::Kafka(mistake) = case.sabotage { Some(mistake) } else { None };
+    let mistake = if let PlantedBug::Kafka(mistake) = case.sabotage { Some(mistake) } else { None };
     if mistake == Some(PlantedMistake::SendsAsFollower) {
-        plan.sabotage = Sabotage::CommitsAsFollower;
+        plan.sabotage = PlantedBug::CommitsAsFollower;
     }
-    let mut books = Accounting::new(Simulation::new(plan, application(MODULE), Vec::new()));
+    let mut books = KafkaRun::new(Simulation::new(plan, application(MODULE), Vec::new()));
     books.simulation.set_recorder(recorder);
     let kafka = books.simulation.kafka();
     kafka.mistake = mistake;
@@ -50,7 +50,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
 
     for step in 0..case.records {
         if step == case.records / 2 {
-            books.simulation.kafka().topic("in").push(Log::led_by(2));
+            books.simulation.kafka().topic("in").push(PartitionLog::led_by(2));
             let brief = &mut books.simulation.kafka().topic("brief")[0];
             brief.write(&[("brief".to_owned(), "expired".to_owned())], None);
             brief.start = brief.end;
@@ -64,7 +64,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
         books.pass(Duration::from_millis(random.u64(0..600)));
     }
     books.simulation.heal();
-    let Accounting { mut simulation, written } = books;
+    let KafkaRun { mut simulation, written } = books;
     settle(&mut simulation, 0, |simulation| {
         check_results(simulation, &written)?;
         let kafka = simulation.kafka();
@@ -81,13 +81,13 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     Ok(simulation)
 }
 
-struct Accounting {
+struct KafkaRun {
     simulation: Simulation,
     /// The number of records for each key, without aborted ones.
     written: BTreeMap<String, u64>,
 }
 
-impl Accounting {
+impl KafkaRun {
     fn new(simulation: Simulation) -> Self {
         Self { simulation, written: BTreeMap::new() }
     }
@@ -127,7 +127,7 @@ impl Accounting {
 
 fn check_results(simulation: &mut Simulation, written: &BTreeMap<String, u64>) -> Result<(), String> {
     let mut counts = BTreeMap::<String, u64>::new();
-    for record in simulation.kafka().topic("out").iter().flat_map(Log::records) {
+    for record in simulation.kafka().topic("out").iter().flat_map(PartitionLog::records) {
         let [key, value] = [record.key, record.value]
             .map(|it| String::from_utf8_lossy(&it.unwrap_or_default()).into_owned());
         let count = counts.entry(key.clone()).or_default();

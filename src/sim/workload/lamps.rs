@@ -8,16 +8,16 @@
 
 use embassy_time::Duration;
 use fogfun_core::function::{Context, FunctionError, PersistedValue};
-use fogfun_core::state::key::Kind;
+use fogfun_core::state::key::KeyKind;
 use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_module::Module;
 use fogfun_mqtt::config::{Protocol, Qos};
 
-use super::{Case, settle};
+use super::{SimulationCase, settle};
 use crate::counting::linked;
 use crate::device::{Device, DeviceBehaviour};
-use crate::simulation::sabotage::{ListenerMistake, Sabotage};
-use crate::simulation::{Plan, Recorder, Simulation};
+use crate::simulation::sabotage::{ListenerMistake, PlantedBug};
+use crate::simulation::{RecentEvents, Simulation, SimulationPlan};
 use crate::swarm::Trouble;
 
 const CLEAN: DeviceBehaviour = DeviceBehaviour { is_persistent: false, ..DeviceBehaviour::GOOD };
@@ -29,7 +29,7 @@ const LAMPS: [(&str, DeviceBehaviour, Qos); 3] = [
 const GUEST: usize = LAMPS.len();
 const SWITCH: usize = GUEST + 1;
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0x1a3b);
     let module = Module::new().function("lamps/light", || light);
     let mut simulation = Simulation::new(plan(case), linked(module, MODULE), Vec::new());
@@ -50,20 +50,20 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     Ok(simulation)
 }
 
-fn plan(case: &Case) -> Plan {
+fn plan(case: &SimulationCase) -> SimulationPlan {
     let mut case = case.clone();
     if is_calm(&case) {
         case.without.extend(Trouble::ALL.into_iter().filter(|trouble| *trouble != Trouble::ManyWorkers));
     }
     case.sabotage = match case.sabotage {
-        Sabotage::Listener(ListenerMistake::ForgetsRoster) => Sabotage::Forgets(Kind::Filter),
-        Sabotage::Listener(ListenerMistake::KeepsRoster) => Sabotage::Keeps(Kind::Filter),
+        PlantedBug::Listener(ListenerMistake::ForgetsRoster) => PlantedBug::Forgets(KeyKind::Filter),
+        PlantedBug::Listener(ListenerMistake::KeepsRoster) => PlantedBug::Keeps(KeyKind::Filter),
         other => other,
     };
     case.plan(case.seed ^ 0x1a3b)
 }
 
-fn is_calm(case: &Case) -> bool {
+fn is_calm(case: &SimulationCase) -> bool {
     case.seed.is_multiple_of(2)
 }
 
@@ -91,7 +91,7 @@ fn play_round(simulation: &mut Simulation, random: &mut fastrand::Rng) {
     simulation.run_until(second(35));
 }
 
-fn check(simulation: &Simulation, case: &Case) -> Result<(), String> {
+fn check(simulation: &Simulation, case: &SimulationCase) -> Result<(), String> {
     for (at, device) in simulation.devices().enumerate().take(SWITCH) {
         let id = device.id;
         let texts = device.received().iter().map(|publish| String::from_utf8_lossy(&publish.payload));

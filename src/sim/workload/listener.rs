@@ -20,11 +20,11 @@ use fogfun_mqtt::codec::Publish;
 use fogfun_mqtt::config::{Protocol, Qos};
 
 use super::books::{state_of, status};
-use super::{Case, FaultSelection, settle};
+use super::{FaultSelection, SimulationCase, settle};
 use crate::counting::linked;
 use crate::device::{Device, DeviceBehaviour};
-use crate::simulation::sabotage::{ListenerMistake, Sabotage};
-use crate::simulation::{Recorder, Simulation, below};
+use crate::simulation::sabotage::{ListenerMistake, PlantedBug};
+use crate::simulation::{RecentEvents, Simulation, below};
 use crate::swarm::Trouble;
 
 const OLD: DeviceBehaviour = DeviceBehaviour { protocol: Protocol::V311, ..DeviceBehaviour::GOOD };
@@ -47,7 +47,7 @@ const WITNESS: usize = PUBLISHERS.len();
 const GLANCER: usize = WITNESS + 1;
 const FLOODER: usize = GLANCER + 1;
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0x1157);
     let mut plan = case.plan(case.seed ^ 0x1157);
     plan.faults.broker_restart_one_in = 0;
@@ -59,8 +59,8 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
         plan.crash_one_in = 3_000;
         plan.faults.freezes_one_in = 200;
     }
-    if case.sabotage == Sabotage::Listener(ListenerMistake::PublishesUncommitted) {
-        plan.sabotage = Sabotage::AnswersBeforeSync;
+    if case.sabotage == PlantedBug::Listener(ListenerMistake::PublishesUncommitted) {
+        plan.sabotage = PlantedBug::AnswersBeforeSync;
     }
     let has_sessions = case.manner == FaultSelection::Swarm && random.bool();
     let mut simulation = Simulation::new(plan, application(has_sessions), Vec::new());

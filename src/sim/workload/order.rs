@@ -10,7 +10,7 @@ mod checks;
 
 use std::sync::Arc;
 
-use checks::{Expected, SentResult};
+use checks::{ExpectedOutputs, SentResult};
 use embassy_time::Duration;
 use fogfun_core::function::{Context, FunctionError, PersistedValue};
 use fogfun_core::value::{TypeName, TypedValue};
@@ -18,13 +18,13 @@ use fogfun_module::{Application, Module};
 use fogfun_mqtt::config::Qos;
 
 use super::books::PUBLISHER;
-use super::{Case, settle};
+use super::{SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::linked;
-use crate::simulation::{Recorder, Simulation, below};
+use crate::simulation::{RecentEvents, Simulation, below};
 use crate::swarm::Trouble;
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut case = case.clone();
     // Outputs keep their mutual order only on one worker.
     case.without.insert(Trouble::ManyWorkers);
@@ -45,7 +45,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     wait_for_subscription(&mut simulation)?;
 
     let expiry = give_up_after.map(|age| (VALVE, age));
-    let mut expected = Expected { expiry, has_true_time, commands: Vec::new(), values: Vec::new() };
+    let mut expected = ExpectedOutputs { expiry, has_true_time, commands: Vec::new(), values: Vec::new() };
     let of_outputs = session_of(&application, &VALVE);
     let of_field = session_of(&application, &FIELD);
     for _ in 0..case.records {
@@ -73,7 +73,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     Ok(simulation)
 }
 
-fn publish(simulation: &mut Simulation, random: &mut fastrand::Rng, expected: &mut Expected) {
+fn publish(simulation: &mut Simulation, random: &mut fastrand::Rng, expected: &mut ExpectedOutputs) {
     let now = simulation.now();
     // Each payload is unique, because an ingress may take an equal one for a repeat after a lost session.
     let mut payload = format!("{} ", expected.values.len());
@@ -93,7 +93,7 @@ fn lose_session(
     simulation: &mut Simulation,
     application: &Application,
     session: usize,
-    expected: &mut Expected,
+    expected: &mut ExpectedOutputs,
 ) -> Result<(), String> {
     let ingress = session_of(application, &TypeName::from_static("order/in"));
     simulation.set_absent_broker(None);
@@ -137,7 +137,7 @@ fn plant(context: &mut Context<'_>, message: &TypedValue) -> Result<(), Function
     context.egress(&FIELD, count.to_string())
 }
 
-fn module_of(case: &Case, give_up_after: Option<Duration>) -> String {
+fn module_of(case: &SimulationCase, give_up_after: Option<Duration>) -> String {
     let sharing = if case.seed.is_multiple_of(2) { "" } else { ", oneSession: true" };
     let mut module =
         format!("{INGRESS}kind: fogfun.mqtt.v1/broker\nspec: {{address: 'mqtt://broker'{sharing}}}\n");

@@ -15,12 +15,12 @@ use fogfun_module::Module;
 use fogfun_mqtt::config::Qos;
 
 use super::books::{PUBLISHER, SUBSCRIBER};
-use super::{Case, FaultSelection, settle};
+use super::{FaultSelection, SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::linked;
-use crate::simulation::{Recorder, Simulation};
+use crate::simulation::{RecentEvents, Simulation};
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0xa5c);
     let mut plan = case.plan(case.seed ^ 0xa5c);
     if case.manner != FaultSelection::Swarm {

@@ -18,11 +18,11 @@ use fogfun_module::Module;
 use fogfun_mqtt::config::Qos;
 
 use super::books::{PUBLISHER, SUBSCRIBER, count_of};
-use super::{Case, settle};
+use super::{SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::{ENDPOINT, linked};
 use crate::device::{Device, DeviceBehaviour};
-use crate::simulation::{Plan, Recorder, Simulation, below};
+use crate::simulation::{RecentEvents, Simulation, SimulationPlan, below};
 use crate::swarm::Trouble;
 
 /// What happens amid the readings of a round. All but `Nothing` commit the readings before them.
@@ -47,9 +47,9 @@ const OCCASIONS: [RoundEvent; 9] = [
     RoundEvent::Stop,
 ];
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0x1a7e);
-    let mut home = Home::new(case, &mut random);
+    let mut home = ReadingsRun::new(case, &mut random);
     home.simulation.set_recorder(recorder);
     if !home.simulation.run_until_subscribed() {
         return Err("the ingress never subscribes".to_owned());
@@ -61,27 +61,27 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
             home.check_losses(durable_until).map_err(|error| format!("after {occasion:?}: {error}"))?;
         }
     }
-    let Home { mut simulation, meters, .. } = home;
+    let ReadingsRun { mut simulation, meters, .. } = home;
     simulation.heal();
     settle(&mut simulation, 0, |simulation| meters.iter().try_for_each(|meter| meter.check(simulation)))?;
     Ok(simulation)
 }
 
-fn is_calm(case: &Case) -> bool {
+fn is_calm(case: &SimulationCase) -> bool {
     case.seed.is_multiple_of(2)
 }
 
-fn plan(case: &Case) -> Plan {
+fn plan(case: &SimulationCase) -> SimulationPlan {
     let mut case = case.clone();
     if is_calm(&case) {
         case.without.extend(Trouble::ALL.into_iter().filter(|trouble| *trouble != Trouble::ManyWorkers));
     }
     let plan = case.plan(case.seed ^ 0x1a7e);
     let delay_max = if is_calm(&case) { plan.delay_max.min(CALM_DELAY_MAX) } else { plan.delay_max };
-    Plan { late: LATE, delay_max, ..plan }
+    SimulationPlan { late: LATE, delay_max, ..plan }
 }
 
-struct Home {
+struct ReadingsRun {
     simulation: Simulation,
     has_listener: bool,
     meters: [Meter; 3],
@@ -93,8 +93,8 @@ struct Meter {
     published: Vec<Instant>,
 }
 
-impl Home {
-    fn new(case: &Case, random: &mut fastrand::Rng) -> Self {
+impl ReadingsRun {
+    fn new(case: &SimulationCase, random: &mut fastrand::Rng) -> Self {
         let has_listener = random.bool();
         let yaml = MODULE.replace("ADDRESS", if has_listener { "listener" } else { "mqtt://broker" });
         let application = if random.bool() {

@@ -14,14 +14,14 @@ use fogfun_mqtt::config::Qos;
 use fogfun_mqtt::record::MqttRecord;
 
 use super::books::{PUBLISHER, SUBSCRIBER};
-use super::{Case, settle};
+use super::{SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::linked;
-use crate::simulation::sabotage::Sabotage;
-use crate::simulation::{Recorder, Simulation};
+use crate::simulation::sabotage::PlantedBug;
+use crate::simulation::{RecentEvents, Simulation};
 use crate::swarm::Trouble;
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut plan = case.plan(case.seed ^ 0x71c5);
     plan.faults.syncs_late = !case.leaves_out(Trouble::ClockJump);
     // A new board would replace one that is only off for long.
@@ -31,8 +31,8 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
         plan.crash_one_in = CRASH_ONE_IN;
     }
     // With jumps, a clock that counts as synchronised is wrong.
-    plan.faults.clock_jumps &= case.sabotage == Sabotage::None;
-    let mut books = Accounting { are_clocks_right: !plan.faults.clock_jumps, ..Accounting::default() };
+    plan.faults.clock_jumps &= case.sabotage == PlantedBug::None;
+    let mut books = TickChecker { are_clocks_right: !plan.faults.clock_jumps, ..TickChecker::default() };
     let mut subscriber = Client::connect("subscriber");
     subscriber.subscribe("out/#");
     let application = linked(Module::new().function("ticks/clock", || function), MODULE);
@@ -58,13 +58,13 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
 }
 
 #[derive(Default)]
-struct Accounting {
+struct TickChecker {
     are_clocks_right: bool,
     /// The last tick on each topic, in seconds of the day. `None` if the topic only must get the last tick.
     last: BTreeMap<String, Option<u64>>,
 }
 
-impl Accounting {
+impl TickChecker {
     fn receive(&mut self, simulation: &mut Simulation) -> Result<(), String> {
         let now = simulation.true_wall_ms() / 1000 % 86_400;
         for publish in simulation.client(SUBSCRIBER).take_received() {

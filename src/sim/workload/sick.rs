@@ -9,15 +9,15 @@ use fogfun_mqtt::codec::Publish;
 use fogfun_mqtt::config::Qos;
 
 use super::books::{PUBLISHER, SUBSCRIBER};
-use super::{Case, FaultSelection, settle};
+use super::{FaultSelection, SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::{CLOSES, check_sequences, counting, counting_by_program, mirror_of, mirrored};
-use crate::simulation::sabotage::Sabotage;
-use crate::simulation::{Recorder, Simulation};
+use crate::simulation::sabotage::PlantedBug;
+use crate::simulation::{RecentEvents, Simulation};
 
 /// On one board each result is right or withheld, and the groups without damage go on. On several boards
 /// nothing is withheld, and the damaged board repairs itself.
-pub(super) fn damage(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn damage(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut plan = case.plan(case.seed ^ 0xca2d);
     // Frequent folds bring the states into the base.
     plan.store.log_bytes_max = plan.store.log_bytes_max.min(LOG_BYTES);
@@ -43,7 +43,7 @@ pub(super) fn damage(case: &Case, recorder: Option<Recorder>) -> Result<Simulati
 
 /// One id, or every id of a function, hangs the program on each message. The others count exactly, and get
 /// a fair share of the program's time.
-pub(super) fn hangs(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn hangs(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut plan = case.plan(case.seed ^ 0x4a25);
     plan.faults.hangs_block_all = !case.seed.is_multiple_of(3);
     let (application, endpoint) = counting_by_program("");
@@ -79,12 +79,12 @@ pub(super) fn hangs(case: &Case, recorder: Option<Recorder>) -> Result<Simulatio
 
 /// Processes and replicas fall sick all the time, and bad messages for ever new ids may end or hang them. No
 /// good message becomes a dead letter, and once the boards are sound each is served within a bound.
-pub(super) fn programs(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn programs(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0x9406);
     let mut plan = case.plan(case.seed ^ 0x51c4);
     plan.faults.programs_sicken = true;
     // A silent replica shows best beside a sound one, under the shorter bound.
-    let shows_silence = case.manner == FaultSelection::Plain(Sabotage::TrustsSilentReplica);
+    let shows_silence = case.manner == FaultSelection::Plain(PlantedBug::TrustsSilentReplica);
     let replicas = random.u8(0..5).saturating_sub(1);
     plan.faults.replicas = if shows_silence { 2 } else { replicas.into() };
     plan.faults.hangs_block_all = random.bool();
@@ -142,7 +142,11 @@ struct Run {
 }
 
 impl Run {
-    fn new(mut simulation: Simulation, case: &Case, recorder: Option<Recorder>) -> Result<Self, String> {
+    fn new(
+        mut simulation: Simulation,
+        case: &SimulationCase,
+        recorder: Option<RecentEvents>,
+    ) -> Result<Self, String> {
         simulation.set_recorder(recorder);
         if !simulation.run_until_subscribed() {
             return Err("the ingress never subscribes".to_owned());

@@ -15,13 +15,13 @@ use fogfun_mqtt::config::Qos;
 use fogfun_mqtt::record::MqttRecord;
 
 use super::books::{PUBLISHER, SUBSCRIBER};
-use super::{Case, settle};
+use super::{SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::linked;
-use crate::simulation::{Recorder, Simulation};
+use crate::simulation::{RecentEvents, Simulation};
 use crate::swarm::Trouble;
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0x512e5);
     let mut simulation = simulation(case, &mut random);
     simulation.set_recorder(recorder);
@@ -29,7 +29,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
         return Err("the ingress never subscribes".to_owned());
     }
     // Under the lower limit, the first write of a large state would rightly be a dead letter.
-    let mut books = Accounting::default();
+    let mut books = RecordCounts::default();
     for number in 0..IDS {
         books.publish(&mut simulation, &format!("{LARGE}{number}"));
     }
@@ -53,7 +53,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     Ok(simulation)
 }
 
-fn simulation(case: &Case, random: &mut fastrand::Rng) -> Simulation {
+fn simulation(case: &SimulationCase, random: &mut fastrand::Rng) -> Simulation {
     let mut plan = case.plan(case.seed ^ 0x512e);
     plan.limits.memory_bytes = plan.limits.memory_bytes.max(MEMORY_BYTES_MIN);
     plan.limits.sizes = HIGHER;
@@ -74,13 +74,13 @@ fn simulation(case: &Case, random: &mut fastrand::Rng) -> Simulation {
 
 /// The records of each id that were published, and those whose result has arrived.
 #[derive(Default)]
-struct Accounting {
+struct RecordCounts {
     published: BTreeMap<String, u64>,
     counted: BTreeMap<String, u64>,
     violation: Option<String>,
 }
 
-impl Accounting {
+impl RecordCounts {
     fn publish(&mut self, simulation: &mut Simulation, id: &str) {
         *self.published.entry(id.to_owned()).or_default() += 1;
         simulation.client(PUBLISHER).publish(&format!("in/{id}"), b"count", Qos::ExactlyOnce, vec![]);

@@ -19,13 +19,13 @@ use fogfun_mqtt::config::Qos;
 use fogfun_mqtt::record::MqttRecord;
 
 use super::books::{PUBLISHER, SUBSCRIBER};
-use super::{Case, settle};
+use super::{SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::linked;
-use crate::simulation::{Recorder, Simulation};
+use crate::simulation::{RecentEvents, Simulation};
 use crate::swarm::Trouble;
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut plan = case.plan(case.seed ^ 0xc10c);
     // A wall clock that is wrong and counts as synchronised does end durations early.
     plan.faults.clock_jumps = false;

@@ -5,13 +5,13 @@ use fogfun_core::admin::AdminReply;
 use fogfun_mqtt::config::Qos;
 
 use super::books::{PUBLISHER, SUBSCRIBER, count_of, status};
-use super::{Case, FaultSelection, settle};
+use super::{FaultSelection, SimulationCase, settle};
 use crate::client::Client;
 use crate::commands::{self, ExpectedResults};
 use crate::counting::check_sequences;
-use crate::simulation::{Recorder, Simulation};
+use crate::simulation::{RecentEvents, Simulation};
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut plan = case.plan(case.seed ^ 0x7ee);
     // A cancellation is never given up: its message must not become due, even after a clock jump.
     plan.limits.attempts_max = u32::MAX;

@@ -9,9 +9,9 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::base::{EntryVisitor, bounds_of, group_in};
 use fogfun_core::value::key_group::KeyGroup;
 
-use super::disk::{Fault, SimDisk};
-use crate::audit::{ChecksumTally, Damage, GroupChecksums, fails_checksum, seal, seek_checked, unseal};
-use crate::{Base, LogPosition};
+use super::disk::{DiskFault, SimDisk};
+use crate::audit::{ChecksumTally, GroupChecksums, KnownDamage, fails_checksum, seal, seek_checked, unseal};
+use crate::{BaseWriter, LogPosition};
 
 /// An in-memory base. Clones share their content, as the writer and its readers do.
 ///
@@ -21,16 +21,16 @@ use crate::{Base, LogPosition};
 #[derive(Clone, Debug)]
 pub struct SimBase {
     disk: SimDisk,
-    content: Rc<RefCell<Content>>,
-    checks: Rc<RefCell<Checks>>,
+    content: Rc<RefCell<BaseContent>>,
+    checks: Rc<RefCell<CheckState>>,
 }
 
 /// What the process knows of the base.
 #[derive(Default, Debug)]
-struct Checks {
+struct CheckState {
     /// A bit for each key group that a reader has checked.
     trusted: u128,
-    damage: Damage,
+    damage: KnownDamage,
     /// The number of key groups that the audit has checked.
     audited: usize,
     /// A planted mistake: readers trust every group.
@@ -38,7 +38,7 @@ struct Checks {
 }
 
 #[derive(Clone, Default, Debug)]
-struct Content {
+struct BaseContent {
     /// Values with their checksums, as they are stored on disk.
     values: BTreeMap<Vec<u8>, Vec<u8>>,
     audit: GroupChecksums,
@@ -49,7 +49,7 @@ struct Content {
     is_worn: bool,
 }
 
-impl Content {
+impl BaseContent {
     fn used(&self) -> usize {
         self.values.iter().map(|(key, value)| key.len() + value.len()).sum()
     }
@@ -109,7 +109,7 @@ impl SimBase {
             (1, _) => self.damage(|other| other == key),
             _ => drop(self.rot(number)),
         }
-        let Content { values, is_worn, .. } = &mut *self.content.borrow_mut();
+        let BaseContent { values, is_worn, .. } = &mut *self.content.borrow_mut();
         let changed = before.keys().chain(values.keys()).filter(|key| before.get(*key) != values.get(*key));
         let groups: BTreeSet<KeyGroup> = changed.map(|key| group_in(key)).collect();
         *is_worn |= !groups.is_empty();
@@ -128,7 +128,7 @@ impl SimBase {
 
     /// Forgets all checks and findings, as a new process has none.
     pub fn reopen(&self) {
-        self.checks.replace_with(|old| Checks { is_gullible: old.is_gullible, ..Checks::default() });
+        self.checks.replace_with(|old| CheckState { is_gullible: old.is_gullible, ..CheckState::default() });
     }
 
     /// Plants a mistake: readers trust every key group without a check.
@@ -200,7 +200,7 @@ impl SimBase {
     }
 }
 
-impl Base for SimBase {
+impl BaseWriter for SimBase {
     fn apply(
         &mut self,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
@@ -211,11 +211,11 @@ impl Base for SimBase {
         let mut content = self.content.borrow_mut();
         content.transactions += 1;
         match fault {
-            Some(Fault::Fails(std::io::ErrorKind::StorageFull)) => {
+            Some(DiskFault::Fails(std::io::ErrorKind::StorageFull)) => {
                 return Err(BaseError::Full("simulated".to_owned()));
             }
-            Some(Fault::Fails(_)) => return Err(BaseError::Failed("simulated".to_owned())),
-            Some(Fault::Crash) if content.transactions.is_multiple_of(2) => {
+            Some(DiskFault::Fails(_)) => return Err(BaseError::Failed("simulated".to_owned())),
+            Some(DiskFault::Crash) if content.transactions.is_multiple_of(2) => {
                 self.disk.lose_power();
                 return Err(BaseError::Failed("simulated power loss".to_owned()));
             }
@@ -226,7 +226,7 @@ impl Base for SimBase {
             return Err(BaseError::Full("simulated".to_owned()));
         }
         let keys = changes.len();
-        let Content { values, audit, .. } = &mut *content;
+        let BaseContent { values, audit, .. } = &mut *content;
         for (key, value) in changes {
             let sealed = value.map(|value| {
                 let mut sealed = value.to_vec();
@@ -243,7 +243,7 @@ impl Base for SimBase {
         if let Some(mark) = mark {
             content.mark = Some(mark.clone());
         }
-        if fault == Some(Fault::Crash) {
+        if fault == Some(DiskFault::Crash) {
             self.disk.lose_power();
             return Err(BaseError::Failed("simulated power loss".to_owned()));
         }
@@ -304,7 +304,7 @@ impl BaseRead for SimBase {
     }
 
     fn check(&self, group: KeyGroup) -> Result<(), BaseError> {
-        let Checks { trusted, is_gullible, .. } = *self.checks.borrow();
+        let CheckState { trusted, is_gullible, .. } = *self.checks.borrow();
         if trusted >> group.number() & 1 == 0 && !is_gullible {
             self.checks.borrow_mut().trusted |= 1 << group.number();
             self.check_now(group);

@@ -20,14 +20,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 
-use crate::Disk;
+use crate::LogDirectory;
 
 /// The unit of atomic writes.
 pub const SECTOR_BYTES: usize = 512;
 
 /// A disk in memory; clones are the same disk.
 #[derive(Clone, Default, Debug)]
-pub struct SimDisk(Rc<RefCell<Inner>>);
+pub struct SimDisk(Rc<RefCell<DiskState>>);
 
 /// An open file; not valid beyond a crash.
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +50,7 @@ pub enum CrashMode {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fault {
+pub enum DiskFault {
     /// The power fails during the operation. This and every later operation fails.
     Crash,
     /// The operation fails; a write may have written a part.
@@ -71,15 +71,15 @@ pub enum IgnoredSyncs {
 }
 
 #[derive(Default, Debug)]
-struct Inner {
+struct DiskState {
     nodes: Vec<Inode>,
     live: BTreeMap<String, usize>,
     durable: BTreeMap<String, usize>,
-    changes: Vec<Change>,
+    changes: Vec<DirectoryChange>,
     boot: u32,
     operations: u64,
     syncs: Vec<u64>,
-    faults: BTreeMap<u64, Fault>,
+    faults: BTreeMap<u64, DiskFault>,
     unreadable: Vec<(usize, u64)>,
     /// Bits that read wrong: node, offset, mask.
     rotten: Vec<(usize, usize, u8)>,
@@ -98,7 +98,7 @@ struct Inode {
 }
 
 #[derive(Clone, Debug)]
-enum Change {
+enum DirectoryChange {
     Adds { name: String, node: usize },
     Renames { to: String, node: usize },
     Removes { name: String, node: usize },
@@ -107,7 +107,7 @@ enum Change {
 impl SimDisk {
     /// Plans a fault at the operation with this number. Only operations that change something are numbered,
     /// from 0 and across crashes.
-    pub fn plan(&self, operation: u64, fault: Fault) {
+    pub fn plan(&self, operation: u64, fault: DiskFault) {
         self.0.borrow_mut().faults.insert(operation, fault);
     }
 
@@ -128,8 +128,7 @@ impl SimDisk {
     pub fn is_last_write_durable(&self) -> bool {
         let inner = self.0.borrow();
         let is_file = inner.last_written.is_none_or(|node| inner.nodes[node].writes.is_empty());
-        let is_renamed =
-            |change: &Change| matches!(change, Change::Renames { to, .. } if to.starts_with("log-"));
+        let is_renamed = |change: &DirectoryChange| matches!(change, DirectoryChange::Renames { to, .. } if to.starts_with("log-"));
         is_file && !inner.changes.iter().any(is_renamed)
     }
 
@@ -228,12 +227,12 @@ impl SimDisk {
     /// Returns an independent disk with the same live and durable content.
     pub fn copied(&self) -> Self {
         let inner = self.0.borrow();
-        Self(Rc::new(RefCell::new(Inner {
+        Self(Rc::new(RefCell::new(DiskState {
             nodes: inner.nodes.clone(),
             live: inner.live.clone(),
             durable: inner.durable.clone(),
             changes: inner.changes.clone(),
-            ..Inner::default()
+            ..DiskState::default()
         })))
     }
 
@@ -253,7 +252,7 @@ impl SimDisk {
     }
 
     /// Counts an operation of the base, which shares the disk's numbering for planned faults.
-    pub(crate) fn begin_operation(&self) -> io::Result<Option<Fault>> {
+    pub(crate) fn begin_operation(&self) -> io::Result<Option<DiskFault>> {
         self.0.borrow_mut().begin()
     }
 
@@ -265,7 +264,7 @@ impl SimDisk {
     fn change<R>(
         &self,
         file: Option<&SimFile>,
-        change: impl FnOnce(&mut Inner, Option<Fault>) -> io::Result<R>,
+        change: impl FnOnce(&mut DiskState, Option<DiskFault>) -> io::Result<R>,
     ) -> io::Result<R> {
         let mut inner = self.0.borrow_mut();
         let inner = &mut *inner;
@@ -274,7 +273,7 @@ impl SimDisk {
         if inner.is_read_only {
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
         }
-        let is_crash = fault == Some(Fault::Crash);
+        let is_crash = fault == Some(DiskFault::Crash);
         let result = change(inner, fault);
         if is_crash {
             inner.is_crashed = true;
@@ -284,7 +283,7 @@ impl SimDisk {
     }
 }
 
-impl Disk for SimDisk {
+impl LogDirectory for SimDisk {
     type File = SimFile;
 
     fn list(&mut self) -> io::Result<Vec<String>> {
@@ -304,7 +303,7 @@ impl Disk for SimDisk {
             let node = inner.nodes.len();
             inner.nodes.push(Inode::default());
             inner.live.insert(name.to_owned(), node);
-            inner.changes.push(Change::Adds { name: name.to_owned(), node });
+            inner.changes.push(DirectoryChange::Adds { name: name.to_owned(), node });
             Ok(SimFile { node, boot: inner.boot })
         })
     }
@@ -387,8 +386,8 @@ impl Disk for SimDisk {
                     }
                 }
                 // The pages now count as clean, although they are not on the disk.
-                Some(Fault::Fails(_)) => node.writes.clear(),
-                Some(Fault::Crash | Fault::SkipsSync) => {}
+                Some(DiskFault::Fails(_)) => node.writes.clear(),
+                Some(DiskFault::Crash | DiskFault::SkipsSync) => {}
             }
             fails(fault)
         })
@@ -402,7 +401,7 @@ impl Disk for SimDisk {
             }
             let node = inner.live.remove(from).ok_or(io::ErrorKind::NotFound)?;
             inner.live.insert(to.to_owned(), node);
-            inner.changes.push(Change::Renames { to: to.to_owned(), node });
+            inner.changes.push(DirectoryChange::Renames { to: to.to_owned(), node });
             Ok(())
         })
     }
@@ -411,7 +410,7 @@ impl Disk for SimDisk {
         self.change(None, |inner, fault| {
             fails(fault)?;
             let node = inner.live.remove(name).ok_or(io::ErrorKind::NotFound)?;
-            inner.changes.push(Change::Removes { name: name.to_owned(), node });
+            inner.changes.push(DirectoryChange::Removes { name: name.to_owned(), node });
             Ok(())
         })
     }
@@ -428,7 +427,7 @@ impl Disk for SimDisk {
     }
 }
 
-impl Inner {
+impl DiskState {
     fn check(&self, file: Option<&SimFile>) -> io::Result<()> {
         if self.is_crashed || file.is_some_and(|file| file.boot != self.boot) {
             return Err(no_power());
@@ -436,7 +435,7 @@ impl Inner {
         Ok(())
     }
 
-    fn begin(&mut self) -> io::Result<Option<Fault>> {
+    fn begin(&mut self) -> io::Result<Option<DiskFault>> {
         self.check(None)?;
         let fault = self.faults.remove(&self.operations);
         self.operations += 1;
@@ -492,17 +491,17 @@ impl Inner {
         self.live = self.durable.clone();
     }
 
-    fn keep(&mut self, change: Change) {
+    fn keep(&mut self, change: DirectoryChange) {
         match change {
-            Change::Adds { name, node } => {
+            DirectoryChange::Adds { name, node } => {
                 self.durable.insert(name, node);
             }
-            Change::Renames { to, node } => {
+            DirectoryChange::Renames { to, node } => {
                 // If not even its creation was durable, the file appears under its last name or not at all.
                 self.durable.retain(|_, other| *other != node);
                 self.durable.insert(to, node);
             }
-            Change::Removes { name, node } => {
+            DirectoryChange::Removes { name, node } => {
                 if self.durable.get(&name) == Some(&node) {
                     self.durable.remove(&name);
                 }
@@ -525,9 +524,9 @@ const HEADER_BYTES: usize = 4096;
 /// [`CrashMode::Garbles`] garbles one in this many surviving writes to a sector.
 const GARBLED_ONE_IN: u64 = 4;
 
-fn fails(fault: Option<Fault>) -> io::Result<()> {
+fn fails(fault: Option<DiskFault>) -> io::Result<()> {
     match fault {
-        Some(Fault::Fails(kind)) => Err(io::Error::new(kind, "simulated")),
+        Some(DiskFault::Fails(kind)) => Err(io::Error::new(kind, "simulated")),
         _ => Ok(()),
     }
 }

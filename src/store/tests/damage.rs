@@ -34,7 +34,7 @@ fn a_full_disk_is_a_state() {
 
 #[test]
 fn a_single_board_starts_on_a_full_disk_and_shows_only_what_is_durable() {
-    for fault in [Fault::Crash, Fault::Fails(ErrorKind::Other)] {
+    for fault in [DiskFault::Crash, DiskFault::Fails(ErrorKind::Other)] {
         // The last epoch is written, but its sync has not happened or has failed.
         let (disk, base, mut store) = written(3);
         disk.plan(disk.operations() + 1, fault);

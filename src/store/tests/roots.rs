@@ -104,7 +104,7 @@ fn any_end_that_the_log_loses_after_a_clean_stop_is_reported_once() {
 fn a_power_cut_during_a_stop_loses_nothing() {
     for (operation, seed) in (0..8).flat_map(|operation| (0..8).map(move |seed| (operation, seed))) {
         let (disk, base, mut store) = written(5);
-        disk.plan(disk.operations() + operation, Fault::Crash);
+        disk.plan(disk.operations() + operation, DiskFault::Crash);
         let _cut = store.close();
         disk.crash(CrashMode::Tears(seed));
         if open(&disk, &base, 2).is_err() {

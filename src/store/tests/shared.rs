@@ -4,17 +4,17 @@ mod ends;
 
 use super::*;
 use crate::audit::{GroupChecksums, seal};
-use crate::{Entry, ReplicatedLog, TermAndVote};
+use crate::{ReplicatedEntry, ReplicatedLog, TermAndVote};
 
 /// A model of what a cluster member expects on its disk.
 #[derive(Clone, Default, Debug)]
 struct Model {
-    entries: Vec<Entry>,
+    entries: Vec<ReplicatedEntry>,
     ballot: TermAndVote,
     /// The number of entries that are never truncated and may be folded.
     committed: usize,
     /// The unacknowledged write: the number of entries it keeps, and the resulting log and ballot.
-    asked: Option<(usize, Vec<Entry>, TermAndVote)>,
+    asked: Option<(usize, Vec<ReplicatedEntry>, TermAndVote)>,
     steps: u64,
     /// The number of starts at which the base had a digest.
     digests: u64,
@@ -24,9 +24,13 @@ fn open_shared(disk: &SimDisk, base: &SimBase) -> Result<SimStore, OpenError> {
     Ok(Store::open_shared(disk.clone(), base.clone(), TINY, disk.operations())?.0)
 }
 
-fn entry(term: u64, number: u64) -> Entry {
+fn entry(term: u64, number: u64) -> ReplicatedEntry {
     if number % 7 == 6 {
-        return Entry { term, kind: Entry::MEMBERS, payload: number.to_le_bytes().to_vec().into() };
+        return ReplicatedEntry {
+            term,
+            kind: ReplicatedEntry::MEMBERS,
+            payload: number.to_le_bytes().to_vec().into(),
+        };
     }
     let mut builder = FrameBuilder::default();
     let id = format!("id-{}", number % 5);
@@ -35,15 +39,23 @@ fn entry(term: u64, number: u64) -> Entry {
     let mut sections = Vec::new();
     builder.finish(&mut sections);
     let time = TimeStamp { runtime_ms: number, proven: None };
-    Entry::new(term, &LogEntry::Frame { view: 1, epoch: Epoch(number), time, sections: vec![sections] })
+    ReplicatedEntry::new(
+        term,
+        &LogEntry::Frame { view: 1, epoch: Epoch(number), time, sections: vec![sections] },
+    )
 }
 
-fn write(store: &mut SimStore, follows: usize, entries: &[Entry], ballot: Option<TermAndVote>) -> StoreEvent {
+fn write(
+    store: &mut SimStore,
+    follows: usize,
+    entries: &[ReplicatedEntry],
+    ballot: Option<TermAndVote>,
+) -> StoreEvent {
     store.handle(StoreCommand::Write { follows: follows as u64, entries: entries.to_vec(), ballot })
 }
 
 /// The values that these entries produce in a fresh store.
-fn values_of(entries: &[Entry]) -> Values {
+fn values_of(entries: &[ReplicatedEntry]) -> Values {
     let disk = SimDisk::default();
     let mut store = open_shared(&disk, &SimBase::new(&disk)).unwrap();
     write(&mut store, 0, entries, None);
@@ -72,7 +84,12 @@ fn digest_of(values: &Values) -> u64 {
 
 impl Model {
     /// Compares the recovered log with the acknowledged writes, then adopts it.
-    fn recover(&mut self, store: &SimStore, recovered: &Recovered, base: &SimBase) -> Result<(), String> {
+    fn recover(
+        &mut self,
+        store: &SimStore,
+        recovered: &RecoveredState,
+        base: &SimBase,
+    ) -> Result<(), String> {
         if recovered.damaged_entries != 0 {
             return Err("a power cut is no damage".to_owned());
         }
@@ -85,7 +102,7 @@ impl Model {
             return Err(format!("{folded} entries are folded, {} committed", self.committed));
         }
         let mut found = self.entries[..folded].to_vec();
-        let members = found.iter().rfind(|entry| entry.kind == Entry::MEMBERS);
+        let members = found.iter().rfind(|entry| entry.kind == ReplicatedEntry::MEMBERS);
         let members = members.map_or(&[][..], |entry| &entry.payload);
         if mark.term != found.last().map_or(0, |entry| entry.term) || mark.members != members {
             return Err(format!("the mark {mark:?} is not that of entry {folded}"));
@@ -95,7 +112,7 @@ impl Model {
             return Err(format!("the base is said to be as at entry {folded}, and is not"));
         }
         found.extend(entries);
-        let is_asked = |(kept, asked, _): &(usize, Vec<Entry>, TermAndVote)| {
+        let is_asked = |(kept, asked, _): &(usize, Vec<ReplicatedEntry>, TermAndVote)| {
             // An append may be torn; a write that replaces entries is atomic.
             let is_whole = found.len() == asked.len() || *kept == self.entries.len();
             is_whole && *kept <= found.len() && asked.starts_with(&found)
@@ -128,7 +145,7 @@ impl Model {
             let term = step / 4 + 1;
             let follows = if step.is_multiple_of(4) { self.committed } else { last };
             let count = if step % 5 == 2 && follows == last { 0 } else { 1 + step % 2 };
-            let new: Vec<Entry> = (0..count).map(|at| entry(term, 2 * step + at)).collect();
+            let new: Vec<ReplicatedEntry> = (0..count).map(|at| entry(term, 2 * step + at)).collect();
             let ballot = TermAndVote { term, vote: if step % 4 < 2 { 0 } else { 7 } };
             let asked = [&self.entries[..follows], &new].concat();
             self.asked = Some((follows, asked.clone(), ballot));
@@ -172,7 +189,7 @@ fn a_crash_at_any_operation_leaves_what_was_answered_or_what_was_asked_for() {
         ] {
             let (disk, base) = new_disk();
             let mut model = Model::default();
-            disk.plan(operation, Fault::Crash);
+            disk.plan(operation, DiskFault::Crash);
             let check = |model: &mut Model, result: Result<(), String>| {
                 result.unwrap_or_else(|text| panic!("{operation} {crash:?}, step {}: {text}", model.steps));
             };
@@ -200,7 +217,7 @@ fn a_failed_write_is_there_after_the_next_one() {
         for crash in [CrashMode::KillsProcess, CrashMode::LosesUnsynced, CrashMode::Tears(operation)] {
             let (disk, base) = new_disk();
             let mut model = Model::default();
-            disk.plan(operation, Fault::Fails(ErrorKind::Other));
+            disk.plan(operation, DiskFault::Fails(ErrorKind::Other));
             model.work(&disk, &base, 24).unwrap_or_else(|text| panic!("{operation}: {text}"));
             disk.crash(crash);
             model.verify(&disk, &base).unwrap_or_else(|text| panic!("{operation} {crash:?}: {text}"));
@@ -219,8 +236,8 @@ fn removing_any_sync_of_a_shared_log_is_noticed() {
             std::iter::once(CrashMode::LosesUnsynced).chain(tears).any(|crash| {
                 let (disk, base) = new_disk();
                 let mut model = Model::default();
-                disk.plan(sync, Fault::SkipsSync);
-                disk.plan(operation, Fault::Crash);
+                disk.plan(sync, DiskFault::SkipsSync);
+                disk.plan(operation, DiskFault::Crash);
                 let worked = model.work(&disk, &base, 12);
                 disk.crash(crash);
                 worked.is_err() || model.verify(&disk, &base).is_err()
@@ -267,7 +284,7 @@ fn what_was_cut_off_is_neither_folded_nor_read() {
 fn a_start_appends_nothing_of_its_own() {
     let (disk, base, mut store) = with_entries(2);
     let records = LogEntry::SessionEntries { records: vec![(progress_key(), vec![9])] };
-    write(&mut store, 2, &[Entry::new(1, &records), entry(1, 4)], None);
+    write(&mut store, 2, &[ReplicatedEntry::new(1, &records), entry(1, 4)], None);
     drop(store);
     let (name, offset, ..) = entries(&disk)[1].clone();
     assert!(disk.flip(&name, offset + ENTRY_HEADER_BYTES, 1));
@@ -306,7 +323,7 @@ fn a_log_of_a_board_alone_is_shared_as_a_whole_or_not_yet() {
     share(&disk, &base);
     for operation in before..=disk.operations() {
         let (disk, base) = written();
-        disk.plan(operation, Fault::Crash);
+        disk.plan(operation, DiskFault::Crash);
         share(&disk, &base);
         disk.crash(CrashMode::LosesUnsynced);
         share(&disk, &base);

@@ -19,15 +19,15 @@ use crate::commit_note::CommitNote;
 use crate::fold::PendingChanges;
 use crate::log::Log;
 use crate::manifest::{LostEpochs, Manifest};
-use crate::recovery::{ChangeVisitor, Scan, scan};
+use crate::recovery::{ChangeVisitor, LogScan, scan};
 use crate::segment::DirectoryListing;
 use crate::{
-    Base, Disk, Entry, LogEntry, LogFill, LogPosition, OpenError, StoreCommand, StoreEvent, StoreFailure,
-    StoreLimits,
+    BaseWriter, LogDirectory, LogEntry, LogFill, LogPosition, OpenError, ReplicatedEntry, StoreCommand,
+    StoreEvent, StoreFailure, StoreLimits,
 };
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Recovered {
+pub struct RecoveredState {
     /// The last entry of the log.
     pub entry: u64,
     pub epoch: Epoch,
@@ -59,7 +59,7 @@ pub struct Recovered {
     pub is_alone: bool,
 }
 
-impl<D: Disk, B: Base> Store<D, B> {
+impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
     /// Opens the directory of a single board, or initialises an empty one. Refuses a log that has members,
     /// because a single board must not append to a replicated log.
     ///
@@ -73,7 +73,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         limits: StoreLimits,
         entropy: u64,
         replay: &mut ChangeVisitor<'_>,
-    ) -> Result<(Self, Recovered), OpenError> {
+    ) -> Result<(Self, RecoveredState), OpenError> {
         let found = DirectoryContents::read(
             &mut disk,
             &base,
@@ -92,14 +92,14 @@ impl<D: Disk, B: Base> Store<D, B> {
     /// ends before its first damaged entry, and nothing is salvaged. If the whole log is lost, it begins anew
     /// after the base. On a full disk the store opens write-blocked.
     ///
-    /// The log of a single board opens unshared ([`Recovered::is_shared`]). The caller must
+    /// The log of a single board opens unshared ([`RecoveredState::is_shared`]). The caller must
     /// [`share`](Self::share) it before any other use.
     pub fn open_shared(
         mut disk: D,
         base: B,
         limits: StoreLimits,
         entropy: u64,
-    ) -> Result<(Self, Recovered), OpenError> {
+    ) -> Result<(Self, RecoveredState), OpenError> {
         let unfolded = UnfoldedChanges::Shared(VecDeque::new());
         let found = DirectoryContents::read(&mut disk, &base, entropy, unfolded, &mut |_, _| ())?;
         let last = &found.scan.last;
@@ -137,7 +137,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         base: B,
         limits: StoreLimits,
         entropy: u64,
-    ) -> Result<(Self, Recovered), OpenError> {
+    ) -> Result<(Self, RecoveredState), OpenError> {
         let first_manifest = found.listing.manifests.first().copied().unwrap_or(1);
         let is_manifest_whole = found.is_manifest_whole;
         let (mut store, scan) = Self::new(disk, base, limits, entropy, found);
@@ -180,7 +180,7 @@ impl<D: Disk, B: Base> Store<D, B> {
     /// Lets the store start write-blocked if the disk is too full for a new segment, and returns `error` for
     /// any other failure. A single board first rewrites its possibly unsynced entries in place to make them
     /// durable, because it treats all entries as committed.
-    fn start_without_segment(&mut self, scan: Scan, error: io::Error) -> io::Result<()> {
+    fn start_without_segment(&mut self, scan: LogScan, error: io::Error) -> io::Result<()> {
         let failure = StoreFailure::of(&error);
         if failure != StoreFailure::DiskFull || !self.manifest.ready {
             return Err(error);
@@ -208,7 +208,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         base: B,
         limits: StoreLimits,
         replay: &mut ChangeVisitor<'_>,
-    ) -> Result<(Self, Recovered), OpenError> {
+    ) -> Result<(Self, RecoveredState), OpenError> {
         let unfolded = UnfoldedChanges::Alone(PendingChanges::default());
         let found = DirectoryContents::read(&mut disk, &base, 0, unfolded, replay)?;
         let (mut store, scan) = Self::new(disk, base, limits, 0, found);
@@ -220,7 +220,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         Ok((store, recovered))
     }
 
-    fn new(disk: D, base: B, limits: StoreLimits, entropy: u64, found: DirectoryContents) -> (Self, Scan) {
+    fn new(disk: D, base: B, limits: StoreLimits, entropy: u64, found: DirectoryContents) -> (Self, LogScan) {
         let DirectoryContents { listing, mark, manifest, unfolded, scan, .. } = found;
         let mut log = Log::new(disk, limits, entropy);
         let commit_note = match unfolded {
@@ -255,8 +255,8 @@ impl<D: Disk, B: Base> Store<D, B> {
         (store, scan)
     }
 
-    pub(super) fn recovered(&self, last: &LogPosition, damaged_entries: u64) -> Recovered {
-        Recovered {
+    pub(super) fn recovered(&self, last: &LogPosition, damaged_entries: u64) -> RecoveredState {
+        RecoveredState {
             entry: last.entry,
             epoch: last.epoch,
             view: last.view,
@@ -284,11 +284,11 @@ struct DirectoryContents {
     manifest: Manifest,
     is_manifest_whole: bool,
     unfolded: UnfoldedChanges,
-    scan: Scan,
+    scan: LogScan,
 }
 
 impl DirectoryContents {
-    fn read<D: Disk, B: Base>(
+    fn read<D: LogDirectory, B: BaseWriter>(
         disk: &mut D,
         base: &B,
         entropy: u64,
@@ -355,7 +355,7 @@ impl DirectoryContents {
 
 /// Notes a loss in `scan` if the log ends earlier than the manifest recorded at the last stop. A member also
 /// keeps the ballot of that stop, unless the log has a later one.
-fn compare_with_last_stop(scan: &mut Scan, manifest: &mut Manifest, listing: &DirectoryListing) {
+fn compare_with_last_stop(scan: &mut LogScan, manifest: &mut Manifest, listing: &DirectoryListing) {
     if let Some(end) = manifest.stopped.as_ref().and_then(|stopped| stopped.lost_behind(&scan.last)) {
         scan.lost = Some(scan.lost.take().unwrap_or_else(|| end.clone()).merged(Some(end)));
         // Drop the record of the last clean stop: new entries will reuse the numbers of the lost ones, so
@@ -374,14 +374,14 @@ fn compare_with_last_stop(scan: &mut Scan, manifest: &mut Manifest, listing: &Di
 
 /// Creates the new log segment that is begun each time the store is opened. It repeats the entries that are
 /// not proven to be synced, and adds the MQTT session entries salvaged after a corruption.
-fn begin_log<D: Disk>(log: &mut Log<D>, scan: &Scan) -> io::Result<(LogPosition, u64)> {
+fn begin_log<D: LogDirectory>(log: &mut Log<D>, scan: &LogScan) -> io::Result<(LogPosition, u64)> {
     let records = scan.salvage.iter().map(|(key, value)| (key.clone(), value.clone())).collect::<Vec<_>>();
-    let mut entries: Vec<Entry> = scan.tail.iter().cloned().collect();
+    let mut entries: Vec<ReplicatedEntry> = scan.tail.iter().cloned().collect();
     assert_eq!(scan.proven + entries.len() as u64, scan.last.entry, "the tail begins behind what is proven");
     let mut synced = scan.last.clone();
     let mut unfolded_bytes = scan.unfolded_bytes;
     if !records.is_empty() {
-        let salvage = Entry::new(TERM_ALONE, &LogEntry::SessionEntries { records });
+        let salvage = ReplicatedEntry::new(TERM_ALONE, &LogEntry::SessionEntries { records });
         synced.entry += 1;
         unfolded_bytes += salvage.size();
         entries.push(salvage);

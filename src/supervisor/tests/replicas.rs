@@ -3,10 +3,10 @@
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::remote::call::CallFailure::{Broken, Hung, Refused, TimedOut, TooLarge, Unreachable};
 use fogfun_core::remote::call::CallOutcome;
-use fogfun_core::remote::url::{Server, Url};
+use fogfun_core::remote::url::{ServerAddress, Url};
 
 use super::{Bench, CONNECT_MS, TIMEOUT_MS, failed, reply};
-use crate::{CallTarget, Input, ProbeResult, ReplicaUrls, Role};
+use crate::{CallTarget, HostProcessKind, ProbeResult, ReplicaUrls, SupervisorInput};
 
 /// A reply that stops at its second message, which has failed or is rejected.
 const FAILED_LATER: &[u8] = b"\xc2\x3e\x05\x08\x01\x12\x01x";
@@ -14,7 +14,7 @@ const REJECTED_LATER: &[u8] = b"\xc2\x3e\x04\x08\x01\x18\x01";
 
 /// Tests name replicas by their ports, from 1 on.
 fn with_replicas(count: u16) -> Bench {
-    let mut bench = Bench::new(Role::NodeWithReplicas, 1);
+    let mut bench = Bench::new(HostProcessKind::NodeWithReplicas, 1);
     bench.find(1..=count);
     bench.probe(|_| ProbeResult::Passed);
     bench
@@ -23,14 +23,14 @@ fn with_replicas(count: u16) -> Bench {
 impl Bench {
     fn find(&mut self, ports: impl Iterator<Item = u16>) {
         let url = |port| Url::parse(&format!("http://replicas:{port}/")).unwrap();
-        self.tell(Input::Found { named: url(1), urls: ports.map(url).collect() });
+        self.tell(SupervisorInput::Found { named: url(1), urls: ports.map(url).collect() });
     }
 
     fn probe(&mut self, result: impl Fn(u16) -> ProbeResult) {
         self.pass(500);
         for peer in std::mem::take(&mut self.probes) {
             let result = result(port_of(&peer));
-            self.tell(Input::Probed(peer, result));
+            self.tell(SupervisorInput::Probed(peer, result));
         }
     }
 
@@ -61,7 +61,7 @@ impl Bench {
 }
 
 fn port_of(peer: &ReplicaUrls) -> u16 {
-    let Server::Tcp { port, .. } = peer.url.server else { panic!("{peer:?}") };
+    let ServerAddress::Tcp { port, .. } = peer.url.server else { panic!("{peer:?}") };
     port
 }
 
@@ -84,7 +84,7 @@ fn is_unreachable(outcome: &CallOutcome) -> bool {
 
 #[test]
 fn a_call_waits_for_the_first_lookup_and_probe() {
-    let mut bench = Bench::new(Role::NodeWithReplicas, 1);
+    let mut bench = Bench::new(HostProcessKind::NodeWithReplicas, 1);
     bench.calls(&[1]);
     bench.find(1..=1);
     bench.probe(|_| ProbeResult::Passed);

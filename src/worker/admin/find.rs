@@ -15,7 +15,7 @@ use fogfun_core::journal::StoredState;
 use fogfun_core::limits::ID_BYTES_MAX;
 use fogfun_core::limits::Limit;
 use fogfun_core::state::base::BaseRead;
-use fogfun_core::state::key::{Key, Kind, address_of, group_of, id_prefix, kind_prefix};
+use fogfun_core::state::key::{Key, KeyKind, address_of, group_of, id_prefix, kind_prefix};
 use fogfun_core::state::value::{decode_state, encode_state};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, Builtin, TypeName};
@@ -98,7 +98,7 @@ impl SearchFilter {
             same if id.as_bytes() < prefix.as_bytes() => same,
             same => same + 1,
         };
-        let mut key = kind_prefix(group, Kind::State).to_vec();
+        let mut key = kind_prefix(group, KeyKind::State).to_vec();
         key.push(u8::try_from(length).unwrap_or(u8::MAX));
         key.extend_from_slice(prefix.as_bytes());
         Some(key)
@@ -123,13 +123,13 @@ impl SearchFilter {
 
 /// Where a list or search request may stop once it has read its maximum of entries.
 #[derive(Clone, Copy)]
-enum EndsAfter {
+enum PageBoundary {
     Entry,
     /// After all states of an address, because a list of ids shows them together.
     Address,
 }
 
-impl EndsAfter {
+impl PageBoundary {
     fn is_between(self, last: &[u8], next: &[u8]) -> bool {
         match (self, Key::decode(last), Key::decode(next)) {
             (
@@ -151,13 +151,13 @@ enum SearchControl {
 }
 
 /// A search through the newest states, as they are at one time.
-pub(crate) struct Search<'a, B> {
+pub(crate) struct StateSearch<'a, B> {
     now_ms: u64,
     storage: &'a Storage<B>,
     instances: &'a Instances,
 }
 
-impl<'s, B: BaseRead> Search<'s, B> {
+impl<'s, B: BaseRead> StateSearch<'s, B> {
     pub(crate) fn new(now: Instant, storage: &'s Storage<B>, instances: &'s Instances) -> Self {
         Self { now_ms: now.as_millis(), storage, instances }
     }
@@ -177,7 +177,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         let mut entries = Vec::new();
         let mut last = Vec::new();
         let mut is_cut = false;
-        let ended = self.visit_states(wanted, after, EndsAfter::Entry, &mut |key, value| {
+        let ended = self.visit_states(wanted, after, PageBoundary::Entry, &mut |key, value| {
             is_cut = entries.len() >= entries_max;
             if is_cut {
                 return SearchControl::Stop;
@@ -201,7 +201,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         journal: &JournalBuffer,
     ) -> Result<AdminReply, TaskError> {
         let mut found = BTreeMap::<Vec<u8>, VisitedId>::new();
-        let mut until = self.visit_states(wanted, after, EndsAfter::Address, &mut |key, value| {
+        let mut until = self.visit_states(wanted, after, PageBoundary::Address, &mut |key, value| {
             let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
                 return SearchControl::On;
             };
@@ -280,7 +280,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         let wanted =
             SearchFilter { function_type: Some(function_type.to_string()), ..SearchFilter::default() };
         let mut found = Vec::<Address>::new();
-        let until = self.visit_states(&wanted, after, EndsAfter::Entry, &mut |key, _| {
+        let until = self.visit_states(&wanted, after, PageBoundary::Entry, &mut |key, _| {
             let Some(Key::State { id, subkey, .. }) = Key::decode(key) else { return SearchControl::On };
             if found.last().is_none_or(|last| last.id() != id) {
                 found.extend(Address::new(function_type.clone(), id));
@@ -331,7 +331,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             SearchFilter::of(StateFilter::of(address.function_type().to_string(), address.id().to_owned()));
         let mut states = Vec::new();
         let mut bytes = 0;
-        let visited = self.visit_states(&wanted, &[], EndsAfter::Entry, &mut |key, value| {
+        let visited = self.visit_states(&wanted, &[], PageBoundary::Entry, &mut |key, value| {
             bytes += key.len() + value.typename.len() + value.value.len();
             if let Some(Key::State { name, subkey, .. }) = Key::decode(key) {
                 states.push(StoredState { name: name.to_owned(), subkey: subkey.to_vec().into(), value });
@@ -346,7 +346,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
     pub(crate) fn state_names(&self, address: &Address) -> Result<Vec<String>, TaskError> {
         let filter = StateFilter::of(address.function_type().to_string(), address.id().to_owned());
         let mut names = Vec::new();
-        self.visit_states(&SearchFilter::of(filter), &[], EndsAfter::Entry, &mut |key, _| {
+        self.visit_states(&SearchFilter::of(filter), &[], PageBoundary::Entry, &mut |key, _| {
             let Some(Key::State { name, subkey, .. }) = Key::decode(key) else { return SearchControl::On };
             names.push(name.to_owned());
             if subkey.is_empty() { SearchControl::On } else { SearchControl::ToNextState }
@@ -357,7 +357,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
     /// Whether a state has an unexpired entry.
     pub(crate) fn has_entries(&self, state: [&str; 3]) -> Result<bool, TaskError> {
         let mut has_entries = false;
-        self.visit_states(&SearchFilter::of_state(state), &[], EndsAfter::Entry, &mut |_, _| {
+        self.visit_states(&SearchFilter::of_state(state), &[], PageBoundary::Entry, &mut |_, _| {
             has_entries = true;
             SearchControl::Stop
         })?;
@@ -375,22 +375,24 @@ impl<'s, B: BaseRead> Search<'s, B> {
         let mut counts = BTreeMap::<(String, Option<String>), u64>::new();
         let mut last_address = Vec::new();
         let mut is_in_program = false;
-        let end = self.visit_states(&SearchFilter::default(), after, EndsAfter::Address, &mut |key, _| {
-            let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
-                return SearchControl::On;
-            };
+        let end =
+            self.visit_states(&SearchFilter::default(), after, PageBoundary::Address, &mut |key, _| {
+                let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
+                    return SearchControl::On;
+                };
 
-            let address = after_address(function_type, id);
-            if address != last_address {
-                last_address = address;
-                is_in_program = TypeName::parse(function_type).is_ok_and(|it| application.is_in_program(&it));
-                *counts.entry((function_type.to_owned(), None)).or_default() += 1;
-            }
-            if is_in_program {
-                *counts.entry((function_type.to_owned(), Some(name.to_owned()))).or_default() += 1;
-            }
-            if subkey.is_empty() { SearchControl::On } else { SearchControl::ToNextState }
-        })?;
+                let address = after_address(function_type, id);
+                if address != last_address {
+                    last_address = address;
+                    is_in_program =
+                        TypeName::parse(function_type).is_ok_and(|it| application.is_in_program(&it));
+                    *counts.entry((function_type.to_owned(), None)).or_default() += 1;
+                }
+                if is_in_program {
+                    *counts.entry((function_type.to_owned(), Some(name.to_owned()))).or_default() += 1;
+                }
+                if subkey.is_empty() { SearchControl::On } else { SearchControl::ToNextState }
+            })?;
 
         let next = match end {
             // Continue after the last address, so that the rest of its table is not counted again.
@@ -398,7 +400,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             None => {
                 let last = self.storage.groups(after).last();
                 let following = last.and_then(|last| KeyGroup::from_number(last.number() + 1));
-                following.map(|group| kind_prefix(group, Kind::State).to_vec())
+                following.map(|group| kind_prefix(group, KeyKind::State).to_vec())
             }
         };
 
@@ -418,7 +420,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             last = visit(key, value).is_break().then(|| key.to_vec());
             if last.is_some() { SearchControl::Stop } else { SearchControl::On }
         };
-        Ok(self.visit_states(wanted, after, EndsAfter::Entry, &mut go)?.or(last))
+        Ok(self.visit_states(wanted, after, PageBoundary::Entry, &mut go)?.or(last))
     }
 
     /// Visits this worker's unexpired states after `after`, in key order. Returns a cursor if the budget ran
@@ -427,7 +429,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         &self,
         wanted: &SearchFilter,
         after: &[u8],
-        ends_after: EndsAfter,
+        ends_after: PageBoundary,
         visit: &mut dyn FnMut(&[u8], StateValue) -> SearchControl,
     ) -> Result<Option<Vec<u8>>, TaskError> {
         if wanted.id.as_ref().is_some_and(|id| id.len() > ID_BYTES_MAX) {
@@ -442,8 +444,8 @@ impl<'s, B: BaseRead> Search<'s, B> {
             work += self.instances.count() / INSTANCES_PER_WORK;
             let first_wanted = wanted.next_with_prefix(group, "");
             let prefix = match &wanted.id {
-                Some(id) => id_prefix(Kind::State, id, None),
-                None => kind_prefix(group, Kind::State).to_vec(),
+                Some(id) => id_prefix(KeyKind::State, id, None),
+                None => kind_prefix(group, KeyKind::State).to_vec(),
             };
             let mut from = after.max(&prefix[..]).max(first_wanted.as_deref().unwrap_or_default()).to_vec();
 
@@ -614,7 +616,7 @@ fn after_address(function_type: &str, id: &str) -> Vec<u8> {
 
 /// Function type and id of a key that [`after_address`] has made.
 fn address_before(cursor: &[u8]) -> Option<(&str, &str)> {
-    let rest = cursor.get(kind_prefix(KeyGroup::of(""), Kind::State).len()..)?;
+    let rest = cursor.get(kind_prefix(KeyGroup::of(""), KeyKind::State).len()..)?;
     let (&length, rest) = rest.split_first()?;
     let (id, rest) = rest.split_at_checked(usize::from(length))?;
     let (&length, rest) = rest.split_first()?;

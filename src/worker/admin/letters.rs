@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use fogfun_core::admin::{AdminReply, AdminValue, DeadLetterEntry, DeadLetterFilter, DeadLetterGroup};
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::key::{Key, Kind, group_of, kind_prefix};
+use fogfun_core::state::key::{Key, KeyKind, group_of, kind_prefix};
 use fogfun_core::state::value::{DeadLetter, decode_dead_letter};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::wiring::Wiring;
@@ -95,7 +95,7 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
         let mut flow = ControlFlow::Continue(());
         for group in self.storage.groups(after).filter(|group| wanted.group.is_none_or(|only| only == *group))
         {
-            let prefix = kind_prefix(group, Kind::DeadLetter);
+            let prefix = kind_prefix(group, KeyKind::DeadLetter);
             let scanned = self.storage.scan(&prefix, after, &mut |key, value| {
                 if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(key)
                     && wanted.has_key(key, function_type, id)

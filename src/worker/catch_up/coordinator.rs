@@ -14,14 +14,14 @@ use std::collections::VecDeque;
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::TimerHold;
 
-use crate::io::{CatchUpItem, Round, RoundReport, WorkerIndex};
+use crate::io::{CatchUpItem, CatchUpRound, RoundReport, WorkerIndex};
 
 #[derive(Debug)]
-pub(super) struct Coordinator {
+pub(super) struct CatchUpCoordinator {
     /// The longest time that timers and ticks wait for the records from a downtime: `catchUp` in the module.
     time_max: Duration,
     /// `None` between two catch-ups.
-    progress: Option<Progress>,
+    progress: Option<CatchUpProgress>,
     /// The number of the open round.
     number: u64,
     /// Each worker's report for the open round; `None` until it arrives.
@@ -33,7 +33,7 @@ pub(super) struct Coordinator {
 }
 
 #[derive(Debug)]
-struct Progress {
+struct CatchUpProgress {
     /// The time at which the catch-up stops waiting for the records from the downtime.
     deadline: Instant,
     waits_for_records: bool,
@@ -46,7 +46,7 @@ struct Progress {
     last_due_ms: Option<i64>,
 }
 
-impl Coordinator {
+impl CatchUpCoordinator {
     pub(super) fn new(workers: usize, time_max: Duration) -> Self {
         Self {
             time_max,
@@ -62,7 +62,7 @@ impl Coordinator {
     /// Starts a catch-up. If one is already running, it restarts and keeps its deadline.
     pub(super) fn on_wanted(&mut self, now: Instant) {
         let deadline = self.progress.as_ref().map_or(now + self.time_max, |progress| progress.deadline);
-        self.progress = Some(Progress {
+        self.progress = Some(CatchUpProgress {
             deadline,
             waits_for_records: now < deadline,
             hold: TimerHold::Everything,
@@ -148,12 +148,12 @@ impl Coordinator {
     }
 
     fn open_round(&mut self) {
-        let Some(Progress { hold, waits_for_records, .. }) = self.progress else { return };
+        let Some(CatchUpProgress { hold, waits_for_records, .. }) = self.progress else { return };
         self.number += 1;
         self.reports.fill(None);
         for to in 0..self.reports.len() {
             let sent_here = self.sent.iter().map(|sent| sent[to]).collect();
-            let round = Round { number: self.number, hold, waits_for_records, sent_here };
+            let round = CatchUpRound { number: self.number, hold, waits_for_records, sent_here };
             self.items.push_back((WorkerIndex(to), CatchUpItem::Round(round)));
         }
     }
@@ -164,7 +164,7 @@ impl Coordinator {
     }
 }
 
-impl Progress {
+impl CatchUpProgress {
     /// Returns the due time up to which overdue timers and ticks are released next, given the first of each.
     /// `None` means that all the rest may be released at once.
     fn next_step(&mut self, now: Instant, timer_ms: Option<i64>, tick_ms: Option<i64>) -> Option<i64> {

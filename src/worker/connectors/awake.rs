@@ -17,7 +17,7 @@ use super::per_connector::PerConnector;
 use crate::io::ConnectorIndex;
 
 pub(super) struct AwakeConnectors {
-    states: PerConnector<State>,
+    states: PerConnector<WakeState>,
     /// The slots that are awake, in ascending order.
     slots: Vec<ConnectorIndex>,
     /// The timeouts of the sleeping connectors, each with its slot.
@@ -25,7 +25,7 @@ pub(super) struct AwakeConnectors {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum WakeState {
     Called,
     Cut,
     Asleep { until: Option<Instant> },
@@ -33,7 +33,7 @@ enum State {
 
 impl AwakeConnectors {
     pub(super) fn new(count: usize) -> Self {
-        let states = PerConnector::from(vec![State::Called; count]);
+        let states = PerConnector::from(vec![WakeState::Called; count]);
         Self { slots: states.indices().collect(), states, timeouts: BTreeSet::new() }
     }
 
@@ -48,7 +48,7 @@ impl AwakeConnectors {
 
     #[inline]
     pub(super) fn wake(&mut self, index: ConnectorIndex) {
-        if let State::Asleep { until } = std::mem::replace(&mut self.states[index], State::Called) {
+        if let WakeState::Asleep { until } = std::mem::replace(&mut self.states[index], WakeState::Called) {
             self.end_sleep(index, until);
         }
     }
@@ -68,16 +68,16 @@ impl AwakeConnectors {
 
     pub(super) fn on_cut(&mut self) {
         for &index in &self.slots {
-            self.states[index] = State::Cut;
+            self.states[index] = WakeState::Cut;
         }
     }
 
     pub(super) fn was_called_since_cut(&self, index: ConnectorIndex) -> bool {
-        self.states[index] == State::Called
+        self.states[index] == WakeState::Called
     }
 
     pub(super) fn put_to_sleep(&mut self, index: ConnectorIndex, until: Option<Instant>) {
-        self.states[index] = State::Asleep { until };
+        self.states[index] = WakeState::Asleep { until };
         self.slots.remove(self.position_of(index));
         if let Some(due) = until {
             self.timeouts.insert((due, index));

@@ -21,21 +21,21 @@ use std::ops::{ControlFlow, Range};
 
 use embassy_time::Instant;
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::key::{Key, Kind, address_prefix};
+use fogfun_core::state::key::{Key, KeyKind, address_prefix};
 use fogfun_core::state::value::{Envelope, decode_envelope, encode_envelope};
 use fogfun_core::value::Address;
 
 use super::growth::LowWater;
 use super::held_senders::HeldSenders;
 use super::refused_results::{RefusedResults, TopicHash};
-use crate::epochs::Epochs;
+use crate::epochs::EpochTracker;
 use crate::mailbox::key_of;
 use crate::storage::Storage;
 
 /// The counts and read positions of one connector's backlog: the records that wait on storage instead of in
 /// memory.
 #[derive(Default, Debug)]
-pub(super) struct Backlog {
+pub(super) struct StoredBacklog {
     /// The number of records, without the refused ones.
     records: u64,
     /// Bytes of their keys and values.
@@ -64,7 +64,7 @@ pub(super) struct BacklogRecord {
 
 /// The records that one read has found.
 #[derive(Default)]
-pub(super) struct Page {
+pub(super) struct BacklogPage {
     pub(super) records: Vec<BacklogRecord>,
     /// The arrival number of the next record, if the read has stopped because that is too high.
     pub(super) next: Option<u64>,
@@ -89,7 +89,7 @@ impl BacklogRecord {
         now: Instant,
         address: &Address,
         storage: &mut Storage<impl BaseRead>,
-        epochs: &mut Epochs,
+        epochs: &mut EpochTracker,
     ) {
         epochs.mark_dirty(now);
         epochs.add_dirty(self.bytes + MOVED_BYTES);
@@ -105,7 +105,7 @@ impl BacklogRecord {
     }
 }
 
-impl Backlog {
+impl StoredBacklog {
     /// Measures the backlog of an address at a start, without loading it.
     pub(super) fn recover(storage: &Storage<impl BaseRead>, of: &Address) -> Result<Self, BaseError> {
         let mut backlog = Self::default();
@@ -123,7 +123,7 @@ impl Backlog {
     /// returned backlog.
     pub(super) fn read_surviving(storage: &Storage<impl BaseRead>, of: &Address) -> Self {
         let mut backlog = Self::default();
-        storage.read_surviving(&address_prefix(Kind::Mailbox, of, None), &mut |key, value| {
+        storage.read_surviving(&address_prefix(KeyKind::Mailbox, of, None), &mut |key, value| {
             backlog.add(0, key.len() + value.len());
             ControlFlow::Continue(())
         });
@@ -200,9 +200,9 @@ impl Backlog {
         of: &Address,
         last: u64,
         room: usize,
-    ) -> Result<Page, BaseError> {
+    ) -> Result<BacklogPage, BaseError> {
         if !self.has_main_queue() {
-            return Ok(Page::default());
+            return Ok(BacklogPage::default());
         }
         let page = read_page(storage, of, self.first..last.saturating_add(1), room)?;
         if page.records.is_empty() && page.next.is_none() {
@@ -336,8 +336,8 @@ fn read_page(
     of: &Address,
     arrivals: Range<u64>,
     mut room: usize,
-) -> Result<Page, BaseError> {
-    let mut page = Page::default();
+) -> Result<BacklogPage, BaseError> {
+    let mut page = BacklogPage::default();
     scan(storage, of, arrivals.start, &mut |arrival, bytes, value| {
         if arrival >= arrivals.end {
             page.next = Some(arrival);
@@ -361,7 +361,7 @@ fn scan(
     first: u64,
     visit: &mut dyn FnMut(u64, usize, &[u8]) -> ControlFlow<()>,
 ) -> Result<(), BaseError> {
-    let prefix = address_prefix(Kind::Mailbox, of, None);
+    let prefix = address_prefix(KeyKind::Mailbox, of, None);
     // Arrival numbers begin at 1. The extra byte starts the seek after the previous record.
     let after = [&prefix[..], &first.saturating_sub(1).to_be_bytes(), &[0]].concat();
     storage.scan(&prefix, &after, &mut |key, value| match Key::decode(key) {

@@ -13,7 +13,7 @@ use fogfun_core::state::value::Envelope;
 
 use super::{ConnectorSlot, Connectors};
 use crate::WorkerConfig;
-use crate::channels::Channels;
+use crate::channels::WorkerChannels;
 use crate::io::{ConnectorIndex, WorkerIndex};
 use crate::storage::Storage;
 
@@ -90,7 +90,7 @@ impl Connectors {
         &mut self,
         now: Instant,
         config: &WorkerConfig,
-        channels: &mut Channels,
+        channels: &mut WorkerChannels,
     ) {
         for position in 0..self.load_reports.len() {
             let LoadReport { owner, egress, reported, .. } = self.load_reports[position];
@@ -98,7 +98,13 @@ impl Connectors {
                 && reported != Some(load)
             {
                 self.load_reports[position].reported = Some(load);
-                self.send_news(now, egress, SessionUpdate::OutboxLoad { owner, load }, config, channels);
+                self.send_session_update(
+                    now,
+                    egress,
+                    SessionUpdate::OutboxLoad { owner, load },
+                    config,
+                    channels,
+                );
             }
         }
     }

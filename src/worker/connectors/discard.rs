@@ -11,7 +11,7 @@ use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 
 use super::Connectors;
-use super::backlog::Backlog;
+use super::backlog::StoredBacklog;
 use super::held_senders::AllowanceLeft;
 use crate::io::ConnectorIndex;
 use crate::task_error::TaskError;
@@ -51,7 +51,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             return Ok(0);
         }
         // Without the module, an egress cannot be distinguished from an ingress, whose session must be kept.
-        if self.lifecycle.is_at_rest() {
+        if self.lifecycle.is_offline() {
             return Err(TaskError::Refused(format!(
                 "only a running node can drop the results of `{name}`: start the node, with or without \
                  that egress"
@@ -119,7 +119,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     /// Drops at least one record, and more until the epoch is full.
-    fn drop_backlog(&mut self, now: Instant, of: &Address, backlog: &mut Backlog) -> Result<u64, BaseError> {
+    fn drop_backlog(
+        &mut self,
+        now: Instant,
+        of: &Address,
+        backlog: &mut StoredBacklog,
+    ) -> Result<u64, BaseError> {
         let before = backlog.records();
         let page_bytes = self.account.page_bytes();
         while !backlog.is_empty() && (backlog.records() == before || !self.epochs.is_full()) {

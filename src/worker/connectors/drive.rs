@@ -18,15 +18,15 @@ use fogfun_core::value::question::QUESTION_TYPENAME;
 use fogfun_core::value::request::REQUEST_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 
-use super::backlog::Backlog;
+use super::backlog::StoredBacklog;
 use super::listings::ListingContext;
 use super::records::{ConnectorContext, RecordOrigin};
 use super::{ConnectorSlot, Connectors, StoredConnectors};
 use crate::channels::join;
-use crate::epochs::Epochs;
-use crate::io::{ConnectorIndex, LeftBy, ShellRequest};
+use crate::epochs::EpochTracker;
+use crate::io::{ConnectorIndex, LeftoverOrigin, ShellRequest};
 use crate::mailbox::key_of;
-use crate::memory::Share;
+use crate::memory::MemoryShare;
 use crate::storage::Storage;
 use crate::{InvocationMonitor, Worker, WorkerConfig, WorkerStart};
 
@@ -61,7 +61,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             let group = KeyGroup::of(name);
             let seed = self.config.seed ^ u64::from(group.number());
             let memory_bytes = self.account.limit();
-            let opening = |stored, first_waiting| ConnectorStart {
+            let connector_start = |stored, first_waiting| ConnectorStart {
                 stored,
                 first_waiting,
                 start,
@@ -81,10 +81,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 self.connectors.own_egresses += usize::from(self.connectors.slots[index].stores_results());
 
                 if !self.storage.check_sound(group) {
-                    self.connectors.slots[index].backlog = Backlog::read_surviving(&self.storage, &address);
+                    self.connectors.slots[index].backlog =
+                        StoredBacklog::read_surviving(&self.storage, &address);
                     let request = SocketRequest::Reached { is_reached: false };
                     self.outputs.request(ShellRequest::Socket { connector: index, request });
-                    if let Some(connector) = config.clone().open_without_storage(opening(stored, None)) {
+                    if let Some(connector) =
+                        config.clone().open_without_storage(connector_start(stored, None))
+                    {
                         self.connectors.add_connector(index, connector, ids, &self.config);
                     }
                     continue;
@@ -98,7 +101,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                     rest.extend(stored.extract_if(.., |(key, value)| !config.uses(key, value)));
                 }
 
-                let mut backlog = Backlog::recover(&self.storage, &address)?;
+                let mut backlog = StoredBacklog::recover(&self.storage, &address)?;
                 first_waiting =
                     backlog.read_main_queue(&self.storage, &address, 1)?.pop().and_then(|it| it.envelope);
                 self.connectors.slots[index].backlog = backlog;
@@ -108,7 +111,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 self.connectors.recover_order(index, &self.storage);
             }
 
-            let connector = config.clone().open(now, opening(stored, first_waiting));
+            let connector = config.clone().open(now, connector_start(stored, first_waiting));
             self.connectors.add_connector(index, connector, ids, &self.config);
         }
 
@@ -121,10 +124,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.end_unnamed(now, node.identity, connectors)
     }
 
-    pub(crate) fn handle_left(&mut self, now: Instant, of: LeftBy) {
+    pub(crate) fn handle_left(&mut self, now: Instant, of: LeftoverOrigin) {
         match of {
-            LeftBy::Session(connector) => self.handle_connector_input(now, connector, ConnectorInput::Left),
-            LeftBy::Unnamed { key, value } => {
+            LeftoverOrigin::Session(connector) => {
+                self.handle_connector_input(now, connector, ConnectorInput::Left)
+            }
+            LeftoverOrigin::Unnamed { key, value } => {
                 self.storage.write(key, Some(value));
                 self.epochs.mark_dirty(now);
             }
@@ -138,7 +143,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if notice == ConnectorNotice::LossAccepted {
             for (key, value) in self.connectors.accept_loss() {
                 if group_of(&key).is_some_and(|group| self.storage.check_sound(group)) {
-                    self.handle_left(now, LeftBy::Unnamed { key, value });
+                    self.handle_left(now, LeftoverOrigin::Unnamed { key, value });
                 }
             }
         }
@@ -209,7 +214,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             }
         }
         let own = self.config.index;
-        let page_bytes = self.account.share(Share::Page);
+        let page_bytes = self.account.share(MemoryShare::Page);
         let has_room = self.has_room_to_list();
         let Self { storage, instances, channels, outputs, .. } = self;
         let parts = ListingContext { own, storage, instances, channels, outputs, page_bytes, has_room };
@@ -250,7 +255,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.connectors.slots[index].is_unflushed = false;
             let all_news = std::mem::take(&mut self.connectors.slots[index].news);
             self.drive(now, index, |connector, api| {
-                all_news.into_iter().for_each(|news| connector.handle_news(now, news, api));
+                all_news.into_iter().for_each(|news| connector.handle_session_update(now, news, api));
             });
             next += 1;
         }
@@ -359,7 +364,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 Some(index) => self.connectors.push_backlog(index, arrival, &envelope, &mut self.storage),
                 // The module no longer declares this egress, so this is an unsent message that was resent at
                 // startup. Store it in the egress's backlog.
-                None => Backlog::default().push(&mut self.storage, target, arrival, &envelope),
+                None => StoredBacklog::default().push(&mut self.storage, target, arrival, &envelope),
             }
             return ValueOutcome::InBacklog;
         }
@@ -427,7 +432,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             egress.stamp(now, &mut envelope);
         }
 
-        let outboxes_bytes = self.account.share(Share::Outboxes);
+        let outboxes_bytes = self.account.share(MemoryShare::Outboxes);
         if slot.orders_by_sender
             && self.connectors.holds_back(index, envelope.caller.as_ref(), outboxes_bytes)
         {
@@ -530,7 +535,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Checks that a connector's dead letter can be retried.
     pub(crate) fn check_retry(&self, target: &Address, envelope: &Envelope) -> Result<(), String> {
         let name = target.id();
-        if self.lifecycle.is_at_rest() {
+        if self.lifecycle.is_offline() {
             return Err(format!("`{name}`: only a running node can retry the records of a session"));
         }
         if self.connectors.find(name).is_none() {
@@ -612,7 +617,7 @@ impl Connectors {
         target: &Address,
         arrival: u64,
         storage: &mut Storage<impl BaseRead>,
-        epochs: &mut Epochs,
+        epochs: &mut EpochTracker,
     ) {
         let key = key_of(target, arrival);
         if self.has_backlog() {
@@ -628,7 +633,7 @@ impl ConnectorSlot {
     /// Marks the working epoch as changed because a connector gets a value. For an ingress the change is
     /// deferrable, because the ingress decides itself whether its record needs a prompt commit.
     #[inline]
-    fn mark_value_for(&self, now: Instant, epochs: &mut Epochs) {
+    fn mark_value_for(&self, now: Instant, epochs: &mut EpochTracker) {
         if self.is_ingress() {
             epochs.mark_deferrable(now);
         } else {

@@ -20,7 +20,7 @@ use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_core::function::Directory;
 use fogfun_core::function::effects::{Effects, OperationEffect};
 use fogfun_core::state::base::BaseRead;
-use fogfun_core::state::key::{CONNECTOR_TYPE, Kind, group_of, kind_prefix};
+use fogfun_core::state::key::{CONNECTOR_TYPE, KeyKind, group_of, kind_prefix};
 use fogfun_core::state::value::{
     DeadLetter, Envelope, decode_dead_letter, decode_operation, encode_delayed, encode_unsent,
 };
@@ -28,8 +28,8 @@ use fogfun_core::value::key_group::{KeyGroup, Placement, WorkerIndex};
 use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypedValue};
 
-use crate::admin::Search;
-use crate::channels::{Channels, split};
+use crate::admin::StateSearch;
+use crate::channels::{WorkerChannels, split};
 use crate::damage::UncheckedReader;
 use crate::delayed::{DelayedMessage, TimerKey};
 use crate::instances::{Instances, SchedulingState};
@@ -113,7 +113,7 @@ impl MoveState {
         now: Instant,
         query: MoveQuery,
         (own, placement): (WorkerIndex, Placement),
-        channels: &mut Channels,
+        channels: &mut WorkerChannels,
     ) {
         let mut asked: Vec<_> = placement.workers().filter(|worker| *worker != own).collect();
         match &query {
@@ -194,7 +194,7 @@ fn read_page(
     mut room: usize,
 ) -> MoveReport {
     let mut entries = Vec::new();
-    let end = Search::new(now, storage, instances).visit_some(after, &mut |key, value| {
+    let end = StateSearch::new(now, storage, instances).visit_some(after, &mut |key, value| {
         room = room.saturating_sub(key.len() + value.value.len());
         entries.push((key.to_vec(), value));
         if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -203,9 +203,10 @@ fn read_page(
     match (damage(storage), end) {
         (Some(text), _) => MoveReport::Obstacle(text),
         (None, Err(error)) => MoveReport::Obstacle(error.to_string()),
-        (None, Ok(end)) => {
-            MoveReport::States(entries, end.or_else(|| Some(kind_prefix(following?, Kind::State).to_vec())))
-        }
+        (None, Ok(end)) => MoveReport::States(
+            entries,
+            end.or_else(|| Some(kind_prefix(following?, KeyKind::State).to_vec())),
+        ),
     }
 }
 

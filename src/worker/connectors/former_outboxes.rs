@@ -76,7 +76,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
 
         for egress in finished {
-            self.connectors.send_news(
+            self.connectors.send_session_update(
                 now,
                 egress,
                 SessionUpdate::FormerOutboxSent { owner: outbox.owner },

@@ -14,17 +14,17 @@ use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::connector::io::{ConnectorIndex, IdPage, IdQuery, Ids};
+use fogfun_core::connector::io::{ConnectorIndex, IdPage, IdQuery, IdSelection};
 use fogfun_core::state::base::BaseRead;
-use fogfun_core::state::key::{Kind, group_of, kind_prefix};
+use fogfun_core::state::key::{KeyKind, group_of, kind_prefix};
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::{KeyGroup, Placement, WorkerIndex};
 
-use crate::admin::Search;
-use crate::channels::Channels;
+use crate::admin::StateSearch;
+use crate::channels::WorkerChannels;
 use crate::instances::Instances;
 use crate::io::ChannelItem;
-use crate::outputs::Outputs;
+use crate::outputs::OutputQueue;
 use crate::storage::Storage;
 
 #[derive(Default)]
@@ -41,13 +41,13 @@ struct PendingListing {
     query: IdQuery,
     /// For a single id, an upper bound of the arrival number of the connector's message.
     arrival: Option<u64>,
-    stage: Stage,
+    stage: ListingStage,
     since: Instant,
     due: Instant,
 }
 
 #[derive(Clone, Copy)]
-enum Stage {
+enum ListingStage {
     /// The query is forwarded to worker `to` once the channel has sent `behind` messages, so that it does not
     /// overtake the messages for the previous page.
     Leaving { to: WorkerIndex, behind: u64 },
@@ -60,8 +60,8 @@ pub(super) struct ListingContext<'a, B> {
     pub(super) own: WorkerIndex,
     pub(super) storage: &'a Storage<B>,
     pub(super) instances: &'a Instances,
-    pub(super) channels: &'a mut Channels,
-    pub(super) outputs: &'a mut Outputs,
+    pub(super) channels: &'a mut WorkerChannels,
+    pub(super) outputs: &'a mut OutputQueue,
     pub(super) page_bytes: usize,
     /// Whether memory is well below the level that closes the intake.
     pub(super) has_room: bool,
@@ -74,16 +74,18 @@ impl IdListings {
         now: Instant,
         (connector, query): (ConnectorIndex, IdQuery),
         (own, placement): (WorkerIndex, Placement),
-        channels: &mut Channels,
+        channels: &mut WorkerChannels,
     ) {
         let to = match &query.ids {
-            Ids::After(after) => group_of(after).map_or(WorkerIndex(0), |group| placement.owner(group)),
-            Ids::Only(id) => placement.owner_of(id),
+            IdSelection::After(after) => {
+                group_of(after).map_or(WorkerIndex(0), |group| placement.owner(group))
+            }
+            IdSelection::Only(id) => placement.owner_of(id),
         };
         if to == own {
             return self.receive(now, own, connector, query);
         }
-        let stage = Stage::Leaving { to, behind: channels.queued(to) };
+        let stage = ListingStage::Leaving { to, behind: channels.queued(to) };
         self.pending.push(PendingListing { connector, query, arrival: None, stage, since: now, due: now });
     }
 
@@ -98,7 +100,7 @@ impl IdListings {
             connector,
             query,
             arrival: None,
-            stage: Stage::Arrived { from },
+            stage: ListingStage::Arrived { from },
             since: now,
             due: now,
         });
@@ -123,13 +125,13 @@ impl IdListings {
         let mut pending = self.pending.remove(self.pending.iter().position(|pending| pending.due == first)?);
         let connector = pending.connector;
         match pending.stage {
-            Stage::Leaving { to, behind } if parts.channels.has_sent(to, behind) => {
+            ListingStage::Leaving { to, behind } if parts.channels.has_sent(to, behind) => {
                 parts.channels.pass(to, ChannelItem::IdQuery(Box::new((connector, pending.query))));
                 return None;
             }
-            Stage::Leaving { .. } => {}
+            ListingStage::Leaving { .. } => {}
             _ if pending.is_for_page() && !parts.has_room && now < pending.since + ROOM_WAIT_MAX => {}
-            Stage::Arrived { from } => match self.list(now, &mut pending, &mut parts) {
+            ListingStage::Arrived { from } => match self.list(now, &mut pending, &mut parts) {
                 Some(page) if from == parts.own => return Some((connector, page)),
                 Some(page) => {
                     parts.channels.pass(from, ChannelItem::IdPage(Box::new((connector, page))));
@@ -169,8 +171,8 @@ impl IdListings {
                 .is_some_and(|first| first <= last)
         };
         let after = match &query.ids {
-            Ids::After(after) => after,
-            Ids::Only(id) => {
+            IdSelection::After(after) => after,
+            IdSelection::Only(id) => {
                 let address = Address::new(query.function_type.clone(), id);
                 if address.is_ok_and(|address| is_unhandled(&address, arrival)) {
                     return None;
@@ -186,7 +188,8 @@ impl IdListings {
             return None;
         }
 
-        let found = Search::new(now, storage, instances).addresses(&query.function_type, after, page_max);
+        let found =
+            StateSearch::new(now, storage, instances).addresses(&query.function_type, after, page_max);
         let (addresses, end) =
             found.map_err(|error| outputs.event(AlarmKind::IdsUnread, error.to_string())).ok()?;
         listed.extend(addresses.iter().map(|address| (address.clone(), None)));
@@ -200,14 +203,14 @@ impl IdListings {
         let passed = || storage.groups(after).filter(|group| last.is_none_or(|last| *group < last));
         let damaged = passed().filter(|group| storage.is_damaged(*group)).map(KeyGroup::number).collect();
         let following = passed().last().and_then(|group| KeyGroup::from_number(group.number() + 1));
-        let next = end.or_else(|| Some(kind_prefix(following?, Kind::State).to_vec()));
+        let next = end.or_else(|| Some(kind_prefix(following?, KeyKind::State).to_vec()));
         Some(IdPage { number, addresses, busy, only: None, damaged, next })
     }
 }
 
 impl PendingListing {
     fn is_for_page(&self) -> bool {
-        matches!((self.stage, &self.query.ids), (Stage::Arrived { .. }, Ids::After(_)))
+        matches!((self.stage, &self.query.ids), (ListingStage::Arrived { .. }, IdSelection::After(_)))
     }
 }
 

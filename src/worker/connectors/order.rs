@@ -31,7 +31,7 @@ use super::Connectors;
 use super::backlog::MOVED_BYTES;
 use super::growth::{BacklogSize, LowWater};
 use crate::io::ConnectorIndex;
-use crate::memory::Share;
+use crate::memory::MemoryShare;
 use crate::storage::Storage;
 use crate::{CONNECTOR_TYPE, InvocationMonitor, Worker};
 
@@ -101,7 +101,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Moves a page of a group's oldest results to the shared outbox, if that has room.
     pub(super) fn refill_in_order(&mut self, now: Instant, order_index: usize) {
         let outbox_bytes = self.connectors.order_groups[order_index].outbox_bytes;
-        let bytes_max = self.connectors.outbox_bytes_max(self.account.share(Share::Outboxes));
+        let bytes_max = self.connectors.outbox_bytes_max(self.account.share(MemoryShare::Outboxes));
         if outbox_bytes > bytes_max || !self.has_room_to_refill(outbox_bytes) {
             return;
         }

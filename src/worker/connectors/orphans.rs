@@ -10,10 +10,10 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, group_of};
 use fogfun_core::value::key_group::KeyGroup;
 
-use super::backlog::Backlog;
+use super::backlog::StoredBacklog;
 use super::{Connectors, StoredConnectors};
 use crate::damage::unless_damaged;
-use crate::io::{LeftBy, SessionCleanupRequest, ShellRequest};
+use crate::io::{LeftoverOrigin, SessionCleanupRequest, ShellRequest};
 use crate::storage::Storage;
 use crate::{InvocationMonitor, Worker, WorkerConfig};
 
@@ -24,7 +24,7 @@ pub(super) struct OrphanedConnector {
     /// Identifies each unsent result in the session's stored outbox, by the session's incarnation and the
     /// result's number.
     pub(super) outbox: Vec<(u64, u64)>,
-    pub(super) backlog: Backlog,
+    pub(super) backlog: StoredBacklog,
 }
 
 impl OrphanedConnector {
@@ -100,10 +100,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         let key = Key::Session { id: name }.to_vec();
         if let Some(value) = orphan.retired.marked {
-            self.handle_left(now, LeftBy::Unnamed { key: key.clone(), value });
+            self.handle_left(now, LeftoverOrigin::Unnamed { key: key.clone(), value });
         }
         if let Some((formers, value)) = orphan.retired.to_delete {
-            let of = LeftBy::Unnamed { key, value };
+            let of = LeftoverOrigin::Unnamed { key, value };
             self.outputs.request(ShellRequest::Leave(Box::new(SessionCleanupRequest { formers, of })));
         }
     }
@@ -132,9 +132,9 @@ impl Connectors {
             let mut retired = config.application.retire(&name, stored, identity);
             self.kept.extend(retired.kept.take());
             let backlog = match connectors.backlog_of(&name) {
-                Some(address) => unless_damaged(Backlog::recover(storage, address))?
-                    .unwrap_or_else(|| Backlog::read_surviving(storage, address)),
-                None => Backlog::default(),
+                Some(address) => unless_damaged(StoredBacklog::recover(storage, address))?
+                    .unwrap_or_else(|| StoredBacklog::read_surviving(storage, address)),
+                None => StoredBacklog::default(),
             };
             all.push(OrphanedConnector { name, retired, outbox, backlog });
         }
@@ -143,7 +143,7 @@ impl Connectors {
 
     /// Counts the records that wait for peers while the node is stopped. An offline command has no module, so
     /// all stored sessions count as undeclared.
-    pub(crate) fn count_records_at_rest(
+    pub(crate) fn count_records_offline(
         &mut self,
         identity: u64,
         connectors: StoredConnectors,

@@ -4,20 +4,20 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{QueueKind, QueueStatus};
-use fogfun_core::watch::{Arrivals, QueueTrend};
+use fogfun_core::watch::{ArrivalTimes, QueueTrend};
 
 #[derive(Default)]
 pub(super) struct OutflowMonitor {
-    last: Counts,
+    last: EgressCounts,
     /// Since when results have been waiting without any being delivered.
     unmoved_since: Option<Instant>,
-    arrivals: Arrivals,
+    arrivals: ArrivalTimes,
     trend: QueueTrend,
 }
 
 /// The results of one egress at one moment.
 #[derive(Default, Clone, Copy)]
-pub(super) struct Counts {
+pub(super) struct EgressCounts {
     /// The number of results that have entered the outbox since the start.
     pub(super) entered: u64,
     pub(super) in_outbox: u64,
@@ -27,7 +27,7 @@ pub(super) struct Counts {
     pub(super) at_peer: u64,
 }
 
-impl Counts {
+impl EgressCounts {
     fn all(self) -> u64 {
         self.in_outbox + self.in_backlog
     }
@@ -43,7 +43,7 @@ impl OutflowMonitor {
     }
 
     /// Returns how many results have left since the last observation.
-    pub(super) fn observe(&mut self, now: Instant, counts: Counts) -> u64 {
+    pub(super) fn observe(&mut self, now: Instant, counts: EgressCounts) -> u64 {
         let last = std::mem::replace(&mut self.last, counts);
         let left = (last.in_outbox + (counts.entered - last.entered)).saturating_sub(counts.in_outbox);
         if counts.all() == 0 {
@@ -99,7 +99,8 @@ mod tests {
         second: u64,
         [entered, in_outbox, in_backlog]: [u64; 3],
     ) -> Option<u64> {
-        outflow.observe(Instant::from_secs(second), Counts { entered, in_outbox, in_backlog, at_peer: 0 });
+        outflow
+            .observe(Instant::from_secs(second), EgressCounts { entered, in_outbox, in_backlog, at_peer: 0 });
         outflow.unmoved_since().map(|since| since.as_secs())
     }
 

@@ -17,18 +17,18 @@ use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::remote::extension::UndecodedAnswer;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::Feature;
+use fogfun_core::support::DataFeature;
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::{Headers, Message};
 use fogfun_core::value::question::{ANSWER_TYPENAME, Question, RawAnswer};
-use fogfun_core::watch::Outcomes;
+use fogfun_core::watch::RecentOutcomes;
 
 use super::Connectors;
 use crate::channels::credit_of;
 use crate::delayed::Timers;
 use crate::io::ConnectorIndex;
-use crate::outputs::Outputs;
+use crate::outputs::OutputQueue;
 use crate::storage::Storage;
 use crate::{CONNECTOR_TYPE, InvocationMonitor, OLDER_BOARD, Worker};
 
@@ -93,7 +93,7 @@ impl Connectors {
                 && let Some(index) = self.find(egress)
                 && self.slots[index].outcomes.status(now, egress).is_mostly_refused()
             {
-                self.slots[index].outcomes = Outcomes::default();
+                self.slots[index].outcomes = RecentOutcomes::default();
             }
         }
     }
@@ -109,7 +109,7 @@ impl Connectors {
         if !self.slots[index].config.takes_requests() {
             return Err("only an HTTP egress has named placeholders: send the plain value");
         }
-        if !self.features.has(Feature::Parameters) {
+        if !self.features.has(DataFeature::Parameters) {
             return Err(OLDER_BOARD);
         }
         Ok(())
@@ -122,7 +122,8 @@ impl Connectors {
             return Err(format!("`{name}` gives no answers: it must be an HTTP egress with `answers: true`"));
         }
         let question = Question::for_egress(question.value.bytes()).map_err(|error| error.to_string())?;
-        let needed = if question.request.has_parameters() { Feature::Parameters } else { Feature::Questions };
+        let needed =
+            if question.request.has_parameters() { DataFeature::Parameters } else { DataFeature::Questions };
         if !self.features.has(needed) {
             return Err(OLDER_BOARD.to_owned());
         }
@@ -145,7 +146,7 @@ impl Connectors {
         now: Instant,
         asker: &Address,
         unread: &UndecodedAnswer,
-        outputs: &mut Outputs,
+        outputs: &mut OutputQueue,
     ) {
         let UndecodedAnswer { asked, reason, .. } = unread;
         let text = format!("could not read an answer from `{asked}`, so the question failed: {reason}");

@@ -14,23 +14,23 @@ use embassy_time::Instant;
 use fogfun_core::admin::questions::QuestionEnd;
 use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind, EventText};
 use fogfun_core::connector::flink_move::MoveQuery;
-use fogfun_core::connector::id::RepeatKey;
-use fogfun_core::connector::io::{ConnectorNotice, DriverParcel, IdQuery, SocketRequest};
+use fogfun_core::connector::id::DeduplicationKey;
+use fogfun_core::connector::io::{ConnectorNotice, DriverMessage, IdQuery, SocketRequest};
 use fogfun_core::connector::shared_session::SessionUpdate;
 use fogfun_core::connector::{
-    DeadLetterReason, DecodedRecord, FunctionApi, GatewayApi, KeyApi, OfferOutcome, PeerApi, PostApi,
-    RefusedTopic, SharedApi, UndecodableReason, WorkerApi,
+    DeadLetterReason, DecodedRecord, FunctionApi, GatewayApi, OfferOutcome, PeerApi, RecordExchangeApi,
+    RefusedTopic, SharedSessionApi, StoredKeysApi, UndecodableReason, WorkerApi,
 };
 use fogfun_core::function::router::Downstream;
 use fogfun_core::function::{Directory, FunctionError, panic_text};
-use fogfun_core::journal::Refusal;
+use fogfun_core::journal::RecordRefusal;
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::state::base::EntryVisitor;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{Envelope, decode_remembered};
-use fogfun_core::support::Features;
+use fogfun_core::support::DataFeatures;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::{Headers, IngressRecord, Message};
 use fogfun_core::value::question::RawAnswer;
@@ -40,8 +40,10 @@ use super::flink_move::relayed;
 use super::{ConnectorSlot, Connectors};
 use crate::channels::credit_of;
 use crate::deduplication::DeduplicationEntry;
-use crate::io::{Broadcast, ConnectorIndex, LeftBy, SessionCleanupRequest, ShellRequest, WorkerOutput};
-use crate::outputs::Outputs;
+use crate::io::{
+    Broadcast, ConnectorIndex, LeftoverOrigin, SessionCleanupRequest, ShellRequest, WorkerOutput,
+};
+use crate::outputs::OutputQueue;
 use crate::storage::Storage;
 use crate::{InvocationMonitor, Worker};
 
@@ -119,12 +121,18 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
                 if let Some(reason) = why_ignored(kind)
                     && worker.journal.needs_entry(now)
                 {
-                    worker.note_refusal(now, index, &undecoded(), Refusal::Ignored, reason);
+                    worker.note_refusal(now, index, &undecoded(), RecordRefusal::Ignored, reason);
                 }
                 return worker.outputs.count(kind);
             }
             Err(UndecodableReason::Invalid(reason)) => {
-                return worker.refuse(now, index, stamped(&worker.monitor), Refusal::Undecodable, reason);
+                return worker.refuse(
+                    now,
+                    index,
+                    stamped(&worker.monitor),
+                    RecordRefusal::Undecodable,
+                    reason,
+                );
             }
         };
 
@@ -140,7 +148,13 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
                 Ok(_) => return,
                 Err(_) if has_key && !worker.storage.check_sound(group) => {}
                 Err(reason) => {
-                    return worker.refuse(now, index, stamped(&worker.monitor), Refusal::Unrouted, reason);
+                    return worker.refuse(
+                        now,
+                        index,
+                        stamped(&worker.monitor),
+                        RecordRefusal::Unrouted,
+                        reason,
+                    );
                 }
             }
         }
@@ -198,12 +212,12 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
         self.worker.outputs.count(counter);
     }
 
-    fn send_after_commit(&mut self, parcel: DriverParcel) {
+    fn send_after_commit(&mut self, parcel: DriverMessage) {
         let request = ShellRequest::Parcel { connector: self.index, parcel };
         self.worker.outputs.promise(self.worker.epochs.await_commit(self.now), request);
     }
 
-    fn send_now(&mut self, parcel: DriverParcel) {
+    fn send_now(&mut self, parcel: DriverMessage) {
         self.worker.outputs.request(ShellRequest::Parcel { connector: self.index, parcel });
     }
 
@@ -211,7 +225,7 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
         self
     }
 
-    fn keys(&mut self) -> &mut dyn KeyApi {
+    fn keys(&mut self) -> &mut dyn StoredKeysApi {
         self
     }
 
@@ -219,7 +233,7 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
         self
     }
 
-    fn posts(&mut self) -> &mut dyn PostApi {
+    fn posts(&mut self) -> &mut dyn RecordExchangeApi {
         self
     }
 
@@ -227,22 +241,22 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
         self
     }
 
-    fn shared(&mut self) -> &mut dyn SharedApi {
+    fn shared(&mut self) -> &mut dyn SharedSessionApi {
         self
     }
 }
 
-impl<B: BaseRead, N: InvocationMonitor> SharedApi for ConnectorContext<'_, B, N> {
+impl<B: BaseRead, N: InvocationMonitor> SharedSessionApi for ConnectorContext<'_, B, N> {
     fn post_at_once(&mut self, to: ConnectorIndex, value: TypedValue) {
         self.worker.post_at_once(self.now, self.index, to, value);
     }
 
     fn tell(&mut self, to: ConnectorIndex, news: SessionUpdate) {
         let Worker { config, connectors, channels, .. } = &mut *self.worker;
-        connectors.send_news(self.now, to, news, config, channels);
+        connectors.send_session_update(self.now, to, news, config, channels);
     }
 
-    fn features(&self) -> Features {
+    fn features(&self) -> DataFeatures {
         self.worker.connectors.features
     }
 }
@@ -266,13 +280,13 @@ impl<B: BaseRead, N: InvocationMonitor> PeerApi for ConnectorContext<'_, B, N> {
         self.worker.outputs.push(WorkerOutput::Broadcast(broadcast));
     }
 
-    fn leave(&mut self, formers: DriverParcel) {
-        let of = LeftBy::Session(self.index);
+    fn leave(&mut self, formers: DriverMessage) {
+        let of = LeftoverOrigin::Session(self.index);
         self.worker.outputs.request(ShellRequest::Leave(Box::new(SessionCleanupRequest { formers, of })));
     }
 }
 
-impl<B: BaseRead, N: InvocationMonitor> KeyApi for ConnectorContext<'_, B, N> {
+impl<B: BaseRead, N: InvocationMonitor> StoredKeysApi for ConnectorContext<'_, B, N> {
     fn remember(&mut self, key: &Key<'_>, data: &[u8]) -> Vec<u8> {
         let mut entry = DeduplicationEntry::new(key);
         // An entry that cannot be read counts as absent, so the connector at worst sends a duplicate.
@@ -333,7 +347,7 @@ impl<B: BaseRead, N: InvocationMonitor> FunctionApi for ConnectorContext<'_, B, 
     }
 }
 
-impl<B: BaseRead, N: InvocationMonitor> PostApi for ConnectorContext<'_, B, N> {
+impl<B: BaseRead, N: InvocationMonitor> RecordExchangeApi for ConnectorContext<'_, B, N> {
     fn post(&mut self, to: ConnectorIndex, value: TypedValue) {
         let from = self.worker.connectors.slots[self.index].home().key_group;
         self.worker.pass_to_connector(self.now, to, from, None, value);
@@ -399,7 +413,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let flow = slot.flow;
 
         let mut seen = None;
-        if let Some(RepeatKey { scope, id: message_id, remembered }) = record.repeat_key.take() {
+        if let Some(DeduplicationKey { scope, id: message_id, remembered }) = record.repeat_key.take() {
             let id = slot.home.as_ref().map_or(id, |home| home.address.id());
             let mut entry = DeduplicationEntry::new(&Key::Seen { id, scope: &scope });
             entry
@@ -452,7 +466,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         now: Instant,
         index: ConnectorIndex,
         undecoded: Envelope,
-        refusal: Refusal,
+        refusal: RecordRefusal,
         reason: DeadLetterReason,
     ) {
         if self.journal.needs_entry(now) {
@@ -468,7 +482,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         now: Instant,
         index: ConnectorIndex,
         undecoded: &Envelope,
-        refusal: Refusal,
+        refusal: RecordRefusal,
         reason: &str,
     ) {
         let slot = &self.connectors.slots[index];
@@ -512,7 +526,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// one instead, and an entry whose peer may still resend the record is kept.
     pub(crate) fn may_forget(&mut self, now: Instant, key: &Key<'_>) -> Result<bool, BaseError> {
         let mut entry = DeduplicationEntry::new(key);
-        if self.lifecycle.is_at_rest() || !entry.read(&self.storage)? {
+        if self.lifecycle.is_offline() || !entry.read(&self.storage)? {
             return Ok(false);
         }
         if !entry.expires() {
@@ -566,7 +580,7 @@ impl ConnectorSlot {
         Ok(())
     }
 
-    pub(super) fn count_record(&mut self, now: Instant, outputs: &mut Outputs) {
+    pub(super) fn count_record(&mut self, now: Instant, outputs: &mut OutputQueue) {
         outputs.count(Counter::RecordsIn);
         self.records += 1;
         self.outcomes.count(now, 1);

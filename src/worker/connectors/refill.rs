@@ -17,8 +17,8 @@ use super::records::RecordOrigin;
 use super::{ConnectorSlot, Connectors, TopicHash, expired_results};
 use crate::damage::unless_damaged;
 use crate::io::ConnectorIndex;
-use crate::memory::{Share, Watermark};
-use crate::outputs::Outputs;
+use crate::memory::{MemoryShare, MemoryWatermark};
+use crate::outputs::OutputQueue;
 use crate::storage::Storage;
 use crate::{InvocationMonitor, Worker};
 
@@ -33,7 +33,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.refill_outboxes(now);
         }
         let grown_bytes = self.connectors.observe_backlogs(now, &self.storage);
-        let is_outrun = grown_bytes > self.account.stage(Watermark::OpenIntake) as u64;
+        let is_outrun = grown_bytes > self.account.stage(MemoryWatermark::OpenIntake) as u64;
         let bytes = self.connectors.backlog_bytes();
         let bytes_max = self.connectors.backlog_bytes_max(self.config.limits.backlog_bytes_max);
         self.connectors.growth.observe(now, bytes, bytes_max);
@@ -83,7 +83,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Moves records from an egress's backlog to its outbox: first a page of those that were skipped earlier,
     /// if their senders have room again, and then a page of the unread ones.
     fn refill_outbox(&mut self, now: Instant, index: ConnectorIndex) -> Result<(), BaseError> {
-        let outboxes_bytes = self.account.share(Share::Outboxes);
+        let outboxes_bytes = self.account.share(MemoryShare::Outboxes);
         let records = self.connectors.slots[index].backlog.records();
         let held_due = self.connectors.held_due(index, outboxes_bytes);
         if let Some(from) = held_due {
@@ -117,7 +117,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             // skipped records left.
             let Some(envelope) = &record.envelope else { continue };
             let sender = envelope.caller.as_ref();
-            let room = self.connectors.room_of(index, sender, self.account.share(Share::Outboxes));
+            let room = self.connectors.room_of(index, sender, self.account.share(MemoryShare::Outboxes));
             if self.connectors.slots[index].backlog.held.take(sender, record.arrival, room) {
                 self.move_to_outbox(now, index, &address, record);
             }
@@ -127,7 +127,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     fn refill_from_main_queue(&mut self, now: Instant, index: ConnectorIndex) -> Result<(), BaseError> {
-        let outboxes_bytes = self.account.share(Share::Outboxes);
+        let outboxes_bytes = self.account.share(MemoryShare::Outboxes);
         let slot = &mut self.connectors.slots[index];
         let address = slot.home().address.clone();
         let page = slot.backlog.read_main_queue(&self.storage, &address, self.account.page_bytes())?;
@@ -236,7 +236,7 @@ impl Connectors {
 
 impl ConnectorSlot {
     /// Reports that a backlog cannot be read. Damage has an alarm of its own.
-    pub(super) fn report_unreadable(&self, error: BaseError, outputs: &mut Outputs) {
+    pub(super) fn report_unreadable(&self, error: BaseError, outputs: &mut OutputQueue) {
         if let Err(error) = unless_damaged::<()>(Err(error)) {
             let text = EventText::about(self.config.name(), &error.to_string());
             outputs.event(AlarmKind::BacklogUnread, text);
@@ -244,7 +244,7 @@ impl ConnectorSlot {
     }
 
     /// Reports the records of a backlog that no read can find any more.
-    pub(super) fn report_lost(&mut self, outputs: &mut Outputs) {
+    pub(super) fn report_lost(&mut self, outputs: &mut OutputQueue) {
         if let lost @ 1.. = self.backlog.take_lost() {
             let reason = format!("storage has lost {}", wording::count(lost, "record"));
             outputs.event(AlarmKind::BacklogDamaged, EventText::about(self.home().address.id(), &reason));

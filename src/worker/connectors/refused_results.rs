@@ -34,7 +34,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 #[derive(Default, Debug)]
 pub(super) struct RefusedResults {
-    topics: BTreeMap<TopicHash, Topic>,
+    topics: BTreeMap<TopicHash, TopicRetryQueue>,
     records: u64,
     /// The stored size of all refused results in the backlog, keys included.
     bytes: u64,
@@ -50,7 +50,7 @@ pub(super) struct RefusedResults {
 pub(crate) struct TopicHash(u64);
 
 #[derive(Debug)]
-struct Topic {
+struct TopicRetryQueue {
     records: u64,
     /// A lower bound of the arrival numbers of this topic's held results.
     first: u64,
@@ -93,7 +93,7 @@ pub(super) enum RetryStep {
 impl RefusedResults {
     /// Counts a result that is stored under this arrival number.
     pub(super) fn add(&mut self, topic: TopicHash, arrival: u64, bytes: usize) {
-        let new = Topic { records: 0, first: arrival, state: TopicState::Untried, sent: None };
+        let new = TopicRetryQueue { records: 0, first: arrival, state: TopicState::Untried, sent: None };
         let topic = self.topics.entry(topic).or_insert(new);
         topic.records += 1;
         topic.first = topic.first.min(arrival);
@@ -152,7 +152,7 @@ impl RefusedResults {
 
     /// Whether a held result of this topic may be retried now.
     pub(super) fn is_due(&self, topic: TopicHash) -> bool {
-        self.topics.get(&topic).is_some_and(Topic::is_due)
+        self.topics.get(&topic).is_some_and(TopicRetryQueue::is_due)
     }
 
     /// Notes that a refused result has moved from the backlog to the outbox for a retry.
@@ -209,7 +209,8 @@ impl RefusedResults {
 
     /// The age of a result of this topic that was just refused. A retried result keeps its earlier age.
     pub(super) fn age_of_refused(&self, now: Instant, topic: TopicHash) -> SentAt {
-        let is_retried = |topic: &&Topic| matches!(topic.state, TopicState::Trying | TopicState::Taken);
+        let is_retried =
+            |topic: &&TopicRetryQueue| matches!(topic.state, TopicState::Trying | TopicState::Taken);
         let sent = self.topics.get(&topic).filter(is_retried).and_then(|topic| topic.sent);
         sent.unwrap_or(SentAt { runtime_ms: now.as_millis(), unix_ms: None })
     }
@@ -248,7 +249,7 @@ impl RefusedResults {
     }
 }
 
-impl Topic {
+impl TopicRetryQueue {
     fn is_due(&self) -> bool {
         matches!(self.state, TopicState::Untried | TopicState::Taken)
     }

@@ -12,7 +12,7 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypedValue;
 
 use super::Connectors;
-use crate::channels::{Channels, join};
+use crate::channels::{WorkerChannels, join};
 use crate::io::{ChannelItem, ConnectorIndex, WorkerIndex};
 use crate::{InvocationMonitor, Worker, WorkerConfig};
 
@@ -49,13 +49,13 @@ impl Connectors {
         (worker != config.index).then_some(worker)
     }
 
-    pub(crate) fn send_news(
+    pub(crate) fn send_session_update(
         &mut self,
         now: Instant,
         to: ConnectorIndex,
         news: SessionUpdate,
         config: &WorkerConfig,
-        channels: &mut Channels,
+        channels: &mut WorkerChannels,
     ) {
         if let Some(worker) = self.other_worker_of(to, config) {
             return channels.pass(worker, ChannelItem::News(Box::new((to, news))));

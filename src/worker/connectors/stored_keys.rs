@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use fogfun_core::connector::StoredEntries;
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::key::{CONNECTOR_TYPE, Key, Kind, id_prefix, kind_prefix, lasting_prefix};
+use fogfun_core::state::key::{CONNECTOR_TYPE, Key, KeyKind, id_prefix, kind_prefix, lasting_prefix};
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 
@@ -41,7 +41,7 @@ impl StoredConnectors {
 
     /// Removes and returns all that the connector with this name has stored.
     pub(super) fn take(&mut self, base: &impl BaseRead, name: &str) -> Result<StoredEntries, BaseError> {
-        for kind in [Kind::Session, Kind::Progress, Kind::Outbox, Kind::Accepted] {
+        for kind in [KeyKind::Session, KeyKind::Progress, KeyKind::Outbox, KeyKind::Accepted] {
             self.read(base, &id_prefix(kind, name, None), |_| true)?;
         }
         let entries = self.entries.extract_if(.., |key, _| name_of(key) == Some(name));
@@ -57,7 +57,7 @@ impl StoredConnectors {
     ) -> Result<BTreeMap<String, StoredEntries>, BaseError> {
         let unnamed_of = |key: &[u8]| name_of(key).filter(|name| !is_named(name)).map(str::to_owned);
         for group in groups {
-            for kind in [Kind::Session, Kind::Progress, Kind::Outbox] {
+            for kind in [KeyKind::Session, KeyKind::Progress, KeyKind::Outbox] {
                 unless_damaged(self.read(base, &kind_prefix(group, kind), |key| unnamed_of(key).is_some()))?;
             }
             unless_damaged(self.read_lasting(base, group, &is_named))?;
@@ -84,7 +84,7 @@ impl StoredConnectors {
         group: KeyGroup,
         is_named: &dyn Fn(&str) -> bool,
     ) -> Result<(), BaseError> {
-        let prefix = kind_prefix(group, Kind::Accepted);
+        let prefix = kind_prefix(group, KeyKind::Accepted);
         let mut next = Some(prefix.to_vec());
         while let Some(from) = next.take() {
             base.peek(&from, &mut |key, value| {
@@ -105,10 +105,10 @@ impl StoredConnectors {
 
     /// Adds the sessions and backlogs that can still be read in a damaged group, for the status.
     fn read_surviving(&mut self, base: &impl BaseRead, group: KeyGroup) -> Result<(), BaseError> {
-        for kind in [Kind::Session, Kind::Progress, Kind::Outbox] {
+        for kind in [KeyKind::Session, KeyKind::Progress, KeyKind::Outbox] {
             self.read(base, &kind_prefix(group, kind), |_| true)?;
         }
-        scan(base, &kind_prefix(group, Kind::Mailbox), |key, _| {
+        scan(base, &kind_prefix(group, KeyKind::Mailbox), |key, _| {
             self.backlogs.extend(key.session().and_then(|name| Address::new(CONNECTOR_TYPE, name).ok()));
             Some(())
         })

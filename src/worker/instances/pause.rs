@@ -12,13 +12,13 @@ use super::{InstanceIndex, Instances, SchedulingState};
 pub(crate) enum MigrationPause {
     /// These types are paused, and each mailbox receives only the messages addressed to it.
     Apart(Vec<TypeName>),
-    Joined(Renaming, EarlierMessages),
+    Joined(TypeRename, EarlierMessages),
 }
 
 /// Which function types are blocked, and which messages are redirected, because of renames in `module.yaml`.
 /// This also applies while no migration runs.
 #[derive(Default, Debug)]
-pub(crate) struct Redirections {
+pub(crate) struct RenameRedirections {
     /// The types that must not run.
     pub(crate) held: Vec<TypeName>,
     /// The namespaces of rename targets that may be misspelt. No function type in them may run, because it
@@ -26,12 +26,12 @@ pub(crate) struct Redirections {
     pub(crate) held_namespaces: Vec<String>,
     /// The renames that are not migrated yet. Messages for the new type wait under the old one, where a board
     /// with the old module finds them.
-    pub(crate) pending: Vec<Renaming>,
+    pub(crate) pending: Vec<TypeRename>,
     /// The completed renames. Messages for the old type are redirected to the new one.
-    pub(crate) settled: Vec<Renaming>,
+    pub(crate) settled: Vec<TypeRename>,
 }
 
-impl Redirections {
+impl RenameRedirections {
     fn holds(&self, function_type: &TypeName) -> bool {
         self.held.contains(function_type)
             || self.held_namespaces.iter().any(|namespace| namespace == function_type.namespace())
@@ -40,7 +40,7 @@ impl Redirections {
 
 /// The two names of a function type.
 #[derive(Clone, Debug)]
-pub(crate) struct Renaming {
+pub(crate) struct TypeRename {
     pub(crate) old: TypeName,
     pub(crate) new: TypeName,
 }
@@ -53,7 +53,7 @@ pub(crate) enum EarlierMessages {
     New,
 }
 
-impl Renaming {
+impl TypeRename {
     /// If an address has the old function type, changes it to the new one. Returns whether it did.
     pub(crate) fn apply(&self, address: &mut Address) -> bool {
         let is_old = *address.function_type() == self.old;
@@ -75,7 +75,7 @@ impl Instances {
         self.pause = Some(pause);
     }
 
-    pub(crate) fn set_detours(&mut self, detours: Redirections) {
+    pub(crate) fn set_detours(&mut self, detours: RenameRedirections) {
         let is_any = !detours.held.is_empty() || !detours.settled.is_empty();
         self.detours = is_any.then_some(detours);
     }
@@ -115,7 +115,7 @@ impl Instances {
         match &self.pause {
             None => false,
             Some(MigrationPause::Apart(types)) => types.contains(function_type),
-            Some(MigrationPause::Joined(Renaming { old, new }, _)) => {
+            Some(MigrationPause::Joined(TypeRename { old, new }, _)) => {
                 function_type == old || function_type == new
             }
         }

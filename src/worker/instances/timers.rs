@@ -25,9 +25,9 @@ pub(crate) fn is_forget(effect: &DelayedEffect) -> bool {
 
 /// The timers in mailboxes that one invocation cancels.
 #[derive(Default)]
-pub(crate) struct Cancellations(Vec<(InstanceIndex, WaitingMessage)>);
+pub(crate) struct CancelledTimers(Vec<(InstanceIndex, WaitingMessage)>);
 
-impl Cancellations {
+impl CancelledTimers {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -63,8 +63,8 @@ impl Instances {
         sender: InstanceIndex,
         effects: &[DelayedEffect],
         base: &impl BaseRead,
-    ) -> Result<Cancellations, BaseError> {
-        let mut found = Cancellations::default();
+    ) -> Result<CancelledTimers, BaseError> {
+        let mut found = CancelledTimers::default();
         if effects.is_empty() {
             return Ok(found);
         }
@@ -90,7 +90,7 @@ impl Instances {
     }
 
     #[inline]
-    pub(crate) fn cancel_timers(&mut self, cancellations: Cancellations) {
+    pub(crate) fn cancel_timers(&mut self, cancellations: CancelledTimers) {
         for (index, timer) in cancellations.0 {
             self.at(index).mailbox.cancel_timer(timer);
             self.touch(index);

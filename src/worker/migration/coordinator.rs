@@ -1,13 +1,13 @@
 //! Decides from the reports of all workers when a migration enters its next stage, and how it ends.
 
 use fogfun_core::admin::{Action, Migration, MigrationCounts, MigrationStatus};
-use fogfun_core::state::migration::Stage;
+use fogfun_core::state::migration::MigrationStage;
 
 use crate::io::{MigrationItem, MigrationReport, WorkerIndex};
 
-pub(super) struct Coordinator {
+pub(super) struct MigrationCoordinator {
     migration: Migration,
-    stage: Stage,
+    stage: MigrationStage,
     /// Whether the workers have been told to run the stage.
     is_announced: bool,
     /// The latest report of each worker in this stage.
@@ -18,18 +18,18 @@ pub(super) struct Coordinator {
     changed: MigrationCounts,
 }
 
-pub(super) enum Decision {
+pub(super) enum StageDecision {
     Wait,
     /// The migration enters this stage. The caller stores the stage, and then announces it to the workers.
-    Advance(Migration, Stage),
+    Advance(Migration, MigrationStage),
     /// The migration ends after its check without changing anything: it only counts, found nothing to change,
     /// or hit a problem.
     EndUnchanged(MigrationStatus),
     Finish(MigrationStatus),
 }
 
-impl Coordinator {
-    pub(super) fn new(migration: Migration, stage: Stage, workers: usize) -> Self {
+impl MigrationCoordinator {
+    pub(super) fn new(migration: Migration, stage: MigrationStage, workers: usize) -> Self {
         Self {
             migration,
             stage,
@@ -50,16 +50,16 @@ impl Coordinator {
         (!was_announced).then(|| MigrationItem::Run(self.migration.clone(), self.stage))
     }
 
-    pub(super) fn handle_report(&mut self, from: WorkerIndex, report: MigrationReport) -> Decision {
+    pub(super) fn handle_report(&mut self, from: WorkerIndex, report: MigrationReport) -> StageDecision {
         self.reports[from.0] = report;
         if !self.reports.iter().all(|report| report.is_done) {
-            return Decision::Wait;
+            return StageDecision::Wait;
         }
         let status = MigrationStatus { is_running: false, ..self.status() };
         match self.stage {
-            Stage::Check => self.judge_check(status),
-            Stage::Prepare => self.advance(&status, Stage::Move),
-            Stage::Move => Decision::Finish(status),
+            MigrationStage::Check => self.judge_check(status),
+            MigrationStage::Prepare => self.advance(&status, MigrationStage::Move),
+            MigrationStage::Move => StageDecision::Finish(status),
         }
     }
 
@@ -72,40 +72,40 @@ impl Coordinator {
             problem: self.reports.iter().find_map(|report| report.problem.clone()),
             has_freed_name: false,
         };
-        let sum = if self.stage == Stage::Check { &mut status.found } else { &mut status.changed };
+        let sum = if self.stage == MigrationStage::Check { &mut status.found } else { &mut status.changed };
         for report in &self.reports {
             sum.add(&report.counts);
         }
         status
     }
 
-    fn judge_check(&mut self, status: MigrationStatus) -> Decision {
+    fn judge_check(&mut self, status: MigrationStatus) -> StageDecision {
         let conflict = self.reports.iter().find_map(|report| report.conflict.as_deref());
         // A function type without states may still have timers and messages.
         let is_empty = status.found.entries == 0;
         match (&self.migration.action, conflict) {
-            _ if status.problem.is_some() => Decision::EndUnchanged(status),
-            (Action::Count, _) => Decision::EndUnchanged(status),
-            (Action::Delete, _) if is_empty => Decision::EndUnchanged(status),
-            (Action::Delete, _) => self.advance(&status, Stage::Move),
+            _ if status.problem.is_some() => StageDecision::EndUnchanged(status),
+            (Action::Count, _) => StageDecision::EndUnchanged(status),
+            (Action::Delete, _) if is_empty => StageDecision::EndUnchanged(status),
+            (Action::Delete, _) => self.advance(&status, MigrationStage::Move),
             (Action::Rename { replace: false, .. }, Some(conflict)) => {
                 let problem = Some(refusal(status.found.conflicts, conflict));
-                Decision::EndUnchanged(MigrationStatus { problem, ..status })
+                StageDecision::EndUnchanged(MigrationStatus { problem, ..status })
             }
             (Action::Rename { .. }, _) if is_empty && self.migration.name.is_some() => {
-                Decision::EndUnchanged(status)
+                StageDecision::EndUnchanged(status)
             }
-            (Action::Rename { .. }, _) => self.advance(&status, Stage::Prepare),
+            (Action::Rename { .. }, _) => self.advance(&status, MigrationStage::Prepare),
         }
     }
 
-    fn advance(&mut self, status: &MigrationStatus, stage: Stage) -> Decision {
+    fn advance(&mut self, status: &MigrationStatus, stage: MigrationStage) -> StageDecision {
         self.found = status.found;
         self.changed = status.changed;
         self.stage = stage;
         self.is_announced = false;
         self.reports.fill(MigrationReport::default());
-        Decision::Advance(self.migration.clone(), stage)
+        StageDecision::Advance(self.migration.clone(), stage)
     }
 }
 

@@ -2,17 +2,17 @@
 
 use fogfun_core::admin::{Action, Migration};
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
-use fogfun_core::state::migration::Stage;
+use fogfun_core::state::migration::MigrationStage;
 use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_core::wiring::RESERVED_NAMESPACE;
 
 use super::windows;
-use crate::instances::pause::{EarlierMessages, MigrationPause, Renaming};
+use crate::instances::pause::{EarlierMessages, MigrationPause, TypeRename};
 
 /// The temporary function type under which messages wait while the rename of a state rewrites some of them.
 const ASIDE: TypeName = TypeName::from_static("fogfun.rename/waiting");
 
-pub(super) struct Plan {
+pub(super) struct MigrationPlan {
     pub(super) action: Action,
     pub(super) source: StateScope,
     /// The new function type or state name of a rename; `None` for a count or a delete.
@@ -26,7 +26,7 @@ pub(super) struct StateScope {
     pub(super) name: Option<String>,
 }
 
-impl Plan {
+impl MigrationPlan {
     /// Validates a migration and builds its plan. The error is a text for the operator.
     pub(super) fn of(migration: &Migration) -> Result<Self, String> {
         let source = StateScope::new(&migration.function_type, migration.name.as_deref())?;
@@ -44,16 +44,16 @@ impl Plan {
     }
 
     /// The old and the new function type, if the migration renames a function type.
-    pub(super) fn renaming(&self) -> Option<Renaming> {
+    pub(super) fn renaming(&self) -> Option<TypeRename> {
         let target = self.target.as_ref().filter(|target| target.name.is_none())?;
-        Some(Renaming { old: self.source.function_type.clone(), new: target.function_type.clone() })
+        Some(TypeRename { old: self.source.function_type.clone(), new: target.function_type.clone() })
     }
 
     /// The types between which a rename moves messages. If a state is renamed, its function's messages move
     /// to a temporary type and back.
-    pub(super) fn mailboxes(&self) -> Option<Renaming> {
+    pub(super) fn mailboxes(&self) -> Option<TypeRename> {
         let target = self.target.as_ref()?;
-        self.renaming().or_else(|| Some(Renaming { old: ASIDE, new: target.function_type.clone() }))
+        self.renaming().or_else(|| Some(TypeRename { old: ASIDE, new: target.function_type.clone() }))
     }
 
     /// If the renamed state holds time windows, and this message for `receiver` belongs to them, returns the
@@ -67,15 +67,17 @@ impl Plan {
 
     /// Which function types must not run during a stage of the migration; `None` if the migration only
     /// counts.
-    pub(super) fn pause(&self, stage: Stage) -> Option<MigrationPause> {
+    pub(super) fn pause(&self, stage: MigrationStage) -> Option<MigrationPause> {
         if self.action == Action::Count {
             return None;
         }
         Some(match (self.mailboxes(), stage) {
             (None, _) => MigrationPause::Apart(vec![self.source.function_type.clone()]),
-            (Some(Renaming { old, new }), Stage::Check) => MigrationPause::Apart(vec![old, new]),
-            (Some(renaming), Stage::Prepare) => MigrationPause::Joined(renaming, EarlierMessages::Old),
-            (Some(renaming), Stage::Move) => MigrationPause::Joined(renaming, EarlierMessages::New),
+            (Some(TypeRename { old, new }), MigrationStage::Check) => MigrationPause::Apart(vec![old, new]),
+            (Some(renaming), MigrationStage::Prepare) => {
+                MigrationPause::Joined(renaming, EarlierMessages::Old)
+            }
+            (Some(renaming), MigrationStage::Move) => MigrationPause::Joined(renaming, EarlierMessages::New),
         })
     }
 }

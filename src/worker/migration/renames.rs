@@ -22,8 +22,8 @@
 use fogfun_core::admin::{Action, Migration, NameCheck, Rename, RenameStatus};
 use fogfun_core::state::migration::FormerName;
 
-use super::plan::Plan;
-use crate::instances::pause::Redirections;
+use super::plan::MigrationPlan;
+use crate::instances::pause::RenameRedirections;
 use crate::instances::{Instances, SchedulingState};
 
 #[derive(Default)]
@@ -104,10 +104,10 @@ impl Renames {
         has_freed
     }
 
-    pub(super) fn detours(&self) -> Redirections {
-        let mut detours = Redirections::default();
+    pub(super) fn detours(&self) -> RenameRedirections {
+        let mut detours = RenameRedirections::default();
         for rename in self.declared().chain(self.undeclared()) {
-            let Ok(plan) = Plan::of(&rename.migration()) else { continue };
+            let Ok(plan) = MigrationPlan::of(&rename.migration()) else { continue };
             if !self.is_declared(rename) {
                 detours.held.push(plan.source.function_type);
             } else if self.is_settled(rename) {

@@ -25,27 +25,27 @@ use fogfun_core::function::effects::{Change, Mutation, StateValue};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::{Key, address_of};
-use fogfun_core::state::migration::Stage;
+use fogfun_core::state::migration::MigrationStage;
 use fogfun_core::state::value::TimerMark;
 use fogfun_core::value::payload::Payload;
 use fogfun_core::value::{Address, TypeName};
 
-use super::plan::{Plan, StateScope};
+use super::plan::{MigrationPlan, StateScope};
 use super::tokens;
 use crate::WorkerConfig;
-use crate::admin::Search;
-use crate::channels::Channels;
+use crate::admin::StateSearch;
+use crate::channels::WorkerChannels;
 use crate::dead_letters::DeadLetters;
 use crate::delayed::{DelayedMessage, TimerKey, Timers, entry_bytes};
 use crate::downtime::DowntimeAdjustment;
-use crate::epochs::Epochs;
-use crate::instances::pause::{Renaming, with_type};
+use crate::epochs::EpochTracker;
+use crate::instances::pause::{TypeRename, with_type};
 use crate::instances::{Instance, InstanceIndex, Instances, SchedulingState};
 use crate::io::MigrationReport;
 use crate::mailbox::{WaitingMessage, key_of};
 use crate::memory::MemoryAccount;
 use crate::offload::OffloadedCalls;
-use crate::outputs::Outputs;
+use crate::outputs::OutputQueue;
 use crate::remote::RemoteCalls;
 use crate::storage::Storage;
 use crate::task_error::TaskError;
@@ -62,19 +62,19 @@ pub(crate) struct MigrationContext<'a, B> {
     pub(crate) remote: &'a mut RemoteCalls,
     pub(crate) offload: &'a mut OffloadedCalls,
     pub(crate) downtime: Option<&'a mut DowntimeAdjustment>,
-    pub(crate) epochs: &'a mut Epochs,
-    pub(crate) channels: &'a mut Channels,
-    pub(crate) outputs: &'a mut Outputs,
+    pub(crate) epochs: &'a mut EpochTracker,
+    pub(crate) channels: &'a mut WorkerChannels,
+    pub(crate) outputs: &'a mut OutputQueue,
     pub(crate) phase: MovePhase,
-    pub(crate) is_at_rest: bool,
+    pub(crate) is_offline: bool,
     /// Whether memory use is well below the level at which the worker stops accepting records.
     pub(crate) has_spare_memory: bool,
 }
 
-pub(super) struct Sweep {
-    plan: Plan,
-    stage: Stage,
-    tasks: VecDeque<Task>,
+pub(super) struct MigrationSweep {
+    plan: MigrationPlan,
+    stage: MigrationStage,
+    tasks: VecDeque<SweepTask>,
     /// The key of the last state or timer that the current task has examined.
     cursor: Vec<u8>,
     /// The id and the name of the last old state that was counted.
@@ -86,17 +86,17 @@ pub(super) struct Sweep {
 }
 
 #[derive(Clone)]
-enum Task {
+enum SweepTask {
     Count,
     ClearTargets(StateScope),
     ReaddressTimers,
-    JoinMailboxes(Renaming),
-    MoveMessages(Renaming),
-    MoveDeadLetters(Renaming),
+    JoinMailboxes(TypeRename),
+    MoveMessages(TypeRename),
+    MoveDeadLetters(TypeRename),
     MoveStates,
 }
 
-pub(super) enum Step {
+pub(super) enum StepOutcome {
     /// The step made progress, and updated the report.
     Made,
     /// The step failed, and the report describes the problem. The next step tries again.
@@ -112,29 +112,29 @@ enum TaskProgress {
 }
 
 /// An entry of a state.
-struct Entry {
+struct StateEntry {
     address: Address,
     name: String,
     subkey: Payload,
     value: StateValue,
 }
 
-impl Sweep {
-    pub(super) fn new(plan: Plan, stage: Stage) -> Self {
+impl MigrationSweep {
+    pub(super) fn new(plan: MigrationPlan, stage: MigrationStage) -> Self {
         let mut tasks = VecDeque::new();
         match stage {
-            Stage::Check => tasks.push_back(Task::Count),
-            Stage::Prepare => {
+            MigrationStage::Check => tasks.push_back(SweepTask::Count),
+            MigrationStage::Prepare => {
                 if matches!(plan.action, Action::Rename { replace: true, .. }) {
-                    tasks.extend(plan.target.clone().map(Task::ClearTargets));
+                    tasks.extend(plan.target.clone().map(SweepTask::ClearTargets));
                 }
-                tasks.push_back(Task::ReaddressTimers);
-                tasks.extend(plan.mailboxes().map(Task::JoinMailboxes));
+                tasks.push_back(SweepTask::ReaddressTimers);
+                tasks.extend(plan.mailboxes().map(SweepTask::JoinMailboxes));
             }
-            Stage::Move => {
-                tasks.extend(plan.mailboxes().map(Task::MoveMessages));
-                tasks.extend(plan.renaming().map(Task::MoveDeadLetters));
-                tasks.push_back(Task::MoveStates);
+            MigrationStage::Move => {
+                tasks.extend(plan.mailboxes().map(SweepTask::MoveMessages));
+                tasks.extend(plan.renaming().map(SweepTask::MoveDeadLetters));
+                tasks.push_back(SweepTask::MoveStates);
             }
         }
         Self {
@@ -157,36 +157,42 @@ impl Sweep {
         self.waits_for_fold
     }
 
-    pub(super) fn step(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) -> Step {
+    pub(super) fn step(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) -> StepOutcome {
         self.waits_for_fold = !parts.has_spare_memory && parts.epochs.folded() < self.written;
         // A delete continues even if storage is full, because it makes room.
         let is_storage_full = parts.account.is_storage_full() && self.plan.action != Action::Delete;
-        if self.stage != Stage::Check && (self.waits_for_fold || is_storage_full || parts.epochs.is_full()) {
-            return Step::NoRoom;
+        if self.stage != MigrationStage::Check
+            && (self.waits_for_fold || is_storage_full || parts.epochs.is_full())
+        {
+            return StepOutcome::NoRoom;
         }
         self.report.problem = self.run_task(parts).err().map(|error| error.to_string());
         // A problem during the check aborts the migration. A later stage cannot be undone, so it is retried.
         self.report.is_done = match self.report.problem {
-            Some(_) => self.stage == Stage::Check,
+            Some(_) => self.stage == MigrationStage::Check,
             None => self.tasks.is_empty(),
         };
-        if self.report.problem.is_some() && !self.report.is_done { Step::Failed } else { Step::Made }
+        if self.report.problem.is_some() && !self.report.is_done {
+            StepOutcome::Failed
+        } else {
+            StepOutcome::Made
+        }
     }
 
     fn run_task(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) -> Result<(), TaskError> {
-        if self.stage == Stage::Check && parts.phase != MovePhase::Here {
+        if self.stage == MigrationStage::Check && parts.phase != MovePhase::Here {
             return Err(TaskError::refused(IS_MOVING));
         }
         parts.require_sound_storage()?;
         let rest = match self.tasks.front().cloned() {
             None => TaskProgress::Nothing,
-            Some(Task::Count) => self.count(parts)?,
-            Some(Task::ClearTargets(target)) => self.clear_targets(parts, &target)?,
-            Some(Task::ReaddressTimers) => self.readdress_timers(parts)?,
-            Some(Task::JoinMailboxes(renaming)) => self.join_mailboxes(parts, &renaming)?,
-            Some(Task::MoveMessages(renaming)) => self.move_messages(parts, &renaming)?,
-            Some(Task::MoveDeadLetters(renaming)) => self.move_dead_letters(parts, &renaming)?,
-            Some(Task::MoveStates) => self.move_states(parts)?,
+            Some(SweepTask::Count) => self.count(parts)?,
+            Some(SweepTask::ClearTargets(target)) => self.clear_targets(parts, &target)?,
+            Some(SweepTask::ReaddressTimers) => self.readdress_timers(parts)?,
+            Some(SweepTask::JoinMailboxes(renaming)) => self.join_mailboxes(parts, &renaming)?,
+            Some(SweepTask::MoveMessages(renaming)) => self.move_messages(parts, &renaming)?,
+            Some(SweepTask::MoveDeadLetters(renaming)) => self.move_dead_letters(parts, &renaming)?,
+            Some(SweepTask::MoveStates) => self.move_states(parts)?,
         };
         // A read skips a group that it finds damaged, and that group stays stopped until the next start.
         parts.require_sound_storage()?;
@@ -215,7 +221,7 @@ impl Sweep {
     }
 
     /// Counts an entry of an old state. Returns whether it is the first of its state.
-    fn count_entry(&mut self, entry: &Entry) -> bool {
+    fn count_entry(&mut self, entry: &StateEntry) -> bool {
         let counted = self.counted.as_ref().filter(|(id, _)| id == entry.address.id());
         self.report.counts.entries += 1;
         self.report.counts.ids += u64::from(counted.is_none());
@@ -256,7 +262,7 @@ impl Sweep {
         let (page, next) = parts.read_states(&self.plan.source, &self.cursor)?;
         for entry in page {
             self.count_entry(&entry);
-            let Entry { address, name, subkey, value } = entry;
+            let StateEntry { address, name, subkey, value } = entry;
             parts.change(&address, &name, Change::Delete { subkey: subkey.clone() });
             if let Some(target) = &self.plan.target {
                 let address = with_type(&address, &target.function_type);
@@ -337,7 +343,7 @@ impl Sweep {
     fn join_mailboxes(
         &mut self,
         parts: &mut MigrationContext<'_, impl BaseRead>,
-        renaming: &Renaming,
+        renaming: &TypeRename,
     ) -> Result<TaskProgress, BaseError> {
         let instances = &*parts.instances;
         let moves: Vec<_> = mailboxes(instances, &renaming.new, &renaming.old)
@@ -362,7 +368,7 @@ impl Sweep {
     fn move_messages(
         &mut self,
         parts: &mut MigrationContext<'_, impl BaseRead>,
-        renaming: &Renaming,
+        renaming: &TypeRename,
     ) -> Result<TaskProgress, BaseError> {
         let moves: Vec<_> =
             mailboxes(parts.instances, &renaming.old, &renaming.new).take(MAILBOXES_MAX).collect();
@@ -375,7 +381,7 @@ impl Sweep {
     fn transfer(
         &mut self,
         parts: &mut MigrationContext<'_, impl BaseRead>,
-        renaming: &Renaming,
+        renaming: &TypeRename,
         moves: &[(Address, Address)],
     ) -> Result<u64, BaseError> {
         let mut room = parts.account.page_bytes();
@@ -417,9 +423,9 @@ impl Sweep {
     fn move_dead_letters(
         &mut self,
         parts: &mut MigrationContext<'_, impl BaseRead>,
-        renaming: &Renaming,
+        renaming: &TypeRename,
     ) -> Result<TaskProgress, BaseError> {
-        let Renaming { old, new } = renaming;
+        let TypeRename { old, new } = renaming;
         let mut room = parts.account.page_bytes();
         while room > 0 {
             let moved = parts.dead_letters.move_first(parts.now, old, new, parts.storage, parts.epochs);
@@ -451,17 +457,17 @@ impl<B: BaseRead> MigrationContext<'_, B> {
         &self,
         scope: &StateScope,
         after: &[u8],
-    ) -> Result<(Vec<Entry>, Option<Vec<u8>>), TaskError> {
+    ) -> Result<(Vec<StateEntry>, Option<Vec<u8>>), TaskError> {
         let mut page = Vec::new();
         let mut room = self.account.page_bytes();
-        let search = Search::new(self.now, self.storage, self.instances);
+        let search = StateSearch::new(self.now, self.storage, self.instances);
         let next =
             search.visit_of(&scope.function_type, scope.name.as_deref(), after, &mut |key, value| {
                 room = room.saturating_sub(ENTRY_BYTES + key.len() + value.value.len());
                 if let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key)
                     && let Some(address) = address_of(function_type, id)
                 {
-                    page.push(Entry { address, name: name.to_owned(), subkey: subkey.into(), value });
+                    page.push(StateEntry { address, name: name.to_owned(), subkey: subkey.into(), value });
                 }
                 if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             })?;
@@ -469,9 +475,9 @@ impl<B: BaseRead> MigrationContext<'_, B> {
     }
 
     /// Whether the entry's state also exists, for the same id, under the rename's other name `other`.
-    fn has_counterpart(&self, entry: &Entry, other: &StateScope) -> Result<bool, TaskError> {
+    fn has_counterpart(&self, entry: &StateEntry, other: &StateScope) -> Result<bool, TaskError> {
         let state = [other.function_type.as_str(), entry.address.id(), other.name_for(&entry.name)];
-        Search::new(self.now, self.storage, self.instances).has_entries(state)
+        StateSearch::new(self.now, self.storage, self.instances).has_entries(state)
     }
 
     /// Whether the sender's id has a timer with the token of `timer`.

@@ -9,7 +9,7 @@ use fogfun_core::value::{Address, TypedValue};
 use serde_json::Value;
 use smol_str::{SmolStr, format_smolstr};
 
-use crate::instances::pause::Renaming;
+use crate::instances::pause::TypeRename;
 
 /// The beginning of the tokens of the timers that `sender` sets for `target`.
 pub(super) fn prefix(sender: &Address, target: &Address) -> SmolStr {
@@ -33,7 +33,11 @@ pub(super) fn renamed(token: &str, message: &TypedValue, old: &str, new: &str) -
 ///
 /// A mark is only a hash, so the token, `TYPE.method` or `TYPE.method:key`, must be guessed. That works only
 /// if it has no key, or if its key is one of the call's arguments.
-pub(super) fn renamed_mark(mark: TimerMark, message: &TypedValue, renaming: &Renaming) -> Option<TimerMark> {
+pub(super) fn renamed_mark(
+    mark: TimerMark,
+    message: &TypedValue,
+    renaming: &TypeRename,
+) -> Option<TimerMark> {
     if message.typename != CALL_TYPENAME {
         return None;
     }

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use fogfun_core::compute::request::{Read, Request};
+use fogfun_core::compute::request::{HelperRequest, StateRead};
 use fogfun_core::function::effects::StateAccess;
 use fogfun_core::limits::Limit;
 use fogfun_core::state::base::BaseError;
@@ -18,33 +18,37 @@ use crate::states::StateView;
 /// The states that a function type has read before. Every request to a helper process includes them in
 /// advance, to save a round trip.
 #[derive(Default)]
-pub(super) struct TypeReads(BTreeSet<Read>);
+pub(super) struct TypeReads(BTreeSet<StateRead>);
 
 /// The further reads that one message has asked for.
 #[derive(Default)]
-pub(super) struct MessageReads(Vec<Read>);
+pub(super) struct MessageReads(Vec<StateRead>);
 
 impl TypeReads {
     /// Adds `read` to the type's reads if possible. Returns whether every later request will carry its
     /// result.
-    pub(super) fn learn(&mut self, read: &Read) -> bool {
-        let is_of_table =
-            !matches!(read, Read::Last(_)) && !matches!(read, Read::Entry(_, key) if key.is_empty());
+    pub(super) fn learn(&mut self, read: &StateRead) -> bool {
+        let is_of_table = !matches!(read, StateRead::Last(_))
+            && !matches!(read, StateRead::Entry(_, key) if key.is_empty());
         if self.0.len() < TYPE_READS_MAX {
-            self.0.insert(if is_of_table { Read::Whole(read.name().to_owned()) } else { read.clone() });
+            self.0.insert(if is_of_table { StateRead::Whole(read.name().to_owned()) } else { read.clone() });
         }
         !is_of_table && self.0.contains(read)
     }
 
-    pub(super) fn copy(&self, view: &mut StateView<'_>, request: &mut Request) -> Result<(), BaseError> {
+    pub(super) fn copy(
+        &self,
+        view: &mut StateView<'_>,
+        request: &mut HelperRequest,
+    ) -> Result<(), BaseError> {
         self.0.iter().try_for_each(|read| copy(read, view, request, SMALL_TABLE_BYTES.get()).map(drop))
     }
 }
 
 impl MessageReads {
-    pub(super) fn add(&mut self, read: Read) {
+    pub(super) fn add(&mut self, read: StateRead) {
         let asks_too_often = self.0.iter().filter(|other| other.name() == read.name()).count() >= ENTRIES_MAX;
-        self.0.push(if asks_too_often { Read::Whole(read.name().to_owned()) } else { read });
+        self.0.push(if asks_too_often { StateRead::Whole(read.name().to_owned()) } else { read });
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -56,7 +60,7 @@ impl MessageReads {
     pub(super) fn copy(
         &self,
         view: &mut StateView<'_>,
-        request: &mut Request,
+        request: &mut HelperRequest,
         bytes_max: usize,
     ) -> Result<bool, BaseError> {
         for read in &self.0 {
@@ -70,15 +74,15 @@ impl MessageReads {
 
 /// Adds the result of a read to a request. Returns false for a table that takes more than `bytes_max`.
 fn copy(
-    read: &Read,
+    read: &StateRead,
     view: &mut StateView<'_>,
-    request: &mut Request,
+    request: &mut HelperRequest,
     bytes_max: usize,
 ) -> Result<bool, BaseError> {
     match read {
-        Read::Entry(name, subkey) => request.add_entry(name, subkey, view.entry(name, subkey)?),
-        Read::Last(name) => request.add_last(name, view.last(name)?.as_deref()),
-        Read::Whole(name) => match view.entries_within(name, bytes_max)? {
+        StateRead::Entry(name, subkey) => request.add_entry(name, subkey, view.entry(name, subkey)?),
+        StateRead::Last(name) => request.add_last(name, view.last(name)?.as_deref()),
+        StateRead::Whole(name) => match view.entries_within(name, bytes_max)? {
             Some(entries) => request.add_whole(name, entries.iter()),
             None => return Ok(false),
         },

@@ -11,7 +11,7 @@
 
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
-use fogfun_core::remote::call::{CallKind, Failure};
+use fogfun_core::remote::call::{AttemptFailure, CallKind};
 use fogfun_core::remote::size::BatchSplit;
 
 use super::history::FailureHistory;
@@ -21,9 +21,9 @@ use crate::permits::CallClass;
 
 /// The progress of an address's current call.
 #[derive(Debug)]
-pub(super) struct Batch {
+pub(super) struct CallProgress {
     pub(super) function: RemoteIndex,
-    pub(super) phase: Phase,
+    pub(super) phase: CallPhase,
     pub(super) history: FailureHistory,
     /// If set, the next request or the one in flight is a probe: it has no messages, and only tests the
     /// endpoint.
@@ -47,7 +47,7 @@ pub(super) struct Batch {
 }
 
 #[derive(Debug)]
-pub(super) enum Phase {
+pub(super) enum CallPhase {
     /// The address waits for its turn, its backoff, the type's states, memory, a permit or the breaker.
     Waiting,
     /// The circuit breaker counts the call as in flight, but the request has not been sent yet.
@@ -86,14 +86,14 @@ pub(super) enum ProbePurpose {
     /// Whether the URL is still down.
     Availability,
     /// Whether the messages or the endpoint have caused this failure.
-    CauseOf(Failure),
+    CauseOf(AttemptFailure),
 }
 
-impl Batch {
+impl CallProgress {
     pub(super) fn new(function: RemoteIndex, now: Instant) -> Self {
         Self {
             function,
-            phase: Phase::Waiting,
+            phase: CallPhase::Waiting,
             history: FailureHistory::default(),
             probe: None,
             permit: None,
@@ -109,11 +109,11 @@ impl Batch {
 
     /// Whether the call has a slot at the circuit breaker.
     pub(super) fn is_admitted(&self) -> bool {
-        matches!(self.phase, Phase::Admitted | Phase::InFlight(_))
+        matches!(self.phase, CallPhase::Admitted | CallPhase::InFlight(_))
     }
 
     pub(super) fn is_in_flight(&self) -> bool {
-        matches!(self.phase, Phase::InFlight(_))
+        matches!(self.phase, CallPhase::InFlight(_))
     }
 
     pub(super) fn call_kind(&self) -> CallKind {
@@ -127,16 +127,16 @@ impl Batch {
 
     /// Notes that the circuit breaker has admitted the call.
     pub(super) fn admit(&mut self, now: Instant) {
-        self.phase = Phase::Admitted;
+        self.phase = CallPhase::Admitted;
         self.began = now;
     }
 
     /// Notes that the address's states have changed since the request was sent.
     pub(super) fn outdate(&mut self) {
         match &mut self.phase {
-            Phase::InFlight(validity @ RequestValidity::Current) => *validity = RequestValidity::Outdated,
-            Phase::Replied { is_outdated, .. } => *is_outdated = true,
-            Phase::Waiting | Phase::Admitted | Phase::InFlight(_) => {}
+            CallPhase::InFlight(validity @ RequestValidity::Current) => *validity = RequestValidity::Outdated,
+            CallPhase::Replied { is_outdated, .. } => *is_outdated = true,
+            CallPhase::Waiting | CallPhase::Admitted | CallPhase::InFlight(_) => {}
         }
     }
 
@@ -152,9 +152,9 @@ impl Batch {
     /// keeps its permit, its slot at the circuit breaker and its memory.
     pub(super) fn drop_messages(&mut self) {
         let phase = match self.phase {
-            Phase::Waiting | Phase::Replied { .. } => Phase::Waiting,
-            Phase::Admitted => Phase::Admitted,
-            Phase::InFlight(_) => Phase::InFlight(RequestValidity::Dropped),
+            CallPhase::Waiting | CallPhase::Replied { .. } => CallPhase::Waiting,
+            CallPhase::Admitted => CallPhase::Admitted,
+            CallPhase::InFlight(_) => CallPhase::InFlight(RequestValidity::Dropped),
         };
         *self =
             Self { phase, permit: self.permit, sizes: self.sizes, ..Self::new(self.function, self.began) };

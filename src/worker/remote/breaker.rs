@@ -32,7 +32,7 @@ pub(crate) struct CircuitBreaker<T> {
     /// How many concurrent calls the worker's memory allows. A closed breaker admits no more than this.
     affordable: usize,
     backoff: Backoff,
-    mode: Mode,
+    mode: BreakerState,
     in_flight: usize,
     waiting: VecDeque<T>,
     answered: Option<Instant>,
@@ -49,7 +49,7 @@ pub(crate) enum CallEnd {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Mode {
+enum BreakerState {
     Closed,
     Open {
         failures: u32,
@@ -73,7 +73,7 @@ impl<T> CircuitBreaker<T> {
             window,
             affordable: window,
             backoff: Backoff::configured(backoff_first.max(BACKOFF_MIN), backoff_max.max(BACKOFF_MIN)),
-            mode: Mode::Closed,
+            mode: BreakerState::Closed,
             in_flight: 0,
             waiting: VecDeque::new(),
             answered: None,
@@ -105,11 +105,11 @@ impl<T> CircuitBreaker<T> {
         match result {
             CallEnd::Answered => {
                 self.answered = Some(now);
-                self.mode = Mode::Closed;
+                self.mode = BreakerState::Closed;
             }
             CallEnd::Down => self.on_down(now, began, jitter),
             CallEnd::Unused => {
-                if let Mode::Open { probe, .. } = &mut self.mode
+                if let BreakerState::Open { probe, .. } = &mut self.mode
                     && *probe == Some(began)
                 {
                     *probe = None;
@@ -132,14 +132,14 @@ impl<T> CircuitBreaker<T> {
     /// Returns when to call [`released`](Self::released) even if no call ends.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         match self.mode {
-            Mode::Open { until, probe: None, .. } if !self.waiting.is_empty() => Some(until),
-            Mode::Open { .. } | Mode::Closed => None,
+            BreakerState::Open { until, probe: None, .. } if !self.waiting.is_empty() => Some(until),
+            BreakerState::Open { .. } | BreakerState::Closed => None,
         }
     }
 
     /// Closes the breaker, because the URL is back. Drain [`released`](Self::released) afterwards.
     pub(crate) fn close(&mut self) {
-        self.mode = Mode::Closed;
+        self.mode = BreakerState::Closed;
     }
 
     pub(crate) fn waiting(&self) -> usize {
@@ -153,21 +153,21 @@ impl<T> CircuitBreaker<T> {
     /// If the breaker is open, returns the number of consecutive failures and the time of the next probe.
     pub(crate) fn is_down(&self) -> Option<(u32, Instant)> {
         match self.mode {
-            Mode::Open { failures, until, .. } => Some((failures, until)),
-            Mode::Closed => None,
+            BreakerState::Open { failures, until, .. } => Some((failures, until)),
+            BreakerState::Closed => None,
         }
     }
 
     fn admits(&self, now: Instant) -> bool {
         let may_begin = match self.mode {
-            Mode::Closed => self.in_flight < self.affordable,
-            Mode::Open { until, probe, .. } => probe.is_none() && until <= now,
+            BreakerState::Closed => self.in_flight < self.affordable,
+            BreakerState::Open { until, probe, .. } => probe.is_none() && until <= now,
         };
         may_begin && self.in_flight < self.window
     }
 
     fn begin(&mut self, now: Instant) {
-        if let Mode::Open { probe, .. } = &mut self.mode {
+        if let BreakerState::Open { probe, .. } = &mut self.mode {
             *probe = Some(now);
         }
         self.in_flight += 1;
@@ -176,14 +176,14 @@ impl<T> CircuitBreaker<T> {
 
     fn on_down(&mut self, now: Instant, began: Instant, jitter: u64) {
         let failures = match self.mode {
-            Mode::Closed if self.answered.is_some_and(|answered| began < answered) => return,
-            Mode::Closed => 1,
-            Mode::Open { failures, probe, .. } if probe == Some(began) => failures.saturating_add(1),
+            BreakerState::Closed if self.answered.is_some_and(|answered| began < answered) => return,
+            BreakerState::Closed => 1,
+            BreakerState::Open { failures, probe, .. } if probe == Some(began) => failures.saturating_add(1),
             // The call began before the breaker opened, so its failure is already counted.
-            Mode::Open { .. } => return,
+            BreakerState::Open { .. } => return,
         };
         let until = now + self.wait(failures, jitter);
-        self.mode = Mode::Open { failures, until, probe: None };
+        self.mode = BreakerState::Open { failures, until, probe: None };
     }
 
     fn wait(&self, failures: u32, jitter: u64) -> Duration {

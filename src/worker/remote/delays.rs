@@ -6,13 +6,13 @@
 use embassy_time::{Duration, Instant};
 
 use super::RemoteCalls;
-use crate::epochs::Epochs;
+use crate::epochs::EpochTracker;
 use crate::instances::Instances;
 
 impl RemoteCalls {
     /// Checks for slow calls at intervals, but only while there are calls and the epoch's commit may be
     /// deferred.
-    pub(crate) fn watch_delays(&mut self, now: Instant, instances: &Instances, epochs: &mut Epochs) {
+    pub(crate) fn watch_delays(&mut self, now: Instant, instances: &Instances, epochs: &mut EpochTracker) {
         if self.calls.is_empty() || !epochs.is_deferrable() {
             self.delay_check = None;
         } else if self.delay_check.take_if(|due| *due <= now).is_some() && self.delays_message(now, instances)

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use fogfun_core::admin::reasons::FailedCall;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::backoff::{Backoff, ticks};
-use fogfun_core::remote::blame::{self, Caller, FailureCause};
-use fogfun_core::remote::call::{CallFailure, Failure};
+use fogfun_core::remote::blame::{self, CallerKind, FailureCause};
+use fogfun_core::remote::call::{AttemptFailure, CallFailure};
 use fogfun_core::remote::config::{EndpointConfig, OnFailure};
 use fogfun_core::remote::outcome::AttemptResult;
 use fogfun_core::state::base::BaseRead;
@@ -19,14 +19,14 @@ use super::batch::ProbePurpose;
 use super::history::CrashSuspicion;
 use crate::call_context::{CallContext, NextAction};
 use crate::permits::CallClass;
-use crate::quarantine::Hang;
+use crate::quarantine::HungCall;
 
 impl RemoteCalls {
     /// Decides what follows a failed call that had messages.
     pub(super) fn handle_failure(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-        failure: Failure,
+        failure: AttemptFailure,
     ) -> NextAction {
         let batch = self.calls.batch(context.index);
         match failure.kind {
@@ -98,7 +98,7 @@ impl RemoteCalls {
         let function = &mut self.types[batch.function.0];
         let workers = u32::try_from(context.config.placement.worker_count()).unwrap_or(u32::MAX);
         let timeout = function.config.transport.work_time_max().saturating_mul(workers);
-        let hang = Hang {
+        let hang = HungCall {
             is_first_of_message: batch.history.blamed_attempts == 0,
             is_of_offender: batch.permit == Some(CallClass::Offender),
             timeout: ticks(timeout),
@@ -121,7 +121,7 @@ impl RemoteCalls {
     pub(super) fn fail(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-        failure: Failure,
+        failure: AttemptFailure,
     ) -> NextAction {
         self.hand_on_learning(context);
         let batch = self.calls.batch(context.index);
@@ -148,7 +148,7 @@ impl RemoteCalls {
                 _ => context.requeue(),
             };
         };
-        match (Caller::Node.fault(failure.kind, result), result) {
+        match (CallerKind::Node.fault(failure.kind, result), result) {
             (FailureCause::Endpoint, Err(lost)) => {
                 self.calls.batch(context.index).probe = Some(ProbePurpose::CauseOf(failure));
                 self.retry_while_down(context, &lost.text)
@@ -165,7 +165,7 @@ impl RemoteCalls {
         reason: String,
     ) -> NextAction {
         self.hand_on_learning(context);
-        self.blame(context, &Failure::new(CallFailure::TooLarge, reason))
+        self.blame(context, &AttemptFailure::new(CallFailure::TooLarge, reason))
     }
 
     /// The reply was too long. Repeats the call with more room, or else reduces the batch size for all
@@ -197,7 +197,7 @@ impl RemoteCalls {
     pub(super) fn blame(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-        failure: &Failure,
+        failure: &AttemptFailure,
     ) -> NextAction {
         if !context.storage.check_sound(context.instances.at(context.index).group) {
             return NextAction::WaitForRepair;
@@ -229,7 +229,7 @@ impl RemoteCalls {
 
         let is_too_large = failure.kind == CallFailure::TooLarge;
         let is_last = is_too_large
-            || batch.history.blamed_attempts >= Caller::Node.attempts_max(failure.kind, &policy.retry);
+            || batch.history.blamed_attempts >= CallerKind::Node.attempts_max(failure.kind, &policy.retry);
         if !is_last || policy.on_failure == OnFailure::Block {
             let text = event_text(context, &failed, "");
             context.outputs.event(AlarmKind::InvocationFailed, text);
@@ -282,7 +282,7 @@ impl RemoteCalls {
         let failed_attempts = batch.history.failed_attempts;
         let (policy, failed) = self.record_failure(context, reason);
         if failed_attempts > LONE_FAILURE_FACTOR * policy.retry.attempts_max && !self.others_fail(context) {
-            self.blame(context, &Failure::new(CallFailure::BadResponse, reason))
+            self.blame(context, &AttemptFailure::new(CallFailure::BadResponse, reason))
         } else {
             self.wait_for_function(context, &policy, &failed)
         }

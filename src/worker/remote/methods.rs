@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{MethodStatus, SkippedId, UnusedAttribute};
-use fogfun_core::remote::extension::{Skip, unused_attributes};
+use fogfun_core::remote::extension::{SkipReason, unused_attributes};
 use fogfun_core::remote::method;
 use fogfun_core::state::value::Envelope;
 use smol_str::SmolStr;
 
 #[derive(Default)]
-pub(super) struct Methods {
-    by_name: BTreeMap<SmolStr, Method>,
+pub(super) struct MethodStatsTable {
+    by_name: BTreeMap<SmolStr, MethodStats>,
     /// For each method and id, the records that were skipped in a row, in the order in which these streaks
     /// began.
     streaks: Vec<SkipStreak>,
@@ -22,7 +22,7 @@ pub(super) struct Methods {
 }
 
 #[derive(Default)]
-struct Method {
+struct MethodStats {
     taken_at: Option<Instant>,
     skipped: u64,
     /// When the method skipped its latest records, in milliseconds. It is cleared when the method accepts a
@@ -32,7 +32,7 @@ struct Method {
     longest: Option<Duration>,
 }
 
-impl Method {
+impl MethodStats {
     fn on_taken(&mut self, now: Instant) {
         self.taken_at = Some(now);
         self.recent_skips_ms.clear();
@@ -51,7 +51,7 @@ struct SkipStreak {
     method: SmolStr,
     id: SmolStr,
     records: usize,
-    latest: Skip,
+    latest: SkipReason,
 }
 
 /// A skipped record, which is counted once its reply is applied.
@@ -63,7 +63,7 @@ pub(super) struct SkippedRecord {
     pub(super) kept: Option<Envelope>,
 }
 
-impl Methods {
+impl MethodStatsTable {
     /// Notes which methods ran for the records among the handled `messages` of `id`. Returns the records that
     /// were skipped.
     pub(super) fn note_records<'a>(
@@ -71,7 +71,7 @@ impl Methods {
         now: Instant,
         id: &str,
         messages: impl Iterator<Item = &'a Envelope>,
-        skips: &[Option<Skip>],
+        skips: &[Option<SkipReason>],
     ) -> Vec<SkippedRecord> {
         let mut skipped = Vec::new();
         for (position, message) in messages.enumerate() {
@@ -117,7 +117,7 @@ impl Methods {
 
     /// Counts another record in a row that a method has skipped for an id. If the list is full, a new streak
     /// replaces the shortest one, so that single skips never displace a long streak.
-    fn extend_streak(&mut self, method: &str, id: &str, skip: &Skip) {
+    fn extend_streak(&mut self, method: &str, id: &str, skip: &SkipReason) {
         if let Some(streak) = self.streaks.iter_mut().find(|it| it.id == id && it.method == method) {
             streak.records = streak.records.saturating_add(1);
             streak.latest = skip.clone();
@@ -147,7 +147,7 @@ impl Methods {
         self.streaks.iter().rev().filter(is_long).map(skipped).collect()
     }
 
-    fn update(&mut self, name: &str, change: impl FnOnce(&mut Method)) {
+    fn update(&mut self, name: &str, change: impl FnOnce(&mut MethodStats)) {
         if let Some(method) = self.by_name.get_mut(name) {
             change(method);
         } else if self.by_name.len() < METHODS_MAX && name.len() <= NAME_BYTES_MAX {

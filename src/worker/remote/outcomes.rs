@@ -5,7 +5,7 @@ use fogfun_core::remote::call::{CallFailure, CallKind, CallNumber, CallOutcome};
 use fogfun_core::remote::outcome::{AttemptResult, EncodedReply, judge};
 use fogfun_core::state::base::BaseRead;
 
-use super::batch::{Batch, Phase, ProbePurpose, ReceivedReply, RequestValidity};
+use super::batch::{CallPhase, CallProgress, ProbePurpose, ReceivedReply, RequestValidity};
 use super::breaker::CallEnd;
 use super::{RemoteCalls, SLOW_AFTER};
 use crate::call_context::{CallContext, NextAction};
@@ -102,7 +102,7 @@ impl RemoteCalls {
         let batch = self.calls.batch(context.index);
         self.types[batch.function.0].reply_growth.note(&batch.sizes, body.len());
         let reply = ReceivedReply { body, unix_us, took: call.took };
-        batch.phase = Phase::Replied { reply, is_outdated: call.validity == RequestValidity::Outdated };
+        batch.phase = CallPhase::Replied { reply, is_outdated: call.validity == RequestValidity::Outdated };
         context.requeue()
     }
 }
@@ -117,8 +117,8 @@ struct EndedCall {
 }
 
 impl EndedCall {
-    fn of(now: Instant, batch: &Batch, result: &AttemptResult) -> Self {
-        let Phase::InFlight(validity) = batch.phase else {
+    fn of(now: Instant, batch: &CallProgress, result: &AttemptResult) -> Self {
+        let CallPhase::InFlight(validity) = batch.phase else {
             unreachable!("only a call in flight has an outcome")
         };
         let failure = result.as_ref().err().map(|failure| failure.kind);

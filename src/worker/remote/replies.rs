@@ -5,17 +5,19 @@ use fogfun_core::admin::Counter;
 use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::Effects;
-use fogfun_core::remote::call::{CallFailure, Failure};
-use fogfun_core::remote::extension::{Skip, Stop, StopCause, elapsed_us, skipped, skips, unread_answers};
-use fogfun_core::remote::reply::{Reply, ReplyError, apply_reply, read_result, results_by_message};
-use fogfun_core::remote::size::TimedSize;
+use fogfun_core::remote::call::{AttemptFailure, CallFailure};
+use fogfun_core::remote::extension::{
+    BatchStop, SkipReason, StopCause, elapsed_us, skipped, skips, unread_answers,
+};
+use fogfun_core::remote::reply::{FunctionReply, ReplyError, apply_reply, read_result, results_by_message};
+use fogfun_core::remote::size::AdaptiveBatchSize;
 use fogfun_core::remote::specs::StateSpecs;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::question::ANSWER_TYPENAME;
 use smol_str::SmolStr;
 
-use super::batch::{Batch, Phase, ReceivedReply};
+use super::batch::{CallPhase, CallProgress, ReceivedReply};
 use super::methods::SkippedRecord;
 use super::{RemoteCalls, RemoteType, SLOW_AFTER};
 use crate::call_context::{ApplyError, CallContext, NextAction};
@@ -29,7 +31,7 @@ pub(crate) struct HandledMessages {
     /// The duration of the call.
     took: Duration,
     /// Set if the function handled only a part of the batch.
-    stop: Option<Stop>,
+    stop: Option<BatchStop>,
     skipped: u32,
     /// How many of the skipped messages are answers to the function's own requests that came too late.
     late_answers: u32,
@@ -57,7 +59,8 @@ impl RemoteCalls {
         effects: &mut Effects,
     ) -> Result<Option<HandledMessages>, FunctionError> {
         let &ReceivedReply { ref body, unix_us, took } = received;
-        let &mut Batch { function, envelopes, began, specs_version, .. } = self.calls.batch(context.index);
+        let &mut CallProgress { function, envelopes, began, specs_version, .. } =
+            self.calls.batch(context.index);
         let specs = &mut self.types[function.0].specs;
         let reply = context.collect(effects, |invocation| apply_reply(body, specs, invocation));
 
@@ -72,9 +75,9 @@ impl RemoteCalls {
         }
 
         match reply.map_err(|error| failure_of(&error))? {
-            Reply::Done => {
-                let mut stop =
-                    Stop::read(body, envelopes).map_err(|error| FunctionError::new(error.to_string()))?;
+            FunctionReply::Done => {
+                let mut stop = BatchStop::read(body, envelopes)
+                    .map_err(|error| FunctionError::new(error.to_string()))?;
                 // An older Python package runs on after a closed window. That window will overtake the failed
                 // message, and must not get its error.
                 if let Some(stop) = &mut stop
@@ -120,7 +123,7 @@ impl RemoteCalls {
                     skipped_records,
                 }))
             }
-            Reply::Missing(missing) => {
+            FunctionReply::Missing(missing) => {
                 let new = specs.register(missing).map_err(|error| FunctionError::new(error.to_string()))?;
                 if new == 0 && specs.version() == specs_version {
                     return Err(FunctionError::new("it asks for states that it was sent"));
@@ -141,7 +144,7 @@ impl RemoteCalls {
         context: &mut CallContext<'_, impl BaseRead>,
         received: &ReceivedReply,
         handled: u32,
-        skips: &[Option<Skip>],
+        skips: &[Option<SkipReason>],
     ) -> Vec<SkippedRecord> {
         let batch = self.calls.batch(context.index);
         let function = &mut self.types[batch.function.0];
@@ -193,7 +196,7 @@ impl RemoteCalls {
                 } else if error.is_terminal() {
                     self.refuse(context, error.to_string())
                 } else {
-                    self.fail(context, Failure::new(CallFailure::BadResponse, error.to_string()))
+                    self.fail(context, AttemptFailure::new(CallFailure::BadResponse, error.to_string()))
                 }
             }
             Ok(mut handled) => {
@@ -221,11 +224,11 @@ impl RemoteCalls {
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
         handled: HandledMessages,
-        stop: Stop,
+        stop: BatchStop,
     ) -> NextAction {
         if stop.cause == StopCause::ClosedWindow {
             // The next batch is sized by the messages that ran, since it will probably end as early.
-            context.instance().timed_size = TimedSize::default();
+            context.instance().timed_size = AdaptiveBatchSize::default();
             self.consumed(context, handled);
             return NextAction::Nothing;
         }
@@ -241,11 +244,11 @@ impl RemoteCalls {
         instance.called_envelopes = 0;
         // Reset the batch size. Otherwise each of many bad messages would cost a request that carries all the
         // messages behind it.
-        instance.timed_size = TimedSize::default();
+        instance.timed_size = AdaptiveBatchSize::default();
         if stop.cause == StopCause::Rejection {
             self.reject(context, &stop.error)
         } else {
-            self.fail(context, Failure::new(CallFailure::BadResponse, stop.error))
+            self.fail(context, AttemptFailure::new(CallFailure::BadResponse, stop.error))
         }
     }
 
@@ -305,15 +308,15 @@ impl RemoteCalls {
 
     fn free_reply(&mut self, index: InstanceIndex) {
         let batch = self.calls.batch(index);
-        if matches!(batch.phase, Phase::Replied { .. }) {
-            batch.phase = Phase::Waiting;
+        if matches!(batch.phase, CallPhase::Replied { .. }) {
+            batch.phase = CallPhase::Waiting;
         }
         self.calls.hold(index, 0);
     }
 }
 
 /// Counts the skipped messages that are answers to the function's own requests.
-fn late_answers(context: &mut CallContext<'_, impl BaseRead>, skips: &[Option<Skip>]) -> u32 {
+fn late_answers(context: &mut CallContext<'_, impl BaseRead>, skips: &[Option<SkipReason>]) -> u32 {
     let mut count = 0;
     for (skip, waiting) in skips.iter().zip(context.instance().mailbox.in_memory()) {
         count += u32::from(skip.is_some() && waiting.envelope.value.typename == ANSWER_TYPENAME);

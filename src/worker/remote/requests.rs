@@ -15,7 +15,7 @@ use crate::instances::Instance;
 use crate::permits::CallClass;
 
 /// Why a request cannot be built.
-pub(super) enum NoRequest {
+pub(super) enum RequestBuildError {
     /// The states exceed a size limit that was higher when they were stored. The text describes the limit.
     TooLarge(String),
     Unread(BaseError),
@@ -27,7 +27,7 @@ impl RemoteCalls {
     pub(super) fn request(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-    ) -> Result<Bytes, NoRequest> {
+    ) -> Result<Bytes, RequestBuildError> {
         let batch = self.calls.batch(context.index);
         let RemoteType { config, extension, specs, size, .. } = &mut self.types[batch.function.0];
         if batch.probe.is_some() {
@@ -44,7 +44,7 @@ impl RemoteCalls {
         if states_bytes > limit.saturating_mul(STATES_EXCESS) {
             let remedy = config.body_remedy(&context.config.limits.sizes);
             let reason = format!("its states total {states_bytes} bytes; the limit is {limit}. {remedy}");
-            return Err(NoRequest::TooLarge(reason));
+            return Err(RequestBuildError::TooLarge(reason));
         }
 
         let Instance { address, mailbox, timed_size, .. } = context.instances.at(context.index);
@@ -78,7 +78,7 @@ fn read_states(
     context: &mut CallContext<'_, impl BaseRead>,
     specs: &StateSpecs,
     at: Instant,
-) -> Result<Vec<Option<StateValue>>, NoRequest> {
+) -> Result<Vec<Option<StateValue>>, RequestBuildError> {
     let Instance { address, states, .. } = context.instances.at(context.index);
     let mut view = context.storage.view(address, states, at.as_millis(), context.config.limits.sizes);
     let mut values = Vec::with_capacity(specs.len());
@@ -87,7 +87,7 @@ fn read_states(
             Ok(value) => values.push(value.cloned()),
             Err(error) => {
                 let too_large = context.storage.take_too_large();
-                return Err(too_large.map_or(NoRequest::Unread(error), NoRequest::TooLarge));
+                return Err(too_large.map_or(RequestBuildError::Unread(error), RequestBuildError::TooLarge));
             }
         }
     }

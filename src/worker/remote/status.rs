@@ -2,9 +2,9 @@
 
 use embassy_time::Instant;
 use fogfun_core::admin::{EndpointStatus, FailingFunction, MethodStatus};
-use fogfun_core::remote::url::Server;
+use fogfun_core::remote::url::ServerAddress;
 
-use super::batch::Batch;
+use super::batch::CallProgress;
 use super::{RemoteCalls, UrlBreaker};
 use crate::instances::{InstanceIndex, Instances};
 use crate::io::QUICK_CALL;
@@ -19,16 +19,17 @@ impl RemoteCalls {
 
             let batches =
                 self.calls.iter().filter(|(_, batch)| self.types[batch.function.0].breaker == index);
-            let since =
-                |batch: &Batch| batch.history.timed_out_since.or(batch.is_in_flight().then_some(batch.began));
+            let since = |batch: &CallProgress| {
+                batch.history.timed_out_since.or(batch.is_in_flight().then_some(batch.began))
+            };
             let unanswered = batches.filter_map(|(instance, batch)| Some((since(batch)?, instance))).min();
 
             let programs = || functions().filter(|(_, function)| function.is_program());
             EndpointStatus {
                 url: url.url.to_string(),
                 program: match &url.url.server {
-                    Server::Program(process) => Some(process.to_string()),
-                    Server::Tcp { .. } | Server::Unix { .. } => None,
+                    ServerAddress::Program(process) => Some(process.to_string()),
+                    ServerAddress::Tcp { .. } | ServerAddress::Unix { .. } => None,
                 },
                 in_flight: url.breaker.in_flight() as u64,
                 places: url.permits as u64,

@@ -7,10 +7,10 @@ use fogfun_core::admin::wording;
 use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::program::ProcessIndex;
 
-use super::batch::Batch;
+use super::batch::CallProgress;
 use super::{RemoteCalls, RemoteType, StateDiscovery};
 use crate::instances::Instances;
-use crate::outputs::Outputs;
+use crate::outputs::OutputQueue;
 
 impl RemoteCalls {
     /// Releases the held addresses whose wait is over.
@@ -75,12 +75,18 @@ impl RemoteCalls {
     }
 
     /// The batches of the functions behind a circuit breaker.
-    pub(super) fn batches_at(&self, breaker: usize) -> impl Iterator<Item = &Batch> {
+    pub(super) fn batches_at(&self, breaker: usize) -> impl Iterator<Item = &CallProgress> {
         let batches = self.calls.iter().map(|(_, batch)| batch);
         batches.filter(move |batch| self.types[batch.function.0].breaker == breaker)
     }
 
-    pub(super) fn report_up(&self, name: &str, breaker: usize, down_for: Duration, outputs: &mut Outputs) {
+    pub(super) fn report_up(
+        &self,
+        name: &str,
+        breaker: usize,
+        down_for: Duration,
+        outputs: &mut OutputQueue,
+    ) {
         let seconds = down_for.as_secs();
         let ids = wording::count(self.batches_at(breaker).count() as u64, "id");
         outputs.event(

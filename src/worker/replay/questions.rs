@@ -4,7 +4,7 @@
 //! their tickets are. It gets the recorded question's answer, at the recorded time. A new question without a
 //! counterpart times out, and a recorded answer without a counterpart is skipped.
 
-use fogfun_core::journal::{Call, Effect};
+use fogfun_core::journal::{RecordedCall, RecordedEffect};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use fogfun_core::value::question::{Question, RawAnswer};
@@ -25,14 +25,14 @@ struct QuestionPair {
 }
 
 impl Questions {
-    pub(super) fn add_recorded(&mut self, call: &Call) {
+    pub(super) fn add_recorded(&mut self, call: &RecordedCall) {
         for (egress, question) in questions_of(call) {
             let pair = self.pair(&call.address, egress, &question, |pair| pair.recorded_ticket.is_none());
             pair.recorded_ticket = Some(question.ticket);
         }
     }
 
-    pub(super) fn add_new(&mut self, now_ms: u64, call: &Call) {
+    pub(super) fn add_new(&mut self, now_ms: u64, call: &RecordedCall) {
         for (egress, question) in questions_of(call) {
             let due_ms = now_ms.saturating_add(question.timeout_ms.unwrap_or(0));
             let pair = self.pair(&call.address, egress, &question, |pair| pair.new.is_none());
@@ -108,9 +108,9 @@ impl QuestionPair {
     }
 }
 
-fn questions_of(call: &Call) -> impl Iterator<Item = (Address, Question)> {
+fn questions_of(call: &RecordedCall) -> impl Iterator<Item = (Address, Question)> {
     call.effects().iter().filter_map(|effect| {
-        let Effect::Output(output) = effect else { return None };
+        let RecordedEffect::Output(output) = effect else { return None };
         let question = Question::of(&output.value)?;
         Some((Address::new(CONNECTOR_TYPE, &output.to).ok()?, question))
     })

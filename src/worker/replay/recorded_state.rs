@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use fogfun_core::function::effects::StateValue;
-use fogfun_core::journal::{Call, Effect, SentMessage, StoredState};
+use fogfun_core::journal::{RecordedCall, RecordedEffect, SentMessage, StoredState};
 use fogfun_core::value::{Address, TypedValue};
 use foldhash::fast::FixedState;
 
@@ -15,35 +15,37 @@ pub(super) struct RecordedState {
     /// An address appears here only after a complete baseline (snapshot) of its states was read.
     pub(super) states: HashMap<Address, States, FixedState>,
     /// The pending timers, by the sender's id, because the function types of an id share their tokens.
-    timers: HashMap<String, Vec<Timer>, FixedState>,
+    timers: HashMap<String, Vec<RecordedTimer>, FixedState>,
 }
 
-pub(super) struct Timer {
+pub(super) struct RecordedTimer {
     pub(super) sender: Address,
     pub(super) due_ms: u64,
     pub(super) sent: SentMessage,
 }
 
 impl RecordedState {
-    pub(super) fn apply(&mut self, now_ms: u64, call: &Call) {
+    pub(super) fn apply(&mut self, now_ms: u64, call: &RecordedCall) {
         let Some(states) = self.states.get_mut(&call.address) else { return };
         let timers = self.timers.entry(call.address.id().to_owned()).or_default();
         for effect in call.effects() {
             match effect {
-                Effect::State { name, subkey: None, .. } => states.retain(|key, _| key.0 != *name),
-                Effect::State { name, subkey: Some(subkey), after, .. } => {
+                RecordedEffect::State { name, subkey: None, .. } => states.retain(|key, _| key.0 != *name),
+                RecordedEffect::State { name, subkey: Some(subkey), after, .. } => {
                     let key = (name.clone(), subkey.to_vec());
                     match after {
                         Some(value) => states.insert(key, value.clone()),
                         None => states.remove(&key),
                     };
                 }
-                Effect::Send(sent) if sent.delay_us.is_some() => {
+                RecordedEffect::Send(sent) if sent.delay_us.is_some() => {
                     timers.retain(|timer| sent.token.is_none() || timer.sent.token != sent.token);
-                    timers.push(Timer::new(now_ms, &call.address, sent));
+                    timers.push(RecordedTimer::new(now_ms, &call.address, sent));
                 }
-                Effect::Cancel(token) => timers.retain(|timer| timer.sent.token.as_ref() != Some(token)),
-                Effect::Send(_) | Effect::Output(_) => {}
+                RecordedEffect::Cancel(token) => {
+                    timers.retain(|timer| timer.sent.token.as_ref() != Some(token))
+                }
+                RecordedEffect::Send(_) | RecordedEffect::Output(_) => {}
             }
         }
     }
@@ -56,10 +58,10 @@ impl RecordedState {
     pub(super) fn replace_timers(&mut self, now_ms: u64, sender: &Address, pending: &[SentMessage]) {
         let timers = self.timers.entry(sender.id().to_owned()).or_default();
         timers.retain(|timer| timer.sender != *sender);
-        timers.extend(pending.iter().map(|sent| Timer::new(now_ms, sender, sent)));
+        timers.extend(pending.iter().map(|sent| RecordedTimer::new(now_ms, sender, sent)));
     }
 
-    pub(super) fn timers_of<'a>(&'a self, sender: &'a Address) -> impl Iterator<Item = &'a Timer> {
+    pub(super) fn timers_of<'a>(&'a self, sender: &'a Address) -> impl Iterator<Item = &'a RecordedTimer> {
         self.timers.get(sender.id()).into_iter().flatten().filter(move |timer| timer.sender == *sender)
     }
 
@@ -68,12 +70,12 @@ impl RecordedState {
     pub(super) fn take_timer(
         &mut self,
         now_ms: u64,
-        call: &Call,
+        call: &RecordedCall,
         sender: &Address,
         value: &TypedValue,
-    ) -> Option<Timer> {
+    ) -> Option<RecordedTimer> {
         let timers = self.timers.get_mut(sender.id())?;
-        let fits = |timer: &Timer| {
+        let fits = |timer: &RecordedTimer| {
             // If the node learned of a downtime late, timers fired before their recorded due time.
             let may_fire = call.is_timer || timer.due_ms <= now_ms;
             may_fire
@@ -87,7 +89,7 @@ impl RecordedState {
     }
 }
 
-impl Timer {
+impl RecordedTimer {
     fn new(now_ms: u64, sender: &Address, sent: &SentMessage) -> Self {
         Self { sender: sender.clone(), due_ms: sent.due_ms(now_ms), sent: sent.clone() }
     }

@@ -1,13 +1,13 @@
 //! Applies the new module's renames of function types and states to recorded journal entries.
 
 use fogfun_core::admin::Rename;
-use fogfun_core::journal::{Effect, Entry, Event, Outcome, SentMessage};
+use fogfun_core::journal::{JournalEntry, JournalEvent, RecordedEffect, RecordedOutcome, SentMessage};
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 
 use crate::migration::windows;
 
-pub(super) fn apply(renames: &[Rename], entry: &mut Entry) {
+pub(super) fn apply(renames: &[Rename], entry: &mut JournalEntry) {
     // Function types come first, because the rename of a state names the new type.
     for is_of_state in [false, true] {
         for rename in renames.iter().filter(|rename| rename.name.is_some() == is_of_state) {
@@ -19,16 +19,16 @@ pub(super) fn apply(renames: &[Rename], entry: &mut Entry) {
 struct Renaming<'a>(&'a Rename);
 
 impl Renaming<'_> {
-    fn entry(&self, entry: &mut Entry) {
+    fn entry(&self, entry: &mut JournalEntry) {
         match &mut entry.event {
-            Event::Baseline(baseline) => {
+            JournalEvent::Baseline(baseline) => {
                 self.address(&mut baseline.address);
                 for state in baseline.states.iter_mut().flatten() {
                     self.state(&baseline.address, &mut state.name);
                 }
                 baseline.timers.iter_mut().for_each(|timer| self.sent(timer));
             }
-            Event::Call(call) => {
+            JournalEvent::Call(call) => {
                 self.address(&mut call.address);
                 for message in &mut call.messages {
                     if let Some(caller) = &mut message.caller {
@@ -36,17 +36,17 @@ impl Renaming<'_> {
                     }
                     self.message(&call.address, &mut message.value);
                 }
-                let Outcome::Applied(effects) = &mut call.outcome else { return };
+                let RecordedOutcome::Applied(effects) = &mut call.outcome else { return };
                 for effect in effects {
                     match effect {
-                        Effect::State { name, .. } => self.state(&call.address, name),
-                        Effect::Send(sent) => self.sent(sent),
-                        Effect::Cancel(token) => self.token(token),
-                        Effect::Output(_) => {}
+                        RecordedEffect::State { name, .. } => self.state(&call.address, name),
+                        RecordedEffect::Send(sent) => self.sent(sent),
+                        RecordedEffect::Cancel(token) => self.token(token),
+                        RecordedEffect::Output(_) => {}
                     }
                 }
             }
-            Event::Gap(gap) => {
+            JournalEvent::Gap(gap) => {
                 if let Some(busy) = &mut gap.busy {
                     self.address(&mut busy.address);
                 }

@@ -4,7 +4,7 @@ use fogfun_core::admin::objects::OBJECT_ANSWER_TYPENAME;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::jiff::Timestamp;
-use fogfun_core::journal::{Call, Effect, Gap, Outcome, Output};
+use fogfun_core::journal::{JournalGap, RecordedCall, RecordedEffect, RecordedOutcome, RecordedOutput};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::question::Question;
 use fogfun_core::value::{Address, Builtin};
@@ -14,7 +14,7 @@ use serde_json::Value;
 const LISTED_MAX: usize = 1_000;
 
 #[derive(Default)]
-pub struct Report {
+pub struct ReplayReport {
     /// The messages that no replayed call has sent: usually ingress records and schedule ticks.
     pub inputs: u64,
     /// The recorded calls that were replayed.
@@ -26,7 +26,7 @@ pub struct Report {
     pub results: TruncatedList<DifferentResult>,
     pub states: TruncatedList<DifferentState>,
     /// The gaps in the journal, each with the Unix milliseconds of its beginning.
-    pub gaps: TruncatedList<(u64, Gap)>,
+    pub gaps: TruncatedList<(u64, JournalGap)>,
     /// The addresses that the journal left out for some time, because their calls were too many or too large.
     pub busy: TruncatedList<Address>,
     /// The reasons for which only the new code has skipped records.
@@ -44,19 +44,19 @@ pub struct TruncatedList<T> {
 
 /// A result that appears only in the recording, or only in the replay.
 pub struct DifferentResult {
-    pub side: Side,
+    pub side: ComparisonSide,
     pub unix_ms: u64,
     pub address: Address,
     pub message: Envelope,
     pub is_timer: bool,
     /// An error is the reason of a dead letter.
-    pub result: Result<Output, String>,
+    pub result: Result<RecordedOutput, String>,
     /// Whether the result may depend on a race between two messages or timers.
     pub is_race: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Side {
+pub enum ComparisonSide {
     Recorded,
     New,
 }
@@ -72,13 +72,13 @@ pub struct DifferentState {
     pub new: Option<StateValue>,
 }
 
-impl Report {
+impl ReplayReport {
     pub fn has_differences(&self) -> bool {
         self.results.count > 0 || self.states.count > 0
     }
 
     /// Compares a recorded call's results, in order, with the results of the new calls that ran in its place.
-    pub(super) fn compare(&mut self, recorded: Option<&Call>, new: &[Call], is_race: bool) {
+    pub(super) fn compare(&mut self, recorded: Option<&RecordedCall>, new: &[RecordedCall], is_race: bool) {
         if recorded.is_some_and(|call| call.skipped.is_none()) {
             new.iter().filter_map(|call| call.skipped.clone()).for_each(|reason| self.skipped.push(reason));
         }
@@ -96,15 +96,15 @@ impl Report {
                     let _matched = unmatched.remove(next);
                     self.same_results += 1;
                 }
-                None => self.add(Side::Recorded, call, result, is_race),
+                None => self.add(ComparisonSide::Recorded, call, result, is_race),
             }
         }
         for (call, result) in unmatched {
-            self.add(Side::New, call, result, is_race);
+            self.add(ComparisonSide::New, call, result, is_race);
         }
     }
 
-    fn add(&mut self, side: Side, call: &Call, result: CallResult<'_>, is_race: bool) {
+    fn add(&mut self, side: ComparisonSide, call: &RecordedCall, result: CallResult<'_>, is_race: bool) {
         let Some((message, unix_us)) = call.messages.last().zip(call.unix_us.last()) else { return };
         self.results.push(DifferentResult {
             side,
@@ -118,15 +118,15 @@ impl Report {
     }
 }
 
-type CallResult<'a> = Result<&'a Output, &'a str>;
+type CallResult<'a> = Result<&'a RecordedOutput, &'a str>;
 
-fn results_of(call: &Call) -> Vec<(&Call, CallResult<'_>)> {
+fn results_of(call: &RecordedCall) -> Vec<(&RecordedCall, CallResult<'_>)> {
     let mut results = Vec::new();
-    if let Outcome::GivenUp(reason) = &call.outcome {
+    if let RecordedOutcome::GivenUp(reason) = &call.outcome {
         results.push((call, Err(reason.as_str())));
     }
     for effect in call.effects() {
-        if let Effect::Output(output) = effect
+        if let RecordedEffect::Output(output) = effect
             && output.value.typename != OBJECT_ANSWER_TYPENAME
         {
             results.push((call, Ok(output)));
@@ -143,9 +143,10 @@ fn is_reply(result: CallResult<'_>) -> bool {
 fn is_same(one: CallResult<'_>, other: CallResult<'_>) -> bool {
     match (one, other) {
         // An egress may have been renamed.
-        (Ok(Output { published: Some(one), .. }), Ok(Output { published: Some(other), .. })) => {
-            one.0 == other.0 && is_same_content("", [&one.1, &other.1], |_| ())
-        }
+        (
+            Ok(RecordedOutput { published: Some(one), .. }),
+            Ok(RecordedOutput { published: Some(other), .. }),
+        ) => one.0 == other.0 && is_same_content("", [&one.1, &other.1], |_| ()),
         (Ok(one), Ok(other)) => {
             // Ignore tickets: they are internal to the asker, and change if the new code asks more questions.
             if let Some((first, second)) = Question::of(&one.value).zip(Question::of(&other.value)) {
@@ -237,24 +238,28 @@ impl<T> Default for TruncatedList<T> {
 
 #[cfg(test)]
 mod tests {
-    use fogfun_core::journal::Refusal;
+    use fogfun_core::journal::RecordRefusal;
     use fogfun_core::value::TypedValue;
 
     use super::*;
 
-    fn call(receivers: &[&str]) -> Call {
-        let output =
-            |to: &&str| Output { to: (*to).to_owned(), value: TypedValue::default(), published: None };
-        let outcome = Outcome::Applied(receivers.iter().map(output).map(Effect::Output).collect());
+    fn call(receivers: &[&str]) -> RecordedCall {
+        let output = |to: &&str| RecordedOutput {
+            to: (*to).to_owned(),
+            value: TypedValue::default(),
+            published: None,
+        };
+        let outcome =
+            RecordedOutcome::Applied(receivers.iter().map(output).map(RecordedEffect::Output).collect());
         let record = Envelope { caller: None, value: TypedValue::default(), headers: None };
         let address = Address::new(REPLY_TYPE, "a").unwrap();
-        Call { outcome, ..Call::refused(address, record, 0, Refusal::Ignored, "") }
+        RecordedCall { outcome, ..RecordedCall::refused(address, record, 0, RecordRefusal::Ignored, "") }
     }
 
     #[test]
     fn the_reply_of_a_batch_may_come_before_the_results_of_earlier_messages() {
         let reply = format!("{REPLY_TYPE}/1");
-        let mut report = Report::default();
+        let mut report = ReplayReport::default();
         report.compare(Some(&call(&[&reply, "test/out"])), &[call(&["test/out"]), call(&[&reply])], false);
         assert_eq!((report.same_results, report.results.count), (2, 0));
     }

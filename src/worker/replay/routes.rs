@@ -3,20 +3,20 @@
 //! A *route* is a sender and a target. Closed windows have a route of their own, because they overtake other
 //! messages. A message of the new code waits for the turn of a recorded message on its route.
 //!
-//! Invariant: once [`pop_surplus`](Routes::pop_surplus) returns `None`, no route has more new messages than
+//! Invariant: once [`pop_surplus`](RouteComparison::pop_surplus) returns `None`, no route has more new messages than
 //! recorded ones.
 
 use std::collections::{HashMap, VecDeque};
 
 use fogfun_core::admin::windows::is_closed_window;
-use fogfun_core::journal::{Call, Effect, SentMessage};
+use fogfun_core::journal::{RecordedCall, RecordedEffect, SentMessage};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypedValue};
 use foldhash::fast::FixedState;
 
 #[derive(Default)]
-pub(super) struct Routes {
-    by_ends: HashMap<RouteEnds, Route, FixedState>,
+pub(super) struct RouteComparison {
+    by_ends: HashMap<RouteEnds, RouteMessages, FixedState>,
     /// The sender and target of each route that may now have more new messages than recorded ones, listed
     /// once per message.
     changed: VecDeque<RouteEnds>,
@@ -30,7 +30,7 @@ struct RouteEnds {
 }
 
 #[derive(Default)]
-struct Route {
+struct RouteMessages {
     recorded: VecDeque<TypedValue>,
     new: VecDeque<TypedValue>,
 }
@@ -41,15 +41,15 @@ pub(super) enum ReplayedMessage {
     Unused,
 }
 
-impl Routes {
-    pub(super) fn add_recorded(&mut self, call: &Call) {
+impl RouteComparison {
+    pub(super) fn add_recorded(&mut self, call: &RecordedCall) {
         for SentMessage { target, value, .. } in messages_of(call) {
             let route = self.by_ends.entry(RouteEnds::of(&call.address, target, value)).or_default();
             route.recorded.push_back(value.clone());
         }
     }
 
-    pub(super) fn add_new(&mut self, call: &Call) {
+    pub(super) fn add_new(&mut self, call: &RecordedCall) {
         for SentMessage { target, value, .. } in messages_of(call) {
             let ends = RouteEnds::of(&call.address, target, value);
             self.by_ends.entry(ends.clone()).or_default().new.push_back(value.clone());
@@ -107,7 +107,7 @@ impl RouteEnds {
     }
 }
 
-impl Route {
+impl RouteMessages {
     /// Removes the first recorded message, and returns its new counterpart, if any. If the new code has
     /// omitted messages, its other messages wait for their own recorded counterparts.
     fn pass(&mut self) -> Option<TypedValue> {
@@ -117,9 +117,9 @@ impl Route {
     }
 }
 
-fn messages_of(call: &Call) -> impl Iterator<Item = &SentMessage> {
+fn messages_of(call: &RecordedCall) -> impl Iterator<Item = &SentMessage> {
     call.effects().iter().filter_map(|effect| match effect {
-        Effect::Send(sent) if sent.delay_us.is_none() => Some(sent),
+        RecordedEffect::Send(sent) if sent.delay_us.is_none() => Some(sent),
         _ => None,
     })
 }

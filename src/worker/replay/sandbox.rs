@@ -8,20 +8,20 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 use fogfun_core::admin::Rename;
 use fogfun_core::function::effects::{Change, Mutation, StateValue};
-use fogfun_core::journal::{Entry, TIME_MS_MAX};
-use fogfun_core::remote::call::{Call, CallOutcome};
+use fogfun_core::journal::{JournalEntry, TIME_MS_MAX};
+use fogfun_core::remote::call::{CallAttempt, CallOutcome};
 use fogfun_core::remote::outcome::judge;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 
-use super::recorded_state::{self, States, Timer};
+use super::recorded_state::{self, RecordedTimer, States};
 use super::{ReplayError, ReplayShell};
-use crate::admin::Search;
+use crate::admin::StateSearch;
 use crate::channels::join;
 use crate::delayed::{DelayedMessage, TimerKey};
-use crate::epochs::Epochs;
+use crate::epochs::EpochTracker;
 use crate::instances::{InstanceIndex, SchedulingState};
 use crate::io::{ShellRequest, WorkerOutput};
 use crate::{InvocationMonitor, Worker};
@@ -33,7 +33,7 @@ pub(super) struct Sandbox<B, N> {
 
 impl<B: BaseRead, N: InvocationMonitor> Sandbox<B, N> {
     pub(super) fn new(mut worker: Box<Worker<B, N>>) -> Self {
-        worker.epochs = Epochs::after(Epoch(0), worker.config.limits.epoch_bytes);
+        worker.epochs = EpochTracker::after(Epoch(0), worker.config.limits.epoch_bytes);
         worker.journal.start();
         Self { worker, now: Instant::MIN }
     }
@@ -48,7 +48,7 @@ impl<B: BaseRead, N: InvocationMonitor> Sandbox<B, N> {
     }
 
     pub(super) fn states(&self, address: &Address) -> States {
-        let search = Search::new(self.now, &self.worker.storage, &self.worker.instances);
+        let search = StateSearch::new(self.now, &self.worker.storage, &self.worker.instances);
         recorded_state::index(search.states_of(address, usize::MAX).unwrap_or_default())
     }
 
@@ -71,7 +71,7 @@ impl<B: BaseRead, N: InvocationMonitor> Sandbox<B, N> {
         journal.outdate_baselines();
     }
 
-    pub(super) fn set_timer(&mut self, Timer { sender, due_ms, sent }: &Timer) {
+    pub(super) fn set_timer(&mut self, RecordedTimer { sender, due_ms, sent }: &RecordedTimer) {
         let due_ms = TIME_MS_MAX.min(*due_ms);
         let key = TimerKey::new(due_ms, sender, self.worker.storage.next_arrival(sender.key_group()));
         let envelope = Envelope { caller: Some(sender.clone()), value: sent.value.clone(), headers: None };
@@ -130,7 +130,7 @@ impl<B: BaseRead, N: InvocationMonitor> Sandbox<B, N> {
         &mut self,
         target: &Address,
         shell: &mut dyn ReplayShell,
-    ) -> Result<Vec<Entry>, ReplayError> {
+    ) -> Result<Vec<JournalEntry>, ReplayError> {
         let mut entries = Vec::new();
         while let Some(index) = self.worker.instances.find(target) {
             match self.worker.instances.at(index).status() {
@@ -153,7 +153,7 @@ impl<B: BaseRead, N: InvocationMonitor> Sandbox<B, N> {
         self.worker.timers.folded(epoch);
         self.drain(target, shell, &mut entries)?;
         // The entries carry the recorded times, which may be outside the range that the decoder accepts.
-        Entry::decode_all(&entries).ok_or_else(|| ReplayError::Damaged { address: target.to_string() })
+        JournalEntry::decode_all(&entries).ok_or_else(|| ReplayError::Damaged { address: target.to_string() })
     }
 
     fn drain(
@@ -178,7 +178,7 @@ impl<B: BaseRead, N: InvocationMonitor> Sandbox<B, N> {
         Ok(())
     }
 
-    fn why_down(&self, call: &Call, outcome: &CallOutcome) -> Option<String> {
+    fn why_down(&self, call: &CallAttempt, outcome: &CallOutcome) -> Option<String> {
         match judge(outcome, &self.worker.config.application.endpoint(call.endpoint)?.retry) {
             Err(failure) if failure.kind.is_down() => Some(failure.text),
             _ => None,

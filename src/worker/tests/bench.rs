@@ -7,31 +7,31 @@ use std::time::Duration;
 use bytes::Bytes;
 use embassy_time::Instant;
 use fogfun_core::admin::{AdminReply, AdminRequest, WorkerStatus};
-use fogfun_core::compute::Mode;
-use fogfun_core::compute::helper::Helper;
-use fogfun_core::compute::message::Outcome;
+use fogfun_core::compute::ComputeMode;
+use fogfun_core::compute::helper::HelperFunctions;
+use fogfun_core::compute::message::HelperOutcome;
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_core::connector::io::{DriverParcel, SocketRequest};
+use fogfun_core::connector::io::{DriverMessage, SocketRequest};
 use fogfun_core::fake::endpoint::wire;
 use fogfun_core::function::{Context, FunctionError, StatefulFunction};
 use fogfun_core::limits::{SizeLimits, WorkerLimits};
-use fogfun_core::remote::call::{Call, CallOutcome};
+use fogfun_core::remote::call::{CallAttempt, CallOutcome};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::read_sections;
 use fogfun_core::state::key::Key;
-use fogfun_core::support::{ClusterCapabilities, Features};
+use fogfun_core::support::{ClusterCapabilities, DataFeatures};
 use fogfun_core::value::key_group::Placement;
 use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use fogfun_core::wiring::WhenFull;
 use fogfun_core::wiring::Wiring;
 use fogfun_http::config::HttpConfig;
-use fogfun_http::connector::{TakeRecord, TakenRecord};
+use fogfun_http::connector::{AcceptRequest, PostedRecord};
 use fogfun_module::{Application, Module, Specification};
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput, ReceivedPublish, SessionStart};
-use fogfun_mqtt::config::{DiscoveryEntity, EgressConfig, Format, Qos, Role, TopicTemplate};
+use fogfun_mqtt::config::{DiscoveryEntity, EgressConfig, PayloadFormat, Qos, Role, TopicTemplate};
 use fogfun_mqtt::connector::records;
-use fogfun_store::Base;
+use fogfun_store::BaseWriter;
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
 use prost::Message as _;
@@ -78,11 +78,11 @@ pub(super) struct Bench {
     /// Whether the next start is that of a cluster's new leader.
     pub(super) is_shared: bool,
     /// What the cluster understands at the next start.
-    pub(super) features: Features,
+    pub(super) features: DataFeatures,
     pub(super) requests: u64,
     /// Calls that are out, by worker, in the order made.
-    pub(super) calls: Vec<(usize, Call)>,
-    compute: Mode,
+    pub(super) calls: Vec<(usize, CallAttempt)>,
+    compute: ComputeMode,
     /// Open requests for helpers in the order made: worker, number, request.
     pub(super) jobs: VecDeque<(usize, u64, Vec<u8>)>,
     /// Running operations with their worker, in the order begun.
@@ -140,10 +140,10 @@ impl Bench {
             committed: Epoch(0),
             is_log_full: false,
             is_shared: false,
-            features: Features::ALL,
+            features: DataFeatures::ALL,
             requests: 0,
             calls: Vec::new(),
-            compute: Mode::Leader,
+            compute: ComputeMode::Leader,
             jobs: VecDeque::new(),
             operations: Vec::new(),
         };
@@ -174,15 +174,17 @@ impl Bench {
 
     /// Restarts with `--compute all`.
     pub(super) fn with_helpers(mut self) -> Self {
-        self.compute = Mode::All;
+        self.compute = ComputeMode::All;
         self.restart(self.workers.len());
         self
     }
 
     /// Answers the oldest request for a helper, by default with a real helper's response.
-    pub(super) fn end_job(&mut self, outcome: Option<Outcome>) {
+    pub(super) fn end_job(&mut self, outcome: Option<HelperOutcome>) {
         let (worker, number, request) = self.jobs.pop_front().expect("a request is open");
-        let respond = || Outcome::Returned(Helper::default().respond(&*self.application, &request, &|| 0));
+        let respond = || {
+            HelperOutcome::Returned(HelperFunctions::default().respond(&*self.application, &request, &|| 0))
+        };
         let outcome = outcome.unwrap_or_else(respond);
         self.tell(worker, WorkerInput::Computed { number, outcome });
     }
@@ -219,7 +221,7 @@ impl Bench {
             topic: TopicTemplate::parse(topic).ok(),
             qos: Qos::ExactlyOnce,
             retain: true,
-            format: Format::Text,
+            format: PayloadFormat::Text,
             home_assistant: entities,
             give_up_after: None,
             spacing: Duration::ZERO,
@@ -326,14 +328,14 @@ impl Bench {
     }
 
     /// Submits a record as over HTTP, and returns its request number.
-    pub(super) fn take(&mut self, record: TakenRecord) -> u64 {
+    pub(super) fn take(&mut self, record: PostedRecord) -> u64 {
         self.requests += 1;
         let request = self.requests;
         let worker = self.owner(&record.target);
         let connector = self.application.of_kind::<HttpConfig>()[1].0;
         self.tell(
             worker,
-            WorkerInput::Parcel { connector, parcel: DriverParcel::new(TakeRecord { request, record }) },
+            WorkerInput::Parcel { connector, parcel: DriverMessage::new(AcceptRequest { request, record }) },
         );
         request
     }
@@ -394,7 +396,7 @@ impl Bench {
         }
     }
 
-    pub(super) fn tell_features(&mut self, worker: usize, features: Features) {
+    pub(super) fn tell_features(&mut self, worker: usize, features: DataFeatures) {
         let support = ClusterCapabilities { features, sizes: self.limits.sizes };
         self.tell(worker, WorkerInput::Broadcast(Broadcast::Support(support)));
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fogfun_core::connector::OfferOutcome;
 use fogfun_core::state::key::Key;
-use fogfun_http::connector::{CommitNotice, TakenRecord};
+use fogfun_http::connector::{CommitNotice, PostedRecord};
 
 use super::bench::*;
 use crate::io::{ConnectorIndex, ShellRequest};
@@ -19,7 +19,7 @@ fn bench() -> Bench {
 fn post(bench: &mut Bench, id: &str, key: &str) -> bool {
     let target = address("test/a", id);
     let idempotency = Some((key.into(), 32));
-    bench.take(TakenRecord { target, value: "1".into(), headers: None, idempotency, reply_to: None });
+    bench.take(PostedRecord { target, value: "1".into(), headers: None, idempotency, reply_to: None });
     bench.live();
     let [ShellRequest::Parcel { parcel, .. }] = &bench.heard_over_http()[..] else { panic!("no answer") };
     matches!(parcel.get(), Some(CommitNotice::Taken { taken: OfferOutcome::Repeated, .. }))

@@ -3,7 +3,7 @@
 use fogfun_core::connector::{OfferOutcome, REPLY_TYPE};
 use fogfun_core::value::Address;
 use fogfun_http::config::PLAYGROUND_EGRESS;
-use fogfun_http::connector::{CommitNotice, TakenRecord};
+use fogfun_http::connector::{CommitNotice, PostedRecord};
 
 use super::bench::*;
 use crate::io::ShellRequest;
@@ -25,13 +25,13 @@ fn bench(ear: &Ear, workers: usize) -> Bench {
     )
 }
 
-fn record(id: &str, text: &str) -> TakenRecord {
+fn record(id: &str, text: &str) -> PostedRecord {
     let target = address("test/a", id);
-    TakenRecord { target, value: text.into(), headers: None, idempotency: None, reply_to: None }
+    PostedRecord { target, value: text.into(), headers: None, idempotency: None, reply_to: None }
 }
 
-fn keyed(id: &str, key: &str, remembered: u16) -> TakenRecord {
-    TakenRecord { idempotency: Some((key.into(), remembered)), ..record(id, key) }
+fn keyed(id: &str, key: &str, remembered: u16) -> PostedRecord {
+    PostedRecord { idempotency: Some((key.into(), remembered)), ..record(id, key) }
 }
 
 /// In words: `taken <request> <what>`, `replied <waiter> <text>`, `fetchable <text>`.
@@ -147,7 +147,7 @@ fn a_reply_is_passed_on_once_committed_from_whichever_worker() {
             let mut bench = bench(&ear, workers);
             let waiter = id_of(waiter, workers);
             let reply_to = Some(Address::new(REPLY_TYPE, &waiter).unwrap());
-            let request = bench.take(TakenRecord { reply_to, ..record("x", "reply") });
+            let request = bench.take(PostedRecord { reply_to, ..record("x", "reply") });
             bench.settle();
             bench.cut();
             bench.gather();

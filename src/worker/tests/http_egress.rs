@@ -8,12 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use fogfun_advice::judgement::judge;
 use fogfun_core::admin::{AdminReply, AdminRequest, ConnectorStatus, DeadLetterFilter, Status};
-use fogfun_core::connector::io::{ClockSource, ConnectorNotice, DriverParcel, WallClock};
+use fogfun_core::connector::io::{ClockSource, ConnectorNotice, DriverMessage, WallClock};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
 use fogfun_core::value::TypeName;
 use fogfun_http::egress::{
-    EgressConfig, FailureCause, Outcome, REQUESTS_MAX, Request, RequestReport, ResponseRules, SecretMask,
+    EgressConfig, FailureCause, OutgoingRequest, REQUESTS_MAX, RequestOutcome, RequestReport, ResponseRules,
+    SecretMask,
 };
 use fogfun_module::{Module, Specification};
 use hyper::Response;
@@ -85,7 +86,7 @@ impl Rig {
     }
 
     /// Sends and commits, and returns the requests that start.
-    fn commit(&mut self, records: &[(&str, &str)]) -> Vec<Request> {
+    fn commit(&mut self, records: &[(&str, &str)]) -> Vec<OutgoingRequest> {
         self.send(records);
         self.bench.commit();
         self.requests()
@@ -100,17 +101,17 @@ impl Rig {
         }
     }
 
-    fn requests(&mut self) -> Vec<Request> {
+    fn requests(&mut self) -> Vec<OutgoingRequest> {
         let request = |request| match request {
-            ShellRequest::Parcel { parcel, .. } => parcel.get::<Request>().cloned(),
+            ShellRequest::Parcel { parcel, .. } => parcel.get::<OutgoingRequest>().cloned(),
             _ => None,
         };
         self.bench.heard_over_http().into_iter().filter_map(request).collect()
     }
 
     /// Ends a request, and returns the requests that start then.
-    fn end(&mut self, request: &Request, outcome: Outcome) -> Vec<Request> {
-        let parcel = DriverParcel::new(RequestReport {
+    fn end(&mut self, request: &OutgoingRequest, outcome: RequestOutcome) -> Vec<OutgoingRequest> {
+        let parcel = DriverMessage::new(RequestReport {
             number: request.number,
             outcome,
             reply: None,
@@ -120,7 +121,7 @@ impl Rig {
         self.requests()
     }
 
-    fn wait(&mut self, milliseconds: u64) -> Vec<Request> {
+    fn wait(&mut self, milliseconds: u64) -> Vec<OutgoingRequest> {
         self.bench.pass_time(Duration::from_millis(milliseconds));
         self.requests()
     }
@@ -128,10 +129,10 @@ impl Rig {
     /// Answers requests for this many seconds, and returns those that were answered.
     fn serve(
         &mut self,
-        mut open: Vec<Request>,
+        mut open: Vec<OutgoingRequest>,
         seconds: u64,
-        answer: impl Fn(&Request) -> Outcome,
-    ) -> Vec<Request> {
+        answer: impl Fn(&OutgoingRequest) -> RequestOutcome,
+    ) -> Vec<OutgoingRequest> {
         let mut answered = Vec::new();
         for step in 0..=10 * seconds {
             if step > 0 {
@@ -148,7 +149,7 @@ impl Rig {
     }
 
     /// Answers 500 to one id and 200 to the others, whose requests it returns.
-    fn serve_all_but(&mut self, id: &str, seconds: u64) -> Vec<Request> {
+    fn serve_all_but(&mut self, id: &str, seconds: u64) -> Vec<OutgoingRequest> {
         let open = self.requests();
         let mut answered =
             self.serve(open, seconds, |request| status(if is_of(request, id) { 500 } else { 200 }));
@@ -184,7 +185,7 @@ impl Rig {
         }
     }
 
-    fn retry_dead_letters(&mut self) -> Vec<Request> {
+    fn retry_dead_letters(&mut self) -> Vec<OutgoingRequest> {
         self.bench.commit();
         self.bench.ask_worker(0, AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::default() });
         self.commit(&[])
@@ -201,12 +202,12 @@ fn forwarding() -> Module {
     module(|context, text| context.egress(&WEB, text))
 }
 
-fn status(status: u16) -> Outcome {
+fn status(status: u16) -> RequestOutcome {
     answer(Response::builder().status(status), "why")
 }
 
-fn answer(head: hyper::http::response::Builder, body: &'static str) -> Outcome {
-    Outcome::of_response(
+fn answer(head: hyper::http::response::Builder, body: &'static str) -> RequestOutcome {
+    RequestOutcome::of_response(
         &head.body(Bytes::from(body)).unwrap(),
         &ResponseRules::default(),
         &SecretMask::new(std::iter::empty()),
@@ -214,19 +215,19 @@ fn answer(head: hyper::http::response::Builder, body: &'static str) -> Outcome {
     )
 }
 
-fn failed(cause: FailureCause) -> Outcome {
-    Outcome::failed(cause, "no way".to_owned())
+fn failed(cause: FailureCause) -> RequestOutcome {
+    RequestOutcome::failed(cause, "no way".to_owned())
 }
 
-fn bodies(requests: &[Request]) -> Vec<&str> {
+fn bodies(requests: &[OutgoingRequest]) -> Vec<&str> {
     requests.iter().map(|request| std::str::from_utf8(&request.body).unwrap()).collect()
 }
 
-fn is_of(request: &Request, id: &str) -> bool {
+fn is_of(request: &OutgoingRequest, id: &str) -> bool {
     request.caller.as_ref().unwrap().id() == id
 }
 
-fn has_text(request: &Request, text: &str) -> bool {
+fn has_text(request: &OutgoingRequest, text: &str) -> bool {
     std::str::from_utf8(&request.body).unwrap().contains(text)
 }
 
@@ -370,7 +371,7 @@ fn a_sender_has_one_request_at_a_time_and_needs_no_commit_between_them() {
 #[test]
 fn a_record_that_keeps_failing_holds_up_only_its_sender() {
     let mut rig = Rig::new(PER_ID);
-    let answer = |request: &Request| status(if is_of(request, "a") { 500 } else { 200 });
+    let answer = |request: &OutgoingRequest| status(if is_of(request, "a") { 500 } else { 200 });
     let open = rig.commit(&[("a", "1"), ("a", "2")]);
     assert_eq!(bodies(&rig.serve(open, 100, answer)), ["1"; 10]);
     let mut open = rig.commit(&[("b", "3")]);
@@ -519,7 +520,7 @@ fn dozens_of_stuck_senders_hold_up_no_other_and_then_all_catch_up() {
     // The results exceed this share. In a smaller one, the senders' lanes and failures would take half.
     let mut rig = Rig::with(WorkerLimits { memory_bytes: 2 * 1024 * 1024, ..limits() }, PER_ID);
     let ids: Vec<_> = (0..30).map(|id| format!("stuck {id}")).collect();
-    let answer = |request: &Request| status(if is_of(request, "good") { 200 } else { 500 });
+    let answer = |request: &OutgoingRequest| status(if is_of(request, "good") { 200 } else { 500 });
     for id in &ids {
         rig.flood(id, 0..1);
         let open = rig.requests();
@@ -556,7 +557,7 @@ fn a_rare_result_does_not_queue_behind_the_repeats_of_stuck_senders() {
 fn refused_results_beyond_the_dead_letters_wait_and_hold_up_no_other() {
     let mut rig = Rig::with(WorkerLimits { dead_letters_max: 2, ..limits() }, PER_ID);
     let open = rig.commit(&["bad 1", "bad 2", "bad 3", "bad 4", "good"].map(|text| ("a", text)));
-    let is_bad = |request: &Request| request.body.starts_with(b"bad");
+    let is_bad = |request: &OutgoingRequest| request.body.starts_with(b"bad");
     let answered = rig.serve(open, 20, |request| status(if is_bad(request) { 400 } else { 200 }));
     assert_eq!(bodies(&answered)[4], "good");
     assert_eq!((rig.dead_letters().len(), rig.status().outbox_entries), (2, 2));
@@ -569,7 +570,7 @@ fn refused_results_beyond_the_dead_letters_wait_and_hold_up_no_other() {
 #[test]
 fn a_result_that_is_set_aside_earns_its_sender_no_memory() {
     let mut rig = Rig::small();
-    let answer = |request: &Request| status(if is_of(request, "good") { 200 } else { 500 });
+    let answer = |request: &OutgoingRequest| status(if is_of(request, "good") { 200 } else { 500 });
     for id in numbers(0..10) {
         rig.flood(&id, 0..1);
         let open = rig.requests();

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use fogfun_core::admin::{AdminRequest, AdminValue};
-use fogfun_core::compute::Mode;
+use fogfun_core::compute::ComputeMode;
 use fogfun_core::function::{Context, FunctionError, PersistedTable, PersistedValue};
-use fogfun_core::journal::{Busy, Entry, Event, Gap, GapCause, Outcome, SEGMENT_MS};
+use fogfun_core::journal::{
+    GapCause, JournalEntry, JournalEvent, JournalGap, OmittedAddress, RecordedOutcome, SEGMENT_MS,
+};
 use fogfun_core::limits::{SizeLimits, WorkerLimits};
-use fogfun_core::remote::call::{Call, CallOutcome};
+use fogfun_core::remote::call::{CallAttempt, CallOutcome};
 use fogfun_core::value::Value;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_module::Module;
@@ -15,7 +17,7 @@ use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
 
 use super::bench::*;
-use crate::replay::{Replay, ReplayError, ReplayShell, Report, Side};
+use crate::replay::{ComparisonSide, Replay, ReplayError, ReplayReport, ReplayShell};
 use crate::{NoMonitor, Worker, WorkerConfig};
 
 const COUNT: PersistedValue<i64> = PersistedValue::new("count");
@@ -68,32 +70,32 @@ fn recorded(texts: &[&str]) -> Bench {
 }
 
 fn events(bench: &Bench) -> Vec<&'static str> {
-    let word = |entry: &Entry| match &entry.event {
-        Event::Baseline(_) => "baseline",
-        Event::Gap(_) => "gap",
-        Event::Call(call) => match call.outcome {
-            Outcome::Applied(_) if call.is_timer => "timer",
-            Outcome::Applied(_) => "call",
-            Outcome::Failed(_) => "failure",
-            Outcome::GivenUp(_) => "dead letter",
+    let word = |entry: &JournalEntry| match &entry.event {
+        JournalEvent::Baseline(_) => "baseline",
+        JournalEvent::Gap(_) => "gap",
+        JournalEvent::Call(call) => match call.outcome {
+            RecordedOutcome::Applied(_) if call.is_timer => "timer",
+            RecordedOutcome::Applied(_) => "call",
+            RecordedOutcome::Failed(_) => "failure",
+            RecordedOutcome::GivenUp(_) => "dead letter",
         },
     };
-    Entry::decode_all(&bench.journal).unwrap().iter().map(word).collect()
+    JournalEntry::decode_all(&bench.journal).unwrap().iter().map(word).collect()
 }
 
 /// Collects the new journal.
 impl ReplayShell for Vec<u8> {
-    fn call(&mut self, _: &Call, _: u64) -> CallOutcome {
+    fn call(&mut self, _: &CallAttempt, _: u64) -> CallOutcome {
         panic!("all functions are embedded")
     }
 
-    fn record(&mut self, entry: &Entry) {
+    fn record(&mut self, entry: &JournalEntry) {
         entry.append_to(self);
     }
 }
 
 /// Replaces the bench's journal by that of the new code.
-fn replay_since(since_ms: u64, bench: &mut Bench, code: Module) -> Result<Report, ReplayError> {
+fn replay_since(since_ms: u64, bench: &mut Bench, code: Module) -> Result<ReplayReport, ReplayError> {
     let config = WorkerConfig {
         index: WorkerIndex(0),
         placement: Placement::new(1),
@@ -101,24 +103,24 @@ fn replay_since(since_ms: u64, bench: &mut Bench, code: Module) -> Result<Report
         limits: limits(),
         seed: 0,
         suspects: Vec::new(),
-        compute: Mode::Leader,
+        compute: ComputeMode::Leader,
         renames: Vec::new(),
     };
     let new_worker = || Box::new(Worker::new(config.clone(), SimBase::new(&SimDisk::default()), NoMonitor));
-    let entries = Entry::decode_all(&std::mem::take(&mut bench.journal)).unwrap();
+    let entries = JournalEntry::decode_all(&std::mem::take(&mut bench.journal)).unwrap();
     let mut replay = Replay::new(since_ms, &new_worker, &mut bench.journal);
     entries.into_iter().try_for_each(|entry| replay.push(entry))?;
     replay.finish(bench.now.as_millis())
 }
 
-fn replay(bench: &mut Bench, code: Module) -> Report {
+fn replay(bench: &mut Bench, code: Module) -> ReplayReport {
     replay_since(0, bench, code).unwrap()
 }
 
 /// Each different result with its second. The bench begins at 1.
-fn differences(report: &Report) -> Vec<String> {
+fn differences(report: &ReplayReport) -> Vec<String> {
     let words = report.results.first.iter().map(|it| {
-        let sign = if it.side == Side::Recorded { '-' } else { '+' };
+        let sign = if it.side == ComparisonSide::Recorded { '-' } else { '+' };
         let text = it.result.as_ref().map_or_else(Clone::clone, |output| output.value.get().unwrap());
         format!("{sign}{text} at {}{}", it.unix_ms / 1000, if it.is_race { ", a race" } else { "" })
     });
@@ -307,9 +309,9 @@ fn an_id_that_has_given_way_goes_on_from_its_next_baseline_and_the_others_keep_t
     let kept = bench.journal.len();
     play(&mut bench, &["count", "", ""]);
     bench.journal.truncate(kept);
-    let busy = Some(Busy { address: address("test/a", "x"), is_too_large: None });
-    let event = Event::Gap(Gap { until_unix_ms: SEGMENT_MS, cause: GapCause::Overload, busy });
-    Entry { runtime_us: 4_000_000, unix_ms: 4_000, event }.append_to(&mut bench.journal);
+    let busy = Some(OmittedAddress { address: address("test/a", "x"), is_too_large: None });
+    let event = JournalEvent::Gap(JournalGap { until_unix_ms: SEGMENT_MS, cause: GapCause::Overload, busy });
+    JournalEntry { runtime_us: 4_000_000, unix_ms: 4_000, event }.append_to(&mut bench.journal);
     bench.pass_time(Duration::from_millis(SEGMENT_MS));
     play(&mut bench, &["count", "tell y count"]);
     let report = replay(&mut bench, changed("extra", "count"));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fogfun_core::admin::{QueueKind, Status};
 use fogfun_core::connector::io::{ConnectorInput, SocketRequest};
 use fogfun_core::limits::WorkerLimits;
-use fogfun_kafka::fake_broker::{Caller, FakeKafka, PORT};
+use fogfun_kafka::fake_broker::{FakeKafka, PORT, RequestContext};
 
 use super::bench::*;
 use super::symptoms::{NONE, after, alarms, status_of};
@@ -70,8 +70,11 @@ impl Rig {
                     ConnectorInput::Connected { connection }
                 }
                 SocketRequest::Transmit { connection, bytes } => {
-                    let caller =
-                        Caller { broker: self.brokers[&connection.0], link: connection.0, wall_ms: 0 };
+                    let caller = RequestContext {
+                        broker: self.brokers[&connection.0],
+                        link: connection.0,
+                        wall_ms: 0,
+                    };
                     ConnectorInput::Received { connection, bytes: self.kafka.answer(caller, bytes).frame }
                 }
                 _ => continue,

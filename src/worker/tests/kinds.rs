@@ -7,7 +7,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_advice::judgement::judge;
 use fogfun_core::admin::Status;
 use fogfun_core::connector::durable_queue::DurableQueue;
-use fogfun_core::connector::io::DriverParcel;
+use fogfun_core::connector::io::DriverMessage;
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, DecodedRecord,
     OutgoingValue, SendError, WorkerApi,
@@ -44,9 +44,9 @@ impl ConnectorConfig for Settings {
         "attic:9".to_owned()
     }
 
-    fn open(self: Arc<Self>, _: Instant, opening: ConnectorStart<'_>) -> Box<dyn Connector> {
+    fn open(self: Arc<Self>, _: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {
         let mut outbox = DurableQueue::new(Direction::Out, 0);
-        opening.stored.iter().for_each(|_| outbox.push_recovered(()));
+        start.stored.iter().for_each(|_| outbox.push_recovered(()));
         Box::new(Pipe { direction: self.1, outbox })
     }
 }
@@ -58,7 +58,7 @@ struct Pipe {
 }
 
 impl Connector for Pipe {
-    fn handle_parcel(&mut self, _: &DriverParcel, worker: &mut dyn WorkerApi) {
+    fn handle_parcel(&mut self, _: &DriverMessage, worker: &mut dyn WorkerApi) {
         if self.direction == Direction::Out {
             self.outbox.delete((self.outbox.first()..self.outbox.next()).map(|number| (0, number)));
             return self.outbox.remove_while(|()| true);
@@ -121,7 +121,7 @@ fn status_knows_since_when_the_results_of_any_kind_have_not_moved() {
     let egress = bench.restart_with_kind(forwarding(), Settings(TO_PIPE, Direction::Out));
     let mut unmoved_since_after = |connector| {
         bench.now += Duration::from_secs(1);
-        bench.tell(0, WorkerInput::Parcel { connector, parcel: DriverParcel::new(()) });
+        bench.tell(0, WorkerInput::Parcel { connector, parcel: DriverMessage::new(()) });
         bench.settle();
         bench.commit();
         bench.status(0).connectors.iter().find_map(|connector| connector.unmoved_since_ms)
@@ -138,7 +138,7 @@ fn status_counts_and_watches_a_kind_that_does_nothing_for_it() {
     let ingress = bench.restart_with_kind(forwarding(), Settings(FROM_PIPE, Direction::In));
     let egress = bench.restart_with_kind(forwarding(), Settings(TO_PIPE, Direction::Out));
     let pass = |bench: &mut Bench, connector| {
-        bench.tell(0, WorkerInput::Parcel { connector, parcel: DriverParcel::new(()) });
+        bench.tell(0, WorkerInput::Parcel { connector, parcel: DriverMessage::new(()) });
         bench.settle();
         bench.commit();
     };

@@ -26,11 +26,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::admin::ListenerStatus;
-use fogfun_core::connector::io::{ConnectionNumber, ConnectorIndex, DriverParcel};
+use fogfun_core::connector::io::{ConnectionNumber, ConnectorIndex, DriverMessage};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_module::{Application, Specification};
 use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::{FirstContact, Input, Output};
+use fogfun_mqtt::listener::io::{FirstContactTime, ListenerInput, SocketCommand};
 use packets::*;
 
 use super::bench::{Bench, Ear, OUT, limits, module};
@@ -97,7 +97,7 @@ impl Rig {
         change: impl FnOnce(&mut ListenerConfig),
     ) -> Self {
         let mut rig = Self::unstarted(workers, limits, yaml, change);
-        rig.input(Input::OlderBoards(Vec::new()));
+        rig.input(ListenerInput::OlderBoards(Vec::new()));
         rig
     }
 
@@ -122,7 +122,7 @@ impl Rig {
         self.is_ready = false;
         self.bench.restart(workers);
         if self.bench.application.listener.is_some() {
-            self.input(Input::OlderBoards(Vec::new()));
+            self.input(ListenerInput::OlderBoards(Vec::new()));
         }
     }
 
@@ -131,9 +131,9 @@ impl Rig {
         self.crash();
     }
 
-    fn input(&mut self, input: Input) {
+    fn input(&mut self, input: ListenerInput) {
         let connector = ConnectorIndex(self.bench.application.connectors().len() - 1);
-        self.bench.tell(0, WorkerInput::Parcel { connector, parcel: DriverParcel::new(vec![input]) });
+        self.bench.tell(0, WorkerInput::Parcel { connector, parcel: DriverMessage::new(vec![input]) });
         self.route();
     }
 
@@ -142,28 +142,28 @@ impl Rig {
         let mut inputs = Vec::new();
         for request in self.bench.heard_over_http() {
             let ShellRequest::Parcel { parcel, .. } = request else { panic!("{request:?}") };
-            for output in parcel.get::<Vec<Output>>().unwrap().iter().cloned() {
+            for output in parcel.get::<Vec<SocketCommand>>().unwrap().iter().cloned() {
                 let at = |connection: ConnectionNumber| usize::try_from(connection.0).unwrap();
                 match output {
-                    Output::Ready => self.is_ready = true,
-                    Output::Admit { connection, login } => {
+                    SocketCommand::Ready => self.is_ready = true,
+                    SocketCommand::Admit { connection, login } => {
                         let is_login_right = login.is_none_or(|login| login.password != b"wrong");
-                        inputs.push(Input::Admitted { connection, is_login_right });
+                        inputs.push(ListenerInput::Admitted { connection, is_login_right });
                     }
-                    Output::Transmit { connection, bytes } => {
+                    SocketCommand::Transmit { connection, bytes } => {
                         self.sockets[at(connection)].bytes.extend(bytes)
                     }
-                    Output::Drain { connection } => self.sockets[at(connection)].owes_drained = true,
-                    Output::Read { connection, is_wanted } => {
+                    SocketCommand::Drain { connection } => self.sockets[at(connection)].owes_drained = true,
+                    SocketCommand::Read { connection, is_wanted } => {
                         self.sockets[at(connection)].is_paused = !is_wanted
                     }
-                    Output::Close { connection } => self.sockets[at(connection)].is_closed = true,
+                    SocketCommand::Close { connection } => self.sockets[at(connection)].is_closed = true,
                 }
             }
         }
         for (socket, number) in self.sockets.iter_mut().zip(0..) {
             if !socket.is_stalled && std::mem::take(&mut socket.owes_drained) {
-                inputs.push(Input::Drained { connection: ConnectionNumber(number) });
+                inputs.push(ListenerInput::Drained { connection: ConnectionNumber(number) });
             }
         }
         inputs.into_iter().for_each(|input| self.input(input));
@@ -197,15 +197,15 @@ impl Rig {
     }
 
     fn open(&mut self) -> usize {
-        self.open_since(FirstContact::At(self.bench.now))
+        self.open_since(FirstContactTime::At(self.bench.now))
     }
 
     /// Opens a connection that has reached a board earlier.
-    fn open_since(&mut self, reached: FirstContact) -> usize {
+    fn open_since(&mut self, reached: FirstContactTime) -> usize {
         let number = self.sockets.len();
         let peer = ([10, 0, 0, u8::try_from(number % 256).unwrap()], 1_000).into();
         self.sockets.push(Socket::default());
-        self.input(Input::Opened { connection: ConnectionNumber(number as u64), peer, reached });
+        self.input(ListenerInput::Opened { connection: ConnectionNumber(number as u64), peer, reached });
         number
     }
 
@@ -243,14 +243,14 @@ impl Rig {
     }
 
     fn send(&mut self, client: usize, bytes: impl Into<Vec<u8>>) {
-        self.input(Input::Received {
+        self.input(ListenerInput::Received {
             connection: ConnectionNumber(client as u64),
             bytes: bytes.into().into(),
         });
     }
 
     fn hang_up(&mut self, client: usize) {
-        self.input(Input::Closed { connection: ConnectionNumber(client as u64) });
+        self.input(ListenerInput::Closed { connection: ConnectionNumber(client as u64) });
     }
 
     /// The packets since the last call, in words, and `closed` at the end of the connection.

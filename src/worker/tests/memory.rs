@@ -8,7 +8,7 @@ use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{TypedValue, UnknownFields};
-use fogfun_http::connector::TakenRecord;
+use fogfun_http::connector::PostedRecord;
 use fogfun_mqtt::record::MqttRecord;
 
 use super::bench::*;
@@ -36,7 +36,7 @@ fn what_comes_in_while_an_epoch_is_in_flight_fills_one_frame_and_no_more() {
     bench.cut();
     while bench.counter(0, "epoch-full") == 0 {
         let value = "x".repeat(100).into();
-        bench.take(TakenRecord {
+        bench.take(PostedRecord {
             target: x.clone(),
             value,
             headers: None,

@@ -22,7 +22,7 @@ use fogfun_core::value::key_group::Placement;
 use fogfun_module::Module;
 
 use super::bench::*;
-use crate::memory::Watermark;
+use crate::memory::MemoryWatermark;
 
 const COUNT: PersistedValue<i64> = PersistedValue::new("count");
 const ROWS: PersistedTable<i64, i64> = PersistedTable::new("rows");
@@ -433,7 +433,9 @@ fn a_rename_of_more_than_fits_in_memory_never_closes_the_intake() {
     begin(&mut bench, &old_to_new(false));
     while is_running(&mut bench) {
         bench.pass_time(Duration::from_millis(10));
-        assert!(bench.workers[0].memory_used() <= bench.workers[0].account.stage(Watermark::CloseIntake));
+        assert!(
+            bench.workers[0].memory_used() <= bench.workers[0].account.stage(MemoryWatermark::CloseIntake)
+        );
         bench.live();
     }
     assert!(folds + 2 <= bench.counter(0, "fold-wanted"), "the data fits in memory");

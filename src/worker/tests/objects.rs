@@ -5,7 +5,7 @@ use std::time::Duration;
 use fogfun_core::admin::objects::{FORGET_TOKEN, ObjectAnswer, ObjectAsk, ObjectRequest, OperatorCall};
 use fogfun_core::admin::{AdminReply, AdminRequest, StateFilter, TimerEntry};
 use fogfun_core::function::{Context, FunctionError, PersistedValue};
-use fogfun_core::support::{Feature, Features};
+use fogfun_core::support::{DataFeature, DataFeatures};
 
 use super::bench::*;
 
@@ -146,7 +146,7 @@ fn a_message_that_is_reported_as_unanswered_is_never_delivered() {
 #[test]
 fn no_message_is_stored_while_a_board_may_not_know_it() {
     let mut bench = bench(&Ear::default());
-    bench.tell_features(0, Features::NONE);
+    bench.tell_features(0, DataFeatures::NONE);
     let reply = bench.ask_all(removal());
     assert!(answer_of(Some(reply)).unanswered.unwrap().contains("older FogFun"));
     assert_eq!(bench.workers[0].instances.held().envelopes, 0);
@@ -155,7 +155,7 @@ fn no_message_is_stored_while_a_board_may_not_know_it() {
 #[test]
 fn no_call_is_stored_while_a_board_knows_only_corrections() {
     let mut bench = bench(&Ear::default());
-    bench.tell_features(0, Features::before(Feature::Calls));
+    bench.tell_features(0, DataFeatures::before(DataFeature::Calls));
     let call = OperatorCall { name: "reset".to_owned(), arguments: [].into(), may_create: true };
     let asks = vec![ObjectAsk { id: "x".to_owned(), request: ObjectRequest::Call(call) }];
     let reply = bench.ask_all(AdminRequest::Objects { function_type: "program/a".to_owned(), asks });

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue};
-use fogfun_core::compute::message::Outcome;
+use fogfun_core::compute::message::HelperOutcome;
 use fogfun_core::function::{FunctionError, PersistedTable, PersistedValue};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::value::TypedValue;
@@ -110,7 +110,7 @@ fn a_message_that_ends_its_helper_three_times_is_the_only_dead_letter() {
     let mut bench = bench(&ear, limits());
     ear.take();
     send(&mut bench, "x", &["a", "poison", "b"]);
-    let ended = || Some(Outcome::Ended("signal: 6".to_owned()));
+    let ended = || Some(HelperOutcome::Ended("signal: 6".to_owned()));
     for outcome in [ended(), None, ended(), ended(), None] {
         bench.end_job(outcome);
         bench.settle();
@@ -183,7 +183,7 @@ fn calls_are_bounded_in_number_and_memory_and_every_address_gets_its_turn() {
 fn a_malformed_response_is_a_failed_attempt() {
     let mut bench = bench(&Ear::default(), limits());
     send(&mut bench, "x", &["a"]);
-    bench.end_job(Some(Outcome::Returned(vec![0xff])));
+    bench.end_job(Some(HelperOutcome::Returned(vec![0xff])));
     bench.settle();
     assert!(matches!(bench.events_of("invocation-failed")[..], [text] if text.contains("malformed")));
     bench.pass_time(Duration::from_secs(1));

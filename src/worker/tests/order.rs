@@ -8,7 +8,7 @@ use std::time::Duration;
 use fogfun_core::connector::io::{ClockSource, ConnectorNotice, SessionStart, WallClock};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
-use fogfun_core::support::{Feature, Features};
+use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_core::value::TypeName;
 use fogfun_module::Application;
 use fogfun_mqtt::fake_broker::BrokerSettings;
@@ -25,7 +25,7 @@ const DEFAULT: &str = "";
 const ONE: &str = ", oneSession: true";
 const SEPARATE: &str = ", oneSession: false";
 const OUTPUTS: [&str; 4] = ["valve", "pump", "heater", "lamp"];
-const OLDER: Features = Features::before(Feature::SharedOutboxes);
+const OLDER: DataFeatures = DataFeatures::before(DataFeature::SharedOutboxes);
 
 fn yaml(of_broker: &str) -> String {
     let head = format!(
@@ -355,8 +355,8 @@ fn o9_sharing_begins_when_the_last_older_board_is_upgraded() {
         plant.step();
     }
     assert!(plant.client_ids.iter().all(|id| !id.contains("-mqtt-")), "{:?}", plant.client_ids);
-    plant.bench.features = Features::ALL;
-    plant.bench.tell_features(0, Features::ALL);
+    plant.bench.features = DataFeatures::ALL;
+    plant.bench.tell_features(0, DataFeatures::ALL);
     call(&mut plant, 90..120);
     plant.live();
     assert_eq!(plant.connections(), 3);

@@ -3,7 +3,7 @@
 use fogfun_core::admin::{AdminRequest, DeadLetterFilter};
 use fogfun_core::connector::OfferOutcome;
 use fogfun_core::{Downstream, FunctionError, IngressRecord, Router};
-use fogfun_http::connector::{CommitNotice, TakenRecord};
+use fogfun_http::connector::{CommitNotice, PostedRecord};
 use fogfun_mqtt::client::session::ReceivedPublish;
 use fogfun_mqtt::config::Qos;
 
@@ -129,7 +129,7 @@ fn a_posted_record_passes_the_routers_and_is_refused_whole_if_one_fails() {
     let mut post = || {
         let target = address("test/a", "a");
         let idempotency = Some((b"key".to_vec(), 4));
-        bench.take(TakenRecord { target, value: "1".into(), headers: None, idempotency, reply_to: None });
+        bench.take(PostedRecord { target, value: "1".into(), headers: None, idempotency, reply_to: None });
         bench.live();
         let [ShellRequest::Parcel { parcel, .. }] = &bench.heard_over_http()[..] else { panic!("no answer") };
         let Some(CommitNotice::Taken { taken, .. }) = parcel.get() else { panic!("{parcel:?}") };

@@ -8,8 +8,8 @@ use std::time::Duration;
 use fogfun_advice::table::Cell;
 use fogfun_core::admin::objects::{ObjectAnswer, ObjectRequest};
 use fogfun_core::admin::{AdminReply, AdminRequest};
-use fogfun_core::support::{Feature, Features};
-use fogfun_objects::refresh::{Input, Output, Request, Response, RetainedValues};
+use fogfun_core::support::{DataFeature, DataFeatures};
+use fogfun_objects::refresh::{RefreshInput, RefreshOutput, RefreshRequest, RefreshResponse, RetainedValues};
 use fogfun_objects::{App, State, function};
 use home::{Home, Version};
 
@@ -93,11 +93,11 @@ fn an_announcement_that_an_object_answers_with_an_error_is_asked_for_again() {
 #[test]
 fn a_control_waits_until_all_boards_know_announcements() {
     let mut home = with_reading(Version::Sensors, "");
-    home.linked.bench.features = Features::before(Feature::Announcements);
+    home.linked.bench.features = DataFeatures::before(DataFeature::Announcements);
     home.restart(Version::UpTo25.app(), 1);
     home.rest();
     assert!(!home.retained.contains_key(LIMIT));
-    home.linked.bench.tell_features(0, Features::ALL);
+    home.linked.bench.tell_features(0, DataFeatures::ALL);
     home.wait(40);
     assert!(home.retained.contains_key(LIMIT));
     assert_eq!(home.warnings, 0);
@@ -141,18 +141,19 @@ fn rest_after(answer: ObjectAnswer, serves_after: Option<u64>) -> u64 {
     home.restart(Version::Sensors.app(), 1);
     home.linked.wait(Duration::from_secs(1));
     let sent = home.linked.bench.now;
-    while let Some(Output::Request(request)) = home.refresh.poll_output(sent) {
-        if matches!(&request, Request::Admin(admin) if matches!(**admin, AdminRequest::Objects { .. })) {
+    while let Some(RefreshOutput::Request(request)) = home.refresh.poll_output(sent) {
+        if matches!(&request, RefreshRequest::Admin(admin) if matches!(**admin, AdminRequest::Objects { .. }))
+        {
             break;
         }
         home.respond(request);
     }
     let after = |seconds| sent + embassy_time::Duration::from_secs(seconds);
     if let Some(seconds) = serves_after {
-        home.refresh.handle_input(after(seconds), Input::Serving);
+        home.refresh.handle_input(after(seconds), RefreshInput::Serving);
     }
     let reply = AdminReply::Objects { answers: vec![ObjectAnswer::default(), answer] };
-    home.refresh.handle_input(after(4), Input::Response(Response::Admin(reply)));
+    home.refresh.handle_input(after(4), RefreshInput::Response(RefreshResponse::Admin(reply)));
     (home.refresh.poll_timeout().unwrap() - after(4)).as_secs()
 }
 

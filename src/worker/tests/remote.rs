@@ -13,7 +13,7 @@ use fogfun_core::value::TypedValue;
 use fogfun_module::Module;
 
 use super::bench::*;
-use crate::io::{Activity, Broadcast, ShellRequest, WorkerInput, WorkerOutput};
+use crate::io::{Broadcast, ShellRequest, WorkerActivity, WorkerInput, WorkerOutput};
 
 mod bursts;
 mod endpoints;
@@ -204,7 +204,7 @@ fn an_answer_that_comes_behind_the_time_to_stop_holds_up_no_stop() {
         while let Some(output) = worker.poll_output() {
             match output {
                 WorkerOutput::Stopped => is_stopped = true,
-                WorkerOutput::Activity(Activity { first_effect: Some(_), .. }) => {
+                WorkerOutput::Activity(WorkerActivity { first_effect: Some(_), .. }) => {
                     has_effect = true;
                     is_stopped = false;
                 }

@@ -13,7 +13,7 @@ use fogfun_core::state::key::Key;
 
 use super::bench::*;
 use crate::effort::quick_or_thorough;
-use crate::table::Table;
+use crate::table::CachedTable;
 
 const LIFE_MS: u64 = 60_000;
 const LIFE: Expiration = Expiration::AfterWrite(Duration::from_millis(LIFE_MS));
@@ -180,7 +180,7 @@ fn appending_finds_the_end_of_a_buffer_without_reading_it() {
     }
     for mut range in (0..70).map(|end| 0..end).chain([0..1_000_000, 5_000_000..6_000_000]) {
         let base = Elements(range.clone(), Cell::new(0));
-        let last = Table::new(Vec::new()).last(&base).unwrap();
+        let last = CachedTable::new(Vec::new()).last(&base).unwrap();
         assert_eq!(last, range.next_back().map(|number| number.to_be_bytes()[..].into()));
         assert!(base.1.get() <= 42, "{} reads", base.1.get());
     }

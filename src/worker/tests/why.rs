@@ -239,7 +239,7 @@ fn each_way_that_messages_take_is_counted() {
     for text in [format!("tell {here}"), format!("tell {there}"), "say hello".to_owned(), "word".to_owned()] {
         send(&mut bench, &here, &text);
     }
-    bench.take(fogfun_http::connector::TakenRecord {
+    bench.take(fogfun_http::connector::PostedRecord {
         target: address("test/a", &here),
         value: TypedValue::from("over HTTP"),
         headers: None,

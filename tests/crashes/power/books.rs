@@ -13,9 +13,11 @@ use std::sync::Arc;
 use fogfun::state::base::BaseRead as _;
 use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::{FrameBuilder, read_records, read_sections};
-use fogfun::state::key::{Key, Kind};
+use fogfun::state::key::{Key, KeyKind};
 use fogfun::state::value::decode_state;
-use fogfun::store::{Compression, LogEntry, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
+use fogfun::store::{
+    CompressionMode, LogEntry, RecoveredState, Store, StoreCommand, StoreEvent, StoreLimits,
+};
 use fogfun_disk::base::{LmdbBase, LmdbReader};
 use fogfun_disk::files::FileDisk;
 
@@ -191,7 +193,7 @@ impl Books {
         }
     }
 
-    fn compare(&self, recovered: &Recovered, values: &Values) -> Result<(), String> {
+    fn compare(&self, recovered: &RecoveredState, values: &Values) -> Result<(), String> {
         if let Some(degraded) = &recovered.degraded {
             return Err(format!("degraded: {degraded:?}"));
         }
@@ -257,7 +259,7 @@ impl Entry {
 /// A store on a data directory, as a node opens it.
 struct Opened {
     store: Store<FileDisk, LmdbBase>,
-    recovered: Recovered,
+    recovered: RecoveredState,
 }
 
 impl Opened {
@@ -279,7 +281,7 @@ impl Opened {
     }
 
     fn append(&mut self, sections: Vec<u8>) -> Result<(), String> {
-        let Recovered { view, epoch, time, .. } = self.recovered;
+        let RecoveredState { view, epoch, time, .. } = self.recovered;
         let time = TimeStamp { runtime_ms: time.runtime_ms, proven: time.proven };
         let frame =
             LogEntry::Frame { view: view.max(1), epoch: Epoch(epoch.0 + 1), time, sections: vec![sections] };
@@ -352,7 +354,7 @@ fn count_of(values: &Values, id: &str) -> u64 {
 
 /// Whether this is the entry of a session or of the listener for an unfinished PUBLISH with this packet id.
 fn is_accepted(key: &[u8], value: &[u8], packet_id: u16) -> bool {
-    if key.get(2) == Some(&(Kind::Held as u8)) {
+    if key.get(2) == Some(&(KeyKind::Held as u8)) {
         return key.ends_with(&packet_id.to_be_bytes());
     }
     let field = || {
@@ -368,7 +370,7 @@ const LIMITS: StoreLimits = StoreLimits {
     segment_bytes: 1_048_576,
     log_bytes_max: 4_194_304,
     fold_keys: 100,
-    compression: Compression::None,
+    compression: CompressionMode::None,
 };
 const MAP_BYTES: usize = 64 * 1024 * 1024;
 

@@ -6,11 +6,11 @@
 use std::sync::{Arc, OnceLock};
 
 use fogfun::admin::CallQuery;
-use fogfun::compute::Mode;
-use fogfun::journal::Entry;
+use fogfun::compute::ComputeMode;
+use fogfun::journal::JournalEntry;
 use fogfun::journal_files::recording::Recording;
 use fogfun::module::{Application, BoardProfile, Specification};
-use fogfun::remote::call::{Call, CallOutcome};
+use fogfun::remote::call::{CallAttempt, CallOutcome};
 use fogfun::store::fake::base::SimBase;
 use fogfun::store::fake::disk::SimDisk;
 use fogfun::value::key_group::{Placement, WorkerIndex};
@@ -61,7 +61,7 @@ fn make_right(file: &mut [u8]) {
 
 fn file_of_entries(bytes: &[u8]) -> Vec<u8> {
     let mut recording = Recording::new(0..=u64::MAX);
-    Entry::decode_all(bytes).iter().flatten().for_each(|entry| recording.push(entry));
+    JournalEntry::decode_all(bytes).iter().flatten().for_each(|entry| recording.push(entry));
     let mut file = Vec::new();
     recording.save(&mut file).unwrap();
     assert!(Recording::decode(&file).is_ok(), "what was saved can be read");
@@ -76,7 +76,7 @@ fn replay(recording: &Recording) {
         limits: BoardProfile::default().worker_limits(0),
         seed: 0,
         suspects: Vec::new(),
-        compute: Mode::Leader,
+        compute: ComputeMode::Leader,
         renames: Vec::new(),
     };
     let new_worker = || Box::new(Worker::new(config.clone(), SimBase::new(&SimDisk::default()), NoMonitor));
@@ -104,9 +104,9 @@ fn application() -> Arc<Application> {
 struct NoShell;
 
 impl ReplayShell for NoShell {
-    fn call(&mut self, _: &Call, _: u64) -> CallOutcome {
+    fn call(&mut self, _: &CallAttempt, _: u64) -> CallOutcome {
         panic!("all functions are embedded")
     }
 
-    fn record(&mut self, _: &Entry) {}
+    fn record(&mut self, _: &JournalEntry) {}
 }

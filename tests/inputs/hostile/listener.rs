@@ -7,17 +7,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun::TypedValue;
-use fogfun::connector::io::{ConnectionNumber, ConnectorIndex, ConnectorNotice, DriverParcel, SessionStart};
+use fogfun::connector::io::{ConnectionNumber, ConnectorIndex, ConnectorNotice, DriverMessage, SessionStart};
 use fogfun::connector::{
     Connector, ConnectorConfig as _, ConnectorStart, DeadLetterReason, DecodedRecord, FunctionApi,
-    GatewayApi, KeyApi, OfferOutcome, PeerApi, PostApi, SharedApi, UndecodableReason, WorkerApi,
+    GatewayApi, OfferOutcome, PeerApi, RecordExchangeApi, SharedSessionApi, StoredKeysApi, UndecodableReason,
+    WorkerApi,
 };
 use fogfun::mqtt::listener::ListenerConfig;
-use fogfun::mqtt::listener::io::{FirstContact, Input, Output};
+use fogfun::mqtt::listener::io::{FirstContactTime, ListenerInput, SocketCommand};
 use fogfun::state::base::BaseError;
 use fogfun::state::{epoch::Epoch, key::Key, value::Envelope};
 use fogfun_core::admin::{AlarmKind, Counter};
-use fogfun_core::support::Features;
+use fogfun_core::support::DataFeatures;
 
 /// The input has parts between `FE FF`. The first byte of each has the client in its two lowest bits, then a
 /// bit to reconnect, a bit to restart the listener, and the seconds to wait. The client sends the rest.
@@ -38,17 +39,21 @@ pub fn run(data: &[u8]) {
             clients = [None; 4];
         }
         let client = &mut clients[usize::from(action & 3)];
-        worker
-            .inputs
-            .extend(client.take_if(|_| action & 4 != 0).map(|connection| Input::Closed { connection }));
+        worker.inputs.extend(
+            client.take_if(|_| action & 4 != 0).map(|connection| ListenerInput::Closed { connection }),
+        );
         let connection = *client.get_or_insert_with(|| {
             opened += 1;
             let connection = ConnectionNumber(opened);
             let peer = ([10, 0, 0, 1], 1).into();
-            worker.inputs.push(Input::Opened { connection, peer, reached: FirstContact::At(now) });
+            worker.inputs.push(ListenerInput::Opened {
+                connection,
+                peer,
+                reached: FirstContactTime::At(now),
+            });
             connection
         });
-        worker.inputs.push(Input::Received { connection, bytes: Bytes::copy_from_slice(bytes) });
+        worker.inputs.push(ListenerInput::Received { connection, bytes: Bytes::copy_from_slice(bytes) });
         worker.serve(now, &mut *listener);
     }
 }
@@ -56,7 +61,7 @@ pub fn run(data: &[u8]) {
 #[derive(Default)]
 struct Worker {
     stored: BTreeMap<Vec<u8>, Vec<u8>>,
-    inputs: Vec<Input>,
+    inputs: Vec<ListenerInput>,
 }
 
 impl Worker {
@@ -67,7 +72,7 @@ impl Worker {
             stored,
             first_waiting: None,
             start,
-            features: Features::ALL,
+            features: DataFeatures::ALL,
             identity: 1,
             memory_bytes: 1 << 20,
             seed: 1,
@@ -76,14 +81,14 @@ impl Worker {
         let config =
             ListenerConfig { memory_bytes: 1 << 20, stored_bytes_max: 1 << 16, ..Default::default() };
         let mut listener = Arc::new(config).open(now, opening);
-        self.inputs.push(Input::OlderBoards(Vec::new()));
+        self.inputs.push(ListenerInput::OlderBoards(Vec::new()));
         self.serve(now, &mut *listener);
         listener
     }
 
     fn serve(&mut self, now: Instant, listener: &mut dyn Connector) {
         while !self.inputs.is_empty() {
-            listener.handle_parcel(&DriverParcel::new(std::mem::take(&mut self.inputs)), self);
+            listener.handle_parcel(&DriverMessage::new(std::mem::take(&mut self.inputs)), self);
             listener.flush(now, self);
         }
     }
@@ -102,15 +107,15 @@ impl WorkerApi for Worker {
 
     fn count(&mut self, _: Counter) {}
 
-    fn send_after_commit(&mut self, _: DriverParcel) {}
+    fn send_after_commit(&mut self, _: DriverMessage) {}
 
-    fn send_now(&mut self, parcel: DriverParcel) {
-        for output in parcel.get::<Vec<Output>>().unwrap() {
+    fn send_now(&mut self, parcel: DriverMessage) {
+        for output in parcel.get::<Vec<SocketCommand>>().unwrap() {
             self.inputs.extend(match *output {
-                Output::Admit { connection, .. } => {
-                    Some(Input::Admitted { connection, is_login_right: true })
+                SocketCommand::Admit { connection, .. } => {
+                    Some(ListenerInput::Admitted { connection, is_login_right: true })
                 }
-                Output::Drain { connection } => Some(Input::Drained { connection }),
+                SocketCommand::Drain { connection } => Some(ListenerInput::Drained { connection }),
                 _ => None,
             });
         }
@@ -120,7 +125,7 @@ impl WorkerApi for Worker {
         unreachable!()
     }
 
-    fn keys(&mut self) -> &mut dyn KeyApi {
+    fn keys(&mut self) -> &mut dyn StoredKeysApi {
         self
     }
 
@@ -128,7 +133,7 @@ impl WorkerApi for Worker {
         unreachable!()
     }
 
-    fn posts(&mut self) -> &mut dyn PostApi {
+    fn posts(&mut self) -> &mut dyn RecordExchangeApi {
         self
     }
 
@@ -136,12 +141,12 @@ impl WorkerApi for Worker {
         unreachable!()
     }
 
-    fn shared(&mut self) -> &mut dyn SharedApi {
+    fn shared(&mut self) -> &mut dyn SharedSessionApi {
         unreachable!("it shares no session")
     }
 }
 
-impl KeyApi for Worker {
+impl StoredKeysApi for Worker {
     fn remember(&mut self, _: &Key<'_>, _: &[u8]) -> Vec<u8> {
         Vec::new()
     }
@@ -171,7 +176,7 @@ impl KeyApi for Worker {
     }
 }
 
-impl PostApi for Worker {
+impl RecordExchangeApi for Worker {
     fn post(&mut self, _: ConnectorIndex, _: TypedValue) {}
 
     fn notify(&mut self, _: ConnectorNotice) {}

@@ -19,9 +19,9 @@ use embassy_time::{Duration, Instant};
 use fogfun::admin::{AdminReply, AdminRequest};
 use fogfun::cluster::founding::MemberList;
 use fogfun::cluster::peer_info::{GossipTable, PeerInfo};
-use fogfun::cluster::{BoardId, Members, Message};
+use fogfun::cluster::{BoardId, Members, RaftMessage};
 use fogfun::flink::parcel::Parcel;
-use fogfun::flink::serve::{Exchange, ServerAction};
+use fogfun::flink::serve::{OpenRequest, ServerAction};
 use fogfun::function::testing::Harness;
 use fogfun::host::node::snapshot::IncomingSnapshot;
 use fogfun::kafka::batch::{FetchedRecords, seal};
@@ -33,9 +33,9 @@ use fogfun::mqtt::client::session::{
 use fogfun::mqtt::config::{Qos, Role, SessionConfig};
 use fogfun::remote::call::CallOutcome;
 use fogfun::remote::frames::ReplyReader;
-use fogfun::remote::reply::{Reply, apply_reply, read_result, results_by_message};
+use fogfun::remote::reply::{FunctionReply, apply_reply, read_result, results_by_message};
 use fogfun::remote::request::encode_request;
-use fogfun::remote::server::Request;
+use fogfun::remote::server::BatchRequest;
 use fogfun::remote::specs::{StateSpec, StateSpecs, UNSET};
 use fogfun::state::base::BaseError;
 use fogfun::state::epoch::{Epoch, TimeStamp};
@@ -43,7 +43,8 @@ use fogfun::state::frame::FrameBuilder;
 use fogfun::state::{key::Key, value};
 use fogfun::store::sealed_block::{HEAD_BYTES, length};
 use fogfun::store::{
-    Base, Compression, Disk, LogEntry, LogPosition, Store, StoreCommand, StoreEvent, StoreLimits,
+    BaseWriter, CompressionMode, LogDirectory, LogEntry, LogPosition, Store, StoreCommand, StoreEvent,
+    StoreLimits,
 };
 use fogfun::{Address, Context, Expiration, FunctionError, StatefulFunction, TypeName, TypedValue};
 pub use journal::run as journal;
@@ -135,9 +136,9 @@ spec: {name: home, address: 'kafka:9092', functions: 'http://functions:8000'}";
         [door, reception, function].map(|to| encode_request(&to, states.into_iter(), [&parcel].into_iter()));
     let mut endpoint = application.flink_endpoint().unwrap();
     for request in
-        bodies.iter().map(|body| &**body).chain([data]).filter_map(|body| Request::decode(body).ok())
+        bodies.iter().map(|body| &**body).chain([data]).filter_map(|body| BatchRequest::decode(body).ok())
     {
-        let next = Exchange::new(&endpoint, request, 1_000).advance(&mut endpoint, Instant::MIN, None);
+        let next = OpenRequest::new(&endpoint, request, 1_000).advance(&mut endpoint, Instant::MIN, None);
         assert!(matches!(next, ServerAction::Reply(_) | ServerAction::Wait(_)), "{next:?}");
     }
 }
@@ -444,7 +445,7 @@ struct Answered {
 
 impl StatefulFunction for Answered {
     fn invoke(&mut self, context: &mut Context<'_>, _: &TypedValue) -> Result<(), FunctionError> {
-        if let Ok(Reply::Missing(specs)) = apply_reply(&self.body, &self.specs, context) {
+        if let Ok(FunctionReply::Missing(specs)) = apply_reply(&self.body, &self.specs, context) {
             let _ = self.specs.register(specs);
             let _ = apply_reply(&self.body, &self.specs, context);
         }
@@ -481,8 +482,8 @@ pub fn board(data: &[u8]) {
     let Some((&kind, rest)) = data.split_first() else { return };
     match kind % 3 {
         0 => {
-            if let Ok(message) = Message::decode(Bytes::copy_from_slice(rest)) {
-                let again = Message::decode(message.encode().into());
+            if let Ok(message) = RaftMessage::decode(Bytes::copy_from_slice(rest)) {
+                let again = RaftMessage::decode(message.encode().into());
                 assert_eq!(again.as_ref(), Ok(&message), "what is said again is the same");
             }
         }
@@ -537,7 +538,7 @@ const LIMITS: StoreLimits = StoreLimits {
     segment_bytes: 1_048_576,
     log_bytes_max: 4_194_304,
     fold_keys: 100,
-    compression: Compression::Lz4,
+    compression: CompressionMode::Lz4,
 };
 const SEGMENT_HEADER_BYTES: usize = 4096;
 const ENTRY_HEADER_BYTES: usize = 40;
@@ -555,7 +556,7 @@ impl Memory {
     }
 }
 
-impl Disk for Memory {
+impl LogDirectory for Memory {
     type File = Content;
 
     fn list(&mut self) -> io::Result<Vec<String>> {
@@ -607,7 +608,7 @@ impl Disk for Memory {
 /// An empty base that discards all changes.
 struct Nothing;
 
-impl Base for Nothing {
+impl BaseWriter for Nothing {
     fn apply(
         &mut self,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use fogfun::mqtt::web_socket::{ClientHandshake, Decoder, Server, Side};
+use fogfun::mqtt::web_socket::{ClientHandshake, FrameDecoder, ServerConnection, Side};
 
 /// The first byte is the size of the pieces. Where the network cuts the bytes must change nothing.
 pub fn run(data: &[u8]) {
@@ -14,7 +14,7 @@ pub fn run(data: &[u8]) {
 
 /// Returns the origin and the bytes for MQTT.
 fn as_server(bytes: &[u8], piece: usize) -> (Option<String>, Vec<u8>) {
-    let mut server = Server::default();
+    let mut server = ServerConnection::default();
     let unwritten = &mut VecDeque::new();
     let mut all = (None, Vec::new());
     for piece in bytes.chunks(piece) {
@@ -30,7 +30,7 @@ fn as_server(bytes: &[u8], piece: usize) -> (Option<String>, Vec<u8>) {
 
 fn as_client(bytes: &[u8], piece: usize) -> Vec<u8> {
     let head = ClientHandshake::new([0; 16]).read_answer(bytes).ok().flatten().unwrap_or(0);
-    let mut decoder = Decoder::new(Side::Server);
+    let mut decoder = FrameDecoder::new(Side::Server);
     let mut mqtt = Vec::new();
     for piece in bytes[head..].to_vec().chunks_mut(piece) {
         let length = decoder.decode(piece);

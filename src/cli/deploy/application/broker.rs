@@ -3,7 +3,7 @@
 use fogfun_module::Specification;
 
 use crate::cli::deploy::board::facts::BoardFacts;
-use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::settings::DeploySettings;
 
 /// A placeholder for the address of the stack's Mosquitto while the module is parsed.
 pub(crate) const OF_STACK: &str = "mosquitto.invalid";
@@ -14,7 +14,7 @@ const LOGIN: [&str; 2] = ["user: fogfun", "passwordFile: /run/secrets/mqtt-passw
 /// with the previous address `before`, so it is kept if any board has it, even a reinstalled one. Otherwise
 /// the board with Mosquitto's data is chosen, or else a new board.
 pub(crate) fn address(
-    settings: &Settings,
+    settings: &DeploySettings,
     name: &str,
     before: Option<&str>,
     boards: &[BoardFacts],

@@ -85,14 +85,14 @@ fn target_directory() -> PathBuf {
 
 fn build(console: &Console, name: &str, architecture: &Architecture) -> Result<PathBuf, String> {
     let triple = architecture.triples[0];
-    let builder = Tools::of_this_computer(architecture).builder(architecture)?;
+    let builder = InstalledTools::of_this_computer(architecture).builder(architecture)?;
     let program = builder.program();
     mark_as_cache(&target_directory())?;
     // Each builder has its own target directory, and so has the image that `deploy` names. A container may be
     // unable to run build scripts from elsewhere, and cargo would not link again for another C library.
     let mut directory = target_directory().join("deploy").join(program);
     let mut command = Command::new(program);
-    if builder == Builder::Cross
+    if builder == BuildCommand::Cross
         && let Some((variable, image)) =
             cross::image_variable(triple, Path::new(""), &|name| std::env::var(name).ok())
     {
@@ -102,7 +102,7 @@ fn build(console: &Console, name: &str, architecture: &Architecture) -> Result<P
     command.args(["build", "--release", "--bin", name, "--target", triple]);
     command.arg("--target-dir").arg(&directory);
     let linker = format!("CARGO_TARGET_{}_LINKER", triple.to_uppercase().replace('-', "_"));
-    if builder == Builder::Cargo && std::env::var_os(&linker).is_none() {
+    if builder == BuildCommand::Cargo && std::env::var_os(&linker).is_none() {
         command.env(linker, architecture.compiler);
     }
     console.say(&format!("build {name} for {} with {program}", architecture.debian));
@@ -122,14 +122,14 @@ fn mark_as_cache(directory: &Path) -> Result<(), String> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Builder {
+enum BuildCommand {
     /// Compiles in a container, and links with the container's C library.
     Cross,
     /// Compiles on this computer, and links with a C compiler and a C library for the board's architecture.
     Cargo,
 }
 
-impl Builder {
+impl BuildCommand {
     fn program(self) -> &'static str {
         match self {
             Self::Cross => "cross",
@@ -139,12 +139,12 @@ impl Builder {
 }
 
 /// The build tools that this computer has installed for one target architecture.
-struct Tools {
+struct InstalledTools {
     programs: Vec<&'static str>,
     has_standard_library: bool,
 }
 
-impl Tools {
+impl InstalledTools {
     fn of_this_computer(architecture: &Architecture) -> Self {
         let mut programs = vec!["cargo", "cross", "docker", "podman", architecture.compiler];
         let search_path = std::env::var_os("PATH").unwrap_or_default();
@@ -158,14 +158,14 @@ impl Tools {
     }
 
     /// Chooses a builder. If none can work, the error has the command that installs the missing tools.
-    fn builder(&self, architecture: &Architecture) -> Result<Builder, String> {
+    fn builder(&self, architecture: &Architecture) -> Result<BuildCommand, String> {
         let has = |program| self.programs.contains(&program);
         if !has("cargo") {
             return Err("The application is in Rust, and cargo is missing. See https://rustup.rs.".to_owned());
         }
         // Without Docker or Podman, `cross` would silently use the compiler of this computer.
         if has("cross") && (has("docker") || has("podman")) {
-            return Ok(Builder::Cross);
+            return Ok(BuildCommand::Cross);
         }
         let mut commands = Vec::new();
         if !has(architecture.compiler) {
@@ -175,7 +175,7 @@ impl Tools {
             commands.push(format!("rustup target add {}", architecture.triples[0]));
         }
         if commands.is_empty() {
-            return Ok(Builder::Cargo);
+            return Ok(BuildCommand::Cargo);
         }
         Err(format!(
             "This computer cannot build the application for {}. Install Docker and `cross`:\n    \
@@ -194,8 +194,8 @@ mod tests {
 
     const GCC: &str = "aarch64-linux-gnu-gcc";
 
-    fn builder(programs: &[&'static str], has_standard_library: bool) -> Result<Builder, String> {
-        Tools { programs: programs.to_vec(), has_standard_library }.builder(&ARCHITECTURES[0])
+    fn builder(programs: &[&'static str], has_standard_library: bool) -> Result<BuildCommand, String> {
+        InstalledTools { programs: programs.to_vec(), has_standard_library }.builder(&ARCHITECTURES[0])
     }
 
     #[test]
@@ -209,9 +209,9 @@ mod tests {
 
     #[test]
     fn cross_comes_first_if_it_has_an_engine() {
-        assert_eq!(builder(&["cargo", "cross", "docker", GCC], true), Ok(Builder::Cross));
-        assert_eq!(builder(&["cargo", "cross", "podman"], false), Ok(Builder::Cross));
-        assert_eq!(builder(&["cargo", "cross", GCC], true), Ok(Builder::Cargo));
+        assert_eq!(builder(&["cargo", "cross", "docker", GCC], true), Ok(BuildCommand::Cross));
+        assert_eq!(builder(&["cargo", "cross", "podman"], false), Ok(BuildCommand::Cross));
+        assert_eq!(builder(&["cargo", "cross", GCC], true), Ok(BuildCommand::Cargo));
     }
 
     #[test]

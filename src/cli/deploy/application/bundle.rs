@@ -28,12 +28,12 @@ use std::process::Command;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::outline::{ModuleSummary, name_of};
-use super::release::Files;
+use super::release::ReleaseFiles;
 use super::values::{self, DEVICES_PASSWORD, StoredSettings};
-use super::{Application, Origin};
+use super::{Application, VersionSource};
 use crate::cli::Failure;
 use crate::cli::deploy::board::facts::BoardFacts;
-use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::settings::DeploySettings;
 use crate::cli::deploy::settings::env_file::VARIABLES_FILE;
 use crate::cli::deploy::settings::site::{SETTINGS_FILE, SITES, Site};
 use crate::cli::deploy::tree::{entries, files_in};
@@ -63,10 +63,10 @@ impl Bundle {
     /// Builds the archive that the boards get. `kept` has the secret files that exist only on the boards,
     /// which are added to it.
     pub(crate) fn pack(
-        settings: &Settings,
+        settings: &DeploySettings,
         application: &Application,
         kept: &StoredSettings,
-        files: &Files,
+        files: &ReleaseFiles,
         boards: &[BoardFacts],
     ) -> Result<Self, Failure> {
         let values = StoredSettings {
@@ -102,7 +102,7 @@ impl Bundle {
         bundle.folder.extend(bundle.files_of_folder().into_iter().map(|(name, _)| name));
         bundle.folder.extend(bundle.values.files.keys().cloned());
 
-        if let Origin::Running { version } = &application.origin {
+        if let VersionSource::Running { version } = &application.origin {
             bundle.version.clone_from(version);
         }
         if let Some(version) = &application.kept_version {
@@ -113,7 +113,7 @@ impl Bundle {
             "deployed",
             &format!("name {}\nversion {}\n{membership}", settings.name, bundle.version),
         )?;
-        if application.origin == Origin::Previous {
+        if application.origin == VersionSource::Previous {
             bundle.write("returning", "")?;
         }
 
@@ -157,7 +157,7 @@ impl Bundle {
     ) -> Result<Option<String>, Failure> {
         copy::application(&application.folder, &self.path(""), None)?;
         let app = self.path("app");
-        if application.origin == Origin::Folder {
+        if application.origin == VersionSource::Folder {
             self.leave_out_sites(&application.outline)?;
             self.add_files_of(site)?;
         }

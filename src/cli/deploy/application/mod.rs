@@ -19,19 +19,19 @@ use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::TypeName;
 use fogfun_disk::files::read_small;
 use fogfun_module::Specification;
-use fogfun_module::users::Users;
+use fogfun_module::users::PasswordFile;
 
 use self::broker::{OF_STACK, lacks_login, with_login};
 use self::difference::{ChangeEffect, Difference};
 use self::outline::{CREDENTIALS, ModuleSummary};
-use self::sdk::{PROTOBUF, Sdk};
+use self::sdk::{PROTOBUF, SdkPackages};
 use self::users::{UserList, UserLists};
 use self::values::{REMOVED_BROKER, StoredSettings};
 use super::BackendChoice;
 use super::board::facts::{BoardFacts, newest};
 use super::settings::env_file::{VARIABLES_FILE, Variables, is_portable};
-use super::settings::membership::Membership;
-use super::settings::{Settings, name_from};
+use super::settings::membership::SiteMembership;
+use super::settings::{DeploySettings, name_from};
 use crate::cli::load::is_this_machine;
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::{Failure, cargo};
@@ -42,8 +42,8 @@ use crate::loading::review::{Review, keep_declarations};
 pub(crate) struct Application {
     pub(crate) name: String,
     pub(crate) folder: PathBuf,
-    pub(crate) origin: Origin,
-    pub(crate) membership: Membership,
+    pub(crate) origin: VersionSource,
+    pub(crate) membership: SiteMembership,
     /// The name of the binary of the application's Cargo package; `None` if it has no Rust code.
     pub(crate) package: Option<String>,
     /// Whether the node starts programs for its functions, such as Python.
@@ -52,7 +52,7 @@ pub(crate) struct Application {
     /// The Debian packages that a board needs to run the application as a systemd service.
     pub(crate) system_packages: Vec<&'static str>,
     /// This computer's StateFun SDK and protobuf for Python, which a systemd deployment copies to the boards.
-    pub(crate) sdk: Option<Sdk>,
+    pub(crate) sdk: Option<SdkPackages>,
     /// The user's variables, from the folder or from an earlier run.
     pub(crate) variables: Variables,
     /// The variables that `deploy` derives from the boards, such as `BROKER` and `TZ`.
@@ -91,7 +91,7 @@ pub(crate) struct Application {
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum VersionSource {
     #[default]
     Folder,
     /// The earlier version that `deploy --back` fetched from a board.
@@ -104,7 +104,7 @@ impl Application {
     /// Loads the application in the current folder, with the variables and files that it will have on the
     /// boards. `own` has the folder's variables, and `kept` the settings that only the boards have.
     pub(crate) fn load(
-        settings: &Settings,
+        settings: &DeploySettings,
         own: Variables,
         kept: &StoredSettings,
         boards: &[BoardFacts],
@@ -287,7 +287,7 @@ impl Application {
 
     fn merge_users(
         &mut self,
-        settings: &Settings,
+        settings: &DeploySettings,
         kept: &StoredSettings,
         boards: &[BoardFacts],
     ) -> Result<(), String> {
@@ -312,7 +312,7 @@ impl Application {
     fn read_files(
         &mut self,
         module: Specification,
-        settings: &Settings,
+        settings: &DeploySettings,
         kept: &StoredSettings,
     ) -> Result<(), Failure> {
         let module = module.with_files(&|path| {
@@ -355,7 +355,7 @@ fn read_users(path: &Path) -> Result<Option<UserList>, String> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         bytes => bytes.map_err(|error| format!("{}: {error}", path.display()))?,
     };
-    Users::read(&bytes).map_err(|error| format!("{}: {error}", path.display()))?;
+    PasswordFile::read(&bytes).map_err(|error| format!("{}: {error}", path.display()))?;
     Ok(Some(UserList::parse(&bytes)))
 }
 

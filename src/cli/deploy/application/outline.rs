@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use fogfun_module::{App, OwnDocuments, Specification};
+use fogfun_module::{PythonApp, Specification, UserDocumentFacts};
 
 use super::values;
 use crate::cli::deploy::BackendChoice;
@@ -48,9 +48,9 @@ impl ModuleSummary {
     pub(crate) fn running(mode: BackendChoice, board: &BoardFacts) -> Self {
         let deployed = &board.deployed;
         let wiring = deployed.wiring.as_deref().unwrap_or_default();
-        let text = deployed.module.clone().unwrap_or_else(|| App::document("app.py"));
-        let has_wiring = App::named_in(&text).is_some() || wiring.contains(OBJECTS_MARK);
-        let text = if has_wiring { OwnDocuments::of(&text).join(&text, wiring) } else { text };
+        let text = deployed.module.clone().unwrap_or_else(|| PythonApp::document("app.py"));
+        let has_wiring = PythonApp::named_in(&text).is_some() || wiring.contains(OBJECTS_MARK);
+        let text = if has_wiring { UserDocumentFacts::of(&text).join(&text, wiring) } else { text };
         let own = mode.backend().decode_variables(deployed.variables.as_deref().unwrap_or_default());
         let mut variables = vec![(CREDENTIALS.0.to_owned(), CREDENTIALS.1.to_owned())];
         variables.extend(board.variables.iter().cloned().chain(own.unwrap_or_default()));

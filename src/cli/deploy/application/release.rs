@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::Application;
 use crate::cli::deploy::board::facts::BoardFacts;
-use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::settings::DeploySettings;
 use crate::cli::deploy::tree::entries;
 
 pub(crate) struct Architecture {
@@ -38,7 +38,7 @@ pub(crate) const ARCHITECTURES: [Architecture; 3] = [
 ];
 
 #[derive(Default)]
-pub(crate) struct Files {
+pub(crate) struct ReleaseFiles {
     pub(crate) fogfun: Vec<BuiltBinary>,
     /// The binaries of an application in Rust.
     pub(crate) programs: Vec<BuiltBinary>,
@@ -53,7 +53,7 @@ pub(crate) struct BuiltBinary {
     pub(crate) build: Option<String>,
 }
 
-impl Files {
+impl ReleaseFiles {
     /// Returns the newest FogFun for a board, if the board has none or an older one.
     pub(crate) fn upgrade_for(&self, board: &BoardFacts) -> Option<&BuiltBinary> {
         let fitting = self.fogfun.iter().filter(|file| board.has_architecture(file.architecture));
@@ -72,7 +72,11 @@ impl Files {
     }
 }
 
-pub(crate) fn find(settings: &Settings, application: &Application, programs: Vec<BuiltBinary>) -> Files {
+pub(crate) fn find(
+    settings: &DeploySettings,
+    application: &Application,
+    programs: Vec<BuiltBinary>,
+) -> ReleaseFiles {
     let own = std::env::current_exe().unwrap_or_default();
     let clone = own.ancestors().find(|folder| folder.join("cross/release").exists()).map(Path::to_owned);
     let folders = match (settings.release(), &clone) {
@@ -80,7 +84,7 @@ pub(crate) fn find(settings: &Settings, application: &Application, programs: Vec
         (None, Some(clone)) => vec![clone.join("target/dist"), clone.join("target/debian")],
         (None, None) => Vec::new(),
     };
-    let mut files = Files { fogfun: Vec::new(), programs, clone };
+    let mut files = ReleaseFiles { fogfun: Vec::new(), programs, clone };
     for architecture in &ARCHITECTURES {
         let built = |path, build| BuiltBinary { path, architecture: architecture.debian, build };
         for path in folders.iter().flat_map(|folder| entries(folder)) {

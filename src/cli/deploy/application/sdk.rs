@@ -19,9 +19,9 @@ const PRINT_PATHS: &str =
     "import statefun, google.protobuf as protobuf; print(statefun.__path__[0]); print(protobuf.__path__[0])";
 
 /// Each package to copy: its path below `site-packages`, and its directory on this computer.
-pub(crate) struct Sdk(Vec<(&'static str, PathBuf)>);
+pub(crate) struct SdkPackages(Vec<(&'static str, PathBuf)>);
 
-impl Sdk {
+impl SdkPackages {
     pub(crate) fn find(boards: &[BoardFacts]) -> Option<Self> {
         let python = virtual_environment().unwrap_or_default().join("python3");
         // The application's folder must not be on Python's path.

@@ -8,7 +8,7 @@ use super::difference::{ChangeEffect, Difference};
 use crate::cli::deploy::BackendChoice;
 use crate::cli::deploy::board::facts::{BoardFacts, newest};
 use crate::cli::deploy::settings::env_file::{VARIABLES_FILE, Variables};
-use crate::cli::deploy::settings::{REPLICAS, SNAPSHOTS, Settings};
+use crate::cli::deploy::settings::{DeploySettings, REPLICAS, SNAPSHOTS};
 
 pub(crate) const DEVICES_PASSWORD: &str = "devices-password";
 pub(crate) const ACCESS_LIST: &str = "access.acl";
@@ -94,7 +94,12 @@ impl StoredSettings {
 
     /// Returns the variables, secret files and options that stay on the boards although the application's
     /// folder does not have them. Those named by `--unset` are left out.
-    pub(crate) fn kept(&self, settings: &Settings, own: &Variables, has_file: &dyn Fn(&str) -> bool) -> Self {
+    pub(crate) fn kept(
+        &self,
+        settings: &DeploySettings,
+        own: &Variables,
+        has_file: &dyn Fn(&str) -> bool,
+    ) -> Self {
         let mut kept = self.clone();
         kept.variables.retain(|name, _| !own.contains_key(name) && !settings.unset.contains(name));
         kept.files.retain(|name, _| !has_file(name) && !settings.unset.contains(name));

@@ -6,7 +6,7 @@
 
 use fogfun_core::admin::wording::shell_quoted;
 
-use super::facts::RunsOn;
+use super::facts::RuntimeEnvironment;
 use crate::cli::deploy::BackendChoice;
 use crate::cli::deploy::versions::{BackSlotAction, StagingPlan, VersionSlot};
 use crate::cli::deploy::watch::Baseline;
@@ -55,7 +55,7 @@ pub(crate) enum ScriptCall<'c> {
     /// Runs a `fogfun` command on the board. The command appends `--on LOGIN` to the commands that it
     /// suggests.
     Fogfun {
-        runner: &'c RunsOn,
+        runner: &'c RuntimeEnvironment,
         login: &'c str,
         words: &'c [&'c str],
     },
@@ -64,10 +64,10 @@ pub(crate) enum ScriptCall<'c> {
         follows: bool,
     },
     /// Changes the board. The script runs to completion, even if the SSH connection breaks.
-    Change(Change<'c>),
+    Change(BoardChange<'c>),
 }
 
-pub(crate) enum Change<'c> {
+pub(crate) enum BoardChange<'c> {
     /// Removes these machines from the Swarm.
     RemoveMachines(&'c [String]),
     InitSwarm {
@@ -92,7 +92,7 @@ pub(crate) enum Change<'c> {
         snapshots: Option<&'c str>,
         is_new_place: bool,
         /// The failures and load of the last working version, against which the new one is judged. The board
-        /// stores it until [`Change::Accept`].
+        /// stores it until [`BoardChange::Accept`].
         baseline: &'c Baseline,
         staging: &'c StagingPlan,
     },
@@ -143,8 +143,8 @@ impl ScriptCall<'_> {
             Self::Change(change) => format!("step {}", change.line()),
             Self::Fogfun { runner, login, words } => {
                 let (function, place) = match runner {
-                    RunsOn::Service { program } => ("in_service", program),
-                    RunsOn::Container { id } => ("in_container", id),
+                    RuntimeEnvironment::Service { program } => ("in_service", program),
+                    RuntimeEnvironment::Container { id } => ("in_container", id),
                 };
                 return format!("{ON}{}", line_with(&[function, place, login], words));
             }
@@ -158,7 +158,7 @@ impl ScriptCall<'_> {
     }
 }
 
-impl Change<'_> {
+impl BoardChange<'_> {
     fn line(&self) -> String {
         match *self {
             Self::RemoveMachines(ids) => line_with(&["remove_machines"], ids),

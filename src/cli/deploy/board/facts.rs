@@ -7,9 +7,9 @@ use fogfun_advice::probes::{NotReady, StatusOutcome, readiness};
 use fogfun_core::admin::{ConnectorStatus, ProgramState, Status};
 
 use super::mounts::name_in_folder;
-use crate::cli::deploy::settings::membership::Membership;
+use crate::cli::deploy::settings::membership::SiteMembership;
 use crate::cli::deploy::settings::{assignment, name_from};
-use crate::cli::deploy::versions::Versions;
+use crate::cli::deploy::versions::InstalledVersions;
 use crate::cli::deploy::watch::Baseline;
 
 /// What `deploy` has found out about one board. A field is `None` if the board does not have that thing, or
@@ -49,7 +49,7 @@ pub(crate) struct BoardFacts {
     pub(crate) build: Option<String>,
     /// Whether FogFun's build is older than commit `0b7a19d`, which is too old for `deploy`.
     pub(crate) is_ancient: bool,
-    pub(crate) runner: Option<RunsOn>,
+    pub(crate) runner: Option<RuntimeEnvironment>,
     /// Why the Swarm runs no container here.
     pub(crate) stack_error: Option<String>,
     /// Whether FogFun runs as a service here although a Swarm is wanted, or the reverse.
@@ -79,7 +79,7 @@ pub(crate) struct BoardFacts {
 }
 
 /// Where a board's FogFun runs.
-pub(crate) enum RunsOn {
+pub(crate) enum RuntimeEnvironment {
     Service { program: String },
     Container { id: String },
 }
@@ -112,8 +112,8 @@ pub(crate) struct DeployHistory {
     pub(crate) unproven: Option<Baseline>,
     /// The baseline (the known failures) against which the last working version was judged to work.
     pub(crate) passed: Baseline,
-    pub(crate) versions: Versions,
-    pub(crate) membership: Membership,
+    pub(crate) versions: InstalledVersions,
+    pub(crate) membership: SiteMembership,
 }
 
 #[derive(Default)]
@@ -121,14 +121,14 @@ pub(crate) struct SwarmFacts {
     /// The board's id in its Swarm.
     pub(crate) id: Option<String>,
     /// The machines of the Swarm. It is empty unless this board is a manager.
-    pub(crate) machines: Vec<Machine>,
+    pub(crate) machines: Vec<SwarmMachine>,
     /// The digest of the deployed stack.
     pub(crate) stack: Option<String>,
     volumes: Vec<String>,
     pub(crate) is_by_hand: bool,
 }
 
-pub(crate) struct Machine {
+pub(crate) struct SwarmMachine {
     pub(crate) id: String,
     pub(crate) hostname: String,
     pub(crate) is_up: bool,
@@ -137,7 +137,7 @@ pub(crate) struct Machine {
 /// What a rollout needs from a node's status.
 #[derive(Default)]
 pub(crate) struct NodeFacts {
-    pub(crate) role: Role,
+    pub(crate) role: ClusterRole,
     /// Why the running node is not ready.
     pub(crate) obstacle: Option<String>,
     pub(crate) has_idle_program: bool,
@@ -155,7 +155,7 @@ pub(crate) struct NodeFacts {
 
 /// A node's role in its cluster. `deploy` updates boards in the order of these variants.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Role {
+pub(crate) enum ClusterRole {
     #[default]
     Stopped,
     /// The node is running, but is not ready, so it does not count towards a majority.
@@ -211,8 +211,8 @@ impl BoardFacts {
         match key {
             "build" => self.build = Some(value.to_owned()),
             "ancient" => self.is_ancient = true,
-            "program" => self.runner = Some(RunsOn::Service { program: value.to_owned() }),
-            "container" => self.runner = Some(RunsOn::Container { id: value.to_owned() }),
+            "program" => self.runner = Some(RuntimeEnvironment::Service { program: value.to_owned() }),
+            "container" => self.runner = Some(RuntimeEnvironment::Container { id: value.to_owned() }),
             "stack-error" => self.stack_error = Some(value.to_owned()),
             "other-mode" => self.has_other_mode = true,
             "data" => self.has_data = true,
@@ -306,7 +306,7 @@ impl SwarmFacts {
     fn note(&mut self, key: &str, value: &str) {
         match (key, &value.split(' ').collect::<Vec<_>>()[..]) {
             ("node", _) => self.id = Some(value.to_owned()),
-            ("machine", &[state, id, hostname]) => self.machines.push(Machine {
+            ("machine", &[state, id, hostname]) => self.machines.push(SwarmMachine {
                 id: id.to_owned(),
                 hostname: hostname.to_owned(),
                 is_up: state == "Ready",
@@ -323,7 +323,7 @@ impl SwarmFacts {
     }
 }
 
-impl Machine {
+impl SwarmMachine {
     pub(crate) fn is(&self, board: &BoardFacts) -> bool {
         board.swarm.id.as_ref() == Some(&self.id)
     }
@@ -349,21 +349,21 @@ impl NodeFacts {
         let is_active = status.node.serving;
         let readiness = readiness(&StatusOutcome::Answered(Box::new(status)));
         node.role = match readiness {
-            _ if is_active => Role::Active,
-            Ok(_) | Err(NotReady::ProgramNeverServed(_)) => Role::Standby,
-            Err(_) => Role::Waiting,
+            _ if is_active => ClusterRole::Active,
+            Ok(_) | Err(NotReady::ProgramNeverServed(_)) => ClusterRole::Standby,
+            Err(_) => ClusterRole::Waiting,
         };
         node.obstacle = node.obstacle.or(readiness.err().map(|why| why.to_string()));
         node
     }
 
     pub(crate) fn is_ready(&self) -> bool {
-        self.role != Role::Stopped && self.obstacle.is_none()
+        self.role != ClusterRole::Stopped && self.obstacle.is_none()
     }
 }
 
 pub(crate) fn active(boards: &[BoardFacts]) -> Option<&BoardFacts> {
-    boards.iter().find(|board| board.node.role == Role::Active)
+    boards.iter().find(|board| board.node.role == ClusterRole::Active)
 }
 
 /// Returns the board that has the latest settings. Another one may have missed a deployment.

@@ -13,12 +13,12 @@ const LINE_BYTES_MAX: usize = 4096;
 
 /// The passwords that sudo has accepted in this command. The runs of all sites share them.
 #[derive(Default)]
-pub(crate) struct Passwords {
+pub(crate) struct SudoPasswords {
     accepted: Mutex<Vec<(String, Vec<u8>)>>,
     search: Mutex<()>,
 }
 
-impl Passwords {
+impl SudoPasswords {
     pub(crate) fn of(&self, login: &str) -> Option<Vec<u8>> {
         lock(&self.accepted).iter().find(|(known, _)| known == login).map(|(_, password)| password.clone())
     }

@@ -20,7 +20,7 @@ use fogfun_core::admin::wording::shell_quoted;
 
 use super::calls::ScriptCall;
 use super::frame::{ReadProgress, ScriptOutputReader};
-use super::password::{self, Passwords, SudoResponse};
+use super::password::{self, SudoPasswords, SudoResponse};
 use crate::cli::deploy::BackendChoice;
 use crate::cli::deploy::console::Console;
 use crate::cli::temporary::TemporaryDirectory;
@@ -64,7 +64,7 @@ pub(crate) struct Ssh {
     sockets: TemporaryDirectory,
     /// The boards that may have a connection. A board's index here is the name of its control socket.
     logins: Mutex<Vec<String>>,
-    passwords: Arc<Passwords>,
+    passwords: Arc<SudoPasswords>,
 }
 
 /// The standard input of a script on a board.
@@ -125,7 +125,7 @@ impl Ssh {
     pub(crate) fn new(
         mode: Option<BackendChoice>,
         console: Console,
-        passwords: Arc<Passwords>,
+        passwords: Arc<SudoPasswords>,
     ) -> Result<Self, String> {
         let sockets = TemporaryDirectory::guarded()?;
         Ok(Self { console, mode, sockets, logins: Mutex::default(), passwords })
@@ -277,7 +277,7 @@ impl Ssh {
     fn try_password(&self, login: &str, password: Vec<u8>) -> Result<Result<(), String>, SshError> {
         let prompt = new_mark();
         let (keep_open, end) = mpsc::channel();
-        let input = line(&password).chain(LateEnd(end));
+        let input = line(&password).chain(DelayedEof(end));
         let mut child = self.start(login, &[TRY_PASSWORD, &prompt], input, StderrTarget::Returned)?;
         let errors = child.stderr.as_mut().ok_or(io::Error::from(ErrorKind::BrokenPipe))?;
         let dialogue = SudoResponse::read(errors, &prompt)?;
@@ -364,9 +364,9 @@ impl ScriptStdin<'_> {
 }
 
 /// An empty input that ends when its sender is dropped, or after [`TRY_TIME_MAX`].
-struct LateEnd(mpsc::Receiver<()>);
+struct DelayedEof(mpsc::Receiver<()>);
 
-impl Read for LateEnd {
+impl Read for DelayedEof {
     fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
         let _is_over = self.0.recv_timeout(TRY_TIME_MAX);
         Ok(0)

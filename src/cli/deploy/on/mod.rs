@@ -10,9 +10,9 @@ use fogfun_advice::judgement::THIS_BOARD;
 use fogfun_core::admin::wording::shell_quoted;
 use fogfun_process::clock::wall_ms;
 
-use self::address::Address;
+use self::address::BoardSelection;
 use super::board::calls::ScriptCall;
-use super::board::facts::{BoardFacts, Role};
+use super::board::facts::{BoardFacts, ClusterRole};
 use super::board::place::SnapshotPath;
 use super::board::ssh::{ScriptStdin, Ssh, SshError, StderrTarget, is_named};
 use super::console::Console;
@@ -192,7 +192,7 @@ pub(crate) struct BoardConnections {
 impl BoardConnections {
     /// Connects to the board or site that `--on` names, and returns the session and that board's facts.
     pub(crate) fn open(board: &str) -> Result<(Self, BoardFacts), Failure> {
-        let Address { logins, settings, is_known } = address::resolve(board)?;
+        let BoardSelection { logins, settings, is_known } = address::resolve(board)?;
         let ssh = Ssh::new(None, Console::Output, Arc::default())?;
         let mut answer = probe(&ssh, &logins[0]);
         for login in &logins[1..] {
@@ -292,7 +292,7 @@ impl BoardConnections {
             print_error(&format!("Asking {}, which is active.", active.login));
             return Ok(active);
         }
-        if board.node.role == Role::Stopped {
+        if board.node.role == ClusterRole::Stopped {
             let login = &board.login;
             print_error(&format!(
                 "No node runs on {login}. If it is in a cluster, its data may be outdated."
@@ -304,13 +304,13 @@ impl BoardConnections {
     /// Finds the active board of the cluster to which `board` belongs: among the boards in `deploy.conf`, or
     /// else by the host name that `board` reports. Returns `None` if `board` itself is active.
     fn active_beside(&self, board: &BoardFacts) -> Result<Option<BoardFacts>, SshError> {
-        if board.node.role == Role::Active {
+        if board.node.role == ClusterRole::Active {
             return Ok(None);
         }
         let name = board.node.active.as_deref().unwrap_or_default();
         // A stopped node cannot report its cluster, so any active board counts as a match then.
         let is_it = |other: &BoardFacts| {
-            other.node.role == Role::Active
+            other.node.role == ClusterRole::Active
                 && (board.node.cluster.is_none() || other.node.cluster == board.node.cluster)
         };
         if self.known.contains(&board.login) {

@@ -11,20 +11,20 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::wording::duration;
 
-use self::plan::{Action, RolloutGoal, Step};
+use self::plan::{RolloutAction, RolloutGoal, RolloutStep};
 use super::application::bundle::Bundle;
-use super::application::release::Files;
-use super::application::{Application, Origin};
-use super::board::calls::{Change, ScriptCall};
-use super::board::facts::{BoardFacts, Role, active};
+use super::application::release::ReleaseFiles;
+use super::application::{Application, VersionSource};
+use super::board::calls::{BoardChange, ScriptCall};
+use super::board::facts::{BoardFacts, ClusterRole, active};
 use super::board::ssh::{ScriptStdin, Ssh, SshError};
 use super::console::Console;
 use super::on::{at, probe, with_data_of_service};
-use super::restore::{self, Snapshot};
-use super::settings::Settings;
+use super::restore::{self, SnapshotLocation};
+use super::settings::DeploySettings;
 use super::shares::SnapshotShares;
 use super::side_by_side::side_by_side;
-use super::versions::{IncomingVersion, VersionSlot, Versions};
+use super::versions::{IncomingVersion, InstalledVersions, VersionSlot};
 use super::watch::Baseline;
 
 /// Chosen: more than a small board needs to replay its log and to start a program with large imports.
@@ -37,15 +37,15 @@ const AGAIN: &str = "The deployment is not finished. Run the same command again 
 
 pub(crate) struct Rollout<'r> {
     pub(crate) ssh: &'r Ssh,
-    pub(crate) settings: &'r Settings,
+    pub(crate) settings: &'r DeploySettings,
     pub(crate) application: &'r Application,
     /// What was found out about each board before the first step.
     pub(crate) boards: &'r [BoardFacts],
-    pub(crate) files: &'r Files,
+    pub(crate) files: &'r ReleaseFiles,
     pub(crate) bundle: &'r Bundle,
     pub(crate) goal: &'r RolloutGoal,
     pub(crate) shares: &'r SnapshotShares<'r>,
-    pub(crate) snapshot: Option<&'r Snapshot>,
+    pub(crate) snapshot: Option<&'r SnapshotLocation>,
     pub(crate) baseline: &'r Baseline,
 }
 
@@ -68,13 +68,15 @@ impl From<SshError> for HaltReason {
 }
 
 impl Rollout<'_> {
-    pub(crate) fn run(&self, steps: &[Step]) -> Result<(), HaltReason> {
+    pub(crate) fn run(&self, steps: &[RolloutStep]) -> Result<(), HaltReason> {
         for step in steps {
             match self.take(step) {
                 Ok(()) => {}
                 Err(HaltReason::Paused(why)) => return Err(HaltReason::Paused(format!("{why}\n{AGAIN}"))),
                 // A failed clean-up causes no rollback, because all boards run the same version by now.
-                Err(HaltReason::Failed(why)) if matches!(step.action, Action::Finish | Action::DropMount) => {
+                Err(HaltReason::Failed(why))
+                    if matches!(step.action, RolloutAction::Finish | RolloutAction::DropMount) =>
+                {
                     return Err(HaltReason::Paused(format!("{why}\n{AGAIN}")));
                 }
                 Err(HaltReason::Failed(why)) => {
@@ -88,7 +90,7 @@ impl Rollout<'_> {
     }
 
     /// Runs the rollback `steps`, and returns the message for the user.
-    fn go_back(&self, steps: &[Step]) -> String {
+    fn go_back(&self, steps: &[RolloutStep]) -> String {
         let outcome = match steps.iter().try_for_each(|step| self.take(step)) {
             Ok(()) if steps.is_empty() => "The new version was not deployed.",
             Ok(()) if !self.files.programs.is_empty() => {
@@ -108,11 +110,15 @@ impl Rollout<'_> {
         format!("\n{outcome} Fix the error above, and run the same command again.")
     }
 
-    fn take(&self, step: &Step) -> Result<(), HaltReason> {
-        if matches!(step.action, Action::Stage) && self.settings.mode.properties().stages_side_by_side {
+    fn take(&self, step: &RolloutStep) -> Result<(), HaltReason> {
+        if matches!(step.action, RolloutAction::Stage) && self.settings.mode.properties().stages_side_by_side
+        {
             return self.stage_side_by_side(&step.boards);
         }
-        if !matches!(step.action, Action::Upgrade | Action::Switch | Action::DropMount | Action::Revert) {
+        if !matches!(
+            step.action,
+            RolloutAction::Upgrade | RolloutAction::Switch | RolloutAction::DropMount | RolloutAction::Revert
+        ) {
             return step.boards.iter().try_for_each(|&board| self.act(step.action, board));
         }
         // The roles are read again before each restart, because another board may have become active.
@@ -126,36 +132,42 @@ impl Rollout<'_> {
     }
 
     fn stage_side_by_side(&self, boards: &[usize]) -> Result<(), HaltReason> {
-        let outcomes = side_by_side(boards, |&at| self.act(Action::Stage, at));
+        let outcomes = side_by_side(boards, |&at| self.act(RolloutAction::Stage, at));
         outcomes.into_iter().collect()
     }
 
-    fn act(&self, action: Action, at: usize) -> Result<(), HaltReason> {
+    fn act(&self, action: RolloutAction, at: usize) -> Result<(), HaltReason> {
         let board = &self.boards[at];
         self.ssh.console.say(&action.describe(board, self.files));
         let _progress = show_progress(self.ssh.console.clone());
         let snapshots = self.goal.snapshots_of(board);
         match action {
-            Action::Upgrade => self.upgrade(at),
-            Action::Users => self.goal.user_lists.iter().try_for_each(|(name, list)| {
-                self.send(board, Change::Users(name), ScriptStdin::Text(&list.text()))
+            RolloutAction::Upgrade => self.upgrade(at),
+            RolloutAction::Users => self.goal.user_lists.iter().try_for_each(|(name, list)| {
+                self.send(board, BoardChange::Users(name), ScriptStdin::Text(&list.text()))
             }),
-            Action::CreatePlace => self.change(board, Change::CreatePlace(snapshots.unwrap_or_default())),
-            Action::Stage => self.stage(board, snapshots),
-            Action::Restore => self.restore(board),
-            Action::Switch => {
+            RolloutAction::CreatePlace => {
+                self.change(board, BoardChange::CreatePlace(snapshots.unwrap_or_default()))
+            }
+            RolloutAction::Stage => self.stage(board, snapshots),
+            RolloutAction::Restore => self.restore(board),
+            RolloutAction::Switch => {
                 let peers = self.goal.peers.as_deref();
-                self.restart(at, Change::Switch { serial: self.goal.serial, snapshots, peers })?;
+                self.restart(at, BoardChange::Switch { serial: self.goal.serial, snapshots, peers })?;
                 takeover::attempt(self);
                 Ok(())
             }
-            Action::Replace => self.replace(at),
-            Action::Await => self.await_ready(board),
-            Action::Finish => self.change(board, Change::Finish(&self.versions(board)?.retirement())),
-            Action::DropMount => self.restart(at, Change::DropMount(snapshots.unwrap_or_default())),
-            Action::Revert if self.may_return(board)? => self.restart(at, Change::Revert),
-            Action::Revert => Ok(()),
-            Action::OfBackend(action) => action.run(self, board),
+            RolloutAction::Replace => self.replace(at),
+            RolloutAction::Await => self.await_ready(board),
+            RolloutAction::Finish => {
+                self.change(board, BoardChange::Finish(&self.versions(board)?.retirement()))
+            }
+            RolloutAction::DropMount => {
+                self.restart(at, BoardChange::DropMount(snapshots.unwrap_or_default()))
+            }
+            RolloutAction::Revert if self.may_return(board)? => self.restart(at, BoardChange::Revert),
+            RolloutAction::Revert => Ok(()),
+            RolloutAction::OfBackend(action) => action.run(self, board),
         }
     }
 
@@ -163,13 +175,15 @@ impl Rollout<'_> {
         let origin = &self.application.origin;
         let staging = self.versions(board)?.staging(&IncomingVersion {
             digest: &self.bundle.version,
-            is_returning: *origin == Origin::Previous,
-            lacks_program: *origin != Origin::Folder && self.bundle.has_file("Cargo.toml"),
+            is_returning: *origin == VersionSource::Previous,
+            lacks_program: *origin != VersionSource::Folder && self.bundle.has_file("Cargo.toml"),
             // `passwd` redeploys the running version without monitoring it, so it has no baseline to store.
-            replaces_unproven: board.deployed.unproven.is_some() && !matches!(origin, Origin::Running { .. }),
+            replaces_unproven: board.deployed.unproven.is_some()
+                && !matches!(origin, VersionSource::Running { .. }),
         });
         let is_new_place = self.shares.is_set_up_by(board, self.settings);
-        let stage = Change::Stage { snapshots, is_new_place, baseline: self.baseline, staging: &staging };
+        let stage =
+            BoardChange::Stage { snapshots, is_new_place, baseline: self.baseline, staging: &staging };
         self.send(board, stage, ScriptStdin::File(&self.bundle.archive()))
     }
 
@@ -184,7 +198,7 @@ impl Rollout<'_> {
     }
 
     /// Queries the board's versions again, because earlier steps have changed them.
-    pub(crate) fn versions(&self, board: &BoardFacts) -> Result<Versions, SshError> {
+    pub(crate) fn versions(&self, board: &BoardFacts) -> Result<InstalledVersions, SshError> {
         let answer = self.ssh.ask(&board.login, &ScriptCall::Versions)?;
         Ok(BoardFacts::parse(&board.login, &answer).deployed.versions)
     }
@@ -193,28 +207,28 @@ impl Rollout<'_> {
         let board = &self.boards[at];
         let Some(file) = self.files.upgrade_for(board) else { return Ok(()) };
         let was_ready = self.await_majority_without(at)?[at].node.is_ready();
-        self.send(board, Change::Upgrade, ScriptStdin::File(&file.path))?;
+        self.send(board, BoardChange::Upgrade, ScriptStdin::File(&file.path))?;
         if was_ready { self.await_ready(board) } else { Ok(()) }
     }
 
     fn restore(&self, board: &BoardFacts) -> Result<(), HaltReason> {
         let label = self.settings.restore.as_deref().unwrap_or_default();
         match self.snapshot {
-            Some(Snapshot::Here(path)) => {
-                self.send(board, Change::Restore { label, path: None }, ScriptStdin::File(path))
+            Some(SnapshotLocation::Here(path)) => {
+                self.send(board, BoardChange::Restore { label, path: None }, ScriptStdin::File(path))
             }
-            Some(Snapshot::There(path)) => {
+            Some(SnapshotLocation::There(path)) => {
                 let description = self.ssh.ask(&board.login, &ScriptCall::Inspect { path })?;
                 self.ssh.console.say(&description);
                 restore::require_own(&description, self.application).map_err(HaltReason::Failed)?;
-                self.change(board, Change::Restore { label, path: Some(path) })
+                self.change(board, BoardChange::Restore { label, path: Some(path) })
             }
             None => Ok(()),
         }
     }
 
     /// Applies a change that restarts the board's node, once the other boards have a majority without it.
-    fn restart(&self, at: usize, change: Change<'_>) -> Result<(), HaltReason> {
+    fn restart(&self, at: usize, change: BoardChange<'_>) -> Result<(), HaltReason> {
         let board = &self.boards[at];
         let before = self.await_majority_without(at)?;
         self.change(board, change)?;
@@ -223,7 +237,7 @@ impl Rollout<'_> {
         let is_served =
             active(&before).is_some_and(|active| active.node.voters == self.settings.boards.len());
         let is_member = board.has_application() && !plan::newcomers(self.settings, self.boards).contains(&at);
-        if before[at].node.role >= Role::Standby || is_served && is_member {
+        if before[at].node.role >= ClusterRole::Standby || is_served && is_member {
             self.await_ready(board)?;
         }
         Ok(())
@@ -241,7 +255,7 @@ impl Rollout<'_> {
                 return Err(self.not_ready(&boards[position]));
             }
             if let Some(active) = active(&boards) {
-                if node.role >= Role::Standby
+                if node.role >= ClusterRole::Standby
                     || plan::lost_members(&active.node, self.settings, self.boards) == 0
                 {
                     return Ok(());
@@ -316,7 +330,7 @@ impl Rollout<'_> {
         let why = format!("{} is not ready: {obstacle}.", board.login);
         // If the board only waits for the cluster or for its copy of the data, the new version is not the
         // cause.
-        if node.role == Role::Waiting && !node.is_failing {
+        if node.role == ClusterRole::Waiting && !node.is_failing {
             HaltReason::Paused(why)
         } else {
             HaltReason::Failed(why)
@@ -330,18 +344,18 @@ impl Rollout<'_> {
         if let Some(status) = &active.node.status {
             baseline = baseline.with_known_failures(status);
         }
-        let accept = ScriptCall::Change(Change::Accept(&baseline));
+        let accept = ScriptCall::Change(BoardChange::Accept(&baseline));
         self.boards.iter().try_for_each(|board| self.ssh.step(&board.login, &accept, ScriptStdin::None))
     }
 
-    pub(crate) fn change(&self, board: &BoardFacts, change: Change<'_>) -> Result<(), HaltReason> {
+    pub(crate) fn change(&self, board: &BoardFacts, change: BoardChange<'_>) -> Result<(), HaltReason> {
         self.send(board, change, ScriptStdin::None)
     }
 
     pub(crate) fn send(
         &self,
         board: &BoardFacts,
-        change: Change<'_>,
+        change: BoardChange<'_>,
         input: ScriptStdin<'_>,
     ) -> Result<(), HaltReason> {
         Ok(self.ssh.step(&board.login, &ScriptCall::Change(change), input)?)

@@ -3,13 +3,13 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::plan::Step;
+use super::plan::RolloutStep;
 use super::{POLL_INTERVAL, Rollout};
-use crate::cli::deploy::application::Origin;
-use crate::cli::deploy::board::facts::{BoardFacts, Role, active, newest};
+use crate::cli::deploy::application::VersionSource;
+use crate::cli::deploy::board::facts::{BoardFacts, ClusterRole, active, newest};
 use crate::cli::deploy::board::ssh::{Ssh, SshError};
 use crate::cli::deploy::on::probe;
-use crate::cli::deploy::watch::{self, Baseline, Verdict, WATCH_TIME};
+use crate::cli::deploy::watch::{self, Baseline, UpdateVerdict, WATCH_TIME};
 
 /// How long to wait for the node's ingresses and egresses to connect. Chosen: more than the 5 s after which
 /// `status` says why one has not.
@@ -18,14 +18,18 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(15);
 const POLLS_WITH_CALLS_MIN: usize = 3;
 
 /// Returns the last working version's failures and load: as stored on the boards, or measured now if it runs.
-pub(crate) fn baseline(ssh: &Ssh, boards: &[BoardFacts], steps: &[Step]) -> Result<Baseline, SshError> {
+pub(crate) fn baseline(
+    ssh: &Ssh,
+    boards: &[BoardFacts],
+    steps: &[RolloutStep],
+) -> Result<Baseline, SshError> {
     if let Some(kept) = newest(boards).and_then(|board| board.deployed.unproven.as_ref()) {
         return Ok(kept.clone());
     }
     let Some(board) = active(boards) else { return Ok(Baseline::default()) };
     let Some(status) = board.node.status.as_deref() else { return Ok(Baseline::default()) };
     let mut baseline = Baseline::of(status);
-    if baseline.has_frequent_calls && steps.iter().any(Step::starts_version) {
+    if baseline.has_frequent_calls && steps.iter().any(RolloutStep::starts_version) {
         baseline.is_busy = is_busy(ssh, &board.login, watch::calls(status))?;
     }
     Ok(baseline)
@@ -55,7 +59,9 @@ pub(crate) fn await_connection(rollout: &Rollout<'_>) -> Result<BoardFacts, SshE
     let begin = Instant::now();
     loop {
         let board = rollout.probe_all()?.into_iter().max_by_key(|board| board.node.role).unwrap_or_default();
-        if board.node.role == Role::Active && board.node.is_connected || begin.elapsed() > CONNECT_TIME_MAX {
+        if board.node.role == ClusterRole::Active && board.node.is_connected
+            || begin.elapsed() > CONNECT_TIME_MAX
+        {
             return Ok(board);
         }
         thread::sleep(POLL_INTERVAL);
@@ -64,16 +70,16 @@ pub(crate) fn await_connection(rollout: &Rollout<'_>) -> Result<BoardFacts, SshE
 
 /// Polls the active `board` until it is clear whether the new version works, and returns that verdict.
 /// `board` is updated with each poll.
-pub(crate) fn verdict(rollout: &Rollout<'_>, board: &mut BoardFacts) -> Result<Verdict, SshError> {
+pub(crate) fn verdict(rollout: &Rollout<'_>, board: &mut BoardFacts) -> Result<UpdateVerdict, SshError> {
     let mut baseline = rollout.baseline.clone();
     // A version restored by `--back` is known to work, so a lack of calls does not count against it.
-    baseline.is_busy &= rollout.application.origin == Origin::Folder;
+    baseline.is_busy &= rollout.application.origin == VersionSource::Folder;
     let calls_before = board.node.status.as_deref().map_or(0, watch::calls);
     let begin = Instant::now();
     loop {
         thread::sleep(POLL_INTERVAL);
         *board = probe(rollout.ssh, &board.login)?;
-        let Some(now) = board.node.status.as_deref() else { return Ok(Verdict::Stopped) };
+        let Some(now) = board.node.status.as_deref() else { return Ok(UpdateVerdict::Stopped) };
         if let Some(verdict) = baseline.judge(now, begin.elapsed(), calls_before) {
             return Ok(verdict);
         }

@@ -13,10 +13,10 @@
 
 use crate::cli::deploy::BackendAction;
 use crate::cli::deploy::application::Application;
-use crate::cli::deploy::application::release::Files;
+use crate::cli::deploy::application::release::ReleaseFiles;
 use crate::cli::deploy::application::users::{UserList, UserLists};
-use crate::cli::deploy::board::facts::{BoardFacts, NodeFacts, Role, active, newest};
-use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::board::facts::{BoardFacts, ClusterRole, NodeFacts, active, newest};
+use crate::cli::deploy::settings::DeploySettings;
 use crate::cli::deploy::shares::SnapshotShares;
 
 /// What the boards are to run.
@@ -36,14 +36,14 @@ pub(crate) struct RolloutGoal {
     pub(crate) user_lists: UserLists,
 }
 
-pub(crate) struct Step {
-    pub(crate) action: Action,
+pub(crate) struct RolloutStep {
+    pub(crate) action: RolloutAction,
     /// Positions in the list of boards, with the active board last.
     pub(crate) boards: Vec<usize>,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) enum Action {
+pub(crate) enum RolloutAction {
     Upgrade,
     Users,
     CreatePlace,
@@ -75,7 +75,7 @@ impl RolloutGoal {
     pub(crate) fn new(
         version: String,
         stack: Option<String>,
-        settings: &Settings,
+        settings: &DeploySettings,
         application: &Application,
         boards: &[BoardFacts],
     ) -> Self {
@@ -118,11 +118,11 @@ impl RolloutGoal {
 }
 
 pub(crate) fn steps(
-    settings: &Settings,
+    settings: &DeploySettings,
     goal: &RolloutGoal,
-    files: &Files,
+    files: &ReleaseFiles,
     boards: &[BoardFacts],
-) -> Vec<Step> {
+) -> Vec<RolloutStep> {
     let backend = settings.mode.backend();
     let properties = backend.properties();
     let plan = PlanInputs::new(settings, goal, boards);
@@ -133,35 +133,36 @@ pub(crate) fn steps(
     // In a Swarm, all nodes may be running the new version before it is marked as current. No board reports a
     // version then, and it is too early to clean up.
     if is_settled && (version.is_some() || !properties.may_start_staged) {
-        steps.extend(plan.step(Action::Finish, |_, board| board.is_unfinished));
+        steps.extend(plan.step(RolloutAction::Finish, |_, board| board.is_unfinished));
     }
     if properties.reloads_users {
         let lacks_users = |_, board: &BoardFacts| !board.deployed.folder.is_empty() && !goal.has_users(board);
-        steps.extend(plan.step(Action::Users, lacks_users));
+        steps.extend(plan.step(RolloutAction::Users, lacks_users));
     }
 
     let is_old = |board: &BoardFacts| files.upgrade_for(board).is_some();
-    steps.extend(plan.step(Action::Upgrade, |at, board| plan.is_new(at) && is_old(board)));
-    steps.extend(plan.step(Action::Stage, |at, _| plan.is_new(at)));
+    steps.extend(plan.step(RolloutAction::Upgrade, |at, board| plan.is_new(at) && is_old(board)));
+    steps.extend(plan.step(RolloutAction::Stage, |at, _| plan.is_new(at)));
     steps.extend(backend.steps(BackendHook::Newcomers, &plan));
-    steps.extend(plan.step(Action::Switch, |at, board| plan.is_new(at) && plan.needs_switch(board)));
-    steps.extend(plan.step(Action::Replace, |at, _| plan.is_new(at)));
+    steps.extend(plan.step(RolloutAction::Switch, |at, board| plan.is_new(at) && plan.needs_switch(board)));
+    steps.extend(plan.step(RolloutAction::Replace, |at, _| plan.is_new(at)));
 
-    steps.extend(plan.step(Action::Upgrade, |at, board| !plan.is_new(at) && is_old(board)));
+    steps.extend(plan.step(RolloutAction::Upgrade, |at, board| !plan.is_new(at) && is_old(board)));
     let mut switches = backend.steps(BackendHook::Members, &plan);
-    switches.extend(plan.step(Action::Switch, |at, board| !plan.is_new(at) && plan.needs_switch(board)));
+    switches
+        .extend(plan.step(RolloutAction::Switch, |at, board| !plan.is_new(at) && plan.needs_switch(board)));
     let has_work = !switches.is_empty();
     if has_work {
         let restores =
             settings.restore.is_some() && !boards.iter().any(|board| board.has_state(&settings.name));
-        steps.extend(plan.step(Action::Stage, |at, _| !plan.is_new(at)));
-        steps.extend(plan.step(Action::Restore, |at, _| restores && at == 0));
+        steps.extend(plan.step(RolloutAction::Stage, |at, _| !plan.is_new(at)));
+        steps.extend(plan.step(RolloutAction::Restore, |at, _| restores && at == 0));
         steps.extend(switches);
     }
 
     if has_work || !is_settled {
-        steps.extend(plan.step(Action::Await, |_, _| true));
-        steps.extend(plan.step(Action::Finish, |_, _| true));
+        steps.extend(plan.step(RolloutAction::Await, |_, _| true));
+        steps.extend(plan.step(RolloutAction::Finish, |_, _| true));
     }
     steps
 }
@@ -169,40 +170,42 @@ pub(crate) fn steps(
 /// Adds the steps after which the nodes can write snapshots again. A restart for a dead mount comes last,
 /// because one for a new version makes it unnecessary.
 pub(crate) fn with_shares(
-    others: Vec<Step>,
+    others: Vec<RolloutStep>,
     plan: &PlanInputs<'_>,
     shares: &SnapshotShares<'_>,
-) -> Vec<Step> {
+) -> Vec<RolloutStep> {
     let mut steps = Vec::new();
-    steps.extend(plan.step(Action::CreatePlace, |_, board| shares.is_created_again_by(board, plan.settings)));
+    steps.extend(
+        plan.step(RolloutAction::CreatePlace, |_, board| shares.is_created_again_by(board, plan.settings)),
+    );
     steps.extend(others);
-    steps.extend(plan.step(Action::DropMount, |_, board| shares.has_dead_mount(board)));
+    steps.extend(plan.step(RolloutAction::DropMount, |_, board| shares.has_dead_mount(board)));
     steps
 }
 
 /// The inputs from which the steps are planned.
 pub(crate) struct PlanInputs<'p> {
-    pub(crate) settings: &'p Settings,
+    pub(crate) settings: &'p DeploySettings,
     pub(crate) goal: &'p RolloutGoal,
     pub(crate) boards: &'p [BoardFacts],
     newcomers: Vec<usize>,
 }
 
 impl<'p> PlanInputs<'p> {
-    pub(crate) fn new(settings: &'p Settings, goal: &'p RolloutGoal, boards: &'p [BoardFacts]) -> Self {
+    pub(crate) fn new(settings: &'p DeploySettings, goal: &'p RolloutGoal, boards: &'p [BoardFacts]) -> Self {
         Self { settings, goal, boards, newcomers: newcomers(settings, boards) }
     }
 
     /// Returns a step for the boards that need the action, if there are any.
     pub(crate) fn step(
         &self,
-        action: Action,
+        action: RolloutAction,
         is_needed: impl Fn(usize, &BoardFacts) -> bool,
-    ) -> Option<Step> {
+    ) -> Option<RolloutStep> {
         let mut pending: Vec<usize> =
             (0..self.boards.len()).filter(|&at| is_needed(at, &self.boards[at])).collect();
         let boards: Vec<usize> = std::iter::from_fn(|| take_next(&mut pending, self.boards)).collect();
-        (!boards.is_empty()).then_some(Step { action, boards })
+        (!boards.is_empty()).then_some(RolloutStep { action, boards })
     }
 
     /// Whether the board at this position takes the place of a lost member.
@@ -214,7 +217,7 @@ impl<'p> PlanInputs<'p> {
     /// has it already, as after an upgrade of the board's Python.
     fn needs_switch(&self, board: &BoardFacts) -> bool {
         !self.goal.is_on(board)
-            || board.node.role == Role::Stopped
+            || board.node.role == ClusterRole::Stopped
             || board.node.has_idle_program
             || board.has_lost_packages
             || board.lacks_own_variables
@@ -223,12 +226,12 @@ impl<'p> PlanInputs<'p> {
 }
 
 /// Returns the boards without state that take the places of lost members.
-pub(crate) fn newcomers(settings: &Settings, boards: &[BoardFacts]) -> Vec<usize> {
+pub(crate) fn newcomers(settings: &DeploySettings, boards: &[BoardFacts]) -> Vec<usize> {
     if active(boards).is_none_or(|active| lost_members(&active.node, settings, boards) == 0) {
         return Vec::new();
     }
     let is_new = |board: &BoardFacts| match board.node.role {
-        Role::Stopped => !board.has_state(&settings.name),
+        ClusterRole::Stopped => !board.has_state(&settings.name),
         _ => board.node.voters == 0,
     };
     (0..boards.len()).filter(|&at| is_new(&boards[at])).collect()
@@ -236,9 +239,9 @@ pub(crate) fn newcomers(settings: &Settings, boards: &[BoardFacts]) -> Vec<usize
 
 /// Counts the cluster members that the active `node` cannot reach, minus the boards that are only stopped or
 /// skipped by `--without`.
-pub(crate) fn lost_members(node: &NodeFacts, settings: &Settings, boards: &[BoardFacts]) -> usize {
+pub(crate) fn lost_members(node: &NodeFacts, settings: &DeploySettings, boards: &[BoardFacts]) -> usize {
     let is_stopped =
-        |board: &&BoardFacts| board.node.role == Role::Stopped && board.has_state(&settings.name);
+        |board: &&BoardFacts| board.node.role == ClusterRole::Stopped && board.has_state(&settings.name);
     let may_return = settings.absent.len() + boards.iter().filter(is_stopped).count();
     node.voters.saturating_sub(node.reached + may_return)
 }
@@ -248,29 +251,31 @@ pub(crate) fn lost_members(node: &NodeFacts, settings: &Settings, boards: &[Boar
 /// new board counts as lost.
 pub(crate) fn member_to_replace<'a>(
     away: &'a [String],
-    settings: &Settings,
+    settings: &DeploySettings,
     boards: &[BoardFacts],
 ) -> Option<&'a String> {
     let newcomers = newcomers(settings, boards);
     let board_of = |name: &str| boards.iter().position(|board| board.is_called(name));
     let namesake = away.iter().find(|name| board_of(name).is_some_and(|at| newcomers.contains(&at)));
     let has_stopped =
-        |board: &BoardFacts| board.node.role == Role::Stopped && board.has_state(&settings.name);
+        |board: &BoardFacts| board.node.role == ClusterRole::Stopped && board.has_state(&settings.name);
     let is_each_known = settings.absent.is_empty() && !boards.iter().any(has_stopped);
     namesake.or_else(|| away.iter().find(|name| is_each_known && board_of(name).is_none()))
 }
 
 /// Returns the steps that lead back to the old application. They also undo what an earlier run has begun.
 pub(crate) fn way_back(
-    failed: Action,
-    settings: &Settings,
+    failed: RolloutAction,
+    settings: &DeploySettings,
     goal: &RolloutGoal,
     boards: &[BoardFacts],
-) -> Vec<Step> {
+) -> Vec<RolloutStep> {
     let has_switched = match failed {
-        Action::Stage => boards.iter().any(|board| board.is_unfinished && board.version != boards[0].version),
-        Action::Switch | Action::Await => true,
-        Action::OfBackend(action) => action.needs_rollback(),
+        RolloutAction::Stage => {
+            boards.iter().any(|board| board.is_unfinished && board.version != boards[0].version)
+        }
+        RolloutAction::Switch | RolloutAction::Await => true,
+        RolloutAction::OfBackend(action) => action.needs_rollback(),
         _ => false,
     };
     if !has_switched || !boards.iter().any(BoardFacts::has_application) {
@@ -278,7 +283,7 @@ pub(crate) fn way_back(
     }
     let mut steps =
         settings.mode.backend().steps(BackendHook::Rollback, &PlanInputs::new(settings, goal, boards));
-    steps.push(Step { action: Action::Revert, boards: (0..boards.len()).collect() });
+    steps.push(RolloutStep { action: RolloutAction::Revert, boards: (0..boards.len()).collect() });
     steps
 }
 
@@ -291,27 +296,29 @@ pub(crate) fn take_next(pending: &mut Vec<usize>, boards: &[BoardFacts]) -> Opti
 
 /// Whether the other boards keep a majority while this one is stopped, or the cluster has no majority anyway.
 /// If `--without` leaves too few boards for that, it is enough that all other boards are ready.
-pub(crate) fn may_stop(board: usize, settings: &Settings, boards: &[BoardFacts]) -> bool {
+pub(crate) fn may_stop(board: usize, settings: &DeploySettings, boards: &[BoardFacts]) -> bool {
     let node = &boards[board].node;
     let majority = node.voters / 2 + 1;
     let needed = if settings.absent.is_empty() { majority } else { majority.min(boards.len() - 1) };
-    let others =
-        boards.iter().enumerate().filter(|(at, other)| *at != board && other.node.role >= Role::Standby);
+    let others = boards
+        .iter()
+        .enumerate()
+        .filter(|(at, other)| *at != board && other.node.role >= ClusterRole::Standby);
     node.voters <= 1 || node.reached < majority || others.count() >= needed
 }
 
-impl Step {
+impl RolloutStep {
     pub(crate) fn starts_version(&self) -> bool {
         match self.action {
-            Action::Switch => true,
-            Action::OfBackend(action) => action.starts_version(),
+            RolloutAction::Switch => true,
+            RolloutAction::OfBackend(action) => action.starts_version(),
             _ => false,
         }
     }
 }
 
-impl Action {
-    pub(crate) fn describe(self, board: &BoardFacts, files: &Files) -> String {
+impl RolloutAction {
+    pub(crate) fn describe(self, board: &BoardFacts, files: &ReleaseFiles) -> String {
         let text = match self {
             Self::Upgrade => {
                 let build = files.upgrade_for(board).and_then(|file| file.build.as_deref());

@@ -4,17 +4,17 @@ use fogfun_core::admin::wording::shell_quoted;
 
 use super::Rollout;
 use super::observation;
-use super::plan::{self, Step};
-use crate::cli::deploy::application::Origin;
+use super::plan::{self, RolloutStep};
+use crate::cli::deploy::application::VersionSource;
 use crate::cli::deploy::application::difference::{ChangeEffect, ChangeSubject, Difference};
 use crate::cli::deploy::application::values::{DEVICES_PASSWORD, StoredSettings};
 use crate::cli::deploy::back;
 use crate::cli::deploy::board::facts::{BoardFacts, newest};
 use crate::cli::deploy::board::ssh::pasteable;
 use crate::cli::deploy::on::show_status;
-use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::settings::DeploySettings;
 use crate::cli::deploy::versions::BinaryComparison;
-use crate::cli::deploy::watch::{self, NewFailure, SILENCE_TIME_MAX, Verdict};
+use crate::cli::deploy::watch::{self, NewFailure, SILENCE_TIME_MAX, UpdateVerdict};
 use crate::cli::{Exit, Failure};
 
 pub(crate) const UP_TO_DATE: &str = "\nThe boards run this version already.";
@@ -46,7 +46,7 @@ pub(crate) fn of_differences(differences: &[Difference]) -> Vec<String> {
 /// Returns notes to print before the boards change: an `--unset` without effect, a moved broker, and the
 /// consequences of `--without`.
 pub(crate) fn announcements(
-    settings: &Settings,
+    settings: &DeploySettings,
     before: &StoredSettings,
     after: &StoredSettings,
 ) -> Vec<String> {
@@ -81,7 +81,11 @@ pub(crate) fn unproven(goal: &plan::RolloutGoal, boards: &[BoardFacts]) -> Optio
 }
 
 /// Returns a note if boards that this folder was deployed to before have no state any more.
-pub(crate) fn empty_start(written: &Settings, settings: &Settings, boards: &[BoardFacts]) -> Option<String> {
+pub(crate) fn empty_start(
+    written: &DeploySettings,
+    settings: &DeploySettings,
+    boards: &[BoardFacts],
+) -> Option<String> {
     let is_empty = settings.restore.is_none() && !boards.iter().any(|board| board.has_state(&settings.name));
     (is_empty && !written.name.is_empty()).then(|| {
         "No board has state, so the application begins empty. To start from a snapshot, add --restore FILE."
@@ -96,7 +100,7 @@ pub(crate) fn users_after_restore(list: &str) -> String {
     )
 }
 
-fn of_absent_boards(settings: &Settings) -> String {
+fn of_absent_boards(settings: &DeploySettings) -> String {
     let absent = settings.absent.join(" and ");
     let has_spare = settings.present().count() > settings.boards.len() / 2 + 1;
     let effect = match has_spare {
@@ -110,37 +114,39 @@ fn of_absent_boards(settings: &Settings) -> String {
 }
 
 /// Watches the boards after the `steps`, says how the deployment has ended, and shows `status`.
-pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Failure> {
+pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[RolloutStep]) -> Result<Exit, Failure> {
     let application = rollout.application;
     let console = &rollout.ssh.console;
 
     let mut board = observation::await_connection(rollout)?;
-    let has_restarted = steps.iter().any(Step::starts_version);
+    let has_restarted = steps.iter().any(RolloutStep::starts_version);
     let is_in_doubt = has_restarted || rollout.boards.iter().any(|board| board.deployed.unproven.is_some());
     let needs_watch = is_in_doubt && !rollout.settings.accepts;
-    let verdict = if needs_watch { observation::verdict(rollout, &mut board)? } else { Verdict::Works };
-    if is_in_doubt && verdict == Verdict::Works {
+    let verdict = if needs_watch { observation::verdict(rollout, &mut board)? } else { UpdateVerdict::Works };
+    if is_in_doubt && verdict == UpdateVerdict::Works {
         rollout.accept(&board)?;
     }
 
     console.say(match verdict {
-        Verdict::Works if application.origin == Origin::Previous && !has_restarted => {
+        UpdateVerdict::Works if application.origin == VersionSource::Previous && !has_restarted => {
             "\nThe last working version runs already. Another --back returns to the version before it, if \
              the boards still have it."
         }
-        Verdict::Works if steps.is_empty() => UP_TO_DATE,
-        Verdict::Works if application.origin == Origin::Previous => {
+        UpdateVerdict::Works if steps.is_empty() => UP_TO_DATE,
+        UpdateVerdict::Works if application.origin == VersionSource::Previous => {
             "\nThe boards run the previous version again. This folder is unchanged."
         }
-        Verdict::Works => "\nDeployed.",
-        Verdict::Fails(_) => "\nThe boards run the new version, but its calls fail.",
-        Verdict::Hangs(_) => "\nThe boards run the new version, but a call hangs.",
-        Verdict::Disconnected => "\nThe boards run the new version, but an ingress or egress is offline.",
-        Verdict::Silent => "\nThe boards run the new version, but it gets no calls.",
-        Verdict::Stopped => "\nThe boards have the new version, but its node has stopped.",
+        UpdateVerdict::Works => "\nDeployed.",
+        UpdateVerdict::Fails(_) => "\nThe boards run the new version, but its calls fail.",
+        UpdateVerdict::Hangs(_) => "\nThe boards run the new version, but a call hangs.",
+        UpdateVerdict::Disconnected => {
+            "\nThe boards run the new version, but an ingress or egress is offline."
+        }
+        UpdateVerdict::Silent => "\nThe boards run the new version, but it gets no calls.",
+        UpdateVerdict::Stopped => "\nThe boards have the new version, but its node has stopped.",
     });
 
-    if has_restarted && verdict == Verdict::Works {
+    if has_restarted && verdict == UpdateVerdict::Works {
         for function_type in board.node.status.as_deref().map(watch::failing).unwrap_or_default() {
             console.warn(&format!(
                 "warning: calls of `{function_type}` still fail. See `fogfun why {function_type} --on {}`.",
@@ -154,7 +160,7 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Fa
     advise(rollout);
 
     let exit = show_status(rollout.ssh, &board)?;
-    if application.origin == Origin::Previous
+    if application.origin == VersionSource::Previous
         && let Some(status) = &board.node.status
     {
         for advice in back::dead_letters(status, &board.login) {
@@ -162,7 +168,7 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Fa
         }
     }
 
-    if verdict != Verdict::Works {
+    if verdict != UpdateVerdict::Works {
         return Err(Failure(
             Exit::Degraded,
             format!("\n{}\n{}", describe(&verdict, &board), remedies(rollout)),
@@ -171,23 +177,23 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Fa
     Ok(if board.node.is_connected { exit } else { Exit::Degraded })
 }
 
-fn describe(verdict: &Verdict, board: &BoardFacts) -> String {
+fn describe(verdict: &UpdateVerdict, board: &BoardFacts) -> String {
     let login = &board.login;
     match verdict {
-        Verdict::Works => String::new(),
-        Verdict::Fails(failures) => describe_failures(failures, board),
-        Verdict::Hangs(address) => format!(
+        UpdateVerdict::Works => String::new(),
+        UpdateVerdict::Fails(failures) => describe_failures(failures, board),
+        UpdateVerdict::Hangs(address) => format!(
             "The call of `{address}` has no answer, and that function has completed no call in {} s.",
             SILENCE_TIME_MAX.as_secs()
         ),
-        Verdict::Disconnected => {
+        UpdateVerdict::Disconnected => {
             "An ingress or egress is disconnected, although all were connected before the update.".to_owned()
         }
-        Verdict::Silent => format!(
+        UpdateVerdict::Silent => format!(
             "The application was busy before, and has had no call for {} s. Check its topics and its broker.",
             SILENCE_TIME_MAX.as_secs()
         ),
-        Verdict::Stopped => format!("The node does not answer. See `fogfun logs --on {login}`."),
+        UpdateVerdict::Stopped => format!("The node does not answer. See `fogfun logs --on {login}`."),
     }
 }
 
@@ -210,7 +216,7 @@ fn remedies(rollout: &Rollout<'_>) -> String {
         let candidates = rollout.versions(board).unwrap_or_default().candidates();
         candidates.iter().any(|candidate| candidate.binary != BinaryComparison::Other)
     };
-    if rollout.application.origin == Origin::Folder && rollout.boards.iter().any(has_working_version) {
+    if rollout.application.origin == VersionSource::Folder && rollout.boards.iter().any(has_working_version) {
         text += &format!("\nTo return to the last working version:\n    {deploy} --back");
     }
     text

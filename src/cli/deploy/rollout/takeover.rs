@@ -13,14 +13,14 @@ use fogfun_advice::judgement::THIS_BOARD;
 
 use super::plan::may_stop;
 use super::{POLL_INTERVAL, Rollout};
-use crate::cli::deploy::application::Origin;
-use crate::cli::deploy::board::facts::{BoardFacts, Role};
+use crate::cli::deploy::application::VersionSource;
+use crate::cli::deploy::board::facts::{BoardFacts, ClusterRole};
 use crate::cli::deploy::on::{at, with_data_of_service};
-use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::settings::DeploySettings;
 
 /// Hands over now, if that is due and safe.
 pub(super) fn attempt(rollout: &Rollout<'_>) {
-    if rollout.application.origin != Origin::Previous {
+    if rollout.application.origin != VersionSource::Previous {
         return;
     }
     let Ok(boards) = rollout.probe_all() else { return };
@@ -49,10 +49,10 @@ pub(crate) fn during<T>(rollout: &Rollout<'_>, step: impl FnOnce() -> T) -> T {
 /// Returns the active board and its successor. A node restarts when it has handed over, so the other boards
 /// must be a majority.
 pub(crate) fn choose<'b>(
-    settings: &Settings,
+    settings: &DeploySettings,
     boards: &'b [BoardFacts],
 ) -> Option<(&'b BoardFacts, &'b BoardFacts)> {
-    let active = boards.iter().position(|board| board.node.role == Role::Active)?;
+    let active = boards.iter().position(|board| board.node.role == ClusterRole::Active)?;
     if boards[active].runs_staged || !may_stop(active, settings, boards) {
         return None;
     }

@@ -7,11 +7,11 @@ use fogfun_host::cluster::key::ClusterKey;
 use crate::cli::deploy::application::Application;
 use crate::cli::deploy::application::bundle::Bundle;
 use crate::cli::deploy::board::facts::BoardFacts;
-use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::settings::DeploySettings;
 
 pub(super) fn pack(
     bundle: &mut Bundle,
-    settings: &Settings,
+    settings: &DeploySettings,
     application: &Application,
     boards: &[BoardFacts],
 ) -> io::Result<()> {

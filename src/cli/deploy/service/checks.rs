@@ -1,11 +1,11 @@
 //! What a board needs to run FogFun as a service. It is pure.
 
-use crate::cli::deploy::checks::{Checks, ReleaseAdvice, SET_ASIDE};
+use crate::cli::deploy::checks::{PreflightChecks, ReleaseAdvice, SET_ASIDE};
 
 /// The free disk space that a board needs. Chosen: two versions with their packages, and the node's log.
 const FREE_MIB_MIN: u64 = 200;
 
-pub(super) fn check(checks: &mut Checks<'_>) {
+pub(super) fn check(checks: &mut PreflightChecks<'_>) {
     let application = checks.application;
     checks.system(|board| board.has("systemd"));
     checks.free_space(FREE_MIB_MIN);
@@ -29,7 +29,7 @@ pub(super) fn check(checks: &mut Checks<'_>) {
 
 /// Refuses a `FOGFUN_OPTIONS` in `deploy.env` that would override the options which `deploy` writes to
 /// `/etc/default/fogfun`.
-fn options(checks: &mut Checks<'_>) {
+fn options(checks: &mut PreflightChecks<'_>) {
     let application = checks.application;
     let Some(options) = application.variables.get("FOGFUN_OPTIONS") else { return };
     for (option, value) in [("--snapshots", &application.snapshots), ("--peers", &application.peers)] {

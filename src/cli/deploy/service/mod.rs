@@ -13,24 +13,24 @@ use std::path::Path;
 use super::application::Application;
 use super::application::bundle::Bundle;
 use super::application::outline::ModuleSummary;
-use super::application::release::{Architecture, Files};
-use super::application::sdk::{PROTOBUF, Sdk};
+use super::application::release::{Architecture, ReleaseFiles};
+use super::application::sdk::{PROTOBUF, SdkPackages};
 use super::application::values::StoredSettings;
 use super::back::PackedVersion;
 use super::board::calls::ScriptCall;
 use super::board::facts::BoardFacts;
 use super::board::ssh::{Ssh, SshError};
-use super::checks::Checks;
-use super::rollout::plan::{BackendHook, PlanInputs, Step};
-use super::settings::Settings;
+use super::checks::PreflightChecks;
+use super::rollout::plan::{BackendHook, PlanInputs, RolloutStep};
+use super::settings::DeploySettings;
 use super::settings::env_file::{self, Variables};
 use super::{Backend, BackendChoice, BackendProperties};
 use crate::cli::Failure;
 use crate::cli::arguments::Deploy;
 
-pub(super) struct Service;
+pub(super) struct ServiceBackend;
 
-impl Backend for Service {
+impl Backend for ServiceBackend {
     fn properties(&self) -> &'static BackendProperties {
         &BackendProperties {
             script: concat!(include_str!("survey.sh"), include_str!("steps.sh")),
@@ -44,7 +44,7 @@ impl Backend for Service {
         }
     }
 
-    fn mistake(&self, settings: &Settings, arguments: &Deploy) -> Option<&'static str> {
+    fn mistake(&self, settings: &DeploySettings, arguments: &Deploy) -> Option<&'static str> {
         if ![1, 3, 5, 7].contains(&settings.boards.len()) {
             Some("name one board, or 3, 5 or 7: a cluster needs a majority when one fails")
         } else if settings.has_replicas {
@@ -88,13 +88,13 @@ impl Backend for Service {
     fn complete(
         &self,
         application: &mut Application,
-        settings: &Settings,
+        settings: &DeploySettings,
         before: &StoredSettings,
         boards: &[BoardFacts],
     ) {
         application.peers = peers::peers(settings, before.peers.as_deref(), boards);
         if application.system_packages.contains(&PROTOBUF) {
-            application.sdk = Sdk::find(boards);
+            application.sdk = SdkPackages::find(boards);
         }
     }
 
@@ -103,7 +103,7 @@ impl Backend for Service {
         &self,
         _: &PackedVersion,
         _: &mut Application,
-        _: &Settings,
+        _: &DeploySettings,
         _: &StoredSettings,
         _: &[BoardFacts],
     ) -> io::Result<()> {
@@ -125,22 +125,22 @@ impl Backend for Service {
         Some(version.split_once('+')?.1.to_owned())
     }
 
-    fn check(&self, checks: &mut Checks<'_>) {
+    fn check(&self, checks: &mut PreflightChecks<'_>) {
         checks::check(checks);
     }
 
     fn pack(
         &self,
         bundle: &mut Bundle,
-        settings: &Settings,
+        settings: &DeploySettings,
         application: &Application,
-        _: &Files,
+        _: &ReleaseFiles,
         boards: &[BoardFacts],
     ) -> Result<(), Failure> {
         Ok(bundle::pack(bundle, settings, application, boards)?)
     }
 
-    fn steps(&self, _: BackendHook, _: &PlanInputs<'_>) -> Vec<Step> {
+    fn steps(&self, _: BackendHook, _: &PlanInputs<'_>) -> Vec<RolloutStep> {
         Vec::new()
     }
 

@@ -1,12 +1,16 @@
 //! Chooses the addresses by which the services of a cluster know each other. It is pure.
 
 use crate::cli::deploy::board::facts::BoardFacts;
-use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::settings::DeploySettings;
 use crate::cli::load::is_this_machine;
 
 /// Returns the value of `--peers` for a cluster of systemd services. The previous value `before` is kept
 /// while it still names these boards, even if this computer knows them by other names.
-pub(crate) fn peers(settings: &Settings, before: Option<&str>, boards: &[BoardFacts]) -> Option<String> {
+pub(crate) fn peers(
+    settings: &DeploySettings,
+    before: Option<&str>,
+    boards: &[BoardFacts],
+) -> Option<String> {
     if settings.boards.len() == 1 {
         return None;
     }

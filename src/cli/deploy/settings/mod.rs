@@ -19,7 +19,7 @@ pub(crate) const SNAPSHOTS: &str = "snapshots";
 pub(crate) const REPLICAS: &str = "replicas";
 
 #[derive(Clone, Default)]
-pub(crate) struct Settings {
+pub(crate) struct DeploySettings {
     pub(crate) site: Site,
     /// Identifies the application on the boards, and names its Docker stack. Empty before the first `deploy`.
     pub(crate) name: String,
@@ -51,7 +51,7 @@ pub(crate) struct Settings {
     pub(crate) allows_new_user: bool,
 }
 
-impl Settings {
+impl DeploySettings {
     pub(crate) fn read(site: &Site) -> Result<Self, String> {
         let mut settings = Self { site: site.clone(), ..Self::default() };
         if site.name.is_some() {

@@ -4,11 +4,11 @@ use fogfun_host::cluster::key::ClusterKey;
 
 use super::machines::{lost_machines, manager};
 use crate::cli::deploy::BackendAction;
-use crate::cli::deploy::board::calls::{Change, ScriptCall};
-use crate::cli::deploy::board::facts::{BoardFacts, Role};
+use crate::cli::deploy::board::calls::{BoardChange, ScriptCall};
+use crate::cli::deploy::board::facts::{BoardFacts, ClusterRole};
 use crate::cli::deploy::board::place::{PathState, SnapshotPath};
 use crate::cli::deploy::board::ssh::ScriptStdin;
-use crate::cli::deploy::rollout::plan::{Action, BackendHook, PlanInputs, Step};
+use crate::cli::deploy::rollout::plan::{BackendHook, PlanInputs, RolloutAction, RolloutStep};
 use crate::cli::deploy::rollout::{HaltReason, Rollout, takeover};
 use crate::cli::deploy::versions::VersionSlot;
 
@@ -21,7 +21,7 @@ enum SwarmAction {
     RevertStack,
 }
 
-pub(super) fn steps(phase: BackendHook, plan: &PlanInputs<'_>) -> Vec<Step> {
+pub(super) fn steps(phase: BackendHook, plan: &PlanInputs<'_>) -> Vec<RolloutStep> {
     let has_stack = plan.boards.iter().any(|board| board.swarm.stack == plan.goal.stack);
     match phase {
         BackendHook::First => formation(plan),
@@ -33,15 +33,15 @@ pub(super) fn steps(phase: BackendHook, plan: &PlanInputs<'_>) -> Vec<Step> {
 }
 
 /// Returns the steps that make the boards one Swarm.
-fn formation(plan: &PlanInputs<'_>) -> Vec<Step> {
+fn formation(plan: &PlanInputs<'_>) -> Vec<RolloutStep> {
     let manager = manager(plan.boards);
     let has_lost = !lost_machines(plan.settings, plan.boards).is_empty();
     let steps = [
-        plan.step(Action::OfBackend(&SwarmAction::RemoveMachines), |at, _| has_lost && at == manager),
-        plan.step(Action::OfBackend(&SwarmAction::Init), |at, board| {
+        plan.step(RolloutAction::OfBackend(&SwarmAction::RemoveMachines), |at, _| has_lost && at == manager),
+        plan.step(RolloutAction::OfBackend(&SwarmAction::Init), |at, board| {
             board.swarm.id.is_none() && at == manager
         }),
-        plan.step(Action::OfBackend(&SwarmAction::Join), |at, board| {
+        plan.step(RolloutAction::OfBackend(&SwarmAction::Join), |at, board| {
             board.swarm.id.is_none() && at != manager
         }),
     ];
@@ -50,17 +50,17 @@ fn formation(plan: &PlanInputs<'_>) -> Vec<Step> {
 
 /// Returns the step that starts Mosquitto, if the board chosen for it has no Mosquitto yet and `is_meant`
 /// accepts that board's index.
-fn missing_broker(plan: &PlanInputs<'_>, is_meant: impl Fn(usize) -> bool) -> Vec<Step> {
+fn missing_broker(plan: &PlanInputs<'_>, is_meant: impl Fn(usize) -> bool) -> Vec<RolloutStep> {
     let lacks_broker = |at, board: &BoardFacts| {
         is_meant(at) && plan.goal.broker == Some(at) && !board.has_broker(&plan.settings.name)
     };
-    plan.step(Action::OfBackend(&SwarmAction::Broker), lacks_broker).into_iter().collect()
+    plan.step(RolloutAction::OfBackend(&SwarmAction::Broker), lacks_broker).into_iter().collect()
 }
 
 /// Returns the step that deploys the new or the old stack, which includes Mosquitto.
-fn whole_stack(plan: &PlanInputs<'_>, action: &'static SwarmAction) -> Vec<Step> {
+fn whole_stack(plan: &PlanInputs<'_>, action: &'static SwarmAction) -> Vec<RolloutStep> {
     let first = plan.goal.broker.unwrap_or(manager(plan.boards));
-    vec![Step { action: Action::OfBackend(action), boards: vec![first] }]
+    vec![RolloutStep { action: RolloutAction::OfBackend(action), boards: vec![first] }]
 }
 
 impl BackendAction for SwarmAction {
@@ -86,10 +86,10 @@ impl BackendAction for SwarmAction {
     fn run(&self, rollout: &Rollout<'_>, board: &BoardFacts) -> Result<(), HaltReason> {
         match self {
             Self::RemoveMachines => rollout
-                .change(board, Change::RemoveMachines(&lost_machines(rollout.settings, rollout.boards))),
-            Self::Init => rollout.change(board, Change::InitSwarm { address: board.address() }),
+                .change(board, BoardChange::RemoveMachines(&lost_machines(rollout.settings, rollout.boards))),
+            Self::Init => rollout.change(board, BoardChange::InitSwarm { address: board.address() }),
             Self::Join => join(rollout, board),
-            Self::Broker => rollout.change(board, Change::Broker(VersionSlot::New)),
+            Self::Broker => rollout.change(board, BoardChange::Broker(VersionSlot::New)),
             Self::Stack => {
                 await_spare_board(rollout)?;
                 deploy_stack(rollout, board, VersionSlot::New)
@@ -102,7 +102,7 @@ impl BackendAction for SwarmAction {
 /// Docker decides in which order the nodes restart, so a majority must remain without any one board. But a
 /// node that a dead share keeps from starting returns only with the stack that drops that share.
 fn await_spare_board(rollout: &Rollout<'_>) -> Result<(), HaltReason> {
-    for board in rollout.probe_all()?.iter().filter(|board| board.node.role == Role::Stopped) {
+    for board in rollout.probe_all()?.iter().filter(|board| board.node.role == ClusterRole::Stopped) {
         let Some(old) = board.deployed.snapshots.as_deref() else { continue };
         let is_dropped = old.starts_with('/') && Some(old) != rollout.goal.snapshots_of(board);
         if is_dropped && SnapshotPath::survey(rollout.ssh, board, old)?.condition != PathState::Exists {
@@ -121,7 +121,7 @@ fn await_spare_board(rollout: &Rollout<'_>) -> Result<(), HaltReason> {
 fn join(rollout: &Rollout<'_>, board: &BoardFacts) -> Result<(), HaltReason> {
     let manager = &rollout.boards[manager(rollout.boards)];
     let token = rollout.ssh.ask(&manager.login, &ScriptCall::Token)?;
-    let join = Change::Join { address: board.address(), manager: manager.address() };
+    let join = BoardChange::Join { address: board.address(), manager: manager.address() };
     rollout.send(board, join, ScriptStdin::Text(&token))
 }
 
@@ -130,15 +130,15 @@ fn join(rollout: &Rollout<'_>, board: &BoardFacts) -> Result<(), HaltReason> {
 fn deploy_stack(rollout: &Rollout<'_>, first: &BoardFacts, slot: VersionSlot) -> Result<(), HaltReason> {
     let is_broker_present = rollout.goal.broker.is_some() || rollout.settings.absent.is_empty();
     if is_broker_present && (slot == VersionSlot::New || rollout.may_return(first)?) {
-        rollout.change(first, Change::Broker(slot))?;
+        rollout.change(first, BoardChange::Broker(slot))?;
     }
-    let active = rollout.probe_all()?.iter().position(|board| board.node.role == Role::Active);
+    let active = rollout.probe_all()?.iter().position(|board| board.node.role == ClusterRole::Active);
     let is_able = |board: &&BoardFacts| board.swarm.is_manager() && board.has_application();
     let board = active.map(|at| &rollout.boards[at]).filter(is_able).unwrap_or(first);
     let may_return = rollout.may_return(board)?;
     let key = ClusterKey::random().map_err(|error| HaltReason::Paused(format!("/dev/urandom: {error}")))?;
     let key = format!("{}\n", key.text());
-    let deploy = || rollout.send(board, Change::Stack { slot, may_return }, ScriptStdin::Text(&key));
+    let deploy = || rollout.send(board, BoardChange::Stack { slot, may_return }, ScriptStdin::Text(&key));
     match slot {
         VersionSlot::New => takeover::during(rollout, deploy),
         _ if may_return => deploy(),

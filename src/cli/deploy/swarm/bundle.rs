@@ -11,12 +11,12 @@ use crate::cli::Failure;
 use crate::cli::deploy::application::Application;
 use crate::cli::deploy::application::broker;
 use crate::cli::deploy::application::bundle::{Bundle, MARK};
-use crate::cli::deploy::application::release::Files;
+use crate::cli::deploy::application::release::ReleaseFiles;
 use crate::cli::deploy::application::values::{ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, StoredSettings};
 use crate::cli::deploy::back::PackedVersion;
 use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::board::mounts::{PAGE_USERS, name_in_folder, target_of};
-use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::settings::DeploySettings;
 
 /// The Dockerfile of a program in Rust, after its line `FROM`.
 const RUST_LAYERS: &str =
@@ -26,9 +26,9 @@ const BASE_DOCKERFILE: &str = concat!(include_str!("../../../../cross/Dockerfile
 
 pub(super) fn pack(
     bundle: &mut Bundle,
-    settings: &Settings,
+    settings: &DeploySettings,
     application: &Application,
-    files: &Files,
+    files: &ReleaseFiles,
     boards: &[BoardFacts],
 ) -> Result<(), Failure> {
     // The node's random MQTT password also salts the digests of the secrets, so that a weak password cannot
@@ -149,7 +149,7 @@ fn add_mosquitto(
 pub(super) fn unpack(
     packed: &PackedVersion,
     application: &mut Application,
-    settings: &Settings,
+    settings: &DeploySettings,
     before: &StoredSettings,
     boards: &[BoardFacts],
 ) -> io::Result<()> {

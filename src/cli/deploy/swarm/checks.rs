@@ -6,16 +6,16 @@ use fogfun_core::admin::wording::shell_quoted;
 
 use super::machines::manager;
 use super::stack;
-use crate::cli::deploy::application::Origin;
+use crate::cli::deploy::application::VersionSource;
 use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::board::ssh::pasteable;
-use crate::cli::deploy::checks::{Checks, ReleaseAdvice, SET_ASIDE};
+use crate::cli::deploy::checks::{PreflightChecks, ReleaseAdvice, SET_ASIDE};
 
 /// The free disk space that a board needs. Chosen: the image with Python unpacks to about 130 MiB for each of
 /// three architectures.
 const FREE_MIB_MIN: u64 = 700;
 
-pub(super) fn check(checks: &mut Checks<'_>) {
+pub(super) fn check(checks: &mut PreflightChecks<'_>) {
     checks.system(|_| true);
     checks.free_space(FREE_MIB_MIN);
     checks.other_application(|name| format!("sudo docker stack rm {name}; sudo rm -rf /opt/fogfun/deploy"));
@@ -32,11 +32,11 @@ pub(super) fn check(checks: &mut Checks<'_>) {
 
 /// Requires FogFun's image on all boards, unless no board has it and the application is all in Rust. A
 /// version that comes from such boards has run without the image.
-fn image(checks: &mut Checks<'_>) {
+fn image(checks: &mut PreflightChecks<'_>) {
     let application = checks.application;
     let is_only_rust =
         application.package.is_some() && !application.has_programs && !application.has_dockerfile;
-    let runs_without = is_only_rust || application.origin != Origin::Folder;
+    let runs_without = is_only_rust || application.origin != VersionSource::Folder;
     if runs_without && !checks.files.is_release_used(checks.boards) {
         return;
     }
@@ -49,7 +49,7 @@ fn image(checks: &mut Checks<'_>) {
     });
 }
 
-fn installation(checks: &mut Checks<'_>, board: &BoardFacts) {
+fn installation(checks: &mut PreflightChecks<'_>, board: &BoardFacts) {
     let name = &checks.application.name;
     if board.swarm.is_by_hand && board.names.contains(name) {
         let text = "runs a stack that was deployed by hand. Remove it first; its state and its key are kept:";
@@ -62,7 +62,7 @@ fn installation(checks: &mut Checks<'_>, board: &BoardFacts) {
     }
 }
 
-fn machines(checks: &mut Checks<'_>) {
+fn machines(checks: &mut PreflightChecks<'_>) {
     let boards = checks.boards;
     let manager = &boards[manager(boards)];
     let up = || manager.swarm.machines.iter().filter(|machine| machine.is_up);
@@ -84,7 +84,7 @@ fn machines(checks: &mut Checks<'_>) {
     }
 }
 
-fn restore(checks: &mut Checks<'_>) {
+fn restore(checks: &mut PreflightChecks<'_>) {
     let with_state = checks.boards_that_prevent_restore();
     let Some(first) = with_state.first() else { return };
     let name = &checks.application.name;

@@ -1,7 +1,7 @@
 //! Finds the manager and the lost machines of a Swarm. It is pure.
 
-use crate::cli::deploy::board::facts::{BoardFacts, Machine};
-use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::board::facts::{BoardFacts, SwarmMachine};
+use crate::cli::deploy::settings::DeploySettings;
 
 /// Returns the position of the Swarm's first manager, or of the board that will become the manager.
 pub(crate) fn manager(boards: &[BoardFacts]) -> usize {
@@ -9,9 +9,9 @@ pub(crate) fn manager(boards: &[BoardFacts]) -> usize {
 }
 
 /// Returns the machines of the Swarm that are down, and that one of the boards has replaced.
-pub(crate) fn lost_machines(settings: &Settings, boards: &[BoardFacts]) -> Vec<String> {
+pub(crate) fn lost_machines(settings: &DeploySettings, boards: &[BoardFacts]) -> Vec<String> {
     let has_new_board = settings.absent.is_empty() && boards.iter().any(|board| board.swarm.id.is_none());
-    let is_lost = |machine: &&Machine| {
+    let is_lost = |machine: &&SwarmMachine| {
         !machine.is_up
             && !boards.iter().any(|board| machine.is(board))
             && (has_new_board || boards.iter().any(|board| board.is_called(&machine.hostname)))

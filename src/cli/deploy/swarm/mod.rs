@@ -17,23 +17,23 @@ use serde_json::Value;
 
 use super::application::Application;
 use super::application::bundle::Bundle;
-use super::application::release::{Architecture, Files};
+use super::application::release::{Architecture, ReleaseFiles};
 use super::application::values::StoredSettings;
 use super::back::PackedVersion;
 use super::board::facts::BoardFacts;
 use super::board::mounts::PAGE_USERS;
 use super::board::ssh::{Ssh, SshError};
-use super::checks::Checks;
-use super::rollout::plan::{BackendHook, PlanInputs, Step};
-use super::settings::Settings;
+use super::checks::PreflightChecks;
+use super::rollout::plan::{BackendHook, PlanInputs, RolloutStep};
+use super::settings::DeploySettings;
 use super::settings::env_file::{VARIABLES_FILE, Variables};
 use super::{Backend, BackendProperties};
 use crate::cli::Failure;
 use crate::cli::arguments::Deploy;
 
-pub(super) struct Swarm;
+pub(super) struct SwarmBackend;
 
-impl Backend for Swarm {
+impl Backend for SwarmBackend {
     fn properties(&self) -> &'static BackendProperties {
         &BackendProperties {
             script: concat!(include_str!("survey.sh"), include_str!("steps.sh")),
@@ -50,7 +50,7 @@ impl Backend for Swarm {
         }
     }
 
-    fn mistake(&self, settings: &Settings, _: &Deploy) -> Option<&'static str> {
+    fn mistake(&self, settings: &DeploySettings, _: &Deploy) -> Option<&'static str> {
         (![3, 5].contains(&settings.boards.len())).then_some("name three or five boards for a Swarm")
     }
 
@@ -83,13 +83,13 @@ impl Backend for Swarm {
     }
 
     /// The nodes find their peers by the Swarm's DNS, and their image has the SDK.
-    fn complete(&self, _: &mut Application, _: &Settings, _: &StoredSettings, _: &[BoardFacts]) {}
+    fn complete(&self, _: &mut Application, _: &DeploySettings, _: &StoredSettings, _: &[BoardFacts]) {}
 
     fn unpack(
         &self,
         packed: &PackedVersion,
         application: &mut Application,
-        settings: &Settings,
+        settings: &DeploySettings,
         before: &StoredSettings,
         boards: &[BoardFacts],
     ) -> io::Result<()> {
@@ -100,22 +100,22 @@ impl Backend for Swarm {
         build_of_image(file, architecture)
     }
 
-    fn check(&self, checks: &mut Checks<'_>) {
+    fn check(&self, checks: &mut PreflightChecks<'_>) {
         checks::check(checks);
     }
 
     fn pack(
         &self,
         bundle: &mut Bundle,
-        settings: &Settings,
+        settings: &DeploySettings,
         application: &Application,
-        files: &Files,
+        files: &ReleaseFiles,
         boards: &[BoardFacts],
     ) -> Result<(), Failure> {
         bundle::pack(bundle, settings, application, files, boards)
     }
 
-    fn steps(&self, phase: BackendHook, plan: &PlanInputs<'_>) -> Vec<Step> {
+    fn steps(&self, phase: BackendHook, plan: &PlanInputs<'_>) -> Vec<RolloutStep> {
         actions::steps(phase, plan)
     }
 

@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
-use fogfun_document::error::{ErrorCollector, Source};
+use fogfun_document::error::{ErrorCollector, SourceFile};
 use fogfun_document::yaml::{self, Yaml};
 use serde_json::{Value, json};
 
 use crate::cli::deploy::application::Application;
 use crate::cli::deploy::board::mounts::PAGE_USERS_TARGET;
-use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::settings::DeploySettings;
 
 pub(crate) const IMAGE_OF_MOSQUITTO: &str = "eclipse-mosquitto:2.0.18";
 pub(crate) const PORT_OF_MOSQUITTO: u16 = 1883;
@@ -49,15 +49,15 @@ impl Stack {
 
     /// Returns the image's name. No registry can exist under `.invalid`, so the Swarm never pulls a
     /// stranger's image.
-    pub(crate) fn image(&self, settings: &Settings) -> String {
+    pub(crate) fn image(&self, settings: &DeploySettings) -> String {
         format!("fogfun.invalid/{}:{}", settings.name, self.node)
     }
 
-    pub(crate) fn of_broker(&self, settings: &Settings, what: &str) -> String {
+    pub(crate) fn of_broker(&self, settings: &DeploySettings, what: &str) -> String {
         format!("{:.30}-{what}-{}", settings.name, self.broker.as_deref().unwrap_or_default())
     }
 
-    pub(crate) fn whole(&self, settings: &Settings, application: &Application) -> Value {
+    pub(crate) fn whole(&self, settings: &DeploySettings, application: &Application) -> Value {
         let mut stack = self.with_broker_only(settings);
         stack["services"]["fogfun"] = self.node(settings, application);
         if application.has_replicas {
@@ -73,7 +73,7 @@ impl Stack {
     }
 
     /// Returns the part of the stack that starts before the nodes. Without Mosquitto, it has no service.
-    pub(crate) fn with_broker_only(&self, settings: &Settings) -> Value {
+    pub(crate) fn with_broker_only(&self, settings: &DeploySettings) -> Value {
         let mut stack = json!({ "version": "3.8", "networks": { "inside": { "driver": "overlay" } } });
         if self.broker.is_none() {
             return stack;
@@ -88,7 +88,7 @@ impl Stack {
         stack
     }
 
-    fn node(&self, settings: &Settings, application: &Application) -> Value {
+    fn node(&self, settings: &DeploySettings, application: &Application) -> Value {
         let mut volumes = vec!["data:/var/lib/fogfun".to_owned()];
         // With `rslave`, a share that is mounted later appears in the running container.
         let directory = application.snapshots.as_deref().and_then(bound_directory);
@@ -118,7 +118,7 @@ impl Stack {
         service
     }
 
-    fn command(&self, settings: &Settings, application: &Application) -> Vec<String> {
+    fn command(&self, settings: &DeploySettings, application: &Application) -> Vec<String> {
         let variable = |name| application.variables.get(name).map_or("auto", String::as_str);
         let boards = settings.boards.len().to_string();
         let mut options = vec![
@@ -144,7 +144,7 @@ impl Stack {
             .collect()
     }
 
-    fn replicas(&self, settings: &Settings) -> Value {
+    fn replicas(&self, settings: &DeploySettings) -> Value {
         let mut deploy = on_each_board("15s");
         deploy["update_config"]["monitor"] = json!("15s");
         json!({
@@ -253,7 +253,7 @@ fn literal(text: &str) -> String {
 
 /// Reads a stack in JSON, or in the YAML of an earlier `deploy`.
 pub(crate) fn read(text: &str) -> Option<Yaml> {
-    yaml::read(text, None, &mut ErrorCollector::new(Arc::new(Source::new("stack.yaml", text)))).pop()
+    yaml::read(text, None, &mut ErrorCollector::new(Arc::new(SourceFile::new("stack.yaml", text)))).pop()
 }
 
 /// Returns the ports that the module needs, from the stack of an earlier `deploy`.

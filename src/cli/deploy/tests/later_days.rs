@@ -19,7 +19,7 @@ use crate::cli::deploy::service::peers;
 use crate::cli::deploy::settings::env_file::Variables;
 use crate::cli::deploy::settings::site::Site;
 use crate::cli::deploy::swarm::machines::lost_machines;
-use crate::cli::deploy::watch::{Baseline, Verdict};
+use crate::cli::deploy::watch::{Baseline, UpdateVerdict};
 use crate::cli::help;
 
 fn variables(pairs: &[(&str, &str)]) -> Variables {
@@ -34,7 +34,7 @@ fn with_variables(text: &str) -> String {
 fn with_new_card(old: &str) -> Vec<BoardFacts> {
     let mut all = cluster(["", old, old]);
     all[0] = boards(&["hostname a"]).remove(0);
-    all[1].node.role = Role::Active;
+    all[1].node.role = ClusterRole::Active;
     all[1].node.reached = 2;
     all
 }
@@ -106,7 +106,7 @@ fn only_unset_removes_a_setting_and_no_value_is_shown() {
         ..StoredSettings::default()
     };
     let own = variables(&[("NEW", "other secret"), ("SAME", "secret"), ("ADDED", "secret")]);
-    let settings = Settings { unset: vec!["GONE".to_owned()], ..Settings::default() };
+    let settings = DeploySettings { unset: vec!["GONE".to_owned()], ..DeploySettings::default() };
     let kept = before.kept(&settings, &own, &|_| false);
     let mut after = kept.clone();
     after.variables.extend(own);
@@ -136,7 +136,7 @@ fn the_broker_keeps_its_address_while_a_board_may_have_it() {
         [Some("a"), Some("vpn"), Some("gone"), None].map(|it| broker(&all, it)),
         ["a", "vpn", "a", "a"]
     );
-    let without = Settings { absent: vec!["d".to_owned()], ..all.clone() };
+    let without = DeploySettings { absent: vec!["d".to_owned()], ..all.clone() };
     assert_eq!(broker(&without, Some("d")), "d");
 
     let at = |address: &str| StoredSettings { broker: Some(address.to_owned()), ..StoredSettings::default() };
@@ -177,7 +177,7 @@ fn a_new_card_takes_its_place_before_another_board_stops() {
 fn a_board_that_may_return_is_never_replaced() {
     let boards = with_new_card("node 2;machine Down 4 shed");
     let all = settings(BackendChoice::Swarm, &boards);
-    let without = Settings { absent: vec!["d".to_owned()], ..all.clone() };
+    let without = DeploySettings { absent: vec!["d".to_owned()], ..all.clone() };
     let lost = |settings, away: &[&str]| {
         let away: Vec<String> = away.iter().map(|name| (*name).to_owned()).collect();
         plan::member_to_replace(&away, settings, &boards).cloned()
@@ -198,11 +198,12 @@ fn the_same_version_is_installed_again_where_it_does_not_serve() {
 #[test]
 fn without_a_dead_board_the_others_stop_one_by_one() {
     let mut boards = cluster([""; 3]);
-    let settings = Settings { absent: vec!["c".to_owned()], ..settings(BackendChoice::Service, &boards) };
+    let settings =
+        DeploySettings { absent: vec!["c".to_owned()], ..settings(BackendChoice::Service, &boards) };
     boards.pop();
     assert_eq!(checks::run(&settings, &home(), &files(), &boards).problems, [""; 0]);
     assert!(plan::may_stop(0, &settings, &boards));
-    boards[1].node.role = Role::Waiting;
+    boards[1].node.role = ClusterRole::Waiting;
     assert!(!plan::may_stop(0, &settings, &boards));
     let none = StoredSettings::default();
     let text = report::announcements(&settings, &none, &none).concat();
@@ -213,7 +214,7 @@ fn without_a_dead_board_the_others_stop_one_by_one() {
 fn a_restore_comes_before_any_start_and_refuses_state() {
     let restore = |mode, facts: &[&str]| {
         let boards = boards(facts);
-        let settings = Settings { restore: Some("file".to_owned()), ..settings(mode, &boards) };
+        let settings = DeploySettings { restore: Some("file".to_owned()), ..settings(mode, &boards) };
         let problems = checks::run(&settings, &home(), &files(), &boards).removals.concat();
         (
             outline(&plan::steps(&settings, &goal(mode), &files(), &boards), &boards),
@@ -268,7 +269,7 @@ fn the_first_ready_board_with_the_earlier_version_takes_over_while_a_majority_re
     starting[2].node.obstacle = Some("its program starts".to_owned());
     assert_eq!(successor(&starting), None);
     let mut without_b = cluster(["", "", good]);
-    without_b[1].node.role = Role::Stopped;
+    without_b[1].node.role = ClusterRole::Stopped;
     assert_eq!(successor(&without_b), None);
 }
 
@@ -292,13 +293,13 @@ fn node(calls: u64, failure: Option<&str>) -> Status {
 }
 
 /// Returns the verdict, and the seconds that it takes.
-fn verdict(baseline: &Baseline, now: &Status) -> (Verdict, u64) {
+fn verdict(baseline: &Baseline, now: &Status) -> (UpdateVerdict, u64) {
     let kept = Baseline::decode(&baseline.encode());
     (0..).find_map(|seconds| Some((kept.judge(now, Duration::from_secs(seconds), 0)?, seconds))).unwrap()
 }
 
 fn blames(before: &Status, now: &Status) -> bool {
-    verdict(&Baseline::of(before), now).0 != Verdict::Works
+    verdict(&Baseline::of(before), now).0 != UpdateVerdict::Works
 }
 
 #[test]
@@ -308,7 +309,7 @@ fn only_a_failure_of_a_new_kind_blames_the_update() {
     let typo = node(9, Some("NameError: name 'whh' is not defined (app.py, line 9, in pulse: whh)"));
     let well = node(9, None);
     assert!(blames(&well, &typo) && blames(&bad_reading, &typo));
-    assert!(matches!(verdict(&Baseline::default(), &typo), (Verdict::Fails(_), 0)));
+    assert!(matches!(verdict(&Baseline::default(), &typo), (UpdateVerdict::Fails(_), 0)));
     assert!(!blames(&bad_reading, &moved) && !blames(&typo, &well));
 }
 
@@ -324,7 +325,7 @@ fn a_version_whose_function_only_fails_after_its_watch_has_not_worked() {
     let typo = Some("NameError: name 'whh' is not defined (app.py, line 9, in pulse: whh)");
     let passed = Baseline::default();
     let of_fix = passed.review(&node(0, typo)).unwrap();
-    assert!(matches!(verdict(&of_fix, &node(0, typo)).0, Verdict::Fails(_)));
+    assert!(matches!(verdict(&of_fix, &node(0, typo)).0, UpdateVerdict::Fails(_)));
     assert_eq!([node(0, None), node(9, typo)].map(|now| passed.review(&now)), [None, None]);
     assert_eq!(
         passed.with_known_failures(&node(0, typo)).review(&node(0, typo)),
@@ -339,14 +340,15 @@ fn a_function_that_hangs_is_named_although_another_works() {
         let functions = json!([{ "function_type": "a/f", "in": calls }, { "function_type": "a/g", "in": 9 }]);
         json!({ "workers": [{ "functions": functions, "endpoints": [{ "unanswered": "a/f/x" }] }] }).into()
     };
-    assert_eq!(verdict(&Baseline::default(), &hanging(0)), (Verdict::Hangs("a/f/x".to_owned()), 30));
-    assert_eq!(verdict(&Baseline::default(), &hanging(1)), (Verdict::Works, 6));
+    assert_eq!(verdict(&Baseline::default(), &hanging(0)), (UpdateVerdict::Hangs("a/f/x".to_owned()), 30));
+    assert_eq!(verdict(&Baseline::default(), &hanging(1)), (UpdateVerdict::Works, 6));
 }
 
 #[test]
 fn a_board_takes_only_the_site_that_it_remembers() {
     let is_refused = |facts, name: Option<&str>, has_home| {
-        let settings = Settings { site: Site { name: name.map(str::to_owned) }, ..Settings::default() };
+        let settings =
+            DeploySettings { site: Site { name: name.map(str::to_owned) }, ..DeploySettings::default() };
         checks::of_site(&settings, has_home, &boards(&["", facts])).is_some()
     };
     let of_south = [Some("north"), None, Some("south")].map(|name| is_refused("site south", name, false));
@@ -364,18 +366,18 @@ fn a_quiet_home_is_not_kept_waiting() {
 #[test]
 fn silence_blames_the_update_only_of_a_busy_application() {
     let mut baseline = Baseline::of(&node(60, None));
-    assert_eq!(verdict(&baseline, &node(0, None)).0, Verdict::Works);
+    assert_eq!(verdict(&baseline, &node(0, None)).0, UpdateVerdict::Works);
     baseline.is_busy = true;
-    assert_eq!(verdict(&baseline, &node(0, None)), (Verdict::Silent, 30));
-    assert_eq!(verdict(&baseline, &node(1, None)), (Verdict::Works, 6));
+    assert_eq!(verdict(&baseline, &node(0, None)), (UpdateVerdict::Silent, 30));
+    assert_eq!(verdict(&baseline, &node(1, None)), (UpdateVerdict::Works, 6));
     let after_backlog = baseline.judge(&node(9, None), Duration::from_secs(30), 9);
-    assert_eq!(after_backlog, Some(Verdict::Silent));
+    assert_eq!(after_backlog, Some(UpdateVerdict::Silent));
 }
 
 #[test]
 fn a_connection_that_was_missing_before_does_not_blame_the_update() {
     let disconnected: Status = json!({ "workers": [{ "sessions": [{ "name": "a/in" }] }] }).into();
-    assert_eq!(verdict(&Baseline::of(&node(0, None)), &disconnected).0, Verdict::Disconnected);
+    assert_eq!(verdict(&Baseline::of(&node(0, None)), &disconnected).0, UpdateVerdict::Disconnected);
     assert!(!blames(&disconnected, &disconnected));
 }
 
@@ -474,7 +476,7 @@ fn a_variable_may_replace_neither_the_options_of_deploy_nor_hours_by_millisecond
 
     let is_interval = |text| {
         let own = variables(&[("FOGFUN_SNAPSHOTS_EVERY", text)]);
-        checks::of_variables(&Settings::default(), &own, &|_| false).is_ok()
+        checks::of_variables(&DeploySettings::default(), &own, &|_| false).is_ok()
     };
     assert_eq!(["60", "60min"].map(is_interval), [false, true]);
 }

@@ -12,16 +12,16 @@ use fogfun_module::Specification;
 
 use super::BackendChoice;
 use super::application::broker::{self, with_login};
-use super::application::release::{BuiltBinary, Files};
+use super::application::release::{BuiltBinary, ReleaseFiles};
 use super::application::{Application, warning_of_missing_code};
 use super::board::calls;
-use super::board::facts::{BoardFacts, NodeFacts, Role};
+use super::board::facts::{BoardFacts, ClusterRole, NodeFacts};
 use super::board::mounts::PAGE_USERS_TARGET;
 use super::checks;
 use super::on;
-use super::rollout::plan::{self, Action, RolloutGoal, Step};
+use super::rollout::plan::{self, RolloutAction, RolloutGoal, RolloutStep};
 use super::rollout::report;
-use super::settings::Settings;
+use super::settings::DeploySettings;
 use super::swarm::checks::warning_of_share;
 use super::swarm::stack::{self, Stack};
 
@@ -39,21 +39,23 @@ fn boards(facts: &[&str]) -> Vec<BoardFacts> {
 /// A sound cluster in which a is active.
 fn cluster(facts: [&str; 3]) -> Vec<BoardFacts> {
     let mut boards = boards(&facts.map(|facts| format!("{MEMBER};{facts}")).each_ref().map(String::as_str));
-    for (board, role) in boards.iter_mut().zip([Role::Active, Role::Standby, Role::Standby]) {
+    for (board, role) in
+        boards.iter_mut().zip([ClusterRole::Active, ClusterRole::Standby, ClusterRole::Standby])
+    {
         board.node = NodeFacts { role, cluster: Some(1), voters: 3, reached: 3, ..NodeFacts::default() };
     }
     boards
 }
 
-fn settings(mode: BackendChoice, boards: &[BoardFacts]) -> Settings {
+fn settings(mode: BackendChoice, boards: &[BoardFacts]) -> DeploySettings {
     let boards = boards.iter().map(|board| board.login.clone()).collect();
-    Settings { name: "home".to_owned(), boards, mode, ..Settings::default() }
+    DeploySettings { name: "home".to_owned(), boards, mode, ..DeploySettings::default() }
 }
 
-fn files() -> Files {
-    Files {
+fn files() -> ReleaseFiles {
+    ReleaseFiles {
         fogfun: vec![BuiltBinary { path: "file".into(), architecture: "arm64", build: Some("2".to_owned()) }],
-        ..Files::default()
+        ..ReleaseFiles::default()
     }
 }
 
@@ -65,7 +67,7 @@ fn problems(mode: BackendChoice, application: &Application, boards: &[BoardFacts
     checks::run(&settings(mode, boards), application, &files(), boards).problems.join("\n")
 }
 
-fn steps(mode: BackendChoice, boards: &[BoardFacts]) -> Vec<Step> {
+fn steps(mode: BackendChoice, boards: &[BoardFacts]) -> Vec<RolloutStep> {
     plan::steps(&settings(mode, boards), &goal(mode), &files(), boards)
 }
 
@@ -78,8 +80,8 @@ fn goal(mode: BackendChoice) -> RolloutGoal {
 }
 
 /// Gives the first word of each step, and its boards.
-fn outline(steps: &[Step], boards: &[BoardFacts]) -> String {
-    let line = |step: &Step| {
+fn outline(steps: &[RolloutStep], boards: &[BoardFacts]) -> String {
+    let line = |step: &RolloutStep| {
         let names: String = step.boards.iter().map(|&at| boards[at].login.as_str()).collect();
         format!("{} {names}", step.action.describe(&boards[0], &files()).split(' ').nth(1).unwrap())
     };
@@ -139,7 +141,10 @@ fn the_way_back_takes_all_boards_and_never_undoes_an_upgrade() {
     let settings = settings(BackendChoice::Swarm, &boards);
     let after =
         |failed| outline(&plan::way_back(failed, &settings, &goal(BackendChoice::Swarm), &boards), &boards);
-    assert_eq!([Action::Upgrade, Action::Stage, Action::Switch].map(after), ["", "", "return a, return abc"]);
+    assert_eq!(
+        [RolloutAction::Upgrade, RolloutAction::Stage, RolloutAction::Switch].map(after),
+        ["", "", "return a, return abc"]
+    );
 }
 
 #[test]
@@ -148,7 +153,7 @@ fn a_board_stops_only_if_the_others_keep_a_majority() {
     let settings = settings(BackendChoice::Service, &boards);
     let may_stop = |boards: &[BoardFacts]| [0, 1, 2].map(|at| plan::may_stop(at, &settings, boards));
     assert_eq!(may_stop(&boards), [true; 3]);
-    boards[2].node.role = Role::Waiting;
+    boards[2].node.role = ClusterRole::Waiting;
     assert_eq!(may_stop(&boards), [false, false, true]);
     boards[0].node.reached = 1;
     assert!(may_stop(&boards)[0], "a board without a majority has none to lose");
@@ -177,9 +182,13 @@ fn all_that_is_missing_is_listed_at_once() {
 fn a_swarm_needs_no_image_for_an_application_that_is_all_in_rust() {
     let needs_image = |application: Application, facts| {
         let boards = boards(&["", facts, ""]);
-        let problems =
-            checks::run(&settings(BackendChoice::Swarm, &boards), &application, &Files::default(), &boards)
-                .problems;
+        let problems = checks::run(
+            &settings(BackendChoice::Swarm, &boards),
+            &application,
+            &ReleaseFiles::default(),
+            &boards,
+        )
+        .problems;
         problems.concat().contains("No current image")
     };
     let rust = || Application { package: Some("home".to_owned()), ..home() };

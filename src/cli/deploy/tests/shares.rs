@@ -21,12 +21,12 @@ fn shares<'b>(boards: &'b [BoardFacts], answers: &[&str]) -> SnapshotShares<'b> 
     )
 }
 
-fn remembered() -> Settings {
-    Settings::default()
+fn remembered() -> DeploySettings {
+    DeploySettings::default()
 }
 
-fn named() -> Settings {
-    Settings { names_snapshots: true, ..Settings::default() }
+fn named() -> DeploySettings {
+    DeploySettings { names_snapshots: true, ..DeploySettings::default() }
 }
 
 #[test]

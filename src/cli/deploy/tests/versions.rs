@@ -8,7 +8,7 @@ use crate::cli::deploy::BackendChoice;
 use crate::cli::deploy::board::calls::ScriptCall;
 use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::versions::{
-    BackSlotAction, BinaryComparison, IncomingVersion, StagingPlan, VersionSlot, Versions,
+    BackSlotAction, BinaryComparison, IncomingVersion, InstalledVersions, StagingPlan, VersionSlot,
 };
 
 /// Each part is a slot with a digest and further pairs of key and value, or `unproven` with a digest.
@@ -27,7 +27,7 @@ pub(super) fn facts(parts: &str) -> String {
     facts.join(";")
 }
 
-fn versions(parts: &str) -> Versions {
+fn versions(parts: &str) -> InstalledVersions {
     BoardFacts::parse("a", &facts(parts).replace(';', "\n")).deployed.versions
 }
 

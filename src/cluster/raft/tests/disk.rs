@@ -8,7 +8,7 @@ pub(super) struct Disk {
     pub(super) folded: FoldedPrefix,
     /// A checksum of all folded entries.
     pub(super) sum: u64,
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<ReplicatedEntry>,
 }
 
 impl Disk {
@@ -16,7 +16,7 @@ impl Disk {
         self.folded.position.index + self.entries.len() as u64
     }
 
-    pub(super) fn has(&self, index: u64, entry: &Entry) -> bool {
+    pub(super) fn has(&self, index: u64, entry: &ReplicatedEntry) -> bool {
         match index.checked_sub(self.folded.position.index + 1) {
             Some(place) => self.entries.get(at(place)) == Some(entry),
             None => true,
@@ -35,15 +35,15 @@ impl Disk {
     pub(super) fn fold(&mut self, up_to: u64) {
         for entry in self.entries.drain(..at(up_to - self.folded.position.index)) {
             self.sum = add(self.sum, &entry);
-            self.folded.position = Position { term: entry.term, index: self.folded.position.index + 1 };
-            if entry.kind == Entry::MEMBERS {
+            self.folded.position = EntryPosition { term: entry.term, index: self.folded.position.index + 1 };
+            if entry.kind == ReplicatedEntry::MEMBERS {
                 self.folded.members = Members::decode(&entry.payload).unwrap();
             }
         }
     }
 }
 
-pub(super) fn add(sum: u64, entry: &Entry) -> u64 {
+pub(super) fn add(sum: u64, entry: &ReplicatedEntry) -> u64 {
     let words =
         entry.payload.chunks(8).map(|word| word.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte)));
     words.fold(sum ^ entry.term, |sum, word| (sum ^ word).wrapping_mul(0x0100_0000_01B3).rotate_left(9))

@@ -50,9 +50,9 @@ struct Board {
 struct State {
     boards: [Board; 3],
     /// The messages in flight, by sender and receiver.
-    links: [[VecDeque<Message>; 3]; 3],
+    links: [[VecDeque<RaftMessage>; 3]; 3],
     /// The entries that any board has reported as committed, from index 2 on.
-    committed: Vec<Entry>,
+    committed: Vec<ReplicatedEntry>,
     leaders: BTreeMap<u64, usize>,
     left: Budget,
     steps: Vec<Step>,
@@ -68,7 +68,7 @@ impl State {
     fn new(left: Budget) -> Self {
         let members = Members::of((1..=3).map(BoardId));
         let disk = Disk {
-            folded: FoldedPrefix { position: Position { term: 1, index: 1 }, members },
+            folded: FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members },
             ballot: TermAndVote { term: 1, vote: 0 },
             ..Disk::default()
         };
@@ -133,7 +133,7 @@ impl State {
             }
             Step::Stands(index) => {
                 next.left.elections -= 1;
-                let message = Message { term: next.boards[index].raft.term(), rpc: Rpc::TimeoutNow };
+                let message = RaftMessage { term: next.boards[index].raft.term(), rpc: Rpc::TimeoutNow };
                 next.input(index, RaftInput::Message { from: id(index), message });
                 index
             }
@@ -141,7 +141,10 @@ impl State {
                 next.left.entries -= 1;
                 let raft = &mut next.boards[index].raft;
                 let payload = Bytes::from(vec![next.left.entries]);
-                raft.propose(NOW, vec![Entry { term: raft.term(), kind: Entry::FRAME, payload }])?;
+                raft.propose(
+                    NOW,
+                    vec![ReplicatedEntry { term: raft.term(), kind: ReplicatedEntry::FRAME, payload }],
+                )?;
                 index
             }
             Step::Crashes(index, kept) => {
@@ -164,7 +167,7 @@ impl State {
     /// Drops responses that are older than the receiver's durable term, since they have no effect.
     fn forget_answers_to(&mut self, index: usize) {
         let term = self.boards[index].disk.ballot.term;
-        let is_of_use = |message: &Message| {
+        let is_of_use = |message: &RaftMessage| {
             term <= message.term || matches!(message.rpc, Rpc::RequestVote { .. } | Rpc::AppendEntries { .. })
         };
         self.links.iter_mut().for_each(|links| links[index].retain(is_of_use));

@@ -25,7 +25,7 @@ struct Board {
     /// The commit index that this process has reported.
     committed: u64,
     lead: Option<u64>,
-    proposed: VecDeque<(u64, Entry)>,
+    proposed: VecDeque<(u64, ReplicatedEntry)>,
     number: u64,
     /// The latest leadership check, and the highest term that had a leader when it was asked.
     question: (u64, u64),
@@ -36,7 +36,7 @@ enum Event {
         from: usize,
         to: usize,
         connection: u64,
-        message: Message,
+        message: RaftMessage,
     },
     Synced {
         board: usize,
@@ -78,7 +78,7 @@ pub(super) struct World {
     arrived: Vec<Vec<Instant>>,
     is_repaired: bool,
     /// The committed entries from index 2 on, each with the checksum of the log up to it.
-    pub(super) history: Vec<(Entry, u64)>,
+    pub(super) history: Vec<(ReplicatedEntry, u64)>,
     leaders: BTreeMap<u64, usize>,
     led: u64,
     pub(super) counts: Counts,
@@ -103,7 +103,7 @@ impl World {
         let now = Instant::from_secs(1000);
         let members = Members::of((1..=plan.members).map(BoardId));
         let founded = Disk {
-            folded: FoldedPrefix { position: Position { term: 1, index: 1 }, members },
+            folded: FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members },
             ballot: TermAndVote { term: 1, vote: 0 },
             ..Disk::default()
         };
@@ -454,7 +454,7 @@ impl World {
         let mut payload = vec![7; size];
         payload[..8].copy_from_slice(&board.lead.unwrap().to_be_bytes());
         payload[8..16].copy_from_slice(&board.number.to_be_bytes());
-        let entry = Entry { term, kind: Entry::FRAME, payload: payload.into() };
+        let entry = ReplicatedEntry { term, kind: ReplicatedEntry::FRAME, payload: payload.into() };
         if let Some(place) = raft.propose(self.now, vec![entry.clone()]) {
             board.number += 1;
             board.proposed.push_back((place, entry));
@@ -526,16 +526,16 @@ impl World {
         }
     }
 
-    fn send(&mut self, from: usize, to: usize, message: Message) {
+    fn send(&mut self, from: usize, to: usize, message: RaftMessage) {
         self.counts.messages += 1;
         if self.plan.plant == Some(Plant::LeadsDeaf) && matches!(message.rpc, Rpc::AppendEntries { .. }) {
             let raft = self.boards[from].raft.as_mut().unwrap();
             raft.handle_input(self.now, RaftInput::Heard { board: id(to) });
         }
         // The payloads in this simulation are not valid frames, so they would not decode.
-        let is_real = !matches!(&message.rpc, Rpc::AppendEntries { entries, .. } if !entries.iter().all(Entry::is_understood));
+        let is_real = !matches!(&message.rpc, Rpc::AppendEntries { entries, .. } if !entries.iter().all(ReplicatedEntry::is_understood));
         if self.random.u32(..100) == 0 && is_real {
-            assert_eq!(Message::decode(message.encode().into()).as_ref(), Ok(&message));
+            assert_eq!(RaftMessage::decode(message.encode().into()).as_ref(), Ok(&message));
         }
         if !self.open[from][to]
             || self.blocked[from][to]
@@ -594,7 +594,7 @@ impl World {
                 }
                 None => {
                     let sum = self.history.last().map_or(0, |(_, sum)| *sum);
-                    self.counts.members += u64::from(entry.kind == Entry::MEMBERS);
+                    self.counts.members += u64::from(entry.kind == ReplicatedEntry::MEMBERS);
                     self.history.push((entry.clone(), add(sum, &entry)));
                     if !self.is_next(&entry) {
                         return self.wrong(format!("entry {place} comes twice, or out of order"));
@@ -608,14 +608,14 @@ impl World {
     }
 
     /// Checks that each leader's committed entries are a prefix of its proposals, without repeats.
-    fn is_next(&self, entry: &Entry) -> bool {
+    fn is_next(&self, entry: &ReplicatedEntry) -> bool {
         let frames = self.history.iter().rev().map(|(entry, _)| entry);
-        let before = frames.filter(|entry| entry.kind == Entry::FRAME).nth(1);
-        let head = |entry: &Entry| {
+        let before = frames.filter(|entry| entry.kind == ReplicatedEntry::FRAME).nth(1);
+        let head = |entry: &ReplicatedEntry| {
             let word = |at: usize| u64::from_be_bytes(*entry.payload[at..].first_chunk().unwrap());
             (word(0), word(8))
         };
-        entry.kind != Entry::FRAME
+        entry.kind != ReplicatedEntry::FRAME
             || match (before.map(head), head(entry)) {
                 (Some((term, number)), now) if term == now.0 => now.1 == number + 1,
                 (before, now) => now.1 == 0 && before.is_none_or(|(term, _)| term < now.0),

@@ -7,14 +7,14 @@ const TERM: u64 = 2;
 
 /// What a board finds whose log has the first leader's first entry and this many frames.
 fn found(at: usize, frames: usize) -> MemberStart {
-    let entry = |kind| Entry { term: TERM, kind, payload: Bytes::new() };
-    let mut entries = vec![entry(Entry::LEADS)];
-    entries.resize(1 + frames, entry(Entry::FRAME));
+    let entry = |kind| ReplicatedEntry { term: TERM, kind, payload: Bytes::new() };
+    let mut entries = vec![entry(ReplicatedEntry::LEADS)];
+    entries.resize(1 + frames, entry(ReplicatedEntry::FRAME));
     let raft = RaftStart {
         id: BoardId(at as u64 + 1),
         ballot: TermAndVote { term: TERM, vote: 1 },
         folded: FoldedPrefix {
-            position: Position { term: 1, index: 1 },
+            position: EntryPosition { term: 1, index: 1 },
             members: Members::of([1, 2, 3].map(BoardId)),
         },
         entries,
@@ -35,7 +35,7 @@ fn without_log(at: usize) -> MemberStart {
     let mut start = found(at, 0);
     start.raft.entries.clear();
     start.raft.ballot = TermAndVote::default();
-    start.raft.lost_end = Some(Position::ANY);
+    start.raft.lost_end = Some(EntryPosition::ANY);
     start
 }
 
@@ -85,7 +85,7 @@ impl Cluster {
 fn a_running_board_keeps_and_counts_the_committed_entries_that_its_leader_lacks() {
     let cluster = Cluster::after_unnoticed_loss(|_| ());
     assert_eq!(cluster.contradictions(0), [3]);
-    assert_eq!(cluster.boards[0].member.raft.last(), Position { term: TERM, index: 7 });
+    assert_eq!(cluster.boards[0].member.raft.last(), EntryPosition { term: TERM, index: 7 });
     assert_eq!(cluster.leader(), Some(1));
 }
 
@@ -93,7 +93,7 @@ fn a_running_board_keeps_and_counts_the_committed_entries_that_its_leader_lacks(
 fn a_restarted_board_keeps_and_counts_the_entries_that_its_log_proves_committed() {
     let cluster = Cluster::after_unnoticed_loss(|cluster| cluster.restart(0, found(0, 5)));
     assert_eq!(cluster.contradictions(0), [2], "nothing proves the last frame");
-    assert_eq!(cluster.boards[0].member.raft.last(), Position { term: TERM, index: 7 });
+    assert_eq!(cluster.boards[0].member.raft.last(), EntryPosition { term: TERM, index: 7 });
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn a_board_that_has_folded_the_lost_entries_notices_their_loss() {
     let cluster = Cluster::after_unnoticed_loss(|cluster| {
         let mut start = found(0, 0);
         start.raft.entries.clear();
-        start.raft.folded.position = Position { term: TERM, index: 7 };
+        start.raft.folded.position = EntryPosition { term: TERM, index: 7 };
         cluster.restart(0, start);
     });
     assert_eq!(cluster.contradictions(0), [3]);

@@ -39,19 +39,19 @@ pub struct InvocationBatchRequest {
     #[prost(message, repeated, tag = "3")]
     pub invocations: Vec<Invocation>,
     #[prost(message, optional, tag = "1000")]
-    pub extension: Option<Extension>,
+    pub extension: Option<RequestExtension>,
 }
 
 /// FogFun's own addition to a request, which StateFun's SDKs skip.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Extension {
+pub struct RequestExtension {
     #[prost(bool, tag = "1")]
     pub takes_partial_reply: bool,
 }
 
 /// FogFun's own addition to a reply, which makes it partial.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Stop {
+pub struct BatchStop {
     #[prost(uint32, tag = "1")]
     pub handled: u32,
     #[prost(string, tag = "2")]
@@ -87,7 +87,7 @@ pub struct FromFunction {
     #[prost(message, optional, tag = "101")]
     pub incomplete_invocation_context: Option<IncompleteInvocationContext>,
     #[prost(message, optional, tag = "1000")]
-    pub stop: Option<Stop>,
+    pub stop: Option<BatchStop>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

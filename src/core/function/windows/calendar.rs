@@ -22,7 +22,7 @@ const FIRST_MONDAY_MS: i64 = 4 * DAY_MS;
 
 /// The size, the step and the shift of windows.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Calendar {
+pub(super) struct WindowGrid {
     step_ms: i64,
     /// How many steps (slide intervals) a window lasts.
     steps: i64,
@@ -30,7 +30,7 @@ pub(super) struct Calendar {
     shift_ms: i64,
 }
 
-impl Calendar {
+impl WindowGrid {
     /// # Panics
     /// Unless the boundaries fall on the same times of each day, and the size is a multiple of the step.
     pub(super) const fn new(size_ms: i64, step_ms: i64) -> Self {

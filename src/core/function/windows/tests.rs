@@ -513,7 +513,7 @@ fn hours_and_days_follow_the_local_clock() {
         (HAVANA, "2027-11-07T05:30Z", DAY, "2027-11-07T00:00-04:00", 25 * 60),
     ] {
         let zone = TimeZone::posix(rule).unwrap();
-        let spans = Calendar::new(size * 1_000, size * 1_000).spans_at(unix(time) * 1_000, &zone);
+        let spans = WindowGrid::new(size * 1_000, size * 1_000).spans_at(unix(time) * 1_000, &zone);
         let expected = unix(start) * 1_000..(unix(start) + minutes * MINUTE) * 1_000;
         assert_eq!(spans, [expected], "{rule} {time}");
     }

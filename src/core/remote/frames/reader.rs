@@ -20,13 +20,13 @@ pub struct ReplyReader {
     /// The bytes of the current body that have not arrived.
     missing: usize,
     /// The reply that is being read. `None` while an oversized or unwanted reply is discarded.
-    reply: Option<Reply>,
+    reply: Option<ReplyFrame>,
 }
 
 /// The number of a call, and its outcome in the same form as for a call over HTTP.
 pub type Answer = (u64, CallOutcome);
 
-struct Reply {
+struct ReplyFrame {
     number: u64,
     status: u16,
     content_type: &'static str,
@@ -55,7 +55,7 @@ impl ReplyReader {
             if self.missing > 0 {
                 return Ok(None);
             }
-            if let Some(Reply { number, status, content_type, body }) = self.reply.take() {
+            if let Some(ReplyFrame { number, status, content_type, body }) = self.reply.take() {
                 let content_type = Some(content_type.to_owned());
                 let body = body.into();
                 return Ok(Some((
@@ -92,7 +92,8 @@ impl ReplyReader {
             let text = format!("it has {} bytes; the limit is {bound}", self.missing);
             return Ok(Some((number, CallOutcome::Failed { failure: CallFailure::TooLarge, text })));
         }
-        self.reply = Some(Reply { number, status, content_type, body: Vec::with_capacity(self.missing) });
+        self.reply =
+            Some(ReplyFrame { number, status, content_type, body: Vec::with_capacity(self.missing) });
         Ok(None)
     }
 }

@@ -2,12 +2,12 @@
 
 use super::*;
 
-fn awaited(now: Instant) -> Activity {
-    Activity { first_effect: Some(now), ..Activity::default() }
+fn awaited(now: Instant) -> WorkerActivity {
+    WorkerActivity { first_effect: Some(now), ..WorkerActivity::default() }
 }
 
-fn deferrable(now: Instant) -> Activity {
-    Activity { is_deferrable: true, ..awaited(now) }
+fn deferrable(now: Instant) -> WorkerActivity {
+    WorkerActivity { is_deferrable: true, ..awaited(now) }
 }
 
 impl Bench {
@@ -46,28 +46,32 @@ fn an_awaited_effect_of_another_worker_ends_the_wait_and_has_its_own_time_to_fin
     bench.commit_deferrable(40);
     assert!(bench.activity(0, deferrable(bench.now)).is_empty());
     bench.now += Duration::from_secs(1);
-    assert!(bench.activity(1, Activity { runnable: true, ..awaited(bench.now) }).is_empty());
+    assert!(bench.activity(1, WorkerActivity { runnable: true, ..awaited(bench.now) }).is_empty());
     assert_eq!(names(&bench.activity(1, awaited(bench.now))), ["cut 48"]);
 }
 
 #[test]
 fn a_cut_waits_ten_milliseconds_for_a_reply() {
     let mut bench = Bench::new(1);
-    assert!(bench.activity(0, Activity { expects_reply: true, ..awaited(START) }).is_empty());
+    assert!(bench.activity(0, WorkerActivity { expects_reply: true, ..awaited(START) }).is_empty());
     assert_eq!(timed(&bench.pass_until(after(400))), [(10, "cut 8".to_owned())]);
 }
 
 #[test]
 fn a_result_waits_for_no_reply() {
     let mut bench = Bench::new(2);
-    assert!(bench.activity(0, Activity { expects_reply: true, ..awaited(START) }).is_empty());
-    assert_eq!(names(&bench.activity(1, Activity { has_result: true, ..awaited(START) })), ["cut 8"]);
+    assert!(bench.activity(0, WorkerActivity { expects_reply: true, ..awaited(START) }).is_empty());
+    assert_eq!(names(&bench.activity(1, WorkerActivity { has_result: true, ..awaited(START) })), ["cut 8"]);
 }
 
 #[test]
 fn results_share_a_commit_for_ten_milliseconds_while_a_function_has_a_backlog() {
     let mut bench = Bench::new(1);
-    assert!(bench.activity(0, Activity { has_backlog: true, has_result: true, ..awaited(START) }).is_empty());
+    assert!(
+        bench
+            .activity(0, WorkerActivity { has_backlog: true, has_result: true, ..awaited(START) })
+            .is_empty()
+    );
     assert_eq!(timed(&bench.pass_until(after(400))), [(10, "cut 8".to_owned())]);
 }
 

@@ -18,7 +18,9 @@ use fogfun_cluster::twins::ConnectionDecision;
 use fogfun_core::admin::AlarmKind;
 use fogfun_process::clock;
 
-use super::{HANDSHAKE_TIME_MAX, HandshakeStage, KNOWN_MAX, LinkEvent, Links, Origin, PeerConnection};
+use super::{
+    HANDSHAKE_TIME_MAX, HandshakeStage, KNOWN_MAX, LinkEvent, LinkOrigin, PeerConnection, PeerLinks,
+};
 use crate::cluster::handshake::Handshake;
 
 /// Why a board must not run with its data directory: another board or cluster uses a copy of the same data.
@@ -54,7 +56,7 @@ pub(super) struct RefusedTwin {
     at: Instant,
 }
 
-impl Links {
+impl PeerLinks {
     /// Checks whether another board runs with a copy of this board's data, and returns the conflict if so.
     /// `brings` is this board's identity at the brokers if it has run alone so far. Blocks until all peers
     /// have been tried, or for `wait_max`.
@@ -111,7 +113,7 @@ impl Links {
     fn is_checked(&self) -> bool {
         let Some(CloneCheck { conflict, undecided, .. }) = &self.clone_check else { return true };
         let is_asked = |contact: &PeerConnection| {
-            matches!((contact.stage, contact.origin), (HandshakeStage::Handshake(_), Origin::Dialled(_)))
+            matches!((contact.stage, contact.origin), (HandshakeStage::Handshake(_), LinkOrigin::Dialled(_)))
         };
         conflict.is_some()
             || undecided.as_ref().is_none_or(|undecided| self.has_left(undecided.address))
@@ -158,10 +160,10 @@ impl Links {
         let Some(contact) = self.connections.get_mut(&number) else { return };
         contact.stage = HandshakeStage::AwaitsClose(now + HANDSHAKE_TIME_MAX.get());
         match (other.age_us, contact.origin) {
-            (Some(_), Origin::Dialled(_)) => contact.connection.push(handshake),
+            (Some(_), LinkOrigin::Dialled(_)) => contact.connection.push(handshake),
             // This board may have sent its handshake before it barred the duplicate board. After the close,
             // that board dials again and gets the current handshake.
-            (Some(_), Origin::Accepted) => self.forget(number),
+            (Some(_), LinkOrigin::Accepted) => self.forget(number),
             // This duplicate board runs a version too old to understand that it is barred. Keeping the
             // connection open stops it from dialling again at once.
             (None, _) => {

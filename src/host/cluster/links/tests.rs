@@ -5,7 +5,7 @@ use super::*;
 
 /// A board that has only links, and no state machine.
 struct Board {
-    links: Links,
+    links: PeerLinks,
     events: Vec<LinkEvent>,
 }
 
@@ -19,7 +19,7 @@ impl Board {
 
     fn start(board: u64, start: u64, port: u16, peers: &[u16]) -> Self {
         let peers: Vec<String> = peers.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let links = Links::open(&ClusterKey::of(KEY), board, start, port, &peers).unwrap();
+        let links = PeerLinks::open(&ClusterKey::of(KEY), board, start, port, &peers).unwrap();
         Self { links, events: Vec::new() }
     }
 
@@ -198,7 +198,7 @@ fn clients_without_the_key_are_refused_and_counted_and_block_no_link() {
     let [first, second] = pair();
     let port = first.port();
     let key = ClusterKey::of([8; 32]);
-    let links = Links::open(&key, 3, 1, 0, &[format!("127.0.0.1:{port}")]).unwrap();
+    let links = PeerLinks::open(&key, 3, 1, 0, &[format!("127.0.0.1:{port}")]).unwrap();
     let mut boards = [first, second, Board { links, events: Vec::new() }];
     turn_until("a refusal", &mut boards, |boards| boards[0].links.foreign_peers > 0);
     let failures: Vec<_> = boards[2].links.status().not_reached.into_values().collect();

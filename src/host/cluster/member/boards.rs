@@ -5,18 +5,23 @@ use std::collections::BTreeSet;
 
 use fogfun_advice::judgement::THIS_BOARD;
 use fogfun_advice::referral;
-use fogfun_cluster::{BoardId, LifeWatch, Member, Refusal};
+use fogfun_cluster::{BoardId, CommandRefusal, Member, MissingMemberWatch};
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_process::clock::wall_ms;
 use fogfun_process::platform::platform;
 
 use super::view::StatusView;
-use super::{Names, now};
-use crate::cluster::links::Links;
+use super::{BoardNames, now};
+use crate::cluster::links::PeerLinks;
 
 /// Carries out an admin request to add boards, remove boards, hand over or recover the cluster. Replies with
 /// the number of boards affected.
-pub(super) fn change(member: &mut Member, links: &Links, known: &Names, request: AdminRequest) -> AdminReply {
+pub(super) fn change(
+    member: &mut Member,
+    links: &PeerLinks,
+    known: &BoardNames,
+    request: AdminRequest,
+) -> AdminReply {
     let changed = match request {
         AdminRequest::Recover => {
             let recovered = member.recover(now(), u32::try_from(wall_ms() / 1000).unwrap_or(u32::MAX));
@@ -48,9 +53,9 @@ pub(super) fn change(member: &mut Member, links: &Links, known: &Names, request:
 /// `watch` began, or seems hung.
 pub(super) fn check_for_life(
     member: &Member,
-    links: &Links,
-    known: &Names,
-    watch: &LifeWatch,
+    links: &PeerLinks,
+    known: &BoardNames,
+    watch: &MissingMemberWatch,
 ) -> Result<(), String> {
     watch.check(member).map_err(|refusal| StatusView::new(member, links, known).explain(&refusal))?;
     match links.stalled_peer() {
@@ -106,15 +111,17 @@ impl StatusView<'_> {
         }
     }
 
-    fn explain(&self, refusal: &Refusal) -> String {
+    fn explain(&self, refusal: &CommandRefusal) -> String {
         let state = self.state();
         match refusal {
-            Refusal::NotMember => state,
-            Refusal::NotLeader => match self.member.membership().status().and_then(|status| status.leader) {
-                Some(leader) => referral::for_command(&platform(), Some(&self.name_of(leader))),
-                None => format!("run this on the active board: {state}"),
-            },
-            Refusal::NoNewBoards => match &self.outsiders()[..] {
+            CommandRefusal::NotMember => state,
+            CommandRefusal::NotLeader => {
+                match self.member.membership().status().and_then(|status| status.leader) {
+                    Some(leader) => referral::for_command(&platform(), Some(&self.name_of(leader))),
+                    None => format!("run this on the active board: {state}"),
+                }
+            }
+            CommandRefusal::NoNewBoards => match &self.outsiders()[..] {
                 [] => "start two new boards first, with empty data directories".to_owned(),
                 names => format!(
                     "start two new boards first, with empty data directories. A board cannot join with its \
@@ -122,26 +129,26 @@ impl StatusView<'_> {
                     names.join(", ")
                 ),
             },
-            Refusal::EvenNumber => {
+            CommandRefusal::EvenNumber => {
                 "remove two boards: an even number of boards tolerates no more failures than the odd \
                  number below it"
                     .to_owned()
             }
-            Refusal::CannotLead { board } => {
+            CommandRefusal::CannotLead { board } => {
                 format!("{} cannot take over now: `fogfun cluster status` shows why", self.name_of(*board))
             }
-            Refusal::HasLeader => format!("no recovery is needed: {state}"),
-            Refusal::MajorityMayRun => {
+            CommandRefusal::HasLeader => format!("no recovery is needed: {state}"),
+            CommandRefusal::MajorityMayRun => {
                 format!(
                     "cannot recover while the other boards may be running: {state}; try again in a few \
                      seconds"
                 )
             }
-            Refusal::SignOfLife { board } => {
+            CommandRefusal::SignOfLife { board } => {
                 let name = self.name_of(*board);
                 format!("{name} was connected a moment ago, so it is not lost: wait for it, or switch it off")
             }
-            Refusal::HeardByOthers { away } => {
+            CommandRefusal::HeardByOthers { away } => {
                 let name = self.name_of(*away);
                 let others = self.heard_by(*away).join(", ");
                 format!("{others} reaches {name}, but this board does not: repair the network between them")

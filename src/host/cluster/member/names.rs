@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use fogfun_cluster::BoardId;
 use fogfun_process::detach;
 
-pub struct Names {
+pub struct BoardNames {
     known: BTreeMap<BoardId, String>,
     file: PathBuf,
     texts: Sender<String>,
@@ -19,7 +19,7 @@ pub struct Names {
     unwritten: Arc<Mutex<Receiver<String>>>,
 }
 
-impl Names {
+impl BoardNames {
     pub fn read(data: &Path) -> Self {
         let file = data.join("names");
         let bytes = std::fs::read(&file).unwrap_or_default();

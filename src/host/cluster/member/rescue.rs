@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fogfun_cluster::peer_info::{Fault, GossipTable, PeerInfo};
+use fogfun_cluster::peer_info::{BoardFault, GossipTable, PeerInfo};
 use fogfun_cluster::repair::source_for_lost_base;
 use fogfun_cluster::{BoardId, Frame};
 use fogfun_core::admin::FaultKind;
@@ -21,14 +21,14 @@ use fogfun_disk::base::LmdbBase;
 use fogfun_process::inbox::Inbox;
 
 use super::now;
-use crate::cluster::copy::{Copier, CopyJob, CopyOutput};
-use crate::cluster::links::{LinkEvent, Links};
+use crate::cluster::copy::{CopyJob, CopyOutput, DatabaseCopier};
+use crate::cluster::links::{LinkEvent, PeerLinks};
 
 /// Copies the LMDB base from a board whose cluster has `own` as a voter. The next opening of the directory
 /// installs the copy. Calls `on_part` for each part. The caller must hold the directory's lock.
 /// `about.folded` is the log entry that the copy must include.
 pub fn fetch_base(
-    mut links: Links,
+    mut links: PeerLinks,
     own: BoardId,
     about: PeerInfo,
     data: &Path,
@@ -38,7 +38,7 @@ pub fn fetch_base(
     let from = find_source(&mut links, own, about)?;
     log::warn!("copying the state from {}", links.name_of(from).unwrap_or_default());
 
-    // A `Copier` needs a local LMDB base to compare the copy with. The real one cannot be opened, so give it
+    // A `DatabaseCopier` needs a local LMDB base to compare the copy with. The real one cannot be opened, so give it
     // an empty one.
     let empty = data.join("base.empty");
     let (_, reader) = LmdbBase::open(&empty, map_bytes)?;
@@ -48,8 +48,9 @@ pub fn fetch_base(
     let mut taken = std::collections::VecDeque::new();
     let emitted = Arc::clone(&outputs);
     let emit = Box::new(move |output| emitted.push(output));
-    let copier =
-        Copier { data: data.to_owned(), map_bytes, reader, emit }.spawn().map_err(FetchError::Thread)?;
+    let copier = DatabaseCopier { data: data.to_owned(), map_bytes, reader, emit }
+        .spawn()
+        .map_err(FetchError::Thread)?;
     let _lives_with_its_sender = copier.send(CopyJob::Begin { from });
 
     let mut heard = Instant::now();
@@ -80,10 +81,12 @@ pub fn fetch_base(
 
 /// Returns a member from which the LMDB base can be copied. Listens to member lists and gossip until there is
 /// one whose base is intact and includes log entry `about.folded`.
-pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> Result<u64, FetchError> {
+pub(super) fn find_source(links: &mut PeerLinks, own: BoardId, about: PeerInfo) -> Result<u64, FetchError> {
     let needed = about.folded;
-    let row =
-        PeerInfo { obstacles: Some(vec![Fault::new(FaultKind::Damaged, "the base is unreadable")]), ..about };
+    let row = PeerInfo {
+        obstacles: Some(vec![BoardFault::new(FaultKind::Damaged, "the base is unreadable")]),
+        ..about
+    };
     let mut table = GossipTable::new(now(), BoardId(links.board()), 0, row);
     let mut members = BTreeSet::new();
 

@@ -8,24 +8,24 @@
 use std::path::{Path, PathBuf};
 
 use fogfun_core::limits::SizeLimits;
-use fogfun_core::support::{ClusterCapabilities, Feature, Features};
+use fogfun_core::support::{ClusterCapabilities, DataFeature, DataFeatures};
 use fogfun_process::detach;
 
 use crate::cluster::exclusion_markers;
 
-pub struct LastSupport {
+pub struct StoredCapabilities {
     support: ClusterCapabilities,
     data: PathBuf,
 }
 
-impl LastSupport {
+impl StoredCapabilities {
     pub fn read(data: &Path) -> Self {
         let read = |name| std::fs::read_to_string(data.join(name)).unwrap_or_default();
         let features = match read(FEATURES_FILE).as_str() {
             // An earlier version wrote `false` to this file to record that all members support the feature
             // "questions" (requests to web services).
-            "false" => Features::before(Feature::Parameters),
-            count => count.parse().map_or(Features::NONE, Features),
+            "false" => DataFeatures::before(DataFeature::Parameters),
+            count => count.parse().map_or(DataFeatures::NONE, DataFeatures),
         };
         let sizes = SizeLimits::of_memory(read(MEMORY_FILE).parse().unwrap_or(0));
         Self { support: ClusterCapabilities { features, sizes }, data: data.to_owned() }
@@ -66,13 +66,13 @@ mod tests {
         for memory_bytes in [0, 200_000_007, u64::MAX] {
             let support = ClusterCapabilities::newest(SizeLimits::of_memory(memory_bytes));
             save(data.path(), support);
-            assert_eq!(LastSupport::read(data.path()).get(), support);
+            assert_eq!(StoredCapabilities::read(data.path()).get(), support);
         }
         for (text, has_questions) in [("false", true), ("true", false)] {
             std::fs::write(data.path().join(FEATURES_FILE), text).unwrap();
-            let features = LastSupport::read(data.path()).get().features;
-            assert_eq!(features.has(Feature::Questions), has_questions);
-            assert!(!features.has(Feature::Parameters));
+            let features = StoredCapabilities::read(data.path()).get().features;
+            assert_eq!(features.has(DataFeature::Questions), has_questions);
+            assert!(!features.has(DataFeature::Parameters));
         }
     }
 }

@@ -1,14 +1,14 @@
 use std::thread::JoinHandle;
 use std::time::Instant as WallInstant;
 
-use fogfun_cluster::checkpoint::Checkpoint;
+use fogfun_cluster::checkpoint::CheckpointHash;
 use fogfun_cluster::peer_info::PeerInfo;
 use fogfun_cluster::repair::RepairHistory;
 use fogfun_cluster::{
-    FoldedPrefix, MemberSettings, MemberStart, Position, RaftStart, ReplicatedInput, membership,
+    EntryPosition, FoldedPrefix, MemberSettings, MemberStart, RaftStart, ReplicatedInput, membership,
 };
 use fogfun_core::state::epoch::{Epoch, TimeStamp};
-use fogfun_store::{Entry, LogEntry, LogFill, StoreCommand, StoreEvent, TermAndVote};
+use fogfun_store::{LogEntry, LogFill, ReplicatedEntry, StoreCommand, StoreEvent, TermAndVote};
 
 use super::*;
 use crate::cluster::key::ClusterKey;
@@ -18,8 +18,8 @@ use crate::cluster::key::ClusterKey;
 struct Disk {
     folded: FoldedPrefix,
     ballot: TermAndVote,
-    entries: Vec<Entry>,
-    checkpoint: Option<Checkpoint>,
+    entries: Vec<ReplicatedEntry>,
+    checkpoint: Option<CheckpointHash>,
     repaired_ms: Option<u64>,
     /// The data directory. Without one, each process has an empty one.
     data: Option<PathBuf>,
@@ -40,7 +40,7 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 impl Board {
     fn start(id: u64, port: u16, peers: &[String], disk: Arc<Mutex<Disk>>) -> Self {
         let key = ClusterKey::parse(KEY).unwrap();
-        let links = Links::open(&key, id, fastrand::u64(..), port, peers).unwrap();
+        let links = PeerLinks::open(&key, id, fastrand::u64(..), port, peers).unwrap();
         let port = links.port();
         let Disk { folded, ballot, entries, checkpoint, repaired_ms, data } = disk.lock().unwrap().clone();
         let raft = RaftStart { id: BoardId(id), ballot, folded, entries, lost_end: None, seed: id };
@@ -84,7 +84,7 @@ impl Board {
             now(),
             start,
             MemberSettings {
-                membership: membership::Settings {
+                membership: membership::MembershipSettings {
                     boards: 3,
                     replace_after: Ticks::from_secs(20),
                     left_behind: None,
@@ -107,8 +107,8 @@ impl Board {
             replace: Box::new(|_| {}),
             store: Arc::default(),
             set_aside: Vec::new(),
-            names: Names::read(data.as_deref().unwrap_or(empty.path())),
-            support: LastSupport::read(empty.path()),
+            names: BoardNames::read(data.as_deref().unwrap_or(empty.path())),
+            support: StoredCapabilities::read(empty.path()),
         };
         let member = MemberThread::new(member, links, wiring);
         let thread = Some(std::thread::spawn(move || member.run()));
@@ -177,9 +177,9 @@ fn leader(boards: &[Board]) -> Option<usize> {
     boards.iter().position(|board| board.thread.is_some() && board.leads())
 }
 
-fn frames(board: &Board) -> Vec<Entry> {
+fn frames(board: &Board) -> Vec<ReplicatedEntry> {
     let disk = board.disk.lock().unwrap();
-    disk.entries.iter().filter(|entry| entry.kind == Entry::FRAME).cloned().collect()
+    disk.entries.iter().filter(|entry| entry.kind == ReplicatedEntry::FRAME).cloned().collect()
 }
 
 /// Starts three boards on these disks, and returns them with their addresses.
@@ -248,8 +248,8 @@ fn a_restarted_board_knows_the_names_of_the_others_at_once() {
     let data = tempfile::tempdir().unwrap();
     let disk = Disk { data: Some(data.path().to_owned()), ..Disk::default() };
     let (mut boards, peers) = three([Disk::default(), Disk::default(), disk]);
-    let is_saved = || Names::read(data.path()).of(BoardId(5)).as_ref() == Some(&peers[0]);
-    let has_both = || is_saved() && Names::read(data.path()).of(BoardId(3)).as_ref() == Some(&peers[1]);
+    let is_saved = || BoardNames::read(data.path()).of(BoardId(5)).as_ref() == Some(&peers[0]);
+    let has_both = || is_saved() && BoardNames::read(data.path()).of(BoardId(3)).as_ref() == Some(&peers[1]);
     wait_until("names and log", || has_both() && !boards[2].disk.lock().unwrap().entries.is_empty());
     boards.iter_mut().for_each(Board::kill);
     let mut alone = Board::start(8, 0, &[], Arc::clone(&boards[2].disk));
@@ -320,8 +320,8 @@ fn two_boards_with_state_stay_apart_and_a_third_waits_for_the_operator() {
 #[test]
 fn a_comparison_is_not_shown_once_a_member_or_a_base_is_replaced() {
     let compared = |index, repaired_ms, wait: Duration| {
-        let position = Position { term: index, index };
-        let checkpoint = Some(Checkpoint { position, digest: 7, runtime_ms: 0 });
+        let position = EntryPosition { term: index, index };
+        let checkpoint = Some(CheckpointHash { position, digest: 7, runtime_ms: 0 });
         let disk = Disk { checkpoint, repaired_ms, ..Disk::default() };
         let (mut boards, _) = three([disk.clone(), disk.clone(), disk]);
         let has_gossip = |status: ClusterStatus| {
@@ -346,7 +346,7 @@ fn idle_boards_fold_for_one_whose_base_does_not_open() {
     let (mut boards, peers) = three(Default::default());
     wait_until("three members", || boards.iter().all(|board| board.status().committed > 1));
     boards[0].kill();
-    let mut links = Links::open(&ClusterKey::parse(KEY).unwrap(), 99, 1, 0, &peers).unwrap();
+    let mut links = PeerLinks::open(&ClusterKey::parse(KEY).unwrap(), 99, 1, 0, &peers).unwrap();
     let about = PeerInfo { folded: 2, ..PeerInfo::default() };
     let source = rescue::find_source(&mut links, BoardId(5), about).unwrap();
     let status = boards.iter().find(|board| board.id == source).unwrap().status();

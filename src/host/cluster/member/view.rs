@@ -6,19 +6,19 @@ use std::path::PathBuf;
 
 use fogfun_cluster::checkpoint::AgreedCheckpoint;
 use fogfun_cluster::members::MEMBERS_MAX;
-use fogfun_cluster::membership::{MembershipStage, Newcomer};
-use fogfun_cluster::peer_info::{Fault, GossipTable, PeerInfo};
+use fogfun_cluster::membership::{JoiningBoard, MembershipStage};
+use fogfun_cluster::peer_info::{BoardFault, GossipTable, PeerInfo};
 use fogfun_cluster::{BoardId, Member, MemberStatus, Members, Membership};
 use fogfun_core::admin::backups::BackupStatus;
 use fogfun_core::admin::reasons::Exclusion;
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, Comparison, FaultStatus, TwinStatus};
 use fogfun_core::admin::wording::is_or_are;
-use fogfun_core::support::Feature;
+use fogfun_core::support::DataFeature;
 use fogfun_process::clock::wall_ms;
 
-use super::Names;
-use crate::cluster::links::Links;
-use crate::cluster::routes::{HttpRoute, LinkedBoard, ListenerRoutes, Route, Routes};
+use super::BoardNames;
+use crate::cluster::links::PeerLinks;
+use crate::cluster::routes::{BoardAddresses, HttpRoute, LinkedBoard, ListenerRoutes, Route};
 use crate::compute::status_of;
 
 /// A read-only view of this board's cluster state, which builds the texts for `status` and the log, with
@@ -27,12 +27,12 @@ pub(super) struct StatusView<'m> {
     pub(super) member: &'m Member,
     membership: &'m Membership,
     table: &'m GossipTable,
-    links: &'m Links,
-    names: &'m Names,
+    links: &'m PeerLinks,
+    names: &'m BoardNames,
 }
 
 impl<'m> StatusView<'m> {
-    pub(super) fn new(member: &'m Member, links: &'m Links, names: &'m Names) -> Self {
+    pub(super) fn new(member: &'m Member, links: &'m PeerLinks, names: &'m BoardNames) -> Self {
         Self { member, membership: member.membership(), table: member.table(), links, names }
     }
 
@@ -44,7 +44,7 @@ impl<'m> StatusView<'m> {
     /// Says which board is active, or why none is, and which boards are unreachable.
     pub(super) fn state(&self) -> String {
         let member = match self.membership.stage() {
-            MembershipStage::Founding(Newcomer { founding, .. }) => {
+            MembershipStage::Founding(JoiningBoard { founding, .. }) => {
                 let here = if founding.may_join() { "this board is waiting" } else { "no board is active" };
                 return format!(
                     "{here}: {}{}",
@@ -89,7 +89,7 @@ impl<'m> StatusView<'m> {
 
     pub(super) fn status(&self, set_aside: &[PathBuf]) -> ClusterStatus {
         let own = match self.membership.stage() {
-            MembershipStage::Founding(Newcomer { founding, .. }) => ClusterStatus {
+            MembershipStage::Founding(JoiningBoard { founding, .. }) => ClusterStatus {
                 waits: Some(founding.waits_for(self.admission().as_ref())),
                 spare: founding.waits_as_spare(self.admission().as_ref()),
                 joins: founding.can_be_admitted(self.admission().as_ref()),
@@ -187,8 +187,8 @@ impl<'m> StatusView<'m> {
             other_code: self.other_code(board),
             lacks_listener: self.member.about().listener_port.is_some_and(|port| port > 0)
                 && peer_info.is_none_or(|peer_info| peer_info.listener_port.is_none()),
-            lacks_migrations: lacks(Feature::Migrations),
-            lacks_window_renames: lacks(Feature::WindowRenames),
+            lacks_migrations: lacks(DataFeature::Migrations),
+            lacks_window_renames: lacks(DataFeature::WindowRenames),
             has_other_users: (self.member.about().users)
                 .zip(peer_info.and_then(|peer_info| peer_info.users))
                 .is_some_and(|(own, other)| own != other && board != self.own() && away.is_none()),
@@ -221,7 +221,7 @@ impl<'m> StatusView<'m> {
     }
 
     /// The routes to the leader's ports, and the boards that may forward connections to this board.
-    pub(super) fn routes(&self) -> Routes {
+    pub(super) fn routes(&self) -> BoardAddresses {
         let route = || {
             let (term, leader) = self.leader()?;
             let (from, host) = self.links.ends(leader.0)?;
@@ -231,7 +231,7 @@ impl<'m> StatusView<'m> {
         };
         let linked = self.links.boards().into_iter().filter_map(|board| Some(self.links.ends(board)?.1));
         let listener = ListenerRoutes { leader: route(), linked: linked.collect() };
-        Routes { listener, http: self.http_routes() }
+        BoardAddresses { listener, http: self.http_routes() }
     }
 
     fn http_routes(&self) -> Vec<HttpRoute> {
@@ -389,10 +389,14 @@ impl<'m> StatusView<'m> {
     /// Returns the problems that `board` last reported: `which` selects those that need the operator, or
     /// those that would keep it from serving. Empty if the board is unreachable, since the list may be
     /// outdated.
-    fn faults_of(&self, board: BoardId, which: fn(&PeerInfo) -> &Option<Vec<Fault>>) -> Vec<FaultStatus> {
+    fn faults_of(
+        &self,
+        board: BoardId,
+        which: fn(&PeerInfo) -> &Option<Vec<BoardFault>>,
+    ) -> Vec<FaultStatus> {
         let peer_info = if self.is_here(board) { self.table.of(board) } else { None };
         let faults = peer_info.and_then(|peer_info| which(peer_info).as_deref()).unwrap_or_default();
-        faults.iter().cloned().map(|Fault { kind, text }| FaultStatus { kind, text }).collect()
+        faults.iter().cloned().map(|BoardFault { kind, text }| FaultStatus { kind, text }).collect()
     }
 
     /// The gossip of the connected boards.
@@ -403,7 +407,7 @@ impl<'m> StatusView<'m> {
     /// While a new cluster is being founded, describes the peers whose `--boards` differs from this board's.
     /// Returns `None` if the cluster exists already, because the numbers may differ while boards join it.
     fn of_other_number(&self) -> Option<String> {
-        let MembershipStage::Founding(Newcomer { founding, .. }) = self.membership.stage() else {
+        let MembershipStage::Founding(JoiningBoard { founding, .. }) = self.membership.stage() else {
             return None;
         };
         if founding.may_join() {

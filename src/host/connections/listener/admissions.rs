@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::status::ShutOut;
 use fogfun_core::connector::io::ConnectionNumber;
-use fogfun_mqtt::listener::io::{Input, Output};
+use fogfun_mqtt::listener::io::{ListenerInput, SocketCommand};
 
 pub(super) struct ConnectMonitor {
     /// Since when the listener has been waiting to accept its first connection. `None` once it accepts
@@ -52,39 +52,39 @@ impl ConnectMonitor {
         Self { closed_since: Some(now), unanswered: BTreeMap::new(), answered_at: now, failures: None }
     }
 
-    pub(super) fn on_input(&mut self, now: Instant, input: &Input) {
+    pub(super) fn on_input(&mut self, now: Instant, input: &ListenerInput) {
         match input {
-            Input::Opened { connection, .. } => {
+            ListenerInput::Opened { connection, .. } => {
                 self.unanswered.insert(*connection, ConnectStage::Opened);
             }
-            Input::Closed { connection } | Input::Interrupted { connection } => {
+            ListenerInput::Closed { connection } | ListenerInput::Interrupted { connection } => {
                 let stage = self.unanswered.remove(connection);
                 if let Some(since) = stage.and_then(|stage| self.overdue_since(now, &stage)) {
                     self.note_failure(since, now, None);
                 }
             }
-            Input::TurnedAway { connections_max, .. } => {
+            ListenerInput::TurnedAway { connections_max, .. } => {
                 self.on_refused(now, format!("the limit of {connections_max} connections is reached"));
             }
             _ => {}
         }
     }
 
-    pub(super) fn on_output(&mut self, now: Instant, output: &Output) {
+    pub(super) fn on_output(&mut self, now: Instant, output: &SocketCommand) {
         match output {
-            Output::Ready => self.closed_since = None,
-            Output::Admit { connection, .. } => {
+            SocketCommand::Ready => self.closed_since = None,
+            SocketCommand::Admit { connection, .. } => {
                 if let Some(stage) = self.unanswered.get_mut(connection) {
                     *stage = ConnectStage::Waits { since: now };
                 }
             }
-            Output::Transmit { connection, .. } => {
+            SocketCommand::Transmit { connection, .. } => {
                 if let Some(ConnectStage::Waits { .. }) = self.unanswered.remove(connection) {
                     self.answered_at = now;
                     self.failures = None;
                 }
             }
-            Output::Close { connection, .. } => {
+            SocketCommand::Close { connection, .. } => {
                 self.unanswered.remove(connection);
             }
             _ => {}
@@ -164,7 +164,7 @@ mod tests {
 
         fn ready() -> Self {
             let mut watch = Self::closed();
-            watch.admissions.on_output(watch.start, &Output::Ready);
+            watch.admissions.on_output(watch.start, &SocketCommand::Ready);
             watch
         }
 
@@ -177,7 +177,7 @@ mod tests {
         }
 
         fn ask_to_admit(&mut self, second: u64, number: u64) {
-            let admit = Output::Admit { connection: ConnectionNumber(number), login: None };
+            let admit = SocketCommand::Admit { connection: ConnectionNumber(number), login: None };
             self.admissions.on_output(self.at(second), &admit);
         }
 
@@ -187,12 +187,13 @@ mod tests {
         }
 
         fn answer(&mut self, second: u64, number: u64) {
-            let connack = Output::Transmit { connection: ConnectionNumber(number), bytes: "answer".into() };
+            let connack =
+                SocketCommand::Transmit { connection: ConnectionNumber(number), bytes: "answer".into() };
             self.admissions.on_output(self.at(second), &connack);
         }
 
         fn hang_up(&mut self, second: u64, number: u64) {
-            let closed = Input::Closed { connection: ConnectionNumber(number) };
+            let closed = ListenerInput::Closed { connection: ConnectionNumber(number) };
             self.admissions.on_input(self.at(second), &closed);
         }
 

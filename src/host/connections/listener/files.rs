@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use fogfun_core::admin::AlarmKind;
 use fogfun_disk::files::read_provided;
-use fogfun_module::users::Users;
-use fogfun_mqtt::listener::io::Input;
+use fogfun_module::users::PasswordFile;
+use fogfun_mqtt::listener::io::ListenerInput;
 use fogfun_mqtt::listener::{AccessList, ListenerConfig};
 use smol::Timer;
 
@@ -30,14 +30,14 @@ pub(super) fn version_of(path: &Path) -> Result<FileVersion, String> {
 
 /// Returns the input that tells the listener about an error in one of its files, or, for `None`, that the
 /// error is gone.
-pub(super) fn trouble(kind: AlarmKind, error: Option<String>) -> Input {
+pub(super) fn trouble(kind: AlarmKind, error: Option<String>) -> ListenerInput {
     match error {
-        Some(text) => Input::Trouble { kind, text },
-        None => Input::TroubleEnded { kind },
+        Some(text) => ListenerInput::Trouble { kind, text },
+        None => ListenerInput::TroubleEnded { kind },
     }
 }
 
-pub(super) fn read_users(path: &Path) -> Result<Users, String> {
+pub(super) fn read_users(path: &Path) -> Result<PasswordFile, String> {
     // Fail if the file is missing, because `users::read` would treat it as a file without users.
     version_of(path)?;
     users::read(path).map_err(|error| error.to_string())

@@ -15,18 +15,18 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::connector::io::{ConnectionNumber, DriverParcel};
+use fogfun_core::connector::io::{ConnectionNumber, DriverMessage};
 use fogfun_disk::files;
-use fogfun_module::users::{AdmittedUsers, Users};
+use fogfun_module::users::{AdmittedUsers, PasswordFile};
 use fogfun_mqtt::listener::io::Login;
 use fogfun_process::inbox::Inbox;
-use fogfun_process::{NoThread, spawn_thread};
+use fogfun_process::{SpawnError, spawn_thread};
 use fogfun_worker::io::ConnectorIndex;
 use ring::hmac;
 
 use super::admitted;
 use super::files::{FileVersion, trouble, version_of};
-use crate::event::Event;
+use crate::event::ShellEvent;
 use crate::users;
 
 /// The handle to the thread that checks the passwords of MQTT clients. Dropping it ends the thread.
@@ -49,9 +49,9 @@ impl LoginThread {
     /// calls `on_read` with the new users before it answers that login.
     pub(super) fn start(
         file: PathBuf,
-        on_read: impl Fn(&Users) + Send + 'static,
+        on_read: impl Fn(&PasswordFile) + Send + 'static,
         connector: ConnectorIndex,
-        main: Arc<Inbox<Event>>,
+        main: Arc<Inbox<ShellEvent>>,
     ) -> Result<Self, String> {
         let mut checker = PasswordChecker { file, ..PasswordChecker::default() };
         checker.refresh()?;
@@ -71,7 +71,7 @@ impl LoginThread {
                 }
                 if std::mem::replace(&mut is_unread, error.is_some()) || is_unread {
                     let input = trouble(AlarmKind::UsersUnread, error);
-                    main.push(Event::Confirm { connector, parcel: DriverParcel::new(vec![input]) });
+                    main.push(ShellEvent::Confirm { connector, parcel: DriverMessage::new(vec![input]) });
                 }
                 let checked = checker.check_next(Instant::now());
                 checked
@@ -80,12 +80,12 @@ impl LoginThread {
                 wait = (!checker.checks.is_empty()).then(|| checked.map_or(POLL, |_| Duration::ZERO));
             }
         };
-        spawn_thread("logins", body).map(|_| logins).map_err(|error| NoThread(error).to_string())
+        spawn_thread("logins", body).map(|_| logins).map_err(|error| SpawnError(error).to_string())
     }
 
     /// Returns a function that compares the admitted users with the file, and returns the names of revoked
     /// users.
-    pub(super) fn revoker(&self) -> impl Fn(&Users) -> Vec<String> + use<> {
+    pub(super) fn revoker(&self) -> impl Fn(&PasswordFile) -> Vec<String> + use<> {
         let admitted = Arc::clone(&self.admitted);
         move |users| admitted.lock().unwrap_or_else(PoisonError::into_inner).take_revoked(users)
     }
@@ -115,7 +115,7 @@ struct PasswordChecker {
     file: PathBuf,
     /// The version (inode, size and time) of the users file when it was last read.
     version: Option<FileVersion>,
-    users: Users,
+    users: PasswordFile,
     admitted: Arc<Mutex<AdmittedUsers>>,
     /// The logins that wait to be checked, oldest first.
     checks: VecDeque<PasswordCheck>,
@@ -239,7 +239,7 @@ mod tests {
             .map(|(it, user)| ask(&mut checker, it, 1, user, "right"));
         drop(ask(&mut checker, 4, 1, "slow", "right"));
         assert_eq!(checked(&mut checker, Instant::now()), [(2, true), (3, true), (1, true)]);
-        checker.users = Users::default();
+        checker.users = PasswordFile::default();
         let _open = ask(&mut checker, 5, 1, "slow", "right");
         assert_eq!(checked(&mut checker, Instant::now()), [(5, true)], "it costs no second hash");
     }

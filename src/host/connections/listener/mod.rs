@@ -32,40 +32,40 @@ use bytes::Bytes;
 use files::{WatchedFiles, read_access_list, read_users, trouble};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::status::HostStatus;
-use fogfun_core::connector::io::{ConnectionNumber, DriverParcel};
+use fogfun_core::connector::io::{ConnectionNumber, DriverMessage};
 use fogfun_core::value::key_group::KeyGroup;
-use fogfun_module::users::Users;
+use fogfun_module::users::PasswordFile;
 use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::{FirstContact, Input, Output};
-use fogfun_process::clock::Clock;
+use fogfun_mqtt::listener::io::{FirstContactTime, ListenerInput, SocketCommand};
+use fogfun_process::clock::ClockAnchor;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::ConnectorIndex;
 use logins::LoginThread;
 use ports::{AcceptedConnection, Transport};
 pub use ports::{Ports, files_needed, lack_of_files, remedy, remedy_for_tls, remedy_for_web_socket};
-use relay::{ProxyLine, Relay};
+use relay::{ProxyLine, RelayState};
 use rustix::buffer::spare_capacity;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use rustls::ServerConfig;
 use smol::{Async, LocalExecutor, Task};
-use socket::{Framing, PeerKind, Socket, WriteReport};
+use socket::{ClientSocket, Framing, PeerKind, WriteReport};
 pub use tls::{CertificateError, server_config};
-use tls::{End, HUNG_UP, Tls};
+use tls::{HUNG_UP, TlsConnection, TlsEnd};
 use transfers::LargeWrites;
 
 use super::age;
 use super::driver::{ConnectorDriver, DriverStart};
 use super::reactor::Reactor;
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 /// Returns the driver, if the module has the listener. `ports` are the ports that were already bound during
 /// startup. Only a member of a cluster has a `relay`.
 pub fn start(
     node: &DriverStart<'_>,
     ports: Option<Ports>,
-    relay: Option<Arc<Relay>>,
-    clock: Arc<Clock>,
+    relay: Option<Arc<RelayState>>,
+    clock: Arc<ClockAnchor>,
 ) -> Option<Box<dyn ConnectorDriver>> {
     let (connector, config) = node.application.of_kind::<ListenerConfig>().pop()?;
     Some(Box::new(ListenerSockets {
@@ -90,7 +90,7 @@ pub fn start(
         transfers: LargeWrites::default(),
         // A single board tells the listener at once that no board runs an older version. In a cluster, that
         // list comes later from the member thread.
-        inputs: if relay.is_some() { Vec::new() } else { vec![Input::OlderBoards(Vec::new())] },
+        inputs: if relay.is_some() { Vec::new() } else { vec![ListenerInput::OlderBoards(Vec::new())] },
         relay,
         events: Vec::with_capacity(SOCKETS_PER_TURN),
         buffer: vec![0; READ_BYTES_MAX],
@@ -102,8 +102,8 @@ pub fn start(
 struct ListenerSockets {
     connector: ConnectorIndex,
     config: Arc<ListenerConfig>,
-    clock: Arc<Clock>,
-    inbox: Arc<Inbox<Event>>,
+    clock: Arc<ClockAnchor>,
+    inbox: Arc<Inbox<ShellEvent>>,
     executor: Rc<LocalExecutor<'static>>,
     /// The tasks that read the users, the access list and the certificate again.
     watches: Vec<Task<()>>,
@@ -114,13 +114,13 @@ struct ListenerSockets {
     /// The listening sockets. `None` once the node is stopping.
     ports: Option<Ports>,
     /// In a cluster: knows which boards may forward their clients' connections to this board.
-    relay: Option<Arc<Relay>>,
+    relay: Option<Arc<RelayState>>,
     epoll: Option<Rc<Async<OwnedFd>>>,
     logins: Option<LoginThread>,
     admissions: ConnectMonitor,
     connections_max: usize,
     /// The client sockets. The lowest `SLOT_BITS` bits of a connection's number are its index here.
-    slots: Vec<Option<Socket>>,
+    slots: Vec<Option<ClientSocket>>,
     free: Vec<usize>,
     opened: u64,
     /// The connections that the listener has closed, but whose clients have not closed their end yet. The
@@ -129,7 +129,7 @@ struct ListenerSockets {
     /// The sockets that [`flush`](ConnectorDriver::flush) must visit.
     touched: Vec<ConnectionNumber>,
     transfers: LargeWrites,
-    inputs: Vec<Input>,
+    inputs: Vec<ListenerInput>,
     events: Vec<epoll::Event>,
     /// The one read buffer. It holds no data between calls.
     buffer: Vec<u8>,
@@ -183,7 +183,7 @@ impl ConnectorDriver for ListenerSockets {
         self.transfers.poll_due(context) || self.is_readable || self.may_accept || !self.inputs.is_empty()
     }
 
-    fn receive(&mut self) -> Option<(ConnectorIndex, DriverParcel)> {
+    fn receive(&mut self) -> Option<(ConnectorIndex, DriverMessage)> {
         if std::mem::take(&mut self.is_readable) {
             self.read_all();
         }
@@ -192,43 +192,43 @@ impl ConnectorDriver for ListenerSockets {
         }
         let sample = |connection| socket_of(&mut self.slots, connection).map(|socket| socket.transfer());
         for connection in self.transfers.take_moved(sample) {
-            self.inputs.push(Input::Moved { connection });
+            self.inputs.push(ListenerInput::Moved { connection });
         }
         if !self.inputs.is_empty() {
             let now = Instant::now();
             self.inputs.iter().for_each(|input| self.admissions.on_input(now, input));
         }
         (!self.inputs.is_empty())
-            .then(|| (self.connector, DriverParcel::new(std::mem::take(&mut self.inputs))))
+            .then(|| (self.connector, DriverMessage::new(std::mem::take(&mut self.inputs))))
     }
 
-    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &DriverParcel) {
+    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &DriverMessage) {
         let now = Instant::now();
-        for output in parcel.get::<Vec<Output>>().into_iter().flatten() {
+        for output in parcel.get::<Vec<SocketCommand>>().into_iter().flatten() {
             self.admissions.on_output(now, output);
             match *output {
-                Output::Ready => self.watch_ports(),
-                Output::Admit { connection, login: None } => {
+                SocketCommand::Ready => self.watch_ports(),
+                SocketCommand::Admit { connection, login: None } => {
                     self.inbox.push(admitted(self.connector, connection, true))
                 }
-                Output::Admit { connection, login: Some(ref login) } => {
+                SocketCommand::Admit { connection, login: Some(ref login) } => {
                     if let (Some(socket), Some(logins)) =
                         (socket_of(&mut self.slots, connection), &self.logins)
                     {
                         logins.check(connection, socket.peer.ip(), socket.watch(), login.clone());
                     }
                 }
-                Output::Transmit { connection, ref bytes } => {
+                SocketCommand::Transmit { connection, ref bytes } => {
                     self.change(connection, &|it| it.queue(bytes.clone()))
                 }
-                Output::Drain { connection } => {
+                SocketCommand::Drain { connection } => {
                     self.transfers.watch(connection);
                     self.change(connection, &|it| it.reports_drain = true)
                 }
-                Output::Read { connection, is_wanted } => {
+                SocketCommand::Read { connection, is_wanted } => {
                     self.change(connection, &|it| it.is_read = is_wanted)
                 }
-                Output::Close { connection } => self.close(connection),
+                SocketCommand::Close { connection } => self.close(connection),
             }
         }
     }
@@ -243,9 +243,9 @@ impl ConnectorDriver for ListenerSockets {
                 }
                 Ok(Some(WriteReport::Congested)) => {
                     self.transfers.watch(connection);
-                    self.inputs.push(Input::Congested { connection })
+                    self.inputs.push(ListenerInput::Congested { connection })
                 }
-                Ok(Some(WriteReport::Drained)) => self.inputs.push(Input::Drained { connection }),
+                Ok(Some(WriteReport::Drained)) => self.inputs.push(ListenerInput::Drained { connection }),
                 Ok(None) => {}
                 Err(_) => self.remove(connection),
             }
@@ -276,23 +276,23 @@ impl ListenerSockets {
         let files = WatchedFiles::new(vec![path.clone()]);
         let has_sites = self.config.sites.is_some();
         let tell = self.teller();
-        let on_read = move |users: &Users| {
+        let on_read = move |users: &PasswordFile| {
             if has_sites {
-                tell(Input::SomeUsers(users.names().into()));
+                tell(ListenerInput::SomeUsers(users.names().into()));
             }
         };
         let logins = LoginThread::start(path.clone(), on_read, self.connector, Arc::clone(&self.inbox))?;
         if has_sites {
-            self.inputs.push(Input::Users(read_users(&path)?.names().into()));
+            self.inputs.push(ListenerInput::Users(read_users(&path)?.names().into()));
         }
         let revoked_by = logins.revoker();
         self.logins = Some(logins);
         let tell = self.teller();
         let read = move || {
             let users = read_users(&path)?;
-            tell(Input::Revoked(revoked_by(&users)));
+            tell(ListenerInput::Revoked(revoked_by(&users)));
             if has_sites {
-                tell(Input::Users(users.names().into()));
+                tell(ListenerInput::Users(users.names().into()));
             }
             Ok(())
         };
@@ -303,11 +303,11 @@ impl ListenerSockets {
     fn watch_access_list(&mut self) -> Result<(), String> {
         let Some(path) = self.config.access_file.clone() else { return Ok(()) };
         let files = WatchedFiles::new(vec![path.clone()]);
-        self.inputs.push(Input::Access(read_access_list(&path, &self.config)?));
+        self.inputs.push(ListenerInput::Access(read_access_list(&path, &self.config)?));
         let tell = self.teller();
         let config = Arc::clone(&self.config);
         let task = async move {
-            let read = || read_access_list(&path, &config).map(|list| tell(Input::Access(list)));
+            let read = || read_access_list(&path, &config).map(|list| tell(ListenerInput::Access(list)));
             files.watch(read, |error| tell(trouble(AlarmKind::AccessUnread, error))).await;
         };
         self.watches.push(self.executor.spawn(task));
@@ -331,7 +331,7 @@ impl ListenerSockets {
     }
 
     /// Returns a function by which a task passes an input to the listener.
-    fn teller(&self) -> impl Fn(Input) + use<> {
+    fn teller(&self) -> impl Fn(ListenerInput) + use<> {
         let connector = self.connector;
         let inbox = Arc::clone(&self.inbox);
         move |input| inbox.push(input_event(connector, input))
@@ -343,8 +343,10 @@ impl ListenerSockets {
             if let Err(error) =
                 epoll::add(epoll.get_ref(), port, EventData::new_u64(PORTS), EventFlags::IN | EventFlags::ET)
             {
-                self.inbox
-                    .push(Event::Alarm { kind: AlarmKind::AcceptFailed, text: error.to_string().into() });
+                self.inbox.push(ShellEvent::Alarm {
+                    kind: AlarmKind::AcceptFailed,
+                    text: error.to_string().into(),
+                });
             }
         }
     }
@@ -374,7 +376,7 @@ impl ListenerSockets {
         let count = match socket.read(&mut self.buffer[..bytes_max]) {
             Ok(0) => return,
             Ok(count) => count,
-            Err(_) if socket.is_handshaking() => return self.end_tls(connection, &End::Closed),
+            Err(_) if socket.is_handshaking() => return self.end_tls(connection, &TlsEnd::Closed),
             Err(_) => return self.remove(connection),
         };
         self.is_readable |= count == bytes_max;
@@ -401,15 +403,15 @@ impl ListenerSockets {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
         socket.peer = passed.peer;
         socket.source = if passed.waited.is_some() { PeerKind::Follower } else { PeerKind::OlderFollower };
-        let reached = passed.waited.map_or(FirstContact::Before(socket.established_at), |waited| {
+        let reached = passed.waited.map_or(FirstContactTime::Before(socket.established_at), |waited| {
             let reached_at = socket.established_at.checked_sub(waited);
-            FirstContact::At(reached_at.unwrap_or(embassy_time::Instant::MIN))
+            FirstContactTime::At(reached_at.unwrap_or(embassy_time::Instant::MIN))
         });
-        self.inputs.push(Input::Opened { connection, peer: passed.peer, reached });
+        self.inputs.push(ListenerInput::Opened { connection, peer: passed.peer, reached });
         // The TLS port accepts no unencrypted client, even from a follower that still has a plain port.
         if passed.transport == Transport::Tls || socket.transport == Transport::Tls {
             socket.transport = Transport::Tls;
-            self.inputs.push(Input::Encrypted { connection });
+            self.inputs.push(ListenerInput::Encrypted { connection });
         }
     }
 
@@ -420,7 +422,7 @@ impl ListenerSockets {
         let is_plain = matches!(socket.framing, Framing::Plain);
         let Some(tls) = &mut socket.tls else {
             return if is_plain {
-                self.inputs.push(Input::Received { connection, bytes: Bytes::copy_from_slice(bytes) })
+                self.inputs.push(ListenerInput::Received { connection, bytes: Bytes::copy_from_slice(bytes) })
             } else {
                 self.on_framed(connection, bytes.to_vec())
             };
@@ -428,12 +430,12 @@ impl ListenerSockets {
         let decrypted = tls.decrypt(bytes);
         let wants_write = tls.wants_write();
         if decrypted.bytes.is_empty() && !tls.is_handshaking() {
-            self.inputs.push(Input::Moved { connection });
+            self.inputs.push(ListenerInput::Moved { connection });
         }
         if !is_plain {
             self.on_framed(connection, decrypted.bytes);
         } else if !decrypted.bytes.is_empty() {
-            self.inputs.push(Input::Received { connection, bytes: decrypted.bytes.into() });
+            self.inputs.push(ListenerInput::Received { connection, bytes: decrypted.bytes.into() });
         }
         match decrypted.end {
             None if wants_write => self.change(connection, &|_| ()),
@@ -450,7 +452,7 @@ impl ListenerSockets {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
         let (kind, why) = match &self.tls {
             Some(config) if has_room => {
-                socket.tls = Some(Tls::new(Arc::clone(&config.borrow())));
+                socket.tls = Some(TlsConnection::new(Arc::clone(&config.borrow())));
                 self.encrypted += 1;
                 return;
             }
@@ -461,19 +463,19 @@ impl ListenerSockets {
             None => (AlarmKind::TlsFailed, "this board's module has no `tls`".to_owned()),
         };
         let text = format!("refused a client at {}: {why}", socket.peer.ip());
-        self.inputs.push(Input::Trouble { kind, text });
+        self.inputs.push(ListenerInput::Trouble { kind, text });
         self.remove(connection);
     }
 
-    fn end_tls(&mut self, connection: ConnectionNumber, end: &End) {
+    fn end_tls(&mut self, connection: ConnectionNumber, end: &TlsEnd) {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
         let failure = match end {
-            End::Failed(why) => Some(why.as_str()),
-            End::Closed => socket.is_handshaking().then_some(HUNG_UP),
+            TlsEnd::Failed(why) => Some(why.as_str()),
+            TlsEnd::Closed => socket.is_handshaking().then_some(HUNG_UP),
         };
         if let Some(why) = failure {
             let text = format!("TLS with a client at {} failed: {why}", socket.peer.ip());
-            self.inputs.push(Input::Trouble { kind: AlarmKind::TlsFailed, text });
+            self.inputs.push(ListenerInput::Trouble { kind: AlarmKind::TlsFailed, text });
         }
         self.hang_up(connection);
     }
@@ -492,7 +494,7 @@ impl ListenerSockets {
 
     /// Closes the oldest connection without a complete CONNECT whose slot a new connection can use. Returns
     /// whether there was one.
-    fn make_room(&mut self, frees_place: fn(&Socket) -> bool) -> bool {
+    fn make_room(&mut self, frees_place: fn(&ClientSocket) -> bool) -> bool {
         let oldest = self.admissions.incomplete().find_map(|connection| {
             let socket = socket_of(&mut self.slots, connection)?;
             frees_place(socket).then_some((connection, socket.peer.ip()))
@@ -502,7 +504,7 @@ impl ListenerSockets {
             "disconnected a client at {address} that had not completed its CONNECT, to make room for \
                 a new client"
         );
-        self.inputs.push(Input::Trouble { kind: AlarmKind::ConnectLate, text });
+        self.inputs.push(ListenerInput::Trouble { kind: AlarmKind::ConnectLate, text });
         self.remove(connection);
         true
     }
@@ -524,14 +526,14 @@ impl ListenerSockets {
 
     fn on_accept_failed(&mut self, error: &std::io::Error) {
         self.admissions.on_refused(Instant::now(), error.to_string());
-        self.inbox.push(Event::Alarm { kind: AlarmKind::AcceptFailed, text: error.to_string().into() });
+        self.inbox.push(ShellEvent::Alarm { kind: AlarmKind::AcceptFailed, text: error.to_string().into() });
     }
 
     fn open(&mut self, AcceptedConnection { stream, peer, transport }: AcceptedConnection) {
         let connections_max = self.connections_max;
         let connections = self.slots.len() - self.free.len() - self.lingering.len();
         if connections >= connections_max && !self.make_room(|_| true) {
-            return self.inputs.push(Input::TurnedAway { peer, connections_max });
+            return self.inputs.push(ListenerInput::TurnedAway { peer, connections_max });
         }
         let Some(epoll) = &self.epoll else { return };
         self.opened += 1;
@@ -540,29 +542,34 @@ impl ListenerSockets {
         let established_at = age::established_at(&stream, &|| self.clock.now());
         let framing = if self.config.web_socket.is_some() { Framing::Unknown } else { Framing::Plain };
         let socket =
-            Socket::new(stream, connection, peer, transport, framing, established_at, epoll.get_ref());
+            ClientSocket::new(stream, connection, peer, transport, framing, established_at, epoll.get_ref());
         let socket = match socket {
             Ok(socket) => Some(socket),
             Err(error) => {
                 self.admissions.on_refused(Instant::now(), error.to_string());
-                return self
-                    .inbox
-                    .push(Event::Alarm { kind: AlarmKind::AcceptFailed, text: error.to_string().into() });
+                return self.inbox.push(ShellEvent::Alarm {
+                    kind: AlarmKind::AcceptFailed,
+                    text: error.to_string().into(),
+                });
             }
         };
         match self.free.pop() {
             Some(slot) => self.slots[slot] = socket,
             None => self.slots.push(socket),
         }
-        self.inputs.push(Input::Opened { connection, peer, reached: FirstContact::At(established_at) });
+        self.inputs.push(ListenerInput::Opened {
+            connection,
+            peer,
+            reached: FirstContactTime::At(established_at),
+        });
         if transport == Transport::Tls {
-            self.inputs.push(Input::Encrypted { connection });
+            self.inputs.push(ListenerInput::Encrypted { connection });
         }
         // Read at once, because the client's CONNECT has often arrived already.
         self.read(connection, TURN_BYTES_MAX / SOCKETS_PER_TURN);
     }
 
-    fn change(&mut self, connection: ConnectionNumber, change: &dyn Fn(&mut Socket)) {
+    fn change(&mut self, connection: ConnectionNumber, change: &dyn Fn(&mut ClientSocket)) {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
         change(socket);
         if !std::mem::replace(&mut socket.is_touched, true) {
@@ -572,7 +579,7 @@ impl ListenerSockets {
 
     fn close(&mut self, connection: ConnectionNumber) {
         if socket_of(&mut self.slots, connection).is_some_and(|socket| !socket.is_closing()) {
-            self.change(connection, &Socket::close);
+            self.change(connection, &ClientSocket::close);
             self.lingering.push_back(connection);
         }
     }
@@ -583,9 +590,9 @@ impl ListenerSockets {
         if socket.is_closing() {
             self.lingering.retain(|other| *other != connection);
         } else if socket.may_be_ended_by_follower() {
-            self.inputs.push(Input::Interrupted { connection });
+            self.inputs.push(ListenerInput::Interrupted { connection });
         } else {
-            self.inputs.push(Input::Closed { connection });
+            self.inputs.push(ListenerInput::Closed { connection });
         }
         // Remove the socket from the epoll explicitly. Closing it is not enough while a child process that is
         // being started still has a copy of the descriptor.
@@ -596,7 +603,7 @@ impl ListenerSockets {
     }
 }
 
-fn socket_of(slots: &mut [Option<Socket>], connection: ConnectionNumber) -> Option<&mut Socket> {
+fn socket_of(slots: &mut [Option<ClientSocket>], connection: ConnectionNumber) -> Option<&mut ClientSocket> {
     slots.get_mut(slot_of(connection))?.as_mut().filter(|socket| socket.connection == connection)
 }
 
@@ -605,16 +612,16 @@ fn slot_of(connection: ConnectionNumber) -> usize {
 }
 
 /// An input for the listener that does not come from its sockets.
-pub fn input_event(connector: ConnectorIndex, input: Input) -> Event {
-    Event::Parcel { connector, group: KeyGroup::FIRST, parcel: DriverParcel::new(vec![input]) }
+pub fn input_event(connector: ConnectorIndex, input: ListenerInput) -> ShellEvent {
+    ShellEvent::Parcel { connector, group: KeyGroup::FIRST, parcel: DriverMessage::new(vec![input]) }
 }
 
 /// Builds the event with the result of a password check. The listener gets it only after this board's
 /// leadership is confirmed, because a deposed leader must not tell a client whether its session is present.
-fn admitted(connector: ConnectorIndex, connection: ConnectionNumber, is_login_right: bool) -> Event {
-    Event::Confirm {
+fn admitted(connector: ConnectorIndex, connection: ConnectionNumber, is_login_right: bool) -> ShellEvent {
+    ShellEvent::Confirm {
         connector,
-        parcel: DriverParcel::new(vec![Input::Admitted { connection, is_login_right }]),
+        parcel: DriverMessage::new(vec![ListenerInput::Admitted { connection, is_login_right }]),
     }
 }
 

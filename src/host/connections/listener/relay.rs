@@ -41,14 +41,14 @@ use crate::cluster::routes::{ListenerRoutes, Route};
 use crate::connections::age::established_at;
 use crate::connections::relaying::{DIAL_TIME_MAX, LEADERLESS_TIME_MAX, RelayTimeouts, carry, dial, read};
 use crate::connections::timeout::timeout;
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 /// The routes and counts that the member thread, the relay and a leader's sockets share.
-pub struct Relay {
+pub struct RelayState {
     routes: Mutex<ListenerRoutes>,
     /// Wakes the relay when the routes change. The channel's capacity is one, so notifications coalesce.
     changes: (Sender<()>, Receiver<()>),
-    main: Arc<Inbox<Event>>,
+    main: Arc<Inbox<ShellEvent>>,
     passed: AtomicU64,
     not_passed: AtomicU64,
 }
@@ -65,8 +65,8 @@ pub(super) struct ProxyLine {
     pub(super) length: usize,
 }
 
-impl Relay {
-    pub fn new(main: Arc<Inbox<Event>>) -> Arc<Self> {
+impl RelayState {
+    pub fn new(main: Arc<Inbox<ShellEvent>>) -> Arc<Self> {
         Arc::new(Self {
             routes: Mutex::default(),
             changes: smol::channel::bounded(1),
@@ -196,7 +196,7 @@ impl Relay {
 
     fn report(&self, kind: AlarmKind, text: String) {
         self.not_passed.fetch_add(1, Ordering::Relaxed);
-        self.main.push(Event::Alarm { kind, text: text.into() });
+        self.main.push(ShellEvent::Alarm { kind, text: text.into() });
     }
 
     async fn changed(&self) {
@@ -213,10 +213,10 @@ impl Relay {
 }
 
 /// Counts one connection as being forwarded, until its task ends or is dropped.
-struct ForwardingGuard(Arc<Relay>);
+struct ForwardingGuard(Arc<RelayState>);
 
 impl ForwardingGuard {
-    fn take(relay: &Arc<Relay>) -> Self {
+    fn take(relay: &Arc<RelayState>) -> Self {
         relay.passed.fetch_add(1, Ordering::Relaxed);
         Self(Arc::clone(relay))
     }

@@ -12,15 +12,15 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fogfun_core::connector::io::ConnectionNumber;
-use fogfun_mqtt::web_socket::{self, Received};
+use fogfun_mqtt::web_socket::{self, ReadResult};
 use rustix::event::epoll::{self, EventData, EventFlags};
 
 use super::ports::Transport;
-use super::tls::Tls;
+use super::tls::TlsConnection;
 use crate::connections::stream::consume;
 use crate::connections::transfer::TransferSample;
 
-pub(super) struct Socket {
+pub(super) struct ClientSocket {
     pub(super) connection: ConnectionNumber,
     pub(super) peer: SocketAddr,
     pub(super) source: PeerKind,
@@ -34,7 +34,7 @@ pub(super) struct Socket {
     pub(super) is_new: bool,
     pub(super) transport: Transport,
     /// TLS begins with the first bytes, so a silent connection uses no memory for TLS.
-    pub(super) tls: Option<Tls>,
+    pub(super) tls: Option<TlsConnection>,
     pub(super) framing: Framing,
     stream: TcpStream,
     unwritten: VecDeque<Bytes>,
@@ -64,7 +64,7 @@ pub(super) enum Framing {
     /// Not known yet: the port accepts both plain MQTT and WebSocket, and the first byte, which decides, has
     /// not arrived.
     Unknown,
-    WebSocket(Box<web_socket::Server>),
+    WebSocket(Box<web_socket::ServerConnection>),
 }
 
 /// What must be reported to the listener after a write.
@@ -73,7 +73,7 @@ pub(super) enum WriteReport {
     Drained,
 }
 
-impl Socket {
+impl ClientSocket {
     pub(super) fn new(
         stream: TcpStream,
         connection: ConnectionNumber,
@@ -119,14 +119,14 @@ impl Socket {
 
     /// Extracts the MQTT bytes from unencrypted input. The first byte shows whether the client uses WebSocket
     /// frames.
-    pub(super) fn unframe(&mut self, bytes: Vec<u8>) -> Received {
+    pub(super) fn unframe(&mut self, bytes: Vec<u8>) -> ReadResult {
         if let (Framing::Unknown, Some(first)) = (&self.framing, bytes.first()) {
             let is_request = web_socket::is_request(*first);
             self.framing = if is_request { Framing::WebSocket(Box::default()) } else { Framing::Plain };
         }
         match &mut self.framing {
             Framing::WebSocket(server) => server.receive(bytes, &mut self.unwritten),
-            Framing::Plain | Framing::Unknown => Received { mqtt: bytes, ..Received::default() },
+            Framing::Plain | Framing::Unknown => ReadResult { mqtt: bytes, ..ReadResult::default() },
         }
     }
 
@@ -208,7 +208,7 @@ impl Socket {
 
     /// Whether the listener waits for the client to finish a TLS handshake that it has begun.
     pub(super) fn is_handshaking(&self) -> bool {
-        !self.is_closing() && self.tls.as_ref().is_some_and(Tls::is_handshaking)
+        !self.is_closing() && self.tls.as_ref().is_some_and(TlsConnection::is_handshaking)
     }
 
     /// Whether a follower may have closed this connection, in which case the client itself may still be

@@ -20,7 +20,7 @@ use crate::connections::stream::consume;
 use crate::connections::tls::describe;
 
 /// The TLS of one connection.
-pub(super) enum Tls {
+pub(super) enum TlsConnection {
     /// The ClientHello is incomplete.
     Hello {
         config: Arc<ServerConfig>,
@@ -40,17 +40,17 @@ pub(super) struct TlsSession {
 #[derive(Default)]
 pub(super) struct Plaintext {
     pub(super) bytes: Vec<u8>,
-    pub(super) end: Option<End>,
+    pub(super) end: Option<TlsEnd>,
 }
 
-pub(super) enum End {
+pub(super) enum TlsEnd {
     /// The client has ended TLS in the orderly way.
     Closed,
     /// TLS has failed, for this reason.
     Failed(String),
 }
 
-impl Tls {
+impl TlsConnection {
     pub(super) fn new(config: Arc<ServerConfig>) -> Self {
         Self::Hello { config, received: Vec::new() }
     }
@@ -67,7 +67,7 @@ impl Tls {
                 *self = Self::Begun(Box::new(encryption));
                 decrypted
             }
-            Err(error) => Plaintext { bytes: Vec::new(), end: Some(End::Failed(error.to_string())) },
+            Err(error) => Plaintext { bytes: Vec::new(), end: Some(TlsEnd::Failed(error.to_string())) },
         }
     }
 
@@ -128,7 +128,7 @@ impl TlsSession {
             end = self.decrypt_some(&mut encrypted, &mut bytes).err();
         }
         // Make an empty read, because rustls frees the buffer of a large TLS record only at its next read.
-        let _would_block = self.connection.read_tls(&mut NoBytes);
+        let _would_block = self.connection.read_tls(&mut EmptyStream);
         Plaintext { bytes, end }
     }
 
@@ -167,18 +167,18 @@ impl TlsSession {
         Ok(())
     }
 
-    fn decrypt_some(&mut self, encrypted: &mut &[u8], bytes: &mut Vec<u8>) -> Result<(), End> {
+    fn decrypt_some(&mut self, encrypted: &mut &[u8], bytes: &mut Vec<u8>) -> Result<(), TlsEnd> {
         match self.connection.read_tls(encrypted) {
-            Ok(0) => return Err(End::Closed),
+            Ok(0) => return Err(TlsEnd::Closed),
             Ok(_) => {}
-            Err(error) => return Err(End::Failed(error.to_string())),
+            Err(error) => return Err(TlsEnd::Failed(error.to_string())),
         }
-        self.connection.process_new_packets().map_err(|error| End::Failed(describe_failure(&error)))?;
+        self.connection.process_new_packets().map_err(|error| TlsEnd::Failed(describe_failure(&error)))?;
         let mut reader = self.connection.reader();
         loop {
             let count = match reader.fill_buf() {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
-                Ok([]) | Err(_) => return Err(End::Closed),
+                Ok([]) | Err(_) => return Err(TlsEnd::Closed),
                 Ok(plain) => {
                     bytes.extend_from_slice(plain);
                     plain.len()
@@ -190,9 +190,9 @@ impl TlsSession {
 }
 
 /// A stream in which no bytes have arrived.
-struct NoBytes;
+struct EmptyStream;
 
-impl io::Read for NoBytes {
+impl io::Read for EmptyStream {
     fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
         Err(ErrorKind::WouldBlock.into())
     }

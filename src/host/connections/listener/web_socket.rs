@@ -5,10 +5,10 @@
 
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::ConnectionNumber;
-use fogfun_mqtt::listener::io::Input;
-use fogfun_mqtt::web_socket::{CloseReason, Received};
+use fogfun_mqtt::listener::io::ListenerInput;
+use fogfun_mqtt::web_socket::{CloseReason, ReadResult};
 
-use super::socket::Socket;
+use super::socket::ClientSocket;
 use super::{ListenerSockets, socket_of};
 
 impl ListenerSockets {
@@ -16,17 +16,17 @@ impl ListenerSockets {
     /// whether it does.
     pub(super) fn on_framed(&mut self, connection: ConnectionNumber, bytes: Vec<u8>) {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
-        let Received { origin, mqtt, end } = socket.unframe(bytes);
+        let ReadResult { origin, mqtt, end } = socket.unframe(bytes);
         let is_listed = |origin: &String| self.config.web_socket.as_ref().is_some_and(|it| it.lists(origin));
         if let Some(origin) = origin.filter(|origin| !is_listed(origin)) {
-            self.inputs.push(Input::ForeignOrigin { connection, origin });
+            self.inputs.push(ListenerInput::ForeignOrigin { connection, origin });
         }
         if !mqtt.is_empty() {
-            self.inputs.push(Input::Received { connection, bytes: mqtt.into() });
+            self.inputs.push(ListenerInput::Received { connection, bytes: mqtt.into() });
         }
         if let Some(CloseReason::Invalid(what)) = end {
             let text = format!("a client at {} sent {what}", socket.peer.ip());
-            self.inputs.push(Input::Trouble { kind: AlarmKind::ClientRefused, text });
+            self.inputs.push(ListenerInput::Trouble { kind: AlarmKind::ClientRefused, text });
         }
         if end.is_some() {
             self.hang_up(connection);
@@ -39,7 +39,7 @@ impl ListenerSockets {
 
     fn bound_upgrades(&mut self) {
         if self.slots.iter().flatten().filter(|socket| socket.is_upgrading()).count() > UPGRADES_MAX {
-            self.make_room(Socket::is_upgrading);
+            self.make_room(ClientSocket::is_upgrading);
         }
     }
 }

@@ -21,7 +21,7 @@ pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
 
 pub(crate) struct MockBroker {
     listener: Async<TcpListener>,
-    pub(crate) broker: Broker,
+    pub(crate) broker: BrokerConfig,
     pub(crate) directory: tempfile::TempDir,
 }
 
@@ -38,8 +38,14 @@ impl MockBroker {
     pub(crate) fn new(protocol: Protocol) -> Self {
         let listener = Async::<TcpListener>::bind(([127, 0, 0, 1], 0)).unwrap();
         let port = listener.get_ref().local_addr().unwrap().port();
-        let broker =
-            Broker { host: "127.0.0.1".into(), port, protocol, tls: None, web_socket_path: None, alpn: None };
+        let broker = BrokerConfig {
+            host: "127.0.0.1".into(),
+            port,
+            protocol,
+            tls: None,
+            web_socket_path: None,
+            alpn: None,
+        };
         Self { listener, broker, directory: tempfile::tempdir().unwrap() }
     }
 
@@ -79,8 +85,8 @@ impl MockBroker {
         connect
     }
 
-    fn dialer(&self) -> Dialer<'_> {
-        Dialer { broker: &self.broker, password_file: None, answer_time_max: LONG }
+    fn dialer(&self) -> BrokerDialer<'_> {
+        BrokerDialer { broker: &self.broker, password_file: None, answer_time_max: LONG }
     }
 }
 
@@ -126,7 +132,7 @@ fn anonymous() -> Connect {
 }
 
 /// Both ends of a connection whose broker asks for a keep alive of one second.
-async fn connected() -> (Peer, Client) {
+async fn connected() -> (Peer, BrokerClient) {
     let mock = MockBroker::new(Protocol::V5);
     let ack = ConnAck { keep_alive_seconds: Some(1), ..ACCEPTED };
     let ((peer, _), client) = zip(mock.answer(ack), mock.dialer().connect(anonymous())).await;
@@ -138,7 +144,7 @@ fn every_login_reads_the_password_file_and_falls_back_to_the_first_password() {
     let mock = MockBroker::new(Protocol::V5);
     let session = &mock.module(&["me"]).at_brokers[0];
     let password = || {
-        let login = Dialer::of(session).end_session(Connect::of_session(session, "test".to_owned()));
+        let login = BrokerDialer::of(session).end_session(Connect::of_session(session, "test".to_owned()));
         run(zip(mock.short_login(ACCEPTED), login)).0.login.unwrap().1
     };
     assert_eq!(password(), "new");
@@ -159,7 +165,7 @@ fn a_refused_login_has_the_brokers_reason() {
 #[test]
 fn a_connect_without_an_answer_times_out() {
     let mock = MockBroker::new(Protocol::V5);
-    let dialer = Dialer { answer_time_max: Duration::from_millis(10), ..mock.dialer() };
+    let dialer = BrokerDialer { answer_time_max: Duration::from_millis(10), ..mock.dialer() };
     assert!(matches!(run(dialer.end_session(anonymous())), Err(ClientError::Silent)));
 }
 

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fogfun_core::connector::io::Peer;
-use fogfun_core::remote::url::Server;
+use fogfun_core::remote::url::ServerAddress;
 use fogfun_core::value::credentials::Secret;
 use fogfun_disk::files::read_provided;
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
-use fogfun_mqtt::config::{Broker, SessionConfig};
-use fogfun_process::failpoint::{self, Point};
+use fogfun_mqtt::config::{BrokerConfig, SessionConfig};
+use fogfun_process::failpoint::{self, FailPoint};
 use smol::Timer;
 
 use crate::connections::reactor::Reactor;
@@ -60,19 +60,19 @@ pub(super) struct Connection {
     has_more: Cell<bool>,
     /// The error or end of stream that ended reading.
     end: Cell<Option<io::Error>>,
-    ending: Cell<Ending>,
+    ending: Cell<CloseMode>,
     /// Wakes the task to write, or to end the connection.
-    task_wanted: Signal,
+    task_wanted: WakeFlag,
     /// The bytes that were queued since the last check of whether the link is slow.
     unsampled_bytes: Cell<usize>,
     /// Whether a part of a TLS record has arrived since the last check of whether the link is slow. That
     /// counts as progress.
     has_fragment: Cell<bool>,
-    sample_wanted: Signal,
+    sample_wanted: WakeFlag,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Ending {
+enum CloseMode {
     #[default]
     Open,
     WhenWritten,
@@ -119,15 +119,15 @@ impl Connection {
     }
 
     pub(super) fn close(&self) {
-        if self.ending.get() == Ending::Open {
-            self.ending.set(Ending::WhenWritten);
+        if self.ending.get() == CloseMode::Open {
+            self.ending.set(CloseMode::WhenWritten);
         }
         self.task_wanted.set();
     }
 
     /// Aborts the connection to a broker that is not reading. Returns false if it was already aborted.
     pub(super) fn give_up(&self) -> bool {
-        let news = self.ending.replace(Ending::Now) != Ending::Now;
+        let news = self.ending.replace(CloseMode::Now) != CloseMode::Now;
         self.task_wanted.set();
         news
     }
@@ -199,14 +199,15 @@ impl Connection {
             return Ok(true);
         };
         let mut outgoing = self.outgoing.borrow_mut();
-        let pubrec = (failpoint::is_armed(Point::BeforePubrec) || failpoint::is_armed(Point::AfterPubrec))
+        let pubrec = (failpoint::is_armed(FailPoint::BeforePubrec)
+            || failpoint::is_armed(FailPoint::AfterPubrec))
             && outgoing.iter().any(|bytes| crate::connections::pubrec::has_pubrec(bytes));
         if pubrec {
-            failpoint::pass(Point::BeforePubrec);
+            failpoint::pass(FailPoint::BeforePubrec);
         }
         let result = stream.try_write(&mut outgoing);
         if pubrec {
-            failpoint::pass(Point::AfterPubrec);
+            failpoint::pass(FailPoint::AfterPubrec);
         }
         self.outgoing_bytes.set(outgoing.iter().map(Bytes::len).sum());
         result
@@ -254,18 +255,18 @@ pub(crate) fn peer_of_session(session: &SessionConfig, password_file: Option<&Pa
     }
 }
 
-fn peer_of(broker: &Broker) -> Peer {
-    let Broker { host, port, tls, web_socket_path, alpn, .. } = broker.clone();
+fn peer_of(broker: &BrokerConfig) -> Peer {
+    let BrokerConfig { host, port, tls, web_socket_path, alpn, .. } = broker.clone();
     Peer { host, port, tls, web_socket_path, alpn, keep_alive: None, password_file: None }
 }
 
-pub(crate) async fn open(broker: &Broker) -> io::Result<Stream> {
+pub(crate) async fn open(broker: &BrokerConfig) -> io::Result<Stream> {
     open_peer(&peer_of(broker)).await
 }
 
 /// Connects within the timeouts above. Rereads the TLS files, to pick up a renewed certificate.
 pub(crate) async fn open_peer(peer: &Peer) -> io::Result<Stream> {
-    let server = Server::Tcp { host: peer.host.clone(), port: peer.port };
+    let server = ServerAddress::Tcp { host: peer.host.clone(), port: peer.port };
     let tls = async {
         let Some(files) = &peer.tls else { return Ok(None) };
         let mut config = tls::read(files).await?;
@@ -302,14 +303,14 @@ async fn write(connection: &Connection, stream: &Stream) -> io::Error {
         }
         match (connection.ending.get(), connection.try_write()) {
             (_, Err(error)) => return error,
-            (Ending::Now, _) => {
+            (CloseMode::Now, _) => {
                 return io::Error::new(ErrorKind::TimedOut, "the broker stopped reading from the connection");
             }
-            (Ending::WhenWritten, Ok(true)) => {
+            (CloseMode::WhenWritten, Ok(true)) => {
                 stream.finish();
                 return io::Error::new(ErrorKind::ConnectionAborted, "closed by this node");
             }
-            (Ending::Open, Ok(true)) => connection.task_wanted.wait().await,
+            (CloseMode::Open, Ok(true)) => connection.task_wanted.wait().await,
             (_, Ok(false)) => {
                 let writable = async { stream.writable().await.err() };
                 // A request to close or abort also ends the wait.
@@ -349,12 +350,12 @@ async fn sample(connection: &Connection, stream: &Stream, on_moved: impl Fn()) -
 
 /// A flag that one task waits for.
 #[derive(Default)]
-struct Signal {
+struct WakeFlag {
     set: Cell<bool>,
     waiting: RefCell<Option<Waker>>,
 }
 
-impl Signal {
+impl WakeFlag {
     fn set(&self) {
         self.set.set(true);
         if let Some(waker) = self.waiting.take() {

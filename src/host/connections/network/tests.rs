@@ -72,8 +72,11 @@ fn talk(
 ) -> (Vec<u8>, Option<String>) {
     let inbox = Arc::new(Inbox::default());
     let executor = Rc::new(LocalExecutor::new());
-    let mut network =
-        Network::new(vec![peer_of_session(&session, None)], Rc::clone(&executor), Arc::clone(&inbox));
+    let mut network = BrokerConnections::new(
+        vec![peer_of_session(&session, None)],
+        Rc::clone(&executor),
+        Arc::clone(&inbox),
+    );
     network.connect(CONNECTION.0, CONNECTION.1);
     let mut got = Vec::new();
     let mut events = VecDeque::new();
@@ -89,7 +92,7 @@ fn talk(
             .await;
             inbox.take(&mut events);
             for event in events.drain(..) {
-                let Event::Network { input, .. } = event else { unreachable!() };
+                let ShellEvent::Network { input, .. } = event else { unreachable!() };
                 match input {
                     ConnectorInput::Connected { .. } => {
                         network.transmit(CONNECTION.0, CONNECTION.1, Bytes::copy_from_slice(send));

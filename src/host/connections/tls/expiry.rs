@@ -50,7 +50,7 @@ impl CertificateWatch {
 
 fn first_to_end(path: &Path, used: CertificateUse, now_ms: u64) -> Option<CertificateStatus> {
     let certificates = super::certificates(path).ok()?;
-    let mut all: Vec<_> = certificates.iter().filter_map(|der| Validity::of(der)).collect();
+    let mut all: Vec<_> = certificates.iter().filter_map(|der| CertificateValidity::of(der)).collect();
     if used == CertificateUse::Trusted {
         if all.len() > AUTHORITIES_MAX {
             return None;
@@ -61,23 +61,23 @@ fn first_to_end(path: &Path, used: CertificateUse, now_ms: u64) -> Option<Certif
         all.retain(|it| {
             !others.iter().any(|other| other.subject == it.subject && other.ends_ms > it.ends_ms)
         });
-        let is_recent = |it: &Validity<'_>| now_ms < it.ends_ms + EXPIRED_SHOWN_MS;
+        let is_recent = |it: &CertificateValidity<'_>| now_ms < it.ends_ms + EXPIRED_SHOWN_MS;
         if all.iter().any(is_recent) {
             all.retain(is_recent);
         }
     }
-    let Validity { begins_ms, ends_ms, .. } = all.into_iter().min_by_key(|it| it.ends_ms)?;
+    let CertificateValidity { begins_ms, ends_ms, .. } = all.into_iter().min_by_key(|it| it.ends_ms)?;
     Some(CertificateStatus { file: path.display().to_string(), begins_ms, ends_ms })
 }
 
 #[derive(Clone)]
-struct Validity<'a> {
+struct CertificateValidity<'a> {
     subject: &'a [u8],
     begins_ms: u64,
     ends_ms: u64,
 }
 
-impl<'a> Validity<'a> {
+impl<'a> CertificateValidity<'a> {
     /// Parses the subject and the validity dates of a DER certificate (RFC 5280, section 4.1).
     fn of(certificate: &'a [u8]) -> Option<Self> {
         let signed = *elements(AnyRef::from_der(certificate).ok()?)?.first()?;

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fogfun_core::remote::call::{CallFailure, Failure};
+use fogfun_core::remote::call::{AttemptFailure, CallFailure};
 use fogfun_core::remote::url::Url;
 use fogfun_http::FullBody;
 use fogfun_http::client::{CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX};
@@ -14,14 +14,14 @@ use rustls::ClientConfig;
 use smol::Task;
 
 use super::failure;
-use super::socket::{Socket, Traffic};
-use super::{ConnectionSettings, Shared, TLS_FILES_AGE_MAX};
+use super::socket::{Socket, SocketActivity};
+use super::{ClientState, ConnectionSettings, TLS_FILES_AGE_MAX};
 use crate::connections::{dial, tls};
 
 /// An HTTP connection. Dropping it closes the socket.
 pub(super) struct Connection {
     pub(super) sender: SendRequest<FullBody>,
-    pub(super) traffic: Rc<Traffic>,
+    pub(super) traffic: Rc<SocketActivity>,
     pub(super) opened_at: Instant,
     /// The route's `pool_ttl` with jitter, so that connections that were opened together expire apart.
     pub(super) ttl: Duration,
@@ -32,20 +32,23 @@ pub(super) struct Connection {
 impl Connection {
     /// Waits until a request may be sent. If the connection has closed, returns the driver's error, which has
     /// the cause: for example a server that rejects the client certificate after the handshake.
-    pub(super) async fn ready(&mut self) -> Result<(), Failure> {
+    pub(super) async fn ready(&mut self) -> Result<(), AttemptFailure> {
         if self.sender.ready().await.is_ok() {
             return Ok(());
         }
         (&mut self.driver).await.map_err(failure::of_hyper)?;
-        Err(Failure::new(CallFailure::Broken, "the server closed the connection before the request was sent"))
+        Err(AttemptFailure::new(
+            CallFailure::Broken,
+            "the server closed the connection before the request was sent",
+        ))
     }
 }
 
 pub(super) async fn open(
-    shared: &Shared,
+    shared: &ClientState,
     route: &ConnectionSettings,
     url: &Url,
-) -> Result<Connection, Failure> {
+) -> Result<Connection, AttemptFailure> {
     let tls = async { if url.tls { tls_config(route).await.map(Some) } else { Ok(None) } };
     let opened = dial::open(&url.server, tls, route.transport.connect).await;
     let stream = opened.map_err(|error| failure::unreachable(&error))?;
@@ -62,7 +65,7 @@ pub(super) async fn open(
         .ignore_invalid_headers_in_responses(is_of_egress);
     let (sender, connection) = handshake(builder, socket).await.map_err(failure::of_hyper)?;
     let Some(executor) = shared.executor.upgrade() else {
-        return Err(Failure::new(CallFailure::Broken, "the node is stopping"));
+        return Err(AttemptFailure::new(CallFailure::Broken, "the node is stopping"));
     };
     let driver = executor.spawn(connection);
     let ttl = route.transport.pool_ttl.mul_f64(1.0 + fastrand::f64() * TTL_JITTER);

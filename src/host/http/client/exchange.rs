@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fogfun_core::remote::call::{Call, CallFailure, CallOutcome, Failure};
-use fogfun_core::remote::config::Transport;
+use fogfun_core::remote::call::{AttemptFailure, CallAttempt, CallFailure, CallOutcome};
+use fogfun_core::remote::config::TransportSettings;
 use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::url::Url;
 use fogfun_http::client::{Headers, PartialBody, WireObserver, redirect};
@@ -21,11 +21,14 @@ use smol::Timer;
 use super::connection::{self, Connection};
 use super::failure;
 use super::pool::{ConnectionPermit, PoolKey};
-use super::socket::Traffic;
-use super::{ConnectionSettings, MakeRequest, Shared, WholeBody};
+use super::socket::SocketActivity;
+use super::{ClientState, ConnectionSettings, MakeRequest, WholeBody};
 use crate::connections::timeout::timeout;
 
-pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> Result<CallOutcome, Failure> {
+pub(super) async fn perform(
+    shared: &Rc<ClientState>,
+    call: &CallAttempt,
+) -> Result<CallOutcome, AttemptFailure> {
     let Some(endpoint) = shared.endpoints.get(call.endpoint.0) else {
         unreachable!("workers call only endpoints that the module declares")
     };
@@ -33,7 +36,7 @@ pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> Result<CallOutc
     let headers = endpoint.headers().await;
     let attempted = match &*headers {
         Ok(headers) => exchange.attempt(call, headers).await,
-        Err(error) => Err(Failure::new(CallFailure::Unreachable, error.to_string())),
+        Err(error) => Err(AttemptFailure::new(CallFailure::Unreachable, error.to_string())),
     };
     // The programs' supervisor treats `Unreachable` as proof that no process received the request. So for a
     // program, report `Broken` instead if the request was already sent once.
@@ -45,13 +48,13 @@ pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> Result<CallOutc
 }
 
 pub(super) async fn send(
-    shared: &Rc<Shared>,
+    shared: &Rc<ClientState>,
     route: &ConnectionSettings,
     url: &Url,
     request: MakeRequest<'_>,
     deadline: Instant,
     body_time_max: Duration,
-) -> Result<Response<Bytes>, Failure> {
+) -> Result<Response<Bytes>, AttemptFailure> {
     let exchange = Exchange::new(shared, route);
     let asked = timeout(deadline.saturating_duration_since(Instant::now()), exchange.ask(url, request)).await;
     let (response, lease) = match asked.unwrap_or_else(|| Err(exchange.late())) {
@@ -65,7 +68,7 @@ pub(super) async fn send(
     let (mut head, mut incoming) = response.into_parts();
     let mut body = Vec::new();
     let read = read_beginning(&mut incoming, &mut body, route.transport.payload_bytes_max);
-    if timeout(body_time_max, read).await == Some(Read::Whole) {
+    if timeout(body_time_max, read).await == Some(BodyRead::Whole) {
         drop(incoming);
         exchange.keep(lease);
         head.extensions.insert(WholeBody);
@@ -75,12 +78,12 @@ pub(super) async fn send(
 
 /// Sends a request, and returns the whole response. It follows no redirect, and the caller limits its time.
 pub(super) async fn fetch(
-    shared: &Rc<Shared>,
+    shared: &Rc<ClientState>,
     route: &ConnectionSettings,
     url: &Url,
     request: MakeRequest<'_>,
     bytes_max: usize,
-) -> Result<Response<Bytes>, Failure> {
+) -> Result<Response<Bytes>, AttemptFailure> {
     let exchange = Exchange::new(shared, route);
     let (response, lease) = exchange.ask(url, request).await.map_err(|failure| exchange.in_doubt(failure))?;
     let response = exchange.read_whole(response, &lease, bytes_max).await?;
@@ -89,14 +92,14 @@ pub(super) async fn fetch(
 }
 
 struct Exchange<'a> {
-    shared: &'a Rc<Shared>,
+    shared: &'a Rc<ClientState>,
     route: &'a ConnectionSettings,
     /// Whether the call has a connection. Without one, a timeout is `Unreachable` instead of `TimedOut`.
     is_connected: Cell<bool>,
     was_sent: Cell<bool>,
     /// The traffic of the last connection on which the response's bytes were recorded, so that the status
     /// line can be read even if the rest is malformed.
-    tapped: Cell<Option<Rc<Traffic>>>,
+    tapped: Cell<Option<Rc<SocketActivity>>>,
 }
 
 /// A connection with a request in flight.
@@ -106,7 +109,7 @@ struct LeasedConnection {
 }
 
 impl<'a> Exchange<'a> {
-    fn new(shared: &'a Rc<Shared>, route: &'a ConnectionSettings) -> Self {
+    fn new(shared: &'a Rc<ClientState>, route: &'a ConnectionSettings) -> Self {
         Self {
             shared,
             route,
@@ -116,31 +119,31 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    fn transport(&self) -> &Transport {
+    fn transport(&self) -> &TransportSettings {
         &self.route.transport
     }
 
     /// Turns `Unreachable` into `Broken` if the request was already sent once, because the server may have
     /// executed that first attempt.
-    fn in_doubt(&self, failure: Failure) -> Failure {
+    fn in_doubt(&self, failure: AttemptFailure) -> AttemptFailure {
         let has_gone = failure.kind == CallFailure::Unreachable && self.was_sent.get();
-        if has_gone { Failure { kind: CallFailure::Broken, ..failure } } else { failure }
+        if has_gone { AttemptFailure { kind: CallFailure::Broken, ..failure } } else { failure }
     }
 
-    fn late(&self) -> Failure {
+    fn late(&self) -> AttemptFailure {
         let time = self.transport().call;
         if self.is_connected.get() {
-            Failure::new(CallFailure::TimedOut, format!("no complete answer within {time:?}"))
+            AttemptFailure::new(CallFailure::TimedOut, format!("no complete answer within {time:?}"))
         } else {
-            Failure::new(CallFailure::Unreachable, format!("no connection within {time:?}"))
+            AttemptFailure::new(CallFailure::Unreachable, format!("no connection within {time:?}"))
         }
     }
 
-    async fn attempt(&self, call: &Call, headers: &Headers) -> Result<CallOutcome, Failure> {
+    async fn attempt(&self, call: &CallAttempt, headers: &Headers) -> Result<CallOutcome, AttemptFailure> {
         timeout(self.transport().call, self.follow(call, headers)).await.unwrap_or_else(|| Err(self.late()))
     }
 
-    async fn follow(&self, call: &Call, headers: &Headers) -> Result<CallOutcome, Failure> {
+    async fn follow(&self, call: &CallAttempt, headers: &Headers) -> Result<CallOutcome, AttemptFailure> {
         let mut url = Arc::clone(&call.url);
         let mut redirects = 0;
         loop {
@@ -153,7 +156,7 @@ impl<'a> Exchange<'a> {
             let next = next?;
             if redirects == redirects_max {
                 let text = format!("redirected more than {redirects_max} times, most recently to {next}");
-                return Err(Failure::new(CallFailure::Unreachable, text));
+                return Err(AttemptFailure::new(CallFailure::Unreachable, text));
             }
             redirects += 1;
             self.shared.calls.borrow_mut().redirects += 1;
@@ -169,7 +172,7 @@ impl<'a> Exchange<'a> {
         &self,
         url: &Url,
         request: MakeRequest<'_>,
-    ) -> Result<(Response<Incoming>, LeasedConnection), Failure> {
+    ) -> Result<(Response<Incoming>, LeasedConnection), AttemptFailure> {
         let calls = &self.shared.calls;
         let origin = PoolKey::new(self.route.index, url);
         let slot = self.shared.pool.enter(origin, usize::from(self.transport().pool_size));
@@ -201,7 +204,7 @@ impl<'a> Exchange<'a> {
         &self,
         connection: &mut Connection,
         request: MakeRequest<'_>,
-    ) -> Result<Response<Incoming>, Failure> {
+    ) -> Result<Response<Incoming>, AttemptFailure> {
         let request = request()?;
         let traffic = Rc::clone(&connection.traffic);
         traffic.begin();
@@ -219,10 +222,10 @@ impl<'a> Exchange<'a> {
 
     async fn answer(
         &self,
-        call: &Call,
+        call: &CallAttempt,
         response: Response<Incoming>,
         lease: LeasedConnection,
-    ) -> Result<CallOutcome, Failure> {
+    ) -> Result<CallOutcome, AttemptFailure> {
         let bytes_max = call.reply_bytes_max.unwrap_or(self.transport().payload_bytes_max);
         let (head, body) = self.read_whole(response, &lease, bytes_max).await?.into_parts();
         let content_type = head.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
@@ -244,7 +247,7 @@ impl<'a> Exchange<'a> {
         response: Response<Incoming>,
         lease: &LeasedConnection,
         bytes_max: usize,
-    ) -> Result<Response<Bytes>, Failure> {
+    ) -> Result<Response<Bytes>, AttemptFailure> {
         let (head, mut incoming) = response.into_parts();
         let body = PartialBody::new(&head.headers, incoming.size_hint().lower(), bytes_max)?;
         let read = read(&mut incoming, body);
@@ -264,7 +267,7 @@ impl<'a> Exchange<'a> {
     }
 }
 
-pub(super) async fn read(incoming: &mut Incoming, mut body: PartialBody) -> Result<Bytes, Failure> {
+pub(super) async fn read(incoming: &mut Incoming, mut body: PartialBody) -> Result<Bytes, AttemptFailure> {
     while let Some(frame) = poll_fn(|context| Pin::new(&mut *incoming).poll_frame(context)).await {
         // Ignore trailers.
         if let Ok(data) = frame.map_err(failure::of_hyper)?.into_data() {
@@ -275,31 +278,31 @@ pub(super) async fn read(incoming: &mut Incoming, mut body: PartialBody) -> Resu
 }
 
 #[derive(PartialEq)]
-enum Read {
+enum BodyRead {
     Whole,
     /// Only the beginning of the body was read. The rest is still on the connection, or lost.
     Part,
 }
 
 /// Appends at most `bytes_max` bytes of a body to `body`.
-async fn read_beginning(incoming: &mut Incoming, body: &mut Vec<u8>, bytes_max: usize) -> Read {
+async fn read_beginning(incoming: &mut Incoming, body: &mut Vec<u8>, bytes_max: usize) -> BodyRead {
     while let Some(frame) = poll_fn(|context| Pin::new(&mut *incoming).poll_frame(context)).await {
-        let Ok(frame) = frame else { return Read::Part };
+        let Ok(frame) = frame else { return BodyRead::Part };
         body.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
         if body.len() > bytes_max {
             body.truncate(bytes_max);
-            return Read::Part;
+            return BodyRead::Part;
         }
     }
-    Read::Whole
+    BodyRead::Whole
 }
 
 /// Runs `work`, and fails if the connection is idle for longer than the transport's read or write timeout.
 async fn unless_quiet<T>(
-    transport: &Transport,
-    traffic: &Traffic,
-    work: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
+    transport: &TransportSettings,
+    traffic: &SocketActivity,
+    work: impl Future<Output = Result<T, AttemptFailure>>,
+) -> Result<T, AttemptFailure> {
     let Some(interval) = [transport.read, transport.write].into_iter().flatten().min() else {
         return work.await;
     };
@@ -317,11 +320,11 @@ async fn unless_quiet<T>(
     smol::future::or(work, quiet).await
 }
 
-fn idle_timeout(traffic: &Traffic, idle_max: Duration) -> Failure {
+fn idle_timeout(traffic: &SocketActivity, idle_max: Duration) -> AttemptFailure {
     let text = if traffic.is_blocked() {
         format!("the server stopped reading the request for {idle_max:?}")
     } else {
         format!("the server sent nothing for {idle_max:?}")
     };
-    Failure::new(CallFailure::TimedOut, text)
+    AttemptFailure::new(CallFailure::TimedOut, text)
 }

@@ -3,15 +3,15 @@
 use std::error::Error;
 use std::io::{self, ErrorKind};
 
-use fogfun_core::remote::call::{CallFailure, Failure};
+use fogfun_core::remote::call::{AttemptFailure, CallFailure};
 
 use crate::connections::tls;
 
-pub(super) fn unreachable(error: &io::Error) -> Failure {
-    Failure::new(CallFailure::Unreachable, chain(error))
+pub(super) fn unreachable(error: &io::Error) -> AttemptFailure {
+    AttemptFailure::new(CallFailure::Unreachable, chain(error))
 }
 
-pub(super) fn of_hyper(error: hyper::Error) -> Failure {
+pub(super) fn of_hyper(error: hyper::Error) -> AttemptFailure {
     let of_socket = error.source().and_then(|source| source.downcast_ref::<io::Error>());
     // hyper reports a malformed chunk with these error kinds.
     let is_wrong = |error: &io::Error| {
@@ -23,7 +23,7 @@ pub(super) fn of_hyper(error: hyper::Error) -> Failure {
     } else {
         CallFailure::Broken
     };
-    Failure::new(kind, chain(&error))
+    AttemptFailure::new(kind, chain(&error))
 }
 
 /// Formats an error and its sources, without repeating any.

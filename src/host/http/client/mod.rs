@@ -34,11 +34,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fogfun_core::admin::status::HttpStatus;
-use fogfun_core::remote::call::{Call, CallOutcome, EndpointIndex, Failure};
-use fogfun_core::remote::config::{EndpointConfig, Transport};
+use fogfun_core::remote::call::{AttemptFailure, CallAttempt, CallOutcome, EndpointIndex};
+use fogfun_core::remote::config::{EndpointConfig, TransportSettings};
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::TlsFiles;
-use fogfun_engine::Delivery;
+use fogfun_engine::RoutedInput;
 use fogfun_http::FullBody;
 use fogfun_http::client::{Headers, InvalidHeader};
 use fogfun_module::{DeclaredSettings, EndpointSecrets as _, Specification};
@@ -49,11 +49,11 @@ use rustls::ClientConfig;
 use smol::{LocalExecutor, Timer};
 
 pub(crate) use self::once::{RequestError, ask_once};
-use self::pool::Pool;
+use self::pool::ConnectionPool;
 use self::replicas::ReplicaRoute;
 pub(crate) use self::replicas::by_address;
 pub(crate) use self::socket::{READ_BYTES, ScratchBuffer, Socket};
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 /// TLS files are reread after this time, to pick up a renewed certificate. Reading them takes a board
 /// milliseconds.
@@ -61,20 +61,20 @@ pub const TLS_FILES_AGE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub struct HttpClient {
-    shared: Rc<Shared>,
+    shared: Rc<ClientState>,
 }
 
 impl HttpClient {
     pub fn new(
         endpoints: Vec<Arc<EndpointConfig>>,
         executor: &Rc<LocalExecutor<'static>>,
-        inbox: Arc<Inbox<Event>>,
+        inbox: Arc<Inbox<ShellEvent>>,
     ) -> Self {
-        let shared = Shared {
+        let shared = ClientState {
             endpoints: endpoints.into_iter().enumerate().map(Endpoint::new).collect(),
             executor: Rc::downgrade(executor),
             inbox,
-            pool: Rc::new(Pool::new(fogfun_process::open_files::limit())),
+            pool: Rc::new(ConnectionPool::new(fogfun_process::open_files::limit())),
             scratch: Rc::new(RefCell::new(vec![0; socket::READ_BYTES])),
             counters: Rc::default(),
             calls: RefCell::default(),
@@ -97,23 +97,23 @@ impl HttpClient {
         self
     }
 
-    pub fn call(&self, worker: WorkerIndex, call: Call) {
+    pub fn call(&self, worker: WorkerIndex, call: CallAttempt) {
         let client = self.clone();
         self.count_call();
         self.shared.spawn(async move {
             let outcome = client.perform(&call).await;
             let input = WorkerInput::Called { call: call.number, outcome };
-            client.shared.inbox.push(Event::Deliver(Delivery::Worker(worker, input)));
+            client.shared.inbox.push(ShellEvent::Deliver(RoutedInput::Worker(worker, input)));
         });
     }
 
     /// Performs a call, and returns its outcome to the caller instead of a worker.
-    pub(crate) async fn perform(&self, call: &Call) -> CallOutcome {
+    pub(crate) async fn perform(&self, call: &CallAttempt) -> CallOutcome {
         let attempted = self.attempt(call).await;
-        attempted.unwrap_or_else(|Failure { kind, text }| CallOutcome::Failed { failure: kind, text })
+        attempted.unwrap_or_else(|AttemptFailure { kind, text }| CallOutcome::Failed { failure: kind, text })
     }
 
-    pub(crate) async fn attempt(&self, call: &Call) -> Result<CallOutcome, Failure> {
+    pub(crate) async fn attempt(&self, call: &CallAttempt) -> Result<CallOutcome, AttemptFailure> {
         exchange::perform(&self.shared, call).await
     }
 
@@ -121,7 +121,7 @@ impl HttpClient {
         self.shared.calls.borrow_mut().calls += 1;
     }
 
-    pub(crate) fn reply_bytes_max(&self, call: &Call) -> usize {
+    pub(crate) fn reply_bytes_max(&self, call: &CallAttempt) -> usize {
         call.reply_bytes_max
             .unwrap_or(self.shared.endpoints[call.endpoint.0].route.transport.payload_bytes_max)
     }
@@ -136,7 +136,7 @@ impl HttpClient {
         request: MakeRequest<'_>,
         deadline: Instant,
         body_time_max: Duration,
-    ) -> Result<Response<Bytes>, Failure> {
+    ) -> Result<Response<Bytes>, AttemptFailure> {
         exchange::send(&self.shared, route, url, request, deadline, body_time_max).await
     }
 
@@ -158,14 +158,14 @@ impl HttpClient {
 }
 
 /// The state shared by the client and its tasks, which all run on thread 0.
-struct Shared {
+struct ClientState {
     endpoints: Vec<Endpoint>,
     /// Weak, because the executor owns the tasks that hold this struct.
     executor: Weak<LocalExecutor<'static>>,
-    inbox: Arc<Inbox<Event>>,
-    pool: Rc<Pool>,
+    inbox: Arc<Inbox<ShellEvent>>,
+    pool: Rc<ConnectionPool>,
     scratch: socket::ScratchBuffer,
-    counters: Rc<Counters>,
+    counters: Rc<SocketCounters>,
     /// The counters of calls since the start of the node.
     calls: RefCell<HttpStatus>,
     /// Whether the task that closes expired idle connections is running.
@@ -173,7 +173,7 @@ struct Shared {
     replicas: Option<ReplicaRoute>,
 }
 
-impl Shared {
+impl ClientState {
     fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         if let Some(executor) = self.executor.upgrade() {
             executor.spawn(task).detach();
@@ -201,14 +201,14 @@ impl Shared {
 pub(crate) struct WholeBody;
 
 /// Builds a request. It is called again if an idle connection turns out to be closed.
-type MakeRequest<'a> = &'a dyn Fn() -> Result<Request<FullBody>, Failure>;
+type MakeRequest<'a> = &'a dyn Fn() -> Result<Request<FullBody>, AttemptFailure>;
 
 /// The settings with which the connections of an endpoint or an egress are opened and kept.
 pub(crate) struct ConnectionSettings {
     /// Identifies the route in the connection pool. Routes share no connections, because they may have
     /// different certificates.
     index: EndpointIndex,
-    transport: Transport,
+    transport: TransportSettings,
     /// The TLS files and the key's password.
     files: RefCell<TlsFiles>,
     /// The cached TLS configuration, and when its files were read.
@@ -222,11 +222,11 @@ pub(crate) struct ConnectionSettings {
 }
 
 impl ConnectionSettings {
-    pub(crate) fn of_egress(transport: Transport, header_names: Arc<[String]>) -> Self {
+    pub(crate) fn of_egress(transport: TransportSettings, header_names: Arc<[String]>) -> Self {
         Self { header_names: Some(header_names), ..Self::new(EndpointIndex(0), transport) }
     }
 
-    fn new(index: EndpointIndex, transport: Transport) -> Self {
+    fn new(index: EndpointIndex, transport: TransportSettings) -> Self {
         Self {
             index,
             files: RefCell::new(transport.tls.clone()),
@@ -280,7 +280,7 @@ impl Endpoint {
 
 /// The counters of a client's or server's sockets, since the start of the node.
 #[derive(Default)]
-pub(crate) struct Counters {
+pub(crate) struct SocketCounters {
     pub(crate) opened: Cell<u64>,
     pub(crate) closed: Cell<u64>,
     /// HTTP bytes, without TLS overhead.
@@ -288,7 +288,7 @@ pub(crate) struct Counters {
     pub(crate) bytes_received: Cell<u64>,
 }
 
-impl Counters {
+impl SocketCounters {
     pub(crate) fn add(counter: &Cell<u64>, count: usize) {
         counter.set(counter.get() + count as u64);
     }

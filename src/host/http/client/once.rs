@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fogfun_core::remote::call::Failure;
+use fogfun_core::remote::call::AttemptFailure;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_http::FullBody;
@@ -59,5 +59,5 @@ pub enum RequestError {
     #[error("no answer within {0:?}")]
     TimedOut(Duration),
     #[error("{}", .0.text)]
-    Failed(Failure),
+    Failed(AttemptFailure),
 }

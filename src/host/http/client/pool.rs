@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use fogfun_core::remote::call::EndpointIndex;
-use fogfun_core::remote::url::{Server, Url};
+use fogfun_core::remote::url::{ServerAddress, Url};
 
 use super::connection::Connection;
 
@@ -15,7 +15,7 @@ use super::connection::Connection;
 pub(super) struct PoolKey {
     endpoint: EndpointIndex,
     tls: bool,
-    server: Server,
+    server: ServerAddress,
 }
 
 impl PoolKey {
@@ -25,29 +25,29 @@ impl PoolKey {
 }
 
 /// The idle connections, and the number of those in use.
-pub(super) struct Pool {
-    origins: RefCell<BTreeMap<PoolKey, Connections>>,
+pub(super) struct ConnectionPool {
+    origins: RefCell<BTreeMap<PoolKey, OriginConnections>>,
     /// The most idle connections for all origins together.
     idle_max: u64,
 }
 
 /// The connections of one origin. Removed when it has none.
 #[derive(Default)]
-struct Connections {
+struct OriginConnections {
     under_way: usize,
     idle: Vec<(Instant, Connection)>,
 }
 
 /// A permit for one connection, held during a request.
 pub(super) struct ConnectionPermit {
-    pool: Rc<Pool>,
+    pool: Rc<ConnectionPool>,
     origin: PoolKey,
     connections_max: usize,
     /// Whether this connection is in excess of the endpoint's `pool_size`.
     pub(super) is_beyond: bool,
 }
 
-impl Pool {
+impl ConnectionPool {
     /// Creates a pool whose idle connections may use at most a quarter of `open_files_max`, so that file
     /// descriptors remain for busy ones.
     pub(super) fn new(open_files_max: u64) -> Self {
@@ -79,7 +79,7 @@ impl Pool {
     }
 }
 
-impl Connections {
+impl OriginConnections {
     fn is_empty(&self) -> bool {
         self.under_way == 0 && self.idle.is_empty()
     }

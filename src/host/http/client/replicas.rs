@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::remote::call::{Call, CallOutcome, EndpointIndex, Failure};
-use fogfun_core::remote::config::Transport;
-use fogfun_core::remote::url::{Server, Url};
+use fogfun_core::remote::call::{AttemptFailure, CallAttempt, CallOutcome, EndpointIndex};
+use fogfun_core::remote::config::TransportSettings;
+use fogfun_core::remote::url::{ServerAddress, Url};
 use fogfun_http::replicas::{ReplicaSettings, wire};
 use fogfun_module::Specification;
 use fogfun_supervisor::{ProbeResult, ReplicaUrls};
@@ -28,7 +28,7 @@ impl ReplicaRoute {
         let first = module.endpoints.iter().position(|endpoint| endpoint.is_program())?;
         // Set no limits here: the workers limit the number of calls, and the programs' supervisor limits
         // their duration.
-        let transport = Transport {
+        let transport = TransportSettings {
             read: None,
             write: None,
             pool_size: u16::MAX,
@@ -40,7 +40,11 @@ impl ReplicaRoute {
 }
 
 impl HttpClient {
-    pub(crate) async fn call_replica(&self, peer: &ReplicaUrls, call: &Call) -> Result<CallOutcome, Failure> {
+    pub(crate) async fn call_replica(
+        &self,
+        peer: &ReplicaUrls,
+        call: &CallAttempt,
+    ) -> Result<CallOutcome, AttemptFailure> {
         self.ask_replica(peer, Some(call), self.reply_bytes_max(call).max(TEXT_BYTES_MAX)).await
     }
 
@@ -57,9 +61,9 @@ impl HttpClient {
     async fn ask_replica(
         &self,
         peer: &ReplicaUrls,
-        call: Option<&Call>,
+        call: Option<&CallAttempt>,
         bytes_max: usize,
-    ) -> Result<CallOutcome, Failure> {
+    ) -> Result<CallOutcome, AttemptFailure> {
         let Some(ReplicaRoute { settings, route }) = &self.shared.replicas else {
             unreachable!("only a module with replicas has peers")
         };
@@ -72,7 +76,9 @@ impl HttpClient {
 /// Resolves the URL's host, and returns one URL per IP address. Returns the URL unchanged with TLS, where the
 /// certificate must match the name, or if the name does not resolve, which the health probe then reports.
 pub(crate) async fn by_address(named: &Url) -> Vec<Url> {
-    let (Server::Tcp { host, port }, false) = (&named.server, named.tls) else { return vec![named.clone()] };
+    let (ServerAddress::Tcp { host, port }, false) = (&named.server, named.tls) else {
+        return vec![named.clone()];
+    };
     let mut addresses: Vec<IpAddr> =
         dial::resolve(host, *port).await.unwrap_or_default().iter().map(|address| address.ip()).collect();
     // Prefer IPv4, so that a machine with both kinds of addresses does not count as two replicas.
@@ -83,8 +89,10 @@ pub(crate) async fn by_address(named: &Url) -> Vec<Url> {
         return vec![named.clone()];
     }
     addresses.sort_unstable();
-    let with =
-        |ip: &IpAddr| Url { server: Server::Tcp { host: ip.to_string(), port: *port }, ..named.clone() };
+    let with = |ip: &IpAddr| Url {
+        server: ServerAddress::Tcp { host: ip.to_string(), port: *port },
+        ..named.clone()
+    };
     addresses.iter().take(ADDRESSES_MAX).map(with).collect()
 }
 

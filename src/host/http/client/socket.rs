@@ -13,7 +13,7 @@ use hyper::rt::ReadBufCursor;
 use rustix::net::sockopt::set_socket_linger;
 use smol::Timer;
 
-use super::Counters;
+use super::SocketCounters;
 use crate::connections::stream::Stream;
 
 /// The size of the read buffer that all connections share.
@@ -25,14 +25,14 @@ pub(crate) type ScratchBuffer = Rc<RefCell<Vec<u8>>>;
 pub(crate) struct Socket {
     stream: Stream,
     scratch: ScratchBuffer,
-    counters: Rc<Counters>,
-    traffic: Rc<Traffic>,
+    counters: Rc<SocketCounters>,
+    traffic: Rc<SocketActivity>,
     /// Whether a close discards the bytes that the kernel has not delivered.
     discards_unsent: bool,
 }
 
 /// The activity of one connection.
-pub(crate) struct Traffic {
+pub(crate) struct SocketActivity {
     received: Cell<u64>,
     /// When a byte was last transferred, or a request began.
     moved: Cell<Instant>,
@@ -45,7 +45,7 @@ pub(crate) struct Traffic {
     pub(super) tap: RefCell<Option<WireObserver>>,
 }
 
-impl Traffic {
+impl SocketActivity {
     pub(crate) fn received(&self) -> u64 {
         self.received.get()
     }
@@ -76,9 +76,9 @@ impl Traffic {
 }
 
 impl Socket {
-    pub(crate) fn new(stream: Stream, scratch: ScratchBuffer, counters: Rc<Counters>) -> Self {
-        Counters::add(&counters.opened, 1);
-        let traffic = Traffic {
+    pub(crate) fn new(stream: Stream, scratch: ScratchBuffer, counters: Rc<SocketCounters>) -> Self {
+        SocketCounters::add(&counters.opened, 1);
+        let traffic = SocketActivity {
             received: Cell::new(0),
             moved: Cell::new(Instant::now()),
             is_blocked: Cell::new(false),
@@ -96,7 +96,7 @@ impl Socket {
         self.discards_unsent = set_socket_linger(&self.stream, Some(Duration::ZERO)).is_ok();
     }
 
-    pub(crate) fn traffic(&self) -> Rc<Traffic> {
+    pub(crate) fn traffic(&self) -> Rc<SocketActivity> {
         Rc::clone(&self.traffic)
     }
 
@@ -119,7 +119,7 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        Counters::add(&self.counters.closed, 1);
+        SocketCounters::add(&self.counters.closed, 1);
         // Servers log a reset as an error, so an idle connection closes in the usual way.
         if self.discards_unsent && !self.traffic.is_unanswered.get() {
             let _still_reset = set_socket_linger(&self.stream, None);
@@ -141,7 +141,7 @@ impl hyper::rt::Read for Socket {
             self.traffic.is_unanswered.set(false);
             self.traffic.moved.set(Instant::now());
             self.traffic.received.set(self.traffic.received.get() + count as u64);
-            Counters::add(&self.counters.bytes_received, count);
+            SocketCounters::add(&self.counters.bytes_received, count);
         }
         let bytes = scratch.get(..count).unwrap_or_default();
         if let Some(tap) = &mut *self.traffic.tap.borrow_mut() {
@@ -173,7 +173,7 @@ impl hyper::rt::Write for Socket {
         self.traffic.is_blocked.set(polled.is_pending());
         if let Poll::Ready(Ok(count)) = polled {
             self.traffic.moved.set(Instant::now());
-            Counters::add(&self.counters.bytes_sent, count);
+            SocketCounters::add(&self.counters.bytes_sent, count);
         }
         polled
     }

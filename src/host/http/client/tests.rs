@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fogfun_core::remote::call::{CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
-use fogfun_core::remote::config::{BatchLimits, OnFailure, RetryPolicy, ServedTypes, Transport, UrlTemplate};
+use fogfun_core::remote::config::{
+    BatchLimits, OnFailure, RetryPolicy, ServedTypes, TransportSettings, UrlTemplate,
+};
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use fogfun_http::client::{CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX};
@@ -22,8 +24,8 @@ const PAYLOAD_BYTES_MAX: usize = 100_000;
 const LONG: Duration = Duration::from_secs(30);
 const SHORT: Duration = Duration::from_millis(100);
 
-fn transport() -> Transport {
-    Transport {
+fn transport() -> TransportSettings {
+    TransportSettings {
         call: LONG,
         connect: LONG,
         read: None,
@@ -40,13 +42,13 @@ fn transport() -> Transport {
 /// A client with one endpoint, and the inbox for its outcomes.
 struct Client {
     executor: Rc<LocalExecutor<'static>>,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
     http: HttpClient,
     calls: u64,
 }
 
 impl Client {
-    fn new(transport: Transport) -> Self {
+    fn new(transport: TransportSettings) -> Self {
         let executor = Rc::new(LocalExecutor::new());
         let inbox = Arc::new(Inbox::default());
         let config = EndpointConfig {
@@ -74,7 +76,7 @@ impl Client {
         for body in bodies {
             let number = CallNumber(self.calls);
             let endpoint = EndpointIndex(0);
-            let call = Call {
+            let call = CallAttempt {
                 number,
                 endpoint,
                 url: Arc::clone(&url),
@@ -96,7 +98,7 @@ impl Client {
                 .await;
                 self.inbox.take(&mut events);
                 for event in events.drain(..) {
-                    let Event::Deliver(Delivery::Worker(
+                    let ShellEvent::Deliver(RoutedInput::Worker(
                         WorkerIndex(3),
                         WorkerInput::Called { call, outcome },
                     )) = event
@@ -322,7 +324,7 @@ fn a_server_that_hangs_ends_by_the_call_time() {
         peer.request();
         peer.wait_for_close();
     });
-    let mut client = Client::new(Transport { call: SHORT, ..transport() });
+    let mut client = Client::new(TransportSettings { call: SHORT, ..transport() });
     check_failed(client.ask(&server.url("/")), CallFailure::TimedOut, "no complete answer within 100ms");
     client.run_until(|http| http.status().connections_open == 0);
 }
@@ -337,7 +339,8 @@ fn a_slow_loris_ends_by_the_call_time() {
         }
     });
     // A busy machine may suspend the server for seconds.
-    let mut client = Client::new(Transport { call: 70 * SHORT, read: Some(60 * SHORT), ..transport() });
+    let mut client =
+        Client::new(TransportSettings { call: 70 * SHORT, read: Some(60 * SHORT), ..transport() });
     check_failed(client.ask(&server.url("/")), CallFailure::TimedOut, "no complete answer");
 }
 
@@ -348,14 +351,14 @@ fn silence_ends_by_the_read_time() {
         peer.send(b"HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nabc");
         peer.wait_for_close();
     });
-    let mut client = Client::new(Transport { read: Some(SHORT), write: Some(LONG), ..transport() });
+    let mut client = Client::new(TransportSettings { read: Some(SHORT), write: Some(LONG), ..transport() });
     check_failed(client.ask(&server.url("/")), CallFailure::TimedOut, "the server sent nothing for 100ms");
 }
 
 #[test]
 fn a_server_that_does_not_read_ends_by_the_write_time() {
     let server = Server::start(|mut peer| peer.wait_for_end());
-    let mut client = Client::new(Transport { read: Some(LONG), write: Some(SHORT), ..transport() });
+    let mut client = Client::new(TransportSettings { read: Some(LONG), write: Some(SHORT), ..transport() });
     let outcome = client.ask_all(&server.url("/"), &[vec![0; 32 << 20].into()]).remove(0);
     check_failed(outcome, CallFailure::TimedOut, "stopped reading the request for 100ms");
     client.run_until(|http| http.status().connections_open == 0);
@@ -437,7 +440,7 @@ fn redirects_that_are_not_followed_are_answers() {
         peer.request();
         peer.send(b"HTTP/1.1 307 X\r\nlocation: /\r\ncontent-length: 0\r\n\r\n");
     });
-    let mut client = Client::new(Transport { redirects_max: 0, ..transport() });
+    let mut client = Client::new(TransportSettings { redirects_max: 0, ..transport() });
     assert_eq!(client.ask(&server.url("/")), answered(307, "", b""));
 }
 
@@ -460,7 +463,7 @@ fn eight_connections_serve_two_hundred_requests() {
 #[test]
 fn what_exceeds_the_pool_is_served_and_counted() {
     let server = Server::echo();
-    let mut client = Client::new(Transport { pool_size: 2, ..transport() });
+    let mut client = Client::new(TransportSettings { pool_size: 2, ..transport() });
     let bodies = vec![Bytes::from_static(b"ping"); 5];
     assert_eq!(client.ask_all(&server.url("/"), &bodies), vec![pong(); 5]);
     assert_eq!(client.count("calls_beyond_the_pool"), 3);
@@ -519,12 +522,12 @@ fn a_request_is_repeated_once_and_only_if_nothing_came() {
 #[test]
 fn idle_connections_are_closed_in_time() {
     let server = Server::echo();
-    let mut client = Client::new(Transport { pool_ttl: SHORT, ..transport() });
+    let mut client = Client::new(TransportSettings { pool_ttl: SHORT, ..transport() });
     assert_eq!(client.ask(&server.url("/")), pong());
     assert_eq!(client.count("connections_open"), 1);
     client.run_until(|http| http.status().connections_open == 0);
 
-    let mut client = Client::new(Transport { pool_ttl: Duration::ZERO, ..transport() });
+    let mut client = Client::new(TransportSettings { pool_ttl: Duration::ZERO, ..transport() });
     assert_eq!(client.ask(&server.url("/")), pong());
     client.run_until(|http| http.status().connections_open == 0);
     assert!(server.requests()[1].head.contains("connection: close"));
@@ -538,7 +541,7 @@ fn a_connection_to_a_url_ends_after_the_call_that_outlasts_its_lifetime() {
             peer.pong();
         }
     });
-    let mut client = Client::new(Transport { pool_ttl: SHORT, ..transport() });
+    let mut client = Client::new(TransportSettings { pool_ttl: SHORT, ..transport() });
     for opened in 1..3 {
         assert_eq!(client.ask(&server.url("/")), pong());
         assert_eq!(client.count("connections_opened"), opened);
@@ -564,7 +567,7 @@ fn a_retry_leaves_the_replica_that_answered_with_an_error() {
 fn the_idle_connections_of_all_servers_take_a_quarter_of_the_open_files() {
     let servers = [Server::echo(), Server::echo(), Server::echo()];
     let mut client = Client::new(transport());
-    Rc::get_mut(&mut client.http.shared).unwrap().pool = Rc::new(Pool::new(8));
+    Rc::get_mut(&mut client.http.shared).unwrap().pool = Rc::new(ConnectionPool::new(8));
     for server in servers.iter().chain(&servers) {
         assert_eq!(client.ask(&server.url("/")), pong());
     }
@@ -593,7 +596,7 @@ fn a_large_body_goes_both_ways() {
         }
     });
     let bytes_max = 8 << 20;
-    let mut client = Client::new(Transport { payload_bytes_max: bytes_max, ..transport() });
+    let mut client = Client::new(TransportSettings { payload_bytes_max: bytes_max, ..transport() });
     let bodies: Vec<Bytes> =
         (0..4_u8).map(|number| vec![number; bytes_max - usize::from(number)].into()).collect();
     let outcomes = client.ask_all(&server.url("/"), &bodies);

@@ -6,23 +6,23 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fogfun_core::connector::OfferOutcome;
-use fogfun_core::connector::io::DriverParcel;
+use fogfun_core::connector::io::DriverMessage;
 use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME};
 use fogfun_core::limits::{MEMORY_SETTING, SizeLimits};
 use fogfun_core::value::{TypedValue, suggest};
 use fogfun_http::FullBody;
 use fogfun_http::config::{HttpConfig, HttpIngress, HttpRole};
-use fogfun_http::connector::{TakeRecord, TakenRecord};
+use fogfun_http::connector::{AcceptRequest, PostedRecord};
 use fogfun_http::server::body::PartialBody;
-use fogfun_http::server::request::{self, Refusal, RequestHead};
+use fogfun_http::server::request::{self, ErrorResponse, RequestHead};
 use fogfun_http::server::{REQUESTS_MAX, answer};
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 use smol::channel::{Receiver, Sender};
 
-use super::Shared;
+use super::ServerState;
 use crate::connections::timeout::timeout;
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 pub(super) enum Answer {
     Taken(OfferOutcome),
@@ -31,7 +31,7 @@ pub(super) enum Answer {
 
 /// An HTTP request in flight: the worker has not yet accepted or refused its record, or its client waits for
 /// a function's reply.
-pub(super) struct UnderWay {
+pub(super) struct RequestInFlight {
     /// Closed once the client has its response or has disconnected.
     answers: Sender<Answer>,
     is_taken: bool,
@@ -42,7 +42,7 @@ pub(super) struct UnderWay {
 }
 
 pub(super) async fn answer(
-    shared: &Rc<Shared>,
+    shared: &Rc<ServerState>,
     config: &HttpConfig,
     mut request: Request<Incoming>,
 ) -> Response<FullBody> {
@@ -61,7 +61,7 @@ pub(super) async fn answer(
     })
 }
 
-pub(super) fn taken(shared: &Shared, request: u64, taken: OfferOutcome) {
+pub(super) fn taken(shared: &ServerState, request: u64, taken: OfferOutcome) {
     let mut under_way = shared.under_way.borrow_mut();
     let Some(entry) = under_way.get_mut(&request) else { return };
     entry.is_taken = true;
@@ -75,7 +75,7 @@ pub(super) fn taken(shared: &Shared, request: u64, taken: OfferOutcome) {
 }
 
 /// Passes a function's reply to the client. Returns whether the client was still waiting.
-pub(super) fn replied(shared: &Shared, request: u64, value: TypedValue) -> bool {
+pub(super) fn replied(shared: &ServerState, request: u64, value: TypedValue) -> bool {
     let mut under_way = shared.under_way.borrow_mut();
     let Some(entry) = under_way.get_mut(&request).filter(|entry| !entry.is_replied) else { return false };
     entry.is_replied = entry.answers.try_send(Answer::Replied(value)).is_ok();
@@ -83,10 +83,10 @@ pub(super) fn replied(shared: &Shared, request: u64, value: TypedValue) -> bool 
 }
 
 /// Responds with the next record in a queue of the playground's egress.
-fn fetch(shared: &Shared, request: &Request<Incoming>) -> Result<Response<FullBody>, Refusal> {
+fn fetch(shared: &ServerState, request: &Request<Incoming>) -> Result<Response<FullBody>, ErrorResponse> {
     if *request.method() != Method::GET {
         let text = "records are fetched with `GET /<topic>`";
-        return Err(Refusal::new(StatusCode::NOT_FOUND, text));
+        return Err(ErrorResponse::new(StatusCode::NOT_FOUND, text));
     }
     request::refuse_pages(&[], request.headers())?;
     let path = request.uri().path();
@@ -100,17 +100,17 @@ fn fetch(shared: &Shared, request: &Request<Incoming>) -> Result<Response<FullBo
         Ok(None) => Ok(answer::text(StatusCode::NOT_FOUND, &format!("no records are waiting in `{topic}`"))),
         Err(topics) => {
             let help = suggest::help(&topic, topics.iter().copied());
-            Err(Refusal::new(StatusCode::NOT_FOUND, format!("there is no topic `{topic}`; {help}")))
+            Err(ErrorResponse::new(StatusCode::NOT_FOUND, format!("there is no topic `{topic}`; {help}")))
         }
     }
 }
 
 /// Reads the request's body. If the body is too large, the refusal says which setting to raise.
 async fn read_body(
-    shared: &Shared,
+    shared: &ServerState,
     ingress: &HttpIngress,
     request: &mut Request<Incoming>,
-) -> Result<PartialBody, Refusal> {
+) -> Result<PartialBody, ErrorResponse> {
     let value_bytes = shared.sizes.value_bytes;
     let (bytes_max, setting) = match ingress.payload_bytes_max {
         Some(own) if own < value_bytes => (own, "`payloadBytesMax`"),
@@ -126,11 +126,11 @@ async fn read_body(
 
 /// Passes the request's record to a worker, and responds with the outcome.
 async fn take(
-    shared: &Rc<Shared>,
+    shared: &Rc<ServerState>,
     port: &HttpConfig,
     ingress: &HttpIngress,
     request: &mut Request<Incoming>,
-) -> Result<Response<FullBody>, Refusal> {
+) -> Result<Response<FullBody>, ErrorResponse> {
     let begin = Instant::now();
     let method = request.method();
     let uri = request.uri();
@@ -154,7 +154,7 @@ async fn take(
             Ok(answer::repeated())
         }
         Answer::Taken(OfferOutcome::Refused(text)) => {
-            Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text))
+            Err(ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, text))
         }
         Answer::Replied(value) if value.typename == FAILURE_TYPENAME => {
             counters.replied += 1;
@@ -175,12 +175,12 @@ async fn take(
 
 /// Passes a record to its worker. Dropping the [`WaitingClient`] cancels the wait for an answer.
 fn hand_over(
-    shared: &Rc<Shared>,
+    shared: &Rc<ServerState>,
     port: &HttpConfig,
     asked: RequestHead,
     mut body: PartialBody,
-) -> Result<(WaitingClient, Receiver<Answer>), Refusal> {
-    let unavailable = |text: &str| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text);
+) -> Result<(WaitingClient, Receiver<Answer>), ErrorResponse> {
+    let unavailable = |text: &str| ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, text);
     let RequestHead { target, body: body_type, headers, idempotency, wait } = asked;
     let value = body.value(body_type)?;
     if shared.server.is_stopping() {
@@ -193,22 +193,22 @@ fn hand_over(
     shared.records.set(request + 1);
     let reply_to = wait.and_then(|_| shared.waiter_of(request));
     let (sender, answers) = smol::channel::bounded(2);
-    let entry = UnderWay { answers: sender, is_taken: false, is_replied: false, body: Some(body) };
+    let entry = RequestInFlight { answers: sender, is_taken: false, is_replied: false, body: Some(body) };
     let earlier = shared.under_way.borrow_mut().insert(request, entry);
     assert!(earlier.is_none(), "a request's number is its own");
     let Some(&(connector, _)) = shared.ports.iter().find(|(_, other)| other.name == port.name) else {
         unreachable!("the server listens only at the module's ports")
     };
     let group = target.key_group();
-    let record = TakenRecord { target, value, headers: headers.map(Arc::new), idempotency, reply_to };
-    let parcel = DriverParcel::new(TakeRecord { request, record });
-    shared.inbox.push(Event::Parcel { connector, group, parcel });
+    let record = PostedRecord { target, value, headers: headers.map(Arc::new), idempotency, reply_to };
+    let parcel = DriverMessage::new(AcceptRequest { request, record });
+    shared.inbox.push(ShellEvent::Parcel { connector, group, parcel });
     Ok((WaitingClient { shared: Rc::clone(shared), request }, answers))
 }
 
 /// Waits for the function's reply. If none arrives in time, returns whether the record was accepted.
 async fn outcome(
-    shared: &Shared,
+    shared: &ServerState,
     answers: &Receiver<Answer>,
     begin: Instant,
     wait: Option<Duration>,
@@ -243,7 +243,7 @@ async fn outcome(
 
 /// A waiting client. Dropped when the client has its response or has disconnected.
 struct WaitingClient {
-    shared: Rc<Shared>,
+    shared: Rc<ServerState>,
     request: u64,
 }
 

@@ -28,12 +28,12 @@ use std::sync::Arc;
 use fogfun_core::admin::status::{HostStatus, HttpServerStatus};
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::connector::REPLY_TYPE;
-use fogfun_core::connector::io::DriverParcel;
+use fogfun_core::connector::io::DriverMessage;
 use fogfun_core::limits::{SizeLimits, VALUE_BYTES_DEFAULT};
 use fogfun_core::value::{Address, TypedValue};
 use fogfun_http::config::{HttpConfig, HttpRole};
 use fogfun_http::connector::CommitNotice;
-use fogfun_http::server::queues::Queues;
+use fogfun_http::server::queues::TopicQueues;
 use fogfun_http::server::{BODY_BYTES_MAX, CONNECTIONS_MAX};
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
@@ -41,10 +41,10 @@ use fogfun_process::platform::platform;
 use fogfun_worker::io::ConnectorIndex;
 use smol::{Async, LocalExecutor, Task};
 
-use self::refusals::Refusals;
+use self::refusals::RefusalReporter;
 use super::server::{HttpServer, RequestsPerConnection, ResponseBody};
 use crate::connections::driver::{ConnectorDriver, DriverStart};
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
     let ports = HttpPorts::new(
@@ -60,7 +60,7 @@ pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
 }
 
 pub struct HttpPorts {
-    shared: Rc<Shared>,
+    shared: Rc<ServerState>,
     /// The listening sockets that this board opened while it was a follower. The server takes them over when
     /// it starts.
     bound: Vec<(SocketAddr, TcpListener)>,
@@ -75,23 +75,23 @@ impl HttpPorts {
         sizes: SizeLimits,
         boot: u64,
         executor: &Rc<LocalExecutor<'static>>,
-        inbox: Arc<Inbox<Event>>,
+        inbox: Arc<Inbox<ShellEvent>>,
     ) -> Self {
         let ports = application.of_kind::<HttpConfig>();
         let topics = ports.iter().find_map(|(_, config)| match &config.role {
             HttpRole::PlaygroundEgress { topics } => Some(topics.as_slice()),
             HttpRole::Ingress(_) => None,
         });
-        let queues = Queues::new(topics.unwrap_or_default(), &sizes);
+        let queues = TopicQueues::new(topics.unwrap_or_default(), &sizes);
         // If the limit on a value's size is above its default, raise the memory for request bodies so that
         // four of the largest still fit.
         let bodies_bytes_max = BODY_BYTES_MAX.get() + 4 * (sizes.value_bytes - VALUE_BYTES_DEFAULT);
         let requests = RequestsPerConnection::ManyUncancelled;
         let server = HttpServer::with_bodies(CONNECTIONS_MAX.get(), requests, bodies_bytes_max, &inbox);
-        let refusals = Rc::new(Refusals::new(Arc::clone(&inbox)));
+        let refusals = Rc::new(RefusalReporter::new(Arc::clone(&inbox)));
         let reporter = Rc::clone(&refusals);
         server.report_refusals_to(Box::new(move |port, why| reporter.report(port, why)));
-        let shared = Shared {
+        let shared = ServerState {
             ports,
             application,
             sizes,
@@ -120,7 +120,7 @@ impl HttpPorts {
     }
 
     pub fn status(&self) -> HttpServerStatus {
-        let Shared { server, counters, under_way, queues, .. } = &*self.shared;
+        let ServerState { server, counters, under_way, queues, .. } = &*self.shared;
         let (fetchable, fetchable_bytes, fetchable_dropped) = queues.borrow().status();
         let requests_under_way = under_way.borrow().len();
         let mut requests = counters.borrow().clone();
@@ -149,7 +149,7 @@ impl ConnectorDriver for HttpPorts {
         Ok(())
     }
 
-    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &DriverParcel) {
+    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &DriverMessage) {
         match parcel.get() {
             Some(CommitNotice::Taken { request, taken }) => {
                 exchange::taken(&self.shared, *request, taken.clone())
@@ -157,7 +157,7 @@ impl ConnectorDriver for HttpPorts {
             Some(CommitNotice::Fetchable(value)) => {
                 if let Err(why) = self.shared.queues.borrow_mut().push(value) {
                     let text = EventText::new("fetchable", &why.to_string());
-                    self.shared.inbox.push(Event::Alarm { kind: AlarmKind::FetchableDropped, text });
+                    self.shared.inbox.push(ShellEvent::Alarm { kind: AlarmKind::FetchableDropped, text });
                 }
             }
             None => {}
@@ -178,7 +178,7 @@ impl ConnectorDriver for HttpPorts {
         self.shared.server.stop();
     }
 
-    /// Returns whether a response is still pending. [`Event::Served`] signals a change.
+    /// Returns whether a response is still pending. [`ShellEvent::Served`] signals a change.
     fn delays_stop(&self) -> bool {
         self.status().connections_open > 0
     }
@@ -189,27 +189,27 @@ impl ConnectorDriver for HttpPorts {
 }
 
 /// The state shared by the server and its tasks, which all run on thread 0.
-struct Shared {
+struct ServerState {
     /// Each port with the index of its connector.
     ports: Vec<(ConnectorIndex, Arc<HttpConfig>)>,
     application: Arc<Application>,
     sizes: SizeLimits,
     boot: u64,
     server: Rc<HttpServer>,
-    refusals: Rc<Refusals>,
+    refusals: Rc<RefusalReporter>,
     /// Weak, because the executor owns the tasks that hold this struct.
     executor: Weak<LocalExecutor<'static>>,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
     /// The counters of requests since the start of the node.
     counters: RefCell<HttpServerStatus>,
     /// The number of records passed to workers since the start, which is also the next record's number.
     records: Cell<u64>,
     /// The requests in flight, by record number.
-    under_way: RefCell<HashMap<u64, exchange::UnderWay>>,
-    queues: RefCell<Queues>,
+    under_way: RefCell<HashMap<u64, exchange::RequestInFlight>>,
+    queues: RefCell<TopicQueues>,
 }
 
-impl Shared {
+impl ServerState {
     /// Returns the address to which functions send their reply to an HTTP request. The result is `None` only
     /// if the address's id is too long.
     fn waiter_of(&self, request: u64) -> Option<Address> {

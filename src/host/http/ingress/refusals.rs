@@ -8,27 +8,32 @@ use std::time::Instant;
 use fogfun_core::admin::status::HttpServerStatus;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::value::TypeName;
-use fogfun_core::watch::Outcomes;
-use fogfun_http::server::request::Refusal;
+use fogfun_core::watch::RecentOutcomes;
+use fogfun_http::server::request::ErrorResponse;
 use fogfun_process::inbox::Inbox;
 use hyper::Request;
 
-use crate::event::Event;
+use crate::event::ShellEvent;
 
-pub(super) struct Refusals {
-    inbox: Arc<Inbox<Event>>,
+pub(super) struct RefusalReporter {
+    inbox: Arc<Inbox<ShellEvent>>,
     last: RefCell<Option<(Instant, String)>>,
-    by_port: RefCell<BTreeMap<TypeName, Outcomes>>,
+    by_port: RefCell<BTreeMap<TypeName, RecentOutcomes>>,
     started: Instant,
 }
 
-impl Refusals {
-    pub(super) fn new(inbox: Arc<Inbox<Event>>) -> Self {
+impl RefusalReporter {
+    pub(super) fn new(inbox: Arc<Inbox<ShellEvent>>) -> Self {
         Self { inbox, last: RefCell::new(None), by_port: RefCell::default(), started: Instant::now() }
     }
 
     /// Counts a request that the ingress or egress `port` has read, and reports it if it was refused.
-    pub(super) fn note_request<B>(&self, port: &TypeName, request: &Request<B>, refusal: Option<&Refusal>) {
+    pub(super) fn note_request<B>(
+        &self,
+        port: &TypeName,
+        request: &Request<B>,
+        refusal: Option<&ErrorResponse>,
+    ) {
         let mut by_port = self.by_port.borrow_mut();
         let outcomes = by_port.entry(port.clone()).or_default();
         let Some(refusal) = refusal else { return outcomes.count(self.now(), 1) };
@@ -53,7 +58,7 @@ impl Refusals {
     pub(super) fn report(&self, port: &str, why: &str) {
         let text = EventText::about(port, why);
         *self.last.borrow_mut() = Some((Instant::now(), text.to_string()));
-        self.inbox.push(Event::Alarm { kind: AlarmKind::HttpRefused, text });
+        self.inbox.push(ShellEvent::Alarm { kind: AlarmKind::HttpRefused, text });
     }
 
     pub(super) fn add_status(&self, status: &mut HttpServerStatus) {
@@ -92,9 +97,9 @@ mod tests {
 
     #[test]
     fn refused_records_count_for_the_share_and_health_checks_do_not() {
-        let refusals = Refusals::new(Arc::default());
+        let refusals = RefusalReporter::new(Arc::default());
         let port = TypeName::from_static("a/in");
-        let refusal = Refusal::new(StatusCode::NOT_FOUND, "no such function");
+        let refusal = ErrorResponse::new(StatusCode::NOT_FOUND, "no such function");
         for (method, path, refusal) in [
             ("POST", "/a/f/1", None),
             ("POST", "/a/g/1", Some(&refusal)),

@@ -34,7 +34,7 @@ use smol::channel::{Receiver, Sender};
 use smol::future::{or, yield_now};
 use smol::{Async, LocalExecutor, Task, Timer};
 
-use super::refusals::Refusals;
+use super::refusals::RefusalReporter;
 use crate::cluster::routes::{HttpRoute, Route};
 use crate::connections::accept::serve_clients;
 use crate::connections::age::time_since_last_receive;
@@ -42,11 +42,11 @@ use crate::connections::relaying::{
     LEADERLESS_TIME_MAX, RelayTimeouts, SEND_BUFFER_BYTES, carry, dial, read,
 };
 use crate::connections::timeout::timeout;
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 /// The HTTP ports of a follower, on thread 0.
 pub(crate) struct HttpRelay {
-    ports: Vec<Rc<Port>>,
+    ports: Vec<Rc<RelayedPort>>,
     /// The newest routes that the member thread has sent.
     routes: (Sender<Vec<HttpRoute>>, Receiver<Vec<HttpRoute>>),
     counters: Rc<RelayCounters>,
@@ -58,17 +58,17 @@ struct RelayCounters {
     clients: Rc<()>,
     passed: Cell<u64>,
     not_passed: Cell<u64>,
-    refusals: Refusals,
+    refusals: RefusalReporter,
 }
 
-struct Port {
+struct RelayedPort {
     name: String,
     listen: SocketAddr,
     counters: Rc<RelayCounters>,
     route: Cell<HttpRoute>,
     leaderless_since: Cell<Option<Instant>>,
     term: RefCell<Option<LeaderRoute>>,
-    socket: RefCell<Socket>,
+    socket: RefCell<PortState>,
 }
 
 /// The route to the current leader, along which connections are forwarded. Dropping this closes those
@@ -79,7 +79,7 @@ struct LeaderRoute {
     end: (Sender<Infallible>, Receiver<Infallible>),
 }
 
-enum Socket {
+enum PortState {
     /// The port is not open. Holds the reason, for `status`.
     Closed(String),
     Open {
@@ -90,22 +90,22 @@ enum Socket {
 
 impl HttpRelay {
     /// `ports` has the name and the address of each port.
-    pub(crate) fn new(ports: Vec<(String, SocketAddr)>, main: Arc<Inbox<Event>>) -> Self {
+    pub(crate) fn new(ports: Vec<(String, SocketAddr)>, main: Arc<Inbox<ShellEvent>>) -> Self {
         let counters = Rc::new(RelayCounters {
             clients: Rc::default(),
             passed: Cell::new(0),
             not_passed: Cell::new(0),
-            refusals: Refusals::new(main),
+            refusals: RefusalReporter::new(main),
         });
         let port = |(name, listen)| {
-            Rc::new(Port {
+            Rc::new(RelayedPort {
                 name,
                 listen,
                 counters: Rc::clone(&counters),
                 route: Cell::new(HttpRoute::NoLeader),
                 leaderless_since: Cell::new(None),
                 term: RefCell::new(None),
-                socket: RefCell::new(Socket::Closed("this board is starting".to_owned())),
+                socket: RefCell::new(PortState::Closed("this board is starting".to_owned())),
             })
         };
         let ports = ports.into_iter().map(port).collect();
@@ -127,9 +127,9 @@ impl HttpRelay {
 
     /// Hands over the open ports, with the clients in their backlogs, once this board is the leader.
     pub(crate) fn take_ports(&self) -> Vec<(SocketAddr, TcpListener)> {
-        let take = |port: &Rc<Port>| match port.socket.replace(Socket::Closed(String::new())) {
-            Socket::Open { listener, .. } => Some((port.listen, listener)),
-            Socket::Closed(_) => None,
+        let take = |port: &Rc<RelayedPort>| match port.socket.replace(PortState::Closed(String::new())) {
+            PortState::Open { listener, .. } => Some((port.listen, listener)),
+            PortState::Closed(_) => None,
         };
         self.ports.iter().filter_map(take).collect()
     }
@@ -146,8 +146,8 @@ impl HttpRelay {
     /// Returns `None` if the module has no HTTP port.
     pub(crate) fn status(&self) -> Option<HttpRelayStatus> {
         let closed = self.ports.iter().filter_map(|port| match &*port.socket.borrow() {
-            Socket::Closed(why) => Some(format!("port {} is closed here: {why}", port.listen.port())),
-            Socket::Open { .. } => None,
+            PortState::Closed(why) => Some(format!("port {} is closed here: {why}", port.listen.port())),
+            PortState::Open { .. } => None,
         });
         let (last_refusal, last_refusal_age_ms) = self.counters.refusals.last().unwrap_or_default();
         (!self.ports.is_empty()).then(|| HttpRelayStatus {
@@ -177,7 +177,7 @@ impl HttpRelay {
     }
 }
 
-impl Port {
+impl RelayedPort {
     /// Opens or closes the port, and ends forwarded connections, as the current route to the leader requires.
     /// Returns when to call this again.
     fn follow_route(self: &Rc<Self>, now: Instant, executor: &Rc<LocalExecutor<'static>>) -> Option<Instant> {
@@ -201,17 +201,17 @@ impl Port {
             }
             HttpRoute::Closed(why) => {
                 self.term.replace(None);
-                self.socket.replace(Socket::Closed(why.to_owned()));
+                self.socket.replace(PortState::Closed(why.to_owned()));
                 return None;
             }
         }
         let error = self.open(executor).err()?;
-        self.socket.replace(Socket::Closed(format!("cannot listen at {}: {error}", self.listen)));
+        self.socket.replace(PortState::Closed(format!("cannot listen at {}: {error}", self.listen)));
         Some(now + LISTEN_AGAIN_AFTER)
     }
 
     fn open(self: &Rc<Self>, executor: &Rc<LocalExecutor<'static>>) -> io::Result<()> {
-        if matches!(*self.socket.borrow(), Socket::Open { .. }) {
+        if matches!(*self.socket.borrow(), PortState::Open { .. }) {
             return Ok(());
         }
         let listener = TcpListener::bind(self.listen)?;
@@ -236,7 +236,7 @@ impl Port {
             serve,
             on_full,
         );
-        self.socket.replace(Socket::Open { listener, _accepting });
+        self.socket.replace(PortState::Open { listener, _accepting });
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::OfferOutcome;
 use fogfun_core::function::testing::Nothing;
-use fogfun_http::connector::{TakeRecord, TakenRecord};
+use fogfun_http::connector::{AcceptRequest, PostedRecord};
 use fogfun_http::server::{HEAD_BYTES_MAX, Timeouts};
 use fogfun_module::{Module, Specification};
 use smol::Timer;
@@ -37,10 +37,10 @@ const LONG_TIMEOUTS: Timeouts = Timeouts { head: LONG, body: LONG, write: LONG, 
 /// A server, its inbox, and where it listens.
 struct Rig {
     executor: Rc<LocalExecutor<'static>>,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
     server: HttpPorts,
     ports: Vec<u16>,
-    events: VecDeque<Event>,
+    events: VecDeque<ShellEvent>,
 }
 
 impl Rig {
@@ -75,12 +75,12 @@ impl Rig {
         }
     }
 
-    fn next_taken(&mut self) -> (u64, TakenRecord) {
+    fn next_taken(&mut self) -> (u64, PostedRecord) {
         let mut found = None;
         self.run_until(|rig| {
             while let Some(event) = rig.events.pop_front() {
-                if let Event::Parcel { parcel, .. } = event {
-                    let TakeRecord { request, record } = parcel.get().unwrap();
+                if let ShellEvent::Parcel { parcel, .. } = event {
+                    let AcceptRequest { request, record } = parcel.get().unwrap();
                     found = Some((*request, record.clone()));
                     return true;
                 }
@@ -420,7 +420,10 @@ fn a_malformed_request_is_rejected() {
         rig.hears(&mut client, answer);
     }
     assert_eq!(rig.count("requests_under_way"), 0);
-    assert!(rig.events.iter().all(|event| matches!(event, Event::Alarm { .. })), "no worker hears of it");
+    assert!(
+        rig.events.iter().all(|event| matches!(event, ShellEvent::Alarm { .. })),
+        "no worker hears of it"
+    );
 }
 
 #[test]
@@ -433,7 +436,7 @@ fn a_refusal_is_logged_and_shown_without_the_fields_of_its_request() {
     ]) {
         let _client = rig.client(0, request);
         rig.run_until(|rig| !rig.events.is_empty());
-        let Some(Event::Alarm { kind: AlarmKind::HttpRefused, text }) = rig.events.pop_front() else {
+        let Some(ShellEvent::Alarm { kind: AlarmKind::HttpRefused, text }) = rig.events.pop_front() else {
             panic!("no alarm for {expected}")
         };
         let text = text.to_string();
@@ -485,7 +488,7 @@ fn a_stop_answers_what_is_under_way_and_closes_the_rest() {
     rig.hears(&mut uncommitted, "202 Accepted");
     rig.sees_the_end(&mut uncommitted);
     rig.run_until(|rig| !rig.server.delays_stop());
-    let ends = |event: &Event| matches!(event, Event::Served);
+    let ends = |event: &ShellEvent| matches!(event, ShellEvent::Served);
     rig.run_until(|rig| rig.events.iter().any(ends));
     assert!(TcpStream::connect(("127.0.0.1", rig.ports[0])).is_err(), "the port is closed");
 }

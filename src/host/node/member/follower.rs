@@ -14,8 +14,8 @@ use fogfun_cluster::{MemberOutput, ReplicatedInput};
 use fogfun_core::admin::status::{ClusterStatus, HostStatus};
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, AlarmKind, Status};
 use fogfun_core::limits::SizeLimits;
-use fogfun_core::support::{ClusterCapabilities, Features};
-use fogfun_engine::Delivery;
+use fogfun_core::support::{ClusterCapabilities, DataFeatures};
+use fogfun_engine::RoutedInput;
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_journal::Journal;
 use fogfun_module::Application;
@@ -27,25 +27,25 @@ use super::{BoardContext, LeaderStart};
 use crate::cluster::member::MemberCommand;
 use crate::cluster::member::MemberInbox;
 use crate::compute::ComputeHandle;
-use crate::connections::listener::relay::Relay;
+use crate::connections::listener::relay::RelayState;
 use crate::connections::timeout::timeout;
 use crate::connections::tls::expiry::CertificateWatch;
-use crate::event::{Event, Inboxes};
+use crate::event::{Inboxes, ShellEvent};
 use crate::http::ingress::relay::HttpRelay;
 use crate::node::recover;
 use crate::node::shell::common_status;
 use crate::node::snapshot::{self, SnapshotSource};
-use crate::node::start::Services;
+use crate::node::start::EarlyServices;
 use crate::node::threads::StoreJob;
-use crate::node::watchdog::Watchdog;
+use crate::node::watchdog::WatchdogWaker;
 use crate::operator::admin;
 use crate::operator::alarms::Alarms;
 use crate::programs::Programs;
 
 /// Thread 0 of a follower, which answers admin requests until this board is elected.
-pub(super) struct Follower {
+pub(super) struct FollowerLoop {
     inboxes: Inboxes,
-    watchdog: Arc<Watchdog>,
+    watchdog: Arc<WatchdogWaker>,
     commands: Arc<Inbox<MemberCommand>>,
     snapshots: SnapshotSource,
     /// The history of the function calls that this board made while it was active.
@@ -55,14 +55,14 @@ pub(super) struct Follower {
     certificates: CertificateWatch,
     application: Arc<Application>,
     programs: Rc<Programs>,
-    relay: Arc<Relay>,
+    relay: Arc<RelayState>,
     http_relay: Rc<HttpRelay>,
 }
 
-impl Follower {
+impl FollowerLoop {
     pub(super) fn new(
         board: &BoardContext,
-        services: &Services,
+        services: &EarlyServices,
         snapshots: SnapshotSource,
         about: HostStatus,
     ) -> Self {
@@ -89,7 +89,7 @@ impl Follower {
     pub(super) async fn wait_for_lead(self) -> Result<Option<LeaderStart>, String> {
         let mut events = VecDeque::new();
         let mut alarms = Alarms::default();
-        let mut support = ClusterCapabilities { features: Features::NONE, sizes: SizeLimits::DEFAULT };
+        let mut support = ClusterCapabilities { features: DataFeatures::NONE, sizes: SizeLimits::DEFAULT };
         loop {
             alarms.handle_timeout(Instant::now()).iter().for_each(|alarm| log::warn!("{alarm}"));
             // There are no workers yet, so report progress to the watchdog for them.
@@ -98,7 +98,7 @@ impl Follower {
             self.inboxes.main.take(&mut events);
             while let Some(event) = events.pop_front() {
                 match event {
-                    Event::Member(MemberOutput::Leads { up_to, handoff, died_on, is_takeover }) => {
+                    ShellEvent::Member(MemberOutput::Leads { up_to, handoff, died_on, is_takeover }) => {
                         let suspect =
                             |(address_hash, message_hash, ends)| Suspect { address_hash, message_hash, ends };
                         let suspects = died_on.into_iter().map(suspect).collect();
@@ -107,22 +107,22 @@ impl Follower {
                         events.drain(..).for_each(|event| self.inboxes.main.push(event));
                         return Ok(Some(LeaderStart { up_to, handoff, suspects, support, is_takeover }));
                     }
-                    Event::Member(MemberOutput::Failed { text }) => return Err(text),
-                    Event::Alarm { kind, text } if alarms.count_event(Instant::now(), kind, &text) => {
+                    ShellEvent::Member(MemberOutput::Failed { text }) => return Err(text),
+                    ShellEvent::Alarm { kind, text } if alarms.count_event(Instant::now(), kind, &text) => {
                         log::warn!("{kind}: {text}");
                         if kind == AlarmKind::Latched {
                             self.journal.prune();
                         }
                     }
-                    Event::Admin { request, answer } => self.answer(request, answer),
-                    Event::Snapshot { to } => self.send_snapshot(to),
+                    ShellEvent::Admin { request, answer } => self.answer(request, answer),
+                    ShellEvent::Snapshot { to } => self.send_snapshot(to),
                     // Without workers, this can only be the store's thread asking to fold the log into the
                     // LMDB base for a snapshot.
-                    Event::Deliver(Delivery::Coordinator(CoordinatorInput::FoldWanted { .. })) => {
-                        self.commands.input(ReplicatedInput::FoldWanted)
-                    }
-                    Event::Deliver(Delivery::EveryWorker(Broadcast::Support(new))) => support = new,
-                    Event::Stop => return Ok(None),
+                    ShellEvent::Deliver(RoutedInput::Coordinator(CoordinatorInput::FoldWanted {
+                        ..
+                    })) => self.commands.input(ReplicatedInput::FoldWanted),
+                    ShellEvent::Deliver(RoutedInput::EveryWorker(Broadcast::Support(new))) => support = new,
+                    ShellEvent::Stop => return Ok(None),
                     _ => {}
                 }
             }

@@ -15,12 +15,12 @@ use fogfun_process::clock::wall_ms;
 use fogfun_process::notify::ServiceManager;
 use fogfun_store::coverage::LogCoverage;
 use fogfun_store::part::truncate_contradicted;
-use fogfun_store::{Base, Recovered, Store};
+use fogfun_store::{BaseWriter, RecoveredState, Store};
 
 use super::ClusterOptions;
 use crate::cluster::copy;
 use crate::cluster::exclusion_markers::{self, LEFT_BEHIND, TWIN};
-use crate::cluster::links::{Links, StateConflict};
+use crate::cluster::links::{PeerLinks, StateConflict};
 use crate::cluster::member::rescue::fetch_base;
 use crate::connections::listener::Ports;
 use crate::node::aside;
@@ -31,7 +31,7 @@ pub(super) struct BoardResources {
     /// The listener's ports, if the module has the listener.
     pub(super) ports: Option<Ports>,
     pub(super) store: Store<FileDisk, LmdbBase>,
-    pub(super) recovered: Recovered,
+    pub(super) recovered: RecoveredState,
     pub(super) reader: LmdbReader,
     pub(super) standing: OpenedMember,
 }
@@ -39,7 +39,7 @@ pub(super) struct BoardResources {
 /// This board's links to its peers, its Raft state, and whether it may take part in the cluster, as
 /// determined at startup.
 pub(super) struct OpenedMember {
-    pub(super) links: Links,
+    pub(super) links: PeerLinks,
     pub(super) found: MemberStart,
     /// Why the board must not serve, if so.
     pub(super) left_behind: Option<Exclusion>,
@@ -86,7 +86,7 @@ fn open_store(
     start: &StartOptions,
     others: &ClusterOptions,
     supervisor: &ServiceManager,
-) -> Result<(Store<FileDisk, LmdbBase>, Recovered, LmdbReader), RunError> {
+) -> Result<(Store<FileDisk, LmdbBase>, RecoveredState, LmdbReader), RunError> {
     let why = match start::open_shared(&start.board, &start.data) {
         Ok(opened) => return Ok(opened),
         Err(why) => why,
@@ -141,7 +141,7 @@ fn fetch_copy(
     locked: &mut FileDisk,
 ) -> Result<(), RunError> {
     let own = BoardId(fogfun_store::identity(locked).map_err(RunError::Log)?);
-    let links = Links::open(&others.key, entropy()?, entropy()?, others.port, &others.peers)
+    let links = PeerLinks::open(&others.key, entropy()?, entropy()?, others.port, &others.peers)
         .map_err(RunError::Part)?;
     let begins = LogCoverage::read(locked).and_then(|mut log| log.beginning());
     // If this board has no log, the copy must include at least log entry 1, which lists the members.
@@ -161,12 +161,12 @@ fn fetch_copy(
 /// replicated one.
 fn open_links(
     store: &mut Store<FileDisk, LmdbBase>,
-    recovered: &Recovered,
+    recovered: &RecoveredState,
     others: &ClusterOptions,
     data: &Path,
-) -> Result<(Links, Option<Exclusion>), RunError> {
+) -> Result<(PeerLinks, Option<Exclusion>), RunError> {
     let open = |board| {
-        Links::open(&others.key, board, entropy()?, others.port, &others.peers).map_err(RunError::Part)
+        PeerLinks::open(&others.key, board, entropy()?, others.port, &others.peers).map_err(RunError::Part)
     };
     let mut links = open(recovered.identity)?;
 
@@ -216,7 +216,7 @@ fn open_links(
 
 /// Returns the Unix time in seconds, but no earlier than the last wall time in the log, because a clock
 /// without a battery starts in 1970.
-pub(super) fn seconds(recovered: &Recovered) -> u32 {
+pub(super) fn seconds(recovered: &RecoveredState) -> u32 {
     let at_ms = wall_ms().max(recovered.time.proven.map_or(0, |(_, wall_ms)| wall_ms));
     u32::try_from(at_ms / 1000).unwrap_or(u32::MAX)
 }

@@ -5,7 +5,7 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 
 use fogfun_cluster::{MemberInput, MemberOutput, RaftEvent, ReplicatedOutput, RestartReason};
-use fogfun_engine::Delivery;
+use fogfun_engine::RoutedInput;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::notify::ServiceManager;
 use fogfun_worker::io::Broadcast;
@@ -18,24 +18,24 @@ use crate::cluster::member::MemberInbox;
 use crate::cluster::member::{MemberCommand, MemberReport};
 use crate::cluster::routes::HttpRoute;
 use crate::compute::ComputeHandle;
-use crate::connections::listener::relay::Relay;
+use crate::connections::listener::relay::RelayState;
 use crate::crash_markers::CrashMarkerFile;
-use crate::event::Event;
+use crate::event::ShellEvent;
 use crate::node::aside;
 use crate::node::prober::Prober;
-use crate::node::start::Services;
+use crate::node::start::EarlyServices;
 use crate::node::threads::StoreJob;
 use crate::node::wall_clock::WallClockReader;
 
 pub(super) struct ReportRouter {
     data: PathBuf,
-    main: Arc<Inbox<Event>>,
+    main: Arc<Inbox<ShellEvent>>,
     commands: Arc<Inbox<MemberCommand>>,
     store_jobs: Arc<Inbox<StoreJob>>,
     /// The thread that copies LMDB bases between boards lives as long as this sender.
     copy_jobs: Sender<CopyJob>,
     compute: Option<ComputeHandle>,
-    relay: Arc<Relay>,
+    relay: Arc<RelayState>,
     set_http_routes: Box<dyn Fn(Vec<HttpRoute>) + Send>,
     prober: Arc<Prober>,
     markers: Arc<CrashMarkerFile>,
@@ -46,7 +46,7 @@ pub(super) struct ReportRouter {
 }
 
 impl ReportRouter {
-    pub(super) fn new(board: &BoardContext, services: &Services, copy_jobs: Sender<CopyJob>) -> Self {
+    pub(super) fn new(board: &BoardContext, services: &EarlyServices, copy_jobs: Sender<CopyJob>) -> Self {
         let wall_clock = || Mutex::new(WallClockReader::new(Some(&board.data)));
         Self {
             data: board.data.clone(),
@@ -69,7 +69,7 @@ impl ReportRouter {
         match report {
             MemberReport::Member(output) => self.route_output(output),
             MemberReport::Deposed => {
-                self.main.push(Event::Member(MemberOutput::Restart(RestartReason::Deposed)))
+                self.main.push(ShellEvent::Member(MemberOutput::Restart(RestartReason::Deposed)))
             }
             MemberReport::Copy(job) => drop(self.copy_jobs.send(job)),
             MemberReport::Compute(input) => {
@@ -77,13 +77,15 @@ impl ReportRouter {
                     compute.push(input);
                 }
             }
-            MemberReport::Alarm { kind, text } => self.main.push(Event::Alarm { kind, text: text.into() }),
+            MemberReport::Alarm { kind, text } => {
+                self.main.push(ShellEvent::Alarm { kind, text: text.into() })
+            }
             MemberReport::Routes(routes) => {
                 (self.set_http_routes)(routes.http);
                 self.relay.set_routes(routes.listener);
             }
             MemberReport::Support(support) => {
-                self.main.push(Event::Deliver(Delivery::EveryWorker(Broadcast::Support(support))))
+                self.main.push(ShellEvent::Deliver(RoutedInput::EveryWorker(Broadcast::Support(support))))
             }
             MemberReport::Summary(text) => {
                 log::info!("{text}");
@@ -105,7 +107,7 @@ impl ReportRouter {
                 self.store_jobs.push(StoreJob::LogRepaired);
             }
             MemberOutput::Committed { index } => self.store_jobs.push(StoreJob::Committed { last: index }),
-            MemberOutput::MayStop => self.main.push(Event::Stop),
+            MemberOutput::MayStop => self.main.push(ShellEvent::Stop),
             MemberOutput::ProbeBrokers { asked_ms } => {
                 let commands = Arc::clone(&self.commands);
                 let report = move |sessions| commands.input(MemberInput::Probed { asked_ms, sessions });
@@ -118,7 +120,7 @@ impl ReportRouter {
             }
             MemberOutput::Restart(restart) => note_restart(&self.data, restart),
             MemberOutput::SuspectsCleared => self.markers.clear_suspects(),
-            output => self.main.push(Event::Member(output)),
+            output => self.main.push(ShellEvent::Member(output)),
         }
     }
 

@@ -8,14 +8,14 @@ use fogfun_core::admin::status::{ClusterStatus, HostStatus, StoreSummary};
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, Status, WorkerStatus};
 use fogfun_core::connector::io::ConnectorNotice;
 use fogfun_core::value::key_group::Placement;
-use fogfun_engine::Delivery;
+use fogfun_engine::RoutedInput;
 use fogfun_store::StoreStatus;
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 
 use super::{PendingAction, PendingAdminRequest, Shell};
 use crate::cluster::member::MemberCommand;
 use crate::compute::ComputeHandle;
-use crate::event::Event;
+use crate::event::ShellEvent;
 use crate::node::snapshot::SnapshotSource;
 use crate::node::threads::StoreJob;
 use crate::operator::admin;
@@ -35,7 +35,7 @@ impl Shell {
         cluster: Option<ClusterStatus>,
     ) {
         if request == AdminRequest::AcceptDegraded {
-            self.deliver(now, Delivery::EveryWorker(Broadcast::Notice(ConnectorNotice::LossAccepted)));
+            self.deliver(now, RoutedInput::EveryWorker(Broadcast::Notice(ConnectorNotice::LossAccepted)));
             self.store.jobs.push(StoreJob::AcceptDegraded { answer });
             return;
         }
@@ -49,7 +49,8 @@ impl Shell {
             }
             if request == AdminRequest::Status {
                 let main = self.inbox();
-                let asked = move |cluster| main.push(Event::Status { cluster: Box::new(cluster), answer });
+                let asked =
+                    move |cluster| main.push(ShellEvent::Status { cluster: Box::new(cluster), answer });
                 return member.commands.push(MemberCommand::Status(Box::new(asked)));
             }
             if request.only_reads() {
@@ -75,7 +76,7 @@ impl Shell {
         let answers_due = asked.len();
         for worker in asked {
             let input = WorkerInput::Admin { request: number, admin_request: request.clone() };
-            self.deliver(now, Delivery::Worker(worker, input));
+            self.deliver(now, RoutedInput::Worker(worker, input));
         }
         let answers = BTreeMap::new();
         self.admin_requests.insert(
@@ -97,7 +98,7 @@ impl Shell {
             }
         }
         for (worker, request) in hurried {
-            self.deliver(now, Delivery::Worker(worker, WorkerInput::AnswerNow { request }));
+            self.deliver(now, RoutedInput::Worker(worker, WorkerInput::AnswerNow { request }));
         }
         self.drain(now);
     }

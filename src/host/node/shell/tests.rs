@@ -8,12 +8,12 @@ use fogfun_core::admin::StateFilter;
 use fogfun_core::function::testing::Nothing;
 use fogfun_core::value::TypeName;
 use fogfun_module::{Module, Specification};
-use fogfun_mqtt::config::{Broker, Protocol, Role, SessionConfig};
+use fogfun_mqtt::config::{BrokerConfig, Protocol, Role, SessionConfig};
 use fogfun_mqtt::fake_broker::{self, BrokerInput, BrokerOutput, BrokerSettings};
 
 use super::*;
 use crate::node::snapshot_status::SnapshotStatus;
-use crate::node::start::{StartOptions, StartPurpose, ask_at_rest, assemble};
+use crate::node::start::{StartOptions, StartPurpose, ask_offline, assemble};
 
 pub(crate) fn session(
     port: u16,
@@ -21,7 +21,7 @@ pub(crate) fn session(
 ) -> Arc<SessionConfig> {
     Arc::new(SessionConfig {
         name: TypeName::from_static("test/session"),
-        broker: Broker {
+        broker: BrokerConfig {
             host: "127.0.0.1".into(),
             port,
             protocol: Protocol::V5,
@@ -62,7 +62,7 @@ fn start(data: &Path, yaml: &str) -> StartOptions {
         reload: None,
         metrics: None,
         kept: SnapshotStatus::default(),
-        compute: crate::compute::Options::default(),
+        compute: crate::compute::ComputeOptions::default(),
         embedded: None,
         page: None,
     }
@@ -117,7 +117,7 @@ fn sessions_of_both_threads_connect_and_a_stop_closes_them() {
         while connections(&path) != ["connected", "connected"] {
             std::thread::yield_now();
         }
-        main.push(Event::Stop);
+        main.push(ShellEvent::Stop);
         served.into_iter().for_each(|served| served.join().unwrap());
     });
     shell.run().unwrap();
@@ -132,14 +132,14 @@ fn at_rest_no_socket_is_opened_and_a_question_is_answered() {
     listener.set_nonblocking(true).unwrap();
     let yaml = ingress(0, listener.local_addr().unwrap().port());
     let (shell, _) = assemble(start(data.path(), &yaml), StartPurpose::Change, None).unwrap();
-    shell.inbox().push(Event::Stop);
+    shell.inbox().push(ShellEvent::Stop);
     shell.run().unwrap();
     let board = fogfun_module::BoardProfile::default().with_workers(2).unwrap();
     let request = AdminRequest::StateList { states: StateFilter::default(), after: None, entries_max: 10 };
     // The first node's threads release the directory only when they end.
     let is_held = |error: &str| error.contains("in use") || error.contains("already open");
     let answer = loop {
-        match ask_at_rest(board.clone(), data.path(), request.clone()) {
+        match ask_offline(board.clone(), data.path(), request.clone()) {
             Err(error) if is_held(&error.to_string()) => std::thread::yield_now(),
             answer => break answer.unwrap().0,
         }

@@ -12,8 +12,8 @@ use fogfun_process::clock;
 
 use super::Shell;
 use crate::connections::reactor::Reactor;
-use crate::connections::timeout::{KeptTimer, between};
-use crate::operator::ready::FirstConnect;
+use crate::connections::timeout::{ReusedTimer, between};
+use crate::operator::ready::FirstConnectOutcome;
 
 /// How long socket input may stay unread after an append to the log has begun. Chosen: longer than a sync on
 /// an SSD. A sync on an SD card takes much longer, and the thread invokes functions meanwhile.
@@ -22,7 +22,7 @@ const INPUT_DEFERRED_MAX: Ticks = Ticks::from_millis(1);
 impl Shell {
     /// Waits for the event loop's next iteration. With `WorkState::Runnable` it only lets the executor's
     /// tasks run.
-    pub(super) async fn wait(&mut self, work: WorkState, reactor: Option<&Reactor>, timer: &mut KeptTimer) {
+    pub(super) async fn wait(&mut self, work: WorkState, reactor: Option<&Reactor>, timer: &mut ReusedTimer) {
         let timeout = self.next_timeout();
         let mut has_yielded = false;
         poll_fn(|context| {
@@ -73,7 +73,7 @@ impl Shell {
         let reading = self.wall_clock.as_ref().map(|reader| reader.due);
         let timeouts =
             [self.engine.poll_timeout(), self.alarms.poll_timeout(), proof, reading, self.stop_deadline];
-        let attempts = self.attempts.iter().flatten().map(FirstConnect::poll_timeout);
+        let attempts = self.attempts.iter().flatten().map(FirstConnectOutcome::poll_timeout);
         timeouts.into_iter().chain(attempts).flatten().min()
     }
 }

@@ -10,27 +10,27 @@ use fogfun_advice::metrics;
 use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_mqtt::client::metrics::{PublishedMetrics, prefix, status_topic};
 use fogfun_mqtt::config::{MetricsConfig, MetricsRoot};
-use fogfun_mqtt::listener::io::Input;
+use fogfun_mqtt::listener::io::ListenerInput;
 use fogfun_process::inbox::Inbox;
 use smol::{LocalExecutor, Timer};
 
 use super::mqtt::{left_out, node_name};
 use crate::connections::listener::input_event;
-use crate::event::Event;
+use crate::event::ShellEvent;
 
 /// Publishes until the executor is dropped. Fails if the node's name is not a valid topic level.
 pub(super) fn publish(
     config: &MetricsConfig,
     listener: ConnectorIndex,
     executor: &Rc<LocalExecutor<'static>>,
-    inbox: &Arc<Inbox<Event>>,
+    inbox: &Arc<Inbox<ShellEvent>>,
 ) -> Result<(), String> {
     let node = node_name(config).map_err(|error| error.to_string())?;
     let prefix = prefix(MetricsRoot::Dollar, &node);
     let interval = config.interval;
     log::info!("metrics at the listener under {prefix}");
     let online = (status_topic(MetricsRoot::Dollar, &node), "online".to_owned());
-    inbox.push(input_event(listener, Input::Metrics(vec![online])));
+    inbox.push(input_event(listener, ListenerInput::Metrics(vec![online])));
     let inbox = Arc::clone(inbox);
     let task = async move {
         let mut published = PublishedMetrics::default();
@@ -44,7 +44,7 @@ pub(super) fn publish(
             if status.listener().is_some_and(|listener| listener.is_serving) {
                 let changes = published.update(values).into_iter();
                 let records = changes.map(|(name, payload)| (format!("{prefix}{name}"), payload));
-                inbox.push(input_event(listener, Input::Metrics(records.collect())));
+                inbox.push(input_event(listener, ListenerInput::Metrics(records.collect())));
             }
             Timer::after(interval).await;
         }

@@ -27,10 +27,10 @@ use fogfun_advice::metrics;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::backoff::DecorrelatedBackoff;
 use fogfun_core::connector::io::ConnectorNotice;
-use fogfun_engine::Delivery;
+use fogfun_engine::RoutedInput;
 use fogfun_module::DeclaredSettings;
 use fogfun_mqtt::client::metrics::{
-    PublishedMetrics, RootChoice, VALUES_MAX, connect, is_node_name, prefix, status_topic,
+    PublishedMetrics, TopicPrefixChoice, VALUES_MAX, connect, is_node_name, prefix, status_topic,
 };
 use fogfun_mqtt::client::reconnect::RECONNECT;
 use fogfun_mqtt::codec::{Packet, Publish, Will};
@@ -40,8 +40,8 @@ use fogfun_worker::io::Broadcast;
 use smol::{LocalExecutor, Timer};
 
 use super::topics::remember_plain;
-use crate::connections::mqtt_client::{Client, ClientError, Dialer};
-use crate::event::Event;
+use crate::connections::mqtt_client::{BrokerClient, BrokerDialer, ClientError};
+use crate::event::ShellEvent;
 use crate::sensors;
 
 /// The timeout for CONNACK, and for the PUBACK of the topic test. A longer one tolerates an overloaded
@@ -56,7 +56,7 @@ pub(super) fn publish(
     sessions: &[DeclaredSettings<SessionConfig>],
     seed: u64,
     executor: &Rc<LocalExecutor<'static>>,
-    inbox: &Arc<Inbox<Event>>,
+    inbox: &Arc<Inbox<ShellEvent>>,
 ) -> Result<(), String> {
     let config = &declared.config;
     let node = node_name(config).map_err(|error| error.to_string())?;
@@ -72,7 +72,7 @@ pub(super) fn publish(
         ));
     }
     log::info!("metrics at {} under {}", config.broker.place(), prefix(config.root, &node));
-    let publisher = Publisher::new(declared, node, data, seed, inbox);
+    let publisher = MetricsPublisher::new(declared, node, data, seed, inbox);
     let inbox = Arc::clone(inbox);
     let read =
         async move || super::measured(&inbox).await.map(|(status, board)| metrics::values(&status, &board));
@@ -90,32 +90,32 @@ pub fn node_name(config: &MetricsConfig) -> Result<String, InvalidNodeName> {
 }
 
 /// Returns an alarm if `values`, the number of metrics, exceeds the number that is published over MQTT.
-pub(super) fn left_out(values: usize) -> Option<Event> {
+pub(super) fn left_out(values: usize) -> Option<ShellEvent> {
     (values > VALUES_MAX.get()).then(|| {
         let text =
             format!("only {VALUES_MAX} of {values} metrics are published over MQTT; Prometheus gets all");
-        Event::Alarm { kind: AlarmKind::MetricsLeftOut, text: text.into() }
+        ShellEvent::Alarm { kind: AlarmKind::MetricsLeftOut, text: text.into() }
     })
 }
 
-struct Publisher {
+struct MetricsPublisher {
     config: DeclaredSettings<MetricsConfig>,
     node: String,
     data: PathBuf,
-    inbox: Arc<Inbox<Event>>,
-    choice: RootChoice,
+    inbox: Arc<Inbox<ShellEvent>>,
+    choice: TopicPrefixChoice,
     backoff: DecorrelatedBackoff,
     /// The earliest time at which the metrics are read again.
     read_due: Instant,
 }
 
 /// The event that reports why a connection has ended.
-struct Failure {
+struct ConnectionFailure {
     kind: AlarmKind,
     text: String,
 }
 
-impl From<ClientError> for Failure {
+impl From<ClientError> for ConnectionFailure {
     fn from(error: ClientError) -> Self {
         let kind = if matches!(error, ClientError::Refused(..)) {
             AlarmKind::MetricsRefused
@@ -126,20 +126,20 @@ impl From<ClientError> for Failure {
     }
 }
 
-impl Publisher {
+impl MetricsPublisher {
     fn new(
         config: &DeclaredSettings<MetricsConfig>,
         node: String,
         data: &Path,
         seed: u64,
-        inbox: &Arc<Inbox<Event>>,
+        inbox: &Arc<Inbox<ShellEvent>>,
     ) -> Self {
         Self {
             config: config.clone(),
             node,
             data: data.to_owned(),
             inbox: Arc::clone(inbox),
-            choice: RootChoice::new(config.root),
+            choice: TopicPrefixChoice::new(config.root),
             backoff: RECONNECT.decorrelated(seed),
             read_due: Instant::now(),
         }
@@ -164,7 +164,7 @@ impl Publisher {
 
     /// Tests on a new connection whether the broker accepts the current topic root, `$fogfun/` or `fogfun/`.
     /// If it accepts `fogfun/`, saves that choice in the data directory.
-    async fn choose_root(&mut self) -> Result<(), Failure> {
+    async fn choose_root(&mut self) -> Result<(), ConnectionFailure> {
         let topic = self.status_topic();
         let (client, qos) = self.connect(None).await.inspect_err(|_| self.choice.on_unreachable())?;
         if let Err(error) = test_topic(client, topic.clone(), qos).await {
@@ -175,7 +175,7 @@ impl Publisher {
             };
             let text = format!("cannot publish to {topic} ({error}); trying {}", self.status_topic());
             return Err(if is_refused {
-                Failure { kind: AlarmKind::MetricsRefused, text }
+                ConnectionFailure { kind: AlarmKind::MetricsRefused, text }
             } else {
                 error.into()
             });
@@ -183,11 +183,13 @@ impl Publisher {
         if self.choice.root() == MetricsRoot::Plain {
             let data = self.data.clone();
             let broker = self.config.broker.clone();
-            smol::unblock(move || remember_plain(&data, &broker)).await.map_err(|error| Failure {
-                kind: AlarmKind::MetricsDisconnected,
-                text: format!("{}: {error}", self.data.display()),
+            smol::unblock(move || remember_plain(&data, &broker)).await.map_err(|error| {
+                ConnectionFailure {
+                    kind: AlarmKind::MetricsDisconnected,
+                    text: format!("{}: {error}", self.data.display()),
+                }
             })?;
-            self.inbox.push(Event::Deliver(Delivery::EveryWorker(Broadcast::Notice(
+            self.inbox.push(ShellEvent::Deliver(RoutedInput::EveryWorker(Broadcast::Notice(
                 ConnectorNotice::PlainMetrics,
             ))));
         }
@@ -225,21 +227,21 @@ impl Publisher {
     }
 
     /// Returns a connection, and the QoS for the status topic.
-    async fn connect(&self, will: Option<Will<'_>>) -> Result<(Client, Qos), ClientError> {
+    async fn connect(&self, will: Option<Will<'_>>) -> Result<(BrokerClient, Qos), ClientError> {
         let broker = &self.config.broker;
         let password_file = self.config.password_file();
-        let dialer = Dialer { broker, password_file, answer_time_max: ANSWER_TIME_MAX };
+        let dialer = BrokerDialer { broker, password_file, answer_time_max: ANSWER_TIME_MAX };
         let (client, ack) = dialer.connect_with_will(connect(&self.config, &self.node), will).await?;
         Ok((client, ack.qos_max.min(Qos::AtLeastOnce)))
     }
 
-    async fn pause(&mut self, failure: Failure) {
+    async fn pause(&mut self, failure: ConnectionFailure) {
         self.event(failure.kind, failure.text);
         Timer::after(self.backoff.pause().into()).await;
     }
 
     fn event(&self, kind: AlarmKind, text: String) {
-        self.inbox.push(Event::Alarm { kind, text: text.into() });
+        self.inbox.push(ShellEvent::Alarm { kind, text: text.into() });
     }
 
     fn prefix(&self) -> String {
@@ -252,7 +254,7 @@ impl Publisher {
 }
 
 /// Publishes `offline` without retain, and waits until the broker has accepted it.
-async fn test_topic(mut client: Client, topic: String, qos: Qos) -> Result<(), ClientError> {
+async fn test_topic(mut client: BrokerClient, topic: String, qos: Qos) -> Result<(), ClientError> {
     client.send(&[Packet::Publish(Publish::new(topic, "offline", qos))]).await?;
     if qos == Qos::AtMostOnce {
         // QoS 0 has no PUBACK, so PINGRESP serves as the answer.

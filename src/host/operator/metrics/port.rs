@@ -19,14 +19,14 @@ use fogfun_advice::probes::{self, StatusOutcome};
 use fogfun_core::admin::{AdminAnswer, AdminRequest, Status};
 use fogfun_http::server::answer;
 use fogfun_process::inbox::Inbox;
-use fogfun_process::{AbortOnPanic, NoThread, spawn_thread};
+use fogfun_process::{AbortOnPanic, SpawnError, spawn_thread};
 use hyper::{Method, Request, Response, StatusCode};
 use smol::channel::{Receiver, Sender};
 use smol::lock::Mutex;
 use smol::{Async, LocalExecutor};
 
 use crate::connections::timeout::timeout;
-use crate::event::Event;
+use crate::event::ShellEvent;
 use crate::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
 use crate::sensors;
 
@@ -43,7 +43,7 @@ const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const TEXT_TYPE: &str = "text/plain; charset=utf-8";
 
 /// The inbox of thread 0, once the node accepts admin requests.
-type NodeInbox = Arc<OnceLock<Arc<Inbox<Event>>>>;
+type NodeInbox = Arc<OnceLock<Arc<Inbox<ShellEvent>>>>;
 
 /// The HTTP port for `/metrics`, `/healthz` and `/readyz`. Dropping it closes the port.
 pub struct MetricsPort {
@@ -64,7 +64,7 @@ impl MetricsPort {
     }
 
     /// Passes requests to the node from now on. Fails if the port still cannot be opened.
-    pub(crate) fn attach(&mut self, inbox: &Arc<Inbox<Event>>) -> Result<(), String> {
+    pub(crate) fn attach(&mut self, inbox: &Arc<Inbox<ShellEvent>>) -> Result<(), String> {
         self.inbox.get_or_init(|| Arc::clone(inbox));
         if self.server.is_none() {
             self.open()?;
@@ -77,7 +77,7 @@ impl MetricsPort {
         let listener = Async::<TcpListener>::bind(self.address);
         let listener = listener.map_err(|error| format!("metrics at {}: {error}", self.address))?;
         self.address = listener.get_ref().local_addr().unwrap_or(self.address);
-        let routes = Routes {
+        let routes = MetricsRoutes {
             inbox: Arc::clone(&self.inbox),
             invocation_max: self.invocation_max,
             unanswered: Mutex::new(None),
@@ -85,7 +85,7 @@ impl MetricsPort {
         };
         let (stop, stopped) = smol::channel::bounded(1);
         let thread = spawn_thread("metrics", move || serve(listener, routes, &stopped))
-            .map_err(|error| NoThread(error).to_string())?;
+            .map_err(|error| SpawnError(error).to_string())?;
         self.server = Some((thread, stop));
         Ok(())
     }
@@ -100,7 +100,7 @@ impl Drop for MetricsPort {
     }
 }
 
-fn serve(listener: Async<TcpListener>, routes: Routes, stopped: &Receiver<Infallible>) {
+fn serve(listener: Async<TcpListener>, routes: MetricsRoutes, stopped: &Receiver<Infallible>) {
     let _guard = AbortOnPanic;
     let executor = Rc::new(LocalExecutor::new());
     let routes = Rc::new(routes);
@@ -114,7 +114,7 @@ fn serve(listener: Async<TcpListener>, routes: Routes, stopped: &Receiver<Infall
     let _closed = smol::future::block_on(executor.run(stopped.recv()));
 }
 
-struct Routes {
+struct MetricsRoutes {
     inbox: NodeInbox,
     invocation_max: Duration,
     /// The channel for the node's answer to the latest status request, until that answer is received. No new
@@ -124,7 +124,7 @@ struct Routes {
     asked_at: Cell<Instant>,
 }
 
-impl Routes {
+impl MetricsRoutes {
     async fn respond<B>(&self, request: Request<B>) -> Response<ResponseBody> {
         if request.method() != Method::GET {
             return line(StatusCode::METHOD_NOT_ALLOWED, "only GET");
@@ -163,14 +163,14 @@ impl Routes {
 
     /// Asks for the status, once the node has answered the previous request. Returns `None` if the node drops
     /// the request, because it is about to end.
-    async fn ask(&self, inbox: &Inbox<Event>) -> Option<AdminAnswer> {
+    async fn ask(&self, inbox: &Inbox<ShellEvent>) -> Option<AdminAnswer> {
         let mut unanswered = self.unanswered.lock().await;
         if let Some(previous) = unanswered.as_ref() {
             let _outdated = previous.recv().await;
         }
         let (answer, answered) = smol::channel::bounded(1);
         self.asked_at.set(Instant::now());
-        inbox.push(Event::Admin { request: AdminRequest::Status, answer });
+        inbox.push(ShellEvent::Admin { request: AdminRequest::Status, answer });
         let answer = unanswered.insert(answered).recv().await;
         *unanswered = None;
         answer.ok()
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn only_a_get_of_the_three_paths_is_served() {
         let mut port = port();
-        let inbox = Arc::<Inbox<Event>>::default();
+        let inbox = Arc::<Inbox<ShellEvent>>::default();
         port.attach(&inbox).unwrap();
         // A node that is about to end gets a page of zeros.
         inbox.close();
@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn a_busy_node_is_asked_once_and_its_late_answer_does_not_count() {
         let mut port = port();
-        let inbox = Arc::<Inbox<Event>>::default();
+        let inbox = Arc::<Inbox<ShellEvent>>::default();
         port.attach(&inbox).unwrap();
         for _ in 0..2 {
             assert_answer(&port, "GET /healthz HTTP/1.1", "200", "the node is busy\n");
@@ -254,7 +254,7 @@ mod tests {
             while events.is_empty() {
                 inbox.take_waiting(&mut events, None);
             }
-            let [Event::Admin { answer, .. }] = &*events.make_contiguous() else {
+            let [ShellEvent::Admin { answer, .. }] = &*events.make_contiguous() else {
                 panic!("one request waits")
             };
             answer.try_send(AdminAnswer::Status(Box::new(json!({ "node": node }).into()))).unwrap();

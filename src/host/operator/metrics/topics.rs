@@ -9,20 +9,20 @@ use std::io::{self};
 use std::path::Path;
 
 use fogfun_disk::files::{replace_file, sync_directory};
-use fogfun_mqtt::config::{Broker, MetricsRoot};
+use fogfun_mqtt::config::{BrokerConfig, MetricsRoot};
 
 /// The file's name. The file contains the `host:port` of the broker that refused `$fogfun/…`, so that a
 /// different broker is tried with those topics again.
 const FILE: &str = "metrics-moved";
 
-pub fn root(data: &Path, broker: &Broker) -> MetricsRoot {
+pub fn root(data: &Path, broker: &BrokerConfig) -> MetricsRoot {
     match fs::read_to_string(data.join(FILE)) {
         Ok(place) if place == broker.place() => MetricsRoot::Plain,
         _ => MetricsRoot::Dollar,
     }
 }
 
-pub(super) fn remember_plain(data: &Path, broker: &Broker) -> io::Result<()> {
+pub(super) fn remember_plain(data: &Path, broker: &BrokerConfig) -> io::Result<()> {
     replace_file(&data.join(FILE), &broker.place())?;
     sync_directory(data)
 }

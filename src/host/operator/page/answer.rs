@@ -13,7 +13,7 @@ use fogfun_core::admin::{
 };
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_http::server::answer::whole;
-use fogfun_http::server::request::Refusal;
+use fogfun_http::server::request::ErrorResponse;
 use fogfun_web::files::PageFile;
 use fogfun_web::routes::{ENTRIES_MAX, Route};
 use fogfun_web::sorted_ids::{SortedIds, SortedQuery};
@@ -27,8 +27,8 @@ use serde_json::{Value, json};
 use smol::stream::StreamExt;
 
 use super::objects::entries;
-use super::watch::Watcher;
-use super::{Shared, unexpected};
+use super::watch::EventStream;
+use super::{PageState, unexpected};
 use crate::http::server::ResponseBody;
 
 /// The longest body in bytes: twice the largest value as JSON.
@@ -53,11 +53,11 @@ const SECURITY: [(&str, &str); 4] = [
     ("cross-origin-resource-policy", "same-origin"),
 ];
 
-pub(super) async fn answer(shared: &Rc<Shared>, mut request: Request<Incoming>) -> Response<ResponseBody> {
+pub(super) async fn answer(shared: &Rc<PageState>, mut request: Request<Incoming>) -> Response<ResponseBody> {
     serve(shared, &mut request).await.map_or_else(|refusal| refused(&refusal), secured)
 }
 
-pub(super) fn refused(refusal: &Refusal) -> Response<ResponseBody> {
+pub(super) fn refused(refusal: &ErrorResponse) -> Response<ResponseBody> {
     let mut response = json_answer(refusal.status, &json!({ "error": refusal.text }));
     if refusal.status == StatusCode::UNAUTHORIZED {
         let asks = HeaderValue::from_static("Basic realm=\"fogfun\", charset=\"UTF-8\"");
@@ -74,9 +74,9 @@ fn secured(mut response: Response<ResponseBody>) -> Response<ResponseBody> {
 }
 
 async fn serve(
-    shared: &Rc<Shared>,
+    shared: &Rc<PageState>,
     request: &mut Request<Incoming>,
-) -> Result<Response<ResponseBody>, Refusal> {
+) -> Result<Response<ResponseBody>, ErrorResponse> {
     let user = shared.authenticator.authenticate(request.headers()).await?;
     // The access check comes first: a refused client's body is not read, and its request is not validated.
     let is_change = !request.method().is_safe();
@@ -119,10 +119,10 @@ async fn serve(
     Ok(json_answer(StatusCode::OK, &value))
 }
 
-impl Shared {
+impl PageState {
     /// Answers one admin request. A search continues until it finds a match or times out. An id that equals
     /// the search text is looked up directly, so it is found however many ids there are.
-    async fn answered(&self, mut request: AdminRequest) -> Result<Value, Refusal> {
+    async fn answered(&self, mut request: AdminRequest) -> Result<Value, ErrorResponse> {
         let mut lacks = IncompleteReasons::default();
         let exact = match &request {
             AdminRequest::IdList { ids, after: None, entries_max } => {
@@ -155,7 +155,7 @@ impl Shared {
 
     /// Returns the first rows of the sorted list of matching ids. Only the ids read within `SORTED_IDS_MAX`
     /// and `SORT_TIME_MAX` are sorted.
-    async fn sorted_ids(&self, query: &SortedQuery) -> Result<Value, Refusal> {
+    async fn sorted_ids(&self, query: &SortedQuery) -> Result<Value, ErrorResponse> {
         let declared = self.declarations().await;
         let is_listed = |entry: &IdEntry| {
             let class = declared.objects.get(&entry.function_type);
@@ -224,7 +224,7 @@ impl Shared {
         function_type: &str,
         id: &str,
         lacks: &mut IncompleteReasons,
-    ) -> Result<(Vec<TimerEntry>, Option<String>), Refusal> {
+    ) -> Result<(Vec<TimerEntry>, Option<String>), ErrorResponse> {
         let mut found = Vec::new();
         let mut after = None;
         let mut entries_max = ENTRIES_MAX;
@@ -237,7 +237,7 @@ impl Shared {
                     found.extend(timers);
                     after = next;
                 }
-                AdminReply::Error { text } => return Err(Refusal::new(StatusCode::BAD_REQUEST, text)),
+                AdminReply::Error { text } => return Err(ErrorResponse::new(StatusCode::BAD_REQUEST, text)),
                 _ => return Err(unexpected()),
             }
             if after.is_none() || entries_max == 0 {
@@ -248,7 +248,7 @@ impl Shared {
     }
 
     /// Returns the state, timers and waiting messages of one id.
-    pub(super) async fn id(&self, function_type: String, id: String) -> Result<Value, Refusal> {
+    pub(super) async fn id(&self, function_type: String, id: String) -> Result<Value, ErrorResponse> {
         let states = StateFilter::of(function_type.clone(), id.clone());
         let list = AdminRequest::StateList { states, after: None, entries_max: ENTRIES_MAX };
         let query = Some(CallQuery { calls_max: Some(0), ..CallQuery::default() });
@@ -266,7 +266,7 @@ impl Shared {
                 Ok(with_lacks(answer, &lacks))
             }
             (AdminReply::Error { text }, _) | (_, AdminReply::Error { text }) => {
-                Err(Refusal::new(StatusCode::BAD_REQUEST, text))
+                Err(ErrorResponse::new(StatusCode::BAD_REQUEST, text))
             }
             _ => Err(unexpected()),
         }
@@ -291,8 +291,11 @@ fn with_lacks(mut answer: Value, lacks: &IncompleteReasons) -> Value {
 /// not found, and the page says so.
 const TIMER_REQUESTS_MAX: usize = 50;
 
-fn watch(shared: &Rc<Shared>, state: Option<(String, String)>) -> Result<Response<ResponseBody>, Refusal> {
-    let events = smol::stream::unfold(Watcher::new(shared, state)?, Watcher::next);
+fn watch(
+    shared: &Rc<PageState>,
+    state: Option<(String, String)>,
+) -> Result<Response<ResponseBody>, ErrorResponse> {
+    let events = smol::stream::unfold(EventStream::new(shared, state)?, EventStream::next);
     let mut response = Response::new(ResponseBody::Chunks(events.boxed_local()));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
@@ -307,7 +310,7 @@ fn json_answer(status: StatusCode, value: &Value) -> Response<ResponseBody> {
 }
 
 /// Sends the file compressed, as it is embedded, if the client accepts gzip.
-fn file_answer(file: &PageFile, headers: &HeaderMap) -> Result<Response<ResponseBody>, Refusal> {
+fn file_answer(file: &PageFile, headers: &HeaderMap) -> Result<Response<ResponseBody>, ErrorResponse> {
     let mut accepted = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     let takes_gzip = accepted.any(|value| value.contains("gzip"));
     let bytes = if takes_gzip {
@@ -315,7 +318,7 @@ fn file_answer(file: &PageFile, headers: &HeaderMap) -> Result<Response<Response
     } else {
         let mut plain = Vec::new();
         let read = GzDecoder::new(file.gzip).read_to_end(&mut plain);
-        read.map_err(|error| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+        read.map_err(|error| ErrorResponse::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
         plain.into()
     };
     let mut response = whole(StatusCode::OK, Some(file.content_type), bytes).map(ResponseBody::Whole);

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use std::{fs, thread};
 
-use fogfun_http::server::request::Refusal;
-use fogfun_module::users::{Users, credentials};
+use fogfun_http::server::request::ErrorResponse;
+use fogfun_module::users::{PasswordFile, credentials};
 use hyper::header::AUTHORIZATION;
 use hyper::{HeaderMap, StatusCode};
 use ring::digest::{SHA256, digest};
@@ -30,15 +30,15 @@ const CACHED_MAX: usize = 32;
 pub(super) struct Authenticator {
     path: PathBuf,
     address: SocketAddr,
-    cache: RefCell<Cache>,
+    cache: RefCell<UsersFileCache>,
     checks: Arc<Semaphore>,
 }
 
 /// The cached content of the users file.
 #[derive(Default)]
-struct Cache {
+struct UsersFileCache {
     changed: Option<SystemTime>,
-    users: Rc<Users>,
+    users: Rc<PasswordFile>,
     error: Option<String>,
     /// Hashes of `authorization` headers that were accepted.
     accepted: Vec<Vec<u8>>,
@@ -69,14 +69,14 @@ impl Authenticator {
     }
 
     /// Checks the login. Returns the user's name, or `None` if no login is required.
-    pub(super) async fn authenticate(&self, headers: &HeaderMap) -> Result<Option<String>, Refusal> {
+    pub(super) async fn authenticate(&self, headers: &HeaderMap) -> Result<Option<String>, ErrorResponse> {
         let users = self.users()?;
         if users.is_empty() && self.address.ip().is_loopback() {
             return Ok(None);
         }
 
         let refused = || {
-            Refusal::new(
+            ErrorResponse::new(
                 StatusCode::UNAUTHORIZED,
                 "a user name and password are required: `fogfun passwd NAME` sets them",
             )
@@ -91,7 +91,7 @@ impl Authenticator {
         let permit = self.checks.acquire_arc().await;
         // The users may have changed during the wait.
         let users = self.users()?;
-        let checked_users = Users::clone(&users);
+        let checked_users = PasswordFile::clone(&users);
         let checked = name.clone();
         // Check and delay continue if the client disconnects, so disconnecting does not speed up guessing.
         let check = move || {
@@ -116,13 +116,13 @@ impl Authenticator {
     }
 
     /// Returns the users, and rereads the file if it has changed.
-    fn users(&self) -> Result<Rc<Users>, Refusal> {
+    fn users(&self) -> Result<Rc<PasswordFile>, ErrorResponse> {
         let changed = fs::metadata(&self.path).and_then(|found| found.modified()).ok();
         let mut cache = self.cache.borrow_mut();
         if cache.changed != changed {
             let (users, error) = match read(&self.path) {
                 Ok(users) => (users, None),
-                Err(error) => (Users::default(), Some(error.to_string())),
+                Err(error) => (PasswordFile::default(), Some(error.to_string())),
             };
             if users.is_empty() && error.is_none() && self.address.ip().is_loopback() {
                 log::warn!(
@@ -130,11 +130,11 @@ impl Authenticator {
                     self.path.display()
                 );
             }
-            *cache = Cache { changed, users: Rc::new(users), error, accepted: Vec::new() };
+            *cache = UsersFileCache { changed, users: Rc::new(users), error, accepted: Vec::new() };
         }
         match &cache.error {
             // An unreadable file refuses every client.
-            Some(error) => Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.clone())),
+            Some(error) => Err(ErrorResponse::new(StatusCode::INTERNAL_SERVER_ERROR, error.clone())),
             None => Ok(Rc::clone(&cache.users)),
         }
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_web::flow::IdCounts;
 
-use super::Shared;
+use super::PageState;
 
 /// The most requests of one count. Each covers 5,000 states, and a larger node reports a lower bound.
 const REQUESTS_MAX: usize = 40;
@@ -27,7 +27,7 @@ pub(super) struct IdCounter {
 
 impl IdCounter {
     /// Returns the last counts, or counts again if they are too old.
-    pub(super) async fn counts(&self, shared: &Shared) -> IdCounts {
+    pub(super) async fn counts(&self, shared: &PageState) -> IdCounts {
         let start = Instant::now();
         if self.valid_until.get().is_none_or(|until| until <= start) {
             // Extend the validity now, so that other clients get the earlier counts while this count runs.
@@ -43,7 +43,7 @@ impl IdCounter {
 
 /// Counts the stored ids of each function type. Stops early, with an incomplete result, at states that cannot
 /// be read.
-async fn count(shared: &Shared) -> IdCounts {
+async fn count(shared: &PageState) -> IdCounts {
     let mut counts = IdCounts::default();
     let mut after = None;
     for _ in 0..REQUESTS_MAX {

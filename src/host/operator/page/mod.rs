@@ -25,14 +25,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, IncompleteReasons, Status};
-use fogfun_http::server::request::Refusal;
+use fogfun_http::server::request::ErrorResponse;
 use fogfun_module::Application;
-use fogfun_process::clock::{self, Clock};
+use fogfun_process::clock::{self, ClockAnchor};
 use fogfun_process::inbox::Inbox;
 use fogfun_process::platform::platform;
-use fogfun_web::columns::Units;
+use fogfun_web::columns::UnitsByTopic;
 use fogfun_web::flow::{FlowBox, MessageCounts, declared_flows, first_message, places, topics};
-use fogfun_web::now::{self, History, HostFacts, SAMPLE_MS};
+use fogfun_web::now::{self, HostFacts, MessageCountHistory, SAMPLE_MS};
 use hyper::StatusCode;
 use serde_json::Value;
 use smol::channel::Receiver;
@@ -40,7 +40,7 @@ use smol::{Async, LocalExecutor, Timer};
 
 use super::{PAGE_ADDRESS, PAGE_WORDS, admin};
 use crate::connections::timeout::timeout;
-use crate::event::Event;
+use crate::event::ShellEvent;
 use crate::http::server::{HttpServer, RequestsPerConnection};
 use crate::sensors;
 
@@ -55,16 +55,16 @@ pub(crate) struct PageStart<'a> {
     pub(crate) address: SocketAddr,
     pub(crate) application: &'a Application,
     pub(crate) data: PathBuf,
-    pub(crate) clock: &'a Arc<Clock>,
-    pub(crate) inbox: &'a Arc<Inbox<Event>>,
+    pub(crate) clock: &'a Arc<ClockAnchor>,
+    pub(crate) inbox: &'a Arc<Inbox<ShellEvent>>,
     /// Signals that an epoch was committed since the last receive.
     pub(crate) commits: Receiver<()>,
 }
 
 /// What the page's tasks share; all of them run on thread 0.
-struct Shared {
-    inbox: Arc<Inbox<Event>>,
-    clock: Arc<Clock>,
+struct PageState {
+    inbox: Arc<Inbox<ShellEvent>>,
+    clock: Arc<ClockAnchor>,
     started: Instant,
     data: PathBuf,
     board: String,
@@ -77,8 +77,8 @@ struct Shared {
     function_types: Vec<String>,
     first_message: Option<String>,
     topics: Value,
-    units: Units,
-    history: RefCell<History>,
+    units: UnitsByTopic,
+    history: RefCell<MessageCountHistory>,
     /// Counts the clients that receive server-sent events: each holds a weak reference.
     watchers: Rc<()>,
     server: Rc<HttpServer>,
@@ -100,7 +100,7 @@ pub(crate) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<'static>>
 
     let application = start.application;
     let server = HttpServer::new(CLIENTS_MAX, RequestsPerConnection::Many, start.inbox);
-    let shared = Rc::new(Shared {
+    let shared = Rc::new(PageState {
         inbox: Arc::clone(start.inbox),
         clock: Arc::clone(start.clock),
         started: Instant::now(),
@@ -114,7 +114,7 @@ pub(crate) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<'static>>
         function_types: application.function_types().map(ToString::to_string).collect(),
         first_message: first_message(application),
         topics: topics(application),
-        units: Units::of(application),
+        units: UnitsByTopic::of(application),
         history: RefCell::default(),
         watchers: Rc::default(),
         server: Rc::clone(&server),
@@ -144,7 +144,7 @@ fn bind(wanted: SocketAddr) -> io::Result<Async<TcpListener>> {
 }
 
 /// Samples the counters every few seconds while the node commits.
-async fn sample(shared: Rc<Shared>, commits: Receiver<()>) {
+async fn sample(shared: Rc<PageState>, commits: Receiver<()>) {
     loop {
         if let Ok(status) = shared.status().await {
             shared.history.borrow_mut().take(shared.uptime_ms(), &status);
@@ -156,9 +156,9 @@ async fn sample(shared: Rc<Shared>, commits: Receiver<()>) {
     }
 }
 
-impl Shared {
+impl PageState {
     /// Sends an admin request to the node. Fails if the reply is incomplete because stored data is damaged.
-    async fn ask(&self, request: AdminRequest) -> Result<AdminReply, Refusal> {
+    async fn ask(&self, request: AdminRequest) -> Result<AdminReply, ErrorResponse> {
         let mut lacks = IncompleteReasons::default();
         let reply = self.ask_for_part(request, &mut lacks).await?;
         if lacks.text().is_some() { Err(damaged(&lacks)) } else { Ok(reply) }
@@ -170,7 +170,7 @@ impl Shared {
         &self,
         request: AdminRequest,
         lacks: &mut IncompleteReasons,
-    ) -> Result<AdminReply, Refusal> {
+    ) -> Result<AdminReply, ErrorResponse> {
         match self.request(request).await? {
             AdminAnswer::Reply(reply) => lacks.take(reply).ok_or_else(|| damaged(lacks)),
             AdminAnswer::Uncommitted(reply, why) => {
@@ -181,20 +181,20 @@ impl Shared {
         }
     }
 
-    async fn status(&self) -> Result<Status, Refusal> {
+    async fn status(&self) -> Result<Status, ErrorResponse> {
         match self.request(AdminRequest::Status).await? {
             AdminAnswer::Status(status) => Ok(*status),
             AdminAnswer::Reply(_) | AdminAnswer::Uncommitted(..) => Err(unexpected()),
         }
     }
 
-    async fn request(&self, request: AdminRequest) -> Result<AdminAnswer, Refusal> {
+    async fn request(&self, request: AdminRequest) -> Result<AdminAnswer, ErrorResponse> {
         let answer = timeout(ANSWER_TIME_MAX, admin::request(&self.inbox, request)).await.flatten();
         let text = "the node does not answer: it is stopping, or its storage hangs";
-        answer.ok_or_else(|| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text))
+        answer.ok_or_else(|| ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, text))
     }
 
-    async fn now(&self) -> Result<Value, Refusal> {
+    async fn now(&self) -> Result<Value, ErrorResponse> {
         let status = self.status().await?;
         let id_counts = self.id_counter.counts(self).await;
         let uptime_ms = self.uptime_ms();
@@ -217,15 +217,15 @@ impl Shared {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn time(&self) -> fogfun_web::Clock {
-        fogfun_web::Clock { runtime_ms: self.clock.now().as_millis(), wall_ms: clock::wall_ms() }
+    fn time(&self) -> fogfun_web::CurrentTime {
+        fogfun_web::CurrentTime { runtime_ms: self.clock.now().as_millis(), wall_ms: clock::wall_ms() }
     }
 }
 
-fn damaged(lacks: &IncompleteReasons) -> Refusal {
-    Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, lacks.text().unwrap_or_default())
+fn damaged(lacks: &IncompleteReasons) -> ErrorResponse {
+    ErrorResponse::new(StatusCode::INTERNAL_SERVER_ERROR, lacks.text().unwrap_or_default())
 }
 
-fn unexpected() -> Refusal {
-    Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "the node's reply does not match the request")
+fn unexpected() -> ErrorResponse {
+    ErrorResponse::new(StatusCode::INTERNAL_SERVER_ERROR, "the node's reply does not match the request")
 }

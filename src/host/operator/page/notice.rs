@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use fogfun_advice::referral;
 use fogfun_core::admin::{AdminAnswer, AdminRequest};
-use fogfun_http::server::request::Refusal;
+use fogfun_http::server::request::ErrorResponse;
 use fogfun_process::inbox::Inbox;
 use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
@@ -19,13 +19,17 @@ use smol::{Async, LocalExecutor};
 
 use super::auth::Authenticator;
 use super::{CLIENTS_MAX, answer};
-use crate::event::Event;
+use crate::event::ShellEvent;
 use crate::http::server::{HttpServer, RequestsPerConnection};
 use crate::operator::admin;
 use crate::users::USERS_FILE;
 
 /// Answers at `address` until the future is dropped, which frees the port. A port in use is left alone.
-pub(crate) async fn serve(address: Option<SocketAddr>, data: &Path, inbox: &Arc<Inbox<Event>>) -> Infallible {
+pub(crate) async fn serve(
+    address: Option<SocketAddr>,
+    data: &Path,
+    inbox: &Arc<Inbox<ShellEvent>>,
+) -> Infallible {
     let executor = Rc::new(LocalExecutor::new());
     let authenticator = address.map(|address| Rc::new(Authenticator::new(data.join(USERS_FILE), address)));
     if let Some(authenticator) = authenticator
@@ -45,7 +49,7 @@ pub(crate) async fn serve(address: Option<SocketAddr>, data: &Path, inbox: &Arc<
     executor.run(std::future::pending()).await
 }
 
-async fn refer(inbox: &Inbox<Event>, port: u16) -> Refusal {
+async fn refer(inbox: &Inbox<ShellEvent>, port: u16) -> ErrorResponse {
     let text = match admin::request(inbox, AdminRequest::Status).await {
         Some(AdminAnswer::Status(status)) => {
             let active = status.node.cluster.as_ref().and_then(|cluster| cluster.serves.as_deref());
@@ -53,5 +57,5 @@ async fn refer(inbox: &Inbox<Event>, port: u16) -> Refusal {
         }
         _ => "the node is stopping".to_owned(),
     };
-    Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text)
+    ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, text)
 }

@@ -8,24 +8,28 @@ use fogfun_core::admin::objects::{
     Declarations, Field, ObjectAnswer, ObjectAsk, ObjectRequest, OperatorCall,
 };
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry};
-use fogfun_http::server::request::Refusal;
-use fogfun_web::routes::{StateChange, StatePlace};
+use fogfun_http::server::request::ErrorResponse;
+use fogfun_web::routes::{StateAddress, StateChange};
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
-use super::{Shared, unexpected};
-use crate::operator::calls::{self, Outcome};
+use super::{PageState, unexpected};
+use crate::operator::calls::{self, OperatorCallOutcome};
 use crate::operator::declarations;
 
 type Answer = (StatusCode, Value);
 
-impl Shared {
+impl PageState {
     pub(super) async fn declarations(&self) -> Declarations {
         declarations::read_aside(self.data.clone()).await
     }
 
     /// Sets a state if it still has the value that the operator saw.
-    pub(super) async fn set_state(&self, place: &StatePlace, change: StateChange) -> Result<Answer, Refusal> {
+    pub(super) async fn set_state(
+        &self,
+        place: &StateAddress,
+        change: StateChange,
+    ) -> Result<Answer, ErrorResponse> {
         let class = self.declarations().await.objects.remove(&place.function_type).unwrap_or_default();
         let has_type = |field: &Field| change.typename.as_ref().is_none_or(|given| *given == field.typename);
         let field = class.fields.iter().find(|field| field.state == place.name && has_type(field));
@@ -58,10 +62,10 @@ impl Shared {
 
     async fn set_directly(
         &self,
-        place: &StatePlace,
+        place: &StateAddress,
         change: StateChange,
         stored: Option<AdminValue>,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Answer, ErrorResponse> {
         let Some(typename) = change.typename.or_else(|| Some(stored.as_ref()?.typename.clone())) else {
             return Err(bad(format!(
                 "`{}` does not exist yet: to create it, give the `type` that its function reads",
@@ -95,10 +99,10 @@ impl Shared {
     /// Deletes a state. If it is a published field, its object publishes the default.
     pub(super) async fn delete_state(
         &self,
-        place: StatePlace,
+        place: StateAddress,
         stored: Option<&StateEntry>,
-    ) -> Result<(), Refusal> {
-        let StatePlace { function_type, id, name } = place;
+    ) -> Result<(), ErrorResponse> {
+        let StateAddress { function_type, id, name } = place;
         let class = self.declarations().await.objects.remove(&function_type).unwrap_or_default();
         let published = class.fields.iter().find(|field| field.state == name && field.topic.is_some());
         let mut reset = None;
@@ -116,7 +120,7 @@ impl Shared {
         }
     }
 
-    pub(super) async fn remove(&self, function_type: String, id: String) -> Result<Value, Refusal> {
+    pub(super) async fn remove(&self, function_type: String, id: String) -> Result<Value, ErrorResponse> {
         let mut warning = None;
         if let Some(class) = self.declarations().await.objects.get(&function_type) {
             let answer = self.ask_object(&function_type, &id, ObjectRequest::Remove {}).await?;
@@ -137,26 +141,30 @@ impl Shared {
         function_type: &str,
         id: &str,
         mut call: OperatorCall,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Answer, ErrorResponse> {
         let class = self.declarations().await.objects.remove(function_type);
         let class = class.ok_or_else(|| bad(calls::no_class(function_type)))?;
         let method = calls::method_of(function_type, &class, &call.name).map_err(bad)?;
         calls::check_arguments(method, &call.arguments).map_err(bad)?;
         call.may_create = calls::may_create(function_type, &class, id, call.may_create).map_err(bad)?;
         let answer = self.ask_object(function_type, id, ObjectRequest::Call(call)).await?;
-        let outcome = Outcome::of(answer);
+        let outcome = OperatorCallOutcome::of(answer);
         let status = match &outcome {
-            Outcome::Returned(value) => return Ok((StatusCode::OK, json!({ "value": shown(value) }))),
-            Outcome::Deferred => {
+            OperatorCallOutcome::Returned(value) => {
+                return Ok((StatusCode::OK, json!({ "value": shown(value) })));
+            }
+            OperatorCallOutcome::Deferred => {
                 return Ok((StatusCode::ACCEPTED, json!({ "warning": outcome.to_string() })));
             }
-            Outcome::NoObject => StatusCode::NOT_FOUND,
-            Outcome::Invalid(_) => StatusCode::BAD_REQUEST,
-            Outcome::Failed(_) | Outcome::FailedLater(_) => StatusCode::UNPROCESSABLE_ENTITY,
-            Outcome::NotDelivered(_) => StatusCode::CONFLICT,
-            Outcome::Unknown => StatusCode::SERVICE_UNAVAILABLE,
+            OperatorCallOutcome::NoObject => StatusCode::NOT_FOUND,
+            OperatorCallOutcome::Invalid(_) => StatusCode::BAD_REQUEST,
+            OperatorCallOutcome::Failed(_) | OperatorCallOutcome::FailedLater(_) => {
+                StatusCode::UNPROCESSABLE_ENTITY
+            }
+            OperatorCallOutcome::NotDelivered(_) => StatusCode::CONFLICT,
+            OperatorCallOutcome::Unknown => StatusCode::SERVICE_UNAVAILABLE,
         };
-        Err(Refusal::new(status, outcome.to_string()))
+        Err(ErrorResponse::new(status, outcome.to_string()))
     }
 
     async fn ask_object(
@@ -164,7 +172,7 @@ impl Shared {
         function_type: &str,
         id: &str,
         request: ObjectRequest,
-    ) -> Result<ObjectAnswer, Refusal> {
+    ) -> Result<ObjectAnswer, ErrorResponse> {
         let asks = vec![ObjectAsk { id: id.to_owned(), request }];
         match self.ask(AdminRequest::Objects { function_type: function_type.to_owned(), asks }).await? {
             AdminReply::Objects { mut answers } => answers.pop().ok_or_else(unexpected),
@@ -173,12 +181,12 @@ impl Shared {
         }
     }
 
-    async fn stored(&self, place: &StatePlace) -> Result<Option<AdminValue>, Refusal> {
+    async fn stored(&self, place: &StateAddress) -> Result<Option<AdminValue>, ErrorResponse> {
         Ok(entries(self.ask(place.get()).await?)?.into_iter().next().map(|entry| entry.value))
     }
 }
 
-pub(super) fn entries(reply: AdminReply) -> Result<Vec<StateEntry>, Refusal> {
+pub(super) fn entries(reply: AdminReply) -> Result<Vec<StateEntry>, ErrorResponse> {
     match reply {
         AdminReply::State { entries, .. } => Ok(entries),
         AdminReply::Error { text } => Err(bad(text)),
@@ -195,6 +203,6 @@ fn conflict(now: Option<&AdminValue>) -> Answer {
     (StatusCode::CONFLICT, json!({ "error": text, "now": now.map(shown) }))
 }
 
-fn bad(text: String) -> Refusal {
-    Refusal::new(StatusCode::BAD_REQUEST, text)
+fn bad(text: String) -> ErrorResponse {
+    ErrorResponse::new(StatusCode::BAD_REQUEST, text)
 }

@@ -7,13 +7,13 @@ use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fogfun_http::server::request::Refusal;
+use fogfun_http::server::request::ErrorResponse;
 use hyper::StatusCode;
 use serde_json::Value;
 use smol::Timer;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::Shared;
+use super::PageState;
 
 /// Concurrent watchers. Each queries the node once a second.
 const WATCHERS_MAX: usize = 16;
@@ -21,8 +21,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// An event is sent at least this often, so that a proxy keeps the connection open.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-pub(super) struct Watcher {
-    shared: Rc<Shared>,
+pub(super) struct EventStream {
+    shared: Rc<PageState>,
     /// The function type and id whose state this client watches, if any.
     state: Option<(String, String)>,
     /// Hashes of the last events sent: the overview and the id's state.
@@ -31,11 +31,14 @@ pub(super) struct Watcher {
     _slot: Weak<()>,
 }
 
-impl Watcher {
-    pub(super) fn new(shared: &Rc<Shared>, state: Option<(String, String)>) -> Result<Self, Refusal> {
+impl EventStream {
+    pub(super) fn new(
+        shared: &Rc<PageState>,
+        state: Option<(String, String)>,
+    ) -> Result<Self, ErrorResponse> {
         if Rc::weak_count(&shared.watchers) >= WATCHERS_MAX {
             let text = format!("{WATCHERS_MAX} clients are already watching: poll `/v1/now` instead");
-            return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text));
+            return Err(ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, text));
         }
         let slot = Rc::downgrade(&shared.watchers);
         Ok(Self { shared: Rc::clone(shared), state, sent_hashes: [0; 2], sent_at: None, _slot: slot })

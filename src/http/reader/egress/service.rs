@@ -6,7 +6,7 @@ use fogfun_document::error::ErrorCollector;
 use fogfun_document::fields::{self, MappingReader};
 use fogfun_document::yaml::{Value, Yaml};
 
-use crate::egress::{Field, ResponseRules, Statuses};
+use crate::egress::{JsonFieldCondition, ResponseRules, StatusCodeSet};
 
 pub(super) fn meaning(spec: &mut MappingReader<'_>, report: &mut ErrorCollector) -> ResponseRules {
     let mut meaning = spec.optional("delivered").and_then(|node| delivered(node, report)).unwrap_or_default();
@@ -37,16 +37,19 @@ fn delivered(node: &Yaml, report: &mut ErrorCollector) -> Option<ResponseRules> 
     }
     let mut fields = MappingReader::of(node, "`delivered`", report)?;
     let delivered =
-        fields.optional("status").map_or_else(|| Statuses(vec![SUCCESS]), |it| statuses(it, report));
+        fields.optional("status").map_or_else(|| StatusCodeSet(vec![SUCCESS]), |it| statuses(it, report));
     let name = fields.required("field", "ok").and_then(|node| fields::text(node, report));
     let equals = fields.optional("equals").and_then(|node| fields::text(node, report)).unwrap_or("true");
     fields.finish(report);
-    let field = Field { pointer: format!("/{}", name?.trim_start_matches('/')), equals: equals.to_owned() };
+    let field = JsonFieldCondition {
+        pointer: format!("/{}", name?.trim_start_matches('/')),
+        equals: equals.to_owned(),
+    };
     Some(ResponseRules { delivered: Some(delivered), field: Some(field), ..ResponseRules::default() })
 }
 
 /// Reads one status or a list of them.
-fn statuses(node: &Yaml, report: &mut ErrorCollector) -> Statuses {
+fn statuses(node: &Yaml, report: &mut ErrorCollector) -> StatusCodeSet {
     let items = match &node.value {
         Value::Sequence(items) if !items.is_empty() => items,
         _ => std::slice::from_ref(node),
@@ -57,7 +60,7 @@ fn statuses(node: &Yaml, report: &mut ErrorCollector) -> Statuses {
             .and_then(parse_status)
             .or_else(|| fields::expected(item.place, wanted, &item.value, report))
     };
-    Statuses(items.iter().filter_map(read).collect())
+    StatusCodeSet(items.iter().filter_map(read).collect())
 }
 
 fn parse_status(text: &str) -> Option<RangeInclusive<u16>> {

@@ -6,20 +6,20 @@
 use hyper::StatusCode;
 use serde_json::{Map, Value};
 
-use super::{Refusal, TYPE_HELP, percent_decoded};
+use super::{ErrorResponse, TYPE_HELP, percent_decoded};
 
 /// The most fields of a request. A weather station with all its sensors sends some hundred. Each field takes
 /// about 150 bytes during the conversion (chosen).
 const FIELDS_MAX: usize = 1_024;
 
 /// Returns the fields of `query` and `body` as JSON text.
-pub(super) fn json_of(query: &str, body: &[u8]) -> Result<String, Refusal> {
+pub(super) fn json_of(query: &str, body: &[u8]) -> Result<String, ErrorResponse> {
     // `curl -d` declares every body as a form, including text and JSON.
     if matches!(body.first(), Some(b'{' | b'[')) || !body.is_empty() && !body.contains(&b'=') {
         let text = format!("the body is not a form of `name=value` fields: {TYPE_HELP}");
-        return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
+        return Err(ErrorResponse::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     }
-    let not_utf8 = |_| Refusal::new(StatusCode::BAD_REQUEST, "the form is not UTF-8");
+    let not_utf8 = |_| ErrorResponse::new(StatusCode::BAD_REQUEST, "the form is not UTF-8");
     let body = std::str::from_utf8(body).map_err(not_utf8)?.trim_end_matches(['\r', '\n']);
     let mut object = Map::new();
     for (name, value) in decoded_fields(&[query, body], FIELDS_MAX)? {
@@ -35,8 +35,11 @@ pub(super) fn json_of(query: &str, body: &[u8]) -> Result<String, Refusal> {
 
 /// Returns the name and value of each field of these query strings or forms, which may have at most
 /// `count_max` fields in total.
-pub(super) fn decoded_fields(texts: &[&str], count_max: usize) -> Result<Vec<(String, String)>, Refusal> {
-    let bad = |text: String| Refusal::new(StatusCode::BAD_REQUEST, text);
+pub(super) fn decoded_fields(
+    texts: &[&str],
+    count_max: usize,
+) -> Result<Vec<(String, String)>, ErrorResponse> {
+    let bad = |text: String| ErrorResponse::new(StatusCode::BAD_REQUEST, text);
     let mut fields = Vec::new();
     for (number, field) in (1..).zip(texts.iter().flat_map(|text| fields_of(text))) {
         if number > count_max {

@@ -5,7 +5,7 @@
 
 use hyper::{StatusCode, Uri};
 
-use super::Refusal;
+use super::ErrorResponse;
 
 #[derive(Debug, PartialEq)]
 pub(super) struct Url<'a> {
@@ -20,14 +20,14 @@ impl<'a> Url<'a> {
 
     /// Reads the URL of a request without a body. If it has no query string, a path with both `&` and `=`
     /// ends in fields. The ingress's own `prefix` may have any characters.
-    pub(super) fn of_bare_request(uri: &'a Uri, prefix: &str) -> Result<Self, Refusal> {
+    pub(super) fn of_bare_request(uri: &'a Uri, prefix: &str) -> Result<Self, ErrorResponse> {
         let path = uri.path();
         let rest = path.strip_prefix(prefix).unwrap_or(path);
         match (uri.query(), rest.split_once('&')) {
             (None, Some((address, _))) if address.contains('=') => {
                 let text = "fields follow the id without a `?`, so the end of the id is unknown: end the \
                             path in the device's settings with `?`. An `&` in an id is written `%26`";
-                Err(Refusal::new(StatusCode::BAD_REQUEST, text))
+                Err(ErrorResponse::new(StatusCode::BAD_REQUEST, text))
             }
             (None, Some((_, fields))) if fields.contains('=') => {
                 let path = &path[..path.len() - fields.len() - "&".len()];

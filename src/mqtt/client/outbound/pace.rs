@@ -22,7 +22,7 @@ pub(super) struct PublishPacer {
     /// Until this time, `status` attributes a waiting outbox to the `rate` and not to a stall. It is the
     /// value that `spaced_until` had when a record was last acknowledged, or sent with QoS 0.
     rests_until: Instant,
-    quota: Quota,
+    quota: QuotaState,
     /// The entries that the broker answered with "quota exceeded" on this connection. They are resent first.
     postponed: BTreeSet<u64>,
     /// When a record that is held back may be published.
@@ -30,7 +30,7 @@ pub(super) struct PublishPacer {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Quota {
+enum QuotaState {
     Open,
     Paused { until: Instant, pause: Duration },
     Trying { number: u64, pause: Duration },
@@ -42,7 +42,7 @@ impl PublishPacer {
             spacing,
             spaced_until: Instant::MIN,
             rests_until: Instant::MIN,
-            quota: Quota::Open,
+            quota: QuotaState::Open,
             postponed: BTreeSet::new(),
             due: None,
         }
@@ -57,8 +57,8 @@ impl PublishPacer {
     /// Returns whether an entry may be published now.
     pub(super) fn admit(&mut self, now: Instant) -> bool {
         match self.quota {
-            Quota::Open | Quota::Paused { .. } => self.has_come(now, self.paused_until()),
-            Quota::Trying { .. } => false,
+            QuotaState::Open | QuotaState::Paused { .. } => self.has_come(now, self.paused_until()),
+            QuotaState::Trying { .. } => false,
         }
     }
 
@@ -79,16 +79,16 @@ impl PublishPacer {
 
     pub(super) fn on_published(&mut self, now: Instant, number: u64) {
         self.spaced_until = now + self.spacing;
-        if let Quota::Paused { pause, .. } = self.quota {
-            self.quota = Quota::Trying { number, pause };
+        if let QuotaState::Paused { pause, .. } = self.quota {
+            self.quota = QuotaState::Trying { number, pause };
         }
     }
 
     /// Notes that the broker accepted this entry, or refused it permanently.
     pub(super) fn on_answered(&mut self, number: u64) {
         self.rests_until = self.spaced_until;
-        if matches!(self.quota, Quota::Trying { number: tried, .. } if tried == number) {
-            self.quota = Quota::Open;
+        if matches!(self.quota, QuotaState::Trying { number: tried, .. } if tried == number) {
+            self.quota = QuotaState::Open;
         }
     }
 
@@ -103,19 +103,19 @@ impl PublishPacer {
     /// rejected records that were in flight together cause only one pause.
     pub(super) fn pause(&mut self, now: Instant) {
         let pause = match self.quota {
-            Quota::Open => OVER_QUOTA.first,
-            Quota::Trying { pause, .. } => OVER_QUOTA.after(pause),
-            Quota::Paused { .. } => return,
+            QuotaState::Open => OVER_QUOTA.first,
+            QuotaState::Trying { pause, .. } => OVER_QUOTA.after(pause),
+            QuotaState::Paused { .. } => return,
         };
-        self.quota = Quota::Paused { until: now + pause, pause };
+        self.quota = QuotaState::Paused { until: now + pause, pause };
     }
 
     /// Resets the state of one connection. Called whenever a connection begins or ends.
     pub(super) fn connected(&mut self) {
         self.postponed.clear();
         self.due = None;
-        if let Quota::Trying { pause, .. } = self.quota {
-            self.quota = Quota::Paused { until: Instant::MIN, pause };
+        if let QuotaState::Trying { pause, .. } = self.quota {
+            self.quota = QuotaState::Paused { until: Instant::MIN, pause };
         }
     }
 
@@ -135,8 +135,8 @@ impl PublishPacer {
     /// The earliest time at which the `rate` and the broker's quota allow the next PUBLISH.
     pub(super) fn paused_until(&self) -> Instant {
         match self.quota {
-            Quota::Paused { until, .. } => until.max(self.spaced_until),
-            Quota::Open | Quota::Trying { .. } => self.spaced_until,
+            QuotaState::Paused { until, .. } => until.max(self.spaced_until),
+            QuotaState::Open | QuotaState::Trying { .. } => self.spaced_until,
         }
     }
 

@@ -11,18 +11,18 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::{Direction, Key};
 use fogfun_core::state::value::encode;
 
-use crate::client::location::Location;
+use crate::client::location::SessionLocation;
 use crate::client::stored_values::{ConfirmedSubscription, RecoveredSession, SessionValue};
 use crate::client::wire::OutputBuffer;
 use crate::config::SessionConfig;
 
 #[derive(Debug)]
-pub(super) struct Identity {
+pub(super) struct SessionIdentity {
     /// The value to store next under the `Session` key. Its `held` and `reuses_ids` are updated only at a
     /// write.
     value: SessionValue,
     /// The broker and client id that module.yaml now specifies for the session.
-    location: Location,
+    location: SessionLocation,
     /// The number of the log entry that records the current broker session, or 0 if that was read from
     /// storage.
     entry: u64,
@@ -49,12 +49,12 @@ pub(super) enum NewSessionCause {
     Outdated,
 }
 
-impl Identity {
+impl SessionIdentity {
     /// Restores the session's identity at a start. `is_clean` means that the node has lost state that the
     /// broker has seen.
     pub(super) fn recover(config: &SessionConfig, recovered: &RecoveredSession, is_clean: bool) -> Self {
         let mut value = recovered.session.clone();
-        let location = Location::of(config);
+        let location = SessionLocation::of(config);
         value.is_left |= value.left.iter().any(|left| left.is_same(&location));
         value.is_outdated |= is_clean || value.is_left;
         let older = recovered.progress.keys().filter(|(old, _)| *old != value.incarnation);
@@ -138,7 +138,7 @@ impl Identity {
             return;
         }
         let before = known.replace(location.clone());
-        let is_here = |before: &Location| {
+        let is_here = |before: &SessionLocation| {
             before.is_same(location) || session_present && before.client_id == location.client_id
         };
         left.extend(before.filter(|before| !is_here(before)));
@@ -188,7 +188,7 @@ impl Identity {
 
     /// Returns the former brokers and client ids whose sessions must be discarded. Does so only once per
     /// process.
-    pub(super) fn poll_leave(&mut self) -> Option<Vec<Location>> {
+    pub(super) fn poll_leave(&mut self) -> Option<Vec<SessionLocation>> {
         let is_due = !self.value.left.is_empty() && !std::mem::replace(&mut self.is_leaving, true);
         is_due.then(|| self.value.left.clone())
     }

@@ -9,7 +9,7 @@ use crate::codec::{self, CodecError, Packet, Publish, PublishHead};
 use crate::config::SessionConfig;
 
 #[derive(Debug, Default)]
-pub(super) struct Reader {
+pub(super) struct PacketReader {
     input: BytesMut,
     /// The oversized PUBLISH whose payload is being skipped.
     skipping: Option<PublishHead>,
@@ -19,7 +19,7 @@ pub(super) struct Reader {
     last_topic: SmolStr,
 }
 
-impl Reader {
+impl PacketReader {
     pub(super) fn push(&mut self, bytes: &[u8]) {
         self.input.extend_from_slice(bytes);
     }

@@ -7,7 +7,7 @@ use fogfun_core::admin::{AlarmKind, LostSession};
 
 use super::identity::NewSessionCause;
 use super::*;
-use crate::config::{Format, Retained, Subscription};
+use crate::config::{PayloadFormat, RetainedPolicy, Subscription};
 
 /// Tracks the period in which records may be missing because the broker lost the session.
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ impl LossPeriod {
 fn relies_on_queue(subscription: &Subscription) -> bool {
     let Subscription { pattern, qos, retained, format, targets, .. } = subscription;
     let is_of_home_assistant = targets.is_empty()
-        && matches!((retained, format), (Retained::Ignored, Format::Raw))
+        && matches!((retained, format), (RetainedPolicy::Ignored, PayloadFormat::Raw))
         && pattern.text.ends_with("/status");
     *qos > Qos::AtMostOnce && !is_of_home_assistant
 }

@@ -23,7 +23,8 @@ use super::*;
 use crate::codec::{self, Publish};
 use crate::config::Role;
 use crate::config::{
-    Broker as BrokerPlace, EgressConfig, Format, IdSource, Retained, Subscription, TopicPattern,
+    BrokerConfig as BrokerPlace, EgressConfig, IdSource, PayloadFormat, RetainedPolicy, Subscription,
+    TopicPattern,
 };
 use crate::effort::quick_or_thorough;
 
@@ -55,8 +56,8 @@ pub(super) fn ingress(protocol: Protocol, qos: Qos, filters: &[&str]) -> Session
     let subscriptions = filters.iter().map(|filter| Subscription {
         pattern: TopicPattern::parse(filter).unwrap(),
         qos,
-        retained: Retained::Taken,
-        format: Format::Raw,
+        retained: RetainedPolicy::Taken,
+        format: PayloadFormat::Raw,
         value_type: None,
         targets: vec![],
         method: None,
@@ -73,7 +74,7 @@ pub(super) fn egress(protocol: Protocol, qos: Qos) -> SessionConfig {
         topic: None,
         qos,
         retain: false,
-        format: Format::Raw,
+        format: PayloadFormat::Raw,
         home_assistant: Vec::new(),
         give_up_after: None,
         spacing: std::time::Duration::ZERO,

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
-use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, DriverParcel, SocketRequest};
+use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, DriverMessage, SocketRequest};
 use fogfun_core::connector::shared_session::{OutboxLoad, RecordTotals, SessionUpdate, SessionView};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorStart, MemoryUse, OutgoingValue, RetiredSession, SendError,
@@ -27,7 +27,7 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::Feature;
+use fogfun_core::support::DataFeature;
 use fogfun_core::value::TypeName;
 use smol_str::SmolStr;
 
@@ -45,7 +45,7 @@ pub(in crate::connector) struct Member {
     own: ConnectorIndex,
     owner: ConnectorIndex,
     results: ResultPreparer,
-    phase: Phase,
+    phase: SharingPhase,
     view: SessionView,
     /// The number and size of the results that this egress has passed to the session's owner since the node
     /// started.
@@ -63,7 +63,7 @@ pub(in crate::connector) struct Member {
     now: Instant,
 }
 
-enum Phase {
+enum SharingPhase {
     /// The egress works as one with a session of its own, until all boards support the shared outbox.
     Separate(Box<MqttConnector>),
     /// The egress still sends its last results through the separate session that it had before. With
@@ -90,18 +90,18 @@ impl Member {
     pub(in crate::connector) fn open(
         config: Arc<SessionConfig>,
         now: Instant,
-        mut opening: ConnectorStart<'_>,
+        mut start: ConnectorStart<'_>,
     ) -> Self {
-        let recovered = RecoveredSession::of(std::mem::take(&mut opening.stored));
+        let recovered = RecoveredSession::of(std::mem::take(&mut start.stored));
         let of_other_kind = recovered.of_other_kind;
-        let results = ResultPreparer::new(now, &config, 0, opening.module);
-        let phase = Phase::of(&config, now, recovered, &opening);
-        Self { results, phase, of_other_kind, now, ..Self::damaged(config, &opening) }
+        let results = ResultPreparer::new(now, &config, 0, start.module);
+        let phase = SharingPhase::of(&config, now, recovered, &start);
+        Self { results, phase, of_other_kind, now, ..Self::damaged(config, &start) }
     }
 
-    pub(in crate::connector) fn damaged(config: Arc<SessionConfig>, opening: &ConnectorStart<'_>) -> Self {
+    pub(in crate::connector) fn damaged(config: Arc<SessionConfig>, start: &ConnectorStart<'_>) -> Self {
         let index_of = |name: Option<&TypeName>| {
-            let found = sessions_of(opening.module).find(|(_, other)| Some(&other.name) == name);
+            let found = sessions_of(start.module).find(|(_, other)| Some(&other.name) == name);
             let Some((index, _)) = found else {
                 unreachable!("the module lacks this connector, or the owner of its shared session")
             };
@@ -112,7 +112,7 @@ impl Member {
             owner: index_of(config.owner()),
             config,
             results: ResultPreparer::default(),
-            phase: Phase::Damaged { is_told: false },
+            phase: SharingPhase::Damaged { is_told: false },
             view: SessionView::default(),
             posted: RecordTotals::default(),
             received_by_qos: [0; 3],
@@ -128,46 +128,47 @@ impl Member {
     /// Takes the next step from the connector's former separate session to the shared one, and tells the
     /// shared session's owner whether it may connect.
     fn join(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
-        let news = |is_finished| SessionUpdate::FormerSession { of: self.own, is_finished };
+        let update = |is_finished| SessionUpdate::FormerSession { of: self.own, is_finished };
         if self.is_separate()
             && !self.config.stays_separate(worker.shared().features())
-            && let Phase::Separate(mut former) = std::mem::replace(&mut self.phase, Phase::Joined)
+            && let SharingPhase::Separate(mut former) =
+                std::mem::replace(&mut self.phase, SharingPhase::Joined)
         {
             self.results = std::mem::take(&mut former.results);
-            self.phase = Phase::Finishing { former, is_told: false };
+            self.phase = SharingPhase::Finishing { former, is_told: false };
         }
 
         match &mut self.phase {
-            Phase::Separate(own) => own.flush(now, worker),
-            Phase::Finishing { former, is_told } => {
+            SharingPhase::Separate(own) => own.flush(now, worker),
+            SharingPhase::Finishing { former, is_told } => {
                 if !std::mem::replace(is_told, true) {
-                    worker.shared().tell(self.owner, news(false));
+                    worker.shared().tell(self.owner, update(false));
                 }
                 if former.unsent() == 0 {
                     former.handle_input(now, ConnectorInput::Stop { deadline: now + STOP_MAX });
                 }
                 former.flush(now, worker);
                 if former.is_stopped && former.unsent() == 0 {
-                    worker.shared().tell(self.owner, news(true));
-                    self.phase = Phase::Joined;
+                    worker.shared().tell(self.owner, update(true));
+                    self.phase = SharingPhase::Joined;
                 }
             }
-            Phase::Joining { .. } if !worker.shared().features().has(Feature::SharedSessions) => {}
-            Phase::Joining { outbox, stale, retired } => {
-                worker.shared().tell(self.owner, news(true));
+            SharingPhase::Joining { .. } if !worker.shared().features().has(DataFeature::SharedSessions) => {}
+            SharingPhase::Joining { outbox, stale, retired } => {
+                worker.shared().tell(self.owner, update(true));
                 let outbox = std::mem::take(outbox);
                 let RetiredSession { marked, to_delete, .. } = std::mem::take(&mut **retired);
                 self.stale = std::mem::take(stale);
-                self.phase = Phase::Joined;
+                self.phase = SharingPhase::Joined;
                 outbox.into_iter().for_each(|record| self.post(record, worker));
                 self.leave(now, marked, to_delete, worker);
             }
-            Phase::Damaged { is_told } => {
+            SharingPhase::Damaged { is_told } => {
                 if !std::mem::replace(is_told, true) {
-                    worker.shared().tell(self.owner, news(true));
+                    worker.shared().tell(self.owner, update(true));
                 }
             }
-            Phase::Joined => {}
+            SharingPhase::Joined => {}
         }
     }
 
@@ -175,7 +176,7 @@ impl Member {
         &mut self,
         now: Instant,
         marked: Option<Vec<u8>>,
-        to_delete: Option<(DriverParcel, Vec<u8>)>,
+        to_delete: Option<(DriverMessage, Vec<u8>)>,
         worker: &mut dyn WorkerApi,
     ) {
         if let Some(marked) = marked {
@@ -213,24 +214,24 @@ impl Member {
     /// The egress's own session, as long as it has one.
     fn former(&self) -> Option<&MqttConnector> {
         match &self.phase {
-            Phase::Separate(former) | Phase::Finishing { former, .. } => Some(former),
+            SharingPhase::Separate(former) | SharingPhase::Finishing { former, .. } => Some(former),
             _ => None,
         }
     }
 
     fn former_mut(&mut self) -> Option<&mut MqttConnector> {
         match &mut self.phase {
-            Phase::Separate(former) | Phase::Finishing { former, .. } => Some(former),
+            SharingPhase::Separate(former) | SharingPhase::Finishing { former, .. } => Some(former),
             _ => None,
         }
     }
 
     fn results(&self) -> &ResultPreparer {
-        if let Phase::Separate(own) = &self.phase { &own.results } else { &self.results }
+        if let SharingPhase::Separate(own) = &self.phase { &own.results } else { &self.results }
     }
 
     fn results_mut(&mut self) -> &mut ResultPreparer {
-        if let Phase::Separate(own) = &mut self.phase { &mut own.results } else { &mut self.results }
+        if let SharingPhase::Separate(own) = &mut self.phase { &mut own.results } else { &mut self.results }
     }
 
     fn session_key(&self) -> Vec<u8> {
@@ -238,30 +239,30 @@ impl Member {
     }
 }
 
-impl Phase {
+impl SharingPhase {
     fn of(
         config: &SessionConfig,
         now: Instant,
         recovered: RecoveredSession,
-        opening: &ConnectorStart<'_>,
+        start: &ConnectorStart<'_>,
     ) -> Self {
-        if config.stays_separate(opening.features) {
-            let client_id = config.client_id_of(opening.identity);
+        if config.stays_separate(start.features) {
+            let client_id = config.client_id_of(start.identity);
             let own = SessionConfig { client_id, shared: None, ..config.clone() };
-            return Self::Separate(Box::new(MqttConnector::new(own, now, recovered, opening)));
+            return Self::Separate(Box::new(MqttConnector::new(own, now, recovered, start)));
         }
         let mut retired = RetiredSession::default();
         if config.is_egress() && recovered.may_have_sent() {
             let client_id = recovered.client_id().unwrap_or(&config.client_id).to_owned();
             let mut own = SessionConfig { client_id, shared: None, ..config.clone() };
-            own.client_id = own.client_id_of(opening.identity);
-            let mut former = MqttConnector::new(own, now, recovered, opening);
+            own.client_id = own.client_id_of(start.identity);
+            let mut former = MqttConnector::new(own, now, recovered, start);
             former.results = ResultPreparer::default();
             return Self::Finishing { former: Box::new(former), is_told: false };
         }
         if !config.is_egress() && recovered.incarnation() > 0 {
-            retired = CurrentSessions::of(opening.module, opening.identity)
-                .retire(config.name.as_str(), &recovered);
+            retired =
+                CurrentSessions::of(start.module, start.identity).retire(config.name.as_str(), &recovered);
         }
         let (outbox, stale) = recovered.into_outbox();
         Self::Joining { outbox, stale, retired: Box::new(retired) }
@@ -281,8 +282,8 @@ impl Connector for Member {
         }
     }
 
-    fn handle_news(&mut self, _: Instant, news: SessionUpdate, _: &mut dyn WorkerApi) {
-        let SessionUpdate::Session(view) = news else { return };
+    fn handle_session_update(&mut self, _: Instant, update: SessionUpdate, _: &mut dyn WorkerApi) {
+        let SessionUpdate::Session(view) = update else { return };
         self.view = view;
         // The session owner's counts include results that were sent to it before the node restarted. Raise
         // this egress's counts to match, so that the difference is never negative.
@@ -292,7 +293,7 @@ impl Connector for Member {
 
     fn poll_timeout(&self) -> Option<Instant> {
         let former = self.former().and_then(Connector::poll_timeout);
-        let may_announce = self.view.is_reached && matches!(self.phase, Phase::Joined);
+        let may_announce = self.view.is_reached && matches!(self.phase, SharingPhase::Joined);
         let announces_at = if may_announce { self.results.announces_at() } else { None };
         [former, announces_at, self.results.held_until(self.now)].into_iter().flatten().min()
     }
@@ -306,7 +307,7 @@ impl Connector for Member {
     fn flush(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
         self.now = now;
         self.join(now, worker);
-        if !matches!(self.phase, Phase::Joined) {
+        if !matches!(self.phase, SharingPhase::Joined) {
             return;
         }
         if self.has_left
@@ -350,7 +351,7 @@ impl Connector for Member {
         value: OutgoingValue<'_>,
         worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
-        if let Phase::Separate(own) = &mut self.phase {
+        if let SharingPhase::Separate(own) = &mut self.phase {
             return own.handle_outgoing(now, value, worker);
         }
         let records = self.results.records_of(now, &self.config, &value, self.view.incarnation, worker)?;
@@ -387,13 +388,13 @@ impl Connector for Member {
     }
 
     fn condition(&self) -> ConnectorCondition {
-        if let Phase::Separate(own) = &self.phase {
+        if let SharingPhase::Separate(own) = &self.phase {
             return own.condition();
         }
         if let Some(former) = self.former() {
             return ConnectorCondition { is_away: true, is_closed: true, ..former.condition() };
         }
-        let is_joined = matches!(self.phase, Phase::Joined);
+        let is_joined = matches!(self.phase, SharingPhase::Joined);
         let may_post = self.view.is_ready && self.results.held_until(self.now).is_none();
         ConnectorCondition {
             // The outbox's memory is counted by the worker of the session's owner, so `all` is 0 here.
@@ -406,7 +407,7 @@ impl Connector for Member {
     }
 
     fn is_separate(&self) -> bool {
-        matches!(self.phase, Phase::Separate(_))
+        matches!(self.phase, SharingPhase::Separate(_))
     }
 
     fn expects_repeats(&self, _: Instant) -> bool {

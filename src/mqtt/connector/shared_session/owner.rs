@@ -11,14 +11,15 @@ use fogfun_core::admin::ConnectorStatus;
 use fogfun_core::connector::io::{ConnectorIndex, SocketRequest};
 use fogfun_core::connector::shared_session::{SessionUpdate, SessionView};
 use fogfun_core::connector::{ConnectorConfig, WorkerApi};
-use fogfun_core::support::Feature;
+use fogfun_core::support::DataFeature;
 use foldhash::fast::FixedState;
 use smol_str::SmolStr;
 
 use super::sessions_of;
 use crate::client::session::{RefusalScope, Session};
 use crate::config::{
-    Format, IdSource, Qos, Retained, Role, SessionConfig, SessionSharing, Subscription, TopicPattern,
+    IdSource, PayloadFormat, Qos, RetainedPolicy, Role, SessionConfig, SessionSharing, Subscription,
+    TopicPattern,
 };
 use crate::connector::post::{SessionMessage, bytes_of};
 use crate::home_assistant::{birth_topics, is_birth};
@@ -26,7 +27,7 @@ use crate::publish::{OutboxRecord, ReceivedPublish};
 
 pub(in crate::connector) struct Members {
     sharing: SessionSharing,
-    members: Vec<Member>,
+    members: Vec<SharingConnector>,
     /// The indices in `members` of the ingresses, and of the egresses by their names.
     ingresses: Vec<usize>,
     egresses: HashMap<SmolStr, usize, FixedState>,
@@ -51,14 +52,14 @@ pub(in crate::connector) struct Members {
     finished_at: Option<Instant>,
 }
 
-struct Member {
+struct SharingConnector {
     index: ConnectorIndex,
     config: Arc<SessionConfig>,
     view: SessionView,
     told: SessionView,
 }
 
-impl Member {
+impl SharingConnector {
     fn birth_topics(&self) -> BTreeSet<String> {
         match &self.config.role {
             Role::Egress(egress) => birth_topics(egress),
@@ -75,7 +76,7 @@ impl Members {
         module: &[Arc<dyn ConnectorConfig>],
     ) -> Option<Box<Self>> {
         let sharing = owner.sharing()?;
-        let member = |(index, config): (ConnectorIndex, Arc<SessionConfig>)| Member {
+        let member = |(index, config): (ConnectorIndex, Arc<SessionConfig>)| SharingConnector {
             index,
             config,
             view: SessionView::default(),
@@ -93,7 +94,7 @@ impl Members {
             sharing,
             ingresses,
             egresses: egresses.iter().map(|&it| (members[it].config.name.as_str().into(), it)).collect(),
-            birth_topics: members.iter().flat_map(Member::birth_topics).collect(),
+            birth_topics: members.iter().flat_map(SharingConnector::birth_topics).collect(),
             members,
             told: SessionView::default(),
             changed: Vec::new(),
@@ -155,9 +156,9 @@ impl Members {
     pub(in crate::connector) fn may_connect(&mut self, worker: &mut dyn WorkerApi) -> bool {
         let features = worker.shared().features();
         let is_wanted = match self.sharing {
-            SessionSharing::OneSession => features.has(Feature::SharedSessions),
+            SessionSharing::OneSession => features.has(DataFeature::SharedSessions),
             SessionSharing::Outbox if !self.outbox.is_empty() => true,
-            SessionSharing::Outbox => features.has(Feature::SharedOutboxes) && !self.members.is_empty(),
+            SessionSharing::Outbox => features.has(DataFeature::SharedOutboxes) && !self.members.is_empty(),
         };
         if !is_wanted && !self.is_held_back {
             // Report the broker as unreachable, so that the node becomes ready without waiting for this
@@ -267,7 +268,7 @@ impl Members {
             self.changed = (0..self.members.len()).collect();
         }
         for position in self.changed.drain(..) {
-            let Member { index, view, told, .. } = &mut self.members[position];
+            let SharingConnector { index, view, told, .. } = &mut self.members[position];
             *view =
                 SessionView { taken: view.taken, unsent: view.unsent, finished: view.finished, ..connection };
             if std::mem::replace(told, *view) != *view {
@@ -318,8 +319,8 @@ fn birth_subscription(topic: &str) -> Option<Subscription> {
     Some(Subscription {
         pattern: TopicPattern::parse(topic).ok()?,
         qos: Qos::AtLeastOnce,
-        retained: Retained::Ignored,
-        format: Format::Raw,
+        retained: RetainedPolicy::Ignored,
+        format: PayloadFormat::Raw,
         value_type: None,
         targets: Vec::new(),
         method: None,

@@ -17,7 +17,7 @@ use crate::codec::cursor::code;
 use crate::listener::config::ListenerConfig;
 use crate::listener::context::{ListenerContext, quoted_excerpt};
 use crate::listener::sessions::session::Session;
-use crate::listener::sessions::table::Sessions;
+use crate::listener::sessions::table::SessionTable;
 use crate::listener::wire::handshakes::CompletedConnect;
 
 impl Hub {
@@ -26,7 +26,7 @@ impl Hub {
     pub(crate) fn check_arrival(
         &self,
         arrival: &mut CompletedConnect,
-        sessions: &Sessions,
+        sessions: &SessionTable,
         context: &mut ListenerContext<'_>,
     ) -> Option<u8> {
         if would_end_other_site(arrival, sessions, &context.state.config) {
@@ -62,7 +62,7 @@ impl Hub {
     fn refusal_of(
         &self,
         arrival: &CompletedConnect,
-        sessions: &Sessions,
+        sessions: &SessionTable,
         context: &mut ListenerContext<'_>,
     ) -> Option<u8> {
         let client_id = &arrival.connect.client_id;
@@ -106,7 +106,11 @@ impl Hub {
 /// Whether this connection only wants to discard a session that belongs to another or a removed site, as a
 /// renamed site or a copied SD card does. It gets a throwaway session, since after a refusal it would retry
 /// for a day.
-fn would_end_other_site(arrival: &CompletedConnect, sessions: &Sessions, config: &ListenerConfig) -> bool {
+fn would_end_other_site(
+    arrival: &CompletedConnect,
+    sessions: &SessionTable,
+    config: &ListenerConfig,
+) -> bool {
     let connect = &arrival.connect;
     let Some(login) = &connect.login else { return false };
     let is_site = config.sites.as_ref().is_some_and(|pattern| pattern.includes(&login.user));

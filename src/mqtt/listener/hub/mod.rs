@@ -36,7 +36,7 @@ use fogfun_core::admin::AlarmKind;
 use smol_str::SmolStr;
 
 pub(super) use self::publish::note_unrouted;
-use self::site::Site;
+use self::site::SiteState;
 use super::client_faults::ClientFaults;
 use super::context::ListenerContext;
 use super::sessions::session::Session;
@@ -44,7 +44,7 @@ use super::sessions::session::Session;
 #[derive(Default)]
 pub(super) struct Hub {
     /// What the hub knows of each site's session, by client id.
-    sites: BTreeMap<SmolStr, Site>,
+    sites: BTreeMap<SmolStr, SiteState>,
     /// The users who are sites but lack a session, each with the reason.
     left_out: BTreeMap<String, String>,
     /// How many queued records a restore has discarded, by client id. Kept here until the session is declared
@@ -63,7 +63,7 @@ impl Hub {
         session.lost_in_restore += self.lost_in_restore.remove(session.id.as_str()).unwrap_or(0);
         context.state.client_faults.insert(session.id.clone(), ClientFaults::default());
         if session.is_site() {
-            self.sites.insert(session.id.clone(), Site::default());
+            self.sites.insert(session.id.clone(), SiteState::default());
         }
     }
 

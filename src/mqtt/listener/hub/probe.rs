@@ -28,19 +28,19 @@ use crate::listener::context::ListenerContext;
 use crate::listener::sessions::connection::Connection;
 use crate::listener::sessions::queue::UNUSED_ID;
 use crate::listener::sessions::session::Session;
-use crate::listener::sessions::table::Sessions;
-use crate::listener::wire::handshakes::{CompletedConnect, Handshakes, ReplacedConnection, client_name};
-use crate::listener::wire::writer::{Answer, turn_away};
+use crate::listener::sessions::table::SessionTable;
+use crate::listener::wire::handshakes::{CompletedConnect, PendingConnects, ReplacedConnection, client_name};
+use crate::listener::wire::writer::{PendingAck, turn_away};
 
 /// If the client id of `arrival` belongs to a connected site, sends that site a PUBREL to test whether it is
 /// alive. Returns until when the new connection must wait for the answer.
 pub(crate) fn send(
     arrival: &CompletedConnect,
-    sessions: &mut Sessions,
+    sessions: &mut SessionTable,
     context: &mut ListenerContext<'_>,
 ) -> Option<Instant> {
     let connection = probed_connection(&arrival.connect.client_id, sessions)?;
-    let probe = Answer::new(kind::PUBREL, UNUSED_ID, code::SUCCESS);
+    let probe = PendingAck::new(kind::PUBREL, UNUSED_ID, code::SUCCESS);
     connection.writer.answer(Epoch::default(), probe, context);
     Some(context.now + ANSWER_TIME)
 }
@@ -50,8 +50,8 @@ pub(crate) fn send(
 pub(crate) fn await_late_answer(
     now: Instant,
     arrival: &CompletedConnect,
-    sessions: &mut Sessions,
-    handshakes: &mut Handshakes,
+    sessions: &mut SessionTable,
+    handshakes: &mut PendingConnects,
 ) -> Option<Instant> {
     let client_id = arrival.connect.client_id.clone();
     let connection = probed_connection(&client_id, sessions)?;
@@ -69,7 +69,7 @@ pub(crate) fn await_late_answer(
 
 /// Cancels the liveness probe of a site whose connection has just closed. Returns the new connection that was
 /// waiting for the probe's answer, if there is one.
-pub(crate) fn cancel(session: &Session, handshakes: &mut Handshakes) -> Option<CompletedConnect> {
+pub(crate) fn cancel(session: &Session, handshakes: &mut PendingConnects) -> Option<CompletedConnect> {
     if session.is_site() { handshakes.take_held(&session.id) } else { None }
 }
 
@@ -79,7 +79,7 @@ impl Hub {
     pub(crate) fn on_probe_answered(
         &mut self,
         session: &Session,
-        handshakes: &mut Handshakes,
+        handshakes: &mut PendingConnects,
         context: &mut ListenerContext<'_>,
     ) {
         let Some(site) = self.sites.get_mut(&session.id) else { return };
@@ -124,7 +124,7 @@ impl Hub {
 
 /// Returns the open connection with this client id, if it is a site's and can answer a PUBREL sent as a
 /// probe.
-fn probed_connection<'a>(client_id: &str, sessions: &'a mut Sessions) -> Option<&'a mut Connection> {
+fn probed_connection<'a>(client_id: &str, sessions: &'a mut SessionTable) -> Option<&'a mut Connection> {
     let session = sessions.with_id(client_id)?;
     // A device without QoS 2 does not know PUBREL.
     if !session.declared.as_ref().is_some_and(|it| it.is_site && it.qos_max == Qos::ExactlyOnce) {

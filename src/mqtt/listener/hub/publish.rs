@@ -10,7 +10,7 @@ use crate::codec::REPORT_TOPIC;
 use crate::listener::context::ListenerContext;
 use crate::listener::records::record::Record;
 use crate::listener::routing::dispatcher::Dispatcher;
-use crate::listener::sessions::table::Sessions;
+use crate::listener::sessions::table::SessionTable;
 
 impl Hub {
     /// If the record is a site's status report, keeps it for `status` and returns true. It is then not
@@ -19,7 +19,7 @@ impl Hub {
         &mut self,
         session_number: u64,
         record: &Record,
-        sessions: &Sessions,
+        sessions: &SessionTable,
         context: &mut ListenerContext<'_>,
     ) -> bool {
         if context.state.config.sites.is_none() {
@@ -46,7 +46,7 @@ impl Hub {
 pub(crate) fn note_unrouted(
     session_number: u64,
     record: &Record,
-    sessions: &Sessions,
+    sessions: &SessionTable,
     dispatcher: &Dispatcher,
     context: &mut ListenerContext<'_>,
 ) -> bool {

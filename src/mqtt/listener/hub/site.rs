@@ -9,7 +9,7 @@ use super::runs::{RunRelation, SiteRuns};
 use crate::listener::wire::connect::RunId;
 
 #[derive(Default)]
-pub(super) struct Site {
+pub(super) struct SiteState {
     report: LastReport,
     second_board: Option<RivalStatus>,
     runs: SiteRuns,
@@ -27,7 +27,7 @@ pub(super) enum LastReport {
     },
 }
 
-impl Site {
+impl SiteState {
     /// Notes a new connection and forgets the site's last report, since it sends a new one. Returns whether
     /// the connection comes from the same process as before, a new one, or an earlier one.
     pub(super) fn on_connected(

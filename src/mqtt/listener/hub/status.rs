@@ -5,20 +5,20 @@ use std::sync::Arc;
 use fogfun_core::admin::{DeclaredStatus, LeftOutSite, ListenerStatus, SitesStatus};
 
 use super::Hub;
-use super::site::{LastReport, Site};
-use crate::listener::access::Action;
+use super::site::{LastReport, SiteState};
+use crate::listener::access::TopicAction;
 use crate::listener::context::ListenerState;
 use crate::listener::declarations::DeclaredSession;
 use crate::listener::routing::dispatcher::Dispatcher;
 use crate::listener::sessions::session::Session;
-use crate::listener::sessions::table::Sessions;
+use crate::listener::sessions::table::SessionTable;
 
 impl Hub {
     /// Adds the declared sessions, and the sessions of sites that lack a declaration.
     pub(crate) fn add_status(
         &self,
         status: &mut ListenerStatus,
-        sessions: &Sessions,
+        sessions: &SessionTable,
         dispatcher: &Dispatcher,
         state: &ListenerState,
     ) {
@@ -38,7 +38,7 @@ impl Hub {
     /// `sites`.
     pub(crate) fn sites_status(
         &self,
-        sessions: &Sessions,
+        sessions: &SessionTable,
         dispatcher: &Dispatcher,
         state: &ListenerState,
     ) -> Option<SitesStatus> {
@@ -61,21 +61,21 @@ impl Hub {
     fn declared_status(
         &self,
         session: &Session,
-        sessions: &Sessions,
+        sessions: &SessionTable,
         dispatcher: &Dispatcher,
         state: &ListenerState,
     ) -> Option<DeclaredStatus> {
         let declared = session.declared.as_ref()?;
         let faults = state.client_faults.get(&session.id)?;
         let room = state.config.stored_bytes_max.saturating_sub(sessions.usage().stored);
-        let is_unreadable = |topic: &&String| !state.allows(session.identity(), Action::Read, topic);
-        let is_unwritable = |topic: &&String| !state.allows(session.identity(), Action::Write, topic);
+        let is_unreadable = |topic: &&String| !state.allows(session.identity(), TopicAction::Read, topic);
+        let is_unwritable = |topic: &&String| !state.allows(session.identity(), TopicAction::Write, topic);
         let is_unrouted = |topic: &&String| !dispatcher.has_receiver(topic, sessions, state);
         let is_away = session.connection.is_none();
         let queued_bytes = session.queue.stored_bytes();
 
         let site = self.sites.get(&session.id);
-        let last_report = site.map_or(&LastReport::None, Site::report);
+        let last_report = site.map_or(&LastReport::None, SiteState::report);
         let (report, reported_ms) = match last_report {
             LastReport::Valid { report, received_at } => {
                 (Some((**report).clone()), Some(received_at.as_millis()))
@@ -99,7 +99,7 @@ impl Hub {
             unwritable: faults.forbidden_topic.as_ref().filter(is_unwritable).cloned(),
             unrouted: faults.unrouted_topic.as_ref().filter(is_unrouted).cloned(),
             refusal: if is_away { faults.refusal.clone() } else { None },
-            rival: site.and_then(Site::second_board).cloned(),
+            rival: site.and_then(SiteState::second_board).cloned(),
             report,
             has_invalid_report: matches!(last_report, LastReport::Invalid),
             reported_ms,

@@ -24,14 +24,14 @@ use crate::listener::config::ListenerConfig;
 use crate::listener::context::{ListenerContext, quoted_excerpt};
 use crate::listener::declarations::{DeclaredSession, SitePattern};
 use crate::listener::sessions::session::Session;
-use crate::listener::sessions::table::Sessions;
+use crate::listener::sessions::table::SessionTable;
 use crate::listener::storage_format::StoredSession;
 
 /// What the hub needs from the server, which creates and ends all sessions.
 pub(crate) trait SessionOwner {
     fn hub(&mut self) -> &mut Hub;
 
-    fn sessions(&mut self) -> &mut Sessions;
+    fn sessions(&mut self) -> &mut SessionTable;
 
     /// Makes the session with this client id a declared one, or creates it.
     fn declare(

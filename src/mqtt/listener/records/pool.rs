@@ -13,15 +13,15 @@ use bytes::Bytes;
 use embassy_time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::record::{Parts, Record, SHARED_BYTES_MIN};
+use super::record::{Record, RecordFields, SHARED_BYTES_MIN};
 use super::topic_hash::TopicHash;
 
 /// Creates [`SharedRecord`] values and keeps the total of their memory. Clones of a pool share that total.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RecordPool(Rc<Totals>);
+pub(crate) struct RecordPool(Rc<PoolUsage>);
 
 #[derive(Debug, Default)]
-struct Totals {
+struct PoolUsage {
     bytes: Cell<usize>,
     /// The large records that were read from storage, by the hash of their bytes.
     loaded: RefCell<BTreeMap<u128, Weak<SharedRecord>>>,
@@ -38,7 +38,7 @@ pub(crate) struct SharedRecord {
     pub(crate) topic_hash: TopicHash,
     /// When the record expires, in milliseconds on the node's runtime clock.
     pub(crate) expires_at_ms: Option<u64>,
-    /// The record's key in [`Totals::loaded`], if it is there.
+    /// The record's key in [`PoolUsage::loaded`], if it is there.
     loaded_as: Option<u128>,
     pool: RecordPool,
 }
@@ -46,7 +46,7 @@ pub(crate) struct SharedRecord {
 impl RecordPool {
     /// Wraps a record so that several queues can share it, and counts its memory. `parts` must be decoded
     /// from `record`.
-    pub(crate) fn share(&self, record: &Record, parts: &Parts<'_>) -> Rc<SharedRecord> {
+    pub(crate) fn share(&self, record: &Record, parts: &RecordFields<'_>) -> Rc<SharedRecord> {
         self.add(record, parts, None)
     }
 
@@ -69,7 +69,7 @@ impl RecordPool {
         self.0.bytes.get()
     }
 
-    fn add(&self, record: &Record, parts: &Parts<'_>, loaded_as: Option<u128>) -> Rc<SharedRecord> {
+    fn add(&self, record: &Record, parts: &RecordFields<'_>, loaded_as: Option<u128>) -> Rc<SharedRecord> {
         let shared = SharedRecord {
             record: record.clone(),
             topic: range_in(record.bytes(), parts.topic.as_bytes()),
@@ -90,7 +90,7 @@ impl SharedRecord {
         &self.record
     }
 
-    pub(crate) fn parts(&self) -> Parts<'_> {
+    pub(crate) fn parts(&self) -> RecordFields<'_> {
         self.record.parts()
     }
 

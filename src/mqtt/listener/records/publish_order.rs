@@ -18,7 +18,7 @@ pub(crate) struct HeldRecords(Rc<RecordPositions>);
 
 #[derive(Debug, Default)]
 struct RecordPositions {
-    keys: RefCell<BTreeSet<Key>>,
+    keys: RefCell<BTreeSet<PublishOrderKey>>,
     next: Cell<u64>,
     /// How many of the waiting records have QoS 0.
     with_qos_0: Cell<usize>,
@@ -27,7 +27,7 @@ struct RecordPositions {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
+struct PublishOrderKey {
     topic: TopicHash,
     is_qos_0: bool,
     position: u64,
@@ -36,14 +36,14 @@ struct Key {
 /// A record's position among the [`HeldRecords`]. Dropping this value removes the record from them.
 #[derive(Debug)]
 pub(crate) struct RecordPosition {
-    key: Key,
+    key: PublishOrderKey,
     all: Rc<RecordPositions>,
 }
 
 impl HeldRecords {
     pub(crate) fn insert(&self, topic: TopicHash, qos: Qos) -> Box<RecordPosition> {
         let position = self.0.next.replace(self.0.next.get() + 1);
-        let key = Key { topic, is_qos_0: qos == Qos::AtMostOnce, position };
+        let key = PublishOrderKey { topic, is_qos_0: qos == Qos::AtMostOnce, position };
         self.0.keys.borrow_mut().insert(key);
         self.0.with_qos_0.update(|count| count + usize::from(key.is_qos_0));
         Box::new(RecordPosition { key, all: Rc::clone(&self.0) })
@@ -63,8 +63,8 @@ impl HeldRecords {
         }
         let position = place.map_or(u64::MAX, |place| place.key.position);
         let has_earlier = |is_qos_0| {
-            let first = Key { topic, is_qos_0, position: 0 };
-            keys.range(first..Key { position, ..first }).next().is_some()
+            let first = PublishOrderKey { topic, is_qos_0, position: 0 };
+            keys.range(first..PublishOrderKey { position, ..first }).next().is_some()
         };
         has_earlier(true) || qos == Qos::AtMostOnce && has_earlier(false)
     }
@@ -81,4 +81,4 @@ impl Drop for RecordPosition {
 }
 
 /// The approximate memory needed to track one waiting record's position in the arrival order.
-pub(crate) const PLACE_BYTES: usize = size_of::<RecordPosition>() + size_of::<Key>();
+pub(crate) const PLACE_BYTES: usize = size_of::<RecordPosition>() + size_of::<PublishOrderKey>();

@@ -11,17 +11,17 @@ use fogfun_core::value::payload::Payload;
 use minicbor::{Decode, Encode};
 
 use crate::codec::MESSAGE_ID_PROPERTY;
-use crate::codec::cursor::{Cursor, Property};
+use crate::codec::cursor::{PacketCursor, Property};
 use crate::codec::fields::{property, put_binary};
 use crate::config::Qos;
 use crate::publish::{CORRELATION_DATA, OutboxRecord, RESPONSE_TOPIC, ReceivedPublish};
 
-/// An MQTT record at the listener, as the CBOR encoding of its [`Parts`].
+/// An MQTT record at the listener, as the CBOR encoding of its [`RecordFields`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record(Payload);
 
 #[derive(Encode, Decode, Default, Clone, Copy)]
-pub(crate) struct Parts<'a> {
+pub(crate) struct RecordFields<'a> {
     #[b(0)]
     pub(crate) topic: &'a str,
     #[cbor(b(1), with = "minicbor::bytes")]
@@ -69,7 +69,7 @@ pub(crate) enum ForwardReason {
 }
 
 impl Record {
-    pub(in crate::listener) fn new(parts: &Parts<'_>) -> Self {
+    pub(in crate::listener) fn new(parts: &RecordFields<'_>) -> Self {
         let mut bytes = Vec::with_capacity(encoded_bytes_max(parts));
         encode(parts, &mut bytes);
         Self(bytes.into())
@@ -98,7 +98,7 @@ impl Record {
         let qos = *qos as u8;
         let retain = *retain;
         let properties = &properties[..];
-        Self::new(&Parts { topic, payload, qos, retain, properties, ..Parts::default() })
+        Self::new(&RecordFields { topic, payload, qos, retain, properties, ..RecordFields::default() })
     }
 
     /// Builds the request with which an egress asks to be told when this result's topic has a subscriber. A
@@ -106,16 +106,21 @@ impl Record {
     /// QoS 0.
     pub(crate) fn awaiting(result: &OutboxRecord, egress: ConnectorIndex) -> Self {
         let qos = u8::from(result.qos != Qos::AtMostOnce && !result.retain);
-        Self::new(&Parts { topic: &result.topic, qos, origin: Some(egress.0 as u64), ..Parts::default() })
+        Self::new(&RecordFields {
+            topic: &result.topic,
+            qos,
+            origin: Some(egress.0 as u64),
+            ..RecordFields::default()
+        })
     }
 
     pub(in crate::listener) fn to_queued(&self) -> Self {
-        Self::new(&Parts { is_queued: Some(true), ..self.parts() })
+        Self::new(&RecordFields { is_queued: Some(true), ..self.parts() })
     }
 
     pub(in crate::listener) fn for_subscription(&self, subscription_id: Option<u32>) -> Self {
         if subscription_id.is_some() {
-            Self::new(&Parts { subscription_id, ..self.parts() })
+            Self::new(&RecordFields { subscription_id, ..self.parts() })
         } else {
             self.clone()
         }
@@ -123,7 +128,7 @@ impl Record {
 
     /// Returns `None` if the stored bytes are not a valid record.
     pub(in crate::listener) fn decode(bytes: &[u8]) -> Option<Self> {
-        Parts::decode(bytes).map(|_| Self(Payload::copy_from(bytes)))
+        RecordFields::decode(bytes).map(|_| Self(Payload::copy_from(bytes)))
     }
 
     /// Returns the record that another connector has posted. Returns `None` for a value that a function sent.
@@ -150,8 +155,8 @@ impl Record {
     }
 
     /// Decodes the record. A damaged one yields an empty topic, which the dispatcher and each ingress refuse.
-    pub(crate) fn parts(&self) -> Parts<'_> {
-        Parts::decode(&self.0).unwrap_or_default()
+    pub(crate) fn parts(&self) -> RecordFields<'_> {
+        RecordFields::decode(&self.0).unwrap_or_default()
     }
 
     pub(in crate::listener) fn bytes(&self) -> &[u8] {
@@ -168,7 +173,7 @@ impl Record {
     }
 
     /// Converts this record, decoded as `parts`, into the form in which an ingress receives it.
-    pub(crate) fn received(&self, parts: &Parts<'_>, purpose: ForwardReason) -> ReceivedPublish {
+    pub(crate) fn received(&self, parts: &RecordFields<'_>, purpose: ForwardReason) -> ReceivedPublish {
         let mut publish = ReceivedPublish {
             topic: parts.topic.into(),
             payload: self.slice(parts.payload),
@@ -180,7 +185,7 @@ impl Record {
             correlation_data: None,
             subscription_ids: parts.subscription_id.into_iter().collect(),
         };
-        let mut properties = Cursor(parts.properties);
+        let mut properties = PacketCursor(parts.properties);
         while let Ok(one) = properties.property() {
             match one.id {
                 property::USER => publish.user_properties.push((one.name.to_owned(), one.text.to_owned())),
@@ -195,7 +200,7 @@ impl Record {
     }
 }
 
-impl<'a> Parts<'a> {
+impl<'a> RecordFields<'a> {
     pub(in crate::listener) fn decode(bytes: &'a [u8]) -> Option<Self> {
         minicbor::decode(bytes).ok()
     }
@@ -220,7 +225,7 @@ impl<'a> Parts<'a> {
 
     /// Returns the text of the first property that is wanted.
     fn text_of(&self, is_wanted: fn(&Property<'a>) -> bool) -> Option<&'a str> {
-        let mut properties = Cursor(self.properties);
+        let mut properties = PacketCursor(self.properties);
         let mut all = std::iter::from_fn(|| properties.property().ok());
         all.find(is_wanted).map(|one| one.text)
     }
@@ -242,7 +247,7 @@ pub(in crate::listener) fn expiry_ms(now: Instant, seconds: u32) -> u64 {
     now.as_millis() + 1_000 * u64::from(seconds.max(1))
 }
 
-fn encoded_bytes_max(parts: &Parts<'_>) -> usize {
+fn encoded_bytes_max(parts: &RecordFields<'_>) -> usize {
     44 + parts.topic.len() + parts.payload.len() + parts.properties.len()
 }
 

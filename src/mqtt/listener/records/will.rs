@@ -9,7 +9,7 @@
 
 use embassy_time::{Duration, Instant};
 
-use super::record::{Parts, Record, expiry_ms};
+use super::record::{Record, RecordFields, expiry_ms};
 use super::topic_hash::TopicHash;
 use crate::listener::config::silence_max;
 use crate::listener::storage_format::StoredWill;
@@ -20,11 +20,11 @@ pub(crate) struct Will {
     delay_s: u32,
     expiry_s: Option<u32>,
     keep_alive_s: u16,
-    state: State,
+    state: WillState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
+enum WillState {
     /// The will is published when the client's connection closes.
     Own,
     /// The will must not be published yet: the node is stopping, or has restarted and no client has connected
@@ -37,12 +37,18 @@ enum State {
 
 impl Will {
     pub(crate) fn new(record: Record, delay_s: u32, expiry_s: Option<u32>, keep_alive_s: u16) -> Self {
-        Self { record, delay_s, expiry_s, keep_alive_s, state: State::Own }
+        Self { record, delay_s, expiry_s, keep_alive_s, state: WillState::Own }
     }
 
     pub(crate) fn inherit(stored: &StoredWill<'_>) -> Option<Self> {
         let StoredWill { record, delay_s, expiry_s, keep_alive_s } = *stored;
-        Some(Self { record: Record::decode(record)?, delay_s, expiry_s, keep_alive_s, state: State::Held })
+        Some(Self {
+            record: Record::decode(record)?,
+            delay_s,
+            expiry_s,
+            keep_alive_s,
+            state: WillState::Held,
+        })
     }
 
     /// Returns the will in its stored form, or `None` if it has no retain flag: it would be stale after a
@@ -56,29 +62,29 @@ impl Will {
     /// Keeps a retained will from being published when the node stops. It stays stored for the next start.
     pub(crate) fn hold(&mut self) {
         if self.record.parts().retain {
-            self.state = State::Held;
+            self.state = WillState::Held;
         }
     }
 
     /// Whether the will is kept across a restart to see if its client reconnects. Its session must not end
     /// meanwhile.
     pub(crate) fn is_held(&self) -> bool {
-        self.state != State::Own
+        self.state != WillState::Own
     }
 
     /// When to publish the will of a client that has been absent since `absent_since`.
     pub(crate) fn due(&self, absent_since: Instant) -> Option<Instant> {
         match self.state {
-            State::Own => Some(absent_since + Duration::from_secs(self.delay_s.into())),
-            State::Held => None,
-            State::DueAt(due) => Some(due),
+            WillState::Own => Some(absent_since + Duration::from_secs(self.delay_s.into())),
+            WillState::Held => None,
+            WillState::DueAt(due) => Some(due),
         }
     }
 
     /// Builds the record that publishes the will now. `origin` is the hash of its client's id.
     pub(crate) fn record(&self, now: Instant, origin: u64) -> Record {
         let expires_at_ms = self.expiry_s.map(|seconds| expiry_ms(now, seconds));
-        Record::new(&Parts { origin: Some(origin), expires_at_ms, ..self.record.parts() })
+        Record::new(&RecordFields { origin: Some(origin), expires_at_ms, ..self.record.parts() })
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -94,7 +100,7 @@ impl Will {
     pub(crate) fn begin_wait(&mut self, now: Instant) {
         let silence = silence_max(self.keep_alive_s).unwrap_or_default();
         let delay = Duration::from_secs(self.delay_s.into());
-        self.state = State::DueAt(now + RETURN_TIME_MIN.max(silence).max(delay));
+        self.state = WillState::DueAt(now + RETURN_TIME_MIN.max(silence).max(delay));
     }
 }
 

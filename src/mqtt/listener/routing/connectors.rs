@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::io::ConnectorIndex;
-use fogfun_core::state::key::Kind;
+use fogfun_core::state::key::KeyKind;
 use fogfun_core::state::value::to_cbor;
 
-use crate::config::{Retained, Role, SessionConfig, Subscription};
+use crate::config::{RetainedPolicy, Role, SessionConfig, Subscription};
 use crate::home_assistant::{BIRTH, birth_topics};
 use crate::listener::context::ListenerContext;
-use crate::listener::records::record::{ForwardReason, Parts, Record};
+use crate::listener::records::record::{ForwardReason, Record, RecordFields};
 use crate::listener::retained;
 use crate::listener::storage_format::{DISPATCHER, StoredFilter, filter_key, roster_prefix, session_prefix};
 use crate::routes;
@@ -64,7 +64,7 @@ impl SubscribedConnectors {
     /// deletes those that the module no longer has. It requests no commit, so an idle node writes nothing.
     pub(crate) fn recover(&mut self, context: &mut ListenerContext<'_>) -> Option<()> {
         let mut stored = Vec::new();
-        context.scan(&session_prefix(Kind::Filter, DISPATCHER), &[], &mut |key, value| {
+        context.scan(&session_prefix(KeyKind::Filter, DISPATCHER), &[], &mut |key, value| {
             let value: StoredFilter<'_> = minicbor::decode(value).unwrap_or_default();
             stored.push((key.to_vec(), value.retained_after.map(|after| after.to_vec())));
             ControlFlow::Continue(())
@@ -75,7 +75,7 @@ impl SubscribedConnectors {
         self.readings.clear();
         for (ingress, config) in &self.ingresses {
             let filters = routes::filters(config.subscriptions());
-            for subscription in filters.iter().filter(|it| it.retained == Retained::Taken) {
+            for subscription in filters.iter().filter(|it| it.retained == RetainedPolicy::Taken) {
                 let filter = subscription.pattern.filter.clone();
                 let key = filter_key(DISPATCHER, &format!("{}\0{filter}", config.name));
                 let known =
@@ -129,7 +129,12 @@ impl SubscribedConnectors {
     }
 
     /// Sends a record to each ingress or egress that subscribes to its topic. Returns whether there was any.
-    pub(crate) fn pass(&self, record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> bool {
+    pub(crate) fn pass(
+        &self,
+        record: &Record,
+        parts: &RecordFields<'_>,
+        context: &mut ListenerContext<'_>,
+    ) -> bool {
         let mut is_taken = false;
         for to in self.matching(parts) {
             context.worker.post(to, record.clone().into_message(ForwardReason::Published));
@@ -138,7 +143,7 @@ impl SubscribedConnectors {
         is_taken
     }
 
-    pub(crate) fn is_taken(&self, parts: &Parts<'_>) -> bool {
+    pub(crate) fn is_taken(&self, parts: &RecordFields<'_>) -> bool {
         self.matching(parts).next().is_some()
     }
 
@@ -173,7 +178,7 @@ impl SubscribedConnectors {
         all.min_by_key(distance).map(|subscription| subscription.pattern.text.as_str())
     }
 
-    fn matching(&self, parts: &Parts<'_>) -> impl Iterator<Item = ConnectorIndex> {
+    fn matching(&self, parts: &RecordFields<'_>) -> impl Iterator<Item = ConnectorIndex> {
         let takes = move |it: &Subscription| it.pattern.captures(parts.topic).is_some();
         let ingresses =
             self.ingresses.iter().filter(move |(_, config)| config.subscriptions().iter().any(takes));

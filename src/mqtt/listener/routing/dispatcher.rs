@@ -24,15 +24,15 @@ use super::missed_results::MissedResults;
 use super::reception::{is_received, reception_of};
 use super::roster::SubscriberRoster;
 use crate::codec::cursor::code;
-use crate::listener::access::Action;
+use crate::listener::access::TopicAction;
 use crate::listener::context::{ListenerContext, ListenerState, quoted_excerpt};
 use crate::listener::filter_tree::{FilterTree, SubscriptionOptions};
-use crate::listener::records::record::{Parts, Record};
+use crate::listener::records::record::{Record, RecordFields};
 use crate::listener::records::topic_hash::{TopicHash, WaitingTopics};
 use crate::listener::retained;
 use crate::listener::sessions::delivery::Delivery;
 use crate::listener::sessions::filters::add_identifier;
-use crate::listener::sessions::table::Sessions;
+use crate::listener::sessions::table::SessionTable;
 use crate::listener::storage_format::{DISPATCHER, StoredDelivery, queued_key};
 use crate::topic::check_topic_name;
 
@@ -85,7 +85,7 @@ impl Dispatcher {
         let stored: StoredDelivery<'_> = minicbor::decode(value).unwrap_or_default();
         let record = stored.record.and_then(|bytes| Record::decode(bytes));
         // Replace an undecodable record by one with an empty topic, which is later dropped and logged.
-        let record = record.unwrap_or_else(|| Record::new(&Parts::default()));
+        let record = record.unwrap_or_else(|| Record::new(&RecordFields::default()));
         self.push_waiting(WaitingRecord { number, record, served: stored.served });
     }
 
@@ -94,7 +94,7 @@ impl Dispatcher {
     pub(crate) fn publish(
         &mut self,
         record: Record,
-        sessions: &mut Sessions,
+        sessions: &mut SessionTable,
         context: &mut ListenerContext<'_>,
     ) -> u8 {
         let mut served = None;
@@ -129,7 +129,7 @@ impl Dispatcher {
 
     /// Whether a record on this topic would reach an ingress, or a subscriber that may read it and is either
     /// connected or has a persistent queue.
-    pub(crate) fn has_receiver(&self, topic: &str, sessions: &Sessions, state: &ListenerState) -> bool {
+    pub(crate) fn has_receiver(&self, topic: &str, sessions: &SessionTable, state: &ListenerState) -> bool {
         if self.connectors.has_ingress_for(topic) {
             return true;
         }
@@ -139,7 +139,7 @@ impl Dispatcher {
     }
 
     /// Whether a session that module.yaml declares receives the records of this topic.
-    pub(crate) fn is_collected(&self, topic: &str, sessions: &Sessions, state: &ListenerState) -> bool {
+    pub(crate) fn is_collected(&self, topic: &str, sessions: &SessionTable, state: &ListenerState) -> bool {
         let mut found = Vec::new();
         self.tree.find(topic, &mut found);
         found.retain(|(number, _)| sessions.get(*number).is_some_and(|session| session.declared.is_some()));
@@ -151,7 +151,7 @@ impl Dispatcher {
     pub(crate) fn relay(
         &mut self,
         record: &Record,
-        sessions: &mut Sessions,
+        sessions: &mut SessionTable,
         context: &mut ListenerContext<'_>,
     ) -> bool {
         let parts = record.parts();
@@ -171,12 +171,17 @@ impl Dispatcher {
         &mut self,
         topic: &str,
         payload: &str,
-        sessions: &mut Sessions,
+        sessions: &mut SessionTable,
         context: &mut ListenerContext<'_>,
     ) {
         let payload = payload.as_bytes();
-        let record =
-            Record::new(&Parts { topic, payload, retain: true, origin: Some(0), ..Parts::default() });
+        let record = Record::new(&RecordFields {
+            topic,
+            payload,
+            retain: true,
+            origin: Some(0),
+            ..RecordFields::default()
+        });
         let parts = record.parts();
         retained::retain_metric(&record, &parts, context);
         let found = Receivers { subscriptions: self.find(&parts), is_taken: false };
@@ -184,7 +189,7 @@ impl Dispatcher {
     }
 
     /// Continues delivering the postponed records, in order, while storage has room.
-    pub(crate) fn resume(&mut self, sessions: &mut Sessions, context: &mut ListenerContext<'_>) {
+    pub(crate) fn resume(&mut self, sessions: &mut SessionTable, context: &mut ListenerContext<'_>) {
         while let Some(mut waiting) = self.waiting.pop_front_if(|_| context.has_room()) {
             if let FanOutProgress::Until(last) =
                 self.spread(&waiting.record, waiting.served, sessions, context)
@@ -235,7 +240,7 @@ impl Dispatcher {
         &mut self,
         record: &Record,
         served: Option<u64>,
-        sessions: &mut Sessions,
+        sessions: &mut SessionTable,
         context: &mut ListenerContext<'_>,
     ) -> FanOutProgress {
         let parts = record.parts();
@@ -254,7 +259,7 @@ impl Dispatcher {
     }
 
     /// Returns the subscriptions that match a record, in the order of their sessions.
-    fn find(&mut self, parts: &Parts<'_>) -> Vec<(u64, SubscriptionOptions)> {
+    fn find(&mut self, parts: &RecordFields<'_>) -> Vec<(u64, SubscriptionOptions)> {
         let mut found = std::mem::take(&mut self.found);
         self.tree.find(parts.topic, &mut found);
         found.sort_unstable_by_key(|(session_number, _)| *session_number);
@@ -266,10 +271,10 @@ impl Dispatcher {
     fn finish_spread(
         &mut self,
         record: &Record,
-        parts: &Parts<'_>,
+        parts: &RecordFields<'_>,
         Receivers { mut subscriptions, is_taken }: Receivers,
         served: Option<u64>,
-        sessions: &mut Sessions,
+        sessions: &mut SessionTable,
         context: &mut ListenerContext<'_>,
     ) -> FanOutProgress {
         let is_kept = served.is_none() && self.keep_for_return(record, parts, context);
@@ -305,7 +310,7 @@ impl Dispatcher {
     fn keep_for_return(
         &mut self,
         record: &Record,
-        parts: &Parts<'_>,
+        parts: &RecordFields<'_>,
         context: &mut ListenerContext<'_>,
     ) -> bool {
         if parts.retain {
@@ -327,10 +332,10 @@ impl Dispatcher {
     fn copy(
         &mut self,
         record: &Record,
-        parts: &Parts<'_>,
+        parts: &RecordFields<'_>,
         found: &[(u64, SubscriptionOptions)],
         served: Option<u64>,
-        sessions: &mut Sessions,
+        sessions: &mut SessionTable,
         context: &mut ListenerContext<'_>,
     ) -> FanOutProgress {
         let awaited = awaited_by_copies(parts, found, sessions, context);
@@ -345,7 +350,7 @@ impl Dispatcher {
             let session_number = filters[0].0;
             let Some(slot) = sessions.touch_slot(session_number) else { continue };
             let session = &mut slot.session;
-            if !context.state.allows(session.identity(), Action::Read, parts.topic) {
+            if !context.state.allows(session.identity(), TopicAction::Read, parts.topic) {
                 continue;
             }
 
@@ -391,9 +396,9 @@ impl Dispatcher {
 
 /// Returns the epoch that must be committed before the record's copies may be sent to subscribers.
 fn awaited_by_copies(
-    parts: &Parts<'_>,
+    parts: &RecordFields<'_>,
     found: &[(u64, SubscriptionOptions)],
-    sessions: &Sessions,
+    sessions: &SessionTable,
     context: &mut ListenerContext<'_>,
 ) -> Epoch {
     if parts.is_relayed() {
@@ -410,7 +415,7 @@ fn awaited_by_copies(
 
 /// If the listener refuses the record's topic, counts the record and returns the reason code for its
 /// publisher.
-fn refusal_of(parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> Option<u8> {
+fn refusal_of(parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) -> Option<u8> {
     if parts.topic.starts_with(BRIDGE_STATE) {
         context.state.status.discarded += 1;
         return Some(code::NO_SUBSCRIBERS);
@@ -431,7 +436,7 @@ fn refusal_of(parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> Option<u8
 
 /// Updates the topic's retained value if the record has the retain flag. Returns false if the record must be
 /// dropped, because its payload was too large to be read.
-fn keep(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> bool {
+fn keep(record: &Record, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) -> bool {
     // An oversized record has an empty payload here, so retaining it clears the topic's older value.
     if parts.retain {
         retained::retain(record, parts, context);

@@ -26,12 +26,12 @@ use smol_str::SmolStr;
 
 use super::reception::ResultReception;
 use crate::config::Qos;
-use crate::listener::access::Action;
+use crate::listener::access::TopicAction;
 use crate::listener::config::PACKET_BYTES_DEFAULT;
 use crate::listener::context::ListenerContext;
 use crate::listener::filter_tree::matches;
 use crate::listener::records::pool::SharedRecord;
-use crate::listener::records::record::{Parts, Record};
+use crate::listener::records::record::{Record, RecordFields};
 use crate::listener::records::topic_hash::TopicHash;
 use crate::listener::sessions::delivery::Delivery;
 use crate::listener::sessions::filters::add_identifier;
@@ -81,7 +81,7 @@ impl MissedResults {
     }
 
     /// Whether this record would be buffered for reconnecting clients: only an egress's unretained result is.
-    pub(crate) fn takes(&self, parts: &Parts<'_>) -> bool {
+    pub(crate) fn takes(&self, parts: &RecordFields<'_>) -> bool {
         self.is_keeping && parts.origin.is_none() && !parts.retain
     }
 
@@ -89,7 +89,7 @@ impl MissedResults {
     pub(crate) fn push(
         &mut self,
         record: &Record,
-        parts: &Parts<'_>,
+        parts: &RecordFields<'_>,
         context: &mut ListenerContext<'_>,
     ) -> usize {
         // Request a commit, which the result must wait for before it is sent. Otherwise a crash could publish
@@ -140,7 +140,7 @@ impl MissedResults {
 
     /// Discards the buffered results of a topic that has a new retained value. Otherwise a reconnecting
     /// subscriber would get that value first, and the older results after it.
-    pub(super) fn on_retained(&mut self, parts: &Parts<'_>, context: &mut ListenerContext<'_>) {
+    pub(super) fn on_retained(&mut self, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
         if !self.results.is_empty() && !parts.payload.is_empty() {
             self.remove_topic(TopicHash::of(parts.topic), context);
         }
@@ -178,7 +178,7 @@ impl MissedResults {
                 MissedSelection::Unstored if session.queue.stored_bytes() > 0 => granted == Qos::AtMostOnce,
                 MissedSelection::Unstored => qos == Qos::AtMostOnce,
             };
-            let is_allowed = context.state.allows(session.identity(), Action::Read, parts.topic);
+            let is_allowed = context.state.allows(session.identity(), TopicAction::Read, parts.topic);
             if !is_lacking || !is_allowed {
                 continue;
             }

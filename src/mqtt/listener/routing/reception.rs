@@ -6,12 +6,12 @@
 use fogfun_core::admin::{AlarmKind, LostResult};
 
 use crate::config::Qos;
-use crate::listener::access::Action;
+use crate::listener::access::TopicAction;
 use crate::listener::context::{ListenerContext, ListenerState, quoted_excerpt};
 use crate::listener::filter_tree::SubscriptionOptions;
-use crate::listener::records::record::Parts;
+use crate::listener::records::record::RecordFields;
 use crate::listener::sessions::session::Session;
-use crate::listener::sessions::table::Sessions;
+use crate::listener::sessions::table::SessionTable;
 
 /// Whether subscribers received a result that no ingress subscribes to. The variants are ordered from worst
 /// to best.
@@ -47,9 +47,9 @@ impl ResultReception {
 }
 
 pub(super) fn reception_of(
-    result: &Parts<'_>,
+    result: &RecordFields<'_>,
     found: &[(u64, SubscriptionOptions)],
-    sessions: &Sessions,
+    sessions: &SessionTable,
     state: &ListenerState,
 ) -> ResultReception {
     let sends_to_sites = state.config.sites.as_ref().is_some_and(|sites| sites.topics().next().is_some());
@@ -70,13 +70,13 @@ pub(super) fn reception_of(
 pub(crate) fn is_received(
     topic: &str,
     found: &[(u64, SubscriptionOptions)],
-    sessions: &Sessions,
+    sessions: &SessionTable,
     state: &ListenerState,
 ) -> bool {
     found.iter().any(|(session_number, options)| {
         sessions.get(*session_number).is_some_and(|session| {
             let is_there = session.connection.is_some() || session.queue.stores(options.qos());
-            is_there && state.allows(session.identity(), Action::Read, topic)
+            is_there && state.allows(session.identity(), TopicAction::Read, topic)
         })
     })
 }

@@ -15,7 +15,7 @@ use super::{Server, is_live};
 use crate::codec::cursor::code;
 use crate::listener::context::{ListenerContext, advance, quoted_excerpt};
 use crate::listener::hub::probe;
-use crate::listener::io::Output;
+use crate::listener::io::SocketCommand;
 use crate::listener::records::will::Will;
 use crate::listener::sessions::session::{SESSION_BYTES, SMALL_SESSION_BYTES, Session, granted_expiry_s};
 use crate::listener::storage_format::StoredSession;
@@ -103,7 +103,7 @@ impl Server {
              abandoned"
         );
         context.event(AlarmKind::ConnectionOutdated, &text);
-        context.state.wire.push(Output::Close { connection: arrival.connection });
+        context.state.wire.push(SocketCommand::Close { connection: arrival.connection });
         if let Some(unnamed) = only_qos_0(arrival, order) {
             self.admit(unnamed, context);
         }

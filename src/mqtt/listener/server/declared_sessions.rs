@@ -24,7 +24,7 @@ use crate::listener::declarations::DeclaredSession;
 use crate::listener::hub::users::SessionOwner;
 use crate::listener::hub::{self, Hub};
 use crate::listener::sessions::session::{NEVER_EXPIRES, SESSION_BYTES, Session};
-use crate::listener::sessions::table::Sessions;
+use crate::listener::sessions::table::SessionTable;
 use crate::listener::storage_format::StoredSession;
 
 impl SessionOwner for Server {
@@ -32,7 +32,7 @@ impl SessionOwner for Server {
         &mut self.hub
     }
 
-    fn sessions(&mut self) -> &mut Sessions {
+    fn sessions(&mut self) -> &mut SessionTable {
         &mut self.sessions
     }
 

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::state::key::{Kind, PREFIX_BYTES, listener_key};
+use fogfun_core::state::key::{KeyKind, PREFIX_BYTES, listener_key};
 
 use super::{SESSION_KINDS, Server};
 use crate::listener::context::ListenerContext;
@@ -31,7 +31,7 @@ impl Server {
         let mut declarations = RecoveredDeclarations::default();
         let config = Arc::clone(&context.state.config);
         let expiry_s_max = granted_expiry_s(NEVER_EXPIRES, context);
-        context.scan(&listener_key(Kind::Client, &[]), &[], &mut |key, value| {
+        context.scan(&listener_key(KeyKind::Client, &[]), &[], &mut |key, value| {
             let stored = minicbor::decode::<StoredSession<'_>>(value).ok();
             if let (None, Ok(StoredLoss { records })) = (&stored, minicbor::decode(value)) {
                 self.hub.recover_loss(String::from_utf8_lossy(&key[PREFIX_BYTES..]).into_owned(), records);
@@ -93,7 +93,7 @@ impl Server {
         for kind in SESSION_KINDS {
             context.scan(&listener_key(kind, &[]), &[], &mut |key, value| {
                 let has_session = self.recover_key(kind, key, value);
-                lost += u64::from(kind == Kind::Queued && !has_session);
+                lost += u64::from(kind == KeyKind::Queued && !has_session);
                 ControlFlow::Continue(())
             })?;
         }
@@ -102,11 +102,11 @@ impl Server {
 
     /// Loads one stored filter, queued record or packet id into its session. Returns false, and schedules the
     /// key for deletion, if that session no longer exists.
-    fn recover_key(&mut self, kind: Kind, key: &[u8], value: &[u8]) -> bool {
+    fn recover_key(&mut self, kind: KeyKind, key: &[u8], value: &[u8]) -> bool {
         let session_number = session_number_of(key);
         self.session_number = self.session_number.max(session_number);
         match (kind, self.sessions.get_mut(session_number)) {
-            (Kind::Queued, _) if session_number == DISPATCHER => {
+            (KeyKind::Queued, _) if session_number == DISPATCHER => {
                 self.dispatcher.recover(number_of(key), value)
             }
             _ if session_number == DISPATCHER => {}
@@ -114,8 +114,8 @@ impl Server {
                 self.cleanup.add(kind, session_number);
                 return false;
             }
-            (Kind::Queued, Some(session)) => session.queue.recover(number_of(key), value),
-            (Kind::Held, Some(session)) => {
+            (KeyKind::Queued, Some(session)) => session.queue.recover(number_of(key), value),
+            (KeyKind::Held, Some(session)) => {
                 session.unreleased.recover(key.last_chunk().map_or(0, |id| u16::from_be_bytes(*id)), value);
             }
             (_, Some(session)) => {

@@ -19,7 +19,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::TimerHold;
 
 use super::session::Session;
-use super::table::Sessions;
+use super::table::SessionTable;
 use crate::config::Qos;
 use crate::listener::context::ListenerContext;
 
@@ -28,7 +28,7 @@ pub(crate) struct CatchUp {
     /// The sessions whose clients may still send records that they queued during the outage, by session
     /// number.
     watched: BTreeMap<u64, WatchedClient>,
-    stage: Stage,
+    stage: CatchUpStage,
     next_beat: Option<Instant>,
     /// After the process was frozen, a record read before this time counts as backlog, not as live: it may
     /// have waited in a socket.
@@ -36,7 +36,7 @@ pub(crate) struct CatchUp {
 }
 
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum CatchUpStage {
     /// The functions' timers have just been held back. The next `advance` starts watching the connected
     /// clients.
     Beginning,
@@ -50,7 +50,7 @@ enum Stage {
 
 #[derive(Default)]
 struct WatchedClient {
-    activity: Activity,
+    activity: ClientActivity,
     /// Whether the functions' timers are held back until this client has sent its queued records.
     is_awaited: bool,
     /// Until this time, the client's records are marked as queued during the outage rather than as live.
@@ -69,7 +69,7 @@ struct WatchedClient {
 }
 
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
-enum Activity {
+enum ClientActivity {
     #[default]
     Absent,
     /// A packet of the client waits for the worker to accept it, or has only partly arrived.
@@ -87,15 +87,15 @@ enum Activity {
 impl CatchUp {
     pub(crate) fn on_hold(&mut self, hold: TimerHold) {
         self.stage = match (hold, self.stage) {
-            (TimerHold::Everything, _) => Stage::Beginning,
-            (_, Stage::Over) => Stage::Over,
-            _ => Stage::Ending,
+            (TimerHold::Everything, _) => CatchUpStage::Beginning,
+            (_, CatchUpStage::Over) => CatchUpStage::Over,
+            _ => CatchUpStage::Ending,
         };
     }
 
     /// Called after the node was frozen. Starts marking as backlog the records that have waited in sockets or
     /// in the connected clients.
-    pub(crate) fn on_freeze(&mut self, now: Instant, sessions: &Sessions) {
+    pub(crate) fn on_freeze(&mut self, now: Instant, sessions: &SessionTable) {
         self.reading_until = Some(now + BEAT * SILENCE_BEATS);
         let queued_until = Some(now + RETURN_MAX);
         for session in sessions.iter().filter(|session| session.connection.is_some()) {
@@ -108,7 +108,7 @@ impl CatchUp {
     /// Updates whether a client is idle, blocked or awaiting an acknowledgement, after its session was
     /// served. Also starts watching a client that is expected to reconnect after the outage.
     pub(crate) fn observe(&mut self, now: Instant, session: &Session) {
-        let do_timers_wait = matches!(self.stage, Stage::Beginning | Stage::Waiting);
+        let do_timers_wait = matches!(self.stage, CatchUpStage::Beginning | CatchUpStage::Waiting);
         if session.is_expected && do_timers_wait {
             let queued_until = Some(now + RETURN_MAX);
             self.watched
@@ -127,9 +127,11 @@ impl CatchUp {
         watched.is_awaited |= do_timers_wait && session.may_feed_ingress && may_have_records;
 
         let activity = match session.connection.as_deref() {
-            Some(connection) if connection.has_waiting() || connection.large_bytes() > 0 => Activity::Blocked,
-            Some(connection) if connection.awaits_commit() => Activity::Unanswered { beats: 0 },
-            None if watched.activity == Activity::Absent => return,
+            Some(connection) if connection.has_waiting() || connection.large_bytes() > 0 => {
+                ClientActivity::Blocked
+            }
+            Some(connection) if connection.awaits_commit() => ClientActivity::Unanswered { beats: 0 },
+            None if watched.activity == ClientActivity::Absent => return,
             // The client may have disconnected from the frozen node, and will then reconnect with its queue.
             None if watched.has_stayed => {
                 let queued_until = Some(now + RETURN_MAX);
@@ -140,7 +142,7 @@ impl CatchUp {
                 };
                 return;
             }
-            _ => Activity::Idle { beats: 0 },
+            _ => ClientActivity::Idle { beats: 0 },
         };
         watched.turn_to(activity);
         self.next_beat.get_or_insert(now + BEAT);
@@ -160,11 +162,11 @@ impl CatchUp {
 
     /// Every 10 ms, updates the clients' idle times, and stops watching those that have sent their backlog or
     /// whose session has ended.
-    pub(crate) fn advance(&mut self, sessions: &mut Sessions, context: &mut ListenerContext<'_>) {
+    pub(crate) fn advance(&mut self, sessions: &mut SessionTable, context: &mut ListenerContext<'_>) {
         match self.stage {
-            Stage::Beginning => self.await_connected(context.now, sessions),
-            Stage::Ending => self.end(sessions, context),
-            Stage::Waiting | Stage::Over => {}
+            CatchUpStage::Beginning => self.await_connected(context.now, sessions),
+            CatchUpStage::Ending => self.end(sessions, context),
+            CatchUpStage::Waiting | CatchUpStage::Over => {}
         }
         if self.next_beat.is_some_and(|due| due <= context.now) {
             self.watched.retain(|session_number, watched| {
@@ -172,16 +174,16 @@ impl CatchUp {
                     watched.is_awaited || watched.queued_until.is_some_and(|until| context.now < until);
                 is_needed && sessions.get(*session_number).is_some() && !watched.beat()
             });
-            let is_any_here = self.watched.values().any(|watched| watched.activity != Activity::Absent);
+            let is_any_here = self.watched.values().any(|watched| watched.activity != ClientActivity::Absent);
             self.next_beat = is_any_here.then(|| context.now + BEAT);
         }
     }
 
     pub(crate) fn awaits_client(&self) -> bool {
         match self.stage {
-            Stage::Waiting => self.watched.values().any(|watched| watched.is_awaited),
-            Stage::Beginning => true,
-            Stage::Ending | Stage::Over => false,
+            CatchUpStage::Waiting => self.watched.values().any(|watched| watched.is_awaited),
+            CatchUpStage::Beginning => true,
+            CatchUpStage::Ending | CatchUpStage::Over => false,
         }
     }
 
@@ -189,8 +191,8 @@ impl CatchUp {
         self.next_beat
     }
 
-    fn await_connected(&mut self, now: Instant, sessions: &Sessions) {
-        self.stage = Stage::Waiting;
+    fn await_connected(&mut self, now: Instant, sessions: &SessionTable) {
+        self.stage = CatchUpStage::Waiting;
         for session in
             sessions.iter().filter(|session| session.connection.is_some() && session.may_feed_ingress)
         {
@@ -201,8 +203,8 @@ impl CatchUp {
         }
     }
 
-    fn end(&mut self, sessions: &mut Sessions, context: &mut ListenerContext<'_>) {
-        self.stage = Stage::Over;
+    fn end(&mut self, sessions: &mut SessionTable, context: &mut ListenerContext<'_>) {
+        self.stage = CatchUpStage::Over;
         for (session_number, watched) in &mut self.watched {
             watched.is_awaited = false;
             // Stop expecting the client, so that a device that is gone for good delays the timers after only
@@ -216,11 +218,11 @@ impl CatchUp {
 }
 
 impl WatchedClient {
-    fn turn_to(&mut self, activity: Activity) {
+    fn turn_to(&mut self, activity: ClientActivity) {
         if std::mem::discriminant(&self.activity) == std::mem::discriminant(&activity) {
             return;
         }
-        if let Activity::Idle { beats } = self.activity {
+        if let ClientActivity::Idle { beats } = self.activity {
             self.paused = if self.is_long(beats) { self.paused + beats } else { 0 };
             self.first_pause.get_or_insert(beats);
         }
@@ -230,7 +232,7 @@ impl WatchedClient {
     fn on_record(&mut self) {
         // The client sent this record without waiting for the previous one's acknowledgement. So it could
         // have sent it earlier, and the time since its last record counts as idle.
-        if let Activity::Unanswered { beats } = &mut self.activity {
+        if let ClientActivity::Unanswered { beats } = &mut self.activity {
             self.slack += std::mem::take(beats);
         }
         self.records_in_beat += 1;
@@ -244,11 +246,13 @@ impl WatchedClient {
     fn beat(&mut self) -> bool {
         self.records_in_beat = 0;
         match self.activity {
-            Activity::Absent | Activity::Blocked => return false,
-            Activity::Unanswered { beats } => self.activity = Activity::Unanswered { beats: beats + 1 },
-            Activity::Idle { beats } => {
+            ClientActivity::Absent | ClientActivity::Blocked => return false,
+            ClientActivity::Unanswered { beats } => {
+                self.activity = ClientActivity::Unanswered { beats: beats + 1 }
+            }
+            ClientActivity::Idle { beats } => {
                 let beats = beats + 1;
-                self.activity = Activity::Idle { beats };
+                self.activity = ClientActivity::Idle { beats };
                 self.slack += 1;
                 if beats >= SILENCE_BEATS || (self.is_long(beats) && self.paused + beats >= SILENCE_BEATS) {
                     return true;

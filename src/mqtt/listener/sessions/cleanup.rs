@@ -6,19 +6,19 @@
 use std::ops::ControlFlow;
 
 use fogfun_core::limits::Limit;
-use fogfun_core::state::key::Kind;
+use fogfun_core::state::key::KeyKind;
 
 use crate::listener::context::{LAZILY, ListenerContext};
 use crate::listener::storage_format::session_prefix;
 
 #[derive(Default)]
-pub(crate) struct Cleanup {
+pub(crate) struct PendingDeletions {
     /// Each key prefix that is still to be deleted, with the last key under it that was deleted so far.
     prefixes: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-impl Cleanup {
-    pub(crate) fn add(&mut self, kind: Kind, session_number: u64) {
+impl PendingDeletions {
+    pub(crate) fn add(&mut self, kind: KeyKind, session_number: u64) {
         let prefix = session_prefix(kind, session_number);
         if self.prefixes.last().is_none_or(|(last, _)| *last != prefix) {
             self.prefixes.push((prefix, Vec::new()));

@@ -20,24 +20,24 @@ use std::net::SocketAddr;
 use embassy_time::{Duration, Instant};
 use fogfun_core::state::epoch::Epoch;
 
-use super::lateness::Lateness;
+use super::lateness::DeliveryDelay;
 use super::waiting_publishes::{WaitingBounds, WaitingPublishes};
-use crate::codec::cursor::{Refusal, code};
+use crate::codec::cursor::{DisconnectReason, code};
 use crate::codec::fields::kind;
 use crate::config::Qos;
 use crate::listener::config::{ListenerConfig, STALL_MIN, TLS_BYTES, silence_max};
 use crate::listener::context::ListenerContext;
-use crate::listener::io::Output;
+use crate::listener::io::SocketCommand;
 use crate::listener::records::topic_hash::TopicHash;
 use crate::listener::wire::handshakes::CompletedConnect;
-use crate::listener::wire::reader::{Packet, Publish, Reader};
-use crate::listener::wire::writer::Writer;
+use crate::listener::wire::reader::{ClientPacket, PacketReader, Publish};
+use crate::listener::wire::writer::PacketWriter;
 
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) peer: SocketAddr,
-    pub(crate) writer: Writer,
-    pub(crate) lateness: Lateness,
+    pub(crate) writer: PacketWriter,
+    pub(crate) lateness: DeliveryDelay,
     pub(crate) is_bridge: bool,
     pub(super) is_resumed: bool,
     /// Whether reading from this client is paused until storage has caught up with the retained values.
@@ -47,7 +47,7 @@ pub(crate) struct Connection {
     is_encrypted: bool,
     /// The CONNACK, until its epoch is committed. All packets wait for it.
     connack: Option<(Epoch, Vec<u8>)>,
-    pub(crate) reader: Reader,
+    pub(crate) reader: PacketReader,
     waiting: WaitingPublishes,
     progress: PublishProgress,
     reading: ReadState,
@@ -96,15 +96,15 @@ impl Connection {
             arrival;
         Self {
             peer,
-            writer: Writer::new(connection, &connect),
-            lateness: Lateness::default(),
+            writer: PacketWriter::new(connection, &connect),
+            lateness: DeliveryDelay::default(),
             is_bridge: connect.is_bridge,
             is_resumed: false,
             is_throttled: false,
             uses_qos_0: false,
             is_encrypted,
             connack: Some(connack),
-            reader: Reader::new(connect.version, origin, config.packet_bytes_max, bytes),
+            reader: PacketReader::new(connect.version, origin, config.packet_bytes_max, bytes),
             waiting: WaitingPublishes::default(),
             progress: PublishProgress::At(now),
             reading: if is_paused { ReadState::Paused } else { ReadState::On },
@@ -151,7 +151,11 @@ impl Connection {
     }
 
     /// Returns the next packet that may be handled.
-    pub(crate) fn next(&mut self, now: Instant, bounds: WaitingBounds) -> Result<Option<Packet>, Refusal> {
+    pub(crate) fn next(
+        &mut self,
+        now: Instant,
+        bounds: WaitingBounds,
+    ) -> Result<Option<ClientPacket>, DisconnectReason> {
         if self.wanted_reading(bounds) == ReadState::On { self.reader.next(now) } else { Ok(None) }
     }
 
@@ -255,7 +259,7 @@ impl Connection {
 
     /// Closes the socket. The bytes received from it are still handled.
     pub(super) fn close_socket(&mut self, context: &mut ListenerContext<'_>) {
-        context.state.wire.push(Output::Close { connection: self.writer.connection });
+        context.state.wire.push(SocketCommand::Close { connection: self.writer.connection });
         self.on_closed();
     }
 
@@ -277,7 +281,7 @@ impl Connection {
         if (before == ReadState::On) != (wanted == ReadState::On) {
             let connection = self.writer.connection;
             let is_wanted = wanted == ReadState::On;
-            context.state.wire.push(Output::Read { connection, is_wanted });
+            context.state.wire.push(SocketCommand::Read { connection, is_wanted });
         }
         if before == ReadState::Paused {
             self.restart_timeout(context.now);
@@ -298,13 +302,16 @@ impl Connection {
         Some(self.keep_alive_grace_until.unwrap_or(self.heard_at + self.silence_max?))
     }
 
-    pub(crate) fn handle_timeout(&mut self, now: Instant) -> Result<(), Refusal> {
+    pub(crate) fn handle_timeout(&mut self, now: Instant) -> Result<(), DisconnectReason> {
         if self.poll_timeout().is_none_or(|due| now < due)
             || self.keep_alive_grace_until.replace(now + KEEP_ALIVE_GRACE).is_none()
         {
             return Ok(());
         }
-        Err(Refusal { code: code::KEEP_ALIVE_TIMEOUT, text: "nothing within its keep-alive interval" })
+        Err(DisconnectReason {
+            code: code::KEEP_ALIVE_TIMEOUT,
+            text: "nothing within its keep-alive interval",
+        })
     }
 
     /// Whether the client has stalled within a large packet for so long that it may be disconnected to free

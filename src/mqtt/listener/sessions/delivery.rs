@@ -5,7 +5,7 @@ use std::rc::Rc;
 use crate::config::Qos;
 use crate::listener::context::ListenerContext;
 use crate::listener::records::pool::SharedRecord;
-use crate::listener::wire::writer::{SubscriberFields, Writer};
+use crate::listener::wire::writer::{PacketWriter, SubscriberFields};
 
 /// A record as one session gets it.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl Delivery {
         &self,
         id: Option<u16>,
         repeat: SendAttempt,
-        writer: &mut Writer,
+        writer: &mut PacketWriter,
         context: &mut ListenerContext<'_>,
     ) -> bool {
         let flags =

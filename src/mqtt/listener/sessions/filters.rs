@@ -13,10 +13,10 @@ use fogfun_core::state::value::to_cbor;
 use smol_str::SmolStr;
 
 use super::delivery::Delivery;
-use super::queue::Queue;
+use super::queue::DeliveryQueue;
 use crate::codec::cursor::code;
 use crate::codec::fields::{property, put_variable};
-use crate::listener::access::{Action, Identity};
+use crate::listener::access::{ClientIdentity, TopicAction};
 use crate::listener::context::ListenerContext;
 use crate::listener::filter_tree::{FilterTree, SubscriptionOptions, filter_bytes, is_filter, matches};
 use crate::listener::records::pool::SharedRecord;
@@ -26,7 +26,7 @@ use crate::listener::small_map::SmallMap;
 use crate::listener::storage_format::{StoredFilter, filter_key, retained_key};
 
 #[derive(Debug, Default)]
-pub(crate) struct Filters {
+pub(crate) struct SessionSubscriptions {
     session_number: u64,
     is_persistent: bool,
     all: SmallMap<SmolStr, SubscriptionOptions>,
@@ -49,12 +49,12 @@ struct RetainedCursor {
 }
 
 /// The session for which retained values are read.
-pub(crate) struct Subscriber<'a> {
-    pub(crate) identity: Identity<'a>,
+pub(crate) struct RetainedRecipient<'a> {
+    pub(crate) identity: ClientIdentity<'a>,
     /// The hash of the client id.
     pub(crate) origin: u64,
     pub(super) is_connected: bool,
-    pub(crate) queue: &'a mut Queue,
+    pub(crate) queue: &'a mut DeliveryQueue,
 }
 
 /// Why the delivery of retained values to a subscriber has stopped for now.
@@ -66,7 +66,7 @@ pub(crate) enum PauseReason {
     Retry,
 }
 
-impl Filters {
+impl SessionSubscriptions {
     pub(crate) fn new(session_number: u64, stored_as: Option<u64>) -> Self {
         Self { session_number, is_persistent: stored_as.is_some(), ..Self::default() }
     }
@@ -168,7 +168,7 @@ impl Filters {
     /// Adds retained values to the queue while that is short.
     pub(crate) fn read_retained(
         &mut self,
-        subscriber: &mut Subscriber<'_>,
+        subscriber: &mut RetainedRecipient<'_>,
         context: &mut ListenerContext<'_>,
     ) -> PauseReason {
         let mut cost = 0;
@@ -217,7 +217,7 @@ impl Filters {
     pub(super) fn send_ahead(
         &mut self,
         topic: &str,
-        subscriber: &mut Subscriber<'_>,
+        subscriber: &mut RetainedRecipient<'_>,
         context: &mut ListenerContext<'_>,
     ) -> bool {
         let value = match retained::read_page(topic, &[], context) {
@@ -275,13 +275,13 @@ impl Filters {
         &self,
         filter: &str,
         record: Rc<SharedRecord>,
-        subscriber: &mut Subscriber<'_>,
+        subscriber: &mut RetainedRecipient<'_>,
         context: &mut ListenerContext<'_>,
     ) {
         let options = self.all.get(filter).copied().unwrap_or_default();
         let parts = record.parts();
         let is_unwanted = options.is_no_local() && parts.origin == Some(subscriber.origin);
-        if is_unwanted || !context.state.allows(subscriber.identity, Action::Read, parts.topic) {
+        if is_unwanted || !context.state.allows(subscriber.identity, TopicAction::Read, parts.topic) {
             return;
         }
         let qos = parts.qos().min(options.qos());

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use embassy_time::Instant;
 
-use super::table::Sessions;
+use super::table::SessionTable;
 use crate::listener::context::ListenerContext;
 use crate::listener::records::record::Record;
 use crate::listener::records::topic_hash::TopicHash;
@@ -31,7 +31,7 @@ impl InheritedWills {
 
     /// When the first client connects after a restart, which shows that the network works, starts the
     /// countdown of all wills stored before it.
-    pub(crate) fn on_connected(&mut self, now: Instant, sessions: &mut Sessions) {
+    pub(crate) fn on_connected(&mut self, now: Instant, sessions: &mut SessionTable) {
         if std::mem::replace(&mut self.has_wait_begun, true) {
             return;
         }
@@ -46,7 +46,7 @@ impl InheritedWills {
     pub(crate) fn on_published(
         &mut self,
         record: &Record,
-        sessions: &mut Sessions,
+        sessions: &mut SessionTable,
         context: &mut ListenerContext<'_>,
     ) {
         if self.sessions.is_empty() {

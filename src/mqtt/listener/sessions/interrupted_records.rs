@@ -1,7 +1,7 @@
 //! Recognises the records that a site (a remote node) resends after a clone of it has used its session.
 //!
 //! A packet id identifies a repeat only while one client uses the session. So before a restarted or cloned
-//! site (a remote node) gets the session, the listener notes the [`Fingerprint`] of each QoS 2 record that
+//! site (a remote node) gets the session, the listener notes the [`RecordFingerprint`] of each QoS 2 record that
 //! awaits PUBREL. No packet from a client removes a fingerprint.
 //!
 //! | situation | rule |
@@ -25,7 +25,7 @@ use crate::listener::wire::reader::Publish;
 pub(crate) struct InterruptedRecords {
     /// The hashes of the QoS 2 records that awaited PUBREL when a restarted or cloned client took over the
     /// session, oldest first.
-    fingerprints: Vec<Fingerprint>,
+    fingerprints: Vec<RecordFingerprint>,
     /// Whether the current process of the site (a remote node) has sent a new record. It resends old ones
     /// first, so no more repeats follow.
     has_caught_up: bool,
@@ -33,18 +33,19 @@ pub(crate) struct InterruptedRecords {
 
 /// The hash of a record's message id, topic and payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Fingerprint(NonZeroU64);
+pub(crate) struct RecordFingerprint(NonZeroU64);
 
 impl InterruptedRecords {
     pub(crate) fn recover(&mut self, value: &[u8]) {
-        self.fingerprints = value.chunks(Fingerprint::BYTES).filter_map(Fingerprint::decode).collect();
+        self.fingerprints =
+            value.chunks(RecordFingerprint::BYTES).filter_map(RecordFingerprint::decode).collect();
     }
 
     /// Remembers the records that await PUBREL, because a restarted or cloned client is taking over the
     /// session. When room runs out, they are forgotten in the given order.
     pub(super) fn begin_run(
         &mut self,
-        unreleased: impl Iterator<Item = Fingerprint>,
+        unreleased: impl Iterator<Item = RecordFingerprint>,
         session_number: u64,
         context: &mut ListenerContext<'_>,
     ) {
@@ -61,7 +62,7 @@ impl InterruptedRecords {
         context.write_lazily(held_key(session_number, INTERRUPTED_ID), Some(value), LAZILY);
     }
 
-    pub(super) fn is_resent(&self, fingerprint: Fingerprint) -> bool {
+    pub(super) fn is_resent(&self, fingerprint: RecordFingerprint) -> bool {
         !self.has_caught_up && self.fingerprints.contains(&fingerprint)
     }
 
@@ -70,11 +71,11 @@ impl InterruptedRecords {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.fingerprints.capacity() * size_of::<Fingerprint>()
+        self.fingerprints.capacity() * size_of::<RecordFingerprint>()
     }
 }
 
-impl Fingerprint {
+impl RecordFingerprint {
     const BYTES: usize = 8;
 
     /// Hashes a record's message id, topic and payload. Returns `None` for a record without a message id.

@@ -5,22 +5,22 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{QueueKind, QueueStatus};
-use fogfun_core::watch::{Arrivals, QueueTrend};
+use fogfun_core::watch::{ArrivalTimes, QueueTrend};
 
-use super::queue::Queue;
+use super::queue::DeliveryQueue;
 use crate::listener::context::quoted_excerpt;
 
 /// Tracks how long records wait for a subscriber. It belongs to one connection, so records that were queued
 /// while the client was offline count only from its reconnect.
 #[derive(Debug, Default)]
-pub(crate) struct Lateness {
-    arrivals: Arrivals,
+pub(crate) struct DeliveryDelay {
+    arrivals: ArrivalTimes,
     trend: QueueTrend,
 }
 
-impl Lateness {
+impl DeliveryDelay {
     #[inline]
-    pub(crate) fn observe(&mut self, now: Instant, queue: &Queue) {
+    pub(crate) fn observe(&mut self, now: Instant, queue: &DeliveryQueue) {
         let numbers = queue.unfinished();
         self.arrivals.observe(now, numbers.end, numbers.is_empty());
         self.trend.observe(now, numbers.end.saturating_sub(numbers.start) + queue.unnumbered().len() as u64);
@@ -32,7 +32,7 @@ impl Lateness {
         &self,
         now: Instant,
         client_id: &str,
-        queue: &Queue,
+        queue: &DeliveryQueue,
         alive_at: Instant,
     ) -> Option<QueueStatus> {
         let numbered = self.arrivals.time_of(queue.unfinished().start);

@@ -20,24 +20,24 @@ use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
 
 use fogfun_core::state::epoch::Epoch;
-use fogfun_core::state::key::Kind;
+use fogfun_core::state::key::KeyKind;
 use fogfun_core::state::value::to_cbor;
 
 use super::delivery::{Delivery, SendAttempt};
 use super::unnumbered_records::UnnumberedRecords;
-use crate::codec::cursor::{Version, code};
+use crate::codec::cursor::{ProtocolVersion, code};
 use crate::codec::fields::kind;
 use crate::config::Qos;
 use crate::listener::context::{LAZILY, ListenerContext, SOON};
 use crate::listener::records::topic_hash::WaitingTopics;
 use crate::listener::storage_format::{PAGE_BYTES, StoredDelivery, number_of, queued_key, session_prefix};
-use crate::listener::wire::writer::{Answer, WINDOW_MAX, Writer};
+use crate::listener::wire::writer::{PacketWriter, PendingAck, WINDOW_MAX};
 
 #[derive(Debug, Default)]
-pub(crate) struct Queue {
+pub(crate) struct DeliveryQueue {
     /// The session's number, if it is persistent.
     stored_as: Option<u64>,
-    entries: VecDeque<Entry>,
+    entries: VecDeque<QueueEntry>,
     /// The memory of the entries, with their records.
     entry_bytes: usize,
     /// The topics of the numbered records that are not sent yet, including those that are only on storage.
@@ -69,7 +69,7 @@ pub(crate) struct Queue {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct QueueEntry {
     number: u64,
     awaited: Epoch,
     /// The record to send; `None` if only its PUBREL is left to send.
@@ -86,7 +86,7 @@ struct InFlightPublish {
     stored_bytes: u32,
 }
 
-impl Queue {
+impl DeliveryQueue {
     /// Creates an empty queue whose records are numbered from `first`, unless stored ones are recovered
     /// afterwards.
     pub(crate) fn new(stored_as: Option<u64>, first: u64) -> Self {
@@ -138,7 +138,7 @@ impl Queue {
         let Some(awaited) = awaited else { return self.topics.forget_below(self.next) };
         self.topics.insert(topic, number, front);
         if stored_bytes == 0 || self.entry_bytes < COPIES_BYTES_MAX {
-            let entry = Entry { number, awaited, delivery: Some(delivery), stored_bytes };
+            let entry = QueueEntry { number, awaited, delivery: Some(delivery), stored_bytes };
             self.entry_bytes += entry.memory_bytes();
             self.entries.push_back(entry);
         }
@@ -146,7 +146,7 @@ impl Queue {
 
     /// Sends the records that are ready, while the socket has room. Returns how many were discarded instead,
     /// because they had expired or were too large for the client.
-    pub(crate) fn send(&mut self, writer: &mut Writer, context: &mut ListenerContext<'_>) -> u64 {
+    pub(crate) fn send(&mut self, writer: &mut PacketWriter, context: &mut ListenerContext<'_>) -> u64 {
         let mut discarded = 0;
         while writer.has_room() {
             // Call `prepare_next` before `first_unsent`: it reads storage, and may find that the oldest
@@ -186,12 +186,16 @@ impl Queue {
     /// Drops the in-flight records that the client has skipped while acknowledging later ones, once their
     /// packet ids or their places in the window are needed. Some devices never acknowledge a record that
     /// exceeds their buffer. Returns how many were dropped.
-    pub(super) fn give_up_skipped(&mut self, writer: &mut Writer, context: &mut ListenerContext<'_>) -> u64 {
+    pub(super) fn give_up_skipped(
+        &mut self,
+        writer: &mut PacketWriter,
+        context: &mut ListenerContext<'_>,
+    ) -> u64 {
         let acknowledged = self.acknowledged;
         let needed = self.first_unsent() + WINDOW_MAX as u64;
         // Free a window slot only before MQTT 5. An MQTT 5 client sets its own Receive Maximum, which the
         // listener must not exceed.
-        let needs_window = writer.version != Version::V5 && self.flights.len() >= writer.window;
+        let needs_window = writer.version != ProtocolVersion::V5 && self.flights.len() >= writer.window;
         let is_in_the_way = |flight: &mut InFlightPublish| {
             let holds_id = flight.number < acknowledged && needed >= flight.number + PACKET_IDS;
             let is_long_skipped =
@@ -215,7 +219,7 @@ impl Queue {
         ack: u8,
         id: u16,
         reason: u8,
-        writer: &mut Writer,
+        writer: &mut PacketWriter,
         context: &mut ListenerContext<'_>,
     ) {
         let first = self.flights.front().map_or(0, |flight| flight.number);
@@ -235,7 +239,11 @@ impl Queue {
             // Answer an unknown id only after all resends: a PUBREL would free the id of a record that is yet
             // to be resent.
             None if is_received && self.unsent >= self.dup_below => {
-                writer.answer(Epoch::default(), Answer::new(kind::PUBREL, id, code::ID_NOT_FOUND), context);
+                writer.answer(
+                    Epoch::default(),
+                    PendingAck::new(kind::PUBREL, id, code::ID_NOT_FOUND),
+                    context,
+                );
             }
             _ => {}
         }
@@ -264,7 +272,7 @@ impl Queue {
         let mut dropped = 0;
         while self.entry_bytes() > bytes_max {
             let precedes = self.unnumbered.first_precedes(ANY_EPOCH);
-            let is_oldest = |entry: &mut Entry| precedes.is_none_or(|number| entry.number < number);
+            let is_oldest = |entry: &mut QueueEntry| precedes.is_none_or(|number| entry.number < number);
             match self.entries.pop_front_if(is_oldest) {
                 Some(entry) => self.entry_bytes -= entry.memory_bytes(),
                 None => drop(self.unnumbered.pop(ANY_EPOCH)),
@@ -307,7 +315,7 @@ impl Queue {
 
     /// Whether the next record waits for a commit.
     pub(crate) fn awaits_commit(&self, context: &ListenerContext<'_>) -> bool {
-        let waits = |entry: &Entry| !context.is_committed(entry.awaited.max(self.settled_in));
+        let waits = |entry: &QueueEntry| !context.is_committed(entry.awaited.max(self.settled_in));
         self.entries.front().is_some_and(waits) || self.unnumbered.awaits_commit(context)
     }
 
@@ -355,7 +363,7 @@ impl Queue {
 
     /// The memory of the queue without its records, which are shared.
     pub(super) fn own_bytes(&self) -> usize {
-        self.entries.capacity() * size_of::<Entry>()
+        self.entries.capacity() * size_of::<QueueEntry>()
             + self.flights.capacity() * size_of::<InFlightPublish>()
             + self.topics.memory_bytes()
             + self.unnumbered.own_bytes()
@@ -404,7 +412,7 @@ impl Queue {
 
     /// Loads the next entry from storage if necessary, and requests the commit that must precede the reuse of
     /// its packet id. Returns whether the entry may be sent now.
-    fn prepare_next(&mut self, writer: &Writer, context: &mut ListenerContext<'_>) -> bool {
+    fn prepare_next(&mut self, writer: &PacketWriter, context: &mut ListenerContext<'_>) -> bool {
         if self.is_unread() && (!context.may_read_page() || self.read_page(context).is_none()) {
             return false;
         }
@@ -428,8 +436,13 @@ impl Queue {
 
     /// Sends a queue entry's PUBLISH or PUBREL. Returns false if the record was discarded as expired or too
     /// large.
-    fn send_entry(&mut self, entry: &Entry, writer: &mut Writer, context: &mut ListenerContext<'_>) -> bool {
-        let Entry { number, stored_bytes, .. } = *entry;
+    fn send_entry(
+        &mut self,
+        entry: &QueueEntry,
+        writer: &mut PacketWriter,
+        context: &mut ListenerContext<'_>,
+    ) -> bool {
+        let QueueEntry { number, stored_bytes, .. } = *entry;
         let Some(delivery) = &entry.delivery else {
             // The client has lost its state and does not know this packet id, so delete the entry without a
             // PUBREL.
@@ -438,7 +451,11 @@ impl Queue {
                 self.pass(number, None);
                 return true;
             }
-            writer.answer(Epoch::default(), Answer::new(kind::PUBREL, id_of(number), code::SUCCESS), context);
+            writer.answer(
+                Epoch::default(),
+                PendingAck::new(kind::PUBREL, id_of(number), code::SUCCESS),
+                context,
+            );
             self.pass(number, Some(InFlightPublish { number, expects: kind::PUBCOMP, stored_bytes }));
             return true;
         };
@@ -478,14 +495,14 @@ impl Queue {
     fn release(
         &mut self,
         mut flight: InFlightPublish,
-        writer: &mut Writer,
+        writer: &mut PacketWriter,
         context: &mut ListenerContext<'_>,
     ) -> InFlightPublish {
         if flight.expects == kind::PUBREC {
             flight.stored_bytes = self.empty(flight.number, flight.stored_bytes, context);
         }
         let awaited = self.stored_as.map_or(Epoch::default(), |_| context.awaited());
-        writer.answer(awaited, Answer::new(kind::PUBREL, id_of(flight.number), code::SUCCESS), context);
+        writer.answer(awaited, PendingAck::new(kind::PUBREL, id_of(flight.number), code::SUCCESS), context);
         InFlightPublish { expects: kind::PUBCOMP, ..flight }
     }
 
@@ -515,7 +532,7 @@ impl Queue {
     /// Frees the in-memory entries that are also on storage, from where they can be read again.
     fn forget_copies(&mut self) {
         self.entries.retain(|entry| entry.stored_bytes == 0);
-        self.entry_bytes = self.entries.iter().map(Entry::memory_bytes).sum();
+        self.entry_bytes = self.entries.iter().map(QueueEntry::memory_bytes).sum();
     }
 
     /// Loads one batch of the unsent stored records that precede the entries in memory.
@@ -529,7 +546,7 @@ impl Queue {
             if number >= end || bytes >= PAGE_BYTES {
                 return ControlFlow::Break(());
             }
-            bytes += value.len() + size_of::<Entry>();
+            bytes += value.len() + size_of::<QueueEntry>();
 
             // A stored record that cannot be decoded is treated as a pending PUBREL, which ends its
             // handshake.
@@ -545,7 +562,7 @@ impl Queue {
                 Some(_) if number < self.uncommitted => Epoch::default(),
                 Some(_) => self.stored_in,
             };
-            page.push(Entry { number, awaited, delivery, stored_bytes: stored_bytes_of(value) });
+            page.push(QueueEntry { number, awaited, delivery, stored_bytes: stored_bytes_of(value) });
             ControlFlow::Continue(())
         })?;
 
@@ -573,13 +590,13 @@ impl Queue {
     ) -> Option<()> {
         let session_number = self.stored_as?;
         let after = from.checked_sub(1).map(|before| queued_key(session_number, before)).unwrap_or_default();
-        context.scan(&session_prefix(Kind::Queued, session_number), &after, &mut |key, value| {
+        context.scan(&session_prefix(KeyKind::Queued, session_number), &after, &mut |key, value| {
             visit(number_of(key), value)
         })
     }
 }
 
-impl Entry {
+impl QueueEntry {
     fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.delivery.as_ref().map_or(0, Delivery::memory_bytes)
     }

@@ -17,12 +17,12 @@ use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::connection::Connection;
-use super::filters::Filters;
-use super::queue::Queue;
+use super::filters::SessionSubscriptions;
+use super::queue::DeliveryQueue;
 use super::unreleased_ids::UnreleasedIds;
 use super::waiting_publishes::WaitingBounds;
-use crate::codec::cursor::{Refusal, code};
-use crate::listener::access::Identity;
+use crate::codec::cursor::{DisconnectReason, code};
+use crate::listener::access::ClientIdentity;
 use crate::listener::client_faults::ClientFaults;
 use crate::listener::context::{LAZILY, ListenerContext, quoted_excerpt};
 use crate::listener::declarations::DeclaredSession;
@@ -54,9 +54,9 @@ pub(crate) struct Session {
     /// Whether this client has ever published a record to an ingress. Also true if an older version stored
     /// the session without that fact.
     pub(crate) may_feed_ingress: bool,
-    pub(crate) filters: Filters,
+    pub(crate) filters: SessionSubscriptions,
     pub(crate) unreleased: UnreleasedIds,
-    pub(crate) queue: Queue,
+    pub(crate) queue: DeliveryQueue,
     pub(crate) connection: Option<Box<Connection>>,
     /// How many records were dropped from this session's queue since the node's start.
     pub(crate) dropped: u64,
@@ -130,9 +130,9 @@ impl Session {
             is_expected: is_persistent
                 && (stored.absent_since_ms.is_none() || stored.is_expected == Some(true)),
             may_feed_ingress: stored.has_fed_no_ingress.is_none(),
-            filters: Filters::new(stored.session_number, stored_as),
+            filters: SessionSubscriptions::new(stored.session_number, stored_as),
             unreleased: UnreleasedIds::new(stored_as),
-            queue: Queue::new(stored_as, stored.unused_number.unwrap_or(0)),
+            queue: DeliveryQueue::new(stored_as, stored.unused_number.unwrap_or(0)),
             connection: None,
             dropped: 0,
             lost_in_restore: stored.declaration.as_ref().and_then(|it| it.lost_in_restore).unwrap_or(0),
@@ -290,7 +290,10 @@ impl Session {
     }
 
     /// Handles the timeouts of the connection.
-    pub(crate) fn handle_timeout(&mut self, context: &mut ListenerContext<'_>) -> Result<(), Refusal> {
+    pub(crate) fn handle_timeout(
+        &mut self,
+        context: &mut ListenerContext<'_>,
+    ) -> Result<(), DisconnectReason> {
         let Some(connection) = &mut self.connection else { return Ok(()) };
         if self.forget_at.take_if(|due| *due <= context.now).is_some() {
             if connection.has_waiting() {
@@ -335,8 +338,8 @@ impl Session {
         }
     }
 
-    pub(crate) fn identity(&self) -> Identity<'_> {
-        Identity { client_id: &self.id, user: self.user.as_deref() }
+    pub(crate) fn identity(&self) -> ClientIdentity<'_> {
+        ClientIdentity { client_id: &self.id, user: self.user.as_deref() }
     }
 
     /// Names the client for a log line, with its address if it is connected.

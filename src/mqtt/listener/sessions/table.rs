@@ -15,9 +15,9 @@ use crate::listener::config::STALL_MIN;
 use crate::listener::context::ListenerContext;
 
 #[derive(Default)]
-pub(crate) struct Sessions {
+pub(crate) struct SessionTable {
     /// By session number.
-    all: BTreeMap<u64, Box<Slot>>,
+    all: BTreeMap<u64, Box<SessionSlot>>,
     by_id: BTreeMap<SmolStr, u64>,
     by_connection: BTreeMap<ConnectionNumber, u64>,
     touched: VecDeque<u64>,
@@ -26,14 +26,14 @@ pub(crate) struct Sessions {
     /// The sessions that [must be retried](Session::is_blocked) once the node accepts records or storage has
     /// room.
     blocked: Vec<u64>,
-    usage: Usage,
+    usage: ByteUsage,
     persistent: usize,
 }
 
-pub(crate) struct Slot {
+pub(crate) struct SessionSlot {
     pub(crate) session: Session,
     /// The memory and storage that this session contributed to the totals when it was last counted.
-    usage: Usage,
+    usage: ByteUsage,
     is_touched: bool,
     is_awaiting: bool,
     is_blocked: bool,
@@ -41,7 +41,7 @@ pub(crate) struct Slot {
 
 /// The memory and storage that sessions use, in bytes.
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Usage {
+pub(crate) struct ByteUsage {
     /// The memory of sessions, filters and connections.
     pub(crate) sessions: usize,
     /// The memory of queues, without the shared records.
@@ -53,13 +53,13 @@ pub(crate) struct Usage {
     pub(crate) stored: u64,
 }
 
-impl Sessions {
+impl SessionTable {
     pub(crate) fn insert(&mut self, session: Session) {
         let session_number = session.session_number;
-        let usage = Usage::default();
+        let usage = ByteUsage::default();
         self.persistent += usize::from(session.is_persistent);
         self.by_id.insert(session.id.clone(), session_number);
-        let slot = Slot { session, usage, is_touched: false, is_awaiting: false, is_blocked: false };
+        let slot = SessionSlot { session, usage, is_touched: false, is_awaiting: false, is_blocked: false };
         self.all.insert(session_number, Box::new(slot));
         self.recount(session_number);
     }
@@ -68,7 +68,7 @@ impl Sessions {
         let slot = self.all.remove(&session_number)?;
         self.persistent -= usize::from(slot.session.is_persistent);
         self.by_id.remove(&slot.session.id);
-        self.usage.replace(slot.usage, Usage::default());
+        self.usage.replace(slot.usage, ByteUsage::default());
         Some(slot.session)
     }
 
@@ -104,7 +104,7 @@ impl Sessions {
         self.touch_slot(session_number).map(|slot| &mut slot.session)
     }
 
-    pub(crate) fn touch_slot(&mut self, session_number: u64) -> Option<&mut Slot> {
+    pub(crate) fn touch_slot(&mut self, session_number: u64) -> Option<&mut SessionSlot> {
         let slot = self.all.get_mut(&session_number)?;
         if !std::mem::replace(&mut slot.is_touched, true) {
             self.touched.push_back(session_number);
@@ -163,7 +163,7 @@ impl Sessions {
         let Some(slot) = self.all.get_mut(&session_number) else { return };
         let session = &slot.session;
         let connection = slot.session.connection.as_deref();
-        let usage = Usage {
+        let usage = ByteUsage {
             sessions: session.memory_bytes(),
             queues: session.queue.own_bytes(),
             sockets: connection.map_or(0, |connection| connection.writer.buffered_bytes()),
@@ -195,7 +195,7 @@ impl Sessions {
         }
     }
 
-    pub(crate) fn usage(&self) -> Usage {
+    pub(crate) fn usage(&self) -> ByteUsage {
         self.usage
     }
 
@@ -254,7 +254,7 @@ impl Sessions {
     }
 }
 
-impl Slot {
+impl SessionSlot {
     /// Whether the queue's size differs from what the totals have counted. Most records fit into memory that
     /// is counted already.
     pub(crate) fn has_queue_grown(&self) -> bool {
@@ -263,7 +263,7 @@ impl Slot {
     }
 }
 
-impl Usage {
+impl ByteUsage {
     fn replace(&mut self, old: Self, new: Self) {
         self.sessions = self.sessions - old.sessions + new.sessions;
         self.queues = self.queues - old.queues + new.queues;

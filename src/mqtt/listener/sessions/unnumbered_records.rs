@@ -17,8 +17,8 @@ use crate::listener::records::topic_hash::WaitingTopics;
 
 #[derive(Debug, Default)]
 pub(crate) struct UnnumberedRecords {
-    at_once: VecDeque<Entry>,
-    after_commit: VecDeque<Entry>,
+    at_once: VecDeque<UnnumberedRecord>,
+    after_commit: VecDeque<UnnumberedRecord>,
     /// The topics in `after_commit`.
     topics: WaitingTopics,
     /// The sequence number for the next queued record, which orders the two lanes.
@@ -27,7 +27,7 @@ pub(crate) struct UnnumberedRecords {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct UnnumberedRecord {
     position: u64,
     /// The number of the first QoS 1 or 2 record that was queued after this QoS 0 record. It orders the two
     /// kinds.
@@ -48,7 +48,7 @@ impl UnnumberedRecords {
         context: &ListenerContext<'_>,
     ) {
         let topic = delivery.record.topic_hash;
-        let entry = Entry { position: self.next, precedes, awaited, since: context.now, delivery };
+        let entry = UnnumberedRecord { position: self.next, precedes, awaited, since: context.now, delivery };
         let front = self.after_commit.front().map(|front| front.position);
         self.next += 1;
         self.entry_bytes += entry.memory_bytes();
@@ -109,7 +109,7 @@ impl UnnumberedRecords {
     /// them.
     pub(super) fn own_bytes(&self) -> usize {
         let entries = self.at_once.capacity() + self.after_commit.capacity();
-        entries * size_of::<Entry>() + self.topics.memory_bytes()
+        entries * size_of::<UnnumberedRecord>() + self.topics.memory_bytes()
     }
 
     fn is_first_after_commit(&self, committed: Epoch) -> bool {
@@ -120,7 +120,7 @@ impl UnnumberedRecords {
     }
 }
 
-impl Entry {
+impl UnnumberedRecord {
     fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.delivery.memory_bytes()
     }

@@ -8,7 +8,7 @@
 //! declared sessions the compared content includes the message id, and for a site [`InterruptedRecords`]
 //! remembers the records even after their packet ids are gone.
 
-use super::interrupted_records::{Fingerprint, InterruptedRecords};
+use super::interrupted_records::{InterruptedRecords, RecordFingerprint};
 use crate::listener::context::{LAZILY, ListenerContext};
 use crate::listener::small_map::SmallMap;
 use crate::listener::storage_format::{INTERRUPTED_ID, held_key};
@@ -18,16 +18,16 @@ use crate::listener::wire::reader::Publish;
 pub(crate) struct UnreleasedIds {
     /// The session's number, if it is persistent.
     stored_as: Option<u64>,
-    ids: SmallMap<u16, Entry>,
+    ids: SmallMap<u16, UnreleasedPublish>,
     interrupted: InterruptedRecords,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Entry {
+pub(crate) struct UnreleasedPublish {
     hash: u64,
     /// The hash of the record with its `fogfun-message-id`. Set only if module.yaml declares the session and
     /// the record has such an id.
-    fingerprint: Option<Fingerprint>,
+    fingerprint: Option<RecordFingerprint>,
     /// Whether the current connection has sent a PUBLISH with this packet id.
     is_mentioned: bool,
     /// Whether the client repeated the PUBLISH, so that a second PUBREC is sent. The PUBCOMP must not
@@ -43,7 +43,7 @@ impl UnreleasedIds {
     pub(crate) fn recover(&mut self, id: u16, value: &[u8]) {
         if id == INTERRUPTED_ID {
             self.interrupted.recover(value);
-        } else if let Some(entry) = Entry::decode(value) {
+        } else if let Some(entry) = UnreleasedPublish::decode(value) {
             self.ids.insert(id, entry);
         }
     }
@@ -52,7 +52,7 @@ impl UnreleasedIds {
     pub(crate) fn hold(
         &mut self,
         publish: &Publish,
-        fingerprint: Option<Fingerprint>,
+        fingerprint: Option<RecordFingerprint>,
         context: &mut ListenerContext<'_>,
     ) -> bool {
         let Publish { id, hash, .. } = *publish;
@@ -64,7 +64,7 @@ impl UnreleasedIds {
             return false;
         }
         let is_repeated = fingerprint.is_some_and(|it| self.interrupted.is_resent(it));
-        let entry = Entry { hash, fingerprint, is_mentioned: true, is_repeated };
+        let entry = UnreleasedPublish { hash, fingerprint, is_mentioned: true, is_repeated };
         self.ids.insert(id, entry);
         if let Some(session_number) = self.stored_as {
             context.write(held_key(session_number, id), Some(entry.encode()));
@@ -90,7 +90,11 @@ impl UnreleasedIds {
         self.interrupted.begin_run(unreleased, session_number, context);
     }
 
-    pub(crate) fn release(&mut self, id: u16, context: &mut ListenerContext<'_>) -> Option<Entry> {
+    pub(crate) fn release(
+        &mut self,
+        id: u16,
+        context: &mut ListenerContext<'_>,
+    ) -> Option<UnreleasedPublish> {
         let entry = self.ids.remove(&id)?;
         if let Some(session_number) = self.stored_as {
             context.write(held_key(session_number, id), None);
@@ -124,12 +128,12 @@ impl UnreleasedIds {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.ids.len() * size_of::<(u16, Entry)>() + self.interrupted.memory_bytes()
+        self.ids.len() * size_of::<(u16, UnreleasedPublish)>() + self.interrupted.memory_bytes()
     }
 }
 
-impl Entry {
-    fn has_content(&self, hash: u64, fingerprint: Option<Fingerprint>) -> bool {
+impl UnreleasedPublish {
+    fn has_content(&self, hash: u64, fingerprint: Option<RecordFingerprint>) -> bool {
         match (self.fingerprint, fingerprint) {
             (Some(held), Some(new)) => held == new,
             _ => self.hash == hash,
@@ -149,7 +153,7 @@ impl Entry {
         let (fingerprint, hash) = value.split_last_chunk()?;
         Some(Self {
             hash: u64::from_be_bytes(*hash),
-            fingerprint: Fingerprint::decode(fingerprint),
+            fingerprint: RecordFingerprint::decode(fingerprint),
             is_mentioned: false,
             is_repeated: false,
         })

@@ -3,18 +3,18 @@
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::codec::cursor::{Header, Refusal, Version, code, refuse};
+use crate::codec::cursor::{DisconnectReason, FixedHeader, ProtocolVersion, code, refuse};
 use crate::codec::fields::kind;
 use crate::codec::reader::{ConnectFields, WillFields};
 use crate::listener::io::Login;
-use crate::listener::records::record::{Parts, Record};
+use crate::listener::records::record::{Record, RecordFields};
 use crate::listener::records::will::Will;
 use crate::listener::storage_format::CLIENT_ID_BYTES_MAX;
 use crate::web_socket::is_request;
 
 #[derive(Debug)]
 pub(crate) struct Connect {
-    pub(crate) version: Version,
+    pub(crate) version: ProtocolVersion,
     /// Whether the client is a Mosquitto bridge, which sets the top bit of its protocol level.
     pub(crate) is_bridge: bool,
     /// The client id; empty if the listener must assign one.
@@ -38,14 +38,17 @@ pub(crate) struct RunId(u64);
 impl Connect {
     /// Reads the first packet of a connection, and returns it with its length; `None` if it is incomplete.
     /// Sets `version` as soon as that is known, since the answer to an error depends on it.
-    pub(crate) fn read(bytes: &[u8], version: &mut Version) -> Result<Option<(Self, usize)>, Refusal> {
+    pub(crate) fn read(
+        bytes: &[u8],
+        version: &mut ProtocolVersion,
+    ) -> Result<Option<(Self, usize)>, DisconnectReason> {
         if bytes.first().is_some_and(|first| is_request(*first)) {
             return refuse(code::PROTOCOL_ERROR, "an HTTP request; for WebSocket, set `webSocket: true`");
         }
         if bytes.first().is_some_and(|first| first & 0xF0 != kind::CONNECT || *first == TLS_HANDSHAKE) {
             return refuse(code::PROTOCOL_ERROR, "something other than CONNECT, perhaps a TLS handshake");
         }
-        let Some(header) = Header::read(bytes, *version)? else { return Ok(None) };
+        let Some(header) = FixedHeader::read(bytes, *version)? else { return Ok(None) };
         if header.end > CONNECT_BYTES_MAX {
             return refuse(code::TOO_LARGE, "a CONNECT of more than 16 KiB");
         }
@@ -56,7 +59,7 @@ impl Connect {
 
     /// Builds a `Connect` from the parsed fields, or refuses it if it breaks one of the listener's own
     /// limits.
-    fn of(fields: ConnectFields<'_>, version: Version) -> Result<Self, Refusal> {
+    fn of(fields: ConnectFields<'_>, version: ProtocolVersion) -> Result<Self, DisconnectReason> {
         let ConnectFields {
             is_bridge,
             is_clean_start,
@@ -67,7 +70,7 @@ impl Connect {
             user,
             password,
         } = fields;
-        let is_v5 = version == Version::V5;
+        let is_v5 = version == ProtocolVersion::V5;
         let expiry_s = properties.expiry_s;
         let packet_bytes_max = properties.packet_bytes_max.unwrap_or(u32::MAX);
         let default_maximum = if is_v5 || is_clean_start { u16::MAX } else { RECEIVE_MAXIMUM_V311 };
@@ -106,7 +109,8 @@ impl RunId {
 fn will_of(will: WillFields<'_>, keep_alive_s: u16) -> Will {
     let WillFields { topic, payload, qos, retain, delay_s, expiry_s, properties } = will;
     let properties = &properties[..];
-    let record = Record::new(&Parts { topic, payload, qos, retain, properties, ..Parts::default() });
+    let record =
+        Record::new(&RecordFields { topic, payload, qos, retain, properties, ..RecordFields::default() });
     Will::new(record, delay_s, expiry_s, keep_alive_s)
 }
 

@@ -18,18 +18,18 @@ use smol_str::SmolStr;
 
 use super::connect::{CONNECT_BYTES_MAX, Connect};
 use super::writer::turn_away;
-use crate::codec::cursor::{Refusal, Version, code};
+use crate::codec::cursor::{DisconnectReason, ProtocolVersion, code};
 use crate::listener::config::{ListenerConfig, STALL_MIN, TlsConfig};
 use crate::listener::context::{ListenerContext, quoted_excerpt};
-use crate::listener::io::{FirstContact, Output};
+use crate::listener::io::{FirstContactTime, SocketCommand};
 
 #[derive(Default)]
-pub(crate) struct Handshakes(BTreeMap<ConnectionNumber, Stage>);
+pub(crate) struct PendingConnects(BTreeMap<ConnectionNumber, ConnectStage>);
 
-enum Stage {
+enum ConnectStage {
     Incomplete {
         peer: SocketAddr,
-        reached: FirstContact,
+        reached: FirstContactTime,
         is_encrypted: bool,
         foreign_origin: Option<String>,
         bytes: Vec<u8>,
@@ -48,7 +48,7 @@ enum Stage {
 pub(crate) struct CompletedConnect {
     pub(crate) connection: ConnectionNumber,
     pub(crate) peer: SocketAddr,
-    pub(crate) reached: FirstContact,
+    pub(crate) reached: FirstContactTime,
     pub(crate) connect: Connect,
     /// The bytes that the client has sent after its CONNECT.
     pub(crate) bytes: Vec<u8>,
@@ -75,15 +75,15 @@ pub(crate) struct ReplacedConnection {
     pub(crate) closes_at: Instant,
 }
 
-impl Handshakes {
+impl PendingConnects {
     pub(crate) fn on_opened(
         &mut self,
         now: Instant,
         connection: ConnectionNumber,
         peer: SocketAddr,
-        reached: FirstContact,
+        reached: FirstContactTime,
     ) {
-        let stage = Stage::Incomplete {
+        let stage = ConnectStage::Incomplete {
             peer,
             reached,
             is_encrypted: false,
@@ -95,13 +95,13 @@ impl Handshakes {
     }
 
     pub(crate) fn on_encrypted(&mut self, connection: ConnectionNumber) {
-        if let Some(Stage::Incomplete { is_encrypted, .. }) = self.0.get_mut(&connection) {
+        if let Some(ConnectStage::Incomplete { is_encrypted, .. }) = self.0.get_mut(&connection) {
             *is_encrypted = true;
         }
     }
 
     pub(crate) fn on_foreign_origin(&mut self, connection: ConnectionNumber, origin: &str) {
-        if let Some(Stage::Incomplete { foreign_origin, .. }) = self.0.get_mut(&connection) {
+        if let Some(ConnectStage::Incomplete { foreign_origin, .. }) = self.0.get_mut(&connection) {
             *foreign_origin = Some(quoted_excerpt(origin));
         }
     }
@@ -113,26 +113,26 @@ impl Handshakes {
         context: &mut ListenerContext<'_>,
     ) {
         let (peer, reached, is_encrypted, foreign_origin, bytes) = match self.0.get_mut(&connection) {
-            None | Some(Stage::Replaced(_)) => return,
-            Some(Stage::Incomplete { peer, reached, is_encrypted, foreign_origin, bytes, .. }) => {
+            None | Some(ConnectStage::Replaced(_)) => return,
+            Some(ConnectStage::Incomplete { peer, reached, is_encrypted, foreign_origin, bytes, .. }) => {
                 (*peer, *reached, *is_encrypted, foreign_origin, bytes)
             }
-            Some(Stage::Complete { arrival, .. }) => {
+            Some(ConnectStage::Complete { arrival, .. }) => {
                 arrival.bytes.extend_from_slice(received);
                 if arrival.bytes.len() > CONNECT_BYTES_MAX && !std::mem::replace(&mut arrival.is_paused, true)
                 {
-                    context.state.wire.push(Output::Read { connection, is_wanted: false });
+                    context.state.wire.push(SocketCommand::Read { connection, is_wanted: false });
                 }
                 return;
             }
         };
 
         bytes.extend_from_slice(received);
-        let mut version = Version::V311;
+        let mut version = ProtocolVersion::V311;
         let (mut connect, length) = match Connect::read(bytes, &mut version) {
             Ok(None) => return,
             Ok(Some(read)) => read,
-            Err(Refusal { code, text }) => {
+            Err(DisconnectReason { code, text }) => {
                 self.0.remove(&connection);
                 context.event(AlarmKind::ClientRefused, &format!("a client at {} sent {text}", peer.ip()));
                 return turn_away(connection, version, code, &mut context.state.wire);
@@ -154,7 +154,7 @@ impl Handshakes {
             return turn_away(connection, version, code::NOT_AUTHORIZED, &mut context.state.wire);
         }
 
-        context.state.wire.push(Output::Admit { connection, login: connect.login.clone() });
+        context.state.wire.push(SocketCommand::Admit { connection, login: connect.login.clone() });
         let bytes = bytes[length..].to_vec();
         let arrival = CompletedConnect {
             connection,
@@ -166,13 +166,13 @@ impl Handshakes {
             is_paused: false,
             is_ended: false,
         };
-        self.0.insert(connection, Stage::Complete { arrival: Box::new(arrival), held_until: None });
+        self.0.insert(connection, ConnectStage::Complete { arrival: Box::new(arrival), held_until: None });
     }
 
     /// Handles a closed connection. A client may send records right after CONNECT and close at once
     /// [3.1.4-6]. Those records are accepted, unless that would need a password check.
     pub(crate) fn on_closed(&mut self, connection: ConnectionNumber, context: &mut ListenerContext<'_>) {
-        if let Some(Stage::Complete { arrival, held_until }) = self.0.get_mut(&connection)
+        if let Some(ConnectStage::Complete { arrival, held_until }) = self.0.get_mut(&connection)
             && !arrival.bytes.is_empty()
         {
             if arrival.connect.login.is_none() || held_until.is_some() {
@@ -195,7 +195,7 @@ impl Handshakes {
         is_login_right: bool,
         context: &mut ListenerContext<'_>,
     ) -> Option<CompletedConnect> {
-        let Stage::Complete { arrival, .. } = self.0.remove(&connection)? else { return None };
+        let ConnectStage::Complete { arrival, .. } = self.0.remove(&connection)? else { return None };
         if is_login_right {
             return Some(*arrival);
         }
@@ -219,29 +219,34 @@ impl Handshakes {
     /// returns it.
     pub(crate) fn hold(&mut self, until: Instant, arrival: CompletedConnect) {
         let connection = arrival.connection;
-        self.0.insert(connection, Stage::Complete { arrival: Box::new(arrival), held_until: Some(until) });
+        self.0.insert(
+            connection,
+            ConnectStage::Complete { arrival: Box::new(arrival), held_until: Some(until) },
+        );
     }
 
     pub(crate) fn keep_replaced(&mut self, connection: ConnectionNumber, replaced: ReplacedConnection) {
-        self.0.insert(connection, Stage::Replaced(replaced));
+        self.0.insert(connection, ConnectStage::Replaced(replaced));
     }
 
     pub(crate) fn replaced(&self, connection: ConnectionNumber) -> Option<&ReplacedConnection> {
         match self.0.get(&connection)? {
-            Stage::Replaced(replaced) => Some(replaced),
-            Stage::Incomplete { .. } | Stage::Complete { .. } => None,
+            ConnectStage::Replaced(replaced) => Some(replaced),
+            ConnectStage::Incomplete { .. } | ConnectStage::Complete { .. } => None,
         }
     }
 
     /// Removes a connection with this client id that is [held](Self::hold).
     pub(crate) fn take_held(&mut self, client_id: &str) -> Option<CompletedConnect> {
         let connection = self.0.values().find_map(|stage| match stage {
-            Stage::Complete { arrival, held_until: Some(_) } if arrival.connect.client_id == client_id => {
+            ConnectStage::Complete { arrival, held_until: Some(_) }
+                if arrival.connect.client_id == client_id =>
+            {
                 Some(arrival.connection)
             }
             _ => None,
         })?;
-        let Stage::Complete { arrival, .. } = self.0.remove(&connection)? else { return None };
+        let ConnectStage::Complete { arrival, .. } = self.0.remove(&connection)? else { return None };
         Some(*arrival)
     }
 
@@ -250,7 +255,7 @@ impl Handshakes {
     pub(crate) fn enforce_bound(&mut self, other_connections: usize, context: &mut ListenerContext<'_>) {
         while self.0.len() > INCOMPLETE_MAX {
             let is_full = other_connections + self.0.len() >= context.state.config.connections_max;
-            let counts = |stage: &Stage| matches!(stage, Stage::Incomplete { bytes, .. } if is_full || !bytes.is_empty());
+            let counts = |stage: &ConnectStage| matches!(stage, ConnectStage::Incomplete { bytes, .. } if is_full || !bytes.is_empty());
             let mut counted = self.0.iter().filter(|(_, stage)| counts(stage));
             let Some((&oldest, _)) = counted.next() else { return };
             if counted.count() < INCOMPLETE_MAX {
@@ -261,18 +266,20 @@ impl Handshakes {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.0.values().filter_map(Stage::due).min()
+        self.0.values().filter_map(ConnectStage::due).min()
     }
 
     /// Closes the connections whose CONNECT timed out, and returns the next connection whose delay has ended.
     pub(crate) fn handle_timeout(&mut self, context: &mut ListenerContext<'_>) -> Option<CompletedConnect> {
         loop {
-            let is_due = |stage: &Stage| stage.due().is_some_and(|due| due <= context.now);
+            let is_due = |stage: &ConnectStage| stage.due().is_some_and(|due| due <= context.now);
             match self.0.iter().find(|(_, stage)| is_due(stage))? {
-                (&connection, Stage::Incomplete { .. } | Stage::Replaced(_)) => {
+                (&connection, ConnectStage::Incomplete { .. } | ConnectStage::Replaced(_)) => {
                     self.give_up(connection, context)
                 }
-                (&connection, Stage::Complete { .. }) => return self.on_admitted(connection, true, context),
+                (&connection, ConnectStage::Complete { .. }) => {
+                    return self.on_admitted(connection, true, context);
+                }
             }
         }
     }
@@ -280,7 +287,7 @@ impl Handshakes {
     /// Restarts each client's timeout, because the node was suspended.
     pub(crate) fn restart_timeout(&mut self, now: Instant) {
         for stage in self.0.values_mut() {
-            if let Stage::Incomplete { since, .. } = stage {
+            if let ConnectStage::Incomplete { since, .. } = stage {
                 *since = now;
             }
         }
@@ -288,19 +295,19 @@ impl Handshakes {
 
     pub(crate) fn close_all(&mut self, context: &mut ListenerContext<'_>) {
         for connection in std::mem::take(&mut self.0).into_keys() {
-            context.state.wire.push(Output::Close { connection });
+            context.state.wire.push(SocketCommand::Close { connection });
         }
     }
 
     pub(crate) fn give_up(&mut self, connection: ConnectionNumber, context: &mut ListenerContext<'_>) {
-        if let Some(Stage::Incomplete { peer, is_encrypted, .. }) = self.0.remove(&connection) {
+        if let Some(ConnectStage::Incomplete { peer, is_encrypted, .. }) = self.0.remove(&connection) {
             let what = if is_encrypted { "TLS handshake and CONNECT" } else { "CONNECT" };
             context.event(
                 AlarmKind::ConnectLate,
                 &format!("a client at {} did not send a complete {what}", peer.ip()),
             );
         }
-        context.state.wire.push(Output::Close { connection });
+        context.state.wire.push(SocketCommand::Close { connection });
     }
 }
 
@@ -329,7 +336,7 @@ pub(crate) fn client_name(id: &str) -> String {
     }
 }
 
-impl Stage {
+impl ConnectStage {
     fn due(&self) -> Option<Instant> {
         match self {
             Self::Incomplete { since, is_encrypted: true, .. } => Some(*since + TlsConfig::CONNECT_TIME_MAX),

@@ -22,9 +22,9 @@ use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::handshakes::CompletedConnect;
-use crate::codec::cursor::Header;
+use crate::codec::cursor::FixedHeader;
 use crate::codec::fields::kind;
-use crate::listener::io::FirstContact;
+use crate::listener::io::FirstContactTime;
 
 /// Whether a connection is newer or older than the last one with the same client id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,12 +37,12 @@ pub(crate) enum ConnectionOrder {
 impl ConnectionOrder {
     /// Compares a connection's arrival time with `last`, that of the last connection with the same client id.
     /// `last` is `None` for a session that an older version has stored.
-    pub(crate) fn of(reached: FirstContact, last: Option<Instant>, now: Instant) -> Self {
+    pub(crate) fn of(reached: FirstContactTime, last: Option<Instant>, now: Instant) -> Self {
         let time = reached.latest();
         let has_waited = now > time + ERROR_MAX;
         if last.is_some_and(|last| last > time + ERROR_MAX) {
             Self::Older
-        } else if matches!(reached, FirstContact::Before(_))
+        } else if matches!(reached, FirstContactTime::Before(_))
             || has_waited && last.is_none_or(|last| time < last + ERROR_MAX)
         {
             Self::Unknown
@@ -75,7 +75,7 @@ impl EndedSessions {
 pub(crate) fn only_qos_0(mut arrival: CompletedConnect, order: ConnectionOrder) -> Option<CompletedConnect> {
     let mut records = Vec::new();
     let mut rest = &arrival.bytes[..];
-    while let Ok(Some(header)) = Header::read(rest, arrival.connect.version)
+    while let Ok(Some(header)) = FixedHeader::read(rest, arrival.connect.version)
         && let Some((packet, behind)) = rest.split_at_checked(header.end)
     {
         if header.first & !RETAIN == kind::PUBLISH {

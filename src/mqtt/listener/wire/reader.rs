@@ -10,18 +10,20 @@ use embassy_time::Instant;
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::codec::cursor::{Cursor, Header, Refusal, TRUNCATED, Version, code, is_name, refuse};
+use crate::codec::cursor::{
+    DisconnectReason, FixedHeader, PacketCursor, ProtocolVersion, TRUNCATED, code, is_name, refuse,
+};
 use crate::codec::fields::{kind, property};
 use crate::codec::reader::{FORBIDDEN_PUBLISH_FLAGS, FilterFields, PublishStart, read_filters};
 use crate::config::Qos;
 use crate::listener::filter_tree::SubscriptionOptions;
 use crate::listener::records::publish_order::{HeldRecords, RecordPosition};
-use crate::listener::records::record::{Parts, Record, expiry_ms};
+use crate::listener::records::record::{Record, RecordFields, expiry_ms};
 use crate::listener::records::topic_hash::TopicHash;
 
 #[derive(Debug)]
-pub(crate) struct Reader {
-    version: Version,
+pub(crate) struct PacketReader {
+    version: ProtocolVersion,
     /// The hash of the client id.
     origin: u64,
     pub(crate) is_of_site: bool,
@@ -36,7 +38,7 @@ pub(crate) struct Reader {
 }
 
 #[derive(Debug)]
-pub(crate) enum Packet {
+pub(crate) enum ClientPacket {
     Publish(Publish),
     /// PUBACK, PUBREC, PUBREL or PUBCOMP.
     Ack {
@@ -83,9 +85,14 @@ impl Publish {
     }
 }
 
-impl Reader {
+impl PacketReader {
     /// Creates the reader of a connection. `bytes` are those that have already arrived after the CONNECT.
-    pub(crate) fn new(version: Version, origin: u64, packet_bytes_max: usize, bytes: Vec<u8>) -> Self {
+    pub(crate) fn new(
+        version: ProtocolVersion,
+        origin: u64,
+        packet_bytes_max: usize,
+        bytes: Vec<u8>,
+    ) -> Self {
         Self {
             version,
             origin,
@@ -129,12 +136,12 @@ impl Reader {
     }
 
     /// Returns the next packet, or `None` if it is incomplete.
-    pub(crate) fn next(&mut self, now: Instant) -> Result<Option<Packet>, Refusal> {
+    pub(crate) fn next(&mut self, now: Instant) -> Result<Option<ClientPacket>, DisconnectReason> {
         if let Some((left, _)) = self.skipping.as_deref_mut() {
             let skipped = (*left).min(self.bytes.len() - self.consumed);
             *left -= skipped;
             self.consumed += skipped;
-            return Ok(self.skipping.take_if(|it| it.0 == 0).map(|it| Packet::Publish(it.1)));
+            return Ok(self.skipping.take_if(|it| it.0 == 0).map(|it| ClientPacket::Publish(it.1)));
         }
         let bytes = std::mem::take(&mut self.bytes);
         let packet = self.read(now, &bytes[self.consumed..]);
@@ -142,25 +149,27 @@ impl Reader {
         if self.skipping.is_some() { self.next(now) } else { packet }
     }
 
-    fn read(&mut self, now: Instant, bytes: &[u8]) -> Result<Option<Packet>, Refusal> {
-        let Some(Header { first, start, end }) = Header::read(bytes, self.version)? else { return Ok(None) };
+    fn read(&mut self, now: Instant, bytes: &[u8]) -> Result<Option<ClientPacket>, DisconnectReason> {
+        let Some(FixedHeader { first, start, end }) = FixedHeader::read(bytes, self.version)? else {
+            return Ok(None);
+        };
         let is_publish = first & 0xF0 == kind::PUBLISH;
         if end > self.packet_bytes_max {
-            if self.version == Version::V5 || !is_publish {
+            if self.version == ProtocolVersion::V5 || !is_publish {
                 return refuse(code::TOO_LARGE, "a packet that exceeds `packetBytesMax`");
             }
             // Before MQTT 5 a client cannot be told the size limit, and would resend the packet after every
             // disconnect. So skip the payload instead of closing the connection.
-            match self.publish(now, first, Cursor(&bytes[start..]), u32::try_from(end).ok()) {
+            match self.publish(now, first, PacketCursor(&bytes[start..]), u32::try_from(end).ok()) {
                 Err(TRUNCATED) => {}
                 publish => self.skipping = Some(Box::new((end, publish?))),
             }
             return Ok(None);
         }
-        let Some(body) = bytes.get(start..end).map(Cursor) else { return Ok(None) };
+        let Some(body) = bytes.get(start..end).map(PacketCursor) else { return Ok(None) };
         self.consumed += end;
         let packet = if is_publish {
-            self.publish(now, first, body, None).map(Packet::Publish)
+            self.publish(now, first, body, None).map(ClientPacket::Publish)
         } else {
             self.control(first, body)
         };
@@ -171,15 +180,15 @@ impl Reader {
         &mut self,
         now: Instant,
         first: u8,
-        mut body: Cursor<'_>,
+        mut body: PacketCursor<'_>,
         skipped_bytes: Option<u32>,
-    ) -> Result<Publish, Refusal> {
+    ) -> Result<Publish, DisconnectReason> {
         use property::*;
         if first & DUP_AND_QOS == DUP_WITH_QOS_0 {
             return Err(FORBIDDEN_PUBLISH_FLAGS);
         }
         let PublishStart { is_dup, qos, retain, topic, id } =
-            PublishStart::read(first, &mut body, Cursor::text)?;
+            PublishStart::read(first, &mut body, PacketCursor::text)?;
 
         let mut alias = None;
         let mut expires_at_ms = None;
@@ -212,7 +221,7 @@ impl Reader {
 
         let payload = if skipped_bytes.is_some() { &[] } else { body.0 };
         let properties = &properties[..];
-        let parts = Parts {
+        let parts = RecordFields {
             topic,
             payload,
             qos: qos as u8,
@@ -242,7 +251,7 @@ impl Reader {
         })
     }
 
-    fn resolve(&mut self, alias: u32, topic: &str) -> Result<&str, Refusal> {
+    fn resolve(&mut self, alias: u32, topic: &str) -> Result<&str, DisconnectReason> {
         if !(1..=ALIASES_MAX.into()).contains(&alias) {
             return refuse(code::ALIAS_INVALID, "a topic alias outside of 1 to 16");
         }
@@ -253,22 +262,26 @@ impl Reader {
         if self.alias_bytes > ALIAS_BYTES_MAX {
             return refuse(code::QUOTA_EXCEEDED, "topic aliases for more than 4 KiB of topics");
         }
-        let unknown = Refusal { code: code::PROTOCOL_ERROR, text: "a topic alias that it has not defined" };
+        let unknown =
+            DisconnectReason { code: code::PROTOCOL_ERROR, text: "a topic alias that it has not defined" };
         self.aliases.get(&alias).map(String::as_str).ok_or(unknown)
     }
 
-    fn control(&self, mut first: u8, mut body: Cursor<'_>) -> Result<Packet, Refusal> {
+    fn control(&self, mut first: u8, mut body: PacketCursor<'_>) -> Result<ClientPacket, DisconnectReason> {
         use property::*;
         let version = self.version;
         // Ignore the DUP bit, which MQTT 3.1 sets on any repeated packet, not only on PUBLISH.
-        if version == Version::V31 {
+        if version == ProtocolVersion::V31 {
             first &= !8;
         }
 
         let mut expiry_s = None;
-        let mut tail = |body: &mut Cursor<'_>, allowed: &[u8]| {
-            let reason =
-                if version == Version::V5 { body.byte().unwrap_or(code::SUCCESS) } else { code::SUCCESS };
+        let mut tail = |body: &mut PacketCursor<'_>, allowed: &[u8]| {
+            let reason = if version == ProtocolVersion::V5 {
+                body.byte().unwrap_or(code::SUCCESS)
+            } else {
+                code::SUCCESS
+            };
             if !is_reason_of(first, reason) {
                 return refuse(code::PROTOCOL_ERROR, "a reason code that is not allowed in its packet type");
             } else if !body.0.is_empty() {
@@ -280,19 +293,21 @@ impl Reader {
         };
 
         let packet = match first {
-            kind::PUBACK | kind::PUBREC | kind::PUBREL | kind::PUBCOMP => {
-                Packet::Ack { kind: first, id: body.packet_id()?, reason: tail(&mut body, &[REASON_STRING])? }
-            }
+            kind::PUBACK | kind::PUBREC | kind::PUBREL | kind::PUBCOMP => ClientPacket::Ack {
+                kind: first,
+                id: body.packet_id()?,
+                reason: tail(&mut body, &[REASON_STRING])?,
+            },
             kind::SUBSCRIBE => {
-                Packet::Subscribe { id: body.packet_id()?, filters: self.filters(first, &mut body)? }
+                ClientPacket::Subscribe { id: body.packet_id()?, filters: self.filters(first, &mut body)? }
             }
             kind::UNSUBSCRIBE => {
-                Packet::Unsubscribe { id: body.packet_id()?, filters: self.filters(first, &mut body)? }
+                ClientPacket::Unsubscribe { id: body.packet_id()?, filters: self.filters(first, &mut body)? }
             }
-            kind::PINGREQ => Packet::Ping,
+            kind::PINGREQ => ClientPacket::Ping,
             kind::DISCONNECT => {
                 let reason = tail(&mut body, &[SESSION_EXPIRY, REASON_STRING, SERVER_REFERENCE])?;
-                Packet::Disconnect { reason, expiry_s }
+                ClientPacket::Disconnect { reason, expiry_s }
             }
             kind::CONNECT | kind::CONNACK | kind::SUBACK | kind::UNSUBACK | kind::PINGRESP | AUTH => {
                 return refuse(code::PROTOCOL_ERROR, "a packet type that it must not send");
@@ -306,8 +321,8 @@ impl Reader {
     fn filters(
         &self,
         first: u8,
-        body: &mut Cursor<'_>,
-    ) -> Result<Vec<(SmolStr, SubscriptionOptions)>, Refusal> {
+        body: &mut PacketCursor<'_>,
+    ) -> Result<Vec<(SmolStr, SubscriptionOptions)>, DisconnectReason> {
         let mut filters = Vec::new();
         read_filters(first, body, self.version, &mut |FilterFields { filter, bits, identifier }| {
             if filters.len() >= FILTERS_MAX {

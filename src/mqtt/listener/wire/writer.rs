@@ -15,19 +15,19 @@ use fogfun_core::state::epoch::Epoch;
 
 use super::connect::Connect;
 use super::reader::ALIASES_MAX;
-use crate::codec::cursor::{Version, code};
+use crate::codec::cursor::{ProtocolVersion, code};
 use crate::codec::fields::{PublishLayout, kind, property, put_binary, put_variable};
 use crate::codec::{DECLARED_PROPERTY, REPORT_PROPERTY, REPORT_TOPIC};
 use crate::listener::config::ListenerConfig;
 use crate::listener::context::{ListenerContext, SocketOutputs};
-use crate::listener::io::Output;
+use crate::listener::io::SocketCommand;
 use crate::listener::records::pool::SharedRecord;
 use crate::listener::records::record::SHARED_BYTES_MIN;
 
 #[derive(Debug)]
-pub(crate) struct Writer {
+pub(crate) struct PacketWriter {
     pub(crate) connection: ConnectionNumber,
-    pub(crate) version: Version,
+    pub(crate) version: ProtocolVersion,
     /// Whether [`close`](Self::close) leaves the socket open, to see if a site (a remote node) whose session
     /// was taken over still answers on it, which reveals a clone.
     pub(crate) leaves_socket: bool,
@@ -35,7 +35,7 @@ pub(crate) struct Writer {
     pub(crate) window: usize,
     packet_bytes_max: usize,
     /// The acknowledgements that wait for a commit, each with the epoch that it waits for, in epoch order.
-    answers: VecDeque<(Epoch, Answer)>,
+    answers: VecDeque<(Epoch, PendingAck)>,
     answer_bytes: usize,
     /// How many of the waiting `answers` are PUBACKs or PUBRECs.
     unanswered: usize,
@@ -58,7 +58,7 @@ struct DrainWait {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Answer {
+pub(crate) struct PendingAck {
     pub(crate) kind: u8,
     pub(crate) id: u16,
     pub(crate) reason: u8,
@@ -68,7 +68,7 @@ pub(crate) struct Answer {
     pub(crate) reasons: Box<[u8]>,
 }
 
-impl Answer {
+impl PendingAck {
     pub(crate) fn new(kind: u8, id: u16, reason: u8) -> Self {
         Self { kind, id, reason, ..Self::default() }
     }
@@ -91,7 +91,7 @@ pub(crate) struct SubscriberFields<'a> {
     pub(crate) identifiers: &'a [u8],
 }
 
-impl Writer {
+impl PacketWriter {
     pub(crate) fn new(connection: ConnectionNumber, connect: &Connect) -> Self {
         Self {
             connection,
@@ -110,7 +110,7 @@ impl Writer {
 
     /// Sends an acknowledgement once the epoch `awaited` is committed. A PUBACK or PUBREC also waits behind
     /// earlier acknowledgements, to keep their order.
-    pub(crate) fn answer(&mut self, awaited: Epoch, answer: Answer, context: &mut ListenerContext<'_>) {
+    pub(crate) fn answer(&mut self, awaited: Epoch, answer: PendingAck, context: &mut ListenerContext<'_>) {
         if context.is_committed(awaited) && (self.answers.is_empty() || !answer.is_of_record()) {
             return self.write_answer(&answer, &mut context.state.wire);
         }
@@ -173,7 +173,7 @@ impl Writer {
     pub(crate) fn finish(&mut self, context: &mut ListenerContext<'_>) {
         if self.unwritten >= UNWRITTEN_BYTES_MAX && self.draining.is_none() {
             self.on_congested(context.now);
-            context.state.wire.push(Output::Drain { connection: self.connection });
+            context.state.wire.push(SocketCommand::Drain { connection: self.connection });
         }
         if self.answers.is_empty() {
             self.answers.shrink_to(4);
@@ -199,7 +199,7 @@ impl Writer {
     ) -> bool {
         let left_ms = record.expires_at_ms.map(|at_ms| at_ms.saturating_sub(context.now.as_millis()));
         let expiry_s = left_ms.map(|left_ms| u32::try_from(left_ms.div_ceil(1_000)).unwrap_or(u32::MAX));
-        let is_v5 = self.version == Version::V5;
+        let is_v5 = self.version == ProtocolVersion::V5;
         let properties = if is_v5 { record.properties() } else { &[] };
         let payload = record.payload();
         let layout = PublishLayout {
@@ -241,12 +241,12 @@ impl Writer {
         // it gets one.
         let reason = reason.filter(|reason| *reason != code::SHUTTING_DOWN);
         if let Some(reason) = reason
-            && self.version == Version::V5
+            && self.version == ProtocolVersion::V5
         {
             wire.to(self.connection).extend_from_slice(&[kind::DISCONNECT, 2, reason, 0]);
         }
         if !self.leaves_socket {
-            wire.push(Output::Close { connection: self.connection });
+            wire.push(SocketCommand::Close { connection: self.connection });
         }
     }
 
@@ -256,13 +256,13 @@ impl Writer {
             wire.to(self.connection).extend_from_slice(part);
             return 0;
         }
-        wire.push(Output::Transmit { connection: self.connection, bytes: record.slice(part) });
+        wire.push(SocketCommand::Transmit { connection: self.connection, bytes: record.slice(part) });
         part.len()
     }
 
-    fn write_answer(&mut self, answer: &Answer, wire: &mut SocketOutputs) {
+    fn write_answer(&mut self, answer: &PendingAck, wire: &mut SocketOutputs) {
         let out = wire.to(self.connection);
-        let is_v5 = self.version == Version::V5;
+        let is_v5 = self.version == ProtocolVersion::V5;
         let before = out.len();
         let [high, low] = answer.id.to_be_bytes();
         match answer.kind {
@@ -304,8 +304,9 @@ impl ConnAckFields<'_> {
     /// Encodes the CONNACK that answers `connect`.
     pub(crate) fn connack(&self, connect: &Connect) -> Vec<u8> {
         // The Session Present flag stays 0 under MQTT 3.1, where that bit is reserved.
-        let mut body = vec![u8::from(self.is_present && connect.version != Version::V31), code::SUCCESS];
-        if connect.version == Version::V5 {
+        let mut body =
+            vec![u8::from(self.is_present && connect.version != ProtocolVersion::V31), code::SUCCESS];
+        if connect.version == ProtocolVersion::V5 {
             let [high, low] = self.config.receive_maximum.to_be_bytes();
             let mut properties = vec![property::RECEIVE_MAXIMUM, high, low, property::SHARED_AVAILABLE, 0];
             properties.extend_from_slice(&[property::ALIAS_MAXIMUM, 0, ALIASES_MAX]);
@@ -344,7 +345,7 @@ impl ConnAckFields<'_> {
 /// Refuses a CONNECT, with a CONNACK if the version has a code for the reason, and closes the connection.
 pub(crate) fn turn_away(
     connection: ConnectionNumber,
-    version: Version,
+    version: ProtocolVersion,
     reason: u8,
     wire: &mut SocketOutputs,
 ) {
@@ -356,12 +357,12 @@ pub(crate) fn turn_away(
         code::NOT_AUTHORIZED => Some(5),
         _ => None,
     };
-    if version == Version::V5 {
+    if version == ProtocolVersion::V5 {
         wire.to(connection).extend_from_slice(&[kind::CONNACK, 3, 0, reason, 0]);
     } else if let Some(older) = older {
         wire.to(connection).extend_from_slice(&[kind::CONNACK, 2, 0, older]);
     }
-    wire.push(Output::Close { connection });
+    wire.push(SocketCommand::Close { connection });
 }
 
 fn put_number(out: &mut Vec<u8>, id: u8, number: u32) {

@@ -7,7 +7,7 @@ use fogfun_mqtt::codec::{Packet, read, write};
 use fogfun_mqtt::config::{Protocol, Qos};
 use fogfun_worker::io::ConnectorIndex;
 
-use super::Sabotage;
+use super::PlantedBug;
 
 #[derive(Default)]
 pub(crate) struct WireMistakes {
@@ -31,16 +31,16 @@ impl WireMistakes {
     /// Alters bytes from the broker. Returns what the session reads, and what the mistake answers for it.
     pub(crate) fn receive(
         &mut self,
-        sabotage: Sabotage,
+        sabotage: PlantedBug,
         connector: ConnectorIndex,
         bytes: Bytes,
     ) -> (Bytes, Bytes) {
         let is_heard_wrongly = matches!(
             sabotage,
-            Sabotage::FreesPacketId
-                | Sabotage::GuardOutlives
-                | Sabotage::HearsOldSession
-                | Sabotage::InUseIsRefusal
+            PlantedBug::FreesPacketId
+                | PlantedBug::GuardOutlives
+                | PlantedBug::HearsOldSession
+                | PlantedBug::InUseIsRefusal
         );
         if !is_heard_wrongly {
             return (bytes, Bytes::new());
@@ -49,20 +49,20 @@ impl WireMistakes {
         let mut heard = BytesMut::new();
         let mut answer = BytesMut::new();
         while let Ok(Some(packet)) = read(&mut stream, Protocol::V5, u32::MAX) {
-            if sabotage == Sabotage::GuardOutlives && self.swallows(connector, &packet, &mut answer) {
+            if sabotage == PlantedBug::GuardOutlives && self.swallows(connector, &packet, &mut answer) {
                 continue;
             }
-            if sabotage == Sabotage::HearsOldSession {
+            if sabotage == PlantedBug::HearsOldSession {
                 self.note_session(connector, &packet);
             }
             let packet = match packet {
-                Packet::PubRec { id, reason: PACKET_ID_IN_USE } if sabotage == Sabotage::InUseIsRefusal => {
+                Packet::PubRec { id, reason: PACKET_ID_IN_USE } if sabotage == PlantedBug::InUseIsRefusal => {
                     Packet::PubRec { id, reason: UNSPECIFIED_ERROR }
                 }
                 packet => packet,
             };
             write(&packet, Protocol::V5, &mut heard);
-            if let (Sabotage::FreesPacketId, Packet::PubRec { id, reason: 0 }) = (sabotage, &packet) {
+            if let (PlantedBug::FreesPacketId, Packet::PubRec { id, reason: 0 }) = (sabotage, &packet) {
                 write(&Packet::PubComp { id: *id, reason: 0 }, Protocol::V5, &mut heard);
             }
         }

@@ -8,20 +8,20 @@ use std::sync::Arc;
 use embassy_time::Instant;
 use fogfun_core::remote::call::{CallFailure, CallOutcome};
 use fogfun_core::remote::request::encode_request;
-use fogfun_core::remote::server::Request;
+use fogfun_core::remote::server::BatchRequest;
 use fogfun_core::remote::value::{WireAddress, WireValue};
 use fogfun_core::state::value::{Envelope, StateValue};
 use fogfun_core::value::protobuf::{Field, Reader};
 use fogfun_core::value::topic_records::KafkaRecord;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use fogfun_flink::parcel::Parcel;
-use fogfun_flink::serve::{Endpoint, Exchange, ServerAction};
+use fogfun_flink::serve::{EndpointState, OpenRequest, ServerAction};
 use fogfun_flink::{DOOR, RecordPath};
 use fogfun_module::Application;
 
 pub(super) struct Job {
     application: Arc<Application>,
-    endpoint: Endpoint,
+    endpoint: EndpointState,
     /// The process with the remote functions; `None` while it is down.
     pub(super) far: Option<fogfun_core::fake::endpoint::Endpoint>,
     pub(super) now_ms: u64,
@@ -142,7 +142,7 @@ impl Job {
     }
 
     fn exchange(&mut self, body: &[u8]) -> Option<Vec<u8>> {
-        let mut exchange = Exchange::new(&self.endpoint, Request::decode(body).unwrap(), self.now_ms);
+        let mut exchange = OpenRequest::new(&self.endpoint, BatchRequest::decode(body).unwrap(), self.now_ms);
         let mut outcome = None;
         exchange.read_path(&self.path);
         // 2026-01-01T00:00:00Z.

@@ -11,12 +11,12 @@ use fogfun_core::fake::endpoint::Endpoint;
 use fogfun_flink::files::{NAMESPACES, tag_of};
 use fogfun_flink::order;
 use fogfun_flink::parcel::Parcel;
-use fogfun_kafka::fake_broker::Log;
+use fogfun_kafka::fake_broker::PartitionLog;
 
 use super::job::Job;
 use super::{Value, application, far};
 use crate::effort::quick_or_thorough;
-use crate::simulation::{Plan, Simulation};
+use crate::simulation::{Simulation, SimulationPlan};
 use crate::swarm::{self, Trouble};
 
 mod older;
@@ -41,7 +41,7 @@ struct Rig {
 }
 
 impl Rig {
-    fn new(plan: Plan, more: &str) -> Self {
+    fn new(plan: SimulationPlan, more: &str) -> Self {
         let simulation = Simulation::new(plan, application(more), Vec::new());
         let mut simulation = simulation.with_endpoint(far(&[("old", i64::TYPENAME)]));
         for topic in ["in", "far", "out", "home.in", "home.out"] {
@@ -101,7 +101,7 @@ impl Rig {
 
     /// The parcels that the node has written, partition after partition.
     fn parcels(&mut self) -> Vec<Parcel> {
-        let records = self.simulation.kafka().topic("home.in").iter().flat_map(Log::records);
+        let records = self.simulation.kafka().topic("home.in").iter().flat_map(PartitionLog::records);
         records.map(|record| Parcel::decode(&record.value.unwrap()).unwrap()).collect()
     }
 
@@ -206,7 +206,7 @@ impl Rig {
     /// The results of each id.
     fn results(&mut self) -> BTreeMap<String, Vec<String>> {
         let mut results = BTreeMap::<_, Vec<_>>::new();
-        for record in self.simulation.kafka().topic("out").iter().flat_map(Log::records) {
+        for record in self.simulation.kafka().topic("out").iter().flat_map(PartitionLog::records) {
             let [key, value] =
                 [record.key, record.value].map(|it| String::from_utf8(it.unwrap().into()).unwrap());
             results.entry(key).or_default().push(value);
@@ -448,7 +448,7 @@ fn m6_a_second_attempt_needs_new_topics_and_a_new_job() {
         }
         if has_new_topics {
             for topic in ["home.in", "home.out"] {
-                *rig.simulation.kafka().topic(topic) = vec![Log::led_by(0), Log::led_by(1)];
+                *rig.simulation.kafka().topic(topic) = vec![PartitionLog::led_by(0), PartitionLog::led_by(1)];
             }
             rig.job.state.offsets = [0; 2];
             rig.job.state.values.retain(|(address, _), _| address.id() == "hello");

@@ -1,10 +1,10 @@
 //! Parcels wait in Kafka across updates, so their bytes must not change. The fuzzer's corpus holds them.
 
 use fogfun_core::remote::request::encode_request;
-use fogfun_core::remote::server::Request;
+use fogfun_core::remote::server::BatchRequest;
 use fogfun_core::state::value::{Envelope, StateValue, encode_delayed};
 use fogfun_core::value::UnknownFields;
-use fogfun_flink::parcel::{Entry, Hello, Parcel, Receipt, States, Welcome};
+use fogfun_flink::parcel::{Hello, HelloReply, MovedStates, Parcel, StateEntry, TransferReceipt};
 
 use super::*;
 
@@ -20,17 +20,21 @@ fn parcels_keep_their_bytes() {
     encode_delayed(&target, &message, Some("token"), &mut delayed);
     let function_type = ECHO.to_string();
     let id = "a".to_owned();
-    let entries = vec![Entry::new("count", b"", &value)];
-    let welcome = Welcome { hello: hello.clone(), owner: Some(1), fingerprint: 3, now_ms: 4, trouble: None };
+    let entries = vec![StateEntry::new("count", b"", &value)];
+    let welcome =
+        HelloReply { hello: hello.clone(), owner: Some(1), fingerprint: 3, now_ms: 4, trouble: None };
     for (name, parcel) in [
         ("message", Parcel::message(&target, &message)),
         ("hello", Parcel::Hello(hello)),
         ("welcome", Parcel::Welcome(welcome)),
-        ("states", Parcel::States(States { number: 1, trial: None, function_type, id, now_ms: 4, entries })),
+        (
+            "states",
+            Parcel::States(MovedStates { number: 1, trial: None, function_type, id, now_ms: 4, entries }),
+        ),
         ("timer", Parcel::Timer(1, 5, delayed.into())),
         (
             "receipt",
-            Parcel::Receipt(Receipt {
+            Parcel::Receipt(TransferReceipt {
                 number: 1,
                 trial: Some(6),
                 refusal: Some("no".into()),
@@ -49,8 +53,8 @@ fn a_request_is_read_as_the_node_writes_it() {
     let target = Address::new(ECHO, "a").unwrap();
     let message = Envelope { caller: Some(target.clone()), value: "one".to_owned().into(), headers: None };
     let body = encode_request(&target, [("count", None)].into_iter(), [&message].into_iter());
-    let request = Request::decode(&body).unwrap();
+    let request = BatchRequest::decode(&body).unwrap();
     assert_eq!((request.target.to_address(), request.message(0)), (Ok(target), Some(message)));
     assert_eq!((request.count(), request.state("count"), request.state("other")), (1, Some(None), None));
-    assert!(Request::decode(&body[..body.len() - 1]).is_err() && Request::decode(b"").is_err());
+    assert!(BatchRequest::decode(&body[..body.len() - 1]).is_err() && BatchRequest::decode(b"").is_err());
 }

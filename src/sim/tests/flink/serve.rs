@@ -4,11 +4,11 @@ use embassy_time::Instant;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::connector::flink_move::FAILED;
 use fogfun_core::remote::request::encode_request;
-use fogfun_core::remote::server::Request;
+use fogfun_core::remote::server::BatchRequest;
 use fogfun_core::state::value::{Envelope, decode_dead_letter, decode_unsent};
 use fogfun_flink::files::{NAMESPACES, tag_of};
 use fogfun_flink::parcel::Parcel;
-use fogfun_flink::serve::Exchange;
+use fogfun_flink::serve::OpenRequest;
 
 use super::job::Job;
 use super::*;
@@ -209,7 +209,7 @@ fn a_call_that_hangs_is_named_after_ten_seconds() {
     let envelope = Envelope { caller: None, value: "one".to_owned().into(), headers: None };
     let target = Address::new(FAR, "a").unwrap();
     let body = encode_request(&target, [("fogfun_state", None)].into_iter(), [&envelope].into_iter());
-    let mut exchange = Exchange::new(&endpoint, Request::decode(&body).unwrap(), 0);
+    let mut exchange = OpenRequest::new(&endpoint, BatchRequest::decode(&body).unwrap(), 0);
     exchange.advance(&mut endpoint, Instant::MIN, None);
     assert_eq!(endpoint.trouble(Instant::from_secs(9)), None);
     assert_eq!(endpoint.trouble(Instant::from_secs(12)).unwrap(), "far/counter/a has not answered for 12 s");

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use fogfun_mqtt::codec::Publish;
 
 /// The arrivals on one topic, after deduplication.
-pub(super) struct Arrivals {
+pub(super) struct TopicArrivals {
     pub(super) came: i64,
     /// Records that arrived after a later one.
     pub(super) late: i64,
 }
 
-impl Arrivals {
+impl TopicArrivals {
     pub(super) fn of(received: &[Publish], topic: &str, most: i64) -> Result<Self, String> {
         let mut last = 0;
         let mut seen = BTreeSet::new();

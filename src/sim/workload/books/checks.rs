@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterFilter};
 use fogfun_mqtt::config::Qos;
 
-use super::arrivals::Arrivals;
+use super::arrivals::TopicArrivals;
 use super::{
     COUNTER, EGRESS, PublishedCounts, SUBSCRIBER, Scenario, count_of, state_of, status, unproven_releases,
 };
@@ -100,7 +100,7 @@ impl Scenario {
             for (topic, emitted) in
                 [(format!("out/{id}"), found), (format!("mirror/{mirror}"), found_of_mirror)]
             {
-                let of_topic = Arrivals::of(&received, &topic, emitted)?;
+                let of_topic = TopicArrivals::of(&received, &topic, emitted)?;
                 missing += emitted - of_topic.came;
                 late += of_topic.late;
                 if of_topic.late > 0 && !has_repeats {

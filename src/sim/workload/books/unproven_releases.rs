@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fogfun_mqtt::codec::Publish;
 
-use super::arrivals::Arrivals;
+use super::arrivals::TopicArrivals;
 use crate::client::message_id_of;
 use crate::simulation::Simulation;
 
@@ -33,7 +33,7 @@ pub(super) fn is_loss_logged(
     let losses = lost_counts(simulation, received);
     expected.iter().all(|(topic, &expected)| {
         let lost_at_most = losses.get(topic).copied().unwrap_or(0);
-        Arrivals::of(received, topic, expected)
+        TopicArrivals::of(received, topic, expected)
             .is_ok_and(|arrivals| arrivals.late == 0 && expected - arrivals.came <= lost_at_most)
     })
 }

@@ -19,15 +19,15 @@ use fogfun_mqtt::record::MqttRecord;
 use super::{OUT, SENSORS, check_catch_ups, plan};
 use crate::client::Client;
 use crate::counting::linked;
-use crate::simulation::{Recorder, Simulation};
-use crate::workload::Case;
+use crate::simulation::{RecentEvents, Simulation};
+use crate::workload::SimulationCase;
 use crate::workload::books::{PUBLISHER, SUBSCRIBER};
 
-pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
     let mut subscriber = Client::connect("subscriber");
     subscriber.subscribe("out/#");
     let module =
-        Module::new().function("downtime/relay", || relay).function("downtime/valve", Valves::default);
+        Module::new().function("downtime/relay", || relay).function("downtime/valve", OpenValves::default);
     let clients = vec![Client::connect("publisher"), subscriber];
     let mut plan = plan(case);
     plan.faults.endpoint_fails_one_in = 0;
@@ -67,7 +67,7 @@ fn bystander(_: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionEr
 
 /// The open valves by id. A crash forgets them, because it may rightly delay their timers.
 #[derive(Default)]
-struct Valves(BTreeMap<String, OpenValve>);
+struct OpenValves(BTreeMap<String, OpenValve>);
 
 struct OpenValve {
     opened_ms: i64,
@@ -75,7 +75,7 @@ struct OpenValve {
     missed: u32,
 }
 
-impl StatefulFunction for Valves {
+impl StatefulFunction for OpenValves {
     fn invoke(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
         let own = context.self_address().clone();
         if message.get::<String>()? == "close" {

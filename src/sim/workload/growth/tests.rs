@@ -13,7 +13,7 @@ fn a_year_ends_with_the_storage_and_memory_of_its_second_month() {
     let (months, devices, minutes) = if is_nightly { (12, 200, 1) } else { (4, 20, 60) };
     let mut plan = swarm::plan(0, &Trouble::ALL.into());
     plan.faults.broker.queue_max = usize::MAX;
-    let mut site = Site::new(plan, StdDuration::from_mins(100 * minutes), None).unwrap();
+    let mut site = GrowthRun::new(plan, StdDuration::from_mins(100 * minutes), None).unwrap();
     let mut number = 0;
     let mut peaks = Vec::new();
     for month in 1..=months {

@@ -6,15 +6,15 @@ use super::*;
 use crate::swarm;
 
 /// A board with a worker of 1 MiB, whose module has these replacements.
-fn calm(replaced: &[(&str, &str)]) -> Accounting {
+fn calm(replaced: &[(&str, &str)]) -> KafkaRun {
     let mut plan = swarm::plan(1, &Trouble::ALL.into());
     plan.limits.memory_bytes = 1 << 20;
     plan.delay_max = Duration::from_micros(500);
     let yaml = replaced.iter().fold(MODULE.to_owned(), |yaml, (old, new)| yaml.replace(old, new));
-    Accounting::new(Simulation::new(plan, application(&yaml), Vec::new()))
+    KafkaRun::new(Simulation::new(plan, application(&yaml), Vec::new()))
 }
 
-impl Accounting {
+impl KafkaRun {
     fn count(&mut self, partition: usize, key: &str, records: usize) {
         self.write(partition, &vec![key.to_owned(); records], None);
     }
@@ -61,7 +61,7 @@ fn a_start_position_applies_to_each_partition() {
         books.simulation.kafka().group.insert(("in".to_owned(), 1), 1);
         books.written.retain(|key, _| expected.contains(&key.as_str()));
         books.assert_balanced();
-        let results = books.simulation.kafka().topic("out").iter().flat_map(Log::records).count();
+        let results = books.simulation.kafka().topic("out").iter().flat_map(PartitionLog::records).count();
         assert_eq!(results, expected.len(), "{position}");
     }
 }
@@ -99,7 +99,7 @@ fn a_topic_that_is_created_later_is_read_whole_and_stops_no_other() {
 
 #[test]
 fn timers_wait_after_a_start_until_each_partition_is_read_to_its_end() {
-    let waits_for_kafka = |books: &mut Accounting| {
+    let waits_for_kafka = |books: &mut KafkaRun| {
         books.pass(Duration::from_millis(10));
         status(&mut books.simulation).into_iter().any(|reply| match reply {
             AdminReply::Status(status) => status.timers_wait_for.is_some_and(|text| text.contains("Kafka")),
@@ -178,7 +178,10 @@ fn after_a_gap_reading_continues_at_the_beginning_unless_the_module_says_otherwi
         books.simulation.kafka().topic("in")[0].start = 2;
         books.written.retain(|key, _| key == "a" && kept > 0);
         books.assert_balanced();
-        assert_eq!(books.simulation.kafka().topic("out").iter().flat_map(Log::records).count(), kept);
+        assert_eq!(
+            books.simulation.kafka().topic("out").iter().flat_map(PartitionLog::records).count(),
+            kept
+        );
         assert!(books.problems().concat().contains(&format!("continues at {offset}")), "{keys}");
         books.simulation.crash_now();
         books.assert_balanced();
@@ -190,7 +193,7 @@ fn after_a_gap_reading_continues_at_the_beginning_unless_the_module_says_otherwi
 fn a_later_partition_whose_first_records_are_deleted_unread_has_a_gap() {
     let mut books = calm(&[]);
     books.await_start().unwrap();
-    books.simulation.kafka().topic("in").push(Log::led_by(0));
+    books.simulation.kafka().topic("in").push(PartitionLog::led_by(0));
     books.count(2, "deleted", 2);
     books.count(2, "a", 3);
     books.simulation.kafka().topic("in")[2].start = 2;
@@ -248,7 +251,7 @@ fn an_open_transaction_shows_as_lag_and_then_as_a_problem() {
 fn results_keep_their_order_when_their_topic_is_created_again_with_fewer_partitions() {
     let mut books = calm(&[]);
     books.await_start().unwrap();
-    *books.simulation.kafka().topic("out") = vec![Log::led_by(0)];
+    *books.simulation.kafka().topic("out") = vec![PartitionLog::led_by(0)];
     for _ in 0..3 {
         (0..8).for_each(|key| books.count(0, &key.to_string(), 5));
         books.pass(Duration::from_secs(1));
@@ -481,7 +484,7 @@ fn a_topic_without_an_id_that_is_created_again_and_refilled_is_reported() {
         if is_stopped {
             books.simulation.crash_now();
         }
-        books.simulation.kafka().topic("in")[0] = Log::led_by(0);
+        books.simulation.kafka().topic("in")[0] = PartitionLog::led_by(0);
         books.count(0, "skipped", 3);
         books.written.remove("skipped");
         books.count(0, "new", 2);

@@ -19,7 +19,7 @@ use crate::workload::books::SUBSCRIBER;
 use crate::workload::books::unproven_releases::lost_counts;
 
 /// The results of the published records.
-pub(super) struct Expected {
+pub(super) struct ExpectedOutputs {
     /// The results of all outputs, in the order of their calls.
     pub(super) commands: Vec<SentResult>,
     pub(super) values: Vec<SentResult>,
@@ -39,7 +39,7 @@ pub(super) struct SentResult {
     pub(super) sessions_lost: usize,
 }
 
-impl Expected {
+impl ExpectedOutputs {
     pub(super) fn check(&self, simulation: &mut Simulation) -> Result<(), String> {
         if simulation.has_exceeded_window() {
             return Err("a session has exceeded the broker's window".to_owned());

@@ -5,7 +5,7 @@ use embassy_time::Instant;
 use fogfun_core::connector::flink_move::{
     HAS_MOVED, MovePhase, MoveQuery, MoveReport, NO_GATEWAY, RemainingCounts,
 };
-use fogfun_core::connector::io::{ConnectorIndex, DriverParcel};
+use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::value::TypeName;
@@ -36,7 +36,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.channels.pass(from, ChannelItem::Move(Box::new(MoveItem::Report(report))));
         } else if let Some(report) = self.connectors.moving.gather(now, self.config.index, report) {
             self.drive(now, gateway, |connector, api| {
-                connector.handle_parcel(&DriverParcel::new(report), api)
+                connector.handle_parcel(&DriverMessage::new(report), api)
             });
         }
     }

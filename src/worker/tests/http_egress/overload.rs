@@ -17,14 +17,15 @@ struct Fates {
 /// request that starts at that millisecond.
 fn fates(requests_max: usize, answer_ms: fn(u64) -> u64) -> Fates {
     let mut rig = Rig::asking(1, limits(), &format!("{ASKED}, requestsMax: {requests_max}"));
-    let mut in_flight: Vec<(u64, Request)> = Vec::new();
+    let mut in_flight: Vec<(u64, OutgoingRequest)> = Vec::new();
     let begin = rig.bench.now;
     for step in 0..700 {
         let now_ms = step * STEP_MS;
         let mut started = rig.wait(STEP_MS);
         let now = rig.bench.now;
-        let has_ended =
-            |(due_ms, request): &mut (u64, Request)| *due_ms <= now_ms || request.question_ends <= Some(now);
+        let has_ended = |(due_ms, request): &mut (u64, OutgoingRequest)| {
+            *due_ms <= now_ms || request.question_ends <= Some(now)
+        };
         for (due_ms, request) in in_flight.extract_if(.., has_ended).collect::<Vec<_>>() {
             if due_ms <= now_ms {
                 started.extend(rig.reply(&request, 200, "paid"));
@@ -119,7 +120,7 @@ fn a_single_connection_also_serves_repeats() {
 }
 
 /// Lets this many ids ask with a timeout of ten minutes, and returns the requests that start.
-fn ask_patiently(rig: &mut Rig, ids: usize) -> Vec<Request> {
+fn ask_patiently(rig: &mut Rig, ids: usize) -> Vec<OutgoingRequest> {
     let ids = numbers(0..ids);
     rig.commit(&ids.iter().map(|id| (id.as_str(), "patient")).collect::<Vec<_>>())
 }

@@ -1,6 +1,6 @@
 //! Results and questions that fill named placeholders.
 
-use fogfun_core::support::{Feature, Features};
+use fogfun_core::support::{DataFeature, DataFeatures};
 
 use super::*;
 
@@ -38,7 +38,8 @@ fn a_refused_login_ends_a_record_that_has_brought_its_own_secret() {
     for code in [401, 403] {
         let mut rig = rig();
         let response = Response::builder().status(code).body(Bytes::new()).unwrap();
-        let outcome = Outcome::of_response(&response, &config(NAMED).meaning, &SecretMask::new([].iter()), 0);
+        let outcome =
+            RequestOutcome::of_response(&response, &config(NAMED).meaning, &SecretMask::new([].iter()), 0);
         for request in rig.commit(&[("a", "token"), ("b", "plain token")]) {
             rig.end(&request, outcome.clone());
         }
@@ -86,11 +87,11 @@ fn a_question_follows_a_redirect_that_keeps_its_query() {
 #[test]
 fn q9_beside_a_board_without_parameters_none_is_stored_for_the_egress() {
     let mut rig = rig();
-    rig.bench.tell_features(0, Features::before(Feature::Parameters));
+    rig.bench.tell_features(0, DataFeatures::before(DataFeature::Parameters));
     assert_eq!(rig.commit(&[("a", "token"), ("b", "plain token")]), []);
     assert!(rig.heard("a")[0].starts_with("token rejected: a board of the cluster runs an older FogFun"));
     assert!(rig.dead_letters()[0].contains("an older FogFun"));
-    rig.bench.tell_features(0, Features::ALL);
+    rig.bench.tell_features(0, DataFeatures::ALL);
     assert_eq!(rig.retry_dead_letters().len(), 1);
 }
 

@@ -7,7 +7,7 @@ fn one_bad_point_does_not_lose_its_batch() {
     let mut rig = Rig::new(INFLUX);
     let points: Vec<_> = (0..100).map(point).collect();
     let open = rig.commit(&points.iter().map(|point| ("a", point.as_str())).collect::<Vec<_>>());
-    let is_bad = |request: &Request| has_text(request, "v=37 ");
+    let is_bad = |request: &OutgoingRequest| has_text(request, "v=37 ");
     let mut requests = rig.serve(open, 1, |request| status(if is_bad(request) { 400 } else { 204 }));
     assert!(requests.len() < 30, "{}", requests.len());
     requests.retain(|request| !is_bad(request));
@@ -29,7 +29,7 @@ fn a_400_for_every_batch_holds_the_points() {
 fn a_server_that_refuses_empty_batches_still_gets_past_a_bad_point() {
     let mut rig = Rig::new(INFLUX);
     let open = rig.commit(&[("a", &point(1))]);
-    let why = |request: &Request| if request.body.is_empty() { "no points" } else { "bad point" };
+    let why = |request: &OutgoingRequest| if request.body.is_empty() { "no points" } else { "bad point" };
     rig.serve(open, 1, |request| answer(Response::builder().status(400), why(request)));
     assert_eq!(rig.dead_letters(), ["the server answers 400 Bad Request: bad point"]);
 }
@@ -63,7 +63,7 @@ fn a_value_that_is_no_point_is_a_dead_letter_at_once() {
 fn the_operator_sets_aside_only_the_point_that_makes_its_server_fail() {
     let mut rig = Rig::new(INFLUX);
     let open = rig.commit(&[("a", &point(0)), ("a", &point(1)), ("a", &point(2))]);
-    let answer = |request: &Request| status(if has_text(request, "v=1 ") { 500 } else { 204 });
+    let answer = |request: &OutgoingRequest| status(if has_text(request, "v=1 ") { 500 } else { 204 });
     rig.serve(open, 0, answer);
     assert_eq!(rig.set_aside(), AdminReply::Done { count: 1 });
     let open = rig.requests();
@@ -76,7 +76,7 @@ fn a_server_that_refuses_every_point_does_not_use_up_a_backlog() {
     let mut rig = Rig::new(INFLUX);
     let bad = point(1);
     let open = rig.commit(&[("a", bad.as_str()); 600]);
-    let answer = |request: &Request| status(if has_text(request, "v=1 ") { 400 } else { 204 });
+    let answer = |request: &OutgoingRequest| status(if has_text(request, "v=1 ") { 400 } else { 204 });
     rig.serve(open, 10, answer);
     assert_eq!(rig.status().outbox_entries, 100);
     let alarms = rig.alarms();
@@ -119,7 +119,7 @@ fn a_point_that_gets_500_alone_is_set_aside_only_while_others_are_taken() {
     let open = rig.commit(&[("a", &point(0)), ("a", &point(1)), ("a", &point(2))]);
     rig.serve(open, 400, |_| status(500));
     assert_eq!(rig.status().outbox_entries, 3);
-    let answer = |request: &Request| status(if has_text(request, "v=1 ") { 500 } else { 204 });
+    let answer = |request: &OutgoingRequest| status(if has_text(request, "v=1 ") { 500 } else { 204 });
     rig.serve(Vec::new(), 70, answer);
     assert_eq!((rig.status().published, rig.status().outbox_entries), (2, 0));
     assert_eq!(bodies(&rig.retry_dead_letters()), [line(1, 1)]);

@@ -4,7 +4,7 @@
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::{Answer, Context, FunctionError, Handlers, PersistedValue};
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::{Feature, Features};
+use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::question::Question;
 use fogfun_core::value::{Address, HttpRequest, TypedValue};
@@ -65,21 +65,26 @@ impl Rig {
         Self { bench, connector }
     }
 
-    pub(super) fn reply(&mut self, request: &Request, code: u16, body: &'static str) -> Vec<Request> {
+    pub(super) fn reply(
+        &mut self,
+        request: &OutgoingRequest,
+        code: u16,
+        body: &'static str,
+    ) -> Vec<OutgoingRequest> {
         self.reply_after_redirect(request, None, code, body)
     }
 
     fn reply_after_redirect(
         &mut self,
-        request: &Request,
+        request: &OutgoingRequest,
         see_other: Option<&str>,
         code: u16,
         body: &'static str,
-    ) -> Vec<Request> {
+    ) -> Vec<OutgoingRequest> {
         let reply = Some(Reply::of(&Response::builder().status(code).body(body.into()).unwrap()));
         let outcome = answer(Response::builder().status(code), body);
         let see_other = see_other.map(|path| Secret(path.to_owned()));
-        let parcel = DriverParcel::new(RequestReport { number: request.number, outcome, reply, see_other });
+        let parcel = DriverMessage::new(RequestReport { number: request.number, outcome, reply, see_other });
         let worker = self.bench.owner(&address("test/a", WEB.as_str()));
         self.bench.tell(worker, WorkerInput::Parcel { connector: self.connector, parcel });
         self.requests()
@@ -162,7 +167,7 @@ fn q4_a_question_in_flight_fails_only_when_the_shell_has_ended_its_request() {
 
 #[test]
 fn q5_a_refusal_is_a_rejection_only_if_no_earlier_attempt_can_have_counted() {
-    let fate = |before: &dyn Fn(&mut Rig, &Request), code| {
+    let fate = |before: &dyn Fn(&mut Rig, &OutgoingRequest), code| {
         let mut rig = rig();
         let first = rig.commit(&[("a", "1")]);
         before(&mut rig, &first[0]);
@@ -290,12 +295,12 @@ fn q8_a_question_that_the_operator_removes_has_one_answer() {
 #[test]
 fn q9_beside_an_older_board_a_question_is_rejected_and_not_stored() {
     let mut rig = rig();
-    rig.bench.tell_features(0, Features::before(Feature::Questions));
+    rig.bench.tell_features(0, DataFeatures::before(DataFeature::Questions));
     rig.send(&[("a", "1")]);
     let frame = rig.bench.commit();
     assert_eq!((of_kind(&frame, "outbox").0, rig.requests()), (vec![], vec![]), "{frame:?}");
     assert!(rig.heard("a")[0].starts_with("1 rejected: a board of the cluster runs an older FogFun"));
-    rig.bench.tell_features(0, Features::before(Feature::Parameters));
+    rig.bench.tell_features(0, DataFeatures::before(DataFeature::Parameters));
     rig.send(&[("a", "2")]);
     assert_eq!(of_kind(&rig.bench.commit(), "outbox").0.len(), 1);
 }
@@ -337,7 +342,7 @@ fn q12_after_a_303_only_its_get_is_repeated_and_no_refusal_is_a_rejection() {
 }
 
 /// Asks once, and returns the milliseconds at which a server that always gives this answer gets a request.
-fn attempts_ms(rig: &mut Rig, outcome: &Outcome) -> Vec<u64> {
+fn attempts_ms(rig: &mut Rig, outcome: &RequestOutcome) -> Vec<u64> {
     let mut requests = rig.commit(&[("a", "1")]);
     let mut attempts = Vec::new();
     for now_ms in (0..TIMEOUT_MS).step_by(50) {

@@ -12,10 +12,10 @@ fn fates(keys: &str, code: u16, body: &'static str) -> (u64, usize, u64) {
     (rig.status().published, rig.dead_letters().len(), rig.status().outbox_entries)
 }
 
-fn told(keys: &str, code: u16, body: &'static str) -> Outcome {
+fn told(keys: &str, code: u16, body: &'static str) -> RequestOutcome {
     let response = Response::builder().status(code).header("location", "/done").body(body.into()).unwrap();
     let meaning = config(&format!("{SHARED}, {keys}")).meaning;
-    Outcome::of_response(&response, &meaning, &SecretMask::new(std::iter::empty()), 0)
+    RequestOutcome::of_response(&response, &meaning, &SecretMask::new(std::iter::empty()), 0)
 }
 
 fn expiring() -> Rig {

@@ -13,8 +13,8 @@ user home
 topic #
 ";
 
-fn list(text: &str) -> Input {
-    Input::Access(Arc::new(AccessList::read(text.as_bytes()).unwrap()))
+fn list(text: &str) -> ListenerInput {
+    ListenerInput::Access(Arc::new(AccessList::read(text.as_bytes()).unwrap()))
 }
 
 pub(super) fn guarded() -> Rig {
@@ -97,7 +97,7 @@ fn the_clients_of_a_revoked_user_are_disconnected_and_no_others() {
     let home = rig.connect(login("home"));
     rig.hears(lamp);
     rig.hears(home);
-    rig.input(Input::Revoked(vec!["lamp".to_owned()]));
+    rig.input(ListenerInput::Revoked(vec!["lamp".to_owned()]));
     assert_eq!(rig.hears(lamp), ["closed"]);
     assert!(rig.hears(home).is_empty());
     assert!(rig.trouble("client-revoked").contains("`lamp`"));
@@ -117,7 +117,7 @@ fn a_foreign_origin_needs_a_checked_login() {
         });
         let page = rig.open();
         let connection = ConnectionNumber(page as u64);
-        rig.input(Input::ForeignOrigin { connection, origin: "https://other.example".to_owned() });
+        rig.input(ListenerInput::ForeignOrigin { connection, origin: "https://other.example".to_owned() });
         rig.send(page, [hello.encode(), publish(0, 0, "in/a", "x")].concat());
         if is_let_in {
             assert_eq!((rig.hears(page), rig.ear.take().len()), (vec!["CONNACK".to_owned()], 1));
@@ -135,7 +135,10 @@ fn a_foreign_origin_needs_a_checked_login() {
 fn a_page_with_the_origin_null_is_not_advised_to_list_it() {
     let mut rig = Rig::new();
     let page = rig.open();
-    rig.input(Input::ForeignOrigin { connection: ConnectionNumber(page as u64), origin: "null".to_owned() });
+    rig.input(ListenerInput::ForeignOrigin {
+        connection: ConnectionNumber(page as u64),
+        origin: "null".to_owned(),
+    });
     rig.send(page, clean("page").encode());
     assert_eq!(rig.hears(page), ["CONNACK 0x05", "closed"]);
     let advice = rig.trouble("login-refused");

@@ -1,7 +1,7 @@
 //! Two boards that run as one site. The heads of the listener's `hub/probe.rs` and
 //! `sessions/interrupted_records.rs` list these schedules.
 
-use fogfun_core::state::key::Kind;
+use fogfun_core::state::key::KeyKind;
 use fogfun_mqtt::codec::message_id_of;
 use fogfun_mqtt::fake_broker::BrokerSettings;
 
@@ -102,7 +102,7 @@ fn two_boards_that_take_turns_with_full_windows_repeat_nothing() {
     assert_eq!(taken, [window.into(), window.into(), 0, 0, 0]);
     rig.sell_and_vanish(&ids("c"));
     rig.visit_with_new_card();
-    assert_eq!(stored(&mut rig, Kind::Held)[0].1.len(), 2 * 8 * usize::from(window));
+    assert_eq!(stored(&mut rig, KeyKind::Held)[0].1.len(), 2 * 8 * usize::from(window));
     assert_eq!(rig.sell_and_vanish(&ids("a")), 0, "the records of `b` have made room");
 }
 
@@ -165,7 +165,7 @@ fn an_interrupted_record_has_these_bytes() {
     rig.sell_and_vanish("a");
     rig.connect(NORTH.v5());
     rig.wait(11_000);
-    let held = stored(&mut rig, Kind::Held).into_iter();
+    let held = stored(&mut rig, KeyKind::Held).into_iter();
     let held = held.map(|(key, value)| format!("{} {}", hex::encode(key), hex::encode(value)));
     assert_eq!(
         Vec::from_iter(held),
@@ -238,8 +238,8 @@ fn a_refused_board_that_gets_the_session_later_is_known_by_its_address() {
         let second = rig.sockets.len();
         rig.sockets.push(Socket::default());
         let connection = ConnectionNumber(second as u64);
-        let reached = FirstContact::At(rig.bench.now);
-        rig.input(Input::Opened { connection, peer: ([10, 0, 1, 1], 1_000).into(), reached });
+        let reached = FirstContactTime::At(rig.bench.now);
+        rig.input(ListenerInput::Opened { connection, peer: ([10, 0, 1, 1], 1_000).into(), reached });
         rig.send(second, NORTH.encode());
         rig.live();
     };
@@ -286,7 +286,7 @@ fn the_bad_link_of_one_run_takes_no_room_among_the_interrupted_records() {
         rig.sell(client, message_id);
         rig.hang_up(client);
     }
-    assert_eq!(stored(&mut rig, Kind::Held)[0].1.len(), 8);
+    assert_eq!(stored(&mut rig, KeyKind::Held)[0].1.len(), 8);
     let first = rig.connect_run("a");
     assert_eq!(rig.sell(first, "1"), 0);
 }

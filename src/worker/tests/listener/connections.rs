@@ -9,15 +9,16 @@ fn a_busy_node_admits_a_client_once_its_login_is_checked() {
     rig.close_intake(true);
     let client = rig.open();
     // The shell takes a minute to check the login.
-    let received = Input::Received { connection: ConnectionNumber(0), bytes: clean("a").encode().into() };
+    let received =
+        ListenerInput::Received { connection: ConnectionNumber(0), bytes: clean("a").encode().into() };
     rig.bench.tell(
         0,
-        WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: DriverParcel::new(vec![received]) },
+        WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: DriverMessage::new(vec![received]) },
     );
     rig.bench.heard_over_http();
     rig.wait(60_000);
     assert_eq!(rig.heard(client), NOTHING, "no CONNACK says what a deposed leader believes");
-    rig.input(Input::Admitted { connection: ConnectionNumber(0), is_login_right: true });
+    rig.input(ListenerInput::Admitted { connection: ConnectionNumber(0), is_login_right: true });
     assert_eq!(rig.heard(client), ["CONNACK"]);
 }
 
@@ -204,13 +205,13 @@ fn packets_behind_connect_count_even_if_the_client_is_gone() {
     let peer = ([10, 0, 0, 1], 1).into();
     let bytes = [clean("").encode(), publish(0, 0, "in/a", "bye"), DISCONNECT.to_vec()].concat().into();
     let inputs = vec![
-        Input::Opened { connection, peer, reached: FirstContact::At(rig.bench.now) },
-        Input::Received { connection, bytes },
-        Input::Closed { connection },
+        ListenerInput::Opened { connection, peer, reached: FirstContactTime::At(rig.bench.now) },
+        ListenerInput::Received { connection, bytes },
+        ListenerInput::Closed { connection },
     ];
     rig.sockets.push(Socket::default());
     rig.bench
-        .tell(0, WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: DriverParcel::new(inputs) });
+        .tell(0, WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: DriverMessage::new(inputs) });
     rig.route();
     rig.live();
     assert_eq!((rig.ear.take(), rig.status().connected), (vec!["a bye".to_owned()], 0));
@@ -222,9 +223,9 @@ fn packets_of_a_client_that_leaves_before_its_password_is_checked_are_reported()
     let connection = ConnectionNumber(rig.open() as u64);
     let hello = Hello { login: Some(("ada", "right")), ..clean("hasty") };
     let bytes = [hello.encode(), publish(0, 0, "in/a", "bye")].concat().into();
-    let inputs = vec![Input::Received { connection, bytes }, Input::Closed { connection }];
+    let inputs = vec![ListenerInput::Received { connection, bytes }, ListenerInput::Closed { connection }];
     rig.bench
-        .tell(0, WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: DriverParcel::new(inputs) });
+        .tell(0, WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: DriverMessage::new(inputs) });
     rig.route();
     rig.live();
     assert_eq!(rig.ear.take(), NOTHING);
@@ -376,7 +377,7 @@ fn a_client_is_not_silent_while_its_bytes_move() {
     let client = rig.connect(Hello { keep_alive: 10, ..clean("slow") });
     for _ in 0..6 {
         rig.wait(14_000);
-        rig.input(Input::Moved { connection: ConnectionNumber(client as u64) });
+        rig.input(ListenerInput::Moved { connection: ConnectionNumber(client as u64) });
     }
     assert_eq!(rig.heard(client), NOTHING);
     rig.wait(16_000);

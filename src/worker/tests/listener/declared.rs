@@ -3,7 +3,7 @@
 
 use fogfun_core::admin::DeclaredStatus;
 use fogfun_core::connector::io::SessionStart;
-use fogfun_core::state::key::{Key, Kind};
+use fogfun_core::state::key::{Key, KeyKind};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_mqtt::listener::AccessList;
 
@@ -179,7 +179,7 @@ fn damaged_keys_keep_the_client_out() {
     let mut rig = hub(NORTH);
     rig.send_north("1");
     rig.bench.fold();
-    rig.bench.damage(|key| matches!(key, Key::Listener { kind: Kind::Queued, .. }));
+    rig.bench.damage(|key| matches!(key, Key::Listener { kind: KeyKind::Queued, .. }));
     rig.crash();
     let site = rig.begin(SITE.v5());
     assert_eq!(rig.hears(site), ["CONNACK 0x88", "closed"]);
@@ -253,7 +253,7 @@ fn a_declared_topic_that_the_access_list_forbids_is_in_the_status() {
     let mut rig = Rig::of(1, limits(), &hub_module(NORTH), |config| config.access_file = Some("a".into()));
     for (allowed, unreadable) in [("to/south/#", 1), ("to/north/#", 0)] {
         let list = format!("user north\ntopic read {allowed}\n");
-        rig.input(Input::Access(Arc::new(AccessList::read(list.as_bytes()).unwrap())));
+        rig.input(ListenerInput::Access(Arc::new(AccessList::read(list.as_bytes()).unwrap())));
         assert_eq!(rig.declared().unreadable.len(), unreadable);
     }
 }
@@ -263,7 +263,7 @@ fn a_refused_record_is_in_the_status_until_the_access_list_allows_its_topic() {
     let mut rig = Rig::of(1, limits(), &hub_module(NORTH), |config| config.access_file = Some("a".into()));
     let allow = |rig: &mut Rig, topic: &str| {
         let list = format!("user north\ntopic write {topic}\n");
-        rig.input(Input::Access(Arc::new(AccessList::read(list.as_bytes()).unwrap())));
+        rig.input(ListenerInput::Access(Arc::new(AccessList::read(list.as_bytes()).unwrap())));
     };
     allow(&mut rig, "form/#");
     let site = rig.connect(SITE);
@@ -315,7 +315,7 @@ fn a_declared_session_has_these_bytes() {
     rig.live();
     rig.bench.fold();
     let values = rig.bench.base.values();
-    let (_, value) = values.iter().find(|(key, _)| key[..3] == [0, 0, Kind::Client as u8]).unwrap();
+    let (_, value) = values.iter().find(|(key, _)| key[..3] == [0, 0, KeyKind::Client as u8]).unwrap();
     assert_eq!(
         hex::encode(value),
         "8b01656e6f7274681afffffffff6f6f6f6f6f6f5831903e8f4816a746f2f6e6f7274682f23"

@@ -14,7 +14,7 @@ fn connections_without_a_connect_are_few_and_short() {
     assert_eq!(rig.sockets.iter().filter(|socket| socket.is_closed).count(), 1);
     rig.wait(5_100);
     assert!(rig.sockets[silent].is_closed && rig.trouble("connect-late").contains("10.0.0."));
-    rig.input(Input::TurnedAway { peer: ([10, 0, 0, 9], 1).into(), connections_max: 7 });
+    rig.input(ListenerInput::TurnedAway { peer: ([10, 0, 0, 9], 1).into(), connections_max: 7 });
     assert!(rig.trouble("listener-full").contains("7 are connected"));
 }
 
@@ -22,7 +22,7 @@ fn connections_without_a_connect_are_few_and_short() {
 fn a_client_with_tls_has_twenty_seconds_for_its_connect() {
     let mut rig = Rig::new();
     let slow = rig.open();
-    rig.input(Input::Encrypted { connection: ConnectionNumber(slow as u64) });
+    rig.input(ListenerInput::Encrypted { connection: ConnectionNumber(slow as u64) });
     rig.wait(19_000);
     assert!(!rig.sockets[slow].is_closed);
     rig.wait(1_500);
@@ -181,9 +181,9 @@ fn what_a_full_socket_has_not_taken_counts() {
     let before = rig.status().memory_bytes;
     rig.publish("t", &"x".repeat(10_000), 0);
     let connection = ConnectionNumber(client as u64);
-    rig.input(Input::Congested { connection });
+    rig.input(ListenerInput::Congested { connection });
     assert!(before + 10_000 <= rig.status().memory_bytes);
-    rig.input(Input::Drained { connection });
+    rig.input(ListenerInput::Drained { connection });
     assert!(rig.status().memory_bytes < before + 1_000);
 }
 

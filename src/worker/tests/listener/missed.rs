@@ -19,7 +19,7 @@ fn stop(rig: &mut Rig) {
 }
 
 fn interrupt(rig: &mut Rig, client: usize) {
-    rig.input(Input::Interrupted { connection: ConnectionNumber(client as u64) });
+    rig.input(ListenerInput::Interrupted { connection: ConnectionNumber(client as u64) });
 }
 
 /// Connects and subscribes to all results. Returns the payloads that come.
@@ -91,7 +91,7 @@ fn only_the_same_id_and_user_get_missed_results_and_only_within_their_rights() {
     rig.wait(10_000);
     rig.crash();
     let rights = AccessList::read(b"pattern write in/#\npattern read out/a\n").unwrap();
-    rig.input(Input::Access(Arc::new(rights)));
+    rig.input(ListenerInput::Access(Arc::new(rights)));
     let switch = rig.connect(login("switch", "ada"));
     rig.send(switch, [publish(0, 0, "in/a", "off"), publish(0, 0, "in/b", "secret")].concat());
     for other in [login("lamp", "bob"), login("new", "ada"), login("gone", "ada")] {

@@ -2,7 +2,7 @@
 //!
 //! Storage is stuck in these tests for as long as the rig does not live.
 
-use fogfun_core::state::key::{Key, Kind};
+use fogfun_core::state::key::{Key, KeyKind};
 
 use super::*;
 
@@ -256,7 +256,7 @@ fn with_damaged_keys_the_listener_relays_qos_0_and_acknowledges_nothing() {
     rig.subscriber(persistent("s"), "t", 1);
     rig.publish("t", "x", 0);
     rig.bench.fold();
-    rig.bench.damage(|key| matches!(key, Key::Listener { kind: Kind::Queued, .. }));
+    rig.bench.damage(|key| matches!(key, Key::Listener { kind: KeyKind::Queued, .. }));
     rig.crash();
     let log_bytes = rig.bench.log_bytes();
     let lamp = rig.subscriber(persistent("s"), "#", 1);
@@ -284,7 +284,7 @@ fn records_between_clients_count_as_traffic() {
 fn metrics_are_retained_in_memory_and_only_for_filters_that_name_them() {
     let (mut rig, lamp, switch) = house(clean("lamp"));
     let live = rig.subscriber(clean("live"), "$fogfun/#", 0);
-    rig.input(Input::Metrics(vec![("$fogfun/pi/status".to_owned(), "online".to_owned())]));
+    rig.input(ListenerInput::Metrics(vec![("$fogfun/pi/status".to_owned(), "online".to_owned())]));
     rig.send(switch, publish(RETAIN, 0, "$fogfun/pi/status", "forged"));
     let late = rig.subscriber(clean("late"), "$fogfun/+/status", 0);
     let other = rig.subscriber(clean("other"), "+/+/status", 0);
@@ -293,7 +293,7 @@ fn metrics_are_retained_in_memory_and_only_for_filters_that_name_them() {
     assert_eq!([rig.heard(lamp), rig.heard(other)], [NOTHING; 2]);
     rig.wait(20_000);
     rig.bench.fold();
-    assert_eq!(rig.bench.stored(|key| matches!(key, Key::Listener { kind: Kind::Retained, .. })), 0);
+    assert_eq!(rig.bench.stored(|key| matches!(key, Key::Listener { kind: KeyKind::Retained, .. })), 0);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use fogfun_core::admin::{AdminReply, AdminRequest};
-use fogfun_core::state::key::Kind;
+use fogfun_core::state::key::KeyKind;
 use fogfun_mqtt::listener::AccessList;
 
 use super::*;
@@ -32,7 +32,7 @@ fn names(users: &str) -> Arc<BTreeSet<String>> {
 
 impl Rig {
     fn set_users(&mut self, users: &str) {
-        self.input(Input::Users(names(users)));
+        self.input(ListenerInput::Users(names(users)));
         self.live();
     }
 
@@ -74,7 +74,7 @@ fn a_hub_serves_once_it_knows_its_users() {
 
 #[test]
 fn a_queue_exists_as_soon_as_its_user_does() {
-    for input in [Input::Users, Input::SomeUsers] {
+    for input in [ListenerInput::Users, ListenerInput::SomeUsers] {
         let mut rig = hub("south");
         rig.input(input(names("north south")));
         rig.send_north("1");
@@ -87,7 +87,7 @@ fn a_queue_exists_as_soon_as_its_user_does() {
 #[test]
 fn a_half_written_file_removes_no_site() {
     let mut rig = hub("north");
-    rig.input(Input::SomeUsers(names("")));
+    rig.input(ListenerInput::SomeUsers(names("")));
     assert_eq!(rig.declared().expires_ms, None);
 }
 
@@ -134,7 +134,7 @@ fn a_removed_site_has_these_bytes() {
     rig.wait(11_000);
     rig.bench.fold();
     let values = rig.bench.base.values();
-    let (_, value) = values.iter().find(|(key, _)| key[..3] == [0, 0, Kind::Client as u8]).unwrap();
+    let (_, value) = values.iter().find(|(key, _)| key[..3] == [0, 0, KeyKind::Client as u8]).unwrap();
     assert_eq!(
         hex::encode(value),
         "8b01656e6f72746818641907d0f6f6f6f6f6f5831903e8f4816a746f2f6e6f7274682f23"
@@ -305,7 +305,7 @@ fn a_record_that_would_reach_nothing_is_refused_until_it_has_a_receiver() {
 #[test]
 fn a_subscriber_that_may_not_read_a_record_is_no_receiver() {
     let mut rig = hub("north south");
-    rig.input(Input::Access(Arc::new(AccessList::read(b"pattern from/%u/#").unwrap())));
+    rig.input(ListenerInput::Access(Arc::new(AccessList::read(b"pattern from/%u/#").unwrap())));
     rig.subscriber(site("south-hub", "south"), "#", 1);
     let north = rig.connect(NORTH.v5());
     assert_eq!(rig.publish_v5(north, QOS_1, "from/north/a", "1"), ["PUBACK 1 0x90"]);
@@ -329,7 +329,7 @@ fn a_result_that_reaches_nothing_is_lost_if_it_could_be_meant_for_a_site() {
 
 #[test]
 fn results_are_named_as_lost_until_their_site_has_a_user_and_may_read_them() {
-    let access = |list: &str| Input::Access(Arc::new(AccessList::read(list.as_bytes()).unwrap()));
+    let access = |list: &str| ListenerInput::Access(Arc::new(AccessList::read(list.as_bytes()).unwrap()));
     let mut rig = Rig::of(1, limits(), &hub_module(&PATTERN.replace("to/%u/#", "out/%u")), |_| ());
     rig.set_users("north");
     rig.publish("in/south", "1", 0);
@@ -382,7 +382,7 @@ fn a_result_is_not_lost_if_a_panel_with_qos_0_gets_it_live_or_after_a_restart() 
 fn a_retained_result_is_lost_to_a_site_that_has_subscribed_but_may_not_read_it() {
     let mut rig = Rig::of(1, limits(), &hub_module(PATTERN).replace("qos: 1", "retain: true"), |_| ());
     rig.set_users("north");
-    rig.input(Input::Access(Arc::new(AccessList::read(b"topic in/#").unwrap())));
+    rig.input(ListenerInput::Access(Arc::new(AccessList::read(b"topic in/#").unwrap())));
     rig.subscriber(NORTH, "out/north", 2);
     rig.publish("in/north", "1", 0);
     assert_eq!(rig.lost_results(), "out/north");

@@ -2,14 +2,14 @@
 
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::SessionStart;
-use fogfun_core::state::key::{Key, Kind};
+use fogfun_core::state::key::{Key, KeyKind};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_mqtt::listener::HOME_ID;
-use fogfun_store::Base;
+use fogfun_store::BaseWriter;
 
 use super::*;
 
-pub(super) fn stored(rig: &mut Rig, kind: Kind) -> Vec<(Vec<u8>, Vec<u8>)> {
+pub(super) fn stored(rig: &mut Rig, kind: KeyKind) -> Vec<(Vec<u8>, Vec<u8>)> {
     rig.wait(11_000);
     rig.bench.fold();
     rig.bench.base.values().into_iter().filter(|(key, _)| key[..3] == [0, 0, kind as u8]).collect()
@@ -29,7 +29,7 @@ fn stored_values_have_these_bytes() {
         let (key, value) = stored(rig, kind).pop().unwrap();
         [key, value].map(|bytes| hex::encode(&bytes)).join(" ")
     };
-    let all = [Kind::Client, Kind::Filter, Kind::Held, Kind::Queued, Kind::Retained]
+    let all = [KeyKind::Client, KeyKind::Filter, KeyKind::Held, KeyKind::Queued, KeyKind::Retained]
         .map(|kind| hex(&mut rig, kind));
     let golden = [
         "00001061 8a01f61a00093a80f618401903e8f6f6f6f5",
@@ -58,7 +58,7 @@ fn a_session_with_a_will_is_stored_as_connected_so_that_an_older_version_writes_
     rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::Stop(embassy_time::Instant::MAX)));
     rig.live();
     rig.crash();
-    let (_, value) = stored(&mut rig, Kind::Client).pop().unwrap();
+    let (_, value) = stored(&mut rig, KeyKind::Client).pop().unwrap();
     let mut fields = minicbor::Decoder::new(&value);
     assert_eq!(fields.array().unwrap(), Some(10));
     for _ in 0..3 {
@@ -95,7 +95,7 @@ fn a_clean_session_writes_nothing() {
 fn an_entry_of_the_roster_has_these_bytes() {
     let mut rig = Rig::new();
     rig.subscriber(clean("a"), "t", 0);
-    let (key, value) = stored(&mut rig, Kind::Filter).remove(0);
+    let (key, value) = stored(&mut rig, KeyKind::Filter).remove(0);
     assert_eq!(
         [key, value].map(hex::encode),
         ["00001100000000000000000000726f73746572578964e524385cb8", "83600000"]
@@ -118,7 +118,7 @@ fn a_session_expires_also_over_a_crash_and_leaves_no_key() {
     rig.bench.commit();
     assert!(rig.trouble("client-expired").contains("30 records") && rig.status().dropped == 30);
     rig.crash();
-    let left = [Kind::Client, Kind::Held, Kind::Queued].map(|kind| stored(&mut rig, kind).len());
+    let left = [KeyKind::Client, KeyKind::Held, KeyKind::Queued].map(|kind| stored(&mut rig, kind).len());
     assert_eq!((left, rig.status().absent), ([0; 3], 0));
 }
 
@@ -159,7 +159,7 @@ fn a_restore_ends_the_sessions_of_clients() {
         let client = rig.begin(persistent("s"));
         assert_eq!((rig.hears(client), rig.status().retained), (vec!["CONNACK".to_owned()], 1));
         assert!(rig.trouble("client-sessions-ended").contains("1 queued") && rig.status().dropped == 1);
-        assert_eq!(stored(&mut rig, Kind::Queued), []);
+        assert_eq!(stored(&mut rig, KeyKind::Queued), []);
     }
 }
 
@@ -263,10 +263,10 @@ fn a_move_leaves_the_broker_only_when_the_listener_serves() {
         let connector = [0xA2, 0, 1, 1, 0x80];
         rig.bench.base.apply(&mut std::iter::once((&key[..], Some(&connector[..]))), None).unwrap();
         rig.bench.restart(workers);
-        rig.input(Input::OlderBoards(vec!["attic".to_owned()]));
+        rig.input(ListenerInput::OlderBoards(vec!["attic".to_owned()]));
         rig.wait(600_000);
         assert_eq!(rig.bench.session_entries, 0, "the session is not marked as left");
-        rig.input(Input::OlderBoards(Vec::new()));
+        rig.input(ListenerInput::OlderBoards(Vec::new()));
         rig.wait(10);
         assert_eq!(rig.bench.session_entries, 1);
         rig.publish("in/a", "x", 0);
@@ -316,22 +316,22 @@ fn the_listener_knows_its_own_port() {
 #[test]
 fn an_unread_users_file_is_in_the_status() {
     let mut rig = Rig::new();
-    rig.input(Input::Trouble { kind: AlarmKind::UsersUnread, text: "users: line 1".to_owned() });
+    rig.input(ListenerInput::Trouble { kind: AlarmKind::UsersUnread, text: "users: line 1".to_owned() });
     assert_eq!(rig.trouble("users-unread"), "users: line 1");
-    rig.input(Input::TroubleEnded { kind: AlarmKind::UsersUnread });
+    rig.input(ListenerInput::TroubleEnded { kind: AlarmKind::UsersUnread });
     assert_eq!(rig.status().troubles, []);
 }
 
 #[test]
 fn nothing_is_stored_while_a_board_is_too_old() {
     let mut rig = Rig::unstarted(1, limits(), MODULE, |_| ());
-    rig.input(Input::OlderBoards(vec!["attic".to_owned()]));
+    rig.input(ListenerInput::OlderBoards(vec!["attic".to_owned()]));
     rig.bench.send(&super::super::bench::address("test/a", "a"), "x");
     rig.wait(60_000);
     rig.bench.fold();
     assert_eq!((rig.is_ready, rig.status().older_boards), (false, vec!["attic".to_owned()]));
     assert_eq!(rig.bench.stored(|key| matches!(key, Key::Listener { .. })), 0);
-    rig.input(Input::OlderBoards(Vec::new()));
+    rig.input(ListenerInput::OlderBoards(Vec::new()));
     rig.live();
     assert!(rig.is_ready && rig.bench.workers[0].backlog_bytes() == 0);
     // Once the log has such keys, a board that is away must not keep the listener from serving.

@@ -122,7 +122,7 @@ fn o12_a_crossing_field_keeps_its_order_while_older_and_newer_leaders_alternate(
     // An older leader counts the field as an output.
     let older = crossing().replace("/state', source: field", "/state', source: output");
     let mut plant = start(&older);
-    plant.bench.features = Features::before(Feature::CrossingFields);
+    plant.bench.features = DataFeatures::before(DataFeature::CrossingFields);
     plant.bench.sessions = SessionStart::TakeOver;
 
     for (round, module) in [&older, &crossing(), &older, &crossing()].into_iter().enumerate() {
@@ -133,7 +133,7 @@ fn o12_a_crossing_field_keeps_its_order_while_older_and_newer_leaders_alternate(
         assert_ne!(plant.connector("test/state").shares.as_deref(), Some("fogfun/fields"));
     }
 
-    plant.bench.tell_features(0, Features::ALL);
+    plant.bench.tell_features(0, DataFeatures::ALL);
     send(&mut plant, 240..250, |_| "state");
     plant.reconnect();
     assert_eq!(plant.heard_on("home/a/state"), numbers(0..250));

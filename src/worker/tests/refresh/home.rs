@@ -9,7 +9,9 @@ use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::value::key_group::Placement;
 use fogfun_module::{Application, Module, REVIEW_MARK};
 use fogfun_mqtt::fake_broker::BrokerSettings;
-use fogfun_objects::refresh::{FieldRefresh, Input, Output, Request, Response, RetainedValues};
+use fogfun_objects::refresh::{
+    FieldRefresh, RefreshInput, RefreshOutput, RefreshRequest, RefreshResponse, RetainedValues,
+};
 use fogfun_objects::{App, State, function};
 
 use crate::io::ConnectorIndex;
@@ -180,26 +182,26 @@ impl Home {
     /// Carries out one output of the refresh. Returns whether there was one.
     pub(super) fn step(&mut self) -> bool {
         match self.refresh.poll_output(self.linked.bench.now) {
-            Some(Output::Request(request)) => self.respond(request),
-            Some(Output::Warning(_)) => self.warnings += 1,
+            Some(RefreshOutput::Request(request)) => self.respond(request),
+            Some(RefreshOutput::Warning(_)) => self.warnings += 1,
             None => return false,
         }
         true
     }
 
-    pub(super) fn respond(&mut self, request: Request) {
+    pub(super) fn respond(&mut self, request: RefreshRequest) {
         let response = match request {
-            Request::Declarations => Response::Declarations(self.classes.clone()),
-            Request::Retained(_, filters) => self.read_retained(&filters),
-            Request::Admin(request) => Response::Admin(self.ask(&request)),
+            RefreshRequest::Declarations => RefreshResponse::Declarations(self.classes.clone()),
+            RefreshRequest::Retained(_, filters) => self.read_retained(&filters),
+            RefreshRequest::Admin(request) => RefreshResponse::Admin(self.ask(&request)),
         };
-        self.refresh.handle_input(self.linked.bench.now, Input::Response(response));
+        self.refresh.handle_input(self.linked.bench.now, RefreshInput::Response(response));
     }
 
-    fn read_retained(&mut self, filters: &[String]) -> Response {
+    fn read_retained(&mut self, filters: &[String]) -> RefreshResponse {
         self.reads += 1;
         if self.refuses_reads {
-            return Response::Failed("not authorised".to_owned());
+            return RefreshResponse::Failed("not authorised".to_owned());
         }
         self.listen();
         let mut values = RetainedValues::default();
@@ -214,7 +216,7 @@ impl Home {
                 values.insert(topic.as_bytes(), payload.as_bytes());
             }
         }
-        Response::Retained(values)
+        RefreshResponse::Retained(values)
     }
 
     fn ask(&mut self, request: &AdminRequest) -> AdminReply {
@@ -237,7 +239,7 @@ impl Home {
 
     fn on_connected(&mut self) {
         for index in 0..self.linked.bench.application.at_brokers.len() {
-            self.refresh.handle_input(self.linked.bench.now, Input::Connected(ConnectorIndex(index)));
+            self.refresh.handle_input(self.linked.bench.now, RefreshInput::Connected(ConnectorIndex(index)));
         }
     }
 

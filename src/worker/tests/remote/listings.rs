@@ -3,7 +3,7 @@
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::connector::io::{ClockSource, ConnectorNotice, WallClock};
 use fogfun_core::state::key::group_of;
-use fogfun_core::support::{Feature, Features};
+use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_core::value::Value;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::Specification;
@@ -135,14 +135,14 @@ fn second_of(tick: &serde_json::Value) -> i64 {
 }
 
 impl Meters {
-    fn new(workers: usize, missed: &str, features: Features) -> Self {
+    fn new(workers: usize, missed: &str, features: DataFeatures) -> Self {
         let mut meters = Self::without_schedule(workers, features);
         schedule(&mut meters.bench, METER, &format!("every: 1 s, ids: all, missed: {missed}"));
         meters.live(3);
         meters
     }
 
-    fn without_schedule(workers: usize, features: Features) -> Self {
+    fn without_schedule(workers: usize, features: DataFeatures) -> Self {
         let endpoint = Endpoint::new(
             |_| Some(Box::new(poll_meter) as Box<dyn StatefulFunction>),
             vec![("count", "io.statefun.types/long"), ("missed", "io.statefun.types/long")],
@@ -196,7 +196,7 @@ impl Meters {
 #[test]
 fn one_of_all_ids_misses_the_ticks_that_have_waited_ten_seconds_for_it() {
     for (workers, missed) in [(1, "one"), (2, "one"), (2, "none")] {
-        let mut meters = Meters::new(workers, missed, Features::ALL);
+        let mut meters = Meters::new(workers, missed, DataFeatures::ALL);
         meters.hang(30);
         assert_eq!(meters.waiting(), 1);
         assert_eq!(meters.missed_by(QUICK, 32), 0);
@@ -210,7 +210,7 @@ fn one_of_all_ids_misses_the_ticks_that_have_waited_ten_seconds_for_it() {
 #[test]
 fn an_id_that_is_busy_for_five_seconds_gets_every_tick() {
     for missed in ["one", "none"] {
-        let mut meters = Meters::new(2, missed, Features::ALL);
+        let mut meters = Meters::new(2, missed, DataFeatures::ALL);
         meters.hang(5);
         meters.live(5);
         assert_eq!(meters.missed_by(SLOW, 12), 0);
@@ -219,7 +219,9 @@ fn an_id_that_is_busy_for_five_seconds_gets_every_tick() {
 
 #[test]
 fn a_busy_id_misses_no_tick_with_missed_all_or_beside_an_older_board() {
-    for (missed, features) in [("all", Features::ALL), ("one", Features::before(Feature::WaitingTicks))] {
+    for (missed, features) in
+        [("all", DataFeatures::ALL), ("one", DataFeatures::before(DataFeature::WaitingTicks))]
+    {
         let mut meters = Meters::new(2, missed, features);
         meters.hang(30);
         meters.live(5);
@@ -230,7 +232,7 @@ fn a_busy_id_misses_no_tick_with_missed_all_or_beside_an_older_board() {
 #[test]
 fn the_missed_ticks_of_a_busy_id_are_counted_through_a_crash() {
     for missed in ["one", "none"] {
-        let mut meters = Meters::new(2, missed, Features::ALL);
+        let mut meters = Meters::new(2, missed, DataFeatures::ALL);
         meters.hang(20);
         meters.bench.restart(3);
         set_clock(&mut meters.bench, 23_000);
@@ -250,7 +252,7 @@ fn a_busy_id_gets_the_ticks_of_two_schedules_in_the_order_of_their_times() {
     }
 
     for (missed, stall_seconds) in [("one", 8), ("one", 25), ("all", 8)] {
-        let mut meters = Meters::without_schedule(1, Features::ALL);
+        let mut meters = Meters::without_schedule(1, DataFeatures::ALL);
         meters.endpoint = Endpoint::new(
             |_| Some(Box::new(check_order) as Box<dyn StatefulFunction>),
             vec![("count", "io.statefun.types/long")],

@@ -107,7 +107,7 @@ fn a_reply_that_stops_beyond_its_batch_has_no_effects() {
     let (mut bench, mut endpoint) = with_batch("program/a", &["count", "count"]);
     bench.end_call(|body| {
         let CallOutcome::Answered { body, .. } = endpoint.answer(body) else { panic!() };
-        let stop = wire::Stop { handled: 2, ..Default::default() };
+        let stop = wire::BatchStop { handled: 2, ..Default::default() };
         let reply = wire::FromFunction { stop: Some(stop), ..wire::FromFunction::decode(body).unwrap() };
         answered(200, Some("application/octet-stream"), reply.encode_to_vec())
     });

@@ -49,7 +49,7 @@ impl World {
         self.crash(leader);
         self.crash(emptied);
         let members = self.boards[emptied].disk.folded.members.clone();
-        let folded = FoldedPrefix { position: Position { term: 1, index: 1 }, members };
+        let folded = FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members };
         self.boards[emptied].disk =
             Disk { folded, ballot: TermAndVote { term: 1, vote: 0 }, ..Disk::default() };
         self.boards[leader].sleeps_until = self.now + Duration::from_secs(5);

@@ -16,7 +16,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A relay on a thread of its own, which ends when this is dropped.
 struct Follower {
-    relay: Arc<Relay>,
+    relay: Arc<RelayState>,
     address: SocketAddr,
     _stop: Sender<()>,
 }
@@ -25,7 +25,7 @@ impl Follower {
     fn start(connections_max: usize) -> Self {
         let config = ListenerConfig { address: Some(HERE), port: 0, ..ListenerConfig::default() };
         let ports = Ports::bind(&config).unwrap();
-        let relay = Relay::new(Arc::default());
+        let relay = RelayState::new(Arc::default());
         let address = ports.iter().next().unwrap().0.local_addr().unwrap();
         let (_stop, stopped) = smol::channel::bounded(1);
         let running = Arc::clone(&relay);
@@ -53,7 +53,7 @@ impl Follower {
     fn alarm(&self) -> AlarmKind {
         let mut events = VecDeque::new();
         self.relay.main.take_waiting(&mut events, Some(TEST_TIMEOUT));
-        let Some(Event::Alarm { kind, .. }) = events.pop_front() else { panic!("no alarm") };
+        let Some(ShellEvent::Alarm { kind, .. }) = events.pop_front() else { panic!("no alarm") };
         kind
     }
 }
@@ -179,7 +179,7 @@ fn clients_beyond_the_bound_are_closed_and_counted() {
 
 #[test]
 fn a_leader_believes_only_a_whole_proxy_line_of_a_linked_board() {
-    let relay = Relay::new(Arc::default());
+    let relay = RelayState::new(Arc::default());
     relay.set_routes(ListenerRoutes { linked: vec![HERE], ..ListenerRoutes::default() });
     for (client, own, transport) in [
         ("192.0.2.7:50000", "192.0.2.1:1883", Transport::Plain),

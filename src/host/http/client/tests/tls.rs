@@ -48,7 +48,7 @@ fn tls_shows_and_checks_certificates() {
             client: key.map(|key| (file("client.pem"), file(key))),
             key_password: password.map(|it| Secret(it.to_owned())),
         };
-        let mut client = Client::new(Transport { tls, ..transport() });
+        let mut client = Client::new(TransportSettings { tls, ..transport() });
         let first = client.ask(&server.url("/"));
         if first == pong() {
             assert_eq!(client.ask(&server.url("/")), pong());
@@ -74,7 +74,7 @@ fn tls_shows_and_checks_certificates() {
         client: Some((file("client.pem"), file("client.key"))),
         key_password: None,
     };
-    let outcome = Client::new(Transport { tls, ..transport() }).ask(&modern.url("/"));
+    let outcome = Client::new(TransportSettings { tls, ..transport() }).ask(&modern.url("/"));
     check_failed(outcome, CallFailure::Unreachable, "TLS");
 }
 
@@ -83,7 +83,7 @@ fn a_server_that_does_not_shake_hands_ends_by_the_connect_time() {
     let Some(directory) = fresh_certificates() else { return };
     let server = Server::start(|mut peer| peer.wait_for_close());
     let tls = TlsFiles { ca: Some(directory.path().join("ca.pem")), client: None, key_password: None };
-    let mut client = Client::new(Transport { tls, connect: SHORT, ..transport() });
+    let mut client = Client::new(TransportSettings { tls, connect: SHORT, ..transport() });
     let outcome = client.ask(&server.url("/").replace("http:", "https:"));
     check_failed(outcome, CallFailure::Unreachable, "no connection within 100ms");
     assert_eq!(client.count("connections_open"), 0);

@@ -42,7 +42,9 @@ impl Rig {
     }
 
     fn address(&self) -> SocketAddr {
-        let Socket::Open { listener, .. } = &*self.relay.ports[0].socket.borrow() else { panic!("closed") };
+        let PortState::Open { listener, .. } = &*self.relay.ports[0].socket.borrow() else {
+            panic!("closed")
+        };
         listener.local_addr().unwrap()
     }
 

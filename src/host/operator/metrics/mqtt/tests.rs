@@ -26,7 +26,7 @@ fn disconnect(reason: u8) -> Option<Packet> {
 /// A broker, and the settings and surroundings of a publisher.
 struct World {
     mock: MockBroker,
-    inbox: Arc<Inbox<Event>>,
+    inbox: Arc<Inbox<ShellEvent>>,
     root: MetricsRoot,
     interval: Duration,
     backoff: Backoff,
@@ -57,7 +57,7 @@ impl World {
         config.root = self.root;
         config.interval = self.interval;
         let mut publisher =
-            Publisher::new(&declared, "kitchen".into(), self.mock.directory.path(), 1, &self.inbox);
+            MetricsPublisher::new(&declared, "kitchen".into(), self.mock.directory.path(), 1, &self.inbox);
         publisher.backoff = self.backoff.decorrelated(1);
         let read = async || {
             self.readings.set(self.readings.get() + 1);
@@ -99,10 +99,10 @@ impl World {
         let mut events = VecDeque::new();
         self.inbox.take(&mut events);
         let line = |event| match event {
-            Event::Alarm { kind, text } => format!("{kind}: {text}"),
-            Event::Deliver(Delivery::EveryWorker(Broadcast::Notice(ConnectorNotice::PlainMetrics))) => {
-                "plain".to_owned()
-            }
+            ShellEvent::Alarm { kind, text } => format!("{kind}: {text}"),
+            ShellEvent::Deliver(RoutedInput::EveryWorker(Broadcast::Notice(
+                ConnectorNotice::PlainMetrics,
+            ))) => "plain".to_owned(),
             _ => panic!("another event"),
         };
         events.into_iter().map(line).collect()

@@ -17,7 +17,7 @@ pub(super) struct Bench {
     pub(super) events: Vec<&'static str>,
     pub(super) log: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// The locations at which the session asked to be ended.
-    pub(super) left: Vec<Location>,
+    pub(super) left: Vec<SessionLocation>,
     pub(super) closed: bool,
     pub(super) stopped: bool,
     pub(super) epoch: u64,

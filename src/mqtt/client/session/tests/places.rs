@@ -13,7 +13,7 @@ fn recover(host: &str, protocol: Protocol, log: &[(Vec<u8>, Option<Vec<u8>>)]) -
     Bench::recover(listener_at(host, protocol), SessionStart::Resume, log.to_vec())
 }
 
-fn hosts(left: &[Location]) -> Vec<&str> {
+fn hosts(left: &[SessionLocation]) -> Vec<&str> {
     left.iter().map(|place| &*place.host).collect()
 }
 

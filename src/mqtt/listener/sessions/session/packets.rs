@@ -12,17 +12,17 @@ use fogfun_core::state::epoch::Epoch;
 use smol_str::SmolStr;
 
 use super::{ClientLimits, NextStep, SMALL_SESSION_BYTES, Session};
-use crate::codec::cursor::{Refusal, Version, code, refuse};
+use crate::codec::cursor::{DisconnectReason, ProtocolVersion, code, refuse};
 use crate::codec::fields::kind;
 use crate::config::Qos;
-use crate::listener::access::Action;
+use crate::listener::access::TopicAction;
 use crate::listener::context::{ListenerContext, quoted_excerpt};
 use crate::listener::filter_tree::{FilterTree, SubscriptionOptions};
 use crate::listener::records::record::Record;
-use crate::listener::sessions::interrupted_records::Fingerprint;
+use crate::listener::sessions::interrupted_records::RecordFingerprint;
 use crate::listener::sessions::queue::UNUSED_ID;
-use crate::listener::wire::reader::{Packet, Publish};
-use crate::listener::wire::writer::Answer;
+use crate::listener::wire::reader::{ClientPacket, Publish};
+use crate::listener::wire::writer::PendingAck;
 
 impl Session {
     /// Does one unit of work for the client: passes on a waiting PUBLISH if possible, or else handles its
@@ -32,7 +32,7 @@ impl Session {
         allowance: ClientLimits,
         tree: &mut FilterTree,
         context: &mut ListenerContext<'_>,
-    ) -> Result<NextStep, Refusal> {
+    ) -> Result<NextStep, DisconnectReason> {
         let Some(connection) = self.connection.as_deref_mut() else { return Ok(NextStep::Done) };
         let has_quota = connection.writer.unanswered() < context.state.config.receive_maximum.into();
         if connection.has_waiting()
@@ -59,7 +59,7 @@ impl Session {
         match connection.next(context.now, allowance.waiting)? {
             None if connection.is_over(context.now, allowance.waiting) => return Ok(NextStep::Left),
             None => return Ok(NextStep::Done),
-            Some(Packet::Publish(publish)) => {
+            Some(ClientPacket::Publish(publish)) => {
                 if publish.qos == Qos::AtMostOnce {
                     connection.uses_qos_0 = true;
                     if !connection.holds(publish.topic) {
@@ -76,35 +76,35 @@ impl Session {
             }
             // Do not answer PUBREL while storage is damaged. It may hold this packet id, so the client must
             // send the PUBREL again after the repair.
-            Some(Packet::Ack { kind: kind::PUBREL, .. }) if context.state.is_damaged => {}
-            Some(Packet::Ack { kind: kind::PUBREL, id, .. }) => {
+            Some(ClientPacket::Ack { kind: kind::PUBREL, .. }) if context.state.is_damaged => {}
+            Some(ClientPacket::Ack { kind: kind::PUBREL, id, .. }) => {
                 let held = self.unreleased.release(id, context);
                 if held.is_some() {
                     connection.forget_waiting(id);
                 }
                 let waits = self.is_persistent || held.is_some_and(|held| held.is_repeated);
                 let answer =
-                    Answer::new(kind::PUBCOMP, id, held.map_or(code::ID_NOT_FOUND, |_| code::SUCCESS));
+                    PendingAck::new(kind::PUBCOMP, id, held.map_or(code::ID_NOT_FOUND, |_| code::SUCCESS));
                 connection.writer.answer(
                     if waits { context.awaited() } else { Epoch::default() },
                     answer,
                     context,
                 );
             }
-            Some(Packet::Ack { kind: kind::PUBCOMP, id: UNUSED_ID, .. }) => return Ok(NextStep::Alive),
-            Some(Packet::Ack { kind, id, reason }) => {
+            Some(ClientPacket::Ack { kind: kind::PUBCOMP, id: UNUSED_ID, .. }) => return Ok(NextStep::Alive),
+            Some(ClientPacket::Ack { kind, id, reason }) => {
                 self.queue.on_ack(kind, id, reason, &mut connection.writer, context)
             }
-            Some(Packet::Subscribe { id, filters }) => {
+            Some(ClientPacket::Subscribe { id, filters }) => {
                 return Ok(NextStep::Subscribed(self.subscribe(id, filters, allowance.room, tree, context)));
             }
-            Some(Packet::Unsubscribe { id, filters }) => {
+            Some(ClientPacket::Unsubscribe { id, filters }) => {
                 return Ok(NextStep::Unsubscribed(self.on_unsubscribe(id, &filters, tree, context)));
             }
-            Some(Packet::Ping) => {
-                connection.writer.answer(Epoch::default(), Answer::new(kind::PINGRESP, 0, 0), context)
+            Some(ClientPacket::Ping) => {
+                connection.writer.answer(Epoch::default(), PendingAck::new(kind::PINGRESP, 0, 0), context)
             }
-            Some(Packet::Disconnect { reason, expiry_s }) => {
+            Some(ClientPacket::Disconnect { reason, expiry_s }) => {
                 self.on_disconnect(reason, expiry_s, context)?;
                 return Ok(NextStep::Left);
             }
@@ -129,7 +129,8 @@ impl Session {
             return true;
         }
         let mut topics = std::iter::once(parts.topic).chain(parts.response_topic());
-        let Some(topic) = topics.find(|topic| !context.state.allows(self.identity(), Action::Write, topic))
+        let Some(topic) =
+            topics.find(|topic| !context.state.allows(self.identity(), TopicAction::Write, topic))
         else {
             return true;
         };
@@ -165,12 +166,13 @@ impl Session {
         };
         let kind = if publish.qos == Qos::AtLeastOnce { kind::PUBACK } else { kind::PUBREC };
         // Under MQTT 5, a PUBREC with a failure code ends the handshake, so free the packet id [4.3.3-9].
-        if kind == kind::PUBREC && reason >= code::FAILURE && connection.writer.version == Version::V5 {
+        if kind == kind::PUBREC && reason >= code::FAILURE && connection.writer.version == ProtocolVersion::V5
+        {
             self.unreleased.release(publish.id, context);
         }
         connection.writer.answer(
             context.awaited(),
-            Answer { hash: publish.hash, ..Answer::new(kind, publish.id, reason) },
+            PendingAck { hash: publish.hash, ..PendingAck::new(kind, publish.id, reason) },
             context,
         );
     }
@@ -179,12 +181,12 @@ impl Session {
         &mut self,
         publish: Publish,
         context: &mut ListenerContext<'_>,
-    ) -> Result<NextStep, Refusal> {
+    ) -> Result<NextStep, DisconnectReason> {
         if publish.qos != Qos::ExactlyOnce {
             return Ok(NextStep::Publish(publish));
         }
         self.uses_qos_2 = true;
-        let fingerprint = if self.declared.is_some() { Fingerprint::of(&publish) } else { None };
+        let fingerprint = if self.declared.is_some() { RecordFingerprint::of(&publish) } else { None };
         if !self.unreleased.hold(&publish, fingerprint, context) {
             context.state.status.repeats += 1;
             context.state.status.repeats_without_dup += u64::from(!publish.is_dup);
@@ -193,8 +195,10 @@ impl Session {
         }
         // Do not enforce the Receive Maximum on a resumed session. It may resend more records than that, and
         // would do so again after every reconnect.
-        let knows_maximum =
-            self.connection.as_ref().is_some_and(|it| it.writer.version == Version::V5 && !it.is_resumed);
+        let knows_maximum = self
+            .connection
+            .as_ref()
+            .is_some_and(|it| it.writer.version == ProtocolVersion::V5 && !it.is_resumed);
         if knows_maximum && self.unreleased.count() > usize::from(context.state.config.receive_maximum) {
             self.unreleased.release(publish.id, context);
             return refuse(
@@ -211,7 +215,7 @@ impl Session {
         reason: u8,
         expiry_s: Option<u32>,
         context: &ListenerContext<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), DisconnectReason> {
         if self.expiry_s == 0 && expiry_s.is_some_and(|seconds| seconds > 0) {
             return refuse(code::PROTOCOL_ERROR, "a session expiry in a clean session's DISCONNECT");
         }
@@ -267,7 +271,10 @@ impl Session {
             }
         }
 
-        self.answer_filters(Answer { reasons: reasons.into(), ..Answer::new(kind::SUBACK, id, 0) }, context);
+        self.answer_filters(
+            PendingAck { reasons: reasons.into(), ..PendingAck::new(kind::SUBACK, id, 0) },
+            context,
+        );
         // Queue the retained values now, so that they precede any record that the client's next packets
         // cause.
         self.read_retained(context);
@@ -287,7 +294,7 @@ impl Session {
         let removed = named.filter(is_removed).cloned().collect();
 
         let reasons = filters.iter().map(|(filter, _)| self.unsubscribe(filter, tree, context)).collect();
-        self.answer_filters(Answer { reasons, ..Answer::new(kind::UNSUBACK, id, 0) }, context);
+        self.answer_filters(PendingAck { reasons, ..PendingAck::new(kind::UNSUBACK, id, 0) }, context);
         removed
     }
 
@@ -303,7 +310,7 @@ impl Session {
         self.declared.as_ref().is_some_and(|declared| declared.topics.iter().any(|topic| topic == filter))
     }
 
-    fn answer_filters(&mut self, answer: Answer, context: &mut ListenerContext<'_>) {
+    fn answer_filters(&mut self, answer: PendingAck, context: &mut ListenerContext<'_>) {
         if let Some(connection) = &mut self.connection {
             connection.writer.answer(
                 if self.is_persistent { context.awaited() } else { Epoch::default() },

@@ -5,13 +5,13 @@ use fogfun_core::state::epoch::Epoch;
 
 use super::{ClientLimits, Session};
 use crate::config::Qos;
-use crate::listener::access::Identity;
+use crate::listener::access::ClientIdentity;
 use crate::listener::config::ListenerConfig;
 use crate::listener::context::ListenerContext;
-use crate::listener::records::record::Parts;
+use crate::listener::records::record::RecordFields;
 use crate::listener::sessions::connection::Connection;
 use crate::listener::sessions::delivery::Delivery;
-use crate::listener::sessions::filters::{Filters, PauseReason, Subscriber};
+use crate::listener::sessions::filters::{PauseReason, RetainedRecipient, SessionSubscriptions};
 
 impl Session {
     /// Queues a record, to be sent once the epoch `awaited` is committed. Drops the oldest records if the
@@ -19,7 +19,7 @@ impl Session {
     pub(in crate::listener) fn deliver(
         &mut self,
         mut delivery: Delivery,
-        parts: &Parts<'_>,
+        parts: &RecordFields<'_>,
         awaited: Epoch,
         context: &mut ListenerContext<'_>,
     ) {
@@ -134,12 +134,12 @@ impl Session {
         filters.read_retained(&mut subscriber, context)
     }
 
-    fn as_subscriber(&mut self) -> (&mut Filters, Subscriber<'_>) {
-        let identity = Identity { client_id: &self.id, user: self.user.as_deref() };
+    fn as_subscriber(&mut self) -> (&mut SessionSubscriptions, RetainedRecipient<'_>) {
+        let identity = ClientIdentity { client_id: &self.id, user: self.user.as_deref() };
         let is_connected = self.connection.is_some();
         (
             &mut self.filters,
-            Subscriber { identity, origin: self.origin, is_connected, queue: &mut self.queue },
+            RetainedRecipient { identity, origin: self.origin, is_connected, queue: &mut self.queue },
         )
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use embassy_time::Instant;
-use fogfun_core::compute::Mode;
+use fogfun_core::compute::ComputeMode;
 use fogfun_core::connector::flink_move::{MovePhase, NO_GATEWAY, PHASE_KEY};
 use fogfun_core::connector::io::SessionStart;
 use fogfun_core::state::epoch::Epoch;
@@ -37,7 +37,7 @@ fn start_moved(application: Arc<Application>) -> String {
         seed: 1,
         renames: Vec::new(),
         suspects: Vec::new(),
-        compute: Mode::Leader,
+        compute: ComputeMode::Leader,
     };
     let mut worker = Worker::new(config, SimBase::new(&SimDisk::default()), NoMonitor);
     worker.replay(&PHASE_KEY.to_vec(), Some(&[MovePhase::Away as u8])).unwrap();
@@ -47,7 +47,7 @@ fn start_moved(application: Arc<Application>) -> String {
         ids: 0,
         sessions: Some(SessionStart::Resume),
         is_log_full: false,
-        features: fogfun_core::support::Features::ALL,
+        features: fogfun_core::support::DataFeatures::ALL,
     };
     worker.start(Instant::MIN, start).unwrap_err().to_string()
 }
