@@ -38,7 +38,7 @@ def _stop(*_: object) -> None:
         return
 
     try:
-        # A call may fail because a handler has closed its device. The node must not count that attempt.
+        # Once a handler has closed a device, a call could fail until it becomes a dead letter.
         forks.shut_down_sockets()
         atexit._run_exitfuncs()
         sys.stdout.flush()
