@@ -12,7 +12,6 @@ use fogfun_core::admin::wording::count;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, AdminValue, DeadLetterFilter, StateEntry, StateFilter, TimerEntry,
 };
-use jiff::Timestamp;
 
 use super::addresses::{class_of, warn_of_unknown_type};
 use super::{Exit, Failure, ask, decode, print, print_error, timers};
@@ -77,19 +76,14 @@ pub(super) fn correct(
         return Err(Failure::usage(error));
     }
     if answer.unanswered.is_some() {
+        warn_of_naive_time(field, before.as_ref(), text);
         return Ok(answer.unanswered);
     }
 
     let shown = |value: Option<AdminValue>| value.as_ref().map_or_else(|| "none".to_owned(), decode::show);
     let after = held(data, address, field)?;
-    if field.kind == Kind::Timestamp
-        && let (Some(before), Some(after)) = (&before, &after)
-        && has_lost_zone(before, after)
-    {
-        print_error(
-            "warning: this time has no zone, unlike the one before, so Python cannot compare it with \
-             `self.now`. Add an offset, or write a blank in place of the `T`",
-        );
+    if let Some(after) = &after {
+        warn_of_naive_time(field, before.as_ref(), &cell_of(after).text);
     }
 
     let now = shown(after);
@@ -104,10 +98,20 @@ pub(super) fn correct(
     Ok(None)
 }
 
-/// Whether a time without an offset has replaced one with an offset.
-fn has_lost_zone(before: &AdminValue, after: &AdminValue) -> bool {
-    let text_of = |value| cell_of(value).text.trim_matches('"').to_owned();
-    text_of(before).parse::<Timestamp>().is_ok() && naive_time(&text_of(after)).is_some()
+/// Warns if `text` is a time without a zone, unless the field has held such a time before.
+fn warn_of_naive_time(field: &Field, before: Option<&AdminValue>, text: &str) {
+    let naive = |text: &str| naive_time(text.trim_matches('"'));
+    let was_naive = before.is_some_and(|value| naive(&cell_of(value).text).is_some());
+
+    if field.kind == Kind::Timestamp
+        && !was_naive
+        && let Some(time) = naive(text)
+    {
+        print_error(&format!(
+            "warning: this time has no zone, so a method cannot compare it with a time that has one. To give \
+             it a zone, set it again with your offset from UTC, as in `{time}+02:00`"
+        ));
+    }
 }
 
 /// Deletes the value of a published field, and has its object publish the default.

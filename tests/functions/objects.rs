@@ -296,10 +296,12 @@ fn a_time_from_a_spreadsheet_gets_the_zone_and_an_exported_one_does_not() {
     let rows = export(&node, "");
     assert!(rows[1].ends_with(",2026-12-31T10:00:00+01:00"), "{rows:?}");
     assert!(rows[2].ends_with(",2026-12-31T10:00:00"), "{rows:?}");
-    expect(&node, "state set city/meter d seen 2026-07-01T10:00:00Z", 0, "new object");
     expect(&node, "state set city/meter d seen 2026-07-01T10:00:00", 0, "warning: this time has no zone");
+    expect(&node, "state set city/meter d seen 2026-07-01T10:00:00Z", 0, "10:00:00+00:00");
+    expect(&node, "state set city/meter d seen 2026-07-01T11:00:00", 0, "11:00:00+02:00\"; it was");
 
     node.stop();
+    expect(&node, "state set city/meter d seen 2026-07-01T12:00:00", 0, "again with your offset");
     expect(&node, "state set city/meter a seen 2026-08-01T10:00", 0, "Repeat this command later");
     expect(&node, "state set city/meter c seen soon", 0, "Repeat this command later");
     start(&mut node);
