@@ -82,9 +82,9 @@ pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> HandlerResult {
     }
     let mut cx = Cx::new(effects);
     let called = object.call(index, &mut cx, &mut arguments);
-    // The empty payload that clears a retained input must not bring a removed object back.
+    // The empty payload that clears a retained input must not revive an object, or publish a default.
     if arguments.is_empty_text() && !cx.effects.context.has_effects() {
-        snapshot.skip_if_new_and_unchanged(&mut object);
+        snapshot.skip_if_unchanged(&mut object);
     }
     finish(served, snapshot, &mut object, cx.effects, called)
 }

@@ -116,7 +116,7 @@ impl FieldsSnapshot {
             return Ok(());
         }
         let is_mutating = self.access == FieldAccess::Change;
-        let is_new = self.is_new();
+        let is_new = self.fields.iter().all(|before| !before.is_stored);
         let is_created = is_mutating && is_new;
         let start = self.json.len();
         for (index, (field, before)) in fields.iter().zip(&self.fields).enumerate() {
@@ -137,21 +137,15 @@ impl FieldsSnapshot {
         if is_new { announce_controls(context, fields) } else { Ok(()) }
     }
 
-    /// Keeps [`store`](Self::store) from creating the object, unless the method has changed a field.
-    pub(crate) fn skip_if_new_and_unchanged(&mut self, object: &mut dyn State) {
+    /// Keeps [`store`](Self::store) from storing and publishing defaults, unless a field has changed.
+    pub(crate) fn skip_if_unchanged(&mut self, object: &mut dyn State) {
         let is_unchanged = |(index, before): (usize, &FieldSnapshot)| {
             let mut json = Vec::new();
             object.slot(index).write(&mut json).is_ok() && json == self.json[before.json.clone()]
         };
-        if self.is_new()
-            && (self.access != FieldAccess::Change || self.fields.iter().enumerate().all(is_unchanged))
-        {
+        if self.access != FieldAccess::Change || self.fields.iter().enumerate().all(is_unchanged) {
             self.access = FieldAccess::Inspect;
         }
-    }
-
-    fn is_new(&self) -> bool {
-        self.fields.iter().all(|before| !before.is_stored)
     }
 }
 

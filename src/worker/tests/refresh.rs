@@ -10,7 +10,7 @@ use fogfun_core::admin::objects::{ObjectAnswer, ObjectRequest};
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_objects::refresh::{RefreshInput, RefreshOutput, RefreshRequest, RefreshResponse, RetainedValues};
-use fogfun_objects::{App, State, function};
+use fogfun_objects::{App, Cx, State, function};
 use home::{Home, Version};
 
 #[derive(Default, State)]
@@ -74,6 +74,44 @@ fn a_field_on_a_topic_that_the_application_subscribes_to_is_not_published_again(
 
     let repeated = home::values(home.rest()).into_iter().map(|(topic, _)| topic);
     assert_eq!(Vec::from_iter(repeated), ["m/a/total", "m/last"]);
+}
+
+#[derive(Default, State)]
+struct WaterMeter {
+    #[publish("m/{id}/litres")]
+    litres: i64,
+    tariff: i64,
+}
+
+#[function("test/meter")]
+impl WaterMeter {
+    #[on("in/{id}/reading")]
+    fn reading(&mut self, text: String) {
+        self.litres = text.parse().unwrap_or(self.litres);
+    }
+
+    #[on("in/{id}/command")]
+    fn command(&self, cx: &mut Cx<Self>, word: String) {
+        if word == "retire" {
+            cx.forget();
+        }
+    }
+}
+
+#[test]
+fn an_empty_text_that_only_reads_an_existing_object_publishes_no_default() {
+    let mut home = Home::new(App::new("test").with::<WaterMeter>(), "");
+    home.correct("a", "tariff", "5");
+
+    assert_eq!(home.publish("in/a/reading", ""), []);
+    assert_eq!(home.publish("in/a/command", ""), []);
+    assert_eq!(home.publish("in/a/reading", "51"), [("m/a/litres".to_owned(), "51".to_owned())]);
+}
+
+#[test]
+fn forgetting_an_absent_object_publishes_no_default() {
+    let mut home = Home::new(App::new("test").with::<WaterMeter>(), "");
+    assert_eq!(home.publish("in/a/command", "retire"), [("m/a/litres".to_owned(), String::new())]);
 }
 
 #[test]
