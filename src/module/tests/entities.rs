@@ -94,6 +94,42 @@ fn a_bool_is_the_state_of_every_component_that_is_on_or_off() {
     assert!(entity("light", "schema: json")["state_value_template"].is_null());
 }
 
+fn value_template(component: &str, keys: &str) -> String {
+    let entity = format!("{{component: {component}, discovery: {{{keys}}}}}");
+    announced(&entity, TOPIC)[0].1["value_template"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn an_absent_value_is_unknown_unless_the_component_can_show_an_empty_text() {
+    for component in
+        ["lock", "cover", "valve", "alarm_control_panel", "device_tracker", "date", "datetime", "time"]
+    {
+        let template = value_template(component, "command_topic: a");
+        assert!(template.starts_with("{% if value in ('', 'null') %}None{% else %}"), "{component}");
+    }
+    assert!(!value_template("text", "command_topic: a").contains("None"));
+}
+
+#[test]
+fn an_absent_value_becomes_the_users_reset_payload() {
+    let template = value_template("lock", "command_topic: a, payload_reset: gone");
+    assert!(template.starts_with(r#"{% if value in ('', 'null') %}{{ "gone" }}{% else %}"#), "{template}");
+}
+
+#[test]
+fn a_bool_is_the_state_of_a_lock_a_cover_and_a_valve() {
+    for (component, keys, words) in [
+        ("lock", "command_topic: a", r#"{"false":"UNLOCKED","true":"LOCKED"}"#),
+        ("cover", "", r#"{"false":"closed","true":"open"}"#),
+        ("valve", "", r#"{"false":"closed","true":"open"}"#),
+        ("valve", "state_open: flowing", r#"{"false":"closed","true":"flowing"}"#),
+    ] {
+        let template = value_template(component, keys);
+        assert!(template.contains(words), "{template}");
+    }
+    assert!(!value_template("valve", "state_open: 'false', state_closed: 'true'").contains(".get("));
+}
+
 #[test]
 fn a_json_string_loses_its_quotes_unless_the_user_expects_them() {
     let unquotes = |component: &str, keys: &str| {

@@ -2,7 +2,7 @@
 //!
 //! The template is built in three steps, each around the one before:
 //! 1. The user's template; without one the payload, and of a JSON string its text.
-//! 2. For a bool, the usual words for on and off become the payloads that Home Assistant expects.
+//! 2. For a bool, `true`, `false` and their usual words become the payloads that Home Assistant expects.
 //! 3. An absent value becomes `None`.
 
 use serde_json::{Map, Value};
@@ -39,7 +39,7 @@ pub(super) fn state_template(
 fn template(entity: &DiscoveryEntity, format: PayloadFormat) -> Option<String> {
     let component = entity.component.as_str();
     let can_be_unknown = CAN_BE_UNKNOWN.contains(&component) || has_state_template(entity);
-    let takes_text = can_be_unknown || OTHERS_WITH_TEXT.contains(&component);
+    let takes_text = can_be_unknown || component == "text";
     let state = match &entity.value_template {
         Some(template) => Some(template.as_str()),
         None if format == PayloadFormat::Json && takes_text && !expects_quotes(entity) => Some(TEXT_OF_JSON),
@@ -49,9 +49,20 @@ fn template(entity: &DiscoveryEntity, format: PayloadFormat) -> Option<String> {
         return state.map(str::to_owned);
     }
     let state = with_bool_words(entity, state.unwrap_or("{{ value }}"));
-    // Turn an empty or `null` payload into `None`, which Home Assistant shows as unknown. It would ignore an
-    // empty state.
-    Some(["{% if value in ('', 'null') %}None{% else %}", &state, "{% endif %}"].concat())
+    // Home Assistant would ignore an empty state, and go on showing the last one.
+    let unknown = unknown_state(entity);
+    Some(["{% if value in ('', 'null') %}", &unknown, "{% else %}", &state, "{% endif %}"].concat())
+}
+
+/// Returns the template for the state that Home Assistant shows as unknown.
+fn unknown_state(entity: &DiscoveryEntity) -> String {
+    let reset = ["pl_rst", "payload_reset"].iter().find_map(|key| entity.discovery.get(*key));
+    match reset {
+        Some(payload) if WITH_PAYLOAD_RESET.contains(&entity.component.as_str()) => {
+            ["{{ ", &payload.to_string(), " }}"].concat()
+        }
+        _ => "None".to_owned(),
+    }
 }
 
 /// Whether one of the user's discovery values begins with a quote. The payload's JSON quotes must then be
@@ -68,18 +79,22 @@ fn expects_quotes(entity: &DiscoveryEntity) -> bool {
 /// Assistant expects. If the user has set such a payload, only `true` or `false` is mapped to it. A word that
 /// the user has set as a payload is never changed.
 fn with_bool_words(entity: &DiscoveryEntity, state: &str) -> String {
-    if !announces_bools(entity) && !has_state_template(entity) {
-        return state.to_owned();
-    }
+    let meanings = match entity.component.as_str() {
+        "lock" => &LOCKED_UNLOCKED,
+        "cover" | "valve" => &OPEN_CLOSED,
+        _ if announces_bools(entity) || has_state_template(entity) => &ON_OFF,
+        _ => return state.to_owned(),
+    };
+
     let is_named = |word: &str| {
-        BOOL_WORDS.iter().any(|it| it.named_by(entity).is_some_and(|named| named.eq_ignore_ascii_case(word)))
+        meanings.iter().any(|it| it.named_by(entity).is_some_and(|named| named.eq_ignore_ascii_case(word)))
     };
     let mut payloads = Map::new();
-    for meaning in &BOOL_WORDS {
+    for meaning in meanings {
         let (payload, words) = match meaning.named_by(entity) {
             Some(named) => (named, std::slice::from_ref(&meaning.bool)),
-            None if announces_bools(entity) => (meaning.bool, &meaning.words[..]),
-            None => (meaning.default, &meaning.words[..]),
+            None if announces_bools(entity) => (meaning.bool, meaning.words),
+            None => (meaning.default, meaning.words),
         };
         for word in words.iter().filter(|word| !is_named(word)) {
             payloads.insert((*word).to_owned(), payload.into());
@@ -95,14 +110,14 @@ fn with_bool_words(entity: &DiscoveryEntity, state: &str) -> String {
 struct BoolWords {
     /// The payload with which an egress publishes this value: `true` or `false`.
     bool: &'static str,
-    /// The payload that Home Assistant expects for this value by default: `ON` or `OFF`.
+    /// The payload that Home Assistant expects for this value by default, such as `ON`.
     default: &'static str,
     /// The lower-case words that functions and templates may use for this value, such as `1`, `on` and
     /// `true`.
-    words: [&'static str; 3],
-    /// The discovery keys, full and abbreviated, with which the user can override the on or off payload. The
+    words: &'static [&'static str],
+    /// The discovery keys, full and abbreviated, with which the user can override this value's payload. The
     /// first one set wins.
-    keys: [&'static str; 4],
+    keys: &'static [&'static str],
 }
 
 impl BoolWords {
@@ -114,29 +129,59 @@ impl BoolWords {
     }
 }
 
-const BOOL_WORDS: [BoolWords; 2] = [
+const ON_OFF: [BoolWords; 2] = [
     BoolWords {
         bool: "true",
         default: "ON",
-        words: ["1", "on", "true"],
-        keys: ["state_on", "stat_on", "payload_on", "pl_on"],
+        words: &["1", "on", "true"],
+        keys: &["state_on", "stat_on", "payload_on", "pl_on"],
     },
     BoolWords {
         bool: "false",
         default: "OFF",
-        words: ["0", "off", "false"],
-        keys: ["state_off", "stat_off", "payload_off", "pl_off"],
+        words: &["0", "off", "false"],
+        keys: &["state_off", "stat_off", "payload_off", "pl_off"],
     },
+];
+
+const LOCKED_UNLOCKED: [BoolWords; 2] = [
+    BoolWords { bool: "true", default: "LOCKED", words: &["true"], keys: &["stat_locked", "state_locked"] },
+    BoolWords {
+        bool: "false",
+        default: "UNLOCKED",
+        words: &["false"],
+        keys: &["stat_unlocked", "state_unlocked"],
+    },
+];
+
+/// `0` and `1` are not among the words, because they may be a valve's position.
+const OPEN_CLOSED: [BoolWords; 2] = [
+    BoolWords { bool: "true", default: "open", words: &["true"], keys: &["stat_open", "state_open"] },
+    BoolWords { bool: "false", default: "closed", words: &["false"], keys: &["stat_clsd", "state_closed"] },
 ];
 
 /// The template that removes the quotes from a JSON string. It leaves other JSON as it was sent, because
 /// Jinja would print the parsed value in Python's syntax.
 const TEXT_OF_JSON: &str = "{{ value_json if value_json is string else value }}";
 
-/// The components that show the state `None` as unknown.
-const CAN_BE_UNKNOWN: [&str; 5] = ["binary_sensor", "number", "select", "sensor", "switch"];
+/// The components that Home Assistant 2026.12 shows as unknown if `value_template` yields `None`. For an
+/// alarm panel, a cover and a valve, 2024.3 logs a warning instead, and keeps the state.
+const CAN_BE_UNKNOWN: [&str; 13] = [
+    "alarm_control_panel",
+    "binary_sensor",
+    "cover",
+    "date",
+    "datetime",
+    "device_tracker",
+    "lock",
+    "number",
+    "select",
+    "sensor",
+    "switch",
+    "time",
+    "valve",
+];
+/// The components for which the key `payload_reset` replaces `None`.
+const WITH_PAYLOAD_RESET: [&str; 3] = ["device_tracker", "lock", "number"];
 /// The components whose state is on, off or unknown, and comes from `state_value_template`.
 const WITH_STATE_TEMPLATE: [&str; 4] = ["fan", "humidifier", "light", "siren"];
-/// The remaining kinds of Home Assistant entity whose state is the text that `value_template` yields.
-const OTHERS_WITH_TEXT: [&str; 9] =
-    ["alarm_control_panel", "cover", "date", "datetime", "device_tracker", "lock", "text", "time", "valve"];
