@@ -36,7 +36,7 @@ pub struct ReportedCheckpoints {
 
 /// The latest checkpoint at which a majority reported the same digest.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AgreedCheckpoint {
+pub struct MajorityDigest {
     pub checkpoint: CheckpointHash,
     pub same: BTreeSet<BoardId>,
     /// Voters that reported a different digest. A voter that has not reported yet is in neither set.
@@ -65,7 +65,7 @@ impl ReportedCheckpoints {
 
     /// The latest checkpoint at which a majority of the voters reported the same digest. `None` if there is
     /// none, or if the cluster has a single voter.
-    pub fn whole(&self, members: &Members) -> Option<AgreedCheckpoint> {
+    pub fn whole(&self, members: &Members) -> Option<MajorityDigest> {
         if members.majority() < 2 {
             return None;
         }
@@ -77,7 +77,7 @@ impl ReportedCheckpoints {
             let (same, other): (BTreeSet<_>, BTreeSet<_>) = reports
                 .keys()
                 .partition(|board| reports.get(board).is_some_and(|of| of.digest == agreed.digest));
-            Some(AgreedCheckpoint { checkpoint: *agreed, same, other })
+            Some(MajorityDigest { checkpoint: *agreed, same, other })
         })
     }
 
@@ -85,7 +85,7 @@ impl ReportedCheckpoints {
     /// copy. If several boards differ, only the one with the lowest id gets `Some`; the next is repaired at a
     /// later checkpoint.
     pub fn repairs_from(&self, own: BoardId, members: &Members) -> Option<BTreeSet<BoardId>> {
-        let AgreedCheckpoint { same, other, .. } = self.whole(members)?;
+        let MajorityDigest { same, other, .. } = self.whole(members)?;
         (other.first() == Some(&own)).then_some(same)
     }
 

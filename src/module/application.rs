@@ -142,8 +142,8 @@ impl fmt::Debug for Module {
 #[derive(Default)]
 pub struct Application {
     pub specification: Specification,
-    functions: BTreeMap<TypeName, BindingTarget>,
-    namespaces: BTreeMap<String, BindingTarget>,
+    functions: BTreeMap<TypeName, FunctionImplementation>,
+    namespaces: BTreeMap<String, FunctionImplementation>,
     /// The function types that are objects in Rust.
     object_types: Vec<TypeName>,
     routers: BTreeMap<TypeName, Vec<RouterProvider>>,
@@ -164,7 +164,7 @@ impl Deref for Application {
     }
 }
 
-enum BindingTarget {
+enum FunctionImplementation {
     Embedded(FunctionProvider),
     Remote(EndpointIndex),
 }
@@ -217,7 +217,7 @@ impl Application {
         })
     }
 
-    fn bound(&self, function_type: &TypeName) -> Option<&BindingTarget> {
+    fn bound(&self, function_type: &TypeName) -> Option<&FunctionImplementation> {
         self.functions.get(function_type).or_else(|| self.namespaces.get(function_type.namespace()))
     }
 
@@ -229,7 +229,7 @@ impl Application {
             };
             if name.namespace() == RESERVED_NAMESPACE {
                 reserved(text, report);
-            } else if self.functions.insert(name, BindingTarget::Embedded(provider)).is_some() {
+            } else if self.functions.insert(name, FunctionImplementation::Embedded(provider)).is_some() {
                 let message = format!("the application binds the function `{text}` twice");
                 report.add(Span::NOWHERE, message, None);
             }
@@ -246,7 +246,7 @@ impl Application {
                 report.add(Span::NOWHERE, message, "a namespace is the part before the slash".to_owned());
             } else if self
                 .namespaces
-                .insert(namespace.to_owned(), BindingTarget::Embedded(provider))
+                .insert(namespace.to_owned(), FunctionImplementation::Embedded(provider))
                 .is_some()
             {
                 let message = format!("the application binds the namespace `{namespace}` twice");
@@ -275,7 +275,7 @@ impl Application {
     /// Binds the endpoints. Parsing has already reported two endpoints for the same function.
     fn bind_endpoints(&mut self, report: &mut ErrorCollector) {
         for (index, endpoint) in self.specification.endpoints.iter().enumerate() {
-            let bound = BindingTarget::Remote(EndpointIndex(index));
+            let bound = FunctionImplementation::Remote(EndpointIndex(index));
             let (what, name, earlier) = match &endpoint.functions {
                 ServedTypes::Function(name) => {
                     ("function", name.as_str(), self.functions.insert(name.clone(), bound))
@@ -284,7 +284,7 @@ impl Application {
                     ("namespace", name.as_str(), self.namespaces.insert(name.clone(), bound))
                 }
             };
-            if let Some(BindingTarget::Embedded(_)) = earlier {
+            if let Some(FunctionImplementation::Embedded(_)) = earlier {
                 let message =
                     format!("the {what} `{name}` has an endpoint, and the application binds it as well");
                 report.add(endpoint.place(&["functions"]), message, "leave one of them out".to_owned());

@@ -32,7 +32,7 @@ pub struct PasswordFile(Vec<PasswordFileLine>);
 
 /// The users who have logged in, each with every password hash that has admitted it.
 #[derive(Default, Debug)]
-pub struct AdmittedUsers(Vec<PasswordEntry>);
+pub struct LoggedInUsers(Vec<PasswordEntry>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct PasswordFileLine {
@@ -163,7 +163,7 @@ impl PasswordFile {
     }
 }
 
-impl AdmittedUsers {
+impl LoggedInUsers {
     /// Records that `name` has logged in, with its current password hash in `users`, to detect a later
     /// change.
     pub fn insert(&mut self, users: &PasswordFile, name: &str) {
@@ -353,7 +353,7 @@ old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhB
         let before = PasswordFile::read(OF_MOSQUITTO.as_bytes()).unwrap();
         let twice = PasswordFile::read(OF_MOSQUITTO.replace("old plug", "lamp").as_bytes()).unwrap();
         assert!(twice.verified("lamp", "a:b") && !twice.verified("lamp", "sésame"));
-        let mut admitted = AdmittedUsers::default();
+        let mut admitted = LoggedInUsers::default();
         admitted.insert(&before, "lamp");
         admitted.insert(&before, "old plug");
         assert!(admitted.take_revoked(&before).is_empty());
@@ -365,7 +365,7 @@ old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhB
         let before = PasswordFile::read(OF_MOSQUITTO.as_bytes()).unwrap();
         let mut meanwhile = before.clone();
         meanwhile.set("lamp", "other", PasswordStrength::Random, [1; SALT_BYTES]).unwrap();
-        let mut admitted = AdmittedUsers::default();
+        let mut admitted = LoggedInUsers::default();
         admitted.insert(&meanwhile, "lamp");
         admitted.insert(&meanwhile, "old plug");
         assert_eq!(admitted.take_revoked(&before), ["lamp"]);

@@ -68,7 +68,7 @@ use fogfun_store::StoreLimits;
 use fogfun_worker::io::{ConnectorIndex, WorkerIndex};
 use helpers::HelperFaults;
 use kafka::{KafkaRequest, KafkaRoutes};
-use listener::ListenerRoutes;
+use listener::ListenerNetwork;
 use losses::MajorityRecoveries;
 use outages::Outages;
 use posts::HttpPosts;
@@ -139,7 +139,7 @@ pub struct Simulation {
     next_link: u64,
     kafka: KafkaRoutes,
     web: WebRoutes,
-    listener: ListenerRoutes,
+    listener: ListenerNetwork,
     clients: Vec<(u64, Client)>,
     endpoint: Option<Endpoint>,
     is_endpoint_slow: bool,
@@ -286,7 +286,7 @@ impl Simulation {
             next_link: 1,
             kafka: KafkaRoutes::default(),
             web: WebRoutes::default(),
-            listener: ListenerRoutes::default(),
+            listener: ListenerNetwork::default(),
             clients: Vec::new(),
             endpoint: None,
             is_endpoint_slow: false,

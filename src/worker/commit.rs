@@ -65,8 +65,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                     let is_late = self.channels.receive_post(from);
                     self.receive(now, message, is_late);
                 }
-                ChannelItem::News(news) => {
-                    self.connectors.send_session_update(now, news.0, news.1, &self.config, &mut self.channels)
+                ChannelItem::SessionUpdate(addressed) => {
+                    let (to, update) = *addressed;
+                    self.connectors.send_session_update(now, to, update, &self.config, &mut self.channels)
                 }
                 ChannelItem::Barrier(epoch) if epoch == self.epochs.working() => {
                     self.cut(now, epoch, Some(from))

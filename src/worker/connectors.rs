@@ -143,7 +143,7 @@ struct ConnectorSlot {
     is_unflushed: bool,
     /// Updates about a shared MQTT session from its other connectors, delivered at this connector's next
     /// flush.
-    news: Vec<SessionUpdate>,
+    session_updates: Vec<SessionUpdate>,
     /// The owners of the other sessions that may still have results of this egress. It is closed meanwhile.
     awaited_outboxes: Vec<ConnectorIndex>,
     /// The load of a shared outbox on another worker, with the results that were posted since its report.
@@ -550,7 +550,7 @@ impl ConnectorSlot {
             ids: MessageId::NONE,
             condition: ConnectorCondition::default(),
             is_unflushed: false,
-            news: Vec::new(),
+            session_updates: Vec::new(),
             awaited_outboxes: Vec::new(),
             reported_load: None,
             backlog: StoredBacklog::default(),

@@ -192,7 +192,7 @@ pub enum ChannelItem {
     /// A message between the connectors of a shared session; needs no credit.
     Post(Message),
     /// An update about a shared session, for the given connector; needs no credit.
-    News(Box<(ConnectorIndex, SessionUpdate)>),
+    SessionUpdate(Box<(ConnectorIndex, SessionUpdate)>),
     /// The sender has cut this epoch; needs no credit.
     Barrier(Epoch),
     /// Allows the receiver to send this many more bytes in the other direction; needs no credit.

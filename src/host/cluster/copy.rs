@@ -32,7 +32,7 @@ use fogfun_store::{BaseWriter, LogDirectory, Store};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug)]
-pub enum CopyJob {
+pub enum CopierInput {
     /// Start to copy the LMDB base of board `from` to this board.
     Begin { from: u64 },
     /// A frame from the [`DatabaseCopier`] of board `from`.
@@ -82,13 +82,13 @@ struct DatabaseDownload {
 
 impl DatabaseCopier {
     /// Starts the copier's thread, which ends when all senders are dropped.
-    pub fn spawn(self) -> io::Result<Sender<CopyJob>> {
+    pub fn spawn(self) -> io::Result<Sender<CopierInput>> {
         let (sender, jobs) = std::sync::mpsc::channel();
         spawn_thread("copier", move || self.run(&jobs))?;
         Ok(sender)
     }
 
-    fn run(self, jobs: &Receiver<CopyJob>) {
+    fn run(self, jobs: &Receiver<CopierInput>) {
         let mut download: Option<DatabaseDownload> = None;
         loop {
             let job = match &download {
@@ -100,10 +100,10 @@ impl DatabaseCopier {
             let done = match job {
                 // Replacing `download` closes an unfinished copy before `ask` opens a new one, because an
                 // LMDB base must not be opened twice.
-                Ok(CopyJob::Begin { from }) => {
+                Ok(CopierInput::Begin { from }) => {
                     self.ask(download.insert(DatabaseDownload { from, copy: None, due: Instant::now() }))
                 }
-                Ok(CopyJob::Frame { from, frame }) => self.handle(from, &frame, &mut download),
+                Ok(CopierInput::Frame { from, frame }) => self.handle(from, &frame, &mut download),
                 // A part was lost, or the last attempt failed.
                 Err(RecvTimeoutError::Timeout) => {
                     download.as_mut().map_or(Ok(()), |download| self.ask(download))
@@ -315,7 +315,7 @@ mod tests {
     }
 
     /// Starts a copier on an empty base. Returns its input and output channels.
-    fn copier(data: &Path) -> (Sender<CopyJob>, Receiver<CopyOutput>) {
+    fn copier(data: &Path) -> (Sender<CopierInput>, Receiver<CopyOutput>) {
         let (_, reader) = LmdbBase::open(&data.join("base"), MAP_BYTES).unwrap();
         let (sender, outputs) = std::sync::mpsc::channel();
         let emit = Box::new(move |output| drop(sender.send(output)));
@@ -341,21 +341,21 @@ mod tests {
         let asks_after = |last: (u64, Vec<u8>)| {
             std::iter::repeat_with(|| asks(&outputs)).take(20).find(|ask| *ask != last).unwrap()
         };
-        jobs.send(CopyJob::Begin { from: 1 }).unwrap();
+        jobs.send(CopierInput::Begin { from: 1 }).unwrap();
         assert_eq!(asks(&outputs), (1, vec![]));
         let part = BaseChunk { records: Vec::new(), next_key: b"k".to_vec() };
         let mut encoded = Vec::new();
         part.encode(&mut encoded);
         let message = CopyMessage::Part { from_key: Vec::new(), mark: Vec::new(), part: encoded };
         let frame = Bytes::from(postcard::to_extend(&message, Vec::new()).unwrap());
-        jobs.send(CopyJob::Frame { from: 1, frame }).unwrap();
+        jobs.send(CopierInput::Frame { from: 1, frame }).unwrap();
         assert_eq!(
             [asks_after((1, vec![])), asks(&outputs)],
             [(1, b"k".to_vec()), (1, b"k".to_vec())],
             "it asks again"
         );
         // Board 1 is gone for good.
-        jobs.send(CopyJob::Begin { from: 2 }).unwrap();
+        jobs.send(CopierInput::Begin { from: 2 }).unwrap();
         assert_eq!(asks_after((1, b"k".to_vec())), (2, vec![]));
     }
 
@@ -364,7 +364,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let (jobs, outputs) = copier(data.path());
         let begin = Instant::now();
-        jobs.send(CopyJob::Begin { from: 1 }).unwrap();
+        jobs.send(CopierInput::Begin { from: 1 }).unwrap();
         assert_eq!([asks(&outputs), asks(&outputs)], [(1, vec![]), (1, vec![])]);
         assert!(begin.elapsed() >= ANSWER_TIME_MAX.get(), "more than one part is under way");
         let on_100_mbit = Duration::from_micros(PART_BYTES as u64 * 8 / 100);
@@ -376,7 +376,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let (jobs, outputs) = copier(data.path());
         std::fs::write(data.path().join(PART), "in the way").unwrap();
-        jobs.send(CopyJob::Begin { from: 1 }).unwrap();
+        jobs.send(CopierInput::Begin { from: 1 }).unwrap();
         assert!(matches!(outputs.recv().unwrap(), CopyOutput::Failed { .. }));
         std::fs::remove_file(data.path().join(PART)).unwrap();
         assert_eq!(asks(&outputs), (1, vec![]));

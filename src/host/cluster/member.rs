@@ -32,7 +32,7 @@ pub use names::BoardNames;
 pub use support::StoredCapabilities;
 use view::StatusView;
 
-use super::copy::{CopyJob, CopyOutput};
+use super::copy::{CopierInput, CopyOutput};
 use super::links::{LinkEvent, PeerLinks};
 use super::reexec::{keep_failure, keep_served, keep_takeovers};
 use super::routes::BoardAddresses;
@@ -87,7 +87,7 @@ pub enum MemberReport {
     /// This board has lost the leadership while the node is stopping, so the process does not restart as it
     /// normally would. The node must not send anything more.
     Deposed,
-    Copy(CopyJob),
+    Copy(CopierInput),
     Compute(ComputeInput),
     /// An event to log for the operator.
     Alarm {
@@ -249,7 +249,7 @@ impl MemberThread {
             Ok(Some(Frame::Copy(_) | Frame::Compute(_))) | Err(_)
                 if !self.member.membership().hears(from) => {}
             Ok(Some(Frame::Copy(frame))) => {
-                self.emit(MemberReport::Copy(CopyJob::Frame { from: from.0, frame }))
+                self.emit(MemberReport::Copy(CopierInput::Frame { from: from.0, frame }))
             }
             Ok(Some(Frame::Compute(bytes))) => {
                 if let Some(message) = ComputeMessage::decode(&bytes) {
@@ -324,7 +324,7 @@ impl MemberThread {
                     self.summarise_soon()
                 }
                 MemberOutput::Replicated(ReplicatedOutput::Raft(RaftEvent::Copy { from })) => {
-                    self.emit(MemberReport::Copy(CopyJob::Begin { from: from.0 }));
+                    self.emit(MemberReport::Copy(CopierInput::Begin { from: from.0 }));
                 }
                 MemberOutput::Leads { ref handoff, .. } => {
                     self.summarise_soon();

@@ -19,14 +19,14 @@ use fogfun_mqtt::config::Role;
 use fogfun_mqtt::format::outbox_of;
 use jiff::tz::TimeZone;
 
-use super::{Application, BindingTarget};
+use super::{Application, FunctionImplementation};
 use crate::protocols;
 
 impl FunctionSource for Application {
     fn make_function(&self, function_type: &TypeName) -> Option<Box<dyn StatefulFunction>> {
         match self.bound(function_type)? {
-            BindingTarget::Embedded(provider) => Some(provider(function_type)),
-            BindingTarget::Remote(_) => None,
+            FunctionImplementation::Embedded(provider) => Some(provider(function_type)),
+            FunctionImplementation::Remote(_) => None,
         }
     }
 
@@ -38,8 +38,8 @@ impl FunctionSource for Application {
 impl Wiring for Application {
     fn binding(&self, function_type: &TypeName) -> Option<FunctionBinding> {
         self.bound(function_type).map(|bound| match bound {
-            BindingTarget::Embedded(_) => FunctionBinding::Embedded,
-            BindingTarget::Remote(endpoint) => FunctionBinding::Remote(*endpoint),
+            FunctionImplementation::Embedded(_) => FunctionBinding::Embedded,
+            FunctionImplementation::Remote(endpoint) => FunctionBinding::Remote(*endpoint),
         })
     }
 
@@ -47,7 +47,7 @@ impl Wiring for Application {
         !self.endpoints.is_empty()
             && matches!(
                 self.bound(function_type),
-                Some(BindingTarget::Remote(at)) if self.endpoints[at.0].is_program()
+                Some(FunctionImplementation::Remote(at)) if self.endpoints[at.0].is_program()
             )
     }
 

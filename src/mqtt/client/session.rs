@@ -71,7 +71,7 @@ use liveness::{Liveness, MissingAnswer, ReadState};
 use overflow::InboundOverflow;
 use reader::PacketReader;
 use renewal::LossPeriod;
-use stale_ids::StaleIds;
+use stale_ids::StaleIdRelease;
 
 /// One MQTT session.
 ///
@@ -117,7 +117,7 @@ pub struct Session {
     held: HeldPublishes,
     overflow: InboundOverflow,
     /// Set while the broker may hold packet ids of records that the store has lost.
-    stale_ids: Option<StaleIds>,
+    stale_ids: Option<StaleIdRelease>,
     liveness: Liveness,
     losses: LossPeriod,
     catch_up: CatchUp,
@@ -192,7 +192,7 @@ impl Session {
             backoff: RECONNECT.decorrelated(seed),
             takeovers: TakeoverDetector::new(seed, start == SessionStart::TakeOver),
             clean_start: identity.needs_clean_start(config.is_egress()),
-            stale_ids: (shares_qos_2 && identity.may_have_lost_ids()).then(StaleIds::default),
+            stale_ids: (shares_qos_2 && identity.may_have_lost_ids()).then(StaleIdRelease::default),
             identity,
             listens_first: matches!(start, SessionStart::Alone { .. }),
             intake: IntakeState::Open,

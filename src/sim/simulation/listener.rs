@@ -24,7 +24,7 @@ use super::{BoardEvent, BoardIndex, Event, PipeId, Simulation, below};
 use crate::device::Device;
 
 #[derive(Default)]
-pub(super) struct ListenerRoutes {
+pub(super) struct ListenerNetwork {
     /// Whether the module's own sessions reach the listener instead of the broker.
     is_broker: bool,
     /// Each device, and its link if it has one.
@@ -52,7 +52,7 @@ struct Socket {
     held_bytes: usize,
 }
 
-impl ListenerRoutes {
+impl ListenerNetwork {
     pub(super) fn takes(&self, input: &BrokerInput) -> bool {
         match input {
             BrokerInput::Accepted { connection }
@@ -154,7 +154,7 @@ impl Simulation {
 
     /// Closes the sockets of processes that have ended, and sends what the devices have to say.
     pub(super) fn flush_devices(&mut self) {
-        let ListenerRoutes { listening, sockets, .. } = &mut self.listener;
+        let ListenerNetwork { listening, sockets, .. } = &mut self.listener;
         listening.retain(|board, start| self.boards[board.0].start == *start);
         let ended: Vec<_> = sockets.extract_if(.., |_, it| !listening.contains_key(&it.board)).collect();
         ended.into_iter().for_each(|(link, _)| self.close_towards_client(link));

@@ -232,7 +232,7 @@ impl HashBuffer {
                         ChannelItem::Credit(bytes) => self.numbers([2, u64::from(*bytes)]),
                         ChannelItem::IdQuery(_)
                         | ChannelItem::IdPage(_)
-                        | ChannelItem::News(_)
+                        | ChannelItem::SessionUpdate(_)
                         | ChannelItem::Move(_)
                         | ChannelItem::CatchUp(_)
                         | ChannelItem::Migration(_) => self.text(item),

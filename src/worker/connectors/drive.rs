@@ -253,9 +253,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let mut next = 0;
         while let Some(&index) = self.connectors.unflushed.get(next) {
             self.connectors.slots[index].is_unflushed = false;
-            let all_news = std::mem::take(&mut self.connectors.slots[index].news);
+            let updates = std::mem::take(&mut self.connectors.slots[index].session_updates);
             self.drive(now, index, |connector, api| {
-                all_news.into_iter().for_each(|news| connector.handle_session_update(now, news, api));
+                for update in updates {
+                    connector.handle_session_update(now, update, api);
+                }
             });
             next += 1;
         }

@@ -251,9 +251,9 @@ impl<B: BaseRead, N: InvocationMonitor> SharedSessionApi for ConnectorContext<'_
         self.worker.post_at_once(self.now, self.index, to, value);
     }
 
-    fn tell(&mut self, to: ConnectorIndex, news: SessionUpdate) {
+    fn tell(&mut self, to: ConnectorIndex, update: SessionUpdate) {
         let Worker { config, connectors, channels, .. } = &mut *self.worker;
-        connectors.send_session_update(self.now, to, news, config, channels);
+        connectors.send_session_update(self.now, to, update, config, channels);
     }
 
     fn features(&self) -> DataFeatures {
@@ -338,7 +338,8 @@ impl<B: BaseRead, N: InvocationMonitor> FunctionApi for ConnectorContext<'_, B, 
             slot.outcomes.refuse(self.now, 1, reason);
         }
         let home = slot.home();
-        let (group, egress) = (home.key_group, home.address.clone());
+        let group = home.key_group;
+        let egress = home.address.clone();
         self.worker.send_answer(self.now, group, [egress, asker], answer, end);
     }
 

@@ -1,7 +1,7 @@
-//! Carries the posts and the news of a [shared session](fogfun_core::connector::shared_session) between its
+//! Carries the posts and the updates of a [shared session](fogfun_core::connector::shared_session) between its
 //! connectors.
 //!
-//! Neither posts nor news need channel credit. A worker whose backlog is full grants no credit, so two such
+//! Neither posts nor updates need channel credit. A worker whose backlog is full grants no credit, so two such
 //! workers could otherwise deadlock, each waiting for the session on the other. An egress limits its posts by
 //! its share of the outboxes instead.
 
@@ -53,21 +53,21 @@ impl Connectors {
         &mut self,
         now: Instant,
         to: ConnectorIndex,
-        news: SessionUpdate,
+        update: SessionUpdate,
         config: &WorkerConfig,
         channels: &mut WorkerChannels,
     ) {
         if let Some(worker) = self.other_worker_of(to, config) {
-            return channels.pass(worker, ChannelItem::News(Box::new((to, news))));
+            return channels.pass(worker, ChannelItem::SessionUpdate(Box::new((to, update))));
         }
 
-        match news {
+        match update {
             SessionUpdate::OutboxLoad { owner, load } => self.slots[owner].reported_load = Some(load),
             // The connector may not have been opened, because its key group is damaged.
             _ if !self.runs_here(to) => {}
             SessionUpdate::FormerOutboxSent { owner } => self.release_egress(now, to, owner),
             SessionUpdate::FormerSession { .. } | SessionUpdate::Session(_) => {
-                self.slots[to].news.push(news);
+                self.slots[to].session_updates.push(update);
                 self.flush_later(to);
             }
         }

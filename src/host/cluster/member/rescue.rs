@@ -21,7 +21,7 @@ use fogfun_disk::base::LmdbBase;
 use fogfun_process::inbox::Inbox;
 
 use super::now;
-use crate::cluster::copy::{CopyJob, CopyOutput, DatabaseCopier};
+use crate::cluster::copy::{CopierInput, CopyOutput, DatabaseCopier};
 use crate::cluster::links::{LinkEvent, PeerLinks};
 
 /// Copies the LMDB base from a board whose cluster has `own` as a voter. The next opening of the directory
@@ -51,7 +51,7 @@ pub fn fetch_base(
     let copier = DatabaseCopier { data: data.to_owned(), map_bytes, reader, emit }
         .spawn()
         .map_err(FetchError::Thread)?;
-    let _lives_with_its_sender = copier.send(CopyJob::Begin { from });
+    let _lives_with_its_sender = copier.send(CopierInput::Begin { from });
 
     let mut heard = Instant::now();
     while let Some(left) = SILENCE_MAX.checked_sub(heard.elapsed()) {
@@ -63,7 +63,7 @@ pub fn fetch_base(
             {
                 heard = Instant::now();
                 on_part();
-                let _lives_with_its_sender = copier.send(CopyJob::Frame { from, frame });
+                let _lives_with_its_sender = copier.send(CopierInput::Frame { from, frame });
             }
         }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use fogfun_cluster::checkpoint::AgreedCheckpoint;
+use fogfun_cluster::checkpoint::MajorityDigest;
 use fogfun_cluster::members::MEMBERS_MAX;
 use fogfun_cluster::membership::{JoiningBoard, MembershipStage};
 use fogfun_cluster::peer_info::{BoardFault, GossipTable, PeerInfo};
@@ -289,7 +289,7 @@ impl<'m> StatusView<'m> {
     /// Returns the result of the last comparison of the boards' data. A result without a difference is
     /// outdated, and not returned, if a member or an LMDB base has been replaced since.
     fn compared(&self, member: &MemberStatus, now_ms: u64) -> Option<Comparison> {
-        let AgreedCheckpoint { checkpoint, same, other } = self.table.checkpoints().whole(&member.members)?;
+        let MajorityDigest { checkpoint, same, other } = self.table.checkpoints().whole(&member.members)?;
         let age_ms = now_ms.saturating_sub(checkpoint.runtime_ms);
         let is_newest = member.committed <= checkpoint.position.index;
         let mut repairs = same.iter().filter_map(|board| self.table.of(*board)?.repaired_ms);

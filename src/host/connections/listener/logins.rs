@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::{ConnectionNumber, DriverMessage};
 use fogfun_disk::files;
-use fogfun_module::users::{AdmittedUsers, PasswordFile};
+use fogfun_module::users::{LoggedInUsers, PasswordFile};
 use fogfun_mqtt::listener::io::Login;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::{SpawnError, spawn_thread};
@@ -33,7 +33,7 @@ use crate::users;
 pub(super) struct LoginThread {
     checks: Arc<Inbox<PasswordCheck>>,
     key: hmac::Key,
-    admitted: Arc<Mutex<AdmittedUsers>>,
+    admitted: Arc<Mutex<LoggedInUsers>>,
 }
 
 struct PasswordCheck {
@@ -116,7 +116,7 @@ struct PasswordChecker {
     /// The version (inode, size and time) of the users file when it was last read.
     version: Option<FileVersion>,
     users: PasswordFile,
-    admitted: Arc<Mutex<AdmittedUsers>>,
+    admitted: Arc<Mutex<LoggedInUsers>>,
     /// The logins that wait to be checked, oldest first.
     checks: VecDeque<PasswordCheck>,
     /// The hashes of correct logins: at most one for each user.

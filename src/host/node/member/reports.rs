@@ -12,7 +12,7 @@ use fogfun_worker::io::Broadcast;
 
 use super::BoardContext;
 use crate::clock_file;
-use crate::cluster::copy::{CopyJob, REPAIRED};
+use crate::cluster::copy::{CopierInput, REPAIRED};
 use crate::cluster::exclusion_markers::{self, GIVES_WAY, LEFT_BEHIND, TWIN};
 use crate::cluster::member::MemberInbox;
 use crate::cluster::member::{MemberCommand, MemberReport};
@@ -33,7 +33,7 @@ pub(super) struct ReportRouter {
     commands: Arc<Inbox<MemberCommand>>,
     store_jobs: Arc<Inbox<StoreJob>>,
     /// The thread that copies LMDB bases between boards lives as long as this sender.
-    copy_jobs: Sender<CopyJob>,
+    copy_jobs: Sender<CopierInput>,
     compute: Option<ComputeHandle>,
     relay: Arc<RelayState>,
     set_http_routes: Box<dyn Fn(Vec<HttpRoute>) + Send>,
@@ -46,7 +46,11 @@ pub(super) struct ReportRouter {
 }
 
 impl ReportRouter {
-    pub(super) fn new(board: &BoardContext, services: &EarlyServices, copy_jobs: Sender<CopyJob>) -> Self {
+    pub(super) fn new(
+        board: &BoardContext,
+        services: &EarlyServices,
+        copy_jobs: Sender<CopierInput>,
+    ) -> Self {
         let wall_clock = || Mutex::new(WallClockReader::new(Some(&board.data)));
         Self {
             data: board.data.clone(),

@@ -13,7 +13,7 @@ use super::super::wire::OutputBuffer;
 use crate::codec::Packet;
 
 #[derive(Debug, Default)]
-pub(super) struct StaleIds {
+pub(super) struct StaleIdRelease {
     /// The number of ids whose PUBREL was sent, and of those that the broker has answered.
     sent: u64,
     answered: u64,
@@ -21,7 +21,7 @@ pub(super) struct StaleIds {
     unanswered: u32,
 }
 
-impl StaleIds {
+impl StaleIdRelease {
     /// Resumes sending PUBRELs on a new connection, from the first packet id that the broker has not
     /// answered.
     pub(super) fn connected(&mut self, wire: &mut OutputBuffer) {

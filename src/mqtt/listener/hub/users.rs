@@ -47,9 +47,9 @@ pub(crate) trait SessionOwner {
 
 /// The stored sessions, by client id, that module.yaml declared before the restart and still declares.
 #[derive(Default)]
-pub(crate) struct RecoveredDeclarations(BTreeMap<String, RecoveredDeclaration>);
+pub(crate) struct RecoveredDeclarations(BTreeMap<String, RecoveredDeclaredSession>);
 
-struct RecoveredDeclaration {
+struct RecoveredDeclaredSession {
     declared: Arc<DeclaredSession>,
     former_topics: Vec<String>,
     removed_ms: Option<u64>,
@@ -64,7 +64,7 @@ impl RecoveredDeclarations {
         let Some(declared) = config.declared(client_id, stored.user) else { return };
         let removed_ms = std::mem::replace(&mut stored.absent_since_ms, declaration.absent_since_ms);
         let former_topics = declaration.topics.iter().map(|topic| (*topic).to_owned()).collect();
-        self.0.insert(client_id.to_owned(), RecoveredDeclaration { declared, former_topics, removed_ms });
+        self.0.insert(client_id.to_owned(), RecoveredDeclaredSession { declared, former_topics, removed_ms });
     }
 
     /// Applies module.yaml's current declarations to the recovered sessions, and creates the declared ones
@@ -75,7 +75,7 @@ impl RecoveredDeclarations {
                 owner.declare(Arc::clone(declared), &[], context);
             }
         }
-        for (client_id, RecoveredDeclaration { declared, former_topics, removed_ms }) in self.0 {
+        for (client_id, RecoveredDeclaredSession { declared, former_topics, removed_ms }) in self.0 {
             let sessions = owner.sessions();
             if declared.is_site
                 && let Some(session_number) = sessions.with_id(&client_id).map(|it| it.session_number)

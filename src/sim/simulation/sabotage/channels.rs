@@ -46,7 +46,7 @@ impl ChannelMistakes {
                 | ChannelItem::IdQuery(_)
                 | ChannelItem::IdPage(_)
                 | ChannelItem::Post(_)
-                | ChannelItem::News(_)
+                | ChannelItem::SessionUpdate(_)
                 | ChannelItem::Move(_)
                 | ChannelItem::CatchUp(_)
                 | ChannelItem::Migration(_) => {}
