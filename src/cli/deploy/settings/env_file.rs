@@ -7,7 +7,8 @@
 //! C='as it stands'
 //! D="with \", \\ and \n"
 //! ```
-//! A value in quotes may have several lines. If a name is set twice, the last value wins.
+//! A value in quotes may have several lines. If a name is set twice, the last value wins. A line ends with
+//! LF, CR LF or CR.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -16,6 +17,7 @@ use std::path::Path;
 use fogfun_disk::files::read_small_text;
 
 pub(crate) const VARIABLES_FILE: &str = "deploy.env";
+const LINE_ENDS: [char; 2] = ['\n', '\r'];
 
 pub(crate) type Variables = BTreeMap<String, String>;
 
@@ -42,14 +44,17 @@ pub(crate) fn read(path: &Path) -> Result<Variables, String> {
 
 /// Parses `NAME=value` lines. An error has the number of the line on which the faulty assignment begins.
 pub(crate) fn parse(text: &str) -> Result<Variables, (usize, SyntaxError)> {
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    // A CR in quotes belongs to the value, unless the file has no other line ends.
+    let line_end = if text.contains('\n') { "\r\n" } else { "\r" };
+    let text = text.trim_start_matches('\u{feff}').replace(line_end, "\n");
+
     let mut variables = Variables::new();
     let mut rest = text.trim_start();
     while !rest.is_empty() {
         if rest.starts_with('#') {
             rest = first_line(rest).1;
         } else {
-            let number = text[..text.len() - rest.len()].matches('\n').count() + 1;
+            let number = text[..text.len() - rest.len()].matches(LINE_ENDS).count() + 1;
             let (name, value, after) = assignment(rest).map_err(|mistake| (number, mistake))?;
             variables.insert(name.to_owned(), value);
             rest = after;
@@ -61,7 +66,7 @@ pub(crate) fn parse(text: &str) -> Result<Variables, (usize, SyntaxError)> {
 
 /// Returns the value in a form that [`parse`] reads back unchanged.
 pub(crate) fn written(value: &str) -> String {
-    if value.contains(['#', '"', '\'', '\n']) || value != value.trim() {
+    if value.contains(['#', '"', '\'', '\n', '\r']) || value != value.trim() {
         format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))
     } else {
         value.to_owned()
@@ -70,7 +75,8 @@ pub(crate) fn written(value: &str) -> String {
 
 /// Parses the `NAME=value` at the start of `text`, and returns the name, the value and the remaining lines.
 fn assignment(text: &str) -> Result<(&str, String, &str), SyntaxError> {
-    let (left, right) = text.split_once('=').filter(|(left, _)| !left.contains('\n')).unwrap_or_default();
+    let (left, right) =
+        text.split_once('=').filter(|(left, _)| !left.contains(LINE_ENDS)).unwrap_or_default();
     let name = match left.split_whitespace().collect::<Vec<_>>()[..] {
         [name] | ["export", name] if is_name(name) => name,
         _ => return Err(SyntaxError::NoAssignment),
@@ -113,7 +119,7 @@ fn unescape(text: &str) -> Result<(String, &str), SyntaxError> {
 }
 
 fn first_line(text: &str) -> (&str, &str) {
-    text.split_once('\n').unwrap_or((text, ""))
+    text.split_once(LINE_ENDS).unwrap_or((text, ""))
 }
 
 pub(crate) fn is_name(name: &str) -> bool {
@@ -142,6 +148,9 @@ mod tests {
             (r#"A='"\n' # it's so"#, r#""\n"#),
             (r#"A="\"\\n\n\d""#, "\"\\n\n\\d"),
             ("A='one\r\nB=two'", "one\nB=two"),
+            ("# one\rA=first\rA='two\rlines'\r", "two\nlines"),
+            ("A=first\r# one\rA=appended\n", "appended"),
+            ("A='a\rb'\n", "a\rb"),
             ("A=first\n\n  # A=none\nA=last=x", "last=x"),
         ] {
             assert_eq!(parse(line), Ok(Variables::from([("A".to_owned(), value.to_owned())])), "{line}");
@@ -152,6 +161,7 @@ mod tests {
     fn a_mistake_is_named_with_its_line() {
         for (line, mistake) in [
             ("TOKEN\nB=1", SyntaxError::NoAssignment),
+            ("export\rB=1", SyntaxError::NoAssignment),
             ("set B=1", SyntaxError::NoAssignment),
             ("B=\"open\nC=1", SyntaxError::Unclosed),
             ("B='it's'", SyntaxError::AfterQuote),
