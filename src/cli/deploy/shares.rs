@@ -5,20 +5,23 @@
 //! | is missing on a mounted disk | is created | is created | is created by a new board or `--snapshots` |
 //! | is missing on the root file system | stops the run (1) | is created | stays missing (2) |
 //! | fails or hangs | stops the run | stops the run | stops the run if no node could start |
+//! | is hidden from the service | stops a run with `--snapshots` | the same | gets a warning |
 //!
 //! 1. The share may have a backup. With `--snapshots` in this command, the directory is created.
 //! 2. The node then raises its alarm. A directory below the mount point would take the snapshots unnoticed
 //!    whenever the share is away. A new board creates it only with `--snapshots`, if no board has a share.
 //!
 //! For the same reason, no directory is ever created in place of a mount that `/etc/fstab` lists.
+//!
+//! `deploy` unmounts nothing, because other programs may be writing to the share. It prints the command.
 
-use super::board::facts::BoardFacts;
+use super::board::facts::{BoardFacts, RuntimeEnvironment};
 use super::board::place::{PathState, SnapshotPath, named_directory};
 use super::board::ssh::{Ssh, SshError, pasteable};
 use super::settings::DeploySettings;
 use super::side_by_side::side_by_side;
 
-/// The boards that are to write snapshots into a directory, each with that directory.
+/// Boards that have a snapshot directory, each with that directory.
 pub(crate) struct SnapshotShares<'s>(pub(crate) Vec<(&'s BoardFacts, SnapshotPath)>);
 
 impl<'s> SnapshotShares<'s> {
@@ -28,6 +31,15 @@ impl<'s> SnapshotShares<'s> {
         let answers =
             side_by_side(&places, |&(board, path)| Ok((board, SnapshotPath::survey(ssh, board, path)?)));
         answers.into_iter().collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Returns why the service cannot use a new directory that `--snapshots` names.
+    pub(crate) fn refusal_of_hidden(&self, settings: &DeploySettings) -> Option<String> {
+        if !settings.names_snapshots {
+            return None;
+        }
+        let mut new = self.0.iter().filter(|(_, place)| !self.is_in_use(place));
+        new.find_map(|(board, place)| why_hidden(board, place, settings))
     }
 
     /// Returns why boards without state must not start.
@@ -62,19 +74,57 @@ impl<'s> SnapshotShares<'s> {
         if let Some(refusal) = self.refusal_of_failed(settings, |place| !self.is_in_use(place)) {
             return Some(refusal);
         }
-        let blocked = || self.0.iter().filter(|(_, place)| place.blocks_start);
-        blocked().next()?;
-        let failures: Vec<String> = blocked().filter_map(|(board, place)| place.failure(board)).collect();
-        let commands: Vec<String> = blocked().map(|(board, place)| place.unmount_command(board)).collect();
-        Some(format!(
+
+        let is_blocking = |place: &SnapshotPath| place.blocks_start;
+        let failures = self.lines(is_blocking, SnapshotPath::failure);
+        if failures.is_empty() {
+            return None;
+        }
+
+        let mut text = format!(
             "{}\nNo node can start while that share is mounted and does not work. Repair it, or go on \
-             without snapshots:\n    {}\n\
-             Or unmount it, and run this command again. The nodes then write snapshots as soon as it is \
-             mounted again:\n    {}",
+             without snapshots:\n    {}",
             failures.join("\n"),
-            settings.command_without_snapshots(),
-            commands.join("\n    ")
-        ))
+            settings.command_without_snapshots()
+        );
+        let commands = self.lines(is_blocking, SnapshotPath::unmount_command);
+        if !commands.is_empty() {
+            text += "\nOr unmount it, and run this command again. The nodes then write snapshots as soon as \
+                     it is mounted again:\n    ";
+            text += &commands.join("\n    ");
+        }
+        Some(text)
+    }
+
+    /// Returns why no new stack would start, for a survey of the directories of [`abandoned_place`].
+    ///
+    /// A container whose start waits for a share keeps its ports, and Docker cannot cancel that start.
+    pub(crate) fn refusal_of_abandoned(&self) -> Option<String> {
+        let hangs = |place: &SnapshotPath| place.hangs;
+        let failures = self.lines(hangs, SnapshotPath::failure);
+        if failures.is_empty() {
+            return None;
+        }
+
+        let mut text = format!(
+            "{}\nDocker is waiting for that share, and cannot start a node there. Repair or unmount the \
+             share, and run this command again. An unmount fails the pending writes of other programs.",
+            failures.join("\n")
+        );
+        for command in self.lines(hangs, SnapshotPath::unmount_command) {
+            text += &format!("\n    {command}");
+        }
+        Some(text)
+    }
+
+    /// Returns a line for each board whose directory `is_meant` selects.
+    fn lines(
+        &self,
+        is_meant: fn(&SnapshotPath) -> bool,
+        line: fn(&SnapshotPath, &BoardFacts) -> Option<String>,
+    ) -> Vec<String> {
+        let meant = self.0.iter().filter(|(_, place)| is_meant(place));
+        meant.filter_map(|(board, place)| line(place, board)).collect()
     }
 
     fn refusal_of_failed(
@@ -135,6 +185,9 @@ impl<'s> SnapshotShares<'s> {
             }
             return Some(text);
         }
+        if let Some(why) = why_hidden(board, place, settings) {
+            return Some(format!("warning: {why}"));
+        }
         if place.mount.is_some() {
             return settings.mode.backend().warning_of_place(&place.path, board);
         }
@@ -156,4 +209,28 @@ impl<'s> SnapshotShares<'s> {
     fn is_in_use(&self, place: &SnapshotPath) -> bool {
         self.0.iter().any(|(board, _)| board.deployed.snapshots.as_ref() == Some(&place.path))
     }
+}
+
+/// Returns the directory that a board of a Swarm gives up for `next`, if that board runs no container.
+pub(crate) fn abandoned_place<'b>(
+    board: &'b BoardFacts,
+    next: Option<&str>,
+    settings: &DeploySettings,
+) -> Option<&'b str> {
+    let has_container = matches!(board.runner, Some(RuntimeEnvironment::Container { .. }));
+    if has_container || !settings.mode.properties().is_contained {
+        return None;
+    }
+    board.deployed.snapshots.as_deref().filter(|&present| Some(present) != next)
+}
+
+fn why_hidden(board: &BoardFacts, place: &SnapshotPath, settings: &DeploySettings) -> Option<String> {
+    if !place.is_in_protected_home || settings.mode.properties().is_contained {
+        return None;
+    }
+    Some(format!(
+        "{} cannot write snapshots to {}, because the service's ProtectHome hides all home directories. \
+         Mount the disk or share below /mnt, and name it as in --snapshots /mnt/backup.",
+        board.login, place.path
+    ))
 }

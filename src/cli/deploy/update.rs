@@ -22,7 +22,7 @@ use super::rollout::report;
 use super::rollout::{HaltReason, Rollout};
 use super::settings::DeploySettings;
 use super::settings::site::Site;
-use super::shares::SnapshotShares;
+use super::shares::{SnapshotShares, abandoned_place};
 use super::source::ApplicationSource;
 use super::survey::BoardSurvey;
 use super::watch::Baseline;
@@ -244,6 +244,7 @@ impl<'u> CheckedUpdate<'u> {
         let steps = plan::with_shares(steps, &PlanInputs::new(settings, &goal, boards), &shares);
         let update = Self { ssh, settings, survey, source, files, snapshot, bundle, goal, steps, shares };
         update.check_shares().map_err(|it| refusal(&[it.1]))?;
+        update.check_abandoned_shares().map_err(|it| refusal(&[it.1]))?;
         if !findings.removals.is_empty() {
             return Err(refusal(&findings.removals));
         }
@@ -251,6 +252,10 @@ impl<'u> CheckedUpdate<'u> {
     }
 
     fn check_shares(&self) -> Result<(), Failure> {
+        if let Some(problem) = self.shares.refusal_of_hidden(self.settings) {
+            return Err(problem.into());
+        }
+
         let has_state = self.survey.boards.iter().any(|board| board.has_state(&self.settings.name));
         let restarts =
             |step: &RolloutStep| step.starts_version() || matches!(step.action, RolloutAction::Upgrade);
@@ -264,6 +269,15 @@ impl<'u> CheckedUpdate<'u> {
         } else {
             None
         };
+        problem.map_or(Ok(()), |problem| Err(problem.into()))
+    }
+
+    fn check_abandoned_shares(&self) -> Result<(), Failure> {
+        let places = self.survey.boards.iter().filter_map(|board| {
+            let place = abandoned_place(board, self.goal.snapshots_of(board), self.settings)?;
+            Some((board, place))
+        });
+        let problem = SnapshotShares::survey(self.ssh, places.collect())?.refusal_of_abandoned();
         problem.map_or(Ok(()), |problem| Err(problem.into()))
     }
 

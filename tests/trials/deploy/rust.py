@@ -61,6 +61,7 @@ def fridge_on_five_boards(user: User) -> None:
     user.provide_cross()
     nas = Nas(user.site)
     nas.mount(*user.site.lan.engines)
+    move_to_tokyo(user)
     run("git", "clone", CLONE, user.laptop.home / "fogfun")
     change_folder, deploy = commands("fridge.md", "Deploy", 1)
     user.expect(f"cd fogfun; {deploy.line}", "FogFun's own sources", "examples/fridge/boards", code=1)
@@ -81,6 +82,7 @@ def fridge_on_five_boards(user: User) -> None:
 
     until("a snapshot", nas.snapshots, seconds=PATIENCE_SECONDS)
     claim("the Fridge runs on five boards beside Mosquitto, and one of them writes a snapshot")
+    assert_local_time(user)
 
     # These boards are chroots, in which `systemctl` succeeds even for a service that does not exist.
     user.type("ssh root@cellar ln -sf false /usr/bin/systemctl")
@@ -103,3 +105,14 @@ def fridge_on_five_boards(user: User) -> None:
         board.pull_power()
     counts(3)
     claim("the Fridge counts on without two of its boards")
+
+
+def move_to_tokyo(user: User) -> None:
+    for board in user.site.lan.engines:
+        user.type(f"ssh root@{board.name} ln -sf /usr/share/zoneinfo/Asia/Tokyo /etc/localtime")
+
+
+def assert_local_time(user: User) -> None:
+    why = f"fogfun why example/fridge unknown --since 02:00 --until 02:01 --on {user.active()} || true"
+    user.expect(why, "02:00:00", "UTC+9")
+    claim("an image without FogFun's release prints the boards' local time")

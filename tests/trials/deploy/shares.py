@@ -44,6 +44,25 @@ def service_with_share(user: User, release: Path) -> None:
     user.expect("fogfun deploy --restore /mnt/backup/home", "Deployed.")
     claim("a new card waits for its share, and restores from there")
 
+    snapshots_in_home(user, attic.directory / "root")
+
+
+def snapshots_in_home(user: User, root: Path) -> None:
+    deploy = "fogfun deploy --snapshots /home/nas"
+    user.expect(deploy, "ProtectHome", "/mnt", "Nothing was changed", code=1)
+    assert not (root / "home/nas").exists()
+
+    drop_in = root / "etc/systemd/system/fogfun.service.d/home.conf"
+    drop_in.write_text("[Service]\nProtectHome=read-only\n")
+    user.type("ssh root@attic systemctl daemon-reload")
+    user.expect(deploy, "Deployed.")
+    until("a snapshot", lambda: any(root.glob("home/nas/home/*.snapshot")), seconds=PATIENCE_SECONDS)
+
+    drop_in.unlink()
+    user.type("ssh root@attic systemctl daemon-reload")
+    user.expect("fogfun deploy || [ $? = 4 ]", "warning: pi@attic cannot write snapshots")
+    claim("a new directory below /home needs a drop-in, and a remembered one gets a warning")
+
 
 def swarm_with_share(user: User, release: Path) -> None:
     nas = Nas(user.site)
@@ -82,6 +101,8 @@ def swarm_with_share(user: User, release: Path) -> None:
         with user.books("kelvin", f"--unset brings back a node that has crashed while the share {verb}"):
             die()
             crash(user, "cellar")
+            if die == nas.hang:
+                unmount_as_advised(user, "cellar")
             user.expect(UNSET, "Deployed.")
             assert_all_run(user)
         remount(user, nas)
@@ -93,6 +114,14 @@ def swarm_with_share(user: User, release: Path) -> None:
         assert output.index("is active now") < output.index("start the new version"), output
 
     new_card_without_share(user, nas)
+
+
+def unmount_as_advised(user: User, name: str) -> None:
+    refusal = user.expect(UNSET, "Docker is waiting", "Nothing was changed", code=1)
+    user.type(f"ssh root@{name} grep /mnt/backup /proc/mounts")
+    [command] = re.findall(r"ssh -t .*umount.*", refusal)
+    assert f"pi@{name} 'sudo umount -cfl /mnt/backup'" in command, refusal
+    user.type(command)
 
 
 def remount(user: User, nas: Nas) -> None:

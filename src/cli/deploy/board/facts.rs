@@ -31,6 +31,8 @@ pub(crate) struct BoardFacts {
     pub(crate) free_mib: Option<u64>,
     /// The mount points, apart from `/`.
     pub(crate) mounts: Vec<String>,
+    /// The directories that the board's own settings exempt from the `ProtectHome` of FogFun's systemd unit.
+    pub(crate) unprotected: Vec<String>,
     /// The Debian package names of the software that is installed and works on the board.
     pub(crate) packages: Vec<String>,
     /// Whether the `docker` command is missing, and this system ships it in the separate package
@@ -196,6 +198,7 @@ impl BoardFacts {
                 self.free_mib = self.free_mib.into_iter().chain(mib).min();
             }
             "mount" => self.mounts.push(value.to_owned()),
+            "unprotected" => self.unprotected.push(value.to_owned()),
             "has" => self.packages.push(value.to_owned()),
             "lacks-docker-cli" => self.lacks_docker_cli = true,
             "port" => self.ports.extend(value.parse::<u16>().ok()),

@@ -8,11 +8,20 @@ use super::calls::ScriptCall;
 use super::facts::BoardFacts;
 use super::ssh::{Ssh, SshError, pasteable};
 
+/// The directories that systemd's `ProtectHome` hides from a service.
+const HOME_DIRECTORIES: [&str; 3] = ["/home", "/root", "/run/user"];
+
 pub(crate) struct SnapshotPath {
     pub(crate) path: String,
     pub(crate) condition: PathState,
     /// The mount point at or above the path. `None` on the root file system.
     pub(crate) mount: Option<String>,
+    /// The mount point that makes the path fail. A working disk that only links to it does not count.
+    failed_mount: Option<String>,
+    /// Whether the path has failed by giving no answer.
+    pub(crate) hangs: bool,
+    /// Whether the path, or the target of its links, is in a home directory that a service cannot see.
+    pub(crate) is_in_protected_home: bool,
     /// Whether `/etc/fstab` has a mount point at or above the path, other than the root.
     pub(crate) is_in_fstab: bool,
     /// Whether Docker or systemd would start no node, because the path has failed.
@@ -48,6 +57,9 @@ impl SnapshotPath {
             path: path.to_owned(),
             condition,
             mount,
+            failed_mount: fact("failed-mount").map(str::to_owned),
+            hangs: fact("hangs").is_some(),
+            is_in_protected_home: is_protected(Path::new(path), board) || is_protected(real, board),
             is_in_fstab: fact("in-fstab").is_some(),
             blocks_start: fact("blocks-start").is_some(),
             has_dead_mount: fact("dead-mount").is_some(),
@@ -65,11 +77,16 @@ impl SnapshotPath {
         Some(format!("{} cannot reach {}: {why}.", board.login, self.path))
     }
 
-    /// Returns the command that unmounts the share, even if it hangs.
-    pub(crate) fn unmount_command(&self, board: &BoardFacts) -> String {
-        let mount = self.mount.as_deref().unwrap_or(named_directory(&self.path));
-        pasteable(&board.login, &format!("sudo umount -cfl {}", shell_quoted(mount)))
+    /// Returns the command that unmounts the share, even if it hangs. `None` if no mount has failed.
+    pub(crate) fn unmount_command(&self, board: &BoardFacts) -> Option<String> {
+        let mount = self.failed_mount.as_deref()?;
+        Some(pasteable(&board.login, &format!("sudo umount -cfl {}", shell_quoted(mount))))
     }
+}
+
+fn is_protected(path: &Path, board: &BoardFacts) -> bool {
+    let is_in_home = HOME_DIRECTORIES.iter().any(|home| path.starts_with(home));
+    is_in_home && !board.unprotected.iter().any(|directory| path.starts_with(directory))
 }
 
 /// Returns the directory that `--snapshots` has named, without the application's subdirectory.

@@ -132,16 +132,54 @@ list_versions() {
 }
 
 no_answer='no answer within 20 s'
-# failure_of PATH: prints why its file system does not work, or nothing. The kernel may be unable to end a
+# answer_of COMMAND...: prints the first line of its output, or $no_answer. The kernel may be unable to end a
 # process that waits for a share, so that process keeps neither the connection nor the lock.
+answer_of() {
+    local answer
+    read -r -t 20 answer < <(LC_ALL=C exec timeout -s KILL 21 "$@" 2>&1 </dev/null 9>&-) ||
+        [ $? = 1 ] || answer=$no_answer
+    echo "$answer"
+}
+
+# failure_of PATH: prints why its file system does not work, or nothing.
 failure_of() {
     local answer
-    read -r -t 20 answer < <(LC_ALL=C exec timeout -s KILL 21 stat -f -c works "$1" 2>&1 </dev/null 9>&-) ||
-        answer=$no_answer
+    answer=$(answer_of stat -f -c works "$1")
     case $answer in
         works | *'No such file'* | *'Permission denied'*) ;;
+        '') echo "$no_answer" ;;
         *) echo "${answer##*: }" ;;
     esac
+}
+
+# failed_mount PATH: prints the first mount point on the way to PATH that does not work, or nothing. It follows
+# the links itself, because `realpath` would wait for a share that hangs.
+failed_mount() {
+    local path='' rest=$1/ links=0 name target
+    # Linux follows at most 40 links, too.
+    while [ "$rest" ] && [ $links -le 40 ]; do
+        name=${rest%%/*} rest=${rest#*/}
+        case $name in
+            '' | .) continue ;;
+            ..) path=${path%/*}; continue ;;
+        esac
+
+        path+=/$name
+        if [[ $(content /proc/mounts) = *" ${path// /\\040} "* ]]; then
+            [ "$(failure_of "$path")" ] || continue
+            echo "$path"
+            return
+        fi
+
+        target=$(answer_of readlink "$path")
+        case $target in
+            '') continue ;;
+            "$no_answer") return ;;
+            /*) path= ;;
+            *) path=${path%/*} ;;
+        esac
+        rest=$target/$rest links=$((links + 1))
+    done
 }
 
 # has_dead_mount PATH: a container keeps the mount with which it has started, even after the board's unmount.
@@ -153,9 +191,12 @@ has_dead_mount() {
 
 # survey_place PATH: `start_needs` is a back end's, so `--on` runs without it.
 survey_place() {
+    # Both of these may wait for a share, so they run at the same time.
+    fact failed-mount "$(failed_mount "$1")" &
     failure=$(failure_of "$1")
     if [ "$failure" ]; then
         fact failure "$failure"
+        [ "$failure" != "$no_answer" ] || fact hangs yes
         ! has start_needs || ! start_needs "$1" || fact blocks-start yes
     else
         [ ! -e "$1" ] || fact exists yes
@@ -165,6 +206,7 @@ survey_place() {
             [[ $device = '#'* || $target != /?* || $1/ != "${target%/}"/* ]] || fact in-fstab yes
         done
     fi
+    wait $!
 }
 
 # snapshots PATH...: prints those at the first path that has any, with the newest last.

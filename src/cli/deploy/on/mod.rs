@@ -375,7 +375,8 @@ fn why_no_node(board: &BoardFacts) -> String {
     if let Some(place) = board.deployed.snapshots.as_ref().filter(|place| place.starts_with('/')) {
         text += &format!(
             "\nIf the share for {place} fails or hangs, Docker cannot start the node. Then repair or \
-             unmount it, or run `fogfun deploy --unset snapshots`."
+             unmount it, or run `fogfun deploy --unset snapshots`, which says if a share must be unmounted \
+             first."
         );
     }
     text

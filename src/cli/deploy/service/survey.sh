@@ -18,6 +18,18 @@ writable_path() {
 # start_needs PLACE
 start_needs() { [ "$(writable_path "$1")" = "$1" ]; }
 
+# Prints the directories that the service sees although FogFun's unit has ProtectHome=yes.
+survey_sandbox() {
+    local unit
+    unit=$(systemctl show --property=LoadState,ProtectHome,BindPaths fogfun 2>/dev/null)
+    # systemd reads no drop-in before the unit is installed.
+    [[ $unit = *LoadState=loaded* ]] || unit=$(content $drop_ins/*.conf)
+    case $(sed -n 's/^ProtectHome=//p' <<<"$unit" | tail -n 1) in
+        no | false | off | 0 | read-only) fact unprotected / ;;
+        tmpfs) sed -n 's/^BindPaths=//p' <<<"$unit" | tr ' ' '\n' | cut -d : -f 2 | sed -E 's/^-?/unprotected /' ;;
+    esac
+}
+
 # survey_backend HOST...
 survey_backend() {
     for host; do getent hosts "$host" >/dev/null || fact unresolved "$host"; done
@@ -36,6 +48,7 @@ survey_backend() {
     fact peers "$(service_option peers)"
     key=$(service_option cluster-key)
     fact secret "cluster-key=$(content "${key:-/etc/fogfun/cluster.key}")"
+    survey_sandbox
     [ -x "$program" ] || return 0
 
     "$program" status --help | grep -q -e --ready || fact ancient yes

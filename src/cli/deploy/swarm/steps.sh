@@ -64,17 +64,19 @@ build() {
     docker inspect --format '{{.Id}}' "${image%:*}:$1" >image
 }
 
-# A program in Rust contains FogFun. Its base image has only this board's libraries and certificate authorities.
+# A program in Rust contains FogFun. Its base image has only this board's libraries, certificate authorities
+# and the file of the node's time zone.
 build_base() {
-    local context=$home/context file
+    local context=$home/context file zone
     rm -rf $context
     mkdir -p $context/{empty,system}
     touch $context/binary
     cp base $context/Dockerfile
+    zone=$(sed -nE 's,^TZ=:?([[:alnum:]_/+-]+)$,/usr/share/zoneinfo/\1,p' variables)
     # Before version 2.34, glibc loads further libraries when it resolves a name.
     for file in $(ldd ./fogfun 2>/dev/null | sed -nE 's,^(.*\s)?(/\S+) \(0x.*,\2,p') \
-        /lib/*/lib{nss_dns,nss_files,resolv}.so.2 /etc/ld.so.cache /etc/ssl/certs/ca-certificates.crt; do
-        [ ! -e "$file" ] || install -D "$file" "$context/system$file"
+        /lib/*/lib{nss_dns,nss_files,resolv}.so.2 /etc/ld.so.cache /etc/ssl/certs/ca-certificates.crt $zone; do
+        [ ! -f "$file" ] || install -D "$file" "$context/system$file"
     done
     quietly docker build --force-rm --label fogfun.deploy= --tag fogfun-base $context
     rm -r $context
@@ -158,26 +160,11 @@ stage() {
     done <mounts
     quietly docker run --rm --no-healthcheck --read-only --tmpfs /tmp --env-file variables "${mounts[@]}" \
         "$(cat image)" check --start /etc/fogfun/module.yaml
-    unmount_hung_share
     [ "$(of_container .Config.Image)" = "$image" ] || docker tag "$(cat image)" "$image"
     # A new board must take the lost one's place before the stack can change.
     wanted=$(docker service inspect --format '{{.Spec.TaskTemplate.ContainerSpec.Image}}' "${name}_fogfun" 2>/dev/null) ||
         return 0
     docker image inspect "$wanted" >/dev/null 2>&1 || docker tag "$(cat image)" "$wanted"
-}
-
-# A container whose start waits for a share keeps its ports, and Docker cannot cancel it. So no new stack would
-# start here. A forced unmount ends the wait. It is done only to a share that the user has just given up.
-unmount_hung_share() {
-    local place share
-    place=$(setting_of current snapshots)
-    [[ $place = /* && $place != "$(setting_of new snapshots)" && -z $(container) ]] || return 0
-    [ "$(failure_of "$place")" = "$no_answer" ] || return 0
-    share=$place
-    while [ "$share" ] && ! grep -qF " $share " /proc/mounts; do share=${share%/*}; done
-    [ "$share" ] || return 0
-    umount --no-canonicalize --force --lazy "$share"
-    echo "Unmounted $share on $login, because Docker was waiting for it. Mount it again when it works."
 }
 
 # with_snapshot WORD...: runs the command `snapshot`.

@@ -47,6 +47,14 @@ fn cluster(facts: [&str; 3]) -> Vec<BoardFacts> {
     boards
 }
 
+/// Runs Bash code that may use and replace the functions of a board's script, and returns its output.
+fn on_board(mode: BackendChoice, code: &str) -> String {
+    let script = calls::ScriptCall::Probe.script(Some(mode), "a");
+    let (functions, _) = script.rsplit_once('\n').unwrap();
+    let output = Command::new("bash").args(["-c", &format!("{functions}\n{code}")]).output().unwrap();
+    String::from_utf8(output.stdout).unwrap()
+}
+
 fn settings(mode: BackendChoice, boards: &[BoardFacts]) -> DeploySettings {
     let boards = boards.iter().map(|board| board.login.clone()).collect();
     DeploySettings { name: "home".to_owned(), boards, mode, ..DeploySettings::default() }
@@ -382,4 +390,17 @@ fn a_function_that_no_endpoint_serves_needs_a_cargo_package() {
     assert!(warning("example/oven").unwrap().contains("no endpoint serves `example/fridge`"));
     assert_eq!(warning("example/fridge"), None);
     assert_eq!(warning("example/*"), None);
+}
+
+#[test]
+fn the_base_image_for_rust_has_the_file_of_its_time_zone() {
+    let directory = tempfile::tempdir().unwrap();
+    // The script sees every file as present, so that the test needs no tzdata.
+    let code = format!(
+        r#"cd '{}' || exit; home=.; touch base; printf 'A=1\nTZ=Etc/GMT+9\n' >variables
+        [() {{ false; }}; install() {{ echo "$3"; }}; docker() {{ :; }}; build_base"#,
+        directory.path().display()
+    );
+    let copies = on_board(BackendChoice::Swarm, &code);
+    assert!(copies.contains("/context/system/usr/share/zoneinfo/Etc/GMT+9\n"), "{copies}");
 }

@@ -1,15 +1,18 @@
 //! Tests what `deploy` decides about a snapshot directory whose share is missing or dead.
 
+use std::fs;
+use std::os::unix::fs::symlink;
+
 use super::*;
 use crate::cli::deploy::board::place::SnapshotPath;
-use crate::cli::deploy::shares::SnapshotShares;
+use crate::cli::deploy::shares::{SnapshotShares, abandoned_place};
 
 const PATH: &str = "/mnt/backup/home";
 const MOUNTED: &str = "mount /mnt/backup";
 const USING: &str = "mount /mnt/backup;snapshots /mnt/backup/home";
 const EXISTS: &str = "exists yes";
 const DEAD: &str = "failure Host is down";
-const BLOCKING: &str = "failure Host is down\nblocks-start yes";
+const BLOCKING: &str = "failure Host is down\nblocks-start yes\nfailed-mount /mnt/backup";
 
 fn shares<'b>(boards: &'b [BoardFacts], answers: &[&str]) -> SnapshotShares<'b> {
     SnapshotShares(
@@ -90,9 +93,6 @@ fn snapshots_that_reach_no_share_get_a_warning() {
 
 #[test]
 fn the_sandbox_of_a_service_opens_further_only_for_a_network_share() {
-    let script = calls::ScriptCall::Probe.script(Some(BackendChoice::Service), "a");
-    let (functions, _) = script.rsplit_once('\n').unwrap();
-    let script = format!("{functions}\ncontent() {{ echo \"$0\"; }}; writable_path {PATH}");
     for (mounts, expected) in [
         ("nas:/b /mnt/backup nfs4 rw 0 0", "/mnt"),
         ("//nas/b /mnt/backup/ cifs nofail", "/mnt"),
@@ -101,7 +101,79 @@ fn the_sandbox_of_a_service_opens_further_only_for_a_network_share() {
         ("nas:/b /mnt/back nfs rw", PATH),
         ("nas:/b /mnt nfs rw\nnas:/root / nfs rw", PATH),
     ] {
-        let output = Command::new("bash").args(["-c", &script, mounts]).output().unwrap();
-        assert_eq!(String::from_utf8(output.stdout).unwrap().trim(), expected, "{mounts}");
+        let code = format!("content() {{ echo '{mounts}'; }}; writable_path {PATH}");
+        assert_eq!(on_board(BackendChoice::Service, &code).trim(), expected, "{mounts}");
+    }
+}
+
+#[test]
+fn a_swarm_cannot_give_up_a_share_for_which_docker_waits() {
+    let boards = boards(&[USING, &format!("{USING};container 1")]);
+    let swarm = settings(BackendChoice::Swarm, &boards);
+    assert_eq!(abandoned_place(&boards[0], None, &swarm), Some(PATH));
+    assert_eq!(abandoned_place(&boards[0], Some("/mnt/other/home"), &swarm), Some(PATH));
+    assert_eq!(abandoned_place(&boards[0], Some(PATH), &swarm), None);
+    assert_eq!(abandoned_place(&boards[1], None, &swarm), None);
+    assert_eq!(abandoned_place(&boards[0], None, &remembered()), None);
+
+    let refusal = |answer| shares(&boards, &[answer]).refusal_of_abandoned();
+    assert!(refusal("failure late\nhangs yes\nfailed-mount /nas").unwrap().ends_with("umount -cfl /nas'"));
+    assert!(!refusal("failure late\nhangs yes").unwrap().contains("umount"));
+    assert_eq!(refusal(BLOCKING), None);
+}
+
+#[test]
+fn the_failed_mount_is_never_a_disk_that_links_to_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().canonicalize().unwrap();
+    let nas = root.join("my nas");
+    fs::create_dir(root.join("ssd")).unwrap();
+    symlink(&nas, root.join("ssd/absolute")).unwrap();
+    symlink("../ssd/./absolute/", root.join("ssd/relative")).unwrap();
+    symlink("circle", root.join("ssd/circle")).unwrap();
+
+    let mounts = r#"content() { printf 'device %s type\n' "${PWD// /\\040}"/{ssd,'my\040nas'}; }
+        failure_of() { [[ $1 != *'my nas' ]] || echo 'Host is down'; }"#;
+    let nas = nas.to_str().unwrap();
+    for (path, expected) in
+        [("my nas", nas), ("ssd/absolute", nas), ("ssd/relative", nas), ("ssd", ""), ("ssd/circle", "")]
+    {
+        let code = format!("cd '{}'; {mounts}; failed_mount \"$PWD/{path}/home\"", root.display());
+        assert_eq!(on_board(BackendChoice::Swarm, &code).trim(), expected, "{path}");
+    }
+}
+
+#[test]
+fn a_directory_that_the_service_cannot_see_is_refused_only_if_it_is_newly_given() {
+    let judge = |facts, settings| {
+        let boards = boards(&[facts]);
+        let shares = shares(&boards, &["real-path /home/pi/nas/home"]);
+        let warns = shares.warnings(&settings).concat().contains("ProtectHome");
+        (shares.refusal_of_hidden(&settings).is_some(), warns)
+    };
+    assert_eq!(judge("", named()), (true, true));
+    assert_eq!(judge("", remembered()), (false, true));
+    assert_eq!(judge(USING, named()), (false, true));
+    assert_eq!(judge("", DeploySettings { mode: BackendChoice::Swarm, ..named() }), (false, false));
+}
+
+#[test]
+fn the_effective_settings_of_the_unit_decide_what_is_hidden() {
+    let bound = "loaded\nProtectHome=tmpfs\nBindPaths=/a:/b:rbind -/nas:/home/pi/nas:rbind";
+    for (unit, drop_in, path, is_hidden) in [
+        ("not-found\nProtectHome=no", "", "/home/pi/nas", true),
+        ("not-found\nProtectHome=no", "ProtectHome=false", "/home/pi/nas", false),
+        ("loaded\nProtectHome=yes", "", "/root/nas", true),
+        ("loaded\nProtectHome=yes", "", "/homes/nas", false),
+        ("loaded\nProtectHome=read-only", "", "/home/pi/nas", false),
+        ("loaded\nProtectHome=tmpfs\nBindPaths=", "", "/home/pi/nas", true),
+        (bound, "", "/home/pi/nas", false),
+        (bound, "", "/home/pi/other", true),
+    ] {
+        let code = format!(
+            "systemctl() {{ echo 'LoadState={unit}'; }}; content() {{ echo '{drop_in}'; }}; survey_sandbox"
+        );
+        let board = BoardFacts::parse("a", &on_board(BackendChoice::Service, &code));
+        assert_eq!(SnapshotPath::parse(&board, path, "").is_in_protected_home, is_hidden, "{unit} {path}");
     }
 }
