@@ -23,7 +23,8 @@ use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{CONNECTOR_TYPE, Key};
 use fogfun_core::state::value::{Envelope, decode_unsent};
 use fogfun_core::value::TypedValue;
-use fogfun_core::value::message::Message;
+use fogfun_core::value::message::{Headers, Message};
+use fogfun_core::value::question::QUESTION_TYPENAME;
 use fogfun_core::value::topic_records::{KAFKA_PRODUCER_RECORD, KafkaRecord};
 use fogfun_kafka::pair::{PairConfig, ProducerConsumer};
 
@@ -197,13 +198,29 @@ fn take(
 }
 
 fn for_node(bytes: &[u8]) -> Option<Message> {
-    let (target, Envelope { caller, value: argument, .. }) = decode_unsent(bytes)?;
+    let (target, envelope) = decode_unsent(bytes)?;
+    let headers = question_headers(&envelope);
+    let Envelope { caller, value: argument, .. } = envelope;
+
     let is_for_node = match target.function_type() {
         egress if *egress == CONNECTOR_TYPE => target.id() != GATEWAY.as_str(),
         client if *client == REPLY_TYPE => true,
         _ => caller.as_ref() == Some(&target) && matches!(&*argument.typename, OPERATION | FAILED),
     };
-    is_for_node.then_some(Message { target, caller, argument, headers: None })
+    is_for_node.then_some(Message { target, caller, argument, headers })
+}
+
+/// Keeps the time at which a question was asked, so that its wait in Kafka counts towards its timeout. Other
+/// messages keep no headers.
+fn question_headers(envelope: &Envelope) -> Option<Arc<Headers>> {
+    if envelope.value.typename != QUESTION_TYPENAME {
+        return None;
+    }
+
+    let mut headers = None;
+    Headers::stamp(&mut headers, envelope.time_ms()?);
+    Arc::make_mut(headers.as_mut()?).mark_queued();
+    headers
 }
 
 impl Connector for Gateway {

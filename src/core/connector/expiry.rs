@@ -99,11 +99,14 @@ impl OutboxExpiry {
         SentAt { runtime_ms: now.as_millis(), unix_ms }
     }
 
-    /// Returns the send time from which a question's timeout counts. It uses `asked_unix_ms` if that is
-    /// earlier than now, because the question may have waited on another worker or in Kafka.
-    pub fn asked_at(&self, now: Instant, asked_unix_ms: Option<u64>) -> SentAt {
+    /// Returns the send time from which a question's timeout counts. It uses the question's own time if
+    /// that is earlier than now, because the question may have waited on another worker or in Kafka.
+    pub fn asked_at(&self, now: Instant, question: &Envelope) -> SentAt {
         let sent = self.sent_at(now);
-        let asked_unix_ms = if self.is_guessed { None } else { asked_unix_ms };
+
+        // A queued question got its time on another machine, so this node's guessed clock has not spoiled it.
+        let is_queued = question.headers.as_ref().is_some_and(|headers| headers.is_queued());
+        let asked_unix_ms = if self.is_guessed && !is_queued { None } else { question.time_ms() };
         SentAt { unix_ms: sent.unix_ms.into_iter().chain(asked_unix_ms).min(), ..sent }
     }
 

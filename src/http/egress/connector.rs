@@ -452,7 +452,7 @@ impl Connector for Egress {
     fn stamp(&self, now: Instant, envelope: &mut Envelope) {
         let salt = (self.config.format != BodyFormat::Influx).then_some(self.salt);
         let sent = if envelope.value.typename == QUESTION_TYPENAME {
-            Some(self.expiry.asked_at(now, envelope.time_ms()))
+            Some(self.expiry.asked_at(now, envelope))
         } else {
             self.config.give_up_after.map(|_| self.expiry.sent_at(now))
         };
@@ -475,7 +475,7 @@ impl Connector for Egress {
         // A question has no send time if a commit stored it while it was in transit between two workers. Give
         // it one now.
         if record.is_question() && record.sent.is_none() {
-            record.sent = Some(self.expiry.asked_at(now, envelope.time_ms()));
+            record.sent = Some(self.expiry.asked_at(now, envelope));
         }
         self.is_full = !has_room;
         if !has_room {

@@ -241,6 +241,28 @@ fn q7_the_time_on_the_way_to_the_egress_counts() {
 }
 
 #[test]
+fn q7_a_question_from_flink_waits_for_a_trusted_clock() {
+    for (age_ms, requests) in [(1, 1), (TIMEOUT_MS, 0)] {
+        let mut rig = rig();
+        let now = rig.bench.now;
+        let guess = WallClock { at: now, unix_ms: NOON_MS, source: ClockSource::Guess };
+        rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::Clock(guess))));
+
+        let mut headers = fogfun_core::value::message::Headers::new();
+        headers.mark_queued();
+        headers.push("time", NOON_MS.to_string().as_bytes());
+        let caller = Some(address("test/a", "a"));
+        let envelope = Envelope { caller, value: question("1"), headers: Some(headers.into()) };
+        let message = join(Address::new(crate::CONNECTOR_TYPE, WEB.as_str()).unwrap(), envelope);
+        rig.bench.workers[0].take_from_gateway(now, rig.connector, message);
+        assert_eq!(rig.commit(&[]), []);
+
+        rig.show_clock(NOON_MS + age_ms);
+        assert_eq!(rig.requests().len(), requests);
+    }
+}
+
+#[test]
 fn q7_only_older_questions_and_results_wait_for_the_clock() {
     let mut rig = rig();
     rig.show_clock(NOON_MS);
