@@ -32,6 +32,7 @@ mod door;
 mod embedded;
 mod remote;
 mod state;
+mod timers;
 
 use batch::Batch;
 pub use batch::ServerAction;
@@ -146,6 +147,7 @@ impl<'a> OpenRequest<'a> {
         outcome: Option<CallOutcome>,
     ) -> ServerAction {
         let begun = Arc::clone(self.begun.get_or_insert_with(|| Arc::new((now, self.batch.address.clone()))));
+        self.batch.elapsed_ms = now.saturating_duration_since(begun.0).as_millis();
         self.batch.is_late = now >= begun.0 + Duration::from_secs(endpoint.deployment.call_seconds() / 2);
         let next = self.dispatch(endpoint, now, outcome);
         if matches!(next, ServerAction::Call(_)) && Arc::weak_count(&begun) == 0 {

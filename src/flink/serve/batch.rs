@@ -9,7 +9,7 @@ use fogfun_core::limits::SizeLimits;
 use fogfun_core::remote::call::CallAttempt;
 use fogfun_core::remote::config::RetryPolicy;
 use fogfun_core::remote::server::BatchRequest;
-use fogfun_core::state::value::{Envelope, decode_unsent};
+use fogfun_core::state::value::{Envelope, decode_delayed, decode_unsent};
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_kafka::config::Role;
@@ -37,6 +37,8 @@ pub(super) struct Batch<'a> {
     pub(super) address: Address,
     pub(super) now_ms: u64,
     pub(super) wall_ms: u64,
+    /// The time since the request arrived, which was at `now_ms`.
+    pub(super) elapsed_ms: u64,
     pub(super) answer: FlinkResponse,
     /// The position of the next message, and the number of its failed attempts.
     next: usize,
@@ -53,6 +55,11 @@ pub(super) enum BatchItem {
     States(MovedStates),
     /// A delayed message that the address sent to itself, to delete its expired state entries.
     Sweep,
+    /// A timer from the address to itself, which `fogfun/door` has set during a move.
+    MovedTimer {
+        token: String,
+        due_ms: u64,
+    },
     /// A message that must become a dead letter instead of reaching the function, and the reason.
     Invalid(Envelope, String),
 }
@@ -67,6 +74,7 @@ impl<'a> Batch<'a> {
             address,
             now_ms,
             wall_ms: now_ms,
+            elapsed_ms: 0,
             answer,
             next: 0,
             failures: 0,
@@ -164,7 +172,7 @@ impl<'a> Batch<'a> {
             match item {
                 BatchItem::Message(letter) | BatchItem::Invalid(letter, _) => self.dead_letter(letter, why),
                 BatchItem::States(states) => self.acknowledge(states.receipt(Some(why))),
-                BatchItem::Sweep => self.consume(1),
+                BatchItem::Sweep | BatchItem::MovedTimer { .. } => self.consume(1),
             }
         }
         self.finish()
@@ -182,6 +190,8 @@ fn open_parcel(bytes: &[u8]) -> Result<BatchItem, String> {
     match Parcel::decode(bytes).map_err(|error| error.to_string())? {
         Parcel::Message(message) => decode_unsent(&message).map(|(_, envelope)| BatchItem::Message(envelope)),
         Parcel::States(states) => Some(BatchItem::States(states)),
+        Parcel::Timer(_, due_ms, delayed) => decode_delayed(&delayed)
+            .and_then(|(.., token)| Some(BatchItem::MovedTimer { token: token?.to_string(), due_ms })),
         _ => None,
     }
     .ok_or_else(|| "the parcel is not meant for a function".to_owned())

@@ -85,6 +85,13 @@ fn pass_one_on(
 
             let delay_ms = due_ms.saturating_sub(*now_ms).min(DELAY_MS_MAX);
             answer.delay_at_door(delay_ms, &target, &message, token.as_deref());
+
+            // An address must know the tokens of its own timers, so that its removal can cancel them.
+            let is_own = token.is_some() && message.caller.as_ref() == Some(&target);
+            if is_own && is_bound(functions, target.function_type()) && answer.reaches(&target) {
+                answer.response.send(&target, value);
+            }
+
             let receipt = TransferReceipt { number: *number, trial: None, refusal: None, first_mark: None };
             answer.for_node(door.id(), &Parcel::Receipt(receipt));
         }

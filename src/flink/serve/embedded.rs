@@ -36,6 +36,7 @@ pub(super) fn advance(
                 batch.acknowledge(states.receipt(refusal));
             }
             Some(BatchItem::Sweep) => state.sweep(batch),
+            Some(BatchItem::MovedTimer { token, due_ms }) => state.note_moved_timer(batch, &token, due_ms),
             Some(BatchItem::Invalid(letter, why)) => batch.dead_letter(letter, &why),
         }
     }

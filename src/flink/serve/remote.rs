@@ -166,6 +166,7 @@ impl RemoteExchange {
                 }
                 BatchItem::Message(_) | BatchItem::States(_) => return self.call(batch, &function.specs),
                 BatchItem::Sweep => self.state.sweep(batch),
+                BatchItem::MovedTimer { token, due_ms } => self.state.note_moved_timer(batch, &token, due_ms),
                 BatchItem::Invalid(letter, why) => batch.dead_letter(letter, &why),
             }
         }

@@ -1,4 +1,4 @@
-//! The state of an address on Flink: one value with all its entries and their expiry times.
+//! The state of an address on Flink: one value with its entries, their expiry times, and its timers' tokens.
 //!
 //! StateFun's protocol has no map-valued states (tables), and Flink fails its job for good if a state's type
 //! or expiry changes. So Flink is never told which states a function declares. An expired entry reads as
@@ -14,10 +14,11 @@ use fogfun_core::limits::DELAY_MS_MAX;
 use fogfun_core::remote::server::ResponseBuilder;
 use fogfun_core::state::value::{StateValue, to_cbor};
 use fogfun_core::value::payload::Payload;
-use fogfun_core::value::{TypedValue, UnknownFields};
+use fogfun_core::value::{Address, TypedValue, UnknownFields};
 use minicbor::{Decode, Encode};
 
 use super::batch::{Batch, SWEEP, ServerAction};
+use super::timers::{OwnTimers, StoredTimers, is_removal};
 use crate::parcel::{MovedStates, StateEntry};
 use crate::{ADDRESS_BYTES_MAX, entry_bytes};
 
@@ -27,6 +28,7 @@ pub(super) struct AddressState {
     /// An upper bound of the state's size.
     bytes: usize,
     sweep_ms: Option<u64>,
+    timers: OwnTimers,
     is_changed: bool,
 }
 
@@ -42,6 +44,9 @@ struct StoredValue {
     sweep_ms: Option<u64>,
     #[n(2)]
     entries: Vec<StateEntry>,
+    /// `None` if there are no own timers, or if version 0.1.2 wrote the value.
+    #[n(3)]
+    timers: Option<StoredTimers>,
 }
 
 impl AddressState {
@@ -65,9 +70,16 @@ impl AddressState {
         batch.consume(1);
     }
 
+    /// Consumes the message that names an own timer which has moved from the node.
+    pub(super) fn note_moved_timer(&mut self, batch: &mut Batch<'_>, token: &str, due_ms: u64) {
+        self.timers.note_moved(token, due_ms);
+        batch.consume(1);
+    }
+
     /// Adds the state to the reply if it has changed, and returns the finished reply to Flink.
     pub(super) fn finish(&mut self, batch: &mut Batch<'_>) -> ServerAction {
-        if self.is_changed {
+        self.timers.prune(batch.now_ms);
+        if self.is_changed || self.timers.is_changed() {
             self.store(batch);
         }
         batch.finish()
@@ -77,7 +89,8 @@ impl AddressState {
         let stored =
             value.map_or(Some(StoredValue::default()), |value| minicbor::decode(&value.value).ok())?;
         let copy = StateCopy::whole(now_ms.max(stored.written_ms));
-        let mut address = Self { copy, bytes: 0, sweep_ms: stored.sweep_ms, is_changed: false };
+        let timers = OwnTimers::new(stored.timers.unwrap_or_default());
+        let mut address = Self { copy, bytes: 0, sweep_ms: stored.sweep_ms, timers, is_changed: false };
         address.add(&stored.entries)?;
         Some(address)
     }
@@ -108,9 +121,27 @@ impl AddressState {
         Some(())
     }
 
-    /// Applies an invocation's state changes. Fails and changes nothing if they would grow the state beyond
-    /// `ADDRESS_BYTES_MAX`.
+    /// Applies an invocation's state changes, notes its timers, and completes a removal. Fails and changes
+    /// nothing if the state would grow beyond `ADDRESS_BYTES_MAX`.
     pub(super) fn apply(&mut self, effects: &mut Effects) -> Result<(), FunctionError> {
+        if effects.delayed.iter().any(is_removal) {
+            self.clear_unwritten(effects);
+        }
+        self.apply_mutations(effects)?;
+        self.timers.apply(&mut effects.delayed);
+        Ok(())
+    }
+
+    /// Deletes the states that a removal has not named, because only earlier code has declared them.
+    fn clear_unwritten(&self, effects: &mut Effects) {
+        for (name, ..) in self.copy.live() {
+            if effects.mutations.iter().all(|mutation| mutation.name != name) {
+                effects.mutations.push(Mutation { name: name.into(), change: Change::Clear });
+            }
+        }
+    }
+
+    fn apply_mutations(&mut self, effects: &mut Effects) -> Result<(), FunctionError> {
         let size =
             |state: &StateCopy| state.live().map(|(name, key, value)| entry_bytes(name, key, value)).sum();
         for Mutation { name, change } in &effects.mutations {
@@ -134,27 +165,52 @@ impl AddressState {
     }
 
     fn store(&mut self, batch: &mut Batch<'_>) {
-        let now_ms = self.copy.now_ms;
-        let response = &mut batch.answer.response;
-        let first_expiry = self.copy.live().filter_map(|(.., value)| value.expires_at_ms).min();
-        let wanted = first_expiry.map(|at_ms| at_ms.max(now_ms + SWEEP_PAUSE_MS));
-        if let Some(due_ms) = wanted.filter(|due_ms| self.sweep_ms.is_none_or(|pending| *due_ms < pending)) {
-            // Put the function type into the cancellation token, because on Flink all functions with the same
-            // id share their tokens.
-            let token = format!("{SWEEP} {}", batch.address.function_type());
-            let delay_ms = (due_ms - now_ms).min(DELAY_MS_MAX);
-            let sweep = TypedValue::new(SWEEP, Payload::EMPTY);
-            response.send_after(delay_ms, &batch.address, &sweep, Some(&token));
-            self.sweep_ms = Some(due_ms);
-        }
-        let entries =
+        let timers = self.timers.to_stored(batch.now_ms + batch.elapsed_ms);
+        let entries: Vec<_> =
             self.copy.live().map(|(name, subkey, value)| StateEntry::new(name, subkey, value)).collect();
-        let stored = StoredValue { written_ms: now_ms, sweep_ms: self.sweep_ms, entries };
+        if entries.is_empty() && timers.is_empty() {
+            if self.sweep_ms.is_some() {
+                batch.answer.response.cancel(&sweep_token(&batch.address));
+            }
+            return batch.answer.response.set(NAME, None);
+        }
+
+        // A value with only tokens needs a sweep too, because its last timer may be early by this clock.
+        let expiry_ms = if entries.is_empty() {
+            timers.values().copied().max()
+        } else {
+            self.copy.live().filter_map(|(.., value)| value.expires_at_ms).min()
+        };
+        if let Some(expiry_ms) = expiry_ms {
+            self.schedule_sweep(batch, expiry_ms);
+        }
+
+        let timers = (!timers.is_empty()).then_some(timers);
+        let stored = StoredValue { written_ms: self.copy.now_ms, sweep_ms: self.sweep_ms, entries, timers };
         let typename = TYPENAME.into();
         let value = to_cbor(&stored).into();
         let value = StateValue { typename, value, expires_at_ms: None, unknown_fields: UnknownFields::NONE };
-        response.set(NAME, if stored.entries.is_empty() { None } else { Some(&value) });
+        batch.answer.response.set(NAME, Some(&value));
     }
+
+    fn schedule_sweep(&mut self, batch: &mut Batch<'_>, expiry_ms: u64) {
+        let now_ms = self.copy.now_ms;
+        let due_ms = expiry_ms.max(now_ms + SWEEP_PAUSE_MS);
+        if self.sweep_ms.is_some_and(|pending_ms| pending_ms <= due_ms) {
+            return;
+        }
+
+        let delay_ms = (due_ms - now_ms).min(DELAY_MS_MAX);
+        let sweep = TypedValue::new(SWEEP, Payload::EMPTY);
+        let token = sweep_token(&batch.address);
+        batch.answer.response.send_after(delay_ms, &batch.address, &sweep, Some(&token));
+        self.sweep_ms = Some(due_ms);
+    }
+}
+
+/// The token contains the function type, because on Flink all functions with the same id share their tokens.
+fn sweep_token(address: &Address) -> String {
+    format!("{SWEEP} {}", address.function_type())
 }
 
 const NAME: &str = "fogfun_state";

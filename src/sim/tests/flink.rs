@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fogfun_core::admin::objects::FORGET_TOKEN;
 use fogfun_core::fake::endpoint::{CLOSES, Endpoint};
 use fogfun_core::function::{
     Answer, Context, Expiration, FunctionError, OperationResult, PersistedAppendingBuffer, PersistedTable,
@@ -18,6 +19,7 @@ mod job;
 mod moves;
 mod parcels;
 mod partial;
+mod removal;
 mod serve;
 
 const KAFKA: &str = "
@@ -73,7 +75,7 @@ fn counter(context: &mut Context<'_>, message: &TypedValue) -> Result<(), Functi
 
     if let Some(answer) = Answer::<String>::of(message) {
         let count = COUNT.update(context, |count| count.unwrap_or(0) + 1)?;
-        return context.egress(&OUT, format!("{count} {}", answer.result.unwrap()));
+        return context.egress(&OUT, format!("{count} {}", answer.result.as_deref().unwrap_or("failed")));
     }
     let text: String = match message.get::<OperationResult>() {
         Ok(result) => result.request.get()?,
@@ -102,9 +104,13 @@ fn counter(context: &mut Context<'_>, message: &TypedValue) -> Result<(), Functi
             context.register_operation(&OPERATION, format!("operated {number}"))
         }
         "ask" => context.ask(&TypeName::from_static("test/bank"), number, "", Duration::from_hours(1)),
+        "hurry" => context.ask(&TypeName::from_static("test/bank"), number, "", delay),
         "operated" => context.send(beside("-operated")?, number.to_string()),
         "busy" if now_ms < number => context.register_operation(&OPERATION, text),
         "watch" => context.send_after_with_token(delay, own, "time 0".to_owned(), "watch"),
+        "remind" => context.send_after_with_token(delay, own, "time 0".to_owned(), &text),
+        "delegate" => context.send_after_with_token(delay, beside("")?, text, "watch"),
+        "forget" => context.cancel(FORGET_TOKEN),
         "unwatch" => context.cancel("watch"),
         "time" | "busy" => context.egress(&OUT, now_ms.to_string()),
         "date" => context.egress(&OUT, context.now().datetime().to_string()),
@@ -137,6 +143,13 @@ fn far(more: &[(&'static str, &'static str)]) -> Endpoint {
     fn function(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
         match message.get::<String>()?.as_str() {
             "old" => PersistedValue::<i64>::new("old").set(context, 1),
+            command
+                if ["watch ", "remind ", "delegate ", "forget ", "time "]
+                    .iter()
+                    .any(|it| command.starts_with(it)) =>
+            {
+                counter(context, message)
+            }
             _ => echo(context, message),
         }
     }

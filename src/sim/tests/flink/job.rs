@@ -25,6 +25,8 @@ pub(super) struct Job {
     /// The process with the remote functions; `None` while it is down.
     pub(super) far: Option<fogfun_core::fake::endpoint::Endpoint>,
     pub(super) now_ms: u64,
+    /// The Unix time at which `now_ms` was 0.
+    pub(super) wall_offset_ms: u64,
     /// How long each step of `serve` takes.
     pub(super) step_ms: u64,
     /// How long the process with the remote functions is down after a broken call, and until when.
@@ -64,6 +66,8 @@ impl Job {
             endpoint,
             far,
             now_ms: 0,
+            // 2026-01-01T00:00:00Z.
+            wall_offset_ms: 1_767_225_600_000,
             step_ms: 0,
             restart_ms: 0,
             down_until_ms: 0,
@@ -145,8 +149,7 @@ impl Job {
         let mut exchange = OpenRequest::new(&self.endpoint, BatchRequest::decode(body).unwrap(), self.now_ms);
         let mut outcome = None;
         exchange.read_path(&self.path);
-        // 2026-01-01T00:00:00Z.
-        exchange.set_wall_ms(1_767_225_600_000 + self.now_ms);
+        exchange.set_wall_ms(self.wall_offset_ms + self.now_ms);
         loop {
             match exchange.advance(&mut self.endpoint, Instant::from_millis(self.now_ms), outcome.take()) {
                 ServerAction::Call(call) if call.body.windows(4).any(|word| word == b"hang") => {

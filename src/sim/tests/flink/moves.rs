@@ -111,6 +111,7 @@ impl Rig {
         while self.simulation.now() < end {
             self.simulation.run_until(self.simulation.now() + Duration::from_millis(slice));
             self.job.now_ms += slice;
+            self.job.wall_offset_ms = self.simulation.true_wall_ms() - self.job.now_ms;
             (0..2).for_each(|partition| self.read(partition));
             self.job.run();
             if self.checkpoint_at <= self.simulation.now() {
@@ -534,6 +535,24 @@ fn timers_and_expiry_times_move_with_their_tokens() {
     });
     assert_eq!(waits, [vec![3], vec![], vec![6]]);
     assert_eq!(results["brief"], ["Some(7)", "None"]);
+}
+
+#[test]
+fn a_removal_cancels_the_own_timers_that_have_moved() {
+    let mut rig = Rig::calm("");
+    for topic in ["in", "far"] {
+        rig.write(topic, topic, "remind 30000");
+        rig.write(topic, topic, "delegate 30000");
+    }
+    rig.pass(10_000);
+    assert_eq!(rig.attempt(order::MOVE).timers, 4);
+
+    rig.write("in", "in", "forget 0");
+    rig.write("far", "far", "forget 0");
+    rig.pass(40_000);
+    assert_eq!(rig.results()["in"], ["1 delegate 30000"]);
+    assert_eq!(rig.results()["far"], ["1 delegate 30000"]);
+    assert_eq!(rig.letters(), []);
 }
 
 #[test]
