@@ -18,7 +18,7 @@ use super::load::{listen_address, module_text};
 use super::replica_options::use_replicas;
 use super::status::of_running;
 use super::words::count;
-use super::{Exit, Failure, ask, print};
+use super::{Exit, Failure, ask, print, print_error};
 use crate::Module;
 use crate::loading::link_functions;
 
@@ -63,6 +63,7 @@ fn begin(FlinkMove { yes, data, .. }: &FlinkMove) -> Result<Exit, Failure> {
             return Ok(Exit::Done);
         }
     } else if flink.is_here() {
+        print_differences();
         print(
             "From step 2 on, the node does not accept messages. Until step 3 is done, you can cancel with \
              `fogfun flink move --cancel`.",
@@ -78,6 +79,20 @@ fn begin(FlinkMove { yes, data, .. }: &FlinkMove) -> Result<Exit, Failure> {
     let timers = count(flink.timers, "timer");
     print(&format!("The application runs on Flink, with {states} and {timers} from this node."));
     Ok(Exit::Done)
+}
+
+/// Prints the guide's list to stderr, because scripts read the other output.
+fn print_differences() {
+    print_error(
+        "note: an application behaves differently on Flink (docs/guide/flink.md#limits):\n\
+         - Overdue timers fire before queued records, so an outage of the node can raise false silence \
+         alarms.\n\
+         - Waiting records run before a closed window.\n\
+         - Outputs of different objects have no order.\n\
+         - `give_up_after` counts from a result's arrival at the node, and the machines' clocks must agree.\n\
+         - Fields are not restored when the broker loses them.\n\
+         - The commands `state` (including its export), `call`, `why` and `timers` stop working.",
+    );
 }
 
 /// Prints the progress until the move has ended, also across a restart of the node.

@@ -45,6 +45,12 @@ fn says(node: &Node, arguments: &[&str]) -> (i32, String) {
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
+/// The list of differences in the guide's limits.
+fn differences() -> &'static str {
+    let (_, list) = include_str!("../../docs/guide/flink.md").split_once("print this list:\n\n").unwrap();
+    list.split_once("\n\n").unwrap().0
+}
+
 struct Running(Child);
 
 impl Drop for Running {
@@ -196,7 +202,7 @@ fn a_move_waits_for_flink_until_it_is_cancelled() {
     let node = started(true);
     assert_eq!(says(&node, &["flink", "move", "--cancel"]).0, 3);
     let mut command = Command::new(example("counting"));
-    command.args(["flink", "move", "--data"]).arg(node.data()).stdout(Stdio::piped()).stderr(Stdio::null());
+    command.args(["flink", "move", "--data"]).arg(node.data()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut moving = Running(command.spawn().unwrap());
     let mut progress = BufReader::new(moving.0.stdout.take().unwrap()).lines();
     assert!(progress.next().unwrap().unwrap().contains("--cancel"));
@@ -207,8 +213,11 @@ fn a_move_waits_for_flink_until_it_is_cancelled() {
     let (code, text) =
         says(&node, &["flink", "files", directory.to_str().unwrap(), module.to_str().unwrap()]);
     assert!(code == 0 && text.contains("the move waits for them"), "{text}");
+    assert!(text.contains(differences()), "{text}");
     assert_eq!(says(&node, &["flink", "move", "--cancel"]).0, 0);
     assert_eq!(moving.0.wait().unwrap().code(), Some(1));
+    let notes = std::io::read_to_string(moving.0.stderr.take().unwrap()).unwrap();
+    assert!(notes.contains(differences()), "{notes}");
     assert!(says(&node, &["status"]).1.contains("not moved"));
 }
 

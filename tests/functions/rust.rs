@@ -1,6 +1,7 @@
 //! Promise: objects in Rust do what classes in Python do, and store the same.
 
 mod crates;
+mod daily_timer;
 mod edits;
 mod inputs;
 mod nodes;

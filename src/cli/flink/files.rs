@@ -16,7 +16,7 @@ use fogfun_kafka::{ClusterProbe, NewTopic, PrepareError, PreparedTopic};
 use fogfun_process::clock::wall_ms;
 use fogfun_process::platform::platform;
 
-use super::{active, gateway};
+use super::{active, gateway, print_differences};
 use crate::Module;
 use crate::cli::arguments::FlinkFiles;
 use crate::cli::data::with_data;
@@ -68,6 +68,10 @@ pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Fail
 
     for (name, text) in texts {
         write_file(directory, name, &text)?;
+    }
+
+    if let RecordPath::Node(_) = deployment.edge {
+        print_differences();
     }
     print_advice(&deployment, url, &missing, &steps);
     Ok(Exit::Done)

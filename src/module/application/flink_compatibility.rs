@@ -14,7 +14,8 @@ impl Specification {
                 .extend(config.schedules.iter().filter(|schedule| schedule.id.is_none()).map(|schedule| {
                 let name = &schedule.name;
                 format!(
-                    "the schedule `{name}` has `ids: all`, but Flink cannot list ids: use delayed messages"
+                    "the schedule `{name}` has `ids: all`, but Flink cannot list ids: use delayed messages, as \
+                     docs/guide/flink.md#replace-a-schedule-for-all-ids shows"
                 )
             }));
         }

@@ -10,7 +10,7 @@ from fogfun.testing import Harness
 from tests.support import ROOT, load
 
 GUIDE = ROOT / "docs/guide"
-NAMES = ["recipes.md", "http-egress.md", "python.md"]
+NAMES = ["recipes.md", "http-egress.md", "python.md", "flink.md"]
 PAGES = "".join((GUIDE / name).read_text(encoding="utf-8") for name in NAMES)
 LEAK = "Sending results over HTTP"
 FORECAST = "An answer from a web service"
@@ -322,3 +322,18 @@ class Recipes(unittest.TestCase):
     def test_a_second_notification_waits_for_an_hour(self) -> None:
         found = published("At most one notification an hour", ["-18", "-5", 3599, "-5", 1, "-5"])
         self.assertEqual(list(map(len, found)), [0, 1, 0, 0, 0, 1])
+
+    def test_one_last_tick_replaces_a_schedule_by_timers(self) -> None:
+        code = block("Replace a schedule for all ids", "python")
+        harness = Harness(load(code), start=datetime(2027, 3, 26, 23, 59, 30))
+        harness.set_state("home/door", "old", "today", 4)
+        harness.tick("start_timer")
+        harness.reload(load(code.replace('@on_schedule(at="start")', "")))
+        harness.publish("door/new", "open")
+
+        # Summer time begins on 28 March.
+        reports = harness.advance(datetime(2027, 3, 29, 12)).published
+        for door, count in (("old", 4), ("new", 1)):
+            found = [f"{it.time:%d %H:%M} {it.value}" for it in reports if it.topic == f"report/{door}"]
+            later = ["28 00:00 openings: 0", "29 00:00 openings: 0"]
+            self.assertEqual(found, [f"27 00:00 openings: {count}", *later])
