@@ -195,7 +195,9 @@ pub fn judge(status: &Status, wall_ms: u64) -> HealthReport {
     problems.extend(of_dead_letters(status, &clock));
     problems.extend(of_unbound(status));
     problems.extend(of_too_large(status));
-    problems.extend(states::of_states(status));
+    if !status.is_on_flink() {
+        problems.extend(states::of_states(status));
+    }
 
     // These checks come last, because some of them depend on the problems found so far.
     if node.serving {
@@ -372,7 +374,13 @@ fn of_dead_letters(status: &Status, clock: &UnixClock) -> Vec<Problem> {
         }
     }
     let with_letters = groups.iter().filter(|(_, group)| group.letters > 0);
-    with_letters.map(|((of, kind), group)| of_group(of, kind, group, clock)).collect()
+    let problems = with_letters.map(|((of, kind), group)| of_group(of, kind, group, clock));
+
+    // The page cannot show the calls of a function on Flink.
+    if status.is_on_flink() {
+        return problems.map(|problem| Problem { link: Some("letters".to_owned()), ..problem }).collect();
+    }
+    problems.collect()
 }
 
 /// Describes one group of dead letters. `of` is their function, ingress or egress. `kind` is the kind of

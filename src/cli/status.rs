@@ -12,7 +12,7 @@ use fogfun_advice::processes::{of_processes, of_replicas};
 use fogfun_advice::sites;
 use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::admin::status::{ClusterStatus, JournalStatus};
-use fogfun_core::admin::{AdminRequest, FlinkStatus, LISTENER_NAME, Status};
+use fogfun_core::admin::{AdminRequest, LISTENER_NAME, Status};
 use fogfun_host::ram;
 use fogfun_process::clock::{LocalTime, wall_ms};
 use fogfun_process::logger::printable;
@@ -265,8 +265,8 @@ fn waiting(status: &Status) -> String {
     let kinds = kinds.iter().filter(|(number, ..)| *number > 0);
     let words: Vec<_> = kinds.map(|&(number, what, tail)| count(number, what) + tail).collect();
     let words = if words.is_empty() { "nothing".to_owned() } else { words.join(", ") };
-    let has_left = status.flink().is_some_and(FlinkStatus::has_left);
-    words + if has_left { " on this node; Flink's messages and timers are not counted" } else { "" }
+    words
+        + if status.is_on_flink() { " on this node; Flink's messages and timers are not counted" } else { "" }
 }
 
 /// Lists the boards that force lower size limits on the cluster than this board would allow.

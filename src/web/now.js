@@ -103,7 +103,7 @@ function clients({ connected, absent, queued, dropped, retained, clients: listed
 }
 
 function waits(page) {
-    const { timers: next, timers_count: count, waiting_count: messages, schedules } = page.now;
+    const { timers: next, timers_count: count, waiting_count: messages, schedules, is_on_flink: isOnFlink } = page.now;
     const all = () => {
         timers = next;
         page.ask();
@@ -123,7 +123,8 @@ function waits(page) {
         h("h2", "Waiting ", h("small.soft", waiting.join(" and "))),
         waiting.length
             ? h("table.timers", h("tbody", (timers ?? next).map(row)))
-            : h("p.soft", "No messages or timers are waiting for a function."),
+            : !isOnFlink && h("p.soft", "No messages or timers are waiting for a function."),
+        isOnFlink && h("p.soft", "This node cannot see the messages and timers that wait on Flink."),
         !timers && next.length < count && h("button.plain.small", { onclick: all },
             `Show ${count <= TIMERS_MAX ? "all" : "the next"} ${number(Math.min(count, TIMERS_MAX))}`),
         schedules.length > 0 && [h("h2", "Schedules"), h("table.timers.schedules", h("tbody", schedules.map(tick)))]);

@@ -127,6 +127,7 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &HostFacts<'_
         "timers_count": status.sum(|worker| worker.messages_delayed),
         "waiting_count": status.sum(|worker| worker.messages_waiting),
         "dead_letters_count": status.sum(|worker| worker.dead_letters),
+        "is_on_flink": status.is_on_flink(),
         "card": {
             "bytes_written": written,
             "bytes_a_day": status.node.bytes_a_day(),
@@ -254,6 +255,15 @@ mod tests {
         assert_eq!(commit(&latency), json!({ "median_ms": null, "longest_ms": null }));
         [300, 300, 300, 9_000].into_iter().for_each(|micros| latency.observe(micros));
         assert_eq!(commit(&latency), json!({ "median_ms": 0.5, "longest_ms": 10.0 }));
+    }
+
+    #[test]
+    fn the_page_learns_that_the_timers_are_on_flink() {
+        for (step, is_on_flink) in [("here", false), ("moved", true)] {
+            let gateway = json!({ "name": "fogfun/flink", "flink": { "step": step } });
+            let status = json!({ "workers": [{ "sessions": [gateway] }] }).into();
+            assert_eq!(now_json(&status, &History::default())["is_on_flink"], is_on_flink);
+        }
     }
 
     #[test]

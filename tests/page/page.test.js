@@ -81,6 +81,14 @@ promise("schedules show their next tick, or why they wait", {}, async ({ board, 
     assert.equal(second, "sunset for hall of home/lightwaits for the clock");
 });
 
+promise("a node that has moved to Flink does not claim that no timers wait", {}, async ({ board, page, open }) => {
+    board.isOnFlink = true;
+    board.timers = () => [];
+    await open();
+    await sees(page, "timers that wait on Flink");
+    assert.equal(await page.getByText("No messages or timers").count(), 0);
+});
+
 promise("the listener's clients show their queues and losses", {}, async ({ board, page, open }) => {
     const lamp = (_, i) => ({ id: `lamp-${i}`, user: "lamps", address: `192.0.2.${i}:50000`, queued: 0, dropped: 0 });
     const clients = [{ id: "<b>phone</b>", user: null, address: null, queued: 12, dropped: 3 }, ...Array.from({ length: 6 }, lamp)];

@@ -106,6 +106,7 @@ const BEHIND: &str = "Messages wait in Kafka. If this lasts, look for a slow fun
 #[cfg(test)]
 mod tests {
     use fogfun_core::admin::AlarmKind;
+    use fogfun_core::admin::questions::QuestionFailure;
     use serde_json::{Value, json};
 
     use crate::judgement::{HealthReport, judge};
@@ -186,6 +187,30 @@ mod tests {
     fn data_that_is_older_than_flinks_needs_the_operator() {
         assert!(judged("", json!({ "step": "moved", "is_outdated": true })).is_stalled());
         assert_eq!(kinds("", json!({ "step": "here", "has_missed_move": true })), ["flink-moved-on"]);
+    }
+
+    #[test]
+    fn a_moved_node_advises_nothing_that_it_refuses() {
+        let advice_at = |step: &str| {
+            let failed = |cause| json!({ "asked": "a/bank", "count": 1, "cause": cause });
+            let worker = json!({
+                "sessions": [{ "name": "fogfun/flink", "flink": { "step": step } }],
+                "failed_questions": [failed(QuestionFailure::Unanswered), failed(QuestionFailure::Unread)],
+                "dead_letter_piles": [{ "of": "a/f", "kind": "", "letters": 1 }],
+            });
+            let node = json!({
+                "serving": true,
+                "events": { "downtime-not-counted": 1 },
+                "unused_states": [{ "function_type": "a/old", "ids": 1 }],
+            });
+            format!("{:?}", judge(&json!({ "node": node, "workers": [worker] }).into(), 0).problems)
+        };
+
+        for refused in ["fogfun why", "why/a/f", "fogfun timers", "fogfun state"] {
+            assert!(advice_at("here").contains(refused), "{refused}");
+            assert!(!advice_at("moved").contains(refused), "{refused}");
+        }
+        assert!(advice_at("moved").contains("A question to a/bank failed"));
     }
 
     #[test]

@@ -23,8 +23,10 @@ pub(super) fn of_questions(status: &Status, clock: &UnixClock) -> Vec<Problem> {
         };
         let advice = match cause {
             QuestionFailure::Unanswered if failed.is_crowded => OF_CROWDED,
+            QuestionFailure::Unanswered if status.is_on_flink() => OF_FAILED_ON_FLINK,
             QuestionFailure::Unanswered => OF_FAILED,
             QuestionFailure::Overload => OF_OVERLOAD,
+            QuestionFailure::Unread if status.is_on_flink() => OF_UNREAD_ON_FLINK,
             QuestionFailure::Unread => OF_UNREAD,
         };
         problems.push(Problem::new(
@@ -46,6 +48,8 @@ pub(super) fn recent_failures<'a>(
 
 const OF_FAILED: &str = "The callers continued without an answer, and `fogfun why` shows each failure. Fix \
     the service or the function. This notice clears after an hour, or when the service answers again.";
+const OF_FAILED_ON_FLINK: &str = "The callers continued without an answer. Fix the service or the function. \
+    This notice clears after an hour, or when the service answers again.";
 const OF_CROWDED: &str = "The server answered other requests, so it may handle only one at a time. Lower the \
     egress's `requestsMax` (`requests_max` in Python and Rust), for example to 1. Then only the excess \
     questions fail, without being sent. If that causes more failures, undo it: some of the target devices \
@@ -55,6 +59,8 @@ const OF_OVERLOAD: &str = "The questions were not sent, and their callers were t
     `rate` or `requestsMax` (`requests_max` in Python and Rust). This notice clears after an hour.";
 const OF_UNREAD: &str = "The callers got a failure instead, and `fogfun why` shows each answer. Correct the \
     type of the answer, or ask for less data. This notice clears after an hour, or with a restart.";
+const OF_UNREAD_ON_FLINK: &str = "The callers got a failure instead. Correct the type of the answer, or ask \
+    for less data. This notice clears after an hour, or with a restart.";
 /// How long a failed question (a request that awaits an answer) is reported. Chosen: a monitor that polls
 /// `status` sees it, and one failure does not stay for days.
 const SHOWN_MS: u64 = 3_600_000;

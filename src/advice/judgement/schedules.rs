@@ -23,7 +23,7 @@ pub(super) fn of_schedules(status: &Status) -> Vec<Problem> {
 
 fn of_uncounted_downtime(status: &Status) -> Option<Problem> {
     let kind = AlarmKind::DowntimeNotCounted;
-    if !status.node.events.contains_key(&kind.to_string()) {
+    if status.is_on_flink() || !status.node.events.contains_key(&kind.to_string()) {
         return None;
     }
 

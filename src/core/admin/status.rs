@@ -122,6 +122,11 @@ impl Status {
         self.connectors().find_map(|connector| connector.flink.as_ref())
     }
 
+    /// Whether Flink has the application's state and timers, so that the node cannot show them.
+    pub fn is_on_flink(&self) -> bool {
+        self.flink().is_some_and(FlinkStatus::has_left)
+    }
+
     /// The schedules of a running node, the next to fire first.
     pub fn schedules(&self) -> impl Iterator<Item = &ScheduleStatus> {
         let mut all: Vec<_> = self.connectors().flat_map(|connector| &connector.schedules).collect();
