@@ -1,7 +1,8 @@
 //! The figures of `demo --benchmark`, and its verdict on whether the board keeps up.
 //!
 //! A delay is measured from the time at which its reading was due, so it includes any time that the publisher
-//! was blocked.
+//! was blocked. On a slow board the publisher waits for results, and stops when the time is over, so that few
+//! events are left to count.
 
 use std::time::Duration;
 
@@ -13,17 +14,33 @@ use super::fridges::READING_PERIOD;
 /// The longest delay of 99 % of the results with which a board counts as keeping up. Chosen: on a board that
 /// is 2 % too slow, the delay exceeds this within a minute.
 const DELAY_MAX: Duration = Duration::from_secs(1);
+/// The publisher waits while this many events have no result. Chosen: three seconds of the default load, so
+/// it only slows down for a board that is far behind.
+const BACKLOG_EVENTS_MAX: u64 = 2_400;
 
 pub(super) struct Benchmark {
     fridges: u64,
+    /// The time for which events are sent.
+    time: Duration,
     /// For each counted event, the time from when it was due until its result arrived.
     delays_us: Vec<u64>,
+    last_result_at: Duration,
+}
+
+/// What the publisher does with the readings that are due.
+pub(super) enum PublisherStep {
+    Send,
+    Wait,
+    Stop,
 }
 
 #[derive(Serialize, Debug)]
 pub(super) struct BenchmarkResult {
     pub(super) keeps_up: bool,
+    /// The rate that the board is asked to keep up with.
     events_per_second: u64,
+    /// The rate that the board has reached.
+    counted_per_second: u64,
     delay_median_us: u64,
     delay_p99_us: u64,
     delay_max_us: u64,
@@ -34,36 +51,55 @@ pub(super) struct BenchmarkResult {
 }
 
 impl Benchmark {
-    pub(super) fn new(fridges: usize) -> Self {
-        Self { fridges: fridges as u64, delays_us: Vec::new() }
+    pub(super) fn new(fridges: usize, time: Duration) -> Self {
+        Self { fridges: fridges as u64, time, delays_us: Vec::new(), last_result_at: Duration::ZERO }
+    }
+
+    pub(super) fn next_step(&self, sent: u64, elapsed: Duration) -> PublisherStep {
+        if sent < self.counted() + BACKLOG_EVENTS_MAX {
+            PublisherStep::Send
+        } else if elapsed < self.time + DELAY_MAX {
+            // The last readings can still get their results in time.
+            PublisherStep::Wait
+        } else {
+            PublisherStep::Stop
+        }
     }
 
     /// Records the delay of each new result, given that `counted` results in total have arrived by `elapsed`.
     /// Results are assumed to arrive in the order of their readings.
     pub(super) fn on_counted(&mut self, counted: u64, elapsed: Duration) {
-        for event in self.delays_us.len() as u64..counted {
+        for event in self.counted()..counted {
             let due_us = event / self.fridges * micros(READING_PERIOD);
             self.delays_us.push(micros(elapsed).saturating_sub(due_us));
+            self.last_result_at = elapsed;
         }
     }
 
-    /// Computes the figures, after `sent` events were sent within `time` to the node with the process id
-    /// `pid`.
-    pub(super) fn finish(mut self, sent: u64, time: Duration, pid: Option<u32>) -> BenchmarkResult {
+    /// Computes the figures for the node with the process id `pid`.
+    pub(super) fn finish(mut self, pid: Option<u32>) -> BenchmarkResult {
         self.delays_us.sort_unstable();
         let last = self.delays_us.len().saturating_sub(1);
         let percentile = |percent: usize| self.delays_us.get(last * percent / 100).copied().unwrap_or(0);
+
+        let planned = micros(self.time) / micros(READING_PERIOD) * self.fridges;
+        let measured_ms = micros(self.time.max(self.last_result_at)) / 1_000;
         let cpu_ms = pid.and_then(usage::cpu_ms);
         BenchmarkResult {
-            keeps_up: self.delays_us.len() as u64 == sent && percentile(99) <= micros(DELAY_MAX),
-            events_per_second: sent / time.as_secs(),
+            keeps_up: self.counted() == planned && percentile(99) <= micros(DELAY_MAX),
+            events_per_second: planned / self.time.as_secs(),
+            counted_per_second: self.counted() * 1_000 / measured_ms,
             delay_median_us: percentile(50),
             delay_p99_us: percentile(99),
             delay_max_us: percentile(100),
             cpu_ms,
-            cpu_percent: cpu_ms.map(|cpu_ms| cpu_ms / 10 / time.as_secs()),
+            cpu_percent: cpu_ms.map(|cpu_ms| cpu_ms * 100 / measured_ms),
             peak_memory_bytes: pid.and_then(usage::peak_memory_bytes),
         }
+    }
+
+    fn counted(&self) -> u64 {
+        self.delays_us.len() as u64
     }
 }
 
@@ -79,12 +115,14 @@ impl BenchmarkResult {
             words += &format!("Memory:   at most {:.1} MB\n", bytes as f64 / 1e6);
         }
         let rate = self.events_per_second;
+        let reached = self.counted_per_second;
         let verdict = if self.keeps_up {
             format!("This board keeps up with {rate} events a second.")
         } else {
             format!(
                 "THIS BOARD DOES NOT KEEP UP with {rate} events a second: 99 % of the results must arrive \
-                 within {DELAY_MAX:?}. `fogfun doctor` checks its disk and its power."
+                 within {DELAY_MAX:?}. It counted {reached} events a second. `fogfun doctor` checks its disk \
+                 and its power."
             )
         };
         words + &verdict
@@ -99,15 +137,17 @@ fn micros(time: Duration) -> u64 {
 mod tests {
     use super::*;
 
+    const MINUTE: Duration = Duration::from_secs(60);
+
     /// Measures a minute of a board that takes `per_round` for the readings of two fridges.
-    fn figures(per_round: Duration, sent: u64) -> BenchmarkResult {
-        let mut benchmark = Benchmark::new(2);
+    fn figures(per_round: Duration, results: u64) -> BenchmarkResult {
+        let mut benchmark = Benchmark::new(2, MINUTE);
         let mut free_at = Duration::ZERO;
         for round in 0..1_200 {
             free_at = free_at.max(READING_PERIOD * round) + per_round;
-            benchmark.on_counted(u64::from(round + 1) * 2, free_at);
+            benchmark.on_counted(results.min(u64::from(round + 1) * 2), free_at);
         }
-        benchmark.finish(sent, Duration::from_secs(60), None)
+        benchmark.finish(None)
     }
 
     #[test]
@@ -116,6 +156,32 @@ mod tests {
         assert_eq!((quick.delay_median_us, quick.delay_max_us), (7_000, 7_000));
         assert!(quick.words().ends_with("This board keeps up with 40 events a second."));
         assert!(!figures(Duration::from_millis(51), 2_400).keeps_up);
-        assert!(!figures(Duration::from_millis(7), 2_401).keeps_up);
+        assert!(!figures(Duration::from_millis(7), 2_399).keeps_up);
+    }
+
+    #[test]
+    fn a_slow_board_finishes_soon_after_the_minute_and_reports_its_rate() {
+        let mut benchmark = Benchmark::new(40, MINUTE);
+        let per_event = Duration::from_millis(5);
+        let mut sent = 0;
+        let mut elapsed = Duration::ZERO;
+        while sent < 48_000 {
+            match benchmark.next_step(sent, elapsed) {
+                PublisherStep::Send => sent += 40,
+                PublisherStep::Wait => {
+                    elapsed += per_event;
+                    benchmark.on_counted(benchmark.counted() + 1, elapsed);
+                }
+                PublisherStep::Stop => break,
+            }
+        }
+
+        let end = per_event * u32::try_from(sent).unwrap();
+        assert!((60..75).contains(&end.as_secs()), "{end:?}");
+
+        benchmark.on_counted(sent, end);
+        let words = benchmark.finish(None).words();
+        assert!(words.contains("DOES NOT KEEP UP with 800 events a second"), "{words}");
+        assert!(words.contains("It counted 200 events a second"), "{words}");
     }
 }

@@ -13,7 +13,7 @@ use smol::stream::StreamExt;
 use super::super::Exit;
 use super::super::words::{count, grouped};
 use super::DemoPlan;
-use super::benchmark::{Benchmark, BenchmarkResult};
+use super::benchmark::{Benchmark, BenchmarkResult, PublisherStep};
 use super::books::EventAccounting;
 use super::client::DemoClient;
 use super::fridges::{READING_PERIOD, SimulatedFridges};
@@ -142,7 +142,7 @@ impl<'a> DemoLoop<'a> {
             published: 0,
             dropped: 0,
             stopped_with: None,
-            benchmark: plan.is_benchmark.then(|| Benchmark::new(plan.fridges)),
+            benchmark: plan.is_benchmark.then(|| Benchmark::new(plan.fridges, plan.time)),
             figures: None,
         })
     }
@@ -160,7 +160,7 @@ impl<'a> DemoLoop<'a> {
         self.await_counts()?;
         self.dropped = self.node.dropped();
         if let Some(benchmark) = self.benchmark.take() {
-            self.figures = Some(benchmark.finish(self.books.totals.sent, self.plan.time, self.node.pid()));
+            self.figures = Some(benchmark.finish(self.node.pid()));
         }
         self.stop_node()
     }
@@ -183,11 +183,24 @@ impl<'a> DemoLoop<'a> {
         let end = self.begin + self.plan.time;
         let mut next = self.begin;
         while next < end {
-            self.publish_readings();
-            next += READING_PERIOD;
-            self.live_until(next)?;
+            match self.next_step() {
+                PublisherStep::Send => {
+                    self.publish_readings();
+                    next += READING_PERIOD;
+                    self.live_until(next)?;
+                }
+                PublisherStep::Wait => self.turn(Instant::now() + READING_PERIOD)?,
+                PublisherStep::Stop => break,
+            }
         }
         Ok(())
+    }
+
+    fn next_step(&self) -> PublisherStep {
+        match &self.benchmark {
+            Some(benchmark) => benchmark.next_step(self.books.totals.sent, self.begin.elapsed()),
+            None => PublisherStep::Send,
+        }
     }
 
     /// Waits until all events are counted, then listens for duplicates.
