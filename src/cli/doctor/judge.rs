@@ -324,7 +324,11 @@ pub(super) fn broker(
 
     if found.is_empty() {
         let version = broker.version.as_deref().unwrap_or("version unknown");
-        let dropped = if broker.dropped.is_some() { "nothing dropped" } else { "its $SYS is not readable" };
+        let dropped = match (broker.dropped, &broker.version) {
+            (Some(_), _) => "nothing dropped",
+            (None, Some(_)) => "it did not report whether it has dropped records",
+            (None, None) => "its $SYS is not readable",
+        };
         found.push(CheckResult::ok(&name, format!("{place}, {version}; {dropped}")));
     }
     found
@@ -516,6 +520,12 @@ mod tests {
         assert_eq!(down[0].severity, Fail);
         let refused = super::broker(&session, &roles, &Ok(with(|ack| ack.reason = 0x86)));
         assert!(refused[0].text.contains("bad user name or password"));
+
+        let text = |broker| super::broker(&session, &roles, &Ok(broker)).remove(0).text;
+        let only_version = BrokerFacts { dropped: None, ..good.clone() };
+        let nothing = BrokerFacts { version: None, ..only_version.clone() };
+        assert!(text(only_version).ends_with("2.0.18; it did not report whether it has dropped records"));
+        assert!(text(nothing).ends_with("its $SYS is not readable"));
 
         let mut older = session.clone();
         older.broker.protocol = Protocol::V311;

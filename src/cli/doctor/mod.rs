@@ -19,7 +19,7 @@ use fogfun_host::connections::listener::{
 use fogfun_host::connections::{broker_probe, probe, tls};
 use fogfun_host::drivers::DRIVERS;
 use fogfun_host::node::start;
-use fogfun_host::sensors;
+use fogfun_host::{hardware, sensors};
 use fogfun_module::{BoardProfile, BuiltIn, Specification};
 use fogfun_process::platform::platform;
 use fogfun_process::{clock, cores};
@@ -126,7 +126,7 @@ fn examine_node(
     if let Some(status) = running.and_then(|answer| Status::decode(answer).ok()) {
         report.extend(advice::compute(&status));
         report.extend(processes::check(&status, cores::count(), cores::processes()));
-        report.extend(writes::check(&status.node));
+        report.extend(writes::check(&status.node, &hardware::read(&arguments.data)));
         report.extend(listener::check(&status));
     }
     (status, report)

@@ -4,13 +4,22 @@
 //! it in the first minutes. It counts the pages of log and database, and not the journal of the file system.
 
 use fogfun_core::admin::status::HostStatus;
+use fogfun_module::Hardware;
 
 use crate::cli::check_result::CheckResult;
 use crate::cli::words::{bytes, count, duration};
 
+/// `doctor` warns if a node writes more to an SD card. Chosen: ten results a second stay below it.
+const CARD_BYTES_A_DAY_MAX: u64 = 10_000_000_000;
+/// The running time from which the rate is judged. Chosen: the writes at startup hardly count by then.
+const COUNTED_MS_MIN: u64 = 3_600_000;
+const CHECK: &str = "writes";
+const ADVICE: &str = "this rate wears out an SD card. Find the busiest function on the live page, and look \
+    for a timer that sets itself in a loop. If the load is intended, move the data to an SSD";
+
 /// Reports how much the node writes per day. Returns `None` for an older node, which does not report the
 /// period that its counters cover.
-pub(super) fn check(node: &HostStatus) -> Option<CheckResult> {
+pub(super) fn check(node: &HostStatus, hardware: &Hardware) -> Option<CheckResult> {
     let store = node.store.as_ref().filter(|store| store.counted_ms > 0)?;
     let rate = match node.bytes_a_day() {
         Some(a_day) => {
@@ -21,25 +30,48 @@ pub(super) fn check(node: &HostStatus) -> Option<CheckResult> {
     };
     let written = bytes(store.bytes_written);
     let syncs = count(store.syncs, "sync");
-    Some(CheckResult::ok(
-        "writes",
-        format!("{rate} ({written} and {syncs} in {})", duration(store.counted_ms)),
-    ))
+    let text = format!("{rate} ({written} and {syncs} in {})", duration(store.counted_ms));
+
+    // Only a card gets a pause between commits.
+    let is_on_card = hardware.epoch_pause_ms() > 0;
+    let is_heavy = node.bytes_a_day().is_some_and(|a_day| a_day > CARD_BYTES_A_DAY_MAX);
+    if is_on_card && is_heavy && store.counted_ms >= COUNTED_MS_MIN {
+        return Some(CheckResult::warn(CHECK, text, ADVICE));
+    }
+    Some(CheckResult::ok(CHECK, text))
 }
 
 #[cfg(test)]
 mod tests {
     use fogfun_core::admin::Status;
+    use fogfun_module::Disk;
     use serde_json::json;
 
     use super::*;
+    use crate::cli::check_result::Severity;
+
+    #[test]
+    fn over_10_gb_a_day_are_a_warning_on_a_card_after_an_hour() {
+        let severity = |megabytes_a_day: u64, minutes: u64, disk: &str| {
+            let written = megabytes_a_day * 1_000_000 * minutes / (24 * 60);
+            let store = json!({ "bytes_written": written, "counted_ms": minutes * 60_000 });
+            let status = Status::from(json!({ "node": { "store": store } }));
+            let disks = vec![Disk { name: disk.to_owned(), is_removable: false }];
+            check(&status.node, &Hardware { model: None, disks }).unwrap().severity
+        };
+
+        assert_eq!(severity(10_010, 60, "mmcblk0"), Severity::Warn);
+        assert_eq!(severity(10_000, 60, "mmcblk0"), Severity::Ok);
+        assert_eq!(severity(14_600, 59, "mmcblk0"), Severity::Ok);
+        assert_eq!(severity(14_600, 60, "sda"), Severity::Ok);
+    }
 
     #[test]
     fn the_daily_writes_count_the_time_before_a_takeover_too() {
         let text = |counted_ms: u64| {
             let store = json!({ "bytes_written": 43_750_000, "counted_ms": counted_ms });
             let status = Status::from(json!({ "node": { "uptime_ms": 1_000, "store": store } }));
-            check(&status.node).map(|line| line.text)
+            check(&status.node, &Hardware::default()).map(|line| line.text)
         };
         assert!(text(3_600_000).unwrap().starts_with("1.05 GB a day"));
         assert!(text(59_000).unwrap().contains("after one minute"));
