@@ -7,7 +7,8 @@ pub(super) fn of_schedules(status: &Status) -> Vec<Problem> {
         let text =
             format!("The clock is not set, so time-of-day schedules such as `{}` do not fire", schedule.name);
         let advice = "They fire once a time server has set the clock. If the clock is right without a time \
-            server, add `clock: trusted` to the schedules in module.yaml.";
+            server, add `clock: trusted` to the schedules. docs/reference/schedules.md#the-clock shows how, \
+            also for classes in Python or Rust.";
         Problem::new(AlarmKind::ClockNotSet, text, advice)
     });
     let ahead = status.schedules().find_map(|schedule| {
@@ -38,6 +39,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_advice_for_an_unset_clock_assumes_no_module_file() {
+        let session = json!({ "schedules": [{ "waits_for_clock": true }] });
+        let status = Status::from(json!({ "workers": [{ "sessions": [session] }] }));
+        let advice = of_schedules(&status)[0].advice;
+        assert!(advice.contains("schedules.md#the-clock") && !advice.contains("module.yaml"), "{advice}");
+    }
 
     #[test]
     fn a_downtime_that_was_not_counted_is_a_problem() {
