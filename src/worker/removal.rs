@@ -7,6 +7,7 @@
 use embassy_time::Instant;
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation};
+use fogfun_core::remote::method;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::value::Address;
 
@@ -86,17 +87,28 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     ) -> Result<bool, TaskError> {
         let mut timers = self.timers.sent_by(self.storage.base(), sender)?;
         timers.retain(|(found, _)| hex::encode(found.bytes()) == key);
-        if timers.iter().any(|(_, timer)| timer.token.as_ref().is_some_and(|it| it.starts_with(TOKEN_PREFIX)))
-        {
-            return Err(TaskError::refused(
-                "this timer is the timeout of an open question: wait for it, or remove the object",
-            ));
+        if let Some(why) = timers.iter().find_map(|(_, timer)| why_not_cancelled(timer)) {
+            return Err(TaskError::refused(why));
         }
         self.timers.cancel_found(now, &timers, &mut self.epochs);
         self.journal.outdate_baselines();
         Ok(!timers.is_empty())
     }
 }
+
+/// Returns why an operator must not cancel a timer, if the runtime of its object has set it.
+fn why_not_cancelled(timer: &DelayedMessage) -> Option<&'static str> {
+    if timer.token.as_ref().is_some_and(|token| token.starts_with(TOKEN_PREFIX)) {
+        Some("this timer is the timeout of an open question: wait for it, or remove the object")
+    } else if method::of_message(&timer.envelope).is_some_and(|name| name == EXPIRY_METHOD) {
+        Some("this timer publishes the default when a field expires: wait for it, or set or delete the field")
+    } else {
+        None
+    }
+}
+
+/// The built-in method of a Python class that the timer of an expiring field calls.
+const EXPIRY_METHOD: &str = "_expired";
 
 impl Timers {
     fn own_timers(
