@@ -13,6 +13,7 @@ use fogfun_process::logger::printable;
 
 use super::arguments::Call;
 use super::data::with_data;
+use super::dlq::remedy_for_failures;
 use super::objects::{ASKS_MAX, ask_object, ask_objects};
 use super::{Exit, Failure, addresses, ask, decode, print, print_error, table};
 
@@ -78,6 +79,8 @@ fn call_one(command: &Call, class: &Class, id: &str, call: OperatorCall) -> Resu
             .map_err(|Failure(exit, text)| {
                 Failure(exit, format!("{text}\n{}. See: {why}", OperatorCallOutcome::Unknown))
             })?;
+
+    let is_behind_failures = answer.is_behind_failures;
     let outcome = OperatorCallOutcome::of(answer);
     Err(match &outcome {
         OperatorCallOutcome::Returned(value) => {
@@ -89,9 +92,15 @@ fn call_one(command: &Call, class: &Class, id: &str, call: OperatorCall) -> Resu
             format!("not found: {address} has no state. To call it anyway, which may create it, add --yes"),
         ),
         OperatorCallOutcome::Invalid(_) => Failure::usage(outcome.to_string()),
-        OperatorCallOutcome::Deferred => Failure(Exit::Degraded, format!("{outcome}. See: {why}")),
+        OperatorCallOutcome::Deferred | OperatorCallOutcome::Running => {
+            Failure(Exit::Degraded, format!("{outcome}. See: {why}"))
+        }
         OperatorCallOutcome::Unknown => format!("{outcome}. See: {why}").into(),
-        OperatorCallOutcome::Failed(_)
+        OperatorCallOutcome::NotDelivered(_) if is_behind_failures => {
+            format!("{outcome}\n{}", remedy_for_failures(data, function_type)).into()
+        }
+        OperatorCallOutcome::Interrupted(_)
+        | OperatorCallOutcome::Failed(_)
         | OperatorCallOutcome::FailedLater(_)
         | OperatorCallOutcome::NotDelivered(_) => outcome.to_string().into(),
     })
@@ -157,6 +166,9 @@ fn call_batch(command: &Call, call: &OperatorCall, ids: &[String]) -> Result<usi
             Failure(exit, format!("{text}\nFor {span}, {}.", OperatorCallOutcome::Unknown))
         })?;
     answers.sort_by(|one, other| one.id.cmp(&other.id));
+    let is_behind_failures = answers.iter().any(|answer| answer.is_behind_failures);
+    let remedy = remedy_for_failures(&command.data, &command.function_type);
+
     let outcomes: Vec<_> =
         answers.into_iter().map(|it| (it.id.clone(), OperatorCallOutcome::of(it))).collect();
     match outcomes.first() {
@@ -166,10 +178,12 @@ fn call_batch(command: &Call, call: &OperatorCall, ids: &[String]) -> Result<usi
         Some((_, first))
             if outcomes.iter().all(|(_, it)| matches!(it, OperatorCallOutcome::NotDelivered(_))) =>
         {
-            return Err(format!("For {span}, {first}.").into());
+            let text = format!("For {span}, {first}.");
+            return Err(if is_behind_failures { format!("{text}\n{remedy}") } else { text }.into());
         }
         _ => {}
     }
+
     let mut returned = 0;
     for (id, outcome) in outcomes {
         let id = printable(&id, &[]);
@@ -179,6 +193,9 @@ fn call_batch(command: &Call, call: &OperatorCall, ids: &[String]) -> Result<usi
         } else {
             print_error(&format!("{id}: {outcome}"));
         }
+    }
+    if is_behind_failures {
+        print_error(&format!("{remedy}\nCall only the ids whose call will not happen, one by one."));
     }
     Ok(returned)
 }

@@ -6,11 +6,14 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use fogfun_core::admin::objects::SET_ASIDE_MINUTES;
 use fogfun_core::admin::sentences::cause_first;
+use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter};
 use fogfun_core::state::key::CONNECTOR_TYPE;
 
 use super::arguments::{DlqAdd, DlqCommand, DlqDrop, DlqList, DlqRetry, DlqShow};
+use super::data::with_data;
 use super::{Exit, Failure, ask, decode, print};
 
 pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {
@@ -134,6 +137,18 @@ fn add_messages(data: &Path, function_type: &str, count_max: u64) -> Result<Exit
         return Err(Failure(Exit::NotFound, text));
     }
     outcome
+}
+
+/// Tells the operator how an import or a call can get past the failing messages of a class.
+pub(super) fn remedy_for_failures(data: &Path, function_type: &str) -> String {
+    let name = shell_quoted(function_type);
+    let add = with_data(&format!("fogfun dlq add {name}"), data);
+    let retry = with_data(&format!("fogfun dlq retry --type {name} --yes"), data);
+    format!(
+        "Set the failing messages aside as dead letters: {add}\nThen try again within {SET_ASIDE_MINUTES} \
+         minutes, which also sets aside those that have come meanwhile.\nWhen the cause is fixed, send them \
+         again: {retry}"
+    )
 }
 
 fn add_result(data: &Path, egress: &str) -> Result<Exit, Failure> {

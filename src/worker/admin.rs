@@ -228,13 +228,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             (self.offload.cost(index).measured_us(), self.offload.is_sent_out(self.config.compute, index))
         };
         let mut functions = self.functions.status(cost);
+        let mut messages_waiting = 0;
         let mut spilled = 0;
         let mut retrying = 0;
         for (_, instance) in self.instances.iter() {
+            let waiting = instance.mailbox.waiting_count();
+            messages_waiting += waiting;
             spilled += instance.mailbox.spilled_count();
             if let Some(function) = functions.get_mut(instance.address.function_type().as_str()) {
                 let is_calling = instance.status() == SchedulingState::Calling;
-                function.num_backlog += instance.mailbox.count();
+                function.num_backlog += waiting;
                 function.inflight_async_ops += u64::from(is_calling);
                 function.ids += 1;
                 function.ids_failing += u64::from(instance.failures > 0);
@@ -244,7 +247,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             match instance.status() {
                 SchedulingState::Unbound => {
                     let function_type = instance.address.function_type().to_string();
-                    *unbound.entry(function_type).or_default() += instance.mailbox.count();
+                    *unbound.entry(function_type).or_default() += waiting;
                 }
                 SchedulingState::Retrying { .. } | SchedulingState::WaitingForLimit { .. } => retrying += 1,
                 SchedulingState::Idle
@@ -272,7 +275,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             memory_bytes: self.memory_used() as u64,
             memory_bytes_max: self.account.limit() as u64,
             instances: self.instances.count() as u64,
-            messages_waiting: self.instances.held().envelopes,
+            messages_waiting,
             messages_spilled: spilled,
             messages_unsent: self.channels.unsent_count() as u64,
             messages_delayed: self.timers.count() as u64,
@@ -332,6 +335,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
         let index = self.instances.find_or_insert(&address);
         // The result of a call in flight is based on the old state, and would overwrite this change.
+        self.forbid_repeat_of_call(now, index);
         self.offload.discard_response(index);
         self.remote.outdate(index);
         self.too_large.look_again(index, &mut self.instances);
@@ -501,8 +505,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         for (index, _) in self.instances.mailboxes(function_type, id)? {
             while count == 0 || !self.epochs.is_full() {
                 match self.drop_first(now, index) {
-                    Ok(true) => count += 1,
-                    Ok(false) => break,
+                    Ok(Some(dropped)) => count += dropped,
+                    Ok(None) => break,
                     Err(error) => {
                         unread = Some(error);
                         break;
@@ -519,47 +523,20 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         Ok(AdminReply::Done { count })
     }
 
-    /// Makes dead letters of the failed messages that wait for a retry, until the epoch reaches its size
-    /// limit or there is no room for more dead letters.
-    fn set_aside_failing(&mut self, now: Instant, function_type: &str) -> Result<AdminReply, TaskError> {
-        let mut count = 0;
-        for (index, _) in self.instances.mailboxes(function_type, None)? {
-            let Instance { address, mailbox, group, .. } = self.instances.at(index);
-            if !self.dead_letters.has_room(address.function_type()) {
-                if count > 0 {
-                    break;
-                }
-                return Err(TaskError::Refused(format!(
-                    "{function_type} has no room for more dead letters: retry or drop some first"
-                )));
-            }
-            if count > 0 && self.epochs.is_full() {
-                break;
-            }
-            let Some(reason) = self.remote.error_of(index) else { continue };
-            let is_readable = self.storage.check_sound(*group)
-                && mailbox.first(address, self.storage.base(), self.account.page_bytes()).is_ok();
-            if is_readable && self.instances.cancel_retry(index) {
-                let (mut context, remote, _) = self.context(now, index);
-                remote.finish_batch(&mut context, 1);
-                self.give_up(now, index, &reason);
-                count += 1;
-            }
-        }
-        Ok(AdminReply::Done { count })
-    }
-
-    /// Drops the first message in an address's mailbox. Returns whether there was one to drop.
-    fn drop_first(&mut self, now: Instant, index: InstanceIndex) -> Result<bool, BaseError> {
+    /// Drops the first message in an address's mailbox, if there is one. Returns how many waiting messages
+    /// that was: 0 for a cancelled one.
+    fn drop_first(&mut self, now: Instant, index: InstanceIndex) -> Result<Option<u64>, BaseError> {
         let group = self.instances.at(index).group;
         if !self.storage.check_sound(group) {
-            return Ok(false);
+            return Ok(None);
         }
         let Instance { address, mailbox, .. } = self.instances.at(index);
         if mailbox.first(address, self.storage.base(), self.account.page_bytes())?.is_none() {
-            return Ok(false);
+            return Ok(None);
         }
         mailbox.end_overtaking();
+        let was_waiting = mailbox.first_arrival().is_some_and(|arrival| !mailbox.is_cancelled(arrival));
+
         self.remote.drop_batch(index, &mut self.instances);
         self.offload.discard_response(index);
         self.too_large.look_again(index, &mut self.instances);
@@ -569,7 +546,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if instance.status() == SchedulingState::Unbound && instance.mailbox.is_empty() {
             self.instances.set_status(index, SchedulingState::Idle);
         }
-        Ok(true)
+        Ok(Some(u64::from(was_waiting)))
     }
 
     /// Answers a request, and reports which of the requested key groups are left out because they are
@@ -610,7 +587,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             return None;
         }
         let waiting = self.instances.iter().filter(|(_, instance)| self.storage.is_damaged(instance.group));
-        let messages: u64 = waiting.map(|(_, instance)| instance.mailbox.count()).sum();
+        let messages: u64 = waiting.map(|(_, instance)| instance.mailbox.waiting_count()).sum();
         let mut stopped = Stopped { groups, messages, ..Stopped::default() };
         self.connectors.add_stopped(&mut stopped);
         Some(stopped)
@@ -627,7 +604,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
 impl Instances {
     /// The matching instances that have messages, with the number of them.
-    fn mailboxes(
+    pub(super) fn mailboxes(
         &self,
         function_type: &str,
         id: Option<&str>,
@@ -638,7 +615,7 @@ impl Instances {
                 && id.is_none_or(|id| id == address.id())
                 && !mailbox.is_empty()
         });
-        Ok(matching.map(|(index, instance)| (index, instance.mailbox.count())).collect())
+        Ok(matching.map(|(index, instance)| (index, instance.mailbox.waiting_count())).collect())
     }
 }
 

@@ -39,6 +39,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             };
             let (context, remote, _) = &mut self.context(now, index);
             remote.finish_reply(context, applied, reply.body.len())
+        } else if self.instances.at(index).mailbox.is_repeat_forbidden() {
+            self.refuse_repeat(now, index)
         } else {
             let room = self.room_for_effects();
             let (context, remote, _) = &mut self.context(now, index);
@@ -101,6 +103,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 self.apply_response(now, index, function, &response, effects)
             }
             Ok(Some(HelperOutcome::Ended(why))) => Ok(offload.blame_for_end(context, &why)),
+            Ok(None) if context.instance().mailbox.is_repeat_forbidden() => {
+                Ok(self.refuse_repeat(now, index))
+            }
             Ok(None) => self.call_helper(now, index, function),
             Err(error) => Err(error.into()),
         };
@@ -176,7 +181,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     fn proceed(&mut self, now: Instant, index: InstanceIndex, next: NextAction) {
         match next {
             NextAction::Nothing => {}
-            NextAction::Retry(wait) => self.retry_after(now, index, wait),
+            NextAction::Retry(wait) => {
+                self.retry_after(now, index, wait);
+                if let Some(error) = self.remote.error_of(index) {
+                    self.on_failing_message(now, index, &error);
+                }
+            }
             NextAction::RetryTooLarge(wait, reason) => {
                 self.too_large.insert(index, reason);
                 self.retry_after(now, index, wait);

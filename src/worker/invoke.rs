@@ -445,11 +445,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let instance = self.instances.at(at);
         instance.failures += 1;
         let failures = instance.failures;
+        let is_operator_call = instance.mailbox.begins_with_operator_call();
         let address = instance.address.clone();
         if let Some(function) = instance.function {
             self.functions.counts(function).invocation_failures += 1;
         }
-        if error.is_terminal() || failures >= self.config.limits.attempts_max {
+        if error.is_terminal() || is_operator_call || failures >= self.config.limits.attempts_max {
             self.give_up(now, at, &error.to_string());
             return;
         }
@@ -459,6 +460,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let wait_ms = wait.as_millis();
         let reason = format!("attempt {failures}: {error}; retrying in {wait_ms} ms");
         self.outputs.event(AlarmKind::InvocationFailed, EventText::of_address(&address, &reason));
+        self.on_failing_message(now, at, &error.to_string());
     }
 
     pub(crate) fn retry_after(&mut self, now: Instant, at: InstanceIndex, wait: Duration) {
@@ -472,7 +474,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let instance = self.instances.at(at);
         let address = instance.address.clone();
         let attempts = instance.failures.max(1);
-        if self.dead_letters.refuses(address.function_type()) {
+        if self.dead_letters.refuses(address.function_type()) && !instance.mailbox.begins_with_operator_call()
+        {
             let wait_us = u64::try_from(self.config.limits.backoff_max.as_micros()).unwrap_or(u64::MAX / 4);
             self.retry_after(now, at, Duration::from_micros(wait_us));
             let reason = format!("{reason}; no room for dead letters: retry or drop some");
@@ -482,7 +485,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.context(now, at).0.record_dead_letter(reason);
         self.consume_first(now, at);
         if let Some(waiting) = self.instances.at(at).mailbox.pop()
-            && !self.fail_built_in(now, address.id(), waiting.arrival, reason)
+            && !self.fail_built_in(now, &address, &waiting, reason)
         {
             let letter = self.connectors.moving().letter_of(&address, waiting.envelope);
             self.reply_with_failure(now, &letter);

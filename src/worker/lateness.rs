@@ -92,8 +92,10 @@ impl<'a> QueuesByFunction<'a> {
 fn mailbox_status(now: Instant, instances: &Instances) -> impl Iterator<Item = (&TypeName, QueueStatus)> {
     let mut mailboxes = QueuesByFunction::default();
     for (_, instance) in instances.iter() {
-        if let Some(since) = instance.mailbox.oldest_since() {
-            mailboxes.add(instance.address.function_type(), instance.mailbox.count(), since);
+        if let Some(since) = instance.mailbox.oldest_since()
+            && let count @ 1.. = instance.mailbox.waiting_count()
+        {
+            mailboxes.add(instance.address.function_type(), count, since);
         }
     }
     mailboxes.0.into_iter().filter_map(move |(name, (length, oldest))| {

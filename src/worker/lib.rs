@@ -71,6 +71,7 @@ mod migration;
 mod objects;
 mod offload;
 mod operations;
+mod operator_calls;
 mod outputs;
 mod overlay;
 mod overtaking;
@@ -84,6 +85,7 @@ mod remote;
 mod removal;
 pub mod replay;
 mod replayed_states;
+mod set_aside;
 mod states;
 mod storage;
 mod table;
@@ -136,6 +138,7 @@ use overtaking::TimerOvertaking;
 use recovery::ReplayedRecords;
 use remote::RemoteCalls;
 use serde::{Deserialize, Serialize};
+use set_aside::SetAsideOrders;
 use storage::Storage;
 use too_large::OversizedIds;
 
@@ -263,6 +266,7 @@ pub struct Worker<B, N> {
     timers: Timers,
     operations: AsyncOperations,
     open_requests: OpenRequests,
+    set_aside_orders: SetAsideOrders,
     dead_letters: DeadLetters,
     remote: RemoteCalls,
     /// The addresses with a remote call in the working epoch whose reply is expected soon, so that the cut
@@ -329,6 +333,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             timers: Timers::default(),
             operations: AsyncOperations::default(),
             open_requests: OpenRequests::default(),
+            set_aside_orders: SetAsideOrders::default(),
             dead_letters: DeadLetters::new(&config),
             remote: RemoteCalls::new(config.limits.calls_bytes),
             quick_calls: HashSet::default(),

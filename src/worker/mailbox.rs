@@ -106,15 +106,24 @@ impl Mailbox {
 
     /// The leading messages that one call may carry. The batch ends before the address's next own timer,
     /// because these messages may still cancel that timer. Closed windows share no batch with other
-    /// messages, which they may overtake.
+    /// messages, which they may overtake. An operator's call travels alone, because it is not retried.
     pub(crate) fn batch(&self) -> impl Iterator<Item = &WaitingMessage> {
         let is_window = |it: &WaitingMessage| self.windows.is_some() && is_closed_window(&it.envelope.value);
         let first = self.leading().front();
         let is_of_windows = first.is_some_and(is_window);
+        let is_alone = self.begins_with_operator_call();
         let may_follow = move |it: &&WaitingMessage| {
-            self.timers.mark_of(it.arrival).is_none() && is_window(it) == is_of_windows
+            !is_alone
+                && !it.is_operator_call()
+                && self.timers.mark_of(it.arrival).is_none()
+                && is_window(it) == is_of_windows
         };
         first.into_iter().chain(self.in_memory().skip(1).take_while(may_follow))
+    }
+
+    /// Whether the message that [`first`](Self::first) returned is an operator's call of a method.
+    pub(crate) fn begins_with_operator_call(&self) -> bool {
+        self.leading().front().is_some_and(WaitingMessage::is_operator_call)
     }
 
     /// If the message that [`first`](Self::first) returned is a timer that the address set for itself with a
@@ -204,6 +213,25 @@ impl Mailbox {
         if timer.persisted != Epoch(0) {
             self.timers.rewrite(timer.arrival, timer.envelope);
         }
+    }
+
+    /// Whether a message is a cancelled timer or a withdrawn request, which only keeps its place.
+    pub(crate) fn is_cancelled(&self, arrival: u64) -> bool {
+        self.timers.mark_of(arrival) == Some(TimerMark::Cancelled)
+    }
+
+    /// Makes the current attempt at a message its last one, even if the node restarts.
+    pub(crate) fn forbid_repeat(&mut self, message: WaitingMessage) {
+        self.timers.mark_last_attempt(message.arrival);
+        if message.persisted != Epoch(0) {
+            self.timers.rewrite(message.arrival, message.envelope);
+        }
+    }
+
+    /// Whether the message that [`first`](Self::first) returned must not be sent to its function again.
+    #[inline]
+    pub(crate) fn is_repeat_forbidden(&self) -> bool {
+        self.leading().front().is_some_and(|first| self.timers.is_last_attempt(first.arrival))
     }
 
     /// Removes the first message like [`pop`](Self::pop), without returning it.
@@ -395,9 +423,15 @@ impl Mailbox {
         );
     }
 
-    /// The number of waiting messages, in memory or spilled.
+    /// The number of messages, in memory or spilled, including the cancelled ones.
     pub(crate) fn count(&self) -> u64 {
         (self.front.len() + self.back.len()) as u64 + self.spilled_count()
+    }
+
+    /// The number of messages that the function will still get, which is the number that an operator sees.
+    pub(crate) fn waiting_count(&self) -> u64 {
+        let cancelled = self.timers.marks().filter(|mark| *mark == TimerMark::Cancelled).count();
+        self.count().saturating_sub(cancelled as u64)
     }
 
     pub(crate) fn spilled_count(&self) -> u64 {
@@ -592,7 +626,7 @@ fn put(
     epoch: Epoch,
     frame: &mut FrameBuilder,
 ) {
-    let mark = timers.mark_of(waiting.arrival);
+    let mark = timers.stored_mark_of(waiting.arrival);
     frame.put(&key_of(address, waiting.arrival), |out| encode_marked_envelope(&waiting.envelope, mark, out));
     waiting.persisted = epoch;
 }

@@ -4,7 +4,8 @@
 //! - The reply to the operator waits for the commit of what the objects have done.
 //! - A message that is reported as unanswered is withdrawn in the epoch that the reply waits for. So the
 //!   operator can edit the states directly, and no late call undoes that.
-//! - A call whose method has run is never reported as unanswered, however late its reply is.
+//! - A call whose method has run is never reported as unanswered, however late its reply is. Nor is one
+//!   that a program or a helper is running.
 //! - A failed built-in message does not become a dead letter while its operator still waits for the answer.
 //!
 //! docs/internals/protocols/objects.md has the protocol and its crash and race scenarios.
@@ -45,6 +46,10 @@ struct OpenMessage {
     arrival: u64,
     /// Whether the called method has run, and has left its reply to a continuation.
     is_deferred: bool,
+    /// The last error of the messages before this one in the mailbox.
+    earlier_error: Option<String>,
+    /// Whether the messages before this one become dead letters as soon as they fail.
+    sets_failures_aside: bool,
 }
 
 impl OpenRequests {
@@ -66,7 +71,8 @@ impl OpenRequests {
         outputs.promise(epochs.await_commit(now), ShellRequest::Admin { request: request.number, reply });
     }
 
-    fn take_answer(
+    /// Returns whether a request was waiting for this answer.
+    pub(super) fn take_answer(
         &mut self,
         now: Instant,
         answer: ObjectAnswer,
@@ -122,7 +128,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 }
             }
         }
+
+        let asked: Vec<_> =
+            request.messages.iter().filter_map(|it| self.instances.find(&it.address)).collect();
         self.open_requests.reply_if_complete(now, request, &mut self.epochs, &mut self.outputs);
+        // The next retry of a failing message may come only after the request's deadline.
+        for index in asked {
+            if let Some(error) = self.error_of_first(index) {
+                self.on_failing_message(now, index, &error);
+            }
+        }
     }
 
     fn why_not_asked(&self, function_type: &TypeName, request: &ObjectRequest) -> Option<&'static str> {
@@ -175,7 +190,14 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let envelope = Envelope { caller: None, value: TypedValue::new(CALL_TYPENAME, call), headers };
         let index = self.instances.find_or_insert(&address);
         self.instances.enqueue(now, index, arrival, envelope);
-        Ok(OpenMessage { address, arrival, is_deferred: false })
+
+        // The commands behind the other requests can edit the states directly instead.
+        let needs_object = matches!(
+            ask.request,
+            ObjectRequest::Check { .. } | ObjectRequest::Import { .. } | ObjectRequest::Call(_)
+        );
+        let sets_failures_aside = needs_object && self.set_aside_orders.is_in_force(now, function_type);
+        Ok(OpenMessage { address, arrival, is_deferred: false, earlier_error: None, sets_failures_aside })
     }
 
     /// Handles an object's answer to an operator's message. After a restart no request waits for it, so it is
@@ -188,34 +210,65 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
     }
 
-    /// Reports a message's final failure to the operator who sent it. Returns whether an operator was still
-    /// waiting.
-    pub(super) fn fail_built_in(&mut self, now: Instant, id: &str, arrival: u64, reason: &str) -> bool {
-        let error = Some(reason.to_owned());
-        let answer = ObjectAnswer { id: id.to_owned(), ticket: arrival, error, ..ObjectAnswer::default() };
-        self.open_requests.take_answer(now, answer, &mut self.epochs, &mut self.outputs)
+    /// Notes the error of an address's first message in the requests that wait behind it, and sets that
+    /// message aside if the operator has ordered that.
+    pub(super) fn on_failing_message(&mut self, now: Instant, index: InstanceIndex, error: &str) {
+        let Instance { address, mailbox, .. } = self.instances.at(index);
+        let Some(first) = mailbox.first_arrival() else { return };
+
+        let mut is_set_aside = false;
+        let messages = self.open_requests.0.iter_mut().flat_map(|request| &mut request.messages);
+        for message in messages.filter(|message| message.address == *address && message.arrival > first) {
+            message.earlier_error = Some(error.chars().take(ERROR_CHARS_MAX).collect());
+            is_set_aside |= message.sets_failures_aside;
+        }
+
+        if is_set_aside {
+            self.set_first_aside(now, index, error);
+        }
     }
 
     pub(super) fn withdraw_late_requests(&mut self, now: Instant) {
         let late: Vec<_> = self.open_requests.0.extract_if(.., |request| request.deadline <= now).collect();
         for mut request in late {
-            for OpenMessage { address, arrival, is_deferred } in std::mem::take(&mut request.messages) {
-                let mut answer = ObjectAnswer { id: address.id().to_owned(), ..ObjectAnswer::default() };
-                if is_deferred {
-                    request.answers.push(ObjectAnswer { has_run: true, ..answer });
-                    continue;
-                }
-                let withdrawn = self.instances.find(&address).map(|index| self.withdraw(now, index, arrival));
-                match withdrawn {
-                    Some(Ok(())) if request.is_call => answer.unanswered = Some(CALL_UNANSWERED.to_owned()),
-                    Some(Ok(())) => answer.unanswered = Some(UNANSWERED.to_owned()),
-                    // An error would mean that the call has no effect, but a moved message can still run.
-                    _ if request.is_call => {}
-                    _ => answer.error = Some(NOT_WITHDRAWN.to_owned()),
-                }
+            for message in std::mem::take(&mut request.messages) {
+                let answer = self.end_wait(now, &request, &message);
                 request.answers.push(answer);
             }
             self.open_requests.reply_if_complete(now, request, &mut self.epochs, &mut self.outputs);
+        }
+    }
+
+    /// Withdraws a message that has no answer at its deadline, unless it is a call that has begun. Returns
+    /// the answer for the operator.
+    fn end_wait(&mut self, now: Instant, request: &OpenRequest, message: &OpenMessage) -> ObjectAnswer {
+        let answer = ObjectAnswer { id: message.address.id().to_owned(), ..ObjectAnswer::default() };
+        if message.is_deferred {
+            return ObjectAnswer { has_run: true, ..answer };
+        }
+
+        if let Some(index) = self.instances.find(&message.address)
+            && let Some(first) = self.instances.at(index).mailbox.first_arrival()
+        {
+            if message.arrival == first && self.forbid_repeat_of_call(now, index) {
+                return ObjectAnswer { has_begun: true, ..answer };
+            }
+            if message.arrival >= first && self.withdraw(now, index, message.arrival).is_ok() {
+                let late = if request.is_call { CALL_UNANSWERED } else { UNANSWERED };
+                let why = match &message.earlier_error {
+                    Some(error) => format!("{late}, and its earlier messages fail: {error}"),
+                    None => late.to_owned(),
+                };
+                let is_behind_failures = message.earlier_error.is_some();
+                return ObjectAnswer { unanswered: Some(why), is_behind_failures, ..answer };
+            }
+        }
+
+        // An error would mean that a call has no effect, but a moved message can still run.
+        if request.is_call {
+            answer
+        } else {
+            ObjectAnswer { error: Some(NOT_WITHDRAWN.to_owned()), ..answer }
         }
     }
 
@@ -235,7 +288,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if is_in_call {
             self.remote.drop_batch(index, &mut self.instances);
         }
-        self.offload.discard_response(index);
+        if self.offload.has_sent(index, arrival) {
+            self.offload.discard_response(index);
+        }
         self.instances.touch(index);
         self.epochs.mark_dirty(now);
         Ok(())
@@ -250,6 +305,8 @@ const UNANSWERED: &str = "the object did not answer within 5 s";
 /// client gives up after 30 s.
 const CALL_TIME_MAX: Duration = Duration::from_secs(20);
 const CALL_UNANSWERED: &str = "the object did not answer within 20 s";
+/// The longest error that an answer quotes. Chosen: a few lines, for each of a request's hundreds of objects.
+const ERROR_CHARS_MAX: usize = 400;
 const NOT_WITHDRAWN: &str = "the object did not answer, and your request was dropped or moved from its queue";
 
 // In the tests, this module stands in for `fogfun::objects`: see the end of `lib.rs`.

@@ -118,6 +118,11 @@ impl OffloadedCalls {
         &self.calls
     }
 
+    /// Whether the address's latest request to a helper reaches as far as this waiting message.
+    pub(super) fn has_sent(&self, index: InstanceIndex, arrival: u64) -> bool {
+        self.calls.get(index).is_some_and(|batch| arrival <= batch.last)
+    }
+
     /// Discards the response to an address's current call, now or when it arrives.
     pub(super) fn discard_response(&mut self, index: InstanceIndex) {
         let Some(batch) = self.calls.get_mut(index) else { return };
@@ -329,6 +334,10 @@ impl OffloadedCalls {
         let address = context.instance().address.clone();
         let reason = format!("the helper process exited during attempt {ends}: {why}");
         context.outputs.event(AlarmKind::HelperEnded, EventText::of_address(&address, &reason));
+        if context.instance().mailbox.begins_with_operator_call() {
+            context.record_failure(&reason);
+            return NextAction::GiveUp(reason);
+        }
         if ends < CRASHES_MAX {
             return context.requeue();
         }

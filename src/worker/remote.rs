@@ -461,6 +461,15 @@ impl RemoteCalls {
         self.calls.get(index).map_or(0, |batch| batch.envelopes as usize)
     }
 
+    /// Whether a request with the address's first messages is in flight, or its reply waits to be applied.
+    pub(super) fn has_sent_messages(&self, index: InstanceIndex) -> bool {
+        self.calls.get(index).is_some_and(|batch| match batch.phase {
+            CallPhase::InFlight(validity) => validity != RequestValidity::Dropped && batch.probe.is_none(),
+            CallPhase::Replied { .. } => true,
+            CallPhase::Waiting | CallPhase::Admitted => false,
+        })
+    }
+
     /// Makes an address repeat its current call instead of applying the reply.
     pub(super) fn outdate(&mut self, index: InstanceIndex) {
         if let Some(batch) = self.calls.get_mut(index) {

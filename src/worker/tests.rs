@@ -27,6 +27,7 @@ mod migration;
 mod objects;
 mod offload;
 mod operations;
+mod operator_calls;
 mod order;
 mod own_timers;
 mod records_in;

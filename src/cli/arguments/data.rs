@@ -350,8 +350,8 @@ pub(crate) struct DlqDrop {
 }
 
 /// Turn messages that keep failing into dead letters, so that later ones can pass. This applies to the
-/// messages that a remote or Python function answers with an error, or to the result that has been failing
-/// longest at an HTTP egress.
+/// messages that a function answers with an error, or to the result that has been failing longest at an
+/// HTTP egress.
 #[derive(FromArgs)]
 #[argh(
     subcommand,

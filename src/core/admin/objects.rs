@@ -96,6 +96,13 @@ pub struct ObjectAnswer {
     /// Whether the error is about the name or the arguments of a call.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_invalid: bool,
+    /// Whether the worker has passed a call on to its function, and has got no answer. With an `error`, the
+    /// worker has given the call up. Without one, the call's effects may still be applied.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_begun: bool,
+    /// Whether the request is `unanswered` because it has waited behind messages that fail.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_behind_failures: bool,
 }
 
 impl ObjectAnswer {
@@ -105,6 +112,9 @@ impl ObjectAnswer {
     }
 }
 
+/// For this long after `dlq add`, the failing messages that hold up an import or a call become dead letters
+/// at once. Chosen: long enough to repeat the command.
+pub const SET_ASIDE_MINUTES: u64 = 5;
 /// The header that marks a message as an operator's request to an object. Its value is the ticket that
 /// identifies the request.
 pub const OPERATOR_HEADER: &str = "operator";

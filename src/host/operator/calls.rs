@@ -8,6 +8,7 @@ use std::fmt;
 
 use fogfun_core::admin::AdminValue;
 use fogfun_core::admin::objects::{ArgumentTexts, Class, Method, ObjectAnswer};
+use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::suggest;
@@ -18,6 +19,10 @@ pub enum OperatorCallOutcome {
     Returned(AdminValue),
     /// The method has run, but the continuation that replies for it has not replied in time.
     Deferred,
+    /// A program or a helper has the call, and has not answered in time.
+    Running,
+    /// The node has given up a call whose method may have begun, for example because its program has exited.
+    Interrupted(String),
     /// The object has no state, and the call was not allowed to create it.
     NoObject,
     /// The object has refused the method's name or an argument.
@@ -38,10 +43,14 @@ impl OperatorCallOutcome {
                 Self::Returned(AdminValue::new(JSON_TYPENAME, json.as_bytes()))
             }
             ObjectAnswer { error: Some(error), has_run: true, .. } => Self::FailedLater(error),
+            ObjectAnswer { error: Some(error), has_begun: true, .. } => {
+                Self::Interrupted(cause_first(&error))
+            }
             ObjectAnswer { error: Some(error), is_invalid: true, .. } => Self::Invalid(error),
             ObjectAnswer { error: Some(_), is_new: true, .. } => Self::NoObject,
             ObjectAnswer { error: Some(error), .. } => Self::Failed(error),
             ObjectAnswer { has_run: true, .. } => Self::Deferred,
+            ObjectAnswer { has_begun: true, .. } => Self::Running,
             ObjectAnswer { .. } => Self::Unknown,
         }
     }
@@ -55,6 +64,16 @@ impl fmt::Display for OperatorCallOutcome {
                 formatter,
                 "the method has run and has asked a question, but its reply has not come yet. Its changes stay, \
                  so do not repeat the call"
+            ),
+            Self::Running => write!(
+                formatter,
+                "the call was sent to the program, which has not answered yet. It may still take effect, so \
+                 do not repeat the call"
+            ),
+            Self::Interrupted(error) => write!(
+                formatter,
+                "the call failed, and has changed nothing in the node: {error}. It is not retried, but what \
+                 the method does outside the node may have happened, or may still happen"
             ),
             Self::NoObject => write!(formatter, "the object has no state, so the method was not called"),
             Self::Invalid(error) => write!(formatter, "{error}. The method was not called"),

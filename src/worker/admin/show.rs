@@ -33,7 +33,9 @@ pub(super) fn why(
     let instance = instances.get(address);
     let letters = dead_letters.by_address();
     let letters = letters.get(&(address.function_type().as_str(), address.id())).copied();
-    let waiting = instance.into_iter().flat_map(|instance| instance.mailbox.in_memory());
+    let waiting = instance.into_iter().flat_map(|Instance { mailbox, .. }| {
+        mailbox.in_memory().filter(|waiting| !mailbox.is_cancelled(waiting.arrival))
+    });
     let waiting = waiting.take(WAITING_SHOWN_MAX).map(|waiting| WaitingEntry {
         caller: waiting.envelope.caller.as_ref().map(ToString::to_string),
         topic: waiting.envelope.topic().map(str::to_owned),
@@ -44,7 +46,7 @@ pub(super) fn why(
         trouble: trouble(instance, letters),
         is_calling: instance.is_some_and(|instance| instance.status() == SchedulingState::Calling),
         waiting: waiting.collect(),
-        waiting_count: instance.map_or(0, |instance| instance.mailbox.count()),
+        waiting_count: instance.map_or(0, |instance| instance.mailbox.waiting_count()),
         ..calls
     }
 }

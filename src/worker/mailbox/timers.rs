@@ -10,6 +10,9 @@
 //! | cancelled it | the mark `Cancelled`, which wins over an older one in the log or the base |
 //! | skipped it | no message |
 //!
+//! A withdrawn request of an operator has the mark `Cancelled` too. A message in its *last attempt* is stored
+//! with that mark, but lacks it in memory. So the attempt can still succeed, but a restart skips the message.
+//!
 //! Invariants:
 //! - Each mark belongs to a message of the mailbox, and stays in memory while that message is spilled.
 //! - A cancelled timer is stored whole, because an older FogFun release ignores the mark and delivers the
@@ -30,6 +33,8 @@ struct MarkedTimers {
     marks: VecDeque<(u64, TimerMark)>,
     /// The stored timers that the working epoch has cancelled. They count towards the epoch's size limit.
     rewrites: BTreeMap<u64, Envelope>,
+    /// The arrival number of the message that is in its last attempt.
+    last_attempt: Option<u64>,
 }
 
 impl OwnTimers {
@@ -37,6 +42,21 @@ impl OwnTimers {
     pub(super) fn mark_of(&self, arrival: u64) -> Option<TimerMark> {
         let marked = self.0.as_ref()?;
         Some(marked.marks[marked.search(arrival).ok()?].1)
+    }
+
+    /// The mark with which a message is stored.
+    #[inline]
+    pub(super) fn stored_mark_of(&self, arrival: u64) -> Option<TimerMark> {
+        if self.is_last_attempt(arrival) { Some(TimerMark::Cancelled) } else { self.mark_of(arrival) }
+    }
+
+    #[inline]
+    pub(super) fn is_last_attempt(&self, arrival: u64) -> bool {
+        self.0.as_ref().is_some_and(|marked| marked.last_attempt == Some(arrival))
+    }
+
+    pub(super) fn mark_last_attempt(&mut self, arrival: u64) {
+        self.0.get_or_insert_default().last_attempt = Some(arrival);
     }
 
     /// The arrival numbers of the timers that have one of these marks.
@@ -72,10 +92,12 @@ impl OwnTimers {
     #[inline]
     pub(super) fn remove(&mut self, arrival: u64) {
         let Some(marked) = &mut self.0 else { return };
-        let Ok(index) = marked.search(arrival) else { return };
-        marked.marks.remove(index);
+        if let Ok(index) = marked.search(arrival) {
+            marked.marks.remove(index);
+        }
+        marked.last_attempt.take_if(|last| *last == arrival);
         marked.rewrites.remove(&arrival);
-        if marked.marks.is_empty() {
+        if marked.marks.is_empty() && marked.last_attempt.is_none() {
             self.0 = None;
         }
     }

@@ -32,6 +32,9 @@ impl RemoteCalls {
         match failure.kind {
             CallFailure::Unreachable => self.retry_while_down(context, &failure.text),
             CallFailure::Refused => self.wait_for_proxy(context, &failure.text),
+            CallFailure::TimedOut if context.instance().mailbox.begins_with_operator_call() => {
+                self.fail(context, failure)
+            }
             CallFailure::TimedOut => {
                 batch.history.suspect();
                 self.halve(context, &failure.text)
@@ -117,13 +120,19 @@ impl RemoteCalls {
     }
 
     /// Decides who caused a failed call. If the function has answered other addresses meanwhile, the messages
-    /// are blamed. Otherwise a probe (a request without messages) tests the endpoint.
+    /// are blamed. Otherwise a probe (a request without messages) tests the endpoint. An operator's call is
+    /// given up whatever the cause, because its method may have run.
     pub(super) fn fail(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
         failure: AttemptFailure,
     ) -> NextAction {
         self.hand_on_learning(context);
+        if context.instance().mailbox.begins_with_operator_call() {
+            self.return_permit(context);
+            return self.reject(context, &failure.text);
+        }
+
         let batch = self.calls.batch(context.index);
         if self.types[batch.function.0].health.has_answered_since(batch.began) {
             self.return_permit(context);
@@ -165,6 +174,9 @@ impl RemoteCalls {
         reason: String,
     ) -> NextAction {
         self.hand_on_learning(context);
+        if context.instance().mailbox.begins_with_operator_call() {
+            return self.reject(context, &reason);
+        }
         self.blame(context, &AttemptFailure::new(CallFailure::TooLarge, reason))
     }
 
@@ -253,8 +265,8 @@ impl RemoteCalls {
         }
     }
 
-    /// The function has rejected the first message, which becomes a dead letter whatever `retry` and
-    /// `onFailure` say.
+    /// Gives up the first message whatever `retry` and `onFailure` say, because the function has rejected
+    /// it, or because it is an operator's call.
     pub(super) fn reject(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,

@@ -153,14 +153,14 @@ impl PageState {
             OperatorCallOutcome::Returned(value) => {
                 return Ok((StatusCode::OK, json!({ "value": shown(value) })));
             }
-            OperatorCallOutcome::Deferred => {
+            OperatorCallOutcome::Deferred | OperatorCallOutcome::Running => {
                 return Ok((StatusCode::ACCEPTED, json!({ "warning": outcome.to_string() })));
             }
             OperatorCallOutcome::NoObject => StatusCode::NOT_FOUND,
             OperatorCallOutcome::Invalid(_) => StatusCode::BAD_REQUEST,
-            OperatorCallOutcome::Failed(_) | OperatorCallOutcome::FailedLater(_) => {
-                StatusCode::UNPROCESSABLE_ENTITY
-            }
+            OperatorCallOutcome::Failed(_)
+            | OperatorCallOutcome::FailedLater(_)
+            | OperatorCallOutcome::Interrupted(_) => StatusCode::UNPROCESSABLE_ENTITY,
             OperatorCallOutcome::NotDelivered(_) => StatusCode::CONFLICT,
             OperatorCallOutcome::Unknown => StatusCode::SERVICE_UNAVAILABLE,
         };
