@@ -278,6 +278,11 @@ pub(super) fn check_tables_of_spreadsheets(node: &Node) {
     expect(node, "state get city/meter Hall note", 0, "Straße");
     import(r#"{"id": "Hall", "note": "8.94902E+018"}"#, 0, "changed: note");
     import("id,note\nHall,8.94902E+018\n", 0, "imported: 1 row");
+
+    let typed = "id, note, litres\nHall, East, 2\nTotal, , 2\n";
+    import(typed, 0, "line 3, column `id`: `Total` looks like a row of sums");
+    assert!(export(node, "").iter().any(|row| row.starts_with("Hall,2,true,0.004,East,")));
+    assert_eq!(dry_run(typed), (Some(0), "checked: 2 rows\nNothing was changed.\n".to_owned()));
 }
 
 #[test]

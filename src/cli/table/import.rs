@@ -14,16 +14,16 @@ use fogfun_core::value::{Address, TypeName};
 
 use super::ID;
 use super::export::visit_rows;
-use super::reader::{Row, at, is_csv, rows};
+use super::reader::{Row, at, is_csv, rows, without_typed_blanks};
 use super::rounding::unrounded;
 use super::stored::StateBeforeImport;
 use super::summary::{ImportSummary, NAMED_MAX};
 use crate::cli::arguments::{STANDARD_STREAM, StateImport};
-use crate::cli::{Exit, Failure, addresses, objects, print_error};
+use crate::cli::{Exit, Failure, addresses, dlq, objects, print_error};
 
 pub(in crate::cli) fn import(arguments: &StateImport) -> Result<Exit, Failure> {
     let StateImport { function_type, file, data, dry_run } = arguments;
-    let text = read(file).map_err(|error| format!("{file}: {error}"))?;
+    let text = read(file).map(without_typed_blanks).map_err(|error| format!("{file}: {error}"))?;
     let Some(class) = addresses::class_of(data, function_type) else {
         addresses::warn_of_unknown_type(data, function_type);
         let text = format!(
@@ -135,6 +135,7 @@ impl Import<'_> {
             Ok(())
         })?;
         self.warn_of_letter_case(&lines);
+        self.warn_of_total(&lines);
         Ok(lines.len() as u64)
     }
 
@@ -152,6 +153,16 @@ impl Import<'_> {
         if warnings.len() > NAMED_MAX {
             let all = count(warnings.len() as u64, "new id");
             print_error(&format!("warning: in all, {all} differ from existing ones only in letter case"));
+        }
+    }
+
+    /// Warns if the last row looks like a spreadsheet's sums. `lines` has the line of each id.
+    fn warn_of_total(&self, lines: &HashMap<String, usize>) {
+        let Some((id, line)) = lines.iter().max_by_key(|(_, line)| **line) else { return };
+        let word = id.trim_end_matches(':').to_lowercase();
+        if ["total", "sum"].contains(&word.as_str()) && self.stored.texts_of(id).is_none() {
+            let text = format!("`{id}` looks like a row of sums, but importing it creates an object");
+            print_error(&format!("warning: {}", at(*line, ID, &text)));
         }
     }
 
@@ -232,7 +243,13 @@ impl Import<'_> {
 
     fn accept(&self, answer: &ObjectAnswer, row: &Row) -> Result<(), Failure> {
         if let Some(why) = &answer.unanswered {
-            let address = format!("{}/{}", self.arguments.function_type, answer.id);
+            let StateImport { function_type, data, .. } = self.arguments;
+            let address = format!("{function_type}/{}", answer.id);
+            if answer.is_behind_failures {
+                return Err(
+                    format!("{address}: {why}\n{}", dlq::remedy_for_failures(data, function_type)).into()
+                );
+            }
             return Err(
                 format!("an import needs the running class, but {address} did not answer: {why}").into()
             );

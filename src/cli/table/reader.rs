@@ -32,23 +32,72 @@ pub(super) fn is_csv(text: &str) -> bool {
     !text.trim_start().starts_with('{')
 }
 
-fn csv_rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
-    let is_header = |record: &StringRecord| record.len() > 1 && record.iter().any(is_id);
-    let with_header = |(separator, decimals)| {
-        let mut records = records(text, separator).take(TITLE_ROWS_MAX).enumerate();
-        let (title_rows, (line, header)) = records.find(|(_, (_, record))| is_header(record))?;
-        Some((line, title_rows, header, separator, decimals))
+/// If the header has a blank after each separator, as in `id, name`, removes that blank from all rows. An
+/// export never has such a header, so its texts keep their leading blanks.
+pub(super) fn without_typed_blanks(text: String) -> String {
+    let separator = match HeaderRow::find(&text) {
+        Some(header) if is_csv(&text) && header.has_typed_blanks() => char::from(header.separator),
+        _ => return text,
     };
-    let separators = [(b',', DecimalMark::Point), (b';', DecimalMark::Comma), (b'\t', DecimalMark::Unknown)];
-    // With a wrong separator, a later row whose text contains `,id,` looks like a header too.
-    let first = separators.into_iter().filter_map(with_header).min_by_key(|(line, ..)| *line);
-    let Some((line, title_rows, header, separator, decimals)) = first else {
+
+    let mut result = String::with_capacity(text.len());
+    let mut is_quoted = false;
+    // A quote opens a cell only at the cell's start. It also reopens one that has just closed, as in `""`.
+    let mut may_open = true;
+    let mut letters = text.chars().peekable();
+    while let Some(letter) = letters.next() {
+        result.push(letter);
+        if is_quoted {
+            is_quoted = letter != '"';
+        } else if letter == '"' {
+            is_quoted = may_open;
+        } else if letter == separator {
+            letters.next_if_eq(&' ');
+            may_open = true;
+        } else {
+            may_open = matches!(letter, '\r' | '\n');
+        }
+    }
+    result
+}
+
+struct HeaderRow {
+    line: usize,
+    /// The number of rows before the header.
+    title_rows: usize,
+    names: StringRecord,
+    separator: u8,
+    /// The decimal mark that the separator implies.
+    decimals: DecimalMark,
+}
+
+impl HeaderRow {
+    fn find(text: &str) -> Option<Self> {
+        let is_header = |record: &StringRecord| record.len() > 1 && record.iter().any(is_id);
+        let with_header = |(separator, decimals)| {
+            let mut records = records(text, separator).take(TITLE_ROWS_MAX).enumerate();
+            let (title_rows, (line, names)) = records.find(|(_, (_, record))| is_header(record))?;
+            Some(Self { line, title_rows, names, separator, decimals })
+        };
+        let separators =
+            [(b',', DecimalMark::Point), (b';', DecimalMark::Comma), (b'\t', DecimalMark::Unknown)];
+        // With a wrong separator, a later row whose text contains `,id,` looks like a header too.
+        separators.into_iter().filter_map(with_header).min_by_key(|header| header.line)
+    }
+
+    fn has_typed_blanks(&self) -> bool {
+        self.names.iter().skip(1).all(|name| name.is_empty() || name.starts_with(' '))
+    }
+}
+
+fn csv_rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
+    let Some(HeaderRow { line, title_rows, names, separator, decimals }) = HeaderRow::find(text) else {
         return Err(format!(
             "found no header row: it needs a column `{ID}`, and at least one of {}",
             names_of(class)
         ));
     };
-    let columns = columns_of(&header, class).map_err(|error| format!("line {line}: {error}"))?;
+    let columns = columns_of(&names, class).map_err(|error| format!("line {line}: {error}"))?;
     let body = move || records(text, separator).skip(title_rows + 1);
     let numbers = NumberFormat::of(body(), &columns, decimals);
     let filled = body().filter(|(_, record)| record.iter().any(|cell| !cell.trim().is_empty()));
@@ -252,7 +301,8 @@ mod tests {
         let shown = |row: Row| {
             format!("{} {} {:?}", row.line, row.id, row.values.into_values().flatten().collect::<Vec<_>>())
         };
-        rows(text, &class)?.map(|row| row.map(shown)).collect()
+        let text = without_typed_blanks(text.to_owned());
+        rows(&text, &class)?.map(|row| row.map(shown)).collect()
     }
 
     #[test]
@@ -262,6 +312,22 @@ mod tests {
         assert_eq!(read(text).unwrap(), [r#"4 007 ["a;\nb", "0.35"]"#, r#"8 8 ["x"]"#]);
         assert_eq!(read("id\ttariff\n1\t0.5").unwrap(), [r#"2 1 ["0.5"]"#]);
         assert_eq!(read("id,street_name\n1,\"a\r\n\"\"b\"\"\"").unwrap(), [r#"2 1 ["a\r\n\"b\""]"#]);
+    }
+
+    #[test]
+    fn rows_lose_the_blank_that_the_header_has_after_each_separator() {
+        for (text, values) in [
+            ("id, street_name, tariff\n1, Hall, 2", r#"["Hall", "2"]"#),
+            ("id; street_name;\n1; a, b;", r#"["a, b"]"#),
+            ("id, street_name, tariff\n1, , 2", r#"["2"]"#),
+            ("id, street_name\n1, \" a\"\", b\"", r#"[" a\", b"]"#),
+            ("id, street_name\n1,\" a\"", r#"[" a"]"#),
+            ("id,street_name\n1, Hall", r#"[" Hall"]"#),
+            ("id, street_name,tariff\n1, Hall,2", r#"[" Hall", "2"]"#),
+        ] {
+            assert_eq!(read(text).unwrap(), [format!("2 1 {values}")], "{text}");
+        }
+        assert_eq!(read("id, street_name\n1, 5\" pipe\n2, b").unwrap()[1], r#"3 2 ["b"]"#);
     }
 
     #[test]
