@@ -1,7 +1,7 @@
 //! Promise: an operator can call a method and learns what has become of the call, and no other sender can
 //! choose a method.
 //!
-//! O10 to O14 are schedules of docs/internals/protocols/objects.md.
+//! O10 to O16 and C1 are schedules of docs/internals/protocols/objects.md.
 
 use std::io::{BufReader, Write as _};
 use std::net::TcpListener;
@@ -176,14 +176,58 @@ fn a_late_reply_is_not_withdrawn_and_a_stopped_node_stores_no_call() {
     });
 }
 
-/// O10.
+/// C1 and O10.
 #[test]
-fn a_call_that_is_reported_as_withdrawn_has_no_effect() {
+fn a_slow_call_takes_effect_and_one_that_is_reported_as_withdrawn_has_none() {
     let Some(plant) = Plant::new(Language::Python) else { return };
     let gate = plant.node.module_path().with_file_name("gate");
-    plant.call(&format!("a refill_when {}", gate.display()), 1, "will not happen later");
+    let node = &plant.node;
+    thread::scope(|scope| {
+        let command = format!("call plant/pump a refill_when {}", gate.display());
+        scope.spawn(move || expect(node, &command, 4, "may still take effect"));
+        wait_until("the call waits", WAIT_MAX, || {
+            run(node, "why plant/pump/a").1.contains("call refill_when")
+        });
+        plant.call("a refill 50", 1, "will not happen later");
+    });
+    expect(node, "messages drop plant/pump", 0, "waiting messages: 1;");
     fs::write(gate, "").unwrap();
-    plant.assert_litres(0);
+    plant.assert_litres(1);
+}
+
+/// O16.
+#[test]
+fn an_import_behind_failing_readings_names_the_error_and_a_remedy_that_loses_none() {
+    in_both_languages(|plant| {
+        let node = &plant.node;
+        let send_doses = |count| {
+            let dose = |_| ToPublish { topic: "dose/a".into(), payload: "1".into(), properties: Vec::new() };
+            publish(Pace::new(plant.home.broker.port, 1_000), (0..count).map(dose).collect()).join().unwrap();
+        };
+        let import =
+            format!("state import plant/pump {}", node.write_file("table", "id,litres\na,100\n").display());
+        send_doses(40);
+        wait_until("a reading is given up", WAIT_MAX, || !node.dead_letters().is_empty());
+        let (_, text) = run(node, &import);
+        assert!(text.contains("the pump is dry") && text.contains("fogfun dlq add plant/pump"), "{text}");
+
+        expect(node, "dlq add plant/pump", 0, "set aside");
+        send_doses(10);
+        expect(node, &import, 0, "imported: 1 row");
+        expect(node, "dlq retry --type plant/pump --yes", 0, "sent again");
+        wait_topic(&plant.home.out, "out/a/litres", "50");
+    });
+}
+
+/// The fields of an object in Rust do not expire.
+#[test]
+fn an_operator_cannot_cancel_the_timer_of_an_expiring_field() {
+    let Some(plant) = Plant::new(Language::Python) else { return };
+    expect(&plant.node, "state set plant/pump a is_primed true", 0, "published");
+    expect(&plant.node, "timers cancel plant/pump a", 1, "set or delete the field");
+    expect(&plant.node, "timers plant/pump", 0, "is_primed");
+    expect(&plant.node, "state delete plant/pump a is_primed", 0, "deleted");
+    expect(&plant.node, "timers plant/pump", 0, "no timers are pending");
 }
 
 /// O12.

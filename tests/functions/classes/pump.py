@@ -20,11 +20,18 @@ class Step:
 class Pump(Function, app=app):
     litres: int = Field(0, publish="out/{id}/litres")
     inputs: int = 0
+    is_primed: bool = Field(False, expires=3600, publish="out/{id}/primed")
     depot = Output("${DEPOT}", str, answer=str)
 
     @on("in/{id}")
     def reading(self) -> None:
         self.inputs += 1
+
+    @on("dose/{id}")
+    def dose(self) -> None:
+        if self.litres == 0:
+            raise OSError("the pump is dry")
+        self.litres -= 1
 
     @on_request
     def ping(self) -> None:
