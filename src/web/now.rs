@@ -262,7 +262,7 @@ mod tests {
         for (step, is_on_flink) in [("here", false), ("moved", true)] {
             let gateway = json!({ "name": "fogfun/flink", "flink": { "step": step } });
             let status = json!({ "workers": [{ "sessions": [gateway] }] }).into();
-            assert_eq!(now_json(&status, &History::default())["is_on_flink"], is_on_flink);
+            assert_eq!(now_json(&status, &MessageCountHistory::default())["is_on_flink"], is_on_flink);
         }
     }
 
