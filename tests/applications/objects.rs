@@ -18,6 +18,7 @@ fn main() -> std::process::ExitCode {
         Ok("visits") => App::new("city").zone("Europe/Berlin").with::<Visit>(),
         Ok("gate") => App::new("city").with::<Gate>(),
         Ok("pump") => App::new("plant").zone("Europe/Berlin").port(port()).with::<Pump>(),
+        Ok("sensor") => App::new("home").with::<Sensor>(),
         Ok("counter") => App::new("bench").with::<Counter>(),
         Ok("handlers") => return fogfun::run(Module::new().bind(Counter::NAME, count)),
         _ => App::new("city").with::<Meter>(),
@@ -331,4 +332,47 @@ fn count(context: &mut Context<'_>, celsius: f64) -> Result {
     let count = COUNT.update(context, |count| count.unwrap_or(0) + 1)?;
     SUM.update(context, |sum| sum.unwrap_or(0.0) + celsius)?;
     context.egress(&OUT, count)
+}
+
+/// The counterpart of the class in tests/trials/flink/home.py.
+#[derive(Default, State)]
+struct Sensor {
+    #[publish("sensor/{id}/watches")]
+    #[home_assistant]
+    watches: u32,
+}
+
+#[function("home/sensor")]
+impl Sensor {
+    const SAY: Output<String> = Output::new("said/{id}");
+
+    #[on("in/{id}/watch")]
+    fn watch(&mut self, cx: &mut Cx<Self>, seconds: u64) {
+        let peer = format!("{}-peer", cx.id());
+        self.watches += 1;
+        cx.after(Duration::from_secs(seconds), cx.me().ring("plain".to_owned()));
+        cx.after(Duration::from_secs(seconds + 3), cx.me().ring("keyed".to_owned()).key("second"));
+        cx.after(Duration::from_secs(seconds + 6), cx.me().ring("last".to_owned()).key("third"));
+        cx.after(Duration::from_secs(seconds), Self::of(&peer).ring("peer".to_owned()));
+        cx.publish(Self::SAY, "watching");
+    }
+
+    fn ring(&self, cx: &mut Cx<Self>, text: String) {
+        cx.publish(Self::SAY, text);
+    }
+
+    #[on("in/{id}/calm")]
+    fn calm(&self, cx: &mut Cx<Self>) {
+        let peer = format!("{}-peer", cx.id());
+        cx.cancel(cx.me().ring(String::new()));
+        cx.cancel(cx.me().ring(String::new()).key("second"));
+        cx.cancel(Self::of(&peer).ring(String::new()));
+        cx.publish(Self::SAY, "calm");
+    }
+
+    #[on("in/{id}/retire")]
+    fn retire(&mut self, cx: &mut Cx<Self>) {
+        cx.publish(Self::SAY, "retired");
+        cx.forget();
+    }
 }

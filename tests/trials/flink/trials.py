@@ -1,4 +1,4 @@
-"""The trials that examples/flink/run starts. Usage: trials.py TRIAL PROGRAM"""
+"""The trials that examples/flink/run starts. Usage: trials.py TRIAL PROGRAM [EARLIER_PROGRAM ITS_SOURCES]"""
 
 import collections
 import itertools
@@ -14,11 +14,13 @@ import sys
 import threading
 import time
 
+import home_script
 import pages
 from bed import JAVA, PASSWORD, USER, Kafka, until
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import ConfigResource
 from processes import Bed, Node, claim, cluster_options, kill
+from twins import Twins
 from web_servers import KeyedService
 
 from flink import PYFLINK, Flink, jars
@@ -43,7 +45,7 @@ class Site:
 spec: {{name: {name}, address: "{kafka.address}", functions: "http://127.0.0.1:{self.port}"}}
 """
 
-    def start(self, module, *where, workers=1, has_checkpoints=True, is_timed=False):
+    def start(self, module, *where, workers=1, slots=1, has_checkpoints=True, is_timed=False):
         self.module, files = module, bed.directory / f"{self.name}-files"
         written = bed.run(program, "flink", "files", files, module, *where)
         assert written.returncode == 0, written.stderr
@@ -51,7 +53,9 @@ spec: {{name: {name}, address: "{kafka.address}", functions: "http://127.0.0.1:{
         first, options = (files / "flink-conf.yaml").read_text(), [] if is_timed else QUICK_START
         if not has_checkpoints:
             first = first.replace("execution.checkpointing.interval", "#")
-        self.flink = Flink(bed, files / "flink-module.yaml", first, workers=workers, options=options)
+        self.flink = Flink(
+            bed, files / "flink-module.yaml", first, workers=workers, slots=slots, options=options
+        )
 
     def start_serve(self):
         self.serve = bed.start("serve", program, "serve", self.module, "--listen", self.port)
@@ -367,14 +371,66 @@ def python():
     site.end()
 
 
-def classes():
+def start_site(site: Site, twins: Twins) -> None:
+    os.environ.update(twins.moved.variables)
+    site.start("moved.yaml", "--data", "moved", slots=2)
+    site.await_checkpoint()
+    say("Flink runs.")
+
+
+def move_twin() -> None:
+    assert move("moved")[1] == 0
+    say("One twin has moved.")
+
+
+def classes() -> None:
+    site = Site()
+    os.environ["KAFKA"] = kafka.address
+    for topic in ("moved", "stayed"):
+        kafka.create(topic, 1)
+    twins = Twins(bed, program, home_script.install(bed), site.document)
+    home_script.follow_recipe(twins)
+    home_script.use_features(twins, 0)
+
+    start_site(site, twins)
+    home_script.move_and_continue(twins, move_twin)
+    twins.compare()
+    home_script.check_differences(twins)
+    site.check_no_restart()
+    site.end()
+
+
+def objects() -> None:
+    site = Site()
+    os.environ["OBJECTS"] = "sensor"
+    twins = Twins(bed, program, "", site.document)
+
+    start_site(site, twins)
+    home_script.move_with_timers(twins, move_twin)
+    home_script.check_timers(twins)
+    twins.compare()
+    site.check_no_restart()
+    site.end()
+
+
+def install(binary: str, sources: pathlib.Path) -> str:
+    """Replaces the binary and the Python module for later starts, as a package would. Returns the binary."""
+    os.environ["PYTHONPATH"] = str(sources / "src/python")
+    (bed.directory / "installed").unlink(missing_ok=True)
+    return str(shutil.copy(binary, bed.directory / "installed"))
+
+
+def upgrade() -> None:
+    installed = install(sys.argv[3], pathlib.Path(sys.argv[4]))
     site, counting = Site(), Counting()
     mqtt, http = bed.port(), bed.port()
     os.environ.update(KAFKA=kafka.address, MQTT_PORT=str(mqtt), HTTP_PORT=str(http))
     bank = KeyedService()
     os.environ.update(BANK=f"http://127.0.0.1:{bank.port}", CLOSED=f"http://127.0.0.1:{bed.port()}")
     shutil.copy(HERE / "app.py", bed.directory)
-    node = start_node("node", f"{(HERE / 'app.yaml').read_text()}---\n{site.document}")
+    module = bed.write("node.yaml", f"{(HERE / 'app.yaml').read_text()}---\n{site.document}")
+    node = Node(bed, installed, "node", module)
+    until("the node serves", node.sessions)
 
     def remind(seconds: int, path: str = "count/0/remind") -> str:
         url = f"127.0.0.1:{http}/counting/{path}"
@@ -403,19 +459,36 @@ def classes():
 
     use_each_input("hall")
     claim("on the node, a class takes Kafka, MQTT and HTTP, and has calls, timers and a field that expires")
-    site.start("node.yaml", "--data", "node")
-    site.await_checkpoint()
-    ask(30)
-    remind(30)
-    assert move("node")[1] == 0
-    assert sorted(text for text, _ in counting.read(2)) == ["timeout failed", "timer"]
-    use_each_input("attic")
-    assert len(dead_letters(node)) == 2
-    claim("on Flink it does the same, with its fields and its timer from before the move")
-    assert counting.count(["orders"]) == ["hello"]
-    assert (len(bank.counted), bank.repeats) == (3, [])
-    claim("its questions are continued once: before the move, across it and after it")
-    site.check_no_restart()
+    assert "Next:" in node.ask("flink", "files", "files")
+    script = Script(bed.directory / "files")
+    try:
+        script.start()
+        until("Flink has a checkpoint", lambda: list(script.directory.glob("checkpoints/*/chk-*/_metadata")))
+        ask(120)
+        remind(120)
+        assert "runs on Flink" in node.ask("flink", "move")
+        assert counting.count(range(20)) == ["hello"] * 20
+        assert remind(60, "count/1/remind") == "60 200"
+        checkpoint = script.stop()
+        assert counting.reader.poll(1) is None, "the move took longer than the timers"
+
+        say("Version 0.1.2 has moved the application. The job restarts with this version.")
+        install(program, EXAMPLES.parent)
+        script.start()
+        assert sorted(text for text, _ in counting.read(3)) == ["timeout failed", "timer", "timer"]
+        assert str(checkpoint) in (bed.directory / "start.log").read_text()
+        use_each_input("attic")
+        claim("the job continues from its checkpoint, with the fields, timers and question of version 0.1.2")
+
+        node.crash()
+        until("the node serves", node.sessions)
+        use_each_input("cellar")
+        assert len(dead_letters(node)) == 3 and not gateway(node)["has_restarted"]
+        assert counting.count(["orders"]) == ["hello"]
+        assert (len(bank.counted), bank.repeats) == (4, [])
+        claim("it also continues after the node's upgrade, and each question was continued once")
+    finally:
+        script.stop()
 
 
 def alone():
@@ -741,7 +814,7 @@ def stay():
 
 
 TRIALS = {it.__name__: it for it in (fridge, python, alone, guarded, refusals, restarts, boards, bench, stay)}
-TRIALS["classes"] = classes
+TRIALS |= {it.__name__: it for it in (classes, objects, upgrade)}
 TRIALS |= {"payment": lambda: own_run("payment"), "rides": lambda: own_run("rides", "6", "2", "8")}
 program = sys.argv[2]
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
