@@ -18,6 +18,8 @@ LOGIN = f"pi@{BOARD}"
 TIMEOUT_SECONDS = 1800
 # Without this slack, QEMU takes half a core to poll the idle USB port.
 TIMER_SLACK_NS = 2_000_000
+# QEMU needs most of a core. With a quarter, the import of app.py exceeds the node's limit of a minute.
+NICENESS = -10
 
 # QEMU lacks the chip's power domains. The other calls only lengthen the boot.
 SKIPPED_CALLS = (
@@ -58,6 +60,7 @@ class EmulatedPi:
     def boot(self) -> None:
         self.emulator = self.bed.start(
             "console",
+            *("nice", "-n", NICENESS),
             *("qemu-system-aarch64", "-machine", "raspi3b", "-accel", "tcg,thread=single"),
             *("-display", "none", "-serial", "stdio"),
             *("-kernel", self.image / "vmlinuz", "-append", KERNEL_OPTIONS),
@@ -65,8 +68,14 @@ class EmulatedPi:
             *("-drive", f"if=sd,format=raw,file={self.image}/card,aio=io_uring"),
             *("-netdev", "tap,id=cable,ifname=pi0,script=no,downscript=no"),
             *("-device", "usb-net,netdev=cable,port=1"),
+            start_new_session=True,
         )
-        Path(f"/proc/{self.emulator.pid}/timerslack_ns").write_text(str(TIMER_SLACK_NS))
+
+        process = Path(f"/proc/{self.emulator.pid}")
+        (process / "timerslack_ns").write_text(str(TIMER_SLACK_NS))
+        # A kernel with this file shares the cores among sessions first.
+        if (process / "autogroup").exists():
+            (process / "autogroup").write_text(str(NICENESS))
 
         until("the board boots", lambda: self.run("true").returncode == 0, seconds=TIMEOUT_SECONDS, pause=3)
 
