@@ -79,7 +79,8 @@ impl AddressState {
     /// Adds the state to the reply if it has changed, and returns the finished reply to Flink.
     pub(super) fn finish(&mut self, batch: &mut Batch<'_>) -> ServerAction {
         self.timers.prune(batch.now_ms);
-        if self.is_changed || self.timers.is_changed() {
+        let lacks_sweep = self.sweep_ms.is_none() && self.token_expiry_ms().is_some();
+        if self.is_changed || self.timers.is_changed() || lacks_sweep {
             self.store(batch);
         }
         batch.finish()
@@ -175,13 +176,8 @@ impl AddressState {
             return batch.answer.response.set(NAME, None);
         }
 
-        // A value with only tokens needs a sweep too, because its last timer may be early by this clock.
-        let expiry_ms = if entries.is_empty() {
-            timers.values().copied().max()
-        } else {
-            self.copy.live().filter_map(|(.., value)| value.expires_at_ms).min()
-        };
-        if let Some(expiry_ms) = expiry_ms {
+        let first_expiry_ms = self.copy.live().filter_map(|(.., value)| value.expires_at_ms).min();
+        if let Some(expiry_ms) = first_expiry_ms.or(self.token_expiry_ms()) {
             self.schedule_sweep(batch, expiry_ms);
         }
 
@@ -191,6 +187,12 @@ impl AddressState {
         let value = to_cbor(&stored).into();
         let value = StateValue { typename, value, expires_at_ms: None, unknown_fields: UnknownFields::NONE };
         batch.answer.response.set(NAME, Some(&value));
+    }
+
+    /// When to sweep a value that has only tokens. Its last timer may have fired early by this machine's
+    /// clock, so that no further request would prune it.
+    fn token_expiry_ms(&self) -> Option<u64> {
+        if self.copy.live().next().is_some() { None } else { self.timers.expiry_ms() }
     }
 
     fn schedule_sweep(&mut self, batch: &mut Batch<'_>, expiry_ms: u64) {

@@ -75,6 +75,17 @@ impl OwnTimers {
         self.is_changed |= self.by_token.len() < count;
     }
 
+    /// When all tokens will be past. `None` without tokens, or if this request sets a timer, because that
+    /// timer causes another request.
+    pub(super) fn expiry_ms(&self) -> Option<u64> {
+        let mut last_ms = None;
+        for due in self.by_token.values() {
+            let DueTime::AtMs(due_ms) = *due else { return None };
+            last_ms = last_ms.max(Some(due_ms));
+        }
+        last_ms
+    }
+
     pub(super) fn is_changed(&self) -> bool {
         self.is_changed
     }

@@ -57,7 +57,7 @@ fn the_timer_of_a_slow_request_is_not_pruned_before_it_is_due() {
 
 #[test]
 fn a_token_is_deleted_when_its_timer_has_fired_even_if_that_was_early() {
-    for (fires_ms, deleted_ms) in [(10, 10), (9, 60_000)] {
+    for (fires_ms, deleted_ms) in [(10, 10), (9, 60_009)] {
         let mut job = Job::new(application(""));
         send(&mut job, &COUNTER, "a", &["watch 10"]);
         run(&mut job);
