@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 
 import pages
-from processes import Bed, claim
+from processes import Bed, claim, until
 from twins import Twins
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -176,6 +176,9 @@ def check_differences(twins: Twins) -> None:
     for command in ("state list", "state export home/sensor", "call home/sensor a calm", "why", "timers"):
         refusal = twins.bed.run(node.program, *command.split(), "--data", node.name)
         assert "moved to Flink" in refusal.stdout + refusal.stderr, refusal
+
+    twins.send("in/ada/knock", "now", "said/ada closed failed")
+    until("the node reports the failed question", lambda: "to home/closed failed" in node.ask("status"))
     status = " ".join(node.ask("status").split())
-    assert "question to" in status and "fogfun why" not in status, status
+    assert "fogfun why" not in status, status
     claim("`state`, `call`, `why` and `timers` say that the application has moved; `status` advises no `why`")
