@@ -49,6 +49,7 @@ use functions::{of_endpoints, of_failing, of_too_large, of_unbound};
 use intake::of_intake;
 use programs::of_programs;
 use serde::Serialize;
+pub use symptoms::AMPLE_WINDOW;
 
 use crate::methods::only_skipping;
 use crate::session_problems::in_backticks;

@@ -25,7 +25,8 @@ pub(super) fn with_address_split<'w>(words: &[&'w str]) -> Vec<&'w str> {
     if let Some(at) = (first..words.len()).find(is_positional)
         && let Some((end, _)) = words[at].match_indices('/').nth(1)
     {
-        let (function_type, id) = (&words[at][..end], &words[at][end + 1..]);
+        let function_type = &words[at][..end];
+        let id = &words[at][end + 1..];
         split.splice(at..=at, [function_type].into_iter().chain(id_option).chain([id]));
     }
     split

@@ -141,7 +141,8 @@ fn entry_of(
     [function_type, id]: [&str; 2],
     field: &Field,
 ) -> Result<Option<StateEntry>, Failure> {
-    let (function_type, id) = (function_type.to_owned(), id.to_owned());
+    let function_type = function_type.to_owned();
+    let id = id.to_owned();
     let get = AdminRequest::StateGet { function_type, id, name: field.state.clone() };
     match ask::reply(data, &get)? {
         AdminReply::State { entries, .. } => Ok(entries.into_iter().next()),
@@ -229,7 +230,8 @@ impl RemovalPreview {
             staying.push("its requests that still await an answer, which may still be sent".to_owned());
         }
 
-        let (function_type, id) = (function_type.to_owned(), Some(id.to_owned()));
+        let function_type = function_type.to_owned();
+        let id = Some(id.to_owned());
         let letters = DeadLetterFilter {
             function_type: Some(function_type.clone()),
             id: id.clone(),

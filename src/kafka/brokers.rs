@@ -423,10 +423,9 @@ impl Brokers {
         // count: it may be reconnecting all the time, and would keep the other brokers from being tried.
         if self.channels.values().all(|channel| channel.number().is_none() || channel.failures > 0) {
             let closed = self.channels.values_mut().rev().filter(|channel| channel.is_closed());
-            closed
-                .min_by_key(|channel| channel.failures)
-                .into_iter()
-                .for_each(|channel| channel.open(&mut self.sockets));
+            if let Some(channel) = closed.min_by_key(|channel| channel.failures) {
+                channel.open(&mut self.sockets);
+            }
         }
     }
 
@@ -440,6 +439,8 @@ impl Brokers {
 
     fn fail(&mut self, now: Instant, id: i32, cause: &str) {
         let Some(channel) = self.channels.get_mut(&id) else { return };
+
+        // The shell's text may begin with the address, which the message should name only once.
         let cause = cause.strip_prefix(&format!("{}: ", channel.address)).unwrap_or(cause);
         let cause = match &self.sockets.config.cluster.bootstrap[..] {
             [only] if *only == channel.address => cause.to_owned(),
@@ -450,6 +451,7 @@ impl Brokers {
         };
         self.events.push((AlarmKind::KafkaAway, format!("no connection to Kafka: {cause}")));
         self.failure = Some(cause.clone());
+
         self.coordinator.take_if(|coordinator| *coordinator == id);
         if let Some(request) = channel.fail(now, cause, &mut self.sockets) {
             self.on_outcome(now, (request, code::NETWORK, None));

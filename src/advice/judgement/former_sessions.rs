@@ -1,6 +1,7 @@
 //! MQTT sessions that were removed from module.yaml, but still have results to send or remain at the broker.
 
 use fogfun_core::admin::status::{FormerSessionStatus, HostStatus};
+use fogfun_core::admin::{FIELDS_OUTBOX, OUTPUTS_OUTBOX};
 
 use super::{AlarmKind, GRACE_MS, Problem, Status, UnixClock, because};
 
@@ -32,7 +33,8 @@ pub(super) fn of_former_outboxes(status: &Status, clock: &UnixClock) -> Vec<Prob
         let advice = "The node reconnects automatically. If the broker refuses that session's client id, allow \
             it until the results are sent. Drop them only if you cannot.";
         // The results that an ingress has kept from `oneSession` cannot be dropped.
-        let command = name.starts_with("fogfun/").then(|| format!("fogfun messages drop {name}"));
+        let is_shared_outbox = [OUTPUTS_OUTBOX, FIELDS_OUTBOX].contains(&name.as_str());
+        let command = is_shared_outbox.then(|| format!("fogfun messages drop {name}"));
         problems.push(Problem { command, ..Problem::new(AlarmKind::FormerSession, text, advice) });
     }
     problems

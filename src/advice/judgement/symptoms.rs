@@ -44,7 +44,7 @@ fn of_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Problem
     let egress_and_window = |queue: &QueueStatus| {
         let egress =
             status.connectors().find(|it| queue.kind == QueueKind::Results && it.name == queue.name)?;
-        Some((egress, egress.full_window.filter(|window| *window < AMPLE_WINDOW)?))
+        Some((egress, egress.full_window.filter(|window| *window < u64::from(AMPLE_WINDOW))?))
     };
     let mut held_up: Vec<_> = late.extract_if(.., |queue| egress_and_window(queue).is_some()).collect();
     held_up.sort_by_key(|queue| Reverse(queue.age_ms));
@@ -75,8 +75,9 @@ fn of_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Problem
     problems
 }
 
-/// With this many results in flight, a session carries about 1,000 a second even on a slow card.
-const AMPLE_WINDOW: u64 = 100;
+/// With this many results in flight, a session carries about 1,000 a second even on a slow card. With fewer,
+/// the disk's sync time limits its rate.
+pub const AMPLE_WINDOW: u16 = 100;
 
 fn of_late(queue: &QueueStatus) -> Problem {
     let (kind, advice) = match queue.kind {

@@ -24,9 +24,6 @@ const SYNC_LONGEST_US_MAX: u64 = 1_000_000;
 /// a Pi 4 or 5 at 85 °C.
 const WARM_MILLI: i64 = 70_000;
 const HOT_MILLI: i64 = 80_000;
-/// `doctor` warns if a broker allows fewer messages in flight, because the disk's sync time then limits
-/// throughput.
-const RECEIVE_MAXIMUM_MIN: u16 = 100;
 /// File descriptors for the log, the base, listeners and their clients, with a margin.
 const DESCRIPTORS_OF_A_NODE: u64 = 128;
 /// The codes of CONNACK for "client id not valid", in MQTT 3.1.1 and 5.
@@ -288,7 +285,7 @@ pub(super) fn broker(
         let advice = "use MQTT 5 if the broker has it: with a lower `max_inflight_messages`, Mosquitto silently \
             drops results";
         found.push(CheckResult::warn(&name, text, advice));
-    } else if receive_maximum < RECEIVE_MAXIMUM_MIN {
+    } else if receive_maximum < judgement::AMPLE_WINDOW {
         let text = format!("{place} allows only {receive_maximum} messages in flight");
         let advice =
             "set `max_inflight_messages 1000` in mosquitto.conf: a low value limits the messages per commit";

@@ -32,9 +32,9 @@ pub use sites::{LeftOutSite, LostResult, ReportedAlarm, RivalStatus, SiteReport,
 pub use states::{ClockState, ConnectionStatus, FlinkStep, FullGroup, IntakeLimit, ProgramState};
 pub use status::Status;
 pub use status_parts::{
-    ConnectorProblem, ConnectorStatus, DeadLetterSummary, EndpointStatus, FailingFunction, FlowStatus,
-    FunctionStatus, IdsTooLarge, IntakeClosed, LISTENER_NAME, LostSession, NewestDeadLetter, NodeStatus,
-    Stopped, WorkerStatus,
+    ConnectorProblem, ConnectorStatus, DeadLetterSummary, EndpointStatus, FIELDS_OUTBOX, FailingFunction,
+    FlowStatus, FunctionStatus, IdsTooLarge, IntakeClosed, LISTENER_NAME, LostSession, NewestDeadLetter,
+    NodeStatus, OUTPUTS_OUTBOX, Stopped, WorkerStatus,
 };
 pub use usage::{StoredStates, UnusedStates};
 pub use value::{AdminValue, InvalidValue};

@@ -390,6 +390,10 @@ impl LostSession {
 
 /// The listener's name in `status` and in the log.
 pub const LISTENER_NAME: &str = "fogfun/listener";
+/// The name of the shared outbox for the outputs of objects. Its session and results are stored under it.
+pub const OUTPUTS_OUTBOX: &str = "fogfun/outputs";
+/// The name of the shared outbox for the fields of objects. Its session and results are stored under it.
+pub const FIELDS_OUTBOX: &str = "fogfun/fields";
 
 impl ConnectorProblem {
     /// Reports that an egress of another kind stored `count` unsent records under this egress's id. `None` if

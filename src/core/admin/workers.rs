@@ -21,7 +21,8 @@ impl AdminRequest {
     /// Builds the request that cancels the timer `key`. `sender` is the address that set it, as one text.
     pub fn timer_cancellation(sender: &str, key: &str) -> Option<Self> {
         let (end, _) = sender.match_indices('/').nth(1)?;
-        let (function_type, id) = (sender[..end].to_owned(), sender[end + 1..].to_owned());
+        let function_type = sender[..end].to_owned();
+        let id = sender[end + 1..].to_owned();
         Some(Self::TimerCancel { function_type, id, key: key.to_owned() })
     }
 

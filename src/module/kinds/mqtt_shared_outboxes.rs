@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fogfun_core::admin::{FIELDS_OUTBOX, OUTPUTS_OUTBOX};
 use fogfun_core::connector::shared_session::ResultSource;
 use fogfun_core::support::DataFeature;
 use fogfun_core::value::TypeName;
@@ -100,8 +101,7 @@ fn has_own_settings(egress: &DeclaredSettings<SessionConfig>, broker: &Yaml) -> 
         || mqtt_broker::KEYS.iter().any(|key| egress.spec.find(key) != broker.find(key))
 }
 
-/// The names of the shared outboxes. Their sessions and results are stored under them.
 const OUTBOXES: [(ResultSource, TypeName); 2] = [
-    (ResultSource::Output, TypeName::from_static("fogfun/outputs")),
-    (ResultSource::Field, TypeName::from_static("fogfun/fields")),
+    (ResultSource::Output, TypeName::from_static(OUTPUTS_OUTBOX)),
+    (ResultSource::Field, TypeName::from_static(FIELDS_OUTBOX)),
 ];
