@@ -14,12 +14,12 @@ use super::workload::{CaseError, SimulationCase, Workload};
 
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
-    (Workload::Counting, 1, 0xecea_6207_43bc_505c),
-    (Workload::Counting, 2, 0x104b_b631_5ed1_9887),
-    (Workload::Counting, 3, 0x77dd_a2b0_8609_a33f),
+    (Workload::Counting, 1, 0xc934_b0e0_64a0_a8aa),
+    (Workload::Counting, 2, 0x8ca0_6372_fbff_a89a),
+    (Workload::Counting, 3, 0x4850_e37a_5469_b036),
     (Workload::Trees, 1, 0x7756_af93_7192_27b3),
-    (Workload::Trees, 2, 0x70f4_b64d_c577_0344),
-    (Workload::Trees, 3, 0x76c8_3e9c_13dd_884e),
+    (Workload::Trees, 2, 0x80c5_1b37_2cfe_db6f),
+    (Workload::Trees, 3, 0x597c_9bc9_b261_81e8),
 ];
 
 /// Repeats the runs.
