@@ -25,7 +25,7 @@ use embassy_time::Duration;
 use fogfun::function::effects::StateValue;
 use fogfun::module::BoardProfile;
 use fogfun::mqtt::config::Qos;
-use fogfun::state::epoch::{Epoch, TimeStamp};
+use fogfun::state::epoch::{Epoch, EpochTimestamp};
 use fogfun::state::frame::FrameBuilder;
 use fogfun::state::key::Key;
 use fogfun::state::value::{Envelope, encode_delayed, encode_envelope, encode_state};
@@ -334,7 +334,7 @@ fn put_state(frame: &mut FrameBuilder, id: u64) {
 fn append(store: &mut Store<FileDisk, LmdbBase>, epoch: &mut Epoch, mut frame: FrameBuilder) {
     let mut sections = Vec::new();
     frame.finish(&mut sections);
-    let time = TimeStamp::default();
+    let time = EpochTimestamp::default();
     let entry = LogEntry::Frame { view: 1, epoch: *epoch, time, sections: vec![sections] };
     *epoch = epoch.next();
     let answer = store.handle(StoreCommand::Append(vec![entry]));

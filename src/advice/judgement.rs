@@ -139,7 +139,7 @@ impl Problem {
 /// milliseconds.
 pub fn judge(status: &Status, wall_ms: u64) -> HealthReport {
     let node = &status.node;
-    let clock = UnixClock::of(node, wall_ms);
+    let clock = UnixTimeConverter::of(node, wall_ms);
     let alone = ClusterStatus::default();
     let cluster = node.cluster.as_ref().unwrap_or(&alone);
 
@@ -214,7 +214,12 @@ pub fn judge(status: &Status, wall_ms: u64) -> HealthReport {
     HealthReport { headline: headline(status, cluster, &problems, &clock), problems }
 }
 
-fn headline(status: &Status, cluster: &ClusterStatus, problems: &[Problem], clock: &UnixClock) -> String {
+fn headline(
+    status: &Status,
+    cluster: &ClusterStatus,
+    problems: &[Problem],
+    clock: &UnixTimeConverter,
+) -> String {
     let node = &status.node;
     let serves = cluster.serves.as_deref().filter(|name| *name != THIS_BOARD);
     let (idle, but) = match serves {
@@ -258,7 +263,7 @@ fn headline(status: &Status, cluster: &ClusterStatus, problems: &[Problem], cloc
 }
 
 /// Describes what the node is waiting for, if the wait is still too short to count as a problem.
-fn awaited(status: &Status, clock: &UnixClock) -> Option<String> {
+fn awaited(status: &Status, clock: &UnixTimeConverter) -> Option<String> {
     let is_late = |since| clock.age_ms(since) >= LATE_AFTER_MS;
     let mut endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     let endpoint = endpoints.find(|endpoint| {
@@ -359,7 +364,7 @@ fn of_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<Pro
 }
 
 /// Returns one problem per group of dead letters, summed over the workers.
-fn of_dead_letters(status: &Status, clock: &UnixClock) -> Vec<Problem> {
+fn of_dead_letters(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut groups = BTreeMap::<(&str, &str), DeadLetterSummary>::new();
     let newest_ms = |group: &DeadLetterSummary| group.newest.as_ref().map(|newest| newest.at_ms);
     // Records that no method's parameters match (skipped) are no problem here: a site may send unneeded ones.
@@ -386,7 +391,7 @@ fn of_dead_letters(status: &Status, clock: &UnixClock) -> Vec<Problem> {
 
 /// Describes one group of dead letters. `of` is their function, ingress or egress. `kind` is the kind of
 /// their reason, and is empty for a function.
-fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixClock) -> Problem {
+fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixTimeConverter) -> Problem {
     let is_function = kind.is_empty();
     let newest = group.newest.as_ref();
     let messages = if group.letters == 1 { "message" } else { "messages" };
@@ -447,14 +452,14 @@ pub fn has_vote(cluster: &ClusterStatus) -> bool {
 }
 
 /// Converts the node's own millisecond counter (runtime time) to Unix time.
-struct UnixClock {
+struct UnixTimeConverter {
     runtime_ms: u64,
     wall_ms: u64,
     /// Earlier runtime times cannot be converted, because they may not count the time that the board was off.
     known_from_ms: u64,
 }
 
-impl UnixClock {
+impl UnixTimeConverter {
     fn of(node: &HostStatus, wall_ms: u64) -> Self {
         let runtime_ms = node.runtime_ms;
         let is_late = node.control.as_ref().is_some_and(|control| control.late_downtime_ms > 0);
@@ -825,7 +830,7 @@ mod tests {
     fn a_time_before_the_start_is_known_only_by_a_proven_clock() {
         let at = |clock: &str, at_ms| {
             let node = json!({ "runtime_ms": 9_000, "uptime_ms": 2_000, "control": { "clock": clock } });
-            UnixClock::of(&Status::from(json!({ "node": node })).node, WALL_MS).wall(at_ms)
+            UnixTimeConverter::of(&Status::from(json!({ "node": node })).node, WALL_MS).wall(at_ms)
         };
         assert_eq!(at("proven", 6_000), Some(WALL_MS - 3_000));
         assert_eq!([at("unproven", 7_000), at("unproven", 6_999)], [Some(WALL_MS - 2_000), None]);

@@ -37,13 +37,13 @@ pub fn page(status: &Status, board: &HostSensors) -> String {
 /// Values are summed over workers. Characters that a topic level cannot hold are percent-encoded. A histogram
 /// yields its sum and count.
 pub fn values(status: &Status, board: &HostSensors) -> BTreeMap<String, f64> {
-    let mut topics = MetricTopics(BTreeMap::new());
+    let mut topics = MetricValuesByTopic(BTreeMap::new());
     export(status, board, &mut topics);
     topics.0
 }
 
 fn export(status: &Status, board: &HostSensors, sink: &mut dyn MetricSink) {
-    let mut exporter = Exporter { sink };
+    let mut exporter = MetricWriter { sink };
     exporter.node(&status.node);
     exporter.board(board);
     exporter.workers(&status.workers);
@@ -241,9 +241,9 @@ impl MetricSink for PrometheusPage {
     }
 }
 
-struct MetricTopics(BTreeMap<String, f64>);
+struct MetricValuesByTopic(BTreeMap<String, f64>);
 
-impl MetricSink for MetricTopics {
+impl MetricSink for MetricValuesByTopic {
     /// Over MQTT, the reporting board is always labelled "this board", because subscribers rely on these
     /// topics.
     fn own_board<'a>(&self, _: &'a str) -> &'a str {
@@ -283,11 +283,11 @@ fn topic(name: &str, labels: &Labels) -> String {
     topic
 }
 
-struct Exporter<'a> {
+struct MetricWriter<'a> {
     sink: &'a mut dyn MetricSink,
 }
 
-impl Exporter<'_> {
+impl MetricWriter<'_> {
     fn node(&mut self, node: &HostStatus) {
         self.rows(NODE, &[(Vec::new(), node)]);
         if let Some(control) = &node.control {

@@ -11,7 +11,7 @@ use std::io::Write as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use fogfun_core::connector::format::DecodeError;
-use fogfun_core::connector::{MessageId, OutgoingValue, TopicSource};
+use fogfun_core::connector::{IngressTopic, MessageId, OutgoingValue};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use fogfun_module::Specification;
@@ -93,7 +93,7 @@ fn decode(module: &Specification, record: InputRecord) -> Answer {
 fn decode_from_kafka(module: &Specification, position: usize, topic: &str, payload: &Bytes) -> Answer {
     let connectors = module.connectors();
     let source = connectors.iter().flat_map(|config| config.sources()).nth(position);
-    let TopicSource { format, value_type, .. } = source.ok_or("the module has no such topic")?;
+    let IngressTopic { format, value_type, .. } = source.ok_or("the module has no such topic")?;
     let refuse = |error| refusal(topic, &error);
     let corrected = format.check(payload, value_type.map(|name| name.as_str())).map_err(refuse)?;
     let value = format.decode(corrected.as_ref().unwrap_or(payload), value_type.cloned()).map_err(refuse)?;

@@ -26,7 +26,7 @@ use super::data::is_step_of_deploy;
 use super::terminal::put;
 use super::{Exit, Failure, print, status};
 use crate::loading::module_file::{ModuleFile, has_application};
-use fogfun_module::BuiltIn;
+use fogfun_module::EmbeddedModuleYaml;
 
 const UNIT: &str = include_str!("../../cross/systemd/fogfun.service");
 const HARDWARE: &str = include_str!("../../cross/systemd/hardware.conf");
@@ -68,7 +68,7 @@ const NOT_OF_PACKAGE: &str = "
 warning: the Debian package is installed, but the service gets a copy of this FogFun, which apt does not upgrade.
 To use the package's FogFun instead: sudo /usr/bin/fogfun install FOLDER";
 
-pub(super) fn install(arguments: &Install, built_in: &BuiltIn) -> Result<Exit, Failure> {
+pub(super) fn install(arguments: &Install, built_in: &EmbeddedModuleYaml) -> Result<Exit, Failure> {
     let root = InstallRoot::of(arguments.root.as_deref(), arguments.dry_run)?;
     let folder = arguments.folder.as_deref();
     let variables = arguments.variables.as_deref();
@@ -211,7 +211,7 @@ impl InstallRoot {
         Ok(Self { path: path.map_err(|error| format!("--root: {error}"))?, is_system, is_dry })
     }
 
-    fn require_application(&self, folder: &Path, built_in: &BuiltIn) -> Result<(), String> {
+    fn require_application(&self, folder: &Path, built_in: &EmbeddedModuleYaml) -> Result<(), String> {
         if let Err(error) = folder.join("module.yaml").metadata()
             && !has_application(folder)
             && built_in.objects.is_none()

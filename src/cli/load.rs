@@ -21,7 +21,9 @@ use fogfun_host::operator::{PAGE_ADDRESS, admin};
 use fogfun_host::snapshots::SnapshotTask;
 use fogfun_host::snapshots::place::Destination;
 use fogfun_host::{compute, dry_run};
-use fogfun_module::{Application, BoardProfile, BuiltIn, Specification, parse_duration, without_sources};
+use fogfun_module::{
+    Application, BoardProfile, EmbeddedModuleYaml, Specification, parse_duration, without_sources,
+};
 use fogfun_mqtt::config::IDENTITY;
 use fogfun_process::SpawnError;
 use fogfun_process::clock::wall_ms;
@@ -413,7 +415,10 @@ pub(super) fn run_of_node(data: &Path) -> Option<(LaunchSettings, Run)> {
 
 /// Returns the name and text of the module, with the ingresses and egresses of its Python application, which
 /// it imports.
-pub(super) fn module_text(built_in: &BuiltIn, path: Option<&Path>) -> Result<(String, String), Failure> {
+pub(super) fn module_text(
+    built_in: &EmbeddedModuleYaml,
+    path: Option<&Path>,
+) -> Result<(String, String), Failure> {
     let file = ModuleFile::read(built_in, path)?;
     Ok(file.with(&file.ask()?))
 }

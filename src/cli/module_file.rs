@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::wiring;
-use super::wiring::WiringError;
+use super::wiring::WiringDiscoveryError;
 use super::{Failure, print_error};
 use crate::loading::module_file::ModuleFile;
 use crate::loading::review::{self, Review};
@@ -34,7 +34,7 @@ impl ModuleFile {
         };
         let why = self.explain(&error);
         match wiring::kept(data) {
-            Ok(kept) if !matches!(error, WiringError::UnderSudo) => {
+            Ok(kept) if !matches!(error, WiringDiscoveryError::UnderSudo) => {
                 print_error(&why);
                 log::warn!(
                     "the node uses the ingresses and egresses of its last start, and stores incoming \
@@ -53,12 +53,12 @@ impl ModuleFile {
         Ok(if self.app.is_some() { wiring::kept(data)? } else { String::new() })
     }
 
-    fn import(&self, variables: &[(String, String)]) -> Result<Review, WiringError> {
+    fn import(&self, variables: &[(String, String)]) -> Result<Review, WiringDiscoveryError> {
         let Some(app) = &self.app else { return Ok(Review::default()) };
         wiring::ask(Path::new(&self.name).parent().unwrap_or(Path::new("")), &app.file, variables)
     }
 
-    fn explain(&self, error: &WiringError) -> String {
+    fn explain(&self, error: &WiringDiscoveryError) -> String {
         format!("{} {error}", self.app.as_ref().map_or(&self.name, |app| &app.file))
     }
 }

@@ -20,7 +20,7 @@ use fogfun_disk::files::{
     self, DirectoryError, FileDisk, OwnerError, PathError, private, sync_directory, unless_missing,
 };
 use fogfun_disk::salvage::{Salvage, SalvageError};
-use fogfun_disk::survey::{BoardCount, DamageSurvey, survey};
+use fogfun_disk::survey::{DamageSurvey, DeploymentKind, survey};
 use fogfun_host::node::error::MissingDataError;
 use fogfun_host::node::{start, threads};
 use fogfun_module::BoardProfile;
@@ -43,10 +43,10 @@ pub(crate) enum DatabaseCondition {
 pub(crate) struct AcceptedDamage {
     /// The description of the losses that the store itself had recorded.
     pub(crate) lost: Option<String>,
-    pub(crate) rebuilt: Option<RebuiltBase>,
+    pub(crate) rebuilt: Option<DatabaseRebuildPaths>,
 }
 
-pub(crate) struct RebuiltBase {
+pub(crate) struct DatabaseRebuildPaths {
     /// The directory in which the damaged database file is kept.
     pub(crate) kept: PathBuf,
     /// The file that lists the losses; `None` if nothing is lost.
@@ -62,7 +62,7 @@ pub(crate) fn examine(data: &Path) -> Result<DatabaseCondition, ExamineError> {
     Ok(match survey(data, &mut disk)? {
         DamageSurvey { is_log_lost: true, .. } => DatabaseCondition::LogLost,
         DamageSurvey { salvage: None, .. } => DatabaseCondition::Sound,
-        DamageSurvey { boards: BoardCount::Several, .. } => DatabaseCondition::NeedsCopy,
+        DamageSurvey { boards: DeploymentKind::Several, .. } => DatabaseCondition::NeedsCopy,
         DamageSurvey { salvage: Some(salvage), .. } => DatabaseCondition::Repairable(salvage.losses()),
     })
 }
@@ -91,12 +91,12 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
 
     let without_log = || AcceptError::LogOfMemberLost(data.to_owned());
     let rebuilt = match (salvage, boards) {
-        (_, BoardCount::Several) if is_log_lost => return Err(without_log()),
+        (_, DeploymentKind::Several) if is_log_lost => return Err(without_log()),
         (None, _) => None,
-        (Some(_), BoardCount::Several) => {
+        (Some(_), DeploymentKind::Several) => {
             return Err(AcceptError::BaseOfMemberDamaged(data.to_owned()));
         }
-        (Some(salvage), BoardCount::One) => Some(rebuild(data, &salvage).map_err(|error| {
+        (Some(salvage), DeploymentKind::One) => Some(rebuild(data, &salvage).map_err(|error| {
             let _left_behind = fs::remove_dir_all(data.join(REBUILT));
             AcceptError::Rebuild { data: data.to_owned(), source: error }
         })?),
@@ -116,8 +116,8 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
     let limits = start::store_limits(&board, &reader);
     let entropy = start::entropy()?;
     let opened = match boards {
-        BoardCount::One => Store::open(disk, base, limits, entropy, &mut |_, _| ()),
-        BoardCount::Several => Store::open_shared(disk, base, limits, entropy),
+        DeploymentKind::One => Store::open(disk, base, limits, entropy, &mut |_, _| ()),
+        DeploymentKind::Several => Store::open_shared(disk, base, limits, entropy),
     };
     let (mut store, recovered) = opened.map_err(|error| failed(error.into()))?;
 
@@ -162,7 +162,7 @@ fn lock(data: &Path, wait_max: Duration) -> Result<FileDisk, DirectoryError> {
     }
 }
 
-fn rebuild(data: &Path, salvage: &Salvage) -> Result<RebuiltBase, SalvageError> {
+fn rebuild(data: &Path, salvage: &Salvage) -> Result<DatabaseRebuildPaths, SalvageError> {
     let base = data.join("base");
     let new = data.join(REBUILT);
     unless_missing(fs::remove_dir_all(&new))?;
@@ -180,7 +180,7 @@ fn rebuild(data: &Path, salvage: &Salvage) -> Result<RebuiltBase, SalvageError> 
     fs::rename(new.join(DATA), damaged)?;
     sync_directory(&base)?;
     fs::remove_dir_all(&new)?;
-    Ok(RebuiltBase { kept, list })
+    Ok(DatabaseRebuildPaths { kept, list })
 }
 
 /// Writes the rebuilt LMDB base and the list of losses into `directory`, and syncs both.

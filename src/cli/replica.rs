@@ -8,7 +8,7 @@ use fogfun_core::remote::call::{CallAttempt, CallNumber};
 use fogfun_core::remote::program::{ProcessIndex, ProgramProcess};
 use fogfun_core::remote::url::Url;
 use fogfun_host::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
-use fogfun_host::programs::{HostProcessKind, Programs, fingerprint};
+use fogfun_host::programs::{ProgramRunner, SupervisorRole, fingerprint};
 use fogfun_http::FullBody;
 use fogfun_http::replicas::Credentials;
 use fogfun_http::replicas::wire::{self, ReplicaRequest};
@@ -41,7 +41,7 @@ pub(super) fn replica(module: Module, arguments: &arguments::Replica) -> Result<
     let credentials = credentials(&application, arguments.secret.as_deref())?;
 
     let inbox = Arc::default();
-    with_programs(&application, HostProcessKind::Replica, &inbox, |executor, programs| {
+    with_programs(&application, SupervisorRole::Replica, &inbox, |executor, programs| {
         let server =
             HttpServer::with_bodies(CONNECTIONS_MAX, RequestsPerConnection::Many, BODIES_BYTES_MAX, &inbox);
         let replica = Rc::new(Replica {
@@ -74,7 +74,7 @@ struct Replica {
     /// that this replica serves. A higher count triggers a new comparison.
     checked_listens: Cell<u64>,
     has_other_code: Cell<bool>,
-    programs: Rc<Programs>,
+    programs: Rc<ProgramRunner>,
     server: Rc<HttpServer>,
 }
 

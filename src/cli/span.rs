@@ -3,7 +3,7 @@
 use fogfun_core::jiff::Timestamp;
 use fogfun_core::jiff::civil::{Date, DateTime, Time};
 use fogfun_core::jiff::tz::TimeZone;
-use fogfun_core::value::time_text::TimeText;
+use fogfun_core::value::time_text::ParsedTime;
 use fogfun_disk::files::read_small;
 use fogfun_module::parse_duration;
 use fogfun_process::clock::{LocalTime, wall_ms};
@@ -77,9 +77,9 @@ impl LocalCalendar<'_> {
             (_, Some(time), None) => {
                 self.at(time, [today, today.yesterday().ok()?]).find(|at_ms| *at_ms <= self.now_ms)
             }
-            _ => match TimeText::parse(text) {
-                Some(TimeText::Exact { unix_ns }) => u64::try_from(unix_ns / 1_000_000).ok(),
-                Some(TimeText::Local(local)) => self.unix_ms(local),
+            _ => match ParsedTime::parse(text) {
+                Some(ParsedTime::Exact { unix_ns }) => u64::try_from(unix_ns / 1_000_000).ok(),
+                Some(ParsedTime::Local(local)) => self.unix_ms(local),
                 // A number without a unit is refused, because `parse_duration` would read it as milliseconds.
                 None if text.ends_with(|last: char| last.is_ascii_digit()) => None,
                 None => {

@@ -20,7 +20,7 @@ use fogfun_disk::files::PathError;
 use fogfun_host::connections::timeout::timeout;
 use fogfun_host::event::ShellEvent;
 use fogfun_host::programs::declaration::check_name;
-use fogfun_host::programs::{HostProcessKind, ProgramStartError, Programs, role_of};
+use fogfun_host::programs::{ProgramRunner, ProgramStartError, SupervisorRole, role_of};
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::runtime;
@@ -46,9 +46,9 @@ pub(crate) fn try_programs(application: &Application) -> Result<(), ProgramsErro
 /// Runs the programs while `work` lasts, with their sockets in a temporary directory.
 pub(crate) fn with_programs<T, E: From<PathError>>(
     application: &Application,
-    role: HostProcessKind,
+    role: SupervisorRole,
     inbox: &Arc<Inbox<ShellEvent>>,
-    work: impl FnOnce(&Rc<LocalExecutor<'static>>, &Rc<Programs>) -> Result<T, E>,
+    work: impl FnOnce(&Rc<LocalExecutor<'static>>, &Rc<ProgramRunner>) -> Result<T, E>,
 ) -> Result<T, E> {
     let sockets = std::env::temp_dir().join(format!("fogfun-{:08x}", fastrand::u32(..)));
     with_programs_in(&sockets, application, role, inbox, work)
@@ -58,14 +58,14 @@ pub(crate) fn with_programs<T, E: From<PathError>>(
 pub(crate) fn with_programs_in<T, E: From<PathError>>(
     sockets: &Path,
     application: &Application,
-    role: HostProcessKind,
+    role: SupervisorRole,
     inbox: &Arc<Inbox<ShellEvent>>,
-    work: impl FnOnce(&Rc<LocalExecutor<'static>>, &Rc<Programs>) -> Result<T, E>,
+    work: impl FnOnce(&Rc<LocalExecutor<'static>>, &Rc<ProgramRunner>) -> Result<T, E>,
 ) -> Result<T, E> {
     let created = fs::DirBuilder::new().mode(0o700).create(sockets);
     created.map_err(PathError::at(sockets))?;
     let executor = Rc::new(LocalExecutor::new());
-    let programs = Programs::start(application, role, Some(sockets), &executor, inbox);
+    let programs = ProgramRunner::start(application, role, Some(sockets), &executor, inbox);
     let outcome = work(&executor, &programs);
     programs.end(&executor);
     for directory in [&runtime::directory(sockets), sockets] {
@@ -74,12 +74,12 @@ pub(crate) fn with_programs_in<T, E: From<PathError>>(
     outcome
 }
 
-fn hanging(programs: &Programs) -> ProgramsError {
+fn hanging(programs: &ProgramRunner) -> ProgramsError {
     let name = programs.first_not_serving().map_or_else(|| "a program".to_owned(), |it| format!("`{it}`"));
     ProgramsError::Hangs { name }
 }
 
-async fn probe_renames(application: &Application, programs: &Programs) -> Result<(), ProgramsError> {
+async fn probe_renames(application: &Application, programs: &ProgramRunner) -> Result<(), ProgramsError> {
     for rename in application.renames() {
         if check_name(application, programs, &rename).await == NameCheck::Failed {
             return Err(ProgramsError::NameMismatch(rename));
@@ -89,7 +89,7 @@ async fn probe_renames(application: &Application, programs: &Programs) -> Result
 }
 
 /// Sends a request without messages for each target in a program. An SDK refuses it if it lacks the function.
-async fn probe_targets(application: &Application, programs: &Programs) -> Result<(), ProgramsError> {
+async fn probe_targets(application: &Application, programs: &ProgramRunner) -> Result<(), ProgramsError> {
     for target in application.target_functions() {
         let Some(FunctionBinding::Remote(endpoint)) = application.binding(&target) else { continue };
         let config = &application.endpoints[endpoint.0];

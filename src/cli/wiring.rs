@@ -45,14 +45,18 @@ pub(crate) fn ask(
     directory: &Path,
     file: &str,
     variables: &[(String, String)],
-) -> Result<Review, WiringError> {
-    Review::parse(&import(directory, file, variables)?).map_err(WiringError::Review)
+) -> Result<Review, WiringDiscoveryError> {
+    Review::parse(&import(directory, file, variables)?).map_err(WiringDiscoveryError::Review)
 }
 
 /// Returns what the application prints.
-fn import(directory: &Path, file: &str, variables: &[(String, String)]) -> Result<String, WiringError> {
+fn import(
+    directory: &Path,
+    file: &str,
+    variables: &[(String, String)],
+) -> Result<String, WiringDiscoveryError> {
     if rustix::process::geteuid().is_root() && std::env::var_os("SUDO_UID").is_some() {
-        return Err(WiringError::UnderSudo);
+        return Err(WiringDiscoveryError::UnderSudo);
     }
 
     let (mut socket, of_shim) = UnixStream::pair()?;
@@ -80,7 +84,7 @@ fn import(directory: &Path, file: &str, variables: &[(String, String)]) -> Resul
     drop(socket);
     let _reaped_as_orphan = shim.wait();
     if !has_ended {
-        return Err(WiringError::Hangs);
+        return Err(WiringDiscoveryError::Hangs);
     }
 
     let exit = ProgramExit::parse(end);
@@ -92,7 +96,7 @@ fn import(directory: &Path, file: &str, variables: &[(String, String)]) -> Resul
     let errors = errors.text();
     let advice = errors.lines().find_map(interpreter::advice).unwrap_or_default();
     let cause = if errors.is_empty() { exit.text } else { errors.trim_end().to_owned() };
-    Err(WiringError::Failed { cause, advice })
+    Err(WiringDiscoveryError::Failed { cause, advice })
 }
 
 /// Returns the Python application's ingresses and egresses that were stored in `data` at the node's last
@@ -133,7 +137,7 @@ impl ChildOutput {
 /// Why an application did not report its ingresses and egresses. Each message is printed after the name of
 /// the file.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum WiringError {
+pub(crate) enum WiringDiscoveryError {
     #[error("would run as root: repeat this command without sudo")]
     UnderSudo,
     #[error("cannot be started: {0}")]

@@ -18,7 +18,7 @@ pub struct LogWrite {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct DiskState {
+pub(super) struct DurabilityTracker {
     /// The durable log matches the log in memory up to this index.
     pub(super) synced: u64,
     pub(super) ballot: TermAndVote,
@@ -37,7 +37,7 @@ struct WriteInFlight {
     began: Instant,
 }
 
-impl DiskState {
+impl DurabilityTracker {
     pub(super) fn new(last: u64, ballot: TermAndVote) -> Self {
         Self { synced: last, ballot, given: last, write: None, slowest: Duration::MIN }
     }

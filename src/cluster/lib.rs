@@ -54,7 +54,7 @@ pub use membership::Membership;
 pub use message::{MalformedMessage, RaftMessage, Rpc};
 pub use raft::{RaftEvent, RaftInput, RaftStart};
 pub use replicated::{
-    LeaderHandoff, MemberStart, MemberStatus, ReplicatedInput, ReplicatedOutput, ReplicatedStore,
+    MemberStart, MemberStatus, NewLeaderContext, ReplicatedInput, ReplicatedOutput, ReplicatedStore,
 };
 
 #[cfg(test)]

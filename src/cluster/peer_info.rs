@@ -135,8 +135,8 @@ pub struct PeerInfo {
     /// Set if the board's version can fill the named placeholders of an HTTP egress.
     #[n(31)]
     pub fills_parameters: Option<bool>,
-    /// The [`DataFeatures`] that the board's version supports. Older versions omit this, and set one field per
-    /// feature, such as `has_migrations`.
+    /// The [`DataFeatures`] that the board's version supports. Older versions omit this, and set one field
+    /// per feature, such as `has_migrations`.
     #[n(32)]
     pub features: Option<u8>,
 }

@@ -40,7 +40,7 @@ use fogfun_store::{ReplicatedEntry, TermAndVote};
 use follower::Follower;
 use leader::Leader;
 
-use super::disk::{DiskState, LogWrite};
+use super::disk::{DurabilityTracker, LogWrite};
 use super::log::{EntryPosition, FoldedPrefix, RaftLog};
 use super::members::{BoardId, Members};
 use super::message::{BallotKind, RaftMessage, Rpc};
@@ -173,7 +173,7 @@ pub struct Raft {
     /// Set while this board, having lost its whole log, asks the others for their terms: the boards that have
     /// answered.
     term_reporters: Option<BTreeSet<BoardId>>,
-    disk: DiskState,
+    disk: DurabilityTracker,
     role: Role,
     committed: u64,
     /// The entries up to this index were committed before this process started.
@@ -224,7 +224,7 @@ impl Raft {
             id: start.id,
             random: fastrand::Rng::with_seed(start.seed),
             ballot,
-            disk: DiskState::new(log.last().index, start.ballot),
+            disk: DurabilityTracker::new(log.last().index, start.ballot),
             log,
             lost_end: start.lost_end,
             term_reporters: is_log_lost.then(BTreeSet::new),
@@ -262,7 +262,7 @@ impl Raft {
     /// Declares that the store could not sync the log, term and vote at startup. That write counts as in
     /// flight until [`handle_written`](Self::handle_written). Call it before any input.
     pub fn note_unwritten(&mut self, now: Instant) {
-        self.disk = DiskState::unwritten(now, self.folded, self.log.last().index, self.disk.ballot);
+        self.disk = DurabilityTracker::unwritten(now, self.folded, self.log.last().index, self.disk.ballot);
     }
 
     pub fn handle_input(&mut self, now: Instant, input: RaftInput) {

@@ -88,7 +88,7 @@ pub enum ReplicatedOutput {
     /// This board leads. Build the node from exactly the entries through `up_to`, which are committed.
     Leads {
         up_to: u64,
-        handoff: LeaderHandoff,
+        handoff: NewLeaderContext,
     },
     /// The leadership that began with [`Leads`](Self::Leads) is over. Restart the process so that its
     /// functions and connectors send nothing more.
@@ -143,7 +143,7 @@ impl MemberStart {
 
 /// What a new leader's node needs besides the contents of the local store.
 #[derive(Clone, Debug)]
-pub struct LeaderHandoff {
+pub struct NewLeaderContext {
     pub term: u64,
     pub members: Members,
     /// The clock from which the node's runtime time continues.
@@ -154,7 +154,7 @@ pub struct LeaderHandoff {
     pub is_recovered: bool,
 }
 
-impl LeaderHandoff {
+impl NewLeaderContext {
     /// Sets the cluster's id, and whether entries may have been lost, in the state that was read from the
     /// local store.
     pub fn adopt(&self, recovered: &mut RecoveredState) {
@@ -547,7 +547,7 @@ impl ReplicatedStore {
             let members = self.raft.members().clone();
             let runtime = self.raft.runtime();
             let is_recovered = self.raft.is_new_branch();
-            let handoff = LeaderHandoff { term: lead.term, members, runtime, is_degraded, is_recovered };
+            let handoff = NewLeaderContext { term: lead.term, members, runtime, is_degraded, is_recovered };
             self.outputs.push_back(ReplicatedOutput::Leads { up_to: lead.up_to, handoff });
         }
     }

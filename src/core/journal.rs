@@ -13,8 +13,8 @@ use crate::state::value::{Envelope, StateValue, cbor};
 use crate::value::{Address, TypedValue};
 
 /// The duration of a segment of the call journal. Before an address's first call in each segment, the journal
-/// records its states and timers as a [`StateBaseline`]. A longer segment saves bytes, but makes a replay read
-/// further back.
+/// records its states and timers as a [`StateBaseline`]. A longer segment saves bytes, but makes a replay
+/// read further back.
 pub const SEGMENT_MS: u64 = 15 * 60 * 1000;
 
 /// For how many of a call's state changes the call journal records the previous value. Each may cost a read

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::admin::Rename;
 use crate::compute::helper::FunctionSource;
-use crate::connector::{ConnectorConfig, RetiredSession, StoredEntries};
+use crate::connector::{ConnectorConfig, SessionCleanupPlan, StoredEntries};
 use crate::function::router::Router;
 use crate::remote::call::EndpointIndex;
 use crate::remote::config::EndpointConfig;
@@ -53,7 +53,7 @@ pub trait Wiring: FunctionSource + Send + Sync {
 
     /// Decides what happens to the stored keys under `name` that no connector uses any more. Each kind of
     /// connector decides for the keys that it wrote.
-    fn retire(&self, name: &str, stored: StoredEntries, identity: u64) -> RetiredSession;
+    fn retire(&self, name: &str, stored: StoredEntries, identity: u64) -> SessionCleanupPlan;
 
     /// If the module has no MQTT listener, returns the listener's name and the key prefix of its clients'
     /// queues, which may still be stored.
@@ -72,7 +72,7 @@ pub trait Wiring: FunctionSource + Send + Sync {
     /// The renames of states and function types that the module declares.
     fn renames(&self) -> Vec<Rename>;
 
-    fn when_full(&self) -> WhenFull;
+    fn when_full(&self) -> DeadLetterOverflowPolicy;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ pub enum FunctionBinding {
 /// What happens to a new dead letter when its group (the dead letters of one function type, or of one ingress
 /// or egress with one kind of reason) has reached its size limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum WhenFull {
+pub enum DeadLetterOverflowPolicy {
     /// The oldest and the newest dead letters are kept; those between are dropped and counted. Processing
     /// continues.
     #[default]

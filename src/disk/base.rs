@@ -32,7 +32,7 @@ use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
 use rustix::fs::{StatVfs, statvfs};
 
-use self::checks::GroupChecks;
+use self::checks::DatabaseCheckState;
 use self::guard::LmdbGuard;
 use self::mark::LogPositionOnDisk;
 use self::pages::{DataFile, KeyRange, PageSource};
@@ -89,7 +89,7 @@ struct SharedDatabase {
     meta: Values,
     held: Mutex<Weak<ReadSnapshot>>,
     pages: DataFile,
-    checks: GroupChecks,
+    checks: DatabaseCheckState,
     /// Whether the database `meta` may hold changes that were [diverted] there because `values` is damaged.
     is_frozen: AtomicBool,
     /// Asks the background thread that searches for damage to check all key groups soon.
@@ -190,7 +190,7 @@ impl LmdbBase {
             meta,
             held: Mutex::default(),
             pages,
-            checks: GroupChecks::new(),
+            checks: DatabaseCheckState::new(),
             is_frozen: AtomicBool::new(false),
             passes: Inbox::default(),
         });

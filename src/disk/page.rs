@@ -38,7 +38,8 @@ pub(super) struct PageEntry<'p> {
 
 pub(super) enum LeafValue<'p> {
     Here(&'p [u8]),
-    /// A value in LMDB's main database, which describes a named database. Decode it with [`DatabaseRecord::named`].
+    /// A value in LMDB's main database, which describes a named database. Decode it with
+    /// [`DatabaseRecord::named`].
     Database(&'p [u8]),
     /// A large value of `bytes` bytes, stored in overflow pages. It begins after the head of the page
     /// `first`.

@@ -20,7 +20,7 @@ use fogfun_core::state::frame::encode_record;
 use fogfun_core::state::key::{Key, describe, group_number};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_store::audit::{KnownDamage, SUM_DIFFERS, unseal};
-use fogfun_store::coverage::LogCoverage;
+use fogfun_store::coverage::LogCoverageReader;
 use fogfun_store::part::BaseChunk;
 use fogfun_store::{BaseWriter, LogDirectory, LogPosition, OpenError};
 
@@ -62,7 +62,7 @@ impl Salvage {
     /// Reads the whole LMDB file and plans its repair. Returns `None` if it is undamaged.
     pub fn survey<D: LogDirectory>(
         file: &Path,
-        log: &mut LogCoverage<'_, D>,
+        log: &mut LogCoverageReader<'_, D>,
     ) -> Result<Option<Self>, SalvageError> {
         let pages = PageReader::open(file)?;
         if pages.is_of_other_word_size() {

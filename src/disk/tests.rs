@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::epoch::{Epoch, TimeStamp};
+use fogfun_core::state::epoch::{Epoch, EpochTimestamp};
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_kafka::values::{position_of, topic_number};
@@ -59,7 +59,12 @@ fn frame(epoch: u64, bytes: usize) -> LogEntry {
     builder.put(&key(&format!("id-{}", epoch % 100)), |out| out.extend(std::iter::repeat_n(7, bytes)));
     let mut sections = Vec::new();
     builder.finish(&mut sections);
-    LogEntry::Frame { view: 1, epoch: Epoch(epoch), time: TimeStamp::default(), sections: vec![sections] }
+    LogEntry::Frame {
+        view: 1,
+        epoch: Epoch(epoch),
+        time: EpochTimestamp::default(),
+        sections: vec![sections],
+    }
 }
 
 fn key(id: &str) -> Key<'_> {

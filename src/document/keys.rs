@@ -14,7 +14,7 @@ use smol_str::SmolStr;
 
 use crate::error::ErrorCollector;
 use crate::fields::{self, MappingReader, parse_duration};
-use crate::settings::{FileUse, NamedFile};
+use crate::settings::{FileUse, ReferencedFile};
 use crate::yaml::Yaml;
 
 pub fn format(node: &Yaml, report: &mut ErrorCollector) -> Option<PayloadFormat> {
@@ -139,7 +139,7 @@ pub fn ip_address(node: &Yaml, report: &mut ErrorCollector) -> Option<IpAddr> {
 /// Reads `user` and `passwordFile`.
 pub fn login(
     fields: &mut MappingReader<'_>,
-    files: &mut Vec<NamedFile>,
+    files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> Option<String> {
     let user = fields.optional("user").and_then(|node| fields::text(node, report)).map(str::to_owned);
@@ -177,7 +177,7 @@ fn parse_spacing(text: &str) -> Option<Duration> {
 pub fn tls_files(
     fields: &mut MappingReader<'_>,
     plain_scheme: Option<&str>,
-    files: &mut Vec<NamedFile>,
+    files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> TlsFiles {
     let ca_node = fields.optional("caFile");
@@ -201,12 +201,12 @@ pub fn tls_files(
 pub fn file(
     node: Option<&Yaml>,
     used_as: FileUse,
-    files: &mut Vec<NamedFile>,
+    files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> Option<PathBuf> {
     let node = node?;
     let path = fields::path(node, report)?;
-    files.push(NamedFile { used_as, path: path.clone(), place: node.place });
+    files.push(ReferencedFile { used_as, path: path.clone(), place: node.place });
     Some(path)
 }
 

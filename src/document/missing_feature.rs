@@ -4,7 +4,7 @@
 //! nor leads. It changes none of the protocol's stored keys, which a program with the feature can use again.
 
 use fogfun_core::admin::wording::lacks_feature;
-use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, RetiredSession};
+use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, SessionCleanupPlan};
 use fogfun_core::state::key::Key;
 
 use crate::error::ErrorCollector;
@@ -40,10 +40,10 @@ impl ConnectorProtocol for MissingFeature {
 
     /// Handles the protocol's leftover stored keys, and reports the missing Cargo feature if some still
     /// matter, as Kafka's offsets do. Records left in an outbox raise a separate alarm.
-    fn retire(&self, leftover: LeftoverKeys<'_>) -> RetiredSession {
+    fn retire(&self, leftover: LeftoverKeys<'_>) -> SessionCleanupPlan {
         let mut keys = leftover.stored.iter().filter_map(|(key, _)| Key::decode(key));
         let missing_feature = keys.any(|key| key.outlasts_connector()).then_some(self.feature);
-        RetiredSession { missing_feature, ..RetiredSession::of_outbox(leftover) }
+        SessionCleanupPlan { missing_feature, ..SessionCleanupPlan::of_outbox(leftover) }
     }
 
     /// Fails, because this stub cannot mark a transfer of the state to Flink as outdated. A later build with
@@ -66,7 +66,7 @@ mod tests {
     const OFFSET: Key<'static> = Key::Accepted { id: "a/b", incarnation: HASHED_INCARNATIONS, number: 0 };
     const RECORD: Key<'static> = Key::Outbox { id: "a/b", incarnation: u64::MAX, number: 0 };
 
-    fn retire(keys: &[Key<'_>]) -> RetiredSession {
+    fn retire(keys: &[Key<'_>]) -> SessionCleanupPlan {
         let stored = keys.iter().map(|key| (key.to_vec(), vec![1])).collect();
         KAFKA.retire(LeftoverKeys { name: "a/b", stored, identity: 1, module: &Default::default() })
     }

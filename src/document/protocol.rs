@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, RetiredSession};
+use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, SessionCleanupPlan};
 use fogfun_core::state::key::Key;
 
 use crate::error::ErrorCollector;
@@ -44,8 +44,8 @@ pub trait ConnectorProtocol {
 
     /// Decides what happens to the protocol's stored keys of an ingress or egress that is no longer in the
     /// module.
-    fn retire(&self, leftover: LeftoverKeys<'_>) -> RetiredSession {
-        RetiredSession::of_outbox(leftover)
+    fn retire(&self, leftover: LeftoverKeys<'_>) -> SessionCleanupPlan {
+        SessionCleanupPlan::of_outbox(leftover)
     }
 
     /// Returns the value that marks the stored `phase` of a transfer of the state to Flink as outdated after

@@ -22,11 +22,11 @@ pub struct DeclaredSettings<T: ?Sized> {
     pub config: Arc<T>,
     /// The document's `spec:` node.
     pub spec: Yaml,
-    pub files: Vec<NamedFile>,
+    pub files: Vec<ReferencedFile>,
 }
 
 impl<T> DeclaredSettings<T> {
-    pub fn new(config: T, spec: &Yaml, files: Vec<NamedFile>) -> Self {
+    pub fn new(config: T, spec: &Yaml, files: Vec<ReferencedFile>) -> Self {
         Self { config: Arc::new(config), spec: spec.clone(), files }
     }
 }
@@ -115,7 +115,7 @@ impl<T: fmt::Debug + ?Sized> fmt::Debug for DeclaredSettings<T> {
 
 /// A file that a document refers to. It is read at startup.
 #[derive(Debug, Clone)]
-pub struct NamedFile {
+pub struct ReferencedFile {
     pub used_as: FileUse,
     pub path: PathBuf,
     pub place: Span,
@@ -136,7 +136,7 @@ pub enum FileUse {
     Header(usize),
 }
 
-impl NamedFile {
+impl ReferencedFile {
     /// Reads the file, and reports a failure.
     pub fn read(
         &self,

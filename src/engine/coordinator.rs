@@ -33,7 +33,7 @@ use std::collections::{BTreeMap, VecDeque};
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ClockState, NodeStatus};
 use fogfun_core::backoff::Backoff;
-use fogfun_core::state::epoch::{Epoch, TimeStamp};
+use fogfun_core::state::epoch::{Epoch, EpochTimestamp};
 use fogfun_store::{LogEntry, LogFill, StoreCommand, StoreEvent};
 use fogfun_worker::io::{Broadcast, ConnectorIndex, QUICK_CALL, WorkerActivity, WorkerIndex};
 pub use io::{CoordinatorInput, CoordinatorOutput};
@@ -59,7 +59,7 @@ pub struct CoordinatorConfig {
     pub view: u64,
     /// The time stamp of the last epoch in the log. It keeps its pair of runtime time and synchronised Unix
     /// time only while the downtime [is unknown](super::time).
-    pub time: TimeStamp,
+    pub time: EpochTimestamp,
     pub log: LogFill,
     /// The store cannot fold (compact) the log into the database. No fold may be reported, because the
     /// workers would then drop data that is only in the log.
@@ -79,7 +79,7 @@ pub struct EpochCoordinator {
     /// The log appends that were passed to the store and are not committed yet, oldest first.
     proposed: VecDeque<PendingAppend>,
     /// The changes of connectors' sessions that are not in the log yet: the newest one for each key.
-    records: BTreeMap<Vec<u8>, PendingRecord>,
+    records: BTreeMap<Vec<u8>, PendingSessionEntry>,
     pace: CutPacer,
     late_cuts: DeferrableEpochLimiter,
     last_cut: Option<Instant>,
@@ -133,7 +133,7 @@ struct PendingAppend {
 }
 
 #[derive(Debug)]
-struct PendingRecord {
+struct PendingSessionEntry {
     worker: WorkerIndex,
     connector: ConnectorIndex,
     number: u64,
@@ -187,7 +187,7 @@ impl EpochCoordinator {
             CoordinatorInput::SessionEntry { worker, connector, number, deadline, key, value } => {
                 let wears = self.config.pause > Duration::MIN;
                 let deadline = if wears { deadline } else { deadline.min(now + ENTRY_WAIT_WITHOUT_WEAR) };
-                self.take_record(key, PendingRecord { worker, connector, number, deadline, value });
+                self.take_record(key, PendingSessionEntry { worker, connector, number, deadline, value });
             }
             CoordinatorInput::Store(event) => self.handle_store(now, event),
             CoordinatorInput::ClockProven { wall_ms } => self.prove_clock(now, wall_ms),
@@ -350,15 +350,15 @@ impl EpochCoordinator {
         self.late_cuts.on_frame(now);
         // Stamp the log entry with the current time, not the time at which the epoch ended. A function may
         // have seen a later time meanwhile, and the stored time must not be earlier than that.
-        let time = TimeStamp { runtime_ms: now.as_millis(), proven: self.proven };
+        let time = EpochTimestamp { runtime_ms: now.as_millis(), proven: self.proven };
         self.phase = CommitPhase::Gathered(LogEntry::Frame { view: self.config.view, epoch, time, sections });
     }
 
-    fn take_record(&mut self, key: Vec<u8>, record: PendingRecord) {
+    fn take_record(&mut self, key: Vec<u8>, record: PendingSessionEntry) {
         match self.records.get_mut(&key) {
             Some(old) => {
                 let deadline = old.deadline.min(record.deadline);
-                *old = PendingRecord { deadline, ..record };
+                *old = PendingSessionEntry { deadline, ..record };
             }
             None => {
                 self.records.insert(key, record);

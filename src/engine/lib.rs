@@ -1,7 +1,7 @@
 //! The engine: the workers and the coordinator of one board, joined into one state machine.
 //!
-//! Each state machine emits outputs, and [`RoutedInput`] names their receiver. The engine delivers outputs for
-//! its own thread directly and returns the others to the shell (the I/O code around the engine):
+//! Each state machine emits outputs, and [`RoutedInput`] names their receiver. The engine delivers outputs
+//! for its own thread directly and returns the others to the shell (the I/O code around the engine):
 //!
 //! ```text
 //!  bytes, replies, requests ─▶ worker 0 ◀──▶ coordinator ─▶ Store  (answers with CoordinatorInput::Store)

@@ -24,7 +24,7 @@ use fogfun_core::support::DataFeatures;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_core::wiring::Wiring;
 use fogfun_store::{LogFill, RecoveredState, StoreEvent, StoreFailure};
-use fogfun_worker::{InvocationMonitor, Suspect, Worker, WorkerConfig, WorkerStart};
+use fogfun_worker::{InvocationMonitor, Suspect, Worker, WorkerConfig, WorkerStartInfo};
 
 use super::coordinator::{CoordinatorConfig, CoordinatorInput, EpochCoordinator, Pacing};
 
@@ -119,7 +119,7 @@ impl EngineConfig {
             None => SessionStart::Resume,
         };
 
-        let start = WorkerStart {
+        let start = WorkerStartInfo {
             epoch: recovered.epoch,
             identity: recovered.identity,
             ids: recovered.ids,
@@ -153,7 +153,7 @@ pub struct WorkerBlueprint {
     /// Whether the log is replicated to other boards.
     is_shared: bool,
     config: WorkerConfig,
-    start: WorkerStart,
+    start: WorkerStartInfo,
     records: EncodedRecords,
 }
 

@@ -19,7 +19,7 @@
 //! clock is synchronised, [loses the downtime](StartupClocks::has_lost_downtime).
 
 use embassy_time::Instant;
-use fogfun_core::state::epoch::TimeStamp;
+use fogfun_core::state::epoch::EpochTimestamp;
 
 /// The clock readings that are available when a node starts, apart from the time stamp in the log.
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,7 +40,7 @@ pub struct StartupClocks {
 impl StartupClocks {
     /// Returns the runtime time at which the node resumes, and sets the last frame's `stamp` to it. The stamp
     /// keeps its wall-clock reading (`proven`) only if the downtime is unknown and must be computed later.
-    pub fn resume(self, stamp: &mut TimeStamp) -> Instant {
+    pub fn resume(self, stamp: &mut EpochTimestamp) -> Instant {
         let stopped_ms = stamp.runtime_ms.max(self.reached_ms);
         let now = match (self.continued, self.wall_ms.zip(stamp.proven)) {
             (Some(continued), _) => continued.max(Instant::from_millis(stamp.runtime_ms)),
@@ -64,7 +64,7 @@ impl StartupClocks {
 
     /// Whether a downtime can never be counted, because the last frame was written before the clock was
     /// synchronised. Call this before [`resume`](Self::resume) changes the `stamp`.
-    pub fn has_lost_downtime(self, stamp: TimeStamp) -> bool {
+    pub fn has_lost_downtime(self, stamp: EpochTimestamp) -> bool {
         let has_rebooted = self.continued.is_none();
         stamp.proven.is_none() && (self.awaited.is_some() || has_rebooted && self.was_synchronised)
     }
@@ -90,7 +90,7 @@ mod tests {
     const PROVEN: Option<(u64, u64)> = Some((400, WALL_MS));
 
     fn resumed(readings: StartupClocks, proven: Option<(u64, u64)>) -> (u64, Option<(u64, u64)>) {
-        let mut stamp = TimeStamp { runtime_ms: 900, proven };
+        let mut stamp = EpochTimestamp { runtime_ms: 900, proven };
         assert_eq!(readings.resume(&mut stamp).as_millis(), stamp.runtime_ms);
         (stamp.runtime_ms, stamp.proven)
     }
@@ -142,7 +142,11 @@ mod tests {
             ("a new directory", synchronised(WALL_MS), None, false),
             ("a clock that was never synchronised", StartupClocks::default(), None, false),
         ] {
-            assert_eq!(readings.has_lost_downtime(TimeStamp { runtime_ms: 900, proven }), is_lost, "{case}");
+            assert_eq!(
+                readings.has_lost_downtime(EpochTimestamp { runtime_ms: 900, proven }),
+                is_lost,
+                "{case}"
+            );
         }
     }
 

@@ -13,7 +13,7 @@ use fogfun_kafka::config::{
 
 use super::parcel::Parcel;
 use super::topics::{WANTED, own_cluster};
-use super::{DOOR, FlinkApplication, RECORD_OF, RecordPath};
+use super::{DOOR, FlinkApplication, IngressEgressMode, RECORD_OF};
 
 /// The file name of the module for Flink. `fogfun flink files` overwrites this file at each run, while the
 /// user may edit the others.
@@ -91,8 +91,10 @@ pub fn tag_of(namespace: &str) -> String {
 /// The topics that must exist before the job starts.
 pub fn topics(deployment: &FlinkApplication) -> Vec<String> {
     let mut topics = match &deployment.edge {
-        RecordPath::Node(config) => vec![config.topic_in()],
-        RecordPath::Kafka(all) => all.iter().flat_map(|config| config.topics()).map(str::to_owned).collect(),
+        IngressEgressMode::Node(config) => vec![config.topic_in()],
+        IngressEgressMode::Kafka(all) => {
+            all.iter().flat_map(|config| config.topics()).map(str::to_owned).collect()
+        }
     };
     topics.push(deployment.own_topic());
     topics
@@ -130,7 +132,7 @@ fn module(
     };
 
     match &deployment.edge {
-        RecordPath::Node(config) => {
+        IngressEgressMode::Node(config) => {
             let topic = config.topic_in();
             documents.push(format!(
                 "{}  consumerGroupId: \"{topic}\"\n  startupPosition: {{type: earliest}}\n  \
@@ -145,7 +147,7 @@ fn module(
                 Parcel::TYPENAME
             ));
         }
-        RecordPath::Kafka(all) => {
+        IngressEgressMode::Kafka(all) => {
             for KafkaConfig { name, cluster, role } in all.iter().map(|config| &**config) {
                 documents.push(match role {
                     Role::Egress(_) => egress(name.as_str(), cluster)?,

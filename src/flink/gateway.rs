@@ -10,7 +10,7 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ConnectorStatus, DeadLetterKind};
 use fogfun_core::connector::flink_move::{
-    FAILED, FunctionsMovedNotice, GATEWAY, LaggingBoards, OPERATION, PHASE_KEY, RELAYED, TIMER,
+    BoardsUnreadyForMove, FAILED, FunctionsMovedNotice, GATEWAY, OPERATION, PHASE_KEY, RELAYED, TIMER,
 };
 use fogfun_core::connector::io::{self, ConnectorInput, ConnectorNotice, IntakeState, SessionStart};
 use fogfun_core::connector::{
@@ -242,7 +242,7 @@ impl Connector for Gateway {
 
     fn handle_parcel(&mut self, parcel: &io::DriverMessage, _: &mut dyn WorkerApi) {
         match parcel.get() {
-            Some(LaggingBoards(boards)) => self.steps.lagging = Some(boards.clone()),
+            Some(BoardsUnreadyForMove(boards)) => self.steps.lagging = Some(boards.clone()),
             None => self.steps.report = parcel.get().cloned(),
         }
     }

@@ -74,7 +74,7 @@ pub struct FlinkApplication {
     /// The name of the job, with which the names of its own topics begin.
     pub name: String,
     pub outline: ApplicationSummary,
-    pub edge: RecordPath,
+    pub edge: IngressEgressMode,
     pub endpoints: Vec<Arc<EndpointConfig>>,
     /// How Rust functions are retried.
     pub retry: RetryPolicy,
@@ -90,7 +90,7 @@ pub struct UnfitForFlink {
 }
 
 /// Whether records enter and leave through a FogFun node, or directly through Flink's Kafka connectors.
-pub enum RecordPath {
+pub enum IngressEgressMode {
     Node(Arc<FlinkConfig>),
     /// Flink runs these ingresses and egresses itself.
     Kafka(Vec<Arc<KafkaConfig>>),
@@ -107,8 +107,8 @@ impl FlinkApplication {
     #[must_use]
     pub fn named(self, name: &str) -> Self {
         let edge = match self.edge {
-            RecordPath::Node(config) => RecordPath::Node(Arc::new(config.named(name))),
-            edge @ RecordPath::Kafka(_) => edge,
+            IngressEgressMode::Node(config) => IngressEgressMode::Node(Arc::new(config.named(name))),
+            edge @ IngressEgressMode::Kafka(_) => edge,
         };
         Self { name: name.to_owned(), edge, ..self }
     }
@@ -118,8 +118,8 @@ impl FlinkApplication {
     /// share that name.
     pub fn own_topic(&self) -> String {
         match &self.edge {
-            RecordPath::Node(config) => config.topic_out(),
-            RecordPath::Kafka(_) => format!("{}.dead-letters", self.name),
+            IngressEgressMode::Node(config) => config.topic_out(),
+            IngressEgressMode::Kafka(_) => format!("{}.dead-letters", self.name),
         }
     }
 }

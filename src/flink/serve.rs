@@ -50,7 +50,7 @@ pub struct EndpointState {
     functions: Arc<dyn ServedFunctions>,
     deployment: Arc<FlinkApplication>,
     helper: HelperFunctions,
-    remotes: remote::RemoteFunctions,
+    remotes: remote::KnownRemoteFunctions,
     /// The time, address and reason of a request that was refused with 503. Cleared when a request for that
     /// address succeeds.
     refused: Option<(Instant, Address, String)>,
@@ -67,7 +67,7 @@ impl EndpointState {
             functions,
             deployment: Arc::new(deployment),
             helper: HelperFunctions::default(),
-            remotes: remote::RemoteFunctions::default(),
+            remotes: remote::KnownRemoteFunctions::default(),
             refused: None,
             waiting: Vec::new(),
             events: Vec::new(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fogfun_kafka::config::{ClusterConfig, KafkaConfig};
 use fogfun_kafka::{NewTopic, PreparedTopic};
 
-use super::{FlinkApplication, RecordPath, probe};
+use super::{FlinkApplication, IngressEgressMode, probe};
 
 /// The settings of the topics that FogFun creates. The number of partitions limits how many Flink tasks read
 /// a topic, and must never change. The retention limits how long Flink or the node may be down (chosen:
@@ -16,8 +16,8 @@ const DAY_MS: i64 = 24 * 3_600 * 1_000;
 /// The topics that only FogFun and Flink use, each with the Kafka settings for probing it.
 pub fn own(deployment: &FlinkApplication) -> Vec<(String, Arc<KafkaConfig>)> {
     let names = match &deployment.edge {
-        RecordPath::Node(config) => vec![config.topic_in(), config.topic_out()],
-        RecordPath::Kafka(_) => vec![deployment.own_topic()],
+        IngressEgressMode::Node(config) => vec![config.topic_in(), config.topic_out()],
+        IngressEgressMode::Kafka(_) => vec![deployment.own_topic()],
     };
     names.into_iter().map(|name| (name.clone(), probe(own_cluster(deployment), name))).collect()
 }
@@ -26,8 +26,8 @@ pub fn own(deployment: &FlinkApplication) -> Vec<(String, Arc<KafkaConfig>)> {
 /// first ingress or egress; a module always has one.
 pub fn own_cluster(deployment: &FlinkApplication) -> &ClusterConfig {
     match &deployment.edge {
-        RecordPath::Node(config) => &config.cluster,
-        RecordPath::Kafka(all) => &all[0].cluster,
+        IngressEgressMode::Node(config) => &config.cluster,
+        IngressEgressMode::Kafka(all) => &all[0].cluster,
     }
 }
 

@@ -96,8 +96,8 @@ impl CrashMarkerFile {
         (0..SUSPECTS_MAX).for_each(|place| self.suspect_words(place)[0].store(0, Ordering::Relaxed));
     }
 
-    pub fn of(self: &Arc<Self>, worker: WorkerIndex) -> WorkerMonitor {
-        WorkerMonitor {
+    pub fn of(self: &Arc<Self>, worker: WorkerIndex) -> CrashMarkerWriter {
+        CrashMarkerWriter {
             clock: None,
             file: Arc::clone(self),
             worker: worker.0,
@@ -170,7 +170,7 @@ impl CrashMarkerFile {
 /// One worker's handle for recording its running invocation in the mapped file. That takes four stores and no
 /// system call.
 #[derive(Debug)]
-pub struct WorkerMonitor {
+pub struct CrashMarkerWriter {
     clock: Option<ClockAnchor>,
     file: Arc<CrashMarkerFile>,
     worker: usize,
@@ -184,13 +184,13 @@ pub struct WorkerMonitor {
     cut: Vec<(u64, u64)>,
 }
 
-impl WorkerMonitor {
+impl CrashMarkerWriter {
     pub fn with_clock(self, clock: ClockAnchor) -> Self {
         Self { clock: Some(clock), ..self }
     }
 }
 
-impl InvocationMonitor for WorkerMonitor {
+impl InvocationMonitor for CrashMarkerWriter {
     fn begin(&mut self, address_hash: u64, message_hash: u64) {
         let [sequence, address, message] = self.file.slot(self.worker);
         address.store(address_hash, Ordering::Relaxed);

@@ -15,13 +15,13 @@ pub fn is_under_dev() -> bool {
 
 /// When `fogfun dev`, which deletes its MQTT sessions at its exit, has used a node's data directory.
 #[derive(Clone, Copy)]
-pub(crate) enum DevUse {
+pub(crate) enum DevModeUsage {
     Now,
     UntilThisStart,
     None,
 }
 
-impl DevUse {
+impl DevModeUsage {
     pub(crate) fn of(data: &Path) -> Self {
         if is_under_dev() {
             Self::Now

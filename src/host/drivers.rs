@@ -4,18 +4,18 @@
 use fogfun_core::connector::probe::ProbeVerdict;
 use fogfun_module::Specification;
 
-use crate::connections::driver::{ConnectorDriver, DriverStart};
+use crate::connections::driver::{ConnectorDriver, DriverContext};
 
-pub struct ProtocolDriver {
-    pub start: fn(&DriverStart<'_>) -> Box<dyn ConnectorDriver>,
+pub struct DriverFactory {
+    pub start: fn(&DriverContext<'_>) -> Box<dyn ConnectorDriver>,
     /// For `doctor`: tests the connections to the servers that this driver's connectors use.
     pub examine: Option<fn(&Specification) -> Vec<ProbeVerdict>>,
 }
 
-pub const DRIVERS: &[ProtocolDriver] = &[
+pub const DRIVERS: &[DriverFactory] = &[
     #[cfg(feature = "http")]
-    ProtocolDriver { start: crate::http::ingress::start, examine: None },
+    DriverFactory { start: crate::http::ingress::start, examine: None },
     #[cfg(feature = "http")]
-    ProtocolDriver { start: crate::http::egress::start, examine: Some(crate::http::egress::examine) },
-    ProtocolDriver { start: crate::dry_run::start, examine: None },
+    DriverFactory { start: crate::http::egress::start, examine: Some(crate::http::egress::examine) },
+    DriverFactory { start: crate::dry_run::start, examine: None },
 ];

@@ -6,7 +6,9 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use fogfun_disk::files::{self, OwnerError, PathError, become_owner, create_directory};
-use fogfun_module::users::{InvalidLogin, InvalidUsers, PasswordFile, PasswordStrength, SALT_BYTES};
+use fogfun_module::users::{
+    CredentialFormatError, PasswordFile, PasswordFileError, PasswordStrength, SALT_BYTES,
+};
 
 /// The name of the live page's password file in the data directory.
 pub(crate) const USERS_FILE: &str = "users";
@@ -85,9 +87,9 @@ pub enum UsersError {
     #[error(transparent)]
     File(#[from] PathError),
     #[error("{path}: {source}")]
-    Content { path: PathBuf, source: InvalidUsers },
+    Content { path: PathBuf, source: PasswordFileError },
     #[error(transparent)]
-    Login(#[from] InvalidLogin),
+    Login(#[from] CredentialFormatError),
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ impl Recording {
 
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordingError> {
         let mut nowhere = io::sink();
-        let mut checker = CheckingWriter::new(&mut nowhere);
+        let mut checker = ChecksumWriter::new(&mut nowhere);
         checker.note(bytes);
         let span = checker.span()?;
         let blocks = Block::all_in(bytes.get(HEADER_BYTES..).unwrap_or_default());
@@ -136,11 +136,11 @@ impl Recording {
 }
 
 /// Writes the file of a recording, block by block.
-pub(super) struct RecordingWriter<'a>(CheckingWriter<'a>);
+pub(super) struct RecordingWriter<'a>(ChecksumWriter<'a>);
 
 impl<'a> RecordingWriter<'a> {
     pub(super) fn begin(span: &RangeInclusive<u64>, to: &'a mut dyn Write) -> io::Result<Self> {
-        let mut file = CheckingWriter::new(to);
+        let mut file = ChecksumWriter::new(to);
         file.write_all(
             &[MAGIC, &[VERSION], &span.start().to_le_bytes(), &span.end().to_le_bytes()].concat(),
         )?;
@@ -161,14 +161,14 @@ impl<'a> RecordingWriter<'a> {
 
 /// A writer that forwards a recording file to `to`, and keeps its header and checksum so that it can be
 /// verified.
-pub struct CheckingWriter<'a> {
+pub struct ChecksumWriter<'a> {
     to: &'a mut dyn Write,
     header: Vec<u8>,
     checksum: u32,
     pub bytes: u64,
 }
 
-impl<'a> CheckingWriter<'a> {
+impl<'a> ChecksumWriter<'a> {
     pub fn new(to: &'a mut dyn Write) -> Self {
         Self { to, header: Vec::new(), checksum: 0, bytes: 0 }
     }
@@ -195,7 +195,7 @@ impl<'a> CheckingWriter<'a> {
     }
 }
 
-impl Write for CheckingWriter<'_> {
+impl Write for ChecksumWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.to.write(bytes)?;
         self.note(&bytes[..written]);

@@ -16,7 +16,7 @@ use super::files::JournalFile;
 use super::gaps::GapCollector;
 use super::series::ChartBuilder;
 use super::shown_call::{CallFormatter, has_text, searched};
-use super::timeline::{ContinuousSection, IN_MEMORY, SectionIndex, WantedTimes};
+use super::timeline::{ContinuousSection, IN_MEMORY, QueriedTimeRanges, SectionIndex};
 
 /// The most calls in one reply to `why`. With [`VALUE_BYTES_MAX`], this bounds the time that the node's main
 /// loop needs to encode the reply.
@@ -43,7 +43,7 @@ pub(super) struct Search {
     clues: Vec<UntracedMessage>,
     /// The header and the wanted times of the block that was read last. The search reads backwards, so that
     /// block is later than the current one.
-    later: Option<(BlockHeader, WantedTimes)>,
+    later: Option<(BlockHeader, QueriedTimeRanges)>,
     /// Whether the search, which reads backwards, has reached the period that was asked for.
     has_reached_span: bool,
 }
@@ -130,7 +130,7 @@ impl Search {
             // block show as a gap, unless the node stopped cleanly.
             self.later = Some((
                 BlockHeader { from_unix_ms: self.now_unix_ms, ..BlockHeader::default() },
-                WantedTimes::NONE,
+                QueriedTimeRanges::NONE,
             ));
         }
 
@@ -205,24 +205,24 @@ impl Search {
                 return;
             }
             let section = sections.unwrap_or_default().iter().find(|it| it.blocks.contains(&position));
-            self.read(block, section.map_or(&WantedTimes::ALL, |section| &section.wanted));
+            self.read(block, section.map_or(&QueriedTimeRanges::ALL, |section| &section.wanted));
         }
     }
 
     /// Moves the backward search past the blocks from `first` to `last`. Notes any gap or clock jump between
     /// `last` and the block after it.
-    fn pass(&mut self, first: BlockHeader, last: BlockHeader, wanted: &WantedTimes) {
+    fn pass(&mut self, first: BlockHeader, last: BlockHeader, wanted: &QueriedTimeRanges) {
         let Some((later, wanted_later)) = self.later.replace((first, wanted.clone())) else { return };
         let is_in_span = wanted.contains(last.until_unix_ms) || wanted_later.contains(later.from_unix_ms);
         if is_in_span && !self.found.has_more && last.step_before(&later).is_some() {
             self.gaps.add_step(last.until_unix_ms, later.from_unix_ms, self.found.calls.len());
         }
         if let Some(JournalEntry { unix_ms, event: JournalEvent::Gap(gap), .. }) = last.gap_before(&later) {
-            self.take_gap(unix_ms, &gap, if is_in_span { &WantedTimes::ALL } else { wanted });
+            self.take_gap(unix_ms, &gap, if is_in_span { &QueriedTimeRanges::ALL } else { wanted });
         }
     }
 
-    fn read(&mut self, block: &Block, wanted: &WantedTimes) {
+    fn read(&mut self, block: &Block, wanted: &QueriedTimeRanges) {
         self.pass(block.head, block.head, wanted);
         let is_in_span = self.wants_calls() && wanted.overlaps(&block.times());
         self.has_reached_span |= is_in_span;
@@ -242,11 +242,11 @@ impl Search {
         let usual = from_unix_ms.saturating_sub(COMMIT_MS_MAX)..=until_unix_ms + COMMIT_MS_MAX;
         for entry in entries.iter().rev() {
             let is_displaced = !usual.contains(&entry.unix_ms) && wanted.contains(from_unix_ms);
-            self.take(entry, if is_displaced { &WantedTimes::ALL } else { wanted });
+            self.take(entry, if is_displaced { &QueriedTimeRanges::ALL } else { wanted });
         }
     }
 
-    fn take(&mut self, entry: &JournalEntry, wanted: &WantedTimes) {
+    fn take(&mut self, entry: &JournalEntry, wanted: &QueriedTimeRanges) {
         match &entry.event {
             // Skip the entry for a message that became a dead letter, because the failed attempt before it
             // shows the reason.
@@ -270,7 +270,7 @@ impl Search {
         }
     }
 
-    fn take_gap(&mut self, from_unix_ms: u64, gap: &JournalGap, wanted: &WantedTimes) {
+    fn take_gap(&mut self, from_unix_ms: u64, gap: &JournalGap, wanted: &QueriedTimeRanges) {
         let busy = gap.busy.as_ref().map(|busy| &busy.address);
         // Stop looking for causes that may lie in the gap, or an earlier call would be mistaken for the
         // cause.

@@ -1,5 +1,5 @@
-//! Charts the numeric states of one function instance over time. Each time bucket (`ChartBucket`) keeps its lowest
-//! and its highest value, so that a single spike stays visible in the chart of a week.
+//! Charts the numeric states of one function instance over time. Each time bucket (`ChartBucket`) keeps its
+//! lowest and its highest value, so that a single spike stays visible in the chart of a week.
 
 use fogfun_core::admin::{Point, Series};
 use fogfun_core::journal::{RecordedCall, RecordedEffect};

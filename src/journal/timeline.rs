@@ -40,12 +40,12 @@ pub(super) struct ContinuousSection {
     pub(super) first: BlockHeader,
     pub(super) last: BlockHeader,
     pub(super) times: RangeInclusive<u64>,
-    pub(super) wanted: WantedTimes,
+    pub(super) wanted: QueriedTimeRanges,
 }
 
 /// The times within one section of the journal that belong to the queried period, as they were recorded.
 #[derive(Clone)]
-pub(super) struct WantedTimes([RangeInclusive<u64>; 2]);
+pub(super) struct QueriedTimeRanges([RangeInclusive<u64>; 2]);
 
 impl SectionIndex {
     /// Reads the files that have changed, one at a time.
@@ -81,7 +81,7 @@ impl SectionIndex {
                     first: head,
                     last: head,
                     times,
-                    wanted: WantedTimes::ALL,
+                    wanted: QueriedTimeRanges::ALL,
                 }),
             }
         }
@@ -109,7 +109,7 @@ impl SectionIndex {
             let recorded_until = if correction_ms == 0 { until } else { until_unix_ms.unwrap_or(now_ms) };
             let corrected =
                 since.saturating_sub_signed(correction_ms)..=until.saturating_sub_signed(correction_ms);
-            section.wanted = WantedTimes([since..=recorded_until, corrected]);
+            section.wanted = QueriedTimeRanges([since..=recorded_until, corrected]);
         }
 
         // Distrust times more than a day in the future. Otherwise a run that ended with its clock far ahead
@@ -175,7 +175,7 @@ impl ContinuousSection {
     }
 }
 
-impl WantedTimes {
+impl QueriedTimeRanges {
     /// Matches no realistic time.
     pub(super) const NONE: Self = Self([u64::MAX..=u64::MAX, u64::MAX..=u64::MAX]);
     pub(super) const ALL: Self = Self([0..=u64::MAX, 0..=u64::MAX]);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::{Buf, BytesMut};
 use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::Backoff;
-use fogfun_core::connector::io::{ConnectionNumber, Peer, SocketRequest};
+use fogfun_core::connector::io::{ConnectTarget, ConnectionNumber, SocketRequest};
 use fogfun_core::value::credentials::Secret;
 use ring::digest::{SHA256, digest};
 
@@ -146,7 +146,7 @@ impl BrokerChannel {
         let cluster = &sockets.config.cluster;
         let BrokerAddress { host, port } = self.address.clone();
         let password_file = cluster.login.as_ref().and_then(|login| login.password_file.clone());
-        let peer = Box::new(Peer {
+        let peer = Box::new(ConnectTarget {
             host,
             port,
             tls: cluster.tls.clone(),

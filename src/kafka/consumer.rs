@@ -39,7 +39,7 @@ mod skip;
 #[cfg(test)]
 mod tests;
 
-use identity::TopicIdentity;
+use identity::TopicRecreationDetector;
 use lag::{LagMonitor, MEASURE_EVERY};
 use pace::{IngressThrottle, TopicScheduler};
 use partition::{EndOffsetKind, Partition, SeekTarget};
@@ -330,8 +330,8 @@ impl Consumer {
             }
             (PartitionRequestKind::ListOffsets { .. }, 0, Some(SeekTarget::Time(time))) if time == asked => {
                 match part.offset {
-                    // The offset `next` was out of range, but not below the partition's start. So the partition
-                    // may have shrunk: look up its end.
+                    // The offset `next` was out of range, but not below the partition's start. So the
+                    // partition may have shrunk: look up its end.
                     start @ 0.. if time == EARLIEST && start <= partition.next => {
                         partition.seek = Some(SeekTarget::Back)
                     }
@@ -486,7 +486,7 @@ impl Consumer {
         let from = std::mem::replace(&mut partition.next, offset);
         let is_new = partition.is_new;
         partition.seek = None;
-        partition.identity = TopicIdentity::default();
+        partition.identity = TopicRecreationDetector::default();
         partition.is_dirty = !is_new;
 
         let has_skipped = self.config.skips_after_gap && from >= 0;
@@ -570,7 +570,7 @@ impl Consumer {
             }
             if let Some(last) = last {
                 let witness = (partition.topic_id == 0).then(|| RecordFingerprint::of(&last));
-                partition.identity = TopicIdentity::just_read(witness);
+                partition.identity = TopicRecreationDetector::just_read(witness);
             }
             partition.is_busy = end.is_none();
             partition.is_dirty |= before != partition.next;

@@ -43,14 +43,14 @@ use embassy_time::Instant;
 use fogfun_core::admin::WorkerStatus;
 use fogfun_core::connector::probe::{PeerProbe, ProbePurpose};
 use fogfun_core::connector::{
-    BrokerAddress, Connector, ConnectorConfig, ConnectorRole, ConnectorStart, DryRunSubstitute,
-    NOT_AN_EGRESS, OutgoingValue, TopicSource,
+    BrokerAddress, Connector, ConnectorConfig, ConnectorRole, ConnectorStart, DryRunSubstitute, IngressTopic,
+    NOT_AN_EGRESS, OutgoingValue,
 };
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_core::value::{Address, TypeName};
-pub use probe::{ClusterProbe, PrepareError, ProbeError, ProbeFindings};
+pub use probe::{ClusterProbe, ProbeError, ProbeFindings, TopicSetupError};
 pub use producer::{RecordError, producer_record};
 use serde_json::json;
 pub use topics::{NewTopic, PreparedTopic, TopicRefusal};
@@ -145,8 +145,8 @@ impl ConnectorConfig for KafkaConfig {
         self.cluster.bootstrap.clone()
     }
 
-    fn sources(&self) -> Vec<TopicSource<'_>> {
-        let sources = self.topics_read().iter().map(|topic| TopicSource {
+    fn sources(&self) -> Vec<IngressTopic<'_>> {
+        let sources = self.topics_read().iter().map(|topic| IngressTopic {
             topic: &topic.name,
             format: topic.format,
             value_type: topic.value_type.as_ref(),
@@ -157,7 +157,7 @@ impl ConnectorConfig for KafkaConfig {
 
     fn describe(&self) -> Vec<(&'static str, serde_json::Value)> {
         let mut entries = Vec::new();
-        for TopicSource { topic, format, value_type, targets } in self.sources() {
+        for IngressTopic { topic, format, value_type, targets } in self.sources() {
             let targets: Vec<_> = targets.iter().map(TypeName::as_str).collect();
             let entry =
                 json!({"topic": topic, "targets": targets, "format": format.name(), "valueType": value_type});

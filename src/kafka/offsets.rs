@@ -9,7 +9,7 @@ use std::any::Any;
 use std::sync::Arc;
 
 use fogfun_core::admin::WorkerStatus;
-use fogfun_core::connector::{ConnectorConfig, KeptKeys, LeftoverKeys, RetiredSession, StoredEntries};
+use fogfun_core::connector::{ConnectorConfig, KeptKeys, LeftoverKeys, SessionCleanupPlan, StoredEntries};
 use fogfun_core::state::value::encode;
 
 use super::config::{KafkaConfig, TopicConfig};
@@ -17,13 +17,13 @@ use super::values::{ConsumerPosition, position_of, topic_number};
 
 /// Handles the stored keys of a Kafka ingress or egress that the module no longer uses. Offsets are kept, and
 /// may make the node refuse to start.
-pub fn retire(leftover: LeftoverKeys<'_>) -> RetiredSession {
+pub fn retire(leftover: LeftoverKeys<'_>) -> SessionCleanupPlan {
     let mut unused = UnusedOffsets::survey(leftover.name, &leftover.stored);
     if unused.topics.is_empty() {
-        return RetiredSession::of_outbox(leftover);
+        return SessionCleanupPlan::of_outbox(leftover);
     }
     unused.refusals = refusals(leftover.module, &unused.topics);
-    RetiredSession { kept: Some(Box::new(unused)), ..RetiredSession::of_outbox(leftover) }
+    SessionCleanupPlan { kept: Some(Box::new(unused)), ..SessionCleanupPlan::of_outbox(leftover) }
 }
 
 /// The Kafka offsets that are stored under an ingress id which the module no longer uses.

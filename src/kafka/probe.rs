@@ -74,12 +74,12 @@ impl ClusterProbe {
 
     /// Ends a probe that was made [with a topic](Self::with_topic), and returns the topic that it created or
     /// found.
-    pub fn finish_topic(mut self) -> Result<PreparedTopic, PrepareError> {
+    pub fn finish_topic(mut self) -> Result<PreparedTopic, TopicSetupError> {
         if let Some(outcome) = self.preparation.take().and_then(TopicSetup::finish) {
             return Ok(outcome?);
         }
         self.finish()?;
-        Err(PrepareError::NoBroker)
+        Err(TopicSetupError::NoBroker)
     }
 
     /// Finishes the probe. An error lists every problem that was found.
@@ -202,7 +202,7 @@ pub struct ProbeError {
 
 /// Why a probe could neither create a topic nor confirm that it exists.
 #[derive(Debug, thiserror::Error)]
-pub enum PrepareError {
+pub enum TopicSetupError {
     #[error(transparent)]
     Refused(#[from] TopicRefusal),
     #[error(transparent)]

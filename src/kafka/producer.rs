@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use embassy_time::Instant;
 use fogfun_core::admin::{AlarmKind, ConnectorProblem, ConnectorStatus, DeadLetterKind};
-use fogfun_core::connector::io::{ClockSource, ConnectorInput, ConnectorNotice, WallClock};
+use fogfun_core::connector::io::{ClockSyncStatus, ConnectorInput, ConnectorNotice, WallClock};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, DeadLetterReason, MemoryUse, MessageId, OutgoingValue, SendError,
     StoredEntries, WorkerApi,
@@ -35,7 +35,7 @@ use super::wire::{PartitionEntry, PartitionRequestKind, TopicPartition, code, de
 mod lane;
 mod record;
 
-use lane::{LaneRequest, PartitionLane};
+use lane::{LaneRequestKind, PartitionLane};
 use record::Record;
 pub(crate) use record::shown_record;
 pub use record::{RecordError, partition_of, producer_record};
@@ -394,27 +394,27 @@ impl Producer {
             let mut bytes = 0;
             for (_, of, lane) in lanes.into_iter().filter(|(wanted, ..)| *wanted == urgent) {
                 let part = match urgent {
-                    LaneRequest::Floor => PartitionEntry::at(of, LATEST),
-                    LaneRequest::Send => {
+                    LaneRequestKind::Floor => PartitionEntry::at(of, LATEST),
+                    LaneRequestKind::Send => {
                         PartitionEntry { records: lane.send(time_ms), ..PartitionEntry::at(of, 0) }
                     }
-                    LaneRequest::ReadBack => PartitionEntry::at(of, lane.reading_from()),
+                    LaneRequestKind::ReadBack => PartitionEntry::at(of, lane.reading_from()),
                 };
                 lane.is_asked = true;
                 bytes += part.records.len();
                 parts.push(part);
                 // End the request when it is full. A fetch that looks for a sent batch covers one partition,
                 // because only the first is sure to get a whole batch.
-                if urgent == LaneRequest::ReadBack || bytes >= REQUEST_BYTES_MAX {
+                if urgent == LaneRequestKind::ReadBack || bytes >= REQUEST_BYTES_MAX {
                     break;
                 }
             }
             parts.sort_by(|one, other| one.of.cmp(&other.of));
 
             let action = match urgent {
-                LaneRequest::Floor => PartitionRequestKind::ListOffsets { is_read_committed: false },
-                LaneRequest::Send => PartitionRequestKind::Produce,
-                LaneRequest::ReadBack => PartitionRequestKind::Fetch {
+                LaneRequestKind::Floor => PartitionRequestKind::ListOffsets { is_read_committed: false },
+                LaneRequestKind::Send => PartitionRequestKind::Produce,
+                LaneRequestKind::ReadBack => PartitionRequestKind::Fetch {
                     wait_ms: 0,
                     bytes_max,
                     partition_bytes_max: bytes_max,
@@ -434,7 +434,7 @@ impl Connector for Producer {
             }
             ConnectorInput::Notice(ConnectorNotice::Clock(WallClock { at, unix_ms, source })) => {
                 let clock_ms = unix_ms.cast_signed() - at.as_millis().cast_signed();
-                self.clock_ms = (source != ClockSource::Guess).then_some(clock_ms);
+                self.clock_ms = (source != ClockSyncStatus::Guess).then_some(clock_ms);
             }
             ConnectorInput::Stop { deadline } => self.stop_deadline = Some(deadline),
             input => self.brokers.handle_input(now, input),

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use fogfun_core::connector::format::{PayloadFormat, RECORD_TYPENAME};
-use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, RetiredSession};
+use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, SessionCleanupPlan};
 use fogfun_core::limits::INGRESS_TOPICS_MAX;
 use fogfun_core::state::key::{ConnectorKind, Key};
 use fogfun_document::error::ErrorCollector;
@@ -65,7 +65,7 @@ impl ConnectorProtocol for KafkaProtocol {
         key.writer() == Some(ConnectorKind::Kafka)
     }
 
-    fn retire(&self, leftover: LeftoverKeys<'_>) -> RetiredSession {
+    fn retire(&self, leftover: LeftoverKeys<'_>) -> SessionCleanupPlan {
         offsets::retire(leftover)
     }
 }

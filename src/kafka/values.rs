@@ -14,7 +14,8 @@ use super::wire::TopicPartition;
 /// The constant that fills the `incarnation` field in the storage keys of a Kafka egress's outbox.
 pub(super) const OUTBOX: u64 = u64::MAX;
 
-/// The storage key under which an ingress stores a partition's [`ConsumerPosition`], or an egress its `StoredBatch`.
+/// The storage key under which an ingress stores a partition's [`ConsumerPosition`], or an egress its
+/// `StoredBatch`.
 pub fn partition_key<'a>(id: &'a str, of: &TopicPartition) -> Key<'a> {
     Key::Accepted { id, incarnation: topic_number(&of.topic), number: of.partition.cast_unsigned().into() }
 }

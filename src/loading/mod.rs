@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use fogfun_disk::files::read_small;
 use fogfun_module::{Application, BoardProfile, Module, Specification};
-use fogfun_mqtt::config::{IDENTITY, SessionSharing};
+use fogfun_mqtt::config::{IDENTITY, SessionSharingMode};
 use fogfun_process::cores;
 
 pub(crate) fn link(
@@ -73,7 +73,7 @@ pub(crate) fn keep_first_client_ids(application: &mut Application) {
         let first = format!("fogfun-{}-{}", config.name.namespace(), config.name.name());
         if config.client_id == format!("{first}-{IDENTITY}") {
             config.client_id = first;
-            config.shared.take_if(|shared| shared.sharing == SessionSharing::Outbox);
+            config.shared.take_if(|shared| shared.sharing == SessionSharingMode::Outbox);
         }
     }
 }

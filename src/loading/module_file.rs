@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use fogfun_disk::files::read_small_text;
-use fogfun_module::{BuiltIn, PythonApp, UserDocumentFacts};
+use fogfun_module::{EmbeddedModuleYaml, PythonApp, UserDocumentFacts};
 
 use super::review::Review;
 
@@ -36,7 +36,7 @@ pub(crate) fn has_application(directory: &Path) -> bool {
 impl ModuleFile {
     /// Reads the module from `path` if given, else the embedded module, else `module.yaml`. If `module.yaml`
     /// is missing, the `app.py` beside it is used, so that one command line suits both kinds of application.
-    pub(crate) fn read(built_in: &BuiltIn, path: Option<&Path>) -> Result<Self, String> {
+    pub(crate) fn read(built_in: &EmbeddedModuleYaml, path: Option<&Path>) -> Result<Self, String> {
         let objects = built_in.objects.as_deref().map(Review::parse).transpose();
         let objects =
             objects.map_err(|error| format!("the built-in list of Rust objects is damaged: {error}"))?;

@@ -9,15 +9,15 @@ use syn::{Attribute, Expr, Ident, LitStr, Meta, Result, Token, Type, parenthesiz
 
 /// Keys of `module.yaml`, as in `qos = 1, settable, discovery(icon = "mdi:fan")`. They expand to JSON.
 #[derive(Default)]
-pub(crate) struct ModuleKeys(Vec<(String, TokenStream)>);
+pub(crate) struct YamlKeyArguments(Vec<(String, TokenStream)>);
 
 /// A text and further keys, as in `"door/{id}", qos = 1`.
 pub(crate) struct TextAndKeys {
     pub(crate) text: LitStr,
-    pub(crate) keys: ModuleKeys,
+    pub(crate) keys: YamlKeyArguments,
 }
 
-impl ModuleKeys {
+impl YamlKeyArguments {
     /// Parses the keys in an attribute's parentheses. An attribute without parentheses has none.
     pub(crate) fn of(attribute: &Attribute) -> Result<Self> {
         match attribute.meta {
@@ -27,7 +27,7 @@ impl ModuleKeys {
     }
 }
 
-impl Parse for ModuleKeys {
+impl Parse for YamlKeyArguments {
     fn parse(input: ParseStream<'_>) -> Result<Self> {
         Ok(Self(input.parse_terminated(parse_key, Token![,])?.into_iter().collect()))
     }
@@ -42,7 +42,7 @@ fn parse_key(input: ParseStream<'_>) -> Result<(String, TokenStream)> {
     let value = if input.peek(token::Paren) {
         let inner;
         parenthesized!(inner in input);
-        inner.parse::<ModuleKeys>()?.into_token_stream()
+        inner.parse::<YamlKeyArguments>()?.into_token_stream()
     } else if input.parse::<Option<Token![=]>>()?.is_some() {
         input.parse::<Expr>()?.into_token_stream()
     } else {
@@ -51,7 +51,7 @@ fn parse_key(input: ParseStream<'_>) -> Result<(String, TokenStream)> {
     Ok((name, value))
 }
 
-impl ToTokens for ModuleKeys {
+impl ToTokens for YamlKeyArguments {
     fn to_tokens(&self, tokens: &mut TokenStream) {
         let pairs = self.0.iter().map(|(name, value)| quote!(#name: (#value)));
         tokens.extend(quote!(::fogfun::objects::generated::json!({ #(#pairs),* })));
@@ -83,8 +83,8 @@ pub(crate) fn stored_name(attributes: &mut Vec<Attribute>, name: &Ident) -> Resu
 
 /// Returns the keys of each `#[home_assistant]`.
 pub(crate) fn entities(attributes: &mut Vec<Attribute>) -> Result<TokenStream> {
-    let entities: Vec<ModuleKeys> =
-        take(attributes, "home_assistant").iter().map(ModuleKeys::of).collect::<Result<_>>()?;
+    let entities: Vec<YamlKeyArguments> =
+        take(attributes, "home_assistant").iter().map(YamlKeyArguments::of).collect::<Result<_>>()?;
     Ok(quote!(::std::vec![#(#entities),*]))
 }
 

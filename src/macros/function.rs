@@ -5,7 +5,7 @@ use quote::{format_ident, quote, quote_spanned};
 use syn::ext::IdentExt;
 use syn::{Error, ImplItem, ImplItemConst, ItemImpl, Result};
 
-use crate::attributes::{ModuleKeys, TextAndKeys, entities, last_name, local, place, take};
+use crate::attributes::{TextAndKeys, YamlKeyArguments, entities, last_name, local, place, take};
 use crate::method::Method;
 
 /// What the items of an `impl` add to the generated code.
@@ -107,8 +107,11 @@ impl GeneratedMembers {
         let name = ident.unraw().to_string();
         let place = place(ident);
         let entities = entities(&mut constant.attrs)?;
-        let keys =
-            take(&mut constant.attrs, "egress").first().map(ModuleKeys::of).transpose()?.unwrap_or_default();
+        let keys = take(&mut constant.attrs, "egress")
+            .first()
+            .map(YamlKeyArguments::of)
+            .transpose()?
+            .unwrap_or_default();
         let declaration = match last_name(&constant.ty).as_str() {
             "Output" | "Service" => quote!(#class.add_egress(Self::#ident, #name, #place, #keys, #entities);),
             "Task" => quote_spanned!(ident.span()=> #class.add_task(Self::#ident);),

@@ -7,7 +7,7 @@ use syn::spanned::Spanned;
 use syn::{Attribute, Error, Expr, FnArg, GenericArgument, Ident, ImplItemFn, LitStr, Pat, PathArguments};
 use syn::{Result, ReturnType, Signature, Type, parse_quote};
 
-use crate::attributes::{ModuleKeys, TextAndKeys, last_name, local, place, stored_name, take};
+use crate::attributes::{TextAndKeys, YamlKeyArguments, last_name, local, place, stored_name, take};
 
 pub(crate) struct Method<'a> {
     function: &'a ImplItemFn,
@@ -161,7 +161,7 @@ fn input(kind: &str, attribute: &Attribute) -> Result<TokenStream> {
             quote!(Topic(#text, #keys))
         }
         "Schedule" => {
-            let keys: ModuleKeys = attribute.parse_args()?;
+            let keys: YamlKeyArguments = attribute.parse_args()?;
             quote!(Schedule(#keys))
         }
         _ => {

@@ -31,7 +31,7 @@ mod handlers;
 mod objects;
 mod wiring;
 
-pub use objects::{BuiltIn, Objects};
+pub use objects::{EmbeddedModuleYaml, RustObjectsDescription};
 
 /// The Rust part of an application: functions, routers and operations. Its `module.yaml` declares the
 /// ingresses and egresses.
@@ -48,7 +48,7 @@ pub struct Module {
     routers: Vec<(SmolStr, RouterProvider)>,
     operations: Vec<(SmolStr, Arc<dyn AsyncOperation>)>,
     specification: Option<&'static str>,
-    objects: Option<Objects>,
+    objects: Option<RustObjectsDescription>,
 }
 
 type FunctionProvider = Box<dyn Fn(&TypeName) -> Box<dyn StatefulFunction> + Send + Sync>;

@@ -3,7 +3,7 @@
 //! MQTT and schedules are in `kinds` instead, because reading their documents depends on other documents and
 //! on the board's limits.
 
-use fogfun_core::connector::{LeftoverKeys, RetiredSession};
+use fogfun_core::connector::{LeftoverKeys, SessionCleanupPlan};
 use fogfun_core::state::key::{ConnectorKind, Key};
 use fogfun_document::protocol::ConnectorProtocol;
 
@@ -41,13 +41,13 @@ pub(crate) const PROTOCOLS: &[&dyn ConnectorProtocol] = &[
 ];
 
 /// Decides what becomes of stored keys that no connector uses. Each protocol judges its own keys.
-pub(crate) fn retire(mut rest: LeftoverKeys<'_>) -> RetiredSession {
+pub(crate) fn retire(mut rest: LeftoverKeys<'_>) -> SessionCleanupPlan {
     let mut retired =
         fogfun_mqtt::connector::retire(take(&mut rest, |key| key.writer() == Some(ConnectorKind::Mqtt)));
     for protocol in PROTOCOLS {
         retired = retired.and(protocol.retire(take(&mut rest, |key| protocol.owns(key))));
     }
-    retired.and(RetiredSession::of_outbox(rest))
+    retired.and(SessionCleanupPlan::of_outbox(rest))
 }
 
 fn take<'a>(from: &mut LeftoverKeys<'a>, is_own: impl Fn(&Key<'_>) -> bool) -> LeftoverKeys<'a> {

@@ -23,7 +23,7 @@ use super::kinds::{
     twice,
 };
 use super::protocols::PROTOCOLS;
-use super::settings::{FileUse, NamedFile};
+use super::settings::{FileUse, ReferencedFile};
 use super::yaml::{self, Value, Yaml};
 use super::{endpoint, plug_in, suggest, translate};
 
@@ -373,7 +373,7 @@ fn document_hint(key: &str) -> Option<&'static str> {
 
 /// Reads the files of a broker connection. Checks that TLS files are PEM, and returns the password, if any.
 fn read_password(
-    files: &[NamedFile],
+    files: &[ReferencedFile],
     read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
     report: &mut ErrorCollector,
 ) -> Option<Secret> {

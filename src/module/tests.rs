@@ -5,7 +5,7 @@ use std::time::Duration;
 use fogfun_core::limits::{INGRESS_TOPICS_MAX, LOAD_ERRORS_MAX, MODULE_BYTES_MAX, MODULE_DEPTH_MAX};
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
-use fogfun_core::wiring::WhenFull;
+use fogfun_core::wiring::DeadLetterOverflowPolicy;
 use fogfun_mqtt::config::*;
 use proptest::prelude::*;
 
@@ -518,6 +518,9 @@ fn what_aliases_copy_counts_as_often_as_it_is_held() {
 #[test]
 fn dead_letters_are_dropped_or_waited_for_as_the_module_says() {
     let of = |text: &str| parse(&format!("{METRICS}{text}")).unwrap().when_full;
-    assert_eq!(of(""), WhenFull::Drop);
-    assert_eq!(of("---\nkind: fogfun.dead-letters.v1/policy\nspec: {whenFull: wait}\n"), WhenFull::Wait);
+    assert_eq!(of(""), DeadLetterOverflowPolicy::Drop);
+    assert_eq!(
+        of("---\nkind: fogfun.dead-letters.v1/policy\nspec: {whenFull: wait}\n"),
+        DeadLetterOverflowPolicy::Wait
+    );
 }

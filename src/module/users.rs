@@ -66,17 +66,17 @@ pub enum PasswordStrength {
 
 impl PasswordFile {
     /// Parses a users file. The error names the invalid line.
-    pub fn read(bytes: &[u8]) -> Result<Self, InvalidUsers> {
-        let text = str::from_utf8(bytes).map_err(InvalidUsers::NotUtf8)?;
+    pub fn read(bytes: &[u8]) -> Result<Self, PasswordFileError> {
+        let text = str::from_utf8(bytes).map_err(PasswordFileError::NotUtf8)?;
         let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_end);
         let lines = lines.enumerate().filter(|(_, line)| !line.is_empty());
         let read_line = |(at, text): (usize, &str)| {
             PasswordFileLine::read(text).ok_or_else(|| {
                 let line = at + 1;
                 if text.contains(":$argon2") {
-                    InvalidUsers::Argon2 { line }
+                    PasswordFileError::Argon2 { line }
                 } else {
-                    InvalidUsers::Malformed { line }
+                    PasswordFileError::Malformed { line }
                 }
             })
         };
@@ -106,18 +106,18 @@ impl PasswordFile {
         password: &str,
         strength: PasswordStrength,
         salt: [u8; SALT_BYTES],
-    ) -> Result<(), InvalidLogin> {
+    ) -> Result<(), CredentialFormatError> {
         if name.is_empty()
             || name.len() > NAME_BYTES_MAX
             || name.contains(|letter: char| letter == ':' || letter.is_control())
         {
-            return Err(InvalidLogin::Name);
+            return Err(CredentialFormatError::Name);
         }
         if is_comment(name) {
-            return Err(InvalidLogin::Comment);
+            return Err(CredentialFormatError::Comment);
         }
         if password.is_empty() || password.len() > PASSWORD_BYTES_MAX {
-            return Err(InvalidLogin::Password);
+            return Err(CredentialFormatError::Password);
         }
         let mut hash = vec![0; HASH_BYTES];
         let iterations = if strength == PasswordStrength::Random { NonZeroU32::MIN } else { ITERATIONS };
@@ -260,7 +260,7 @@ pub fn credentials(header: &[u8]) -> Option<(String, String)> {
 
 /// Why a text is not a valid users file.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum InvalidUsers {
+pub enum PasswordFileError {
     #[error("it is not UTF-8: save it as UTF-8, or recreate it with `fogfun passwd`")]
     NotUtf8(#[source] std::str::Utf8Error),
     #[error("line {line} has an Argon2 hash, which FogFun cannot check; {REMEDY}")]
@@ -273,7 +273,7 @@ const REMEDY: &str = "if this is the users file, remove that line, and set its p
 
 /// Why a name and a password cannot be stored.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum InvalidLogin {
+pub enum CredentialFormatError {
     #[error("a user name must have 1 to {NAME_BYTES_MAX} bytes and no colon")]
     Name,
     #[error("a user name must not begin with `#`, which marks a comment")]

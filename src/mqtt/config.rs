@@ -4,7 +4,7 @@ use std::time::Duration;
 
 pub use fogfun_core::connector::format::PayloadFormat;
 pub use fogfun_core::connector::id::{IdPart, IdScope, IdSource, MessageIdSource};
-use fogfun_core::connector::shared_session::ResultSource;
+use fogfun_core::connector::shared_session::EgressSourceKind;
 use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use fogfun_core::value::{TypeName, Value as _};
@@ -33,18 +33,18 @@ pub struct SessionConfig {
     pub packet_bytes_max: u32,
     pub role: Role,
     /// Set if this connector owns or uses an MQTT session that several share.
-    pub shared: Option<SharedSession>,
+    pub shared: Option<SharedSessionConfig>,
     /// Whether the broker has `report: true`, and so is known to be a hub: another FogFun node's listener.
     pub is_at_hub: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct SharedSession {
+pub struct SharedSessionConfig {
     /// The connector that owns the session. The session settings of the others are ignored.
     pub owner: TypeName,
-    pub sharing: SessionSharing,
+    pub sharing: SessionSharingMode,
     /// With which of the session's other egresses this one keeps its order.
-    pub source: ResultSource,
+    pub source: EgressSourceKind,
     /// The least time between two PUBLISHes. It comes from the egress with the lowest `rate`, because a
     /// broker's rate limit applies to the whole connection.
     pub spacing: Duration,
@@ -57,7 +57,7 @@ pub struct SharedSession {
 
 /// Which connectors share a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SessionSharing {
+pub enum SessionSharingMode {
     /// All ingresses and egresses of a broker with `oneSession: true`. The first ingress is the owner.
     OneSession,
     /// The outputs of objects, or their fields. The owner is a *shared outbox*, which has no other job.
@@ -113,15 +113,15 @@ impl SessionConfig {
 
     /// Whether the broker has `oneSession: true`, and so may allow the node only one connection.
     pub fn has_one_session(&self) -> bool {
-        self.sharing() == Some(SessionSharing::OneSession)
+        self.sharing() == Some(SessionSharingMode::OneSession)
     }
 
     /// Whether this is the owner of the session that the outputs or the fields of objects share.
     pub fn is_shared_outbox(&self) -> bool {
-        self.sharing() == Some(SessionSharing::Outbox) && self.owner().is_none()
+        self.sharing() == Some(SessionSharingMode::Outbox) && self.owner().is_none()
     }
 
-    pub fn sharing(&self) -> Option<SessionSharing> {
+    pub fn sharing(&self) -> Option<SessionSharingMode> {
         self.shared.as_ref().map(|shared| shared.sharing)
     }
 

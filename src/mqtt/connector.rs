@@ -11,7 +11,7 @@ use fogfun_core::admin::{ConnectorStatus, SiteReport};
 use fogfun_core::connector::io::{
     ConnectorIndex, ConnectorInput, ConnectorNotice, DriverMessage, SocketRequest,
 };
-use fogfun_core::connector::shared_session::{OrderKey, OutboxLoad, RESULT_TYPENAME, SessionUpdate};
+use fogfun_core::connector::shared_session::{EgressOrderingKey, OutboxLoad, RESULT_TYPENAME, SessionUpdate};
 use fogfun_core::connector::{
     AllConfigs, BrokerAddress, Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart,
     MemoryUse, OutgoingValue, SendError, WorkerApi,
@@ -119,9 +119,9 @@ impl ConnectorConfig for SessionConfig {
     }
 
     /// In a session with a `rate`, the egresses take turns, because one backlog can last for hours.
-    fn order_key(&self) -> Option<OrderKey<'_>> {
+    fn order_key(&self) -> Option<EgressOrderingKey<'_>> {
         let shared = self.shared.as_ref()?;
-        let key = OrderKey { owner: &shared.owner, source: shared.source };
+        let key = EgressOrderingKey { owner: &shared.owner, source: shared.source };
         (self.outbox_owner().is_some() && !self.is_paced()).then_some(key)
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::{TypeName, TypedValue};
-use fogfun_module::{Module, Objects};
+use fogfun_module::{Module, RustObjectsDescription};
 
 use crate::class::Work;
 use crate::describe::declarations;
@@ -17,7 +17,7 @@ use crate::questions::TaskCall;
 use crate::served_class::ServedClass;
 use crate::shape::ShapeTracer;
 use crate::warnings;
-use crate::wiring::{AppSettings, Wiring};
+use crate::wiring::{AppSettings, ModuleYamlBuilder};
 
 /// The objects of a program. `into()` makes the `Module` that `fogfun::run` takes.
 ///
@@ -67,9 +67,9 @@ impl App {
         self
     }
 
-    fn describe(&mut self) -> Objects {
+    fn describe(&mut self) -> RustObjectsDescription {
         let all: Vec<&ServedClass> = self.objects.iter().map(|(served, _)| served).collect();
-        let mut wiring = Wiring::default();
+        let mut wiring = ModuleYamlBuilder::default();
         all.iter().for_each(|served| wiring.add(served));
         let function_types: Vec<TypeName> =
             all.iter().map(|served| served.class.function_type.clone()).collect();
@@ -77,7 +77,7 @@ impl App {
         let filled = egresses.filter(|egress| !egress.levels.is_empty());
         let mut warnings = warnings::left_out(&function_types);
         warnings.extend(all.iter().flat_map(|served| warnings::of_object(served, all.len() == 1)));
-        Objects {
+        RustObjectsDescription {
             wiring: wiring.text(&self.settings),
             declarations: declarations(&self.settings, &all, std::mem::take(&mut self.tracer.structs)),
             mistakes: all

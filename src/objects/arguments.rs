@@ -19,10 +19,10 @@ use crate::served_class::ServedClass;
 use crate::shape::Kind;
 
 /// What a method has returned as JSON, if a caller waits for the result and the reply is not deferred.
-pub type Called = Result<Option<Box<RawValue>>, Stop>;
+pub type Called = Result<Option<Box<RawValue>>, NoResultReason>;
 
 /// Why a call has no result.
-pub enum Stop {
+pub enum NoResultReason {
     /// The method has returned this error, or a request does not fit its parameters.
     Error(FunctionError),
     /// The method could not run, or one of its effects has failed. Unlike the method's own error, this never
@@ -82,7 +82,7 @@ impl<'a> Arguments<'a> {
         matches!(self.source, ArgumentSource::Call(..) | ArgumentSource::Operator(_))
     }
 
-    pub fn take<T: Argument>(&mut self, context: &Context<'_>) -> Result<T, Stop> {
+    pub fn take<T: Argument>(&mut self, context: &Context<'_>) -> Result<T, NoResultReason> {
         let parameter = &self.method.parameters[self.filled];
         self.filled += 1;
         match self.read::<T::Read>(parameter) {
@@ -98,7 +98,7 @@ impl<'a> Arguments<'a> {
         parameter: &Parameter,
         context: &Context<'_>,
         mut error: serde_json::Error,
-    ) -> Result<T, Stop> {
+    ) -> Result<T, NoResultReason> {
         let respeller = JsonNormaliser::new(&self.served.structs, context);
         if let Some(given) = self.given_by_device(parameter) {
             let respelled = respeller.respelled(given.clone(), &parameter.shape);
@@ -184,7 +184,7 @@ impl<'a> Arguments<'a> {
     }
 
     #[cold]
-    fn unfit(&self, parameter: &Parameter, error: &serde_json::Error) -> Stop {
+    fn unfit(&self, parameter: &Parameter, error: &serde_json::Error) -> NoResultReason {
         let method = format!("{}::{}", self.served.class.title, self.method.name);
         let name = parameter.name;
         let remedy = match self.source {
@@ -193,7 +193,7 @@ impl<'a> Arguments<'a> {
                     && parameter.capture.is_none()
                     && let Some(topic) = headers.text("topic") =>
             {
-                return Stop::Skipped(format!(
+                return NoResultReason::Skipped(format!(
                     "{topic}: {method} needs `{name}`, but the payload has no value"
                 ));
             }
@@ -212,13 +212,13 @@ impl<'a> Arguments<'a> {
 
         let reason = format!("{method} cannot read `{name}`: {error}{remedy}");
         match self.source {
-            ArgumentSource::Request(_) => Stop::Error(rejection(reason)),
-            ArgumentSource::Operator(_) => Stop::Skipped(reason),
-            _ => Stop::Fault(FunctionError::terminal(reason)),
+            ArgumentSource::Request(_) => NoResultReason::Error(rejection(reason)),
+            ArgumentSource::Operator(_) => NoResultReason::Skipped(reason),
+            _ => NoResultReason::Fault(FunctionError::terminal(reason)),
         }
     }
 
-    pub fn answer<A: Answers>(&mut self, context: &mut Context<'_>) -> Result<A, Stop> {
+    pub fn answer<A: Answers>(&mut self, context: &mut Context<'_>) -> Result<A, NoResultReason> {
         self.filled += 1;
         let ArgumentSource::Call(_, Some(answers)) = &mut self.source else {
             return Err(self.only_for("an answer"));
@@ -229,41 +229,41 @@ impl<'a> Arguments<'a> {
             Ok(_) => "there are more answers than the method takes".into(),
             Err(error) => error,
         };
-        Err(Stop::Fault(FunctionError::terminal(format!(
+        Err(NoResultReason::Fault(FunctionError::terminal(format!(
             "the answer does not fit {}::{}: {error}. Correct its type, and run `fogfun dlq retry`",
             self.served.class.title, self.method.name
         ))))
     }
 
-    pub fn tick(&mut self) -> Result<Tick, Stop> {
+    pub fn tick(&mut self) -> Result<Tick, NoResultReason> {
         self.filled += 1;
         let ArgumentSource::Tick(message) = self.source else { return Err(self.only_for("a tick")) };
-        Tick::read(message).map_err(Stop::Fault)
+        Tick::read(message).map_err(NoResultReason::Fault)
     }
 
     pub fn window<A: Serialize + DeserializeOwned>(
         &mut self,
         context: &mut Context<'_>,
         windows: &Windows<A>,
-    ) -> Result<Window<A>, Stop> {
+    ) -> Result<Window<A>, NoResultReason> {
         self.filled += 1;
         let ArgumentSource::Window(message) = self.source else { return Err(self.only_for("a window")) };
-        windows.handle(context, message).map_err(Stop::Fault)?.ok_or(Stop::NoCall)
+        windows.handle(context, message).map_err(NoResultReason::Fault)?.ok_or(NoResultReason::NoCall)
     }
 
-    fn only_for(&self, what: &str) -> Stop {
+    fn only_for(&self, what: &str) -> NoResultReason {
         let text = format!(
             "{}::{} takes {what}, but got another message",
             self.served.class.title, self.method.name
         );
-        Stop::Fault(FunctionError::terminal(text))
+        NoResultReason::Fault(FunctionError::terminal(text))
     }
 
     pub fn value<T: Returnable>(&self, returned: T) -> Called {
         if !self.is_awaited {
             return Ok(None);
         }
-        returned.to_json().map(Some).map_err(|error| Stop::Fault(error.into()))
+        returned.to_json().map(Some).map_err(|error| NoResultReason::Fault(error.into()))
     }
 
     pub fn reply<T: Returnable>(&self, Reply(returned): Reply<T>) -> Called {
@@ -287,8 +287,8 @@ impl<T: Serialize> Returnable for T {
     }
 }
 
-pub fn succeeded<T>(returned: Result<T, impl Into<FunctionError>>) -> Result<T, Stop> {
-    returned.map_err(|error| Stop::Error(error.into()))
+pub fn succeeded<T>(returned: Result<T, impl Into<FunctionError>>) -> Result<T, NoResultReason> {
+    returned.map_err(|error| NoResultReason::Error(error.into()))
 }
 
 /// Devices send an empty payload or `null` for "no reading".

@@ -12,7 +12,7 @@ use smol_str::SmolStr;
 use crate::Result;
 use crate::egress::{Egress, ValueKind, placeholders_in};
 use crate::encoding::json_value;
-use crate::outputs::{Destination, Output, Service, Task, To};
+use crate::outputs::{Destination, DestinationKind, Output, Service, Task};
 use crate::shape::{Shape, ShapeTracer};
 
 /// Registers a `#[function]` at link time, so that `check` can report those that were not added to the `App`.
@@ -202,8 +202,11 @@ impl Class {
                     .push(format!("{place}: the egress of `{name}` has no valid id: {error}"));
             }
         };
-        let mut levels =
-            if let To::Topic(topic) = destination.to { placeholders_in(topic) } else { Vec::new() };
+        let mut levels = if let DestinationKind::Topic(topic) = destination.to {
+            placeholders_in(topic)
+        } else {
+            Vec::new()
+        };
         levels.retain(|level| *level != "id");
         let has_answers = C::HAS_ANSWERS;
         self.egresses.push(Egress {

@@ -31,13 +31,13 @@ use fogfun_core::wiring::RESERVED_NAMESPACE;
 use fogfun_core::{Address, Context, FunctionError, Headers, StatefulFunction, TypedValue};
 use serde::Deserialize;
 
-use crate::arguments::{ArgumentSource, Arguments, Called, Stop};
+use crate::arguments::{ArgumentSource, Arguments, Called, NoResultReason};
 use crate::built_in;
 use crate::call::{CallMessage, StoredCall};
 use crate::class::{InputKind, Method};
 use crate::cx::{Cx, UntypedContext};
 use crate::egress::Egresses;
-use crate::fields::{FieldAccess, FieldsSnapshot, State};
+use crate::fields::{FieldAccessMode, FieldsSnapshot, State};
 use crate::lenient::{JsonNormaliser, json_of_payload};
 use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
@@ -56,7 +56,7 @@ pub(crate) struct MethodDispatcher {
 /// [`run`] for one type of object. It is the only code that is compiled separately for each type.
 pub(crate) type RunFn = fn(MethodCall<'_, '_>) -> HandlerResult;
 
-type HandlerResult = Result<(), Stop>;
+type HandlerResult = Result<(), NoResultReason>;
 
 pub(crate) struct MethodCall<'a, 'c> {
     served: &'a ServedClass,
@@ -71,12 +71,12 @@ pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> HandlerResult {
     let method = &served.class.methods[index];
     let assigned = arguments.assigned_field();
     let access = match method.is_mutating || assigned.is_some() {
-        true => FieldAccess::Change,
-        false if arguments.is_call() || method.is_request() => FieldAccess::Inspect,
-        false => FieldAccess::Read,
+        true => FieldAccessMode::Change,
+        false if arguments.is_call() || method.is_request() => FieldAccessMode::Inspect,
+        false => FieldAccessMode::Read,
     };
     let mut object = F::default();
-    snapshot.load(effects.context, &served.fields, &mut object, access).map_err(Stop::Fault)?;
+    snapshot.load(effects.context, &served.fields, &mut object, access).map_err(NoResultReason::Fault)?;
     if let Some(index) = assigned {
         assign(effects.context, &mut object, served, index, effects.message)?;
     }
@@ -98,18 +98,18 @@ fn finish(
 ) -> HandlerResult {
     let UntypedContext { context, reply, fault, is_forgotten, .. } = effects;
     if let Some(fault) = fault {
-        return Err(Stop::Fault(fault));
+        return Err(NoResultReason::Fault(fault));
     }
     let outcome = match (called, reply) {
         (Ok(Some(returned)), Some(reply)) => Ok(reply.send_value(context, returned)?),
         (Ok(_), _) => Ok(()),
         // The method returned an error, but its changes are still stored below. The caller may discard them.
-        (Err(error @ Stop::Error(_)), _) => Err(error),
+        (Err(error @ NoResultReason::Error(_)), _) => Err(error),
         (Err(stop), _) => return Err(stop),
     };
     let stored =
         if is_forgotten { served.forget(context) } else { snapshot.store(context, &served.fields, object) };
-    stored.map_err(Stop::Fault).and(outcome)
+    stored.map_err(NoResultReason::Fault).and(outcome)
 }
 
 fn assign(
@@ -130,13 +130,13 @@ fn assign(
     }
     let reason = format!("`{}` cannot take this value: {error}", field.declared.name);
     Err(if payload.bytes().is_empty() {
-        Stop::Skipped(reason)
+        NoResultReason::Skipped(reason)
     } else {
         FunctionError::terminal(reason).into()
     })
 }
 
-impl From<FunctionError> for Stop {
+impl From<FunctionError> for NoResultReason {
     fn from(error: FunctionError) -> Self {
         Self::Fault(error)
     }
@@ -145,9 +145,9 @@ impl From<FunctionError> for Stop {
 impl StatefulFunction for MethodDispatcher {
     fn invoke(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
         match self.route(context, message) {
-            Ok(()) | Err(Stop::NoCall) => Ok(()),
-            Err(Stop::Error(error) | Stop::Fault(error)) => Err(error),
-            Err(Stop::Skipped(reason)) => {
+            Ok(()) | Err(NoResultReason::NoCall) => Ok(()),
+            Err(NoResultReason::Error(error) | NoResultReason::Fault(error)) => Err(error),
+            Err(NoResultReason::Skipped(reason)) => {
                 context.note_skipped(reason);
                 Ok(())
             }
@@ -204,7 +204,7 @@ impl MethodDispatcher {
         }
         let reply = context.caller().map(|client| ReplyTo::new(client, RawAnswer::default()));
         match (self.call(context, index, message, ArgumentSource::Request(message), reply.clone()), reply) {
-            (Err(Stop::Error(error)), Some(reply)) if is_rejection(&error) => {
+            (Err(NoResultReason::Error(error)), Some(reply)) if is_rejection(&error) => {
                 context.forget_effects();
                 Ok(reply.send_refusal(context, &error.to_string())?)
             }
@@ -226,7 +226,7 @@ impl MethodDispatcher {
             );
         }
         let mut object = (self.served.make)();
-        self.snapshot.load(context, fields, &mut *object, FieldAccess::Change)?;
+        self.snapshot.load(context, fields, &mut *object, FieldAccessMode::Change)?;
         assign(context, &mut *object, &self.served, index, message)?;
         Ok(self.snapshot.store(context, fields, &mut *object)?)
     }
@@ -238,7 +238,9 @@ impl MethodDispatcher {
         let is_directed =
             class.id.is_some() || class.methods[index].inputs.iter().any(|it| names_id(&it.kind));
         if !is_directed && !self.served.exists(context)? {
-            return Err(Stop::Skipped("the object was removed while its tick was under way".to_owned()));
+            return Err(NoResultReason::Skipped(
+                "the object was removed while its tick was under way".to_owned(),
+            ));
         }
         self.call(context, index, message, ArgumentSource::Tick(message), None)
     }
@@ -284,7 +286,7 @@ impl MethodDispatcher {
             // too.
             (Err(_), "forget") => Ok(self.served.forget(context)?),
             (Err(_), "_expired") => {
-                Err(Stop::Skipped("the fields of an object in Rust do not expire".to_owned()))
+                Err(NoResultReason::Skipped("the fields of an object in Rust do not expire".to_owned()))
             }
             (Err(error), _) => Err(error.into()),
         }
@@ -313,7 +315,7 @@ impl MethodDispatcher {
             ArgumentSource::Call(&call, None),
             Some(reply.clone()),
         ) {
-            Err(Stop::Error(error)) if error.is_terminal() => {
+            Err(NoResultReason::Error(error)) if error.is_terminal() => {
                 context.forget_effects();
                 Ok(reply.send_failure(context, &error.to_string(), true)?)
             }
@@ -344,9 +346,13 @@ impl MethodDispatcher {
                     ArgumentSource::Operator(&arguments),
                     Some(reply.clone()),
                 ) {
-                    Ok(()) | Err(Stop::NoCall) => return Ok(()),
-                    Err(Stop::Skipped(error)) => ObjectAnswer { is_invalid: true, ..refusal(error) },
-                    Err(Stop::Error(error) | Stop::Fault(error)) => refusal(error.to_string()),
+                    Ok(()) | Err(NoResultReason::NoCall) => return Ok(()),
+                    Err(NoResultReason::Skipped(error)) => {
+                        ObjectAnswer { is_invalid: true, ..refusal(error) }
+                    }
+                    Err(NoResultReason::Error(error) | NoResultReason::Fault(error)) => {
+                        refusal(error.to_string())
+                    }
                 }
             }
         };
@@ -375,13 +381,13 @@ impl MethodDispatcher {
         let StoredQuestion { then, answers, reply, .. } = parse(message)?;
         let source = ArgumentSource::Call(&then, Some(answers.into_iter().flatten().collect()));
         match (self.call(context, self.named(&then.method)?, message, source, reply.clone()), reply) {
-            (Err(Stop::Error(error)), None) if is_rejection(&error) => {
-                Err(Stop::Skipped(format!("rejected, but no caller is waiting: {error}")))
+            (Err(NoResultReason::Error(error)), None) if is_rejection(&error) => {
+                Err(NoResultReason::Skipped(format!("rejected, but no caller is waiting: {error}")))
             }
-            (Err(Stop::Error(error)), Some(reply)) if reply.is_client() && is_rejection(&error) => {
+            (Err(NoResultReason::Error(error)), Some(reply)) if reply.is_client() && is_rejection(&error) => {
                 Ok(reply.send_refusal(context, &error.to_string())?)
             }
-            (Err(Stop::Error(error)), Some(reply)) if error.is_terminal() => {
+            (Err(NoResultReason::Error(error)), Some(reply)) if error.is_terminal() => {
                 if reply.is_client() {
                     // An HTTP client is not told the reason. So run the continuation again without a caller,
                     // to record the error as a dead letter.

@@ -44,7 +44,7 @@ struct DeclarationChange<'a> {
 }
 
 /// Compares the declarations of one class before and after a change of the code.
-struct ClassEdit<'a> {
+struct ClassComparison<'a> {
     edit: &'a DeclarationChange<'a>,
     function_type: &'a str,
     before: &'a DeclaredClass,
@@ -55,7 +55,7 @@ impl DeclarationChange<'_> {
     fn of_class(&self, former: &str, before: &DeclaredClass) -> Vec<String> {
         let function_type = self.present_type(former);
         match self.now.classes.get(function_type) {
-            Some(now) => ClassEdit { edit: self, function_type, before, now }.warnings(),
+            Some(now) => ClassComparison { edit: self, function_type, before, now }.warnings(),
             None if self.now.functions.iter().any(|bound| bound == function_type) => Vec::new(),
             None => {
                 let mut warnings = vec![self.of_lost_class(former, before)];
@@ -106,7 +106,7 @@ impl DeclarationChange<'_> {
     }
 }
 
-impl ClassEdit<'_> {
+impl ClassComparison<'_> {
     fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.of_id());
         for (state, field) in &self.before.fields {

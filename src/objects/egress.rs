@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::Result;
 use crate::encoding::{pack, pack_bytes};
-use crate::outputs::{Destination, Placeholders, To};
+use crate::outputs::{Destination, DestinationKind, Placeholders};
 
 /// The most characters of a topic that go into a generated egress id. The other half of the id is for the
 /// namespace.
@@ -81,13 +81,13 @@ impl Egresses {
 impl Egress {
     /// Returns the egress's id: the explicit one, or else one derived from the topic. It determines the
     /// session at the broker, so it must not depend on a name in the code.
-    pub(crate) fn id_of(namespace: &str, to: To, keys: &Value) -> Result<TypeName> {
+    pub(crate) fn id_of(namespace: &str, to: DestinationKind, keys: &Value) -> Result<TypeName> {
         let topic = match (to, keys["id"].as_str(), keys["broker"].as_str()) {
-            (_, Some(id), _) | (To::Url { name: id, .. } | To::Egress(id), ..) => {
+            (_, Some(id), _) | (DestinationKind::Url { name: id, .. } | DestinationKind::Egress(id), ..) => {
                 return Ok(TypeName::parse(id)?);
             }
-            (To::Topic(topic), None, Some(broker)) => format!("{broker}/{topic}"),
-            (To::Topic(topic), None, None) => topic.to_owned(),
+            (DestinationKind::Topic(topic), None, Some(broker)) => format!("{broker}/{topic}"),
+            (DestinationKind::Topic(topic), None, None) => topic.to_owned(),
         };
         let name = topic.replace(['{', '}'], "").replace('/', ".");
         let is_plain = |letter: &char| letter.is_ascii_alphanumeric() || "_.-".contains(*letter);
@@ -102,8 +102,8 @@ impl Egress {
 
     pub(crate) fn topic(&self) -> Option<&'static str> {
         match self.destination.to {
-            To::Topic(topic) => Some(topic),
-            To::Url { .. } | To::Egress(_) => None,
+            DestinationKind::Topic(topic) => Some(topic),
+            DestinationKind::Url { .. } | DestinationKind::Egress(_) => None,
         }
     }
 
@@ -166,7 +166,7 @@ impl Egress {
     /// Whether `fogfun why` may show this placeholder's value: only if it is in the URL, fills no header, and
     /// has no name that suggests a secret.
     fn is_shown(&self, name: &str) -> bool {
-        let To::Url { url, .. } = self.destination.to else { return false };
+        let DestinationKind::Url { url, .. } = self.destination.to else { return false };
         let braced = format!("{{{name}}}");
         let Some((before, _)) = url.split_once(&braced) else { return false };
         let parameter = before.rsplit_once(['?', '&']).map_or("", |(_, parameter)| parameter);

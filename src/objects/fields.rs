@@ -59,7 +59,7 @@ pub(crate) struct StoredField {
 
 /// What a call does with the fields.
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FieldAccess {
+pub(crate) enum FieldAccessMode {
     /// The method takes `&mut self`.
     #[default]
     Change,
@@ -72,7 +72,7 @@ pub(crate) enum FieldAccess {
 /// The object's fields as JSON before a method runs, to find out afterwards which ones it changed.
 #[derive(Default)]
 pub(crate) struct FieldsSnapshot {
-    access: FieldAccess,
+    access: FieldAccessMode,
     json: Vec<u8>,
     fields: Vec<FieldSnapshot>,
 }
@@ -89,7 +89,7 @@ impl FieldsSnapshot {
         context: &mut Context<'_>,
         fields: &[StoredField],
         object: &mut dyn State,
-        access: FieldAccess,
+        access: FieldAccessMode,
     ) -> Result {
         self.access = access;
         self.json.clear();
@@ -98,7 +98,7 @@ impl FieldsSnapshot {
             let slot = object.slot(index);
             let is_stored = field.load(context, slot)?;
             let start = self.json.len();
-            if access == FieldAccess::Change {
+            if access == FieldAccessMode::Change {
                 field.write(slot, &mut self.json)?;
             }
             self.fields.push(FieldSnapshot { is_stored, json: start..self.json.len() });
@@ -112,10 +112,10 @@ impl FieldsSnapshot {
         fields: &[StoredField],
         object: &mut dyn State,
     ) -> Result {
-        if self.access == FieldAccess::Inspect {
+        if self.access == FieldAccessMode::Inspect {
             return Ok(());
         }
-        let is_mutating = self.access == FieldAccess::Change;
+        let is_mutating = self.access == FieldAccessMode::Change;
         let is_new = self.fields.iter().all(|before| !before.is_stored);
         let is_created = is_mutating && is_new;
         let start = self.json.len();
@@ -143,8 +143,8 @@ impl FieldsSnapshot {
             let mut json = Vec::new();
             object.slot(index).write(&mut json).is_ok() && json == self.json[before.json.clone()]
         };
-        if self.access != FieldAccess::Change || self.fields.iter().enumerate().all(is_unchanged) {
-            self.access = FieldAccess::Inspect;
+        if self.access != FieldAccessMode::Change || self.fields.iter().enumerate().all(is_unchanged) {
+            self.access = FieldAccessMode::Inspect;
         }
     }
 }

@@ -16,7 +16,7 @@ use fogfun_core::compute::helper::FunctionSource;
 use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::connector::{FAILURE_TYPENAME, MessageId, OutgoingValue, REFUSAL_TYPENAME, REPLY_TYPE};
 use fogfun_core::function::effects::{self as of_call, DelayedEffect, OperationEffect};
-use fogfun_core::function::testing::{AnyDirectory, FIRST_UNIX_MS, MemoryState};
+use fogfun_core::function::testing::{AcceptAllDirectory, FIRST_UNIX_MS, MemoryState};
 use fogfun_core::function::{CallClock, OperationOutcome, OperationResult};
 use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::state::value::Envelope;
@@ -194,7 +194,7 @@ impl Harness {
         let address = Address::new(F::NAME, id)?;
         let mut state = self.states.get(&address).cloned().unwrap_or_default();
         let mut effects = of_call::Effects::default();
-        let directory = AnyDirectory { has_operations: false };
+        let directory = AcceptAllDirectory { has_operations: false };
         let mut context =
             Context::new(&address, None, None, self.now_ms, &mut effects, &mut state, &directory);
         let mut object = F::default();

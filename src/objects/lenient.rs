@@ -9,7 +9,7 @@
 
 use fogfun_core::value::Builtin;
 use fogfun_core::value::text::without_bom;
-use fogfun_core::value::time_text::{TimeText, seconds_to_ns};
+use fogfun_core::value::time_text::{ParsedTime, seconds_to_ns};
 use fogfun_core::{Context, TypedValue};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -131,10 +131,10 @@ impl<'a> JsonNormaliser<'a> {
     fn instant_of(&self, json: &Value) -> Option<Timestamp> {
         let unix_ns = match json {
             Value::Number(number) => unix_ns_of(number)?,
-            Value::String(text) => match (TimeText::parse(text)?, number_of(json)) {
-                (TimeText::Local(time), _) => return self.zone.to_timestamp(time).ok(),
-                (TimeText::Exact { .. }, Some(number)) => unix_ns_of(&number)?,
-                (TimeText::Exact { unix_ns }, None) => unix_ns,
+            Value::String(text) => match (ParsedTime::parse(text)?, number_of(json)) {
+                (ParsedTime::Local(time), _) => return self.zone.to_timestamp(time).ok(),
+                (ParsedTime::Exact { .. }, Some(number)) => unix_ns_of(&number)?,
+                (ParsedTime::Exact { unix_ns }, None) => unix_ns,
             },
             _ => return None,
         };

@@ -68,12 +68,12 @@ pub(crate) type Placeholders = Vec<(&'static str, Value)>;
 pub struct Destination {
     /// Where the constant is defined, which tells two constants with the same topic apart.
     pub(crate) location: &'static Location<'static>,
-    pub(crate) to: To,
+    pub(crate) to: DestinationKind,
     pub(crate) is_retained: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum To {
+pub(crate) enum DestinationKind {
     Topic(&'static str),
     Url {
         name: &'static str,
@@ -89,7 +89,7 @@ impl<T> Output<T> {
     #[must_use]
     #[track_caller]
     pub const fn new(topic: &'static str) -> Self {
-        Self { destination: Destination::new(To::Topic(topic)), takes: PhantomData }
+        Self { destination: Destination::new(DestinationKind::Topic(topic)), takes: PhantomData }
     }
 
     /// Posts to a URL. Values that wait to be posted are stored under `name`, such as `"home/webhook"`.
@@ -103,7 +103,7 @@ impl<T> Output<T> {
     #[must_use]
     #[track_caller]
     pub const fn egress(id: &'static str) -> Self {
-        Self { destination: Destination::new(To::Egress(checked(id))), takes: PhantomData }
+        Self { destination: Destination::new(DestinationKind::Egress(checked(id))), takes: PhantomData }
     }
 
     /// Makes the broker retain the last value of the topic.
@@ -145,7 +145,7 @@ impl<Q: Serialize, R> Service<Q, R> {
     #[must_use]
     #[track_caller]
     pub const fn egress(id: &'static str) -> Self {
-        Self { destination: Destination::new(To::Egress(checked(id))), types: PhantomData }
+        Self { destination: Destination::new(DestinationKind::Egress(checked(id))), types: PhantomData }
     }
 
     /// Makes the question with this body.
@@ -197,13 +197,13 @@ impl<R> Request<R> {
 
 impl Destination {
     #[track_caller]
-    pub(crate) const fn new(to: To) -> Self {
+    pub(crate) const fn new(to: DestinationKind) -> Self {
         Self { location: Location::caller(), to, is_retained: false }
     }
 
     #[track_caller]
     const fn url(name: &'static str, method: &'static str, url: &'static str) -> Self {
-        Self::new(To::Url { name: checked(name), method, url })
+        Self::new(DestinationKind::Url { name: checked(name), method, url })
     }
 }
 

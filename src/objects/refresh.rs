@@ -27,7 +27,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use attempt::{RefreshAttempt, RefreshFailure, RefreshScope};
-pub use attempt::{RefreshRequest, RefreshResponse};
+pub use attempt::{RefreshIoRequest, RefreshIoResponse};
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_module::Application;
@@ -65,14 +65,14 @@ pub enum RefreshInput {
     Connected(ConnectorIndex),
     /// A process or a replica of a program has begun to serve.
     Serving,
-    /// The outcome of the open [`RefreshRequest`].
-    Response(RefreshResponse),
+    /// The outcome of the open [`RefreshIoRequest`].
+    Response(RefreshIoResponse),
 }
 
 /// What [`FieldRefresh`] needs from the shell.
 pub enum RefreshOutput {
-    /// The shell must answer each request with an [`RefreshInput::Response`].
-    Request(RefreshRequest),
+    /// The shell must answer each request with a [`RefreshInput::Response`].
+    Request(RefreshIoRequest),
     /// A line for the log.
     Warning(String),
 }
@@ -168,7 +168,7 @@ impl FieldRefresh {
 
     /// Rests for four times the work of the request. Waiting does not count as work, neither for the broker,
     /// nor for a timeout or a program's start.
-    fn on_response(&mut self, now: Instant, response: RefreshResponse) {
+    fn on_response(&mut self, now: Instant, response: RefreshIoResponse) {
         let RefreshState::Waiting { mut attempt, since } =
             std::mem::replace(&mut self.state, RefreshState::Idle)
         else {

@@ -13,7 +13,7 @@ use crate::class::{Class, Input, InputKind};
 use crate::egress::{Egress, ValueKind};
 use crate::encoding::BYTES_TYPENAME;
 use crate::fields::StoredField;
-use crate::outputs::To;
+use crate::outputs::DestinationKind;
 use crate::served_class::ServedClass;
 use crate::shape::{Kind, Shape};
 
@@ -35,7 +35,7 @@ pub(crate) struct AppSettings {
 type Entries = Vec<(Value, &'static str)>;
 
 #[derive(Default)]
-pub(crate) struct Wiring {
+pub(crate) struct ModuleYamlBuilder {
     topics: Entries,
     schedules: Entries,
     requests: Entries,
@@ -46,7 +46,7 @@ pub(crate) struct Wiring {
     pub(crate) mistakes: Vec<String>,
 }
 
-impl Wiring {
+impl ModuleYamlBuilder {
     pub(crate) fn add(&mut self, served: &ServedClass) {
         let class = &served.class;
         for (index, method) in class.methods.iter().enumerate() {
@@ -151,9 +151,11 @@ impl Wiring {
     /// Equal outputs share an egress.
     fn add_egress(&mut self, egress: &Egress, settable: Option<&StoredField>) {
         let (kind, spec) = match egress.destination.to {
-            To::Egress(_) => return,
-            To::Topic(topic) => ("fogfun.mqtt.v1/egress", mqtt_spec(egress, topic)),
-            To::Url { method, url, .. } => ("fogfun.http.v1/egress", http_spec(egress, method, url)),
+            DestinationKind::Egress(_) => return,
+            DestinationKind::Topic(topic) => ("fogfun.mqtt.v1/egress", mqtt_spec(egress, topic)),
+            DestinationKind::Url { method, url, .. } => {
+                ("fogfun.http.v1/egress", http_spec(egress, method, url))
+            }
         };
         let mut spec = merged(spec, json!({"retain": egress.destination.is_retained.then_some(true)}));
         if !egress.entities.is_empty() {
@@ -178,7 +180,7 @@ impl Wiring {
     }
 
     fn add_source(&mut self, served: &ServedClass, egress: &Egress) {
-        let To::Topic(topic) = egress.destination.to else { return };
+        let DestinationKind::Topic(topic) = egress.destination.to else { return };
         let source = self.sources.entry(egress.id.to_string()).or_insert_with(|| json!({"source": "field"}));
         if served.fields.iter().all(|field| field.declared.name != egress.name) {
             let own_topic = (!egress.levels.is_empty()).then_some(topic);

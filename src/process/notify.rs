@@ -87,13 +87,13 @@ impl ServiceManager {
 
 /// Periodically asks the service manager for more time while a start makes progress.
 #[derive(Debug)]
-pub struct StartProgress {
+pub struct StartTimeoutExtender {
     supervisor: ServiceManager,
     steps: u32,
     notified_at: u64,
 }
 
-impl StartProgress {
+impl StartTimeoutExtender {
     pub fn new(supervisor: &ServiceManager) -> Self {
         supervisor.status("recovering: reading the log");
         Self { supervisor: supervisor.clone(), steps: 0, notified_at: monotonic_micros() }

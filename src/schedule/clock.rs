@@ -1,7 +1,7 @@
 //! The time that schedules use: the host's last reading of the wall clock, and whether it is trusted.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::io::{ClockSource, WallClock};
+use fogfun_core::connector::io::{ClockSyncStatus, WallClock};
 
 /// Which clocks the module trusts: the key `clock`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,9 +32,9 @@ impl WallClockState {
     ) -> Self {
         let is_trusted = reading.unix_ms >= EARLIEST_MS
             && match reading.source {
-                ClockSource::Synchronised | ClockSource::OnceSynchronised => true,
-                ClockSource::Battery | ClockSource::Host => trust != ClockTrust::Synchronised,
-                ClockSource::Guess => trust == ClockTrust::Always,
+                ClockSyncStatus::Synchronised | ClockSyncStatus::OnceSynchronised => true,
+                ClockSyncStatus::Battery | ClockSyncStatus::Host => trust != ClockTrust::Synchronised,
+                ClockSyncStatus::Guess => trust == ClockTrust::Always,
             };
         if !is_trusted {
             let reached_ms = before.map_or(reached_ms, |before| before.unix_ms(reading.at));
@@ -68,11 +68,13 @@ impl WallClockState {
     pub(super) fn describe(self) -> &'static str {
         match self.reading.source {
             _ if !self.is_trusted => "not synchronised: time-of-day schedules wait",
-            ClockSource::Synchronised => "synchronised",
-            ClockSource::OnceSynchronised => "synchronised earlier, and running since",
-            ClockSource::Battery => "not synchronised, but kept by a battery",
-            ClockSource::Host => "never reported as synchronised on this machine, but assumed to be right",
-            ClockSource::Guess => "not synchronised, but module.yaml trusts it",
+            ClockSyncStatus::Synchronised => "synchronised",
+            ClockSyncStatus::OnceSynchronised => "synchronised earlier, and running since",
+            ClockSyncStatus::Battery => "not synchronised, but kept by a battery",
+            ClockSyncStatus::Host => {
+                "never reported as synchronised on this machine, but assumed to be right"
+            }
+            ClockSyncStatus::Guess => "not synchronised, but module.yaml trusts it",
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The progress of one schedule: which tick is next, and which were missed.
 //!
-//! Invariant: each tick up to `last_ms` was either returned by [`poll`](TickGenerator::poll), or counted in the
-//! `missed` of a later one, or is counted in `skipped`.
+//! Invariant: each tick up to `last_ms` was either returned by [`poll`](TickGenerator::poll), or counted in
+//! the `missed` of a later one, or is counted in `skipped`.
 
 use fogfun_core::connector::io::TimerHold;
 use minicbor::{Decode, Encode};

@@ -13,7 +13,7 @@ use super::{LogDirectory, LogPosition, LostEpochs, OpenError, TermAndVote};
 
 /// Reads the log without the LMDB base, to tell a repair which versions of the base the log can bring up to
 /// date. It writes nothing.
-pub struct LogCoverage<'d, D> {
+pub struct LogCoverageReader<'d, D> {
     disk: &'d mut D,
     numbers: Vec<u64>,
     /// For each segment, the number of the entry that precedes it, in ascending order.
@@ -24,7 +24,7 @@ pub struct LogCoverage<'d, D> {
     degraded: Option<LostEpochs>,
 }
 
-impl<'d, D: LogDirectory> LogCoverage<'d, D> {
+impl<'d, D: LogDirectory> LogCoverageReader<'d, D> {
     pub fn read(disk: &'d mut D) -> Result<Self, OpenError> {
         let listing = DirectoryListing::read(disk)?;
         let manifest = Manifest::load_if_any(disk, &listing)?;

@@ -20,7 +20,7 @@
 //! frame's records, without sections.
 
 use bytes::Bytes;
-use fogfun_core::state::epoch::{Epoch, TimeStamp};
+use fogfun_core::state::epoch::{Epoch, EpochTimestamp};
 use fogfun_core::state::frame::{MalformedFrame, encode_record, read_records, read_sections};
 use serde::{Deserialize, Serialize};
 
@@ -148,8 +148,8 @@ impl FrameHead {
         Epoch(self.epoch)
     }
 
-    pub(super) fn time(&self) -> TimeStamp {
-        TimeStamp { runtime_ms: self.runtime_ms, proven: self.proven }
+    pub(super) fn time(&self) -> EpochTimestamp {
+        EpochTimestamp { runtime_ms: self.runtime_ms, proven: self.proven }
     }
 }
 

@@ -13,7 +13,8 @@ pub enum StoreCommand {
     Append(Vec<LogEntry>),
     /// Truncates the log after the entry `follows`, appends `entries` and stores `ballot`, all in one durable
     /// step. Only for a shared log ([`Store::open_shared`](super::Store::open_shared)). Entries of a finished
-    /// or running fold must not be truncated, and every entry must be [understood](ReplicatedEntry::is_understood).
+    /// or running fold must not be truncated, and every entry must be
+    /// [understood](ReplicatedEntry::is_understood).
     Write { follows: u64, entries: Vec<ReplicatedEntry>, ballot: Option<TermAndVote> },
     /// After [`StoreEvent::Failed`]: repeats the failed write in a new segment.
     Rewrite,

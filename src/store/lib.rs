@@ -1,8 +1,8 @@
 //! What survives a crash: an append-only log of epochs, compacted into LMDB (the *base*) by folds.
 //!
-//! The store is generic over two traits: [`LogDirectory`] (files whose bytes are durable after a sync) and [`BaseWriter`]
-//! (LMDB, or a map). The host implements them with the operating system, the simulator with memory and
-//! injected faults. The store starts no thread and does not interpret keys.
+//! The store is generic over two traits: [`LogDirectory`] (files whose bytes are durable after a sync) and
+//! [`BaseWriter`] (LMDB, or a map). The host implements them with the operating system, the simulator with
+//! memory and injected faults. The store starts no thread and does not interpret keys.
 //!
 //! Invariants:
 //! - A fold applies values from memory. Only a start reads the log back.
@@ -34,7 +34,7 @@ use std::io::Result as IoResult;
 
 use bytes::Bytes;
 use fogfun_core::state::base::BaseError;
-use fogfun_core::state::epoch::{Epoch, TimeStamp};
+use fogfun_core::state::epoch::{Epoch, EpochTimestamp};
 pub use manifest::{LostEpochs, found, give_up_log, identity, note_given_up, set_aside};
 pub use writer::{ANY_END, RecoveredState, ReplicatedLog, Store, StoreStatus};
 
@@ -122,7 +122,7 @@ pub struct LogPosition {
     /// 1 today.
     pub view: u64,
     /// The time of the latest frame up to `entry`.
-    pub time: TimeStamp,
+    pub time: EpochTimestamp,
     /// The base may also hold newer values, up to this entry, because a fold was interrupted or the base was
     /// copied while it changed. The log has those values too. Set only for a shared log.
     pub later: Option<u64>,
@@ -133,7 +133,7 @@ pub enum LogEntry {
     /// The changes of all workers in one epoch, which ended at `time`. The view is 1 on a single node.
     /// `sections` holds the changes of each key group ([`fogfun_core::state::frame`]), in ascending order of
     /// groups across all its buffers.
-    Frame { view: u64, epoch: Epoch, time: TimeStamp, sections: Vec<Vec<u8>> },
+    Frame { view: u64, epoch: Epoch, time: EpochTimestamp, sections: Vec<Vec<u8>> },
     /// How far the handshakes with brokers have progressed for committed records: keys of kind `Session` and
     /// `Progress`, with values. An empty value deletes the key, once the broker has forgotten that session.
     SessionEntries { records: Vec<(Vec<u8>, Vec<u8>)> },

@@ -22,7 +22,7 @@ use std::cmp::Ordering;
 use std::{fmt, io};
 
 use fogfun_core::limits::KEY_GROUPS;
-use fogfun_core::state::epoch::{Epoch, TimeStamp, utc};
+use fogfun_core::state::epoch::{Epoch, EpochTimestamp, utc};
 
 use super::sealed_block::{seal, unseal};
 use super::segment::{
@@ -56,7 +56,7 @@ impl LostEpochs {
     /// Describes the loss of all epochs after the log position `intact`. `last` is the highest epoch that is
     /// known to have existed.
     pub(super) fn behind(intact: &LogPosition, last: Epoch, text: String) -> Self {
-        let TimeStamp { runtime_ms, proven } = intact.time;
+        let EpochTimestamp { runtime_ms, proven } = intact.time;
         let since_ms =
             proven.map(|(then_ms, wall_ms)| wall_ms.saturating_add(runtime_ms).saturating_sub(then_ms));
         Self { since_ms, ..Self::new(intact.epoch.next(), last, text) }
@@ -118,13 +118,13 @@ pub(super) struct CleanStop {
 
 impl CleanStop {
     pub(super) fn new(synced: &LogPosition, folded: u64, digest: u64) -> Self {
-        let LogPosition { entry, epoch, view, time: TimeStamp { runtime_ms, proven }, .. } = *synced;
+        let LogPosition { entry, epoch, view, time: EpochTimestamp { runtime_ms, proven }, .. } = *synced;
         Self { entry, epoch: epoch.0, view, runtime_ms, proven, folded, digest }
     }
 
     /// The position at which the log ended at the clean stop.
     pub(super) fn synced(&self) -> LogPosition {
-        let time = TimeStamp { runtime_ms: self.runtime_ms, proven: self.proven };
+        let time = EpochTimestamp { runtime_ms: self.runtime_ms, proven: self.proven };
         LogPosition {
             entry: self.entry,
             epoch: Epoch(self.epoch),

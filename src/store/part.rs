@@ -53,7 +53,7 @@ impl BaseChunk {
 
 /// An unfinished copy of another board's database, received part by part. That board keeps writing to its
 /// database during the copy.
-pub struct IncomingCopy<B> {
+pub struct IncomingDatabaseCopy<B> {
     base: B,
     /// The source's log position when it read the first part. Later parts may have newer values, which the
     /// log after this position contains too.
@@ -62,7 +62,7 @@ pub struct IncomingCopy<B> {
     wanted: Option<Vec<u8>>,
 }
 
-impl<B: BaseWriter> IncomingCopy<B> {
+impl<B: BaseWriter> IncomingDatabaseCopy<B> {
     pub fn into_empty(base: B) -> Self {
         Self { base, mark: None, wanted: Some(Vec::new()) }
     }
@@ -105,14 +105,14 @@ impl<B: BaseWriter> IncomingCopy<B> {
 /// board. Must run before the log is read.
 pub fn truncate_contradicted<D: LogDirectory, B: BaseWriter>(
     store: &mut Store<D, B>,
-) -> Result<(), NotTruncated> {
+) -> Result<(), LogTruncationError> {
     let log = store.shared_log();
     if log.entries.first().is_none_or(|entry| log.mark.term <= entry.term) {
         return Ok(());
     }
     let cut = StoreCommand::Write { follows: log.mark.entry, entries: Vec::new(), ballot: None };
     match store.handle(cut) {
-        StoreEvent::Failed { failure, text } => Err(NotTruncated { failure, text }),
+        StoreEvent::Failed { failure, text } => Err(LogTruncationError { failure, text }),
         _ => Ok(()),
     }
 }
@@ -120,7 +120,7 @@ pub fn truncate_contradicted<D: LogDirectory, B: BaseWriter>(
 /// The store could not write its log.
 #[derive(Debug, PartialEq, thiserror::Error)]
 #[error("{text}")]
-pub struct NotTruncated {
+pub struct LogTruncationError {
     pub failure: StoreFailure,
     text: String,
 }

@@ -79,7 +79,7 @@ fn frame(epoch: u64) -> LogEntry {
     LogEntry::Frame {
         view: 1,
         epoch: Epoch(epoch),
-        time: TimeStamp { runtime_ms: epoch * 10, proven: None },
+        time: EpochTimestamp { runtime_ms: epoch * 10, proven: None },
         sections: vec![sections],
     }
 }

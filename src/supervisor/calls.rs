@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::ticks;
-use fogfun_core::remote::call::{CallAttempt, CallFailure, CallKind, CallNumber, CallOutcome};
+use fogfun_core::remote::call::{AttemptFailureKind, CallAttempt, CallKind, CallNumber, CallOutcome};
 use fogfun_core::remote::config::EndpointConfig;
 
 use crate::io::{AttemptNumber, CallTarget, Caller, OutputQueue, ReplicaUrls, SupervisorOutput};
@@ -311,7 +311,7 @@ impl PendingCall {
         outputs.push(SupervisorOutput::Called(self.caller, self.call.number, outcome));
     }
 
-    pub(crate) fn fail(self, failure: CallFailure, text: String, outputs: &mut OutputQueue) {
+    pub(crate) fn fail(self, failure: AttemptFailureKind, text: String, outputs: &mut OutputQueue) {
         self.end(CallOutcome::Failed { failure, text }, outputs);
     }
 }

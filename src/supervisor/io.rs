@@ -11,7 +11,7 @@ use fogfun_core::value::key_group::WorkerIndex;
 
 /// The kind of process in which the supervisor runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum HostProcessKind {
+pub enum SupervisorRole {
     /// A node, or a command that starts the programs as a node does. Each call specifies which process must
     /// handle it.
     Node,
@@ -60,8 +60,8 @@ pub enum SupervisorOutput {
     Send(AttemptNumber, CallTarget, CallAttempt),
     /// The supervisor no longer waits for this attempt, and ignores its outcome.
     Abandon(AttemptNumber),
-    /// Send a health probe to this `fogfun replica` server. The host reports [`SupervisorInput::Probed`] within a
-    /// second.
+    /// Send a health probe to this `fogfun replica` server. The host reports [`SupervisorInput::Probed`]
+    /// within a second.
     Probe(Arc<ReplicaUrls>),
     Called(Caller, CallNumber, CallOutcome),
     /// The endpoint's process, or one of its replicas, serves again.
@@ -80,7 +80,8 @@ pub enum Caller {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProcessNumber(pub usize);
 
-/// Identifies one attempt to deliver a call. Attempts are numbered in the order of their [`SupervisorOutput::Send`].
+/// Identifies one attempt to deliver a call. Attempts are numbered in the order of their
+/// [`SupervisorOutput::Send`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct AttemptNumber(pub u64);
 

@@ -31,8 +31,8 @@
 //! - Each call that is not cancelled gets exactly one outcome, of the same kinds whichever way it has taken.
 //! - `Broken` and `Hung` mean that no other call can be the cause. The caller decides whether such a failure
 //!   uses up a retry of its messages, according to [`blame`](fogfun_core::remote::blame).
-//! - After `Unreachable`, or the timeout of a probe or a single suspect, [`SupervisorOutput::Serving`] follows as soon
-//!   as the program serves.
+//! - After `Unreachable`, or the timeout of a probe or a single suspect, [`SupervisorOutput::Serving`]
+//!   follows as soon as the program serves.
 //!
 //! The supervisor knows no transport, and does not read a request. Its callers limit the number of concurrent
 //! calls.
@@ -55,7 +55,7 @@ use std::sync::Arc;
 use embassy_time::Instant;
 use fogfun_core::admin::ReplicaStatus;
 use fogfun_core::admin::status::ProgramStatus;
-use fogfun_core::remote::call::{CallAttempt, CallFailure, EndpointIndex};
+use fogfun_core::remote::call::{AttemptFailureKind, CallAttempt, EndpointIndex};
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::program::{ProcessIndex, ProgramProcess};
 use fogfun_core::remote::url::ServerAddress;
@@ -63,8 +63,8 @@ use fogfun_core::remote::url::ServerAddress;
 use self::calls::PendingCall;
 use self::io::OutputQueue;
 pub use self::io::{
-    AttemptNumber, CallTarget, Caller, HostProcessKind, ProbeResult, ProcessNumber, ReplicaUrls,
-    SupervisorInput, SupervisorOutput,
+    AttemptNumber, CallTarget, Caller, ProbeResult, ProcessNumber, ReplicaUrls, SupervisorInput,
+    SupervisorOutput, SupervisorRole,
 };
 use self::life::ProcessLifecycle;
 use self::process::SupervisedProcess;
@@ -73,7 +73,7 @@ use self::replicas::Replicas;
 /// The state machine that starts programs, and routes each call to a process or a `fogfun replica` server.
 /// After each call of a method with `&mut self`, drain [`poll_output`](Self::poll_output).
 pub struct Supervisor {
-    role: HostProcessKind,
+    role: SupervisorRole,
     endpoints: Vec<Arc<EndpointConfig>>,
     /// The processes of all programs. Those of one program are adjacent.
     processes: Vec<SupervisedProcess>,
@@ -83,10 +83,10 @@ pub struct Supervisor {
 
 impl Supervisor {
     /// Starts the processes of the endpoints' distinct programs, unless replicas run them.
-    pub fn new(now: Instant, role: HostProcessKind, endpoints: Vec<Arc<EndpointConfig>>) -> Self {
+    pub fn new(now: Instant, role: SupervisorRole, endpoints: Vec<Arc<EndpointConfig>>) -> Self {
         let mut outputs = OutputQueue::default();
         let mut processes: Vec<SupervisedProcess> = Vec::new();
-        let local = if role == HostProcessKind::NodeWithReplicas { &[] } else { endpoints.as_slice() };
+        let local = if role == SupervisorRole::NodeWithReplicas { &[] } else { endpoints.as_slice() };
         for config in local {
             let Some(program) = config.program() else { continue };
             if processes.iter().any(|known| known.life.process.program == *program) {
@@ -101,7 +101,7 @@ impl Supervisor {
                 processes.push(SupervisedProcess::new(life, served));
             }
         }
-        let replicas = (role == HostProcessKind::NodeWithReplicas)
+        let replicas = (role == SupervisorRole::NodeWithReplicas)
             .then(|| Replicas::new(indices(&endpoints, EndpointConfig::is_program)));
         Self { role, endpoints, processes, replicas, outputs }
     }
@@ -170,8 +170,8 @@ impl Supervisor {
         self.processes.iter().map(|process| &process.life.process)
     }
 
-    /// Returns the status of one process, or `None` after [`SupervisorInput::Stop`]. The host adds the process's output
-    /// and CPU load.
+    /// Returns the status of one process, or `None` after [`SupervisorInput::Stop`]. The host adds the
+    /// process's output and CPU load.
     pub fn process_status(&self, now: Instant, number: ProcessNumber) -> Option<ProgramStatus> {
         self.processes[number.0].status(now)
     }
@@ -194,12 +194,12 @@ impl Supervisor {
         }
         match self.process_for(&pending.call) {
             Ok(number) => self.processes[number].calls.push(pending),
-            Err(text) => pending.fail(CallFailure::Unreachable, text, &mut self.outputs),
+            Err(text) => pending.fail(AttemptFailureKind::Unreachable, text, &mut self.outputs),
         }
     }
 
     fn process_for(&self, call: &CallAttempt) -> Result<usize, String> {
-        if self.role == HostProcessKind::Replica {
+        if self.role == SupervisorRole::Replica {
             return self.least_busy(call.endpoint);
         }
         let (ServerAddress::Program(process), Some((first, _))) =

@@ -15,11 +15,11 @@ use fogfun_core::backoff::{YEAR, ticks};
 use fogfun_core::remote::config::TransportSettings;
 use fogfun_core::remote::program::{ProgramProcess, SOCKET_VARIABLE};
 
-use crate::io::{HostProcessKind, OutputQueue, ProcessNumber, SupervisorOutput};
+use crate::io::{OutputQueue, ProcessNumber, SupervisorOutput, SupervisorRole};
 use crate::restarts::{PAUSE_MAX, RestartCounter};
 
 pub(crate) struct ProcessLifecycle {
-    pub(crate) role: HostProcessKind,
+    pub(crate) role: SupervisorRole,
     pub(crate) number: ProcessNumber,
     pub(crate) process: ProgramProcess,
     pub(crate) restarts: RestartCounter,
@@ -51,7 +51,7 @@ enum ProcessState {
 impl ProcessLifecycle {
     pub(crate) fn start(
         now: Instant,
-        role: HostProcessKind,
+        role: SupervisorRole,
         number: ProcessNumber,
         process: ProgramProcess,
         transport: &TransportSettings,
@@ -106,7 +106,7 @@ impl ProcessLifecycle {
         };
         self.restarts_after_message = self.has_had_messages();
         let mut pause = self.restarts.on_end(served, &why);
-        if served.is_none() && self.role == HostProcessKind::Dev {
+        if served.is_none() && self.role == SupervisorRole::Dev {
             // Under `fogfun dev`, use the longest pause after a failed start. The developer must fix a file
             // first, and repeated tracebacks would only flood the terminal.
             pause = PAUSE_MAX;

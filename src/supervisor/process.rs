@@ -6,10 +6,10 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::status::ProgramStatus;
-use fogfun_core::remote::call::{CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{AttemptFailureKind, CallKind, CallNumber, CallOutcome, EndpointIndex};
 
 use crate::calls::{CallQueue, PendingCall, RunningCall};
-use crate::io::{AttemptNumber, CallTarget, HostProcessKind, OutputQueue, SupervisorOutput};
+use crate::io::{AttemptNumber, CallTarget, OutputQueue, SupervisorOutput, SupervisorRole};
 use crate::life::ProcessLifecycle;
 
 /// One process of a program, with the calls for it. Calls are in flight only while the process serves.
@@ -54,13 +54,13 @@ impl SupervisedProcess {
         self.is_late = self.life.late_at().is_some_and(|at| at <= now);
         if let Some(why) = self.life.long_absence(now) {
             for pending in self.calls.withdraw(&|_| true) {
-                pending.fail(CallFailure::Unreachable, why.to_owned(), outputs);
+                pending.fail(AttemptFailureKind::Unreachable, why.to_owned(), outputs);
             }
         } else if self.is_late {
             // Keep the calls whose connection has broken. If they failed, their callers would resend them
             // concurrently after each slow start, and the cause would never be isolated.
             for pending in self.calls.withdraw(&|pending| pending.breaks == 0) {
-                pending.fail(CallFailure::Unreachable, self.life.lateness(now), outputs);
+                pending.fail(AttemptFailureKind::Unreachable, self.life.lateness(now), outputs);
             }
         } else if self.life.is_serving() && self.resumes_at.is_none() {
             while let Some(pending) = self.calls.next(now) {
@@ -96,10 +96,10 @@ impl SupervisedProcess {
     ) {
         let Some(attempt) = self.calls.take(number) else { return };
         match outcome {
-            CallOutcome::Failed { failure: CallFailure::TimedOut, text } => {
+            CallOutcome::Failed { failure: AttemptFailureKind::TimedOut, text } => {
                 self.on_timeout(now, attempt, text, outputs);
             }
-            CallOutcome::Failed { failure: CallFailure::Unreachable, .. } => {
+            CallOutcome::Failed { failure: AttemptFailureKind::Unreachable, .. } => {
                 self.on_refusal(now, attempt.pending, outputs);
             }
             _ => {
@@ -132,7 +132,7 @@ impl SupervisedProcess {
             let others = running - usize::from(pending.has_messages());
             if others == 0 && !self.has_abandoned {
                 self.was_ended_by_suspect |= pending.is_suspect;
-                pending.fail(CallFailure::Broken, format!("the program ended: {why}"), outputs);
+                pending.fail(AttemptFailureKind::Broken, format!("the program ended: {why}"), outputs);
             } else {
                 pending.breaks += 1;
                 self.calls.repeat_as_suspect(now, pending);
@@ -195,7 +195,7 @@ impl SupervisedProcess {
         let is_alone = attempts.len() == 1;
         for RunningCall { mut pending, broken, .. } in attempts {
             if is_alone || pending.is_suspect || !pending.has_messages() {
-                pending.fail(CallFailure::Broken, broken.unwrap_or_default(), outputs);
+                pending.fail(AttemptFailureKind::Broken, broken.unwrap_or_default(), outputs);
             } else {
                 pending.breaks += 1;
                 self.calls.repeat_as_suspect(now, pending);
@@ -215,10 +215,14 @@ impl SupervisedProcess {
         let shows_hang = pending.call.kind.timeout_replaces_process() || was_interrupted;
         let hangs_again = is_silent && self.calls.isolates;
         self.has_abandoned = true;
-        if shows_hang || hangs_again || self.life.role == HostProcessKind::Replica {
+        if shows_hang || hangs_again || self.life.role == SupervisorRole::Replica {
             self.replace_hung(now, &pending, &text, outputs);
         }
-        pending.fail(if is_cause { CallFailure::Hung } else { CallFailure::TimedOut }, text, outputs);
+        pending.fail(
+            if is_cause { AttemptFailureKind::Hung } else { AttemptFailureKind::TimedOut },
+            text,
+            outputs,
+        );
     }
 
     /// Handles a refused connection: the process has just exited, or its backlog of connections is full.
@@ -229,7 +233,7 @@ impl SupervisedProcess {
             self.replace_hung(now, &pending, text, outputs);
         }
         if hangs || pending.breaks == 0 && now >= pending.since + self.life.connect_timeout {
-            return pending.fail(CallFailure::Unreachable, text.to_owned(), outputs);
+            return pending.fail(AttemptFailureKind::Unreachable, text.to_owned(), outputs);
         }
         self.resumes_at = Some(now + CONNECT_INTERVAL);
         self.calls.repeat(now, pending);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, EventText, ReplicaStatus};
 use fogfun_core::backoff::ticks;
-use fogfun_core::remote::call::{CallFailure, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{AttemptFailureKind, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::RetryPolicy;
 use fogfun_core::remote::extension::{BatchStop, StopCause};
 use fogfun_core::remote::outcome::judge;
@@ -24,8 +24,8 @@ pub(crate) struct Replicas {
     endpoints: Vec<EndpointIndex>,
     /// Whether any replica was able to accept calls when the last input was handled.
     has_usable: bool,
-    /// Whether to send `SupervisorOutput::Serving` when a replica next passes a probe, because a caller may be waiting
-    /// for that after a failure.
+    /// Whether to send `SupervisorOutput::Serving` when a replica next passes a probe, because a caller may
+    /// be waiting for that after a failure.
     owes_notice: bool,
 }
 
@@ -141,7 +141,7 @@ impl Replicas {
         let Some(mut attempt) = self.calls.take(number) else { return };
         let replica = self.replica_of(&attempt);
         match outcome {
-            CallOutcome::Failed { failure: CallFailure::Unreachable, text } => {
+            CallOutcome::Failed { failure: AttemptFailureKind::Unreachable, text } => {
                 replica.take_down(now, text, outputs);
                 // Exclude this replica for the call, unless the call's connection broke earlier. Such a call
                 // may wait for this replica to return if there is no other.
@@ -150,15 +150,17 @@ impl Replicas {
                 }
                 self.calls.repeat(now, attempt.pending);
             }
-            CallOutcome::Failed { failure: CallFailure::Refused, text } => {
+            CallOutcome::Failed { failure: AttemptFailureKind::Refused, text } => {
                 attempt.pending.tried.push(Arc::clone(&replica.peer));
                 attempt.pending.refusal = Some(text);
                 self.calls.repeat(now, attempt.pending);
             }
             _ => {
                 replica.answered = Some(now);
-                if let CallOutcome::Failed { failure: CallFailure::TimedOut | CallFailure::Hung, text } =
-                    &outcome
+                if let CallOutcome::Failed {
+                    failure: AttemptFailureKind::TimedOut | AttemptFailureKind::Hung,
+                    text,
+                } = &outcome
                 {
                     replica.report(AlarmKind::ProgramHung, text, outputs);
                 }
@@ -183,7 +185,7 @@ impl Replicas {
             return self.judge(
                 now,
                 attempt,
-                CallOutcome::Failed { failure: CallFailure::Broken, text },
+                CallOutcome::Failed { failure: AttemptFailureKind::Broken, text },
                 outputs,
             );
         }
@@ -207,7 +209,12 @@ impl Replicas {
         // health probes.
         for attempt in self.calls.abandon(&|attempt| attempt.deadline <= now, outputs) {
             let text = format!("no answer within {}s", (attempt.deadline - attempt.began).as_secs());
-            self.judge(now, attempt, CallOutcome::Failed { failure: CallFailure::TimedOut, text }, outputs);
+            self.judge(
+                now,
+                attempt,
+                CallOutcome::Failed { failure: AttemptFailureKind::TimedOut, text },
+                outputs,
+            );
         }
     }
 
@@ -283,12 +290,12 @@ impl Replicas {
     fn give_up(&mut self, mut pending: PendingCall, outputs: &mut OutputQueue) {
         let outcome = match (self.believed_failure(&pending).cloned(), pending.refusal.take()) {
             (Some(outcome), _) => outcome,
-            (None, Some(text)) => return pending.fail(CallFailure::Refused, text, outputs),
+            (None, Some(text)) => return pending.fail(AttemptFailureKind::Refused, text, outputs),
             (None, None) => {
                 let trouble =
                     self.all.iter().find_map(|it| Some(format!("; {}: {}", it.peer.url, it.trouble()?.0)));
                 let text = format!("no replica serves{}", trouble.unwrap_or_default());
-                CallOutcome::Failed { failure: CallFailure::Unreachable, text }
+                CallOutcome::Failed { failure: AttemptFailureKind::Unreachable, text }
             }
         };
         self.fail(pending, outcome, outputs);
@@ -414,7 +421,7 @@ fn error_in(outcome: &CallOutcome, retry: &RetryPolicy) -> Option<String> {
             let stop = BatchStop::read(&reply.body, u32::MAX).ok()??;
             (stop.cause == StopCause::Failure).then_some(stop.error)
         }
-        Err(failure) if failure.kind == CallFailure::TooLarge => None,
+        Err(failure) if failure.kind == AttemptFailureKind::TooLarge => None,
         Err(failure) => Some(failure.text),
     }
 }

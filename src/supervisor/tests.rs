@@ -9,7 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::remote::call::{CallAttempt, CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{
+    AttemptFailureKind, CallAttempt, CallKind, CallNumber, CallOutcome, EndpointIndex,
+};
 use fogfun_core::remote::config::{
     BatchLimits, EndpointConfig, OnFailure, RetryPolicy, ServedTypes, TransportSettings, UrlTemplate,
 };
@@ -19,8 +21,8 @@ use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::TlsFiles;
 
 use super::{
-    AttemptNumber, CallTarget, Caller, HostProcessKind, ReplicaUrls, Supervisor, SupervisorInput,
-    SupervisorOutput,
+    AttemptNumber, CallTarget, Caller, ReplicaUrls, Supervisor, SupervisorInput, SupervisorOutput,
+    SupervisorRole,
 };
 
 const TIMEOUT_MS: u64 = 8_000;
@@ -42,7 +44,7 @@ struct Bench {
 }
 
 impl Bench {
-    fn new(role: HostProcessKind, processes: usize) -> Self {
+    fn new(role: SupervisorRole, processes: usize) -> Self {
         let program = Arc::new(Program { words: vec!["f.py".to_owned()], directory: "/".into(), processes });
         let mut bench = Self {
             supervisor: Supervisor::new(Instant::MIN, role, vec![Arc::new(endpoint(&program))]),
@@ -114,7 +116,7 @@ impl Bench {
         self.sent.keys().copied().collect()
     }
 
-    fn failures(&self) -> Vec<(u64, CallFailure)> {
+    fn failures(&self) -> Vec<(u64, AttemptFailureKind)> {
         let failure = |(number, outcome): (&u64, &CallOutcome)| match outcome {
             CallOutcome::Failed { failure, .. } => Some((*number, *failure)),
             CallOutcome::Answered { .. } => None,
@@ -181,6 +183,6 @@ fn reply(body: &'static [u8]) -> CallOutcome {
     CallOutcome::Answered { status: 200, content_type, body: Bytes::from_static(body), unix_us: None }
 }
 
-fn failed(failure: CallFailure, text: &str) -> CallOutcome {
+fn failed(failure: AttemptFailureKind, text: &str) -> CallOutcome {
     CallOutcome::Failed { failure, text: text.to_owned() }
 }

@@ -70,7 +70,7 @@ impl MessageCountHistory {
 }
 
 /// What the node's host process supplies for the overview, besides the node's status.
-pub struct HostFacts<'a> {
+pub struct OverviewInputs<'a> {
     pub board: &'a str,
     /// The data directory, as an absolute path.
     pub data: &'a Path,
@@ -85,8 +85,8 @@ pub struct HostFacts<'a> {
     pub first_message: Option<&'a str>,
 }
 
-pub fn now(status: &Status, history: &MessageCountHistory, around: &HostFacts<'_>) -> Value {
-    let HostFacts {
+pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInputs<'_>) -> Value {
+    let OverviewInputs {
         board,
         data,
         clock,
@@ -211,7 +211,7 @@ mod tests {
     }
 
     fn now_json(status: &Status, history: &MessageCountHistory) -> Value {
-        let around = HostFacts {
+        let around = OverviewInputs {
             board: "attic",
             data: Path::new("/srv/fog"),
             clock: CurrentTime { runtime_ms: 0, wall_ms: 1_000_000 },

@@ -15,7 +15,7 @@ use hyper::{Method, StatusCode, Uri};
 use serde_json::{Map, Value};
 
 use super::files::{self, PageFile};
-use super::sorted_ids::SortedQuery;
+use super::sorted_ids::SortedIdsQuery;
 
 /// The default number of entries in a list.
 const ENTRIES: u32 = 50;
@@ -31,7 +31,7 @@ pub enum Route {
     Boards,
     Sites,
     Topics,
-    SortedIds(SortedQuery),
+    SortedIds(SortedIdsQuery),
     /// State, timers and waiting messages of one id.
     Id {
         function_type: String,
@@ -187,7 +187,7 @@ impl Route {
             (sort, shown) => {
                 let state = sort.filter(|sort| sort != "id");
                 let is_descending = query.number::<u32>("descending")? == Some(1);
-                Self::SortedIds(SortedQuery { ids, shown, after, entries_max, state, is_descending })
+                Self::SortedIds(SortedIdsQuery { ids, shown, after, entries_max, state, is_descending })
             }
         })
     }

@@ -7,7 +7,7 @@ use fogfun_core::admin::objects::Declarations;
 use fogfun_core::admin::{IdEntry, StateFilter};
 
 /// The request for a sorted list of ids.
-pub struct SortedQuery {
+pub struct SortedIdsQuery {
     pub ids: StateFilter,
     /// A text that the row of each listed id shows.
     pub shown: Option<String>,
@@ -18,7 +18,7 @@ pub struct SortedQuery {
     pub is_descending: bool,
 }
 
-impl SortedQuery {
+impl SortedIdsQuery {
     /// The searched text. An id that equals it comes first.
     pub fn text(&self) -> Option<&str> {
         self.ids.text.as_deref().or(self.shown.as_deref())
@@ -26,7 +26,7 @@ impl SortedQuery {
 }
 
 pub struct SortedIds<'a> {
-    query: &'a SortedQuery,
+    query: &'a SortedIdsQuery,
     declared: &'a Declarations,
     rows: Vec<Row>,
 }
@@ -38,7 +38,7 @@ struct Row {
 }
 
 impl<'a> SortedIds<'a> {
-    pub fn new(query: &'a SortedQuery, declared: &'a Declarations) -> Self {
+    pub fn new(query: &'a SortedIdsQuery, declared: &'a Declarations) -> Self {
         Self { query, declared, rows: Vec::new() }
     }
 
@@ -92,7 +92,7 @@ mod tests {
 
     fn sorted(state: Option<&str>, is_descending: bool, text: Option<&str>) -> Vec<String> {
         let ids = StateFilter { text: text.map(str::to_owned), ..StateFilter::default() };
-        let query = SortedQuery {
+        let query = SortedIdsQuery {
             ids,
             shown: None,
             after: None,

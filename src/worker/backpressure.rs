@@ -1,4 +1,5 @@
-//! Adds up the memory of a worker's parts, and applies the [watermarks](MemoryWatermark) of its memory budget.
+//! Adds up the memory of a worker's parts, and applies the [watermarks](MemoryWatermark) of its memory
+//! budget.
 //!
 //! Each part counts its own bytes. Debug builds recount at each commit.
 
@@ -48,8 +49,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.dead_letters.assert_sum();
     }
 
-    /// Whether an invocation's effects of this size fit below `MemoryWatermark::Suspend`. The memory above that
-    /// level is reserved for messages from other workers and for one remote call.
+    /// Whether an invocation's effects of this size fit below `MemoryWatermark::Suspend`. The memory above
+    /// that level is reserved for messages from other workers and for one remote call.
     pub(super) fn fits(&self, bytes: usize) -> bool {
         self.memory_used() - self.admission.overdraft_bytes() + bytes
             <= self.account.stage(MemoryWatermark::Suspend)
@@ -216,17 +217,17 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
     }
 
-    /// Frees the buffers of empty mailboxes if memory use is above `MemoryWatermark::Calm`. Keeping a buffer saves
-    /// an allocation for the next message, but the memory account does not count it, although it is a quarter
-    /// of a small instance.
+    /// Frees the buffers of empty mailboxes if memory use is above `MemoryWatermark::Calm`. Keeping a buffer
+    /// saves an allocation for the next message, but the memory account does not count it, although it is a
+    /// quarter of a small instance.
     pub(super) fn free_spare_memory(&mut self) {
         if self.is_above(MemoryWatermark::Calm) {
             self.instances.free_empty_mailboxes();
         }
     }
 
-    /// The memory use that is compared with [`MemoryWatermark::Fold`] to request a fold. A fold cannot free calls
-    /// in flight, so part of their memory is left out, except while the intake is closed.
+    /// The memory use that is compared with [`MemoryWatermark::Fold`] to request a fold. A fold cannot free
+    /// calls in flight, so part of their memory is left out, except while the intake is closed.
     fn bytes_towards_fold(&self) -> usize {
         let used = self.memory_used() + self.copied_bytes();
         if !self.account.is_intake_open() {
@@ -318,5 +319,6 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 /// address waits for its function, or if an address or another worker waits for memory.
 const MAILBOX_KEPT_MESSAGES: usize = 16;
 /// Session entries cannot be spilled, and have this many copies outside the memory account: one in the
-/// store's unfolded changes, and one while a fold or a start merges those changes. See [`MemoryShare::Sessions`].
+/// store's unfolded changes, and one while a fold or a start merges those changes. See
+/// [`MemoryShare::Sessions`].
 const SESSION_COPIES: usize = 2;

@@ -30,7 +30,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::backoff::ticks;
 use fogfun_core::connector::flink_move::MovePhase;
-use fogfun_core::connector::io::{ClockSource, TimerHold, WallClock};
+use fogfun_core::connector::io::{ClockSyncStatus, TimerHold, WallClock};
 use fogfun_core::value::{Address, TypeName};
 pub(super) use live_timers::LiveTimers;
 
@@ -422,7 +422,7 @@ fn fails(instance: &Instance, instances: &Instances, remote: &RemoteCalls) -> bo
 }
 
 fn is_synchronised(reading: WallClock) -> bool {
-    matches!(reading.source, ClockSource::Synchronised | ClockSource::OnceSynchronised)
+    matches!(reading.source, ClockSyncStatus::Synchronised | ClockSyncStatus::OnceSynchronised)
 }
 
 const COORDINATOR: WorkerIndex = WorkerIndex(0);

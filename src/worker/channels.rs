@@ -21,7 +21,7 @@ use fogfun_core::value::message::Message;
 use super::epochs::EpochTracker;
 use super::io::{ChannelItem, WorkerIndex, WorkerOutput};
 use super::outputs::OutputQueue;
-use super::{GroupSet, WorkerConfig};
+use super::{KeyGroupSet, WorkerConfig};
 
 pub(super) struct WorkerChannels {
     own: WorkerIndex,
@@ -166,7 +166,7 @@ impl WorkerChannels {
         &mut self,
         epoch: Epoch,
         frame: &mut FrameBuilder,
-        counters: &mut GroupSet,
+        counters: &mut KeyGroupSet,
         barrier_from: Option<WorkerIndex>,
     ) {
         for channel in &mut self.channels {

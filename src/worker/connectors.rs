@@ -19,7 +19,7 @@ use fogfun_core::connector::flink_move::MovePhase;
 use fogfun_core::connector::shared_session::{OutboxLoad, RESULT_TYPENAME, SessionUpdate};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorConfig, ConnectorPlacement, ConnectorRole, KeptKeys, MemoryUse,
-    MessageId, SenderQueue, StoredEntries,
+    MessageId, SenderOutboxUsage, StoredEntries,
 };
 use fogfun_core::function::router::Router;
 use fogfun_core::state::base::BaseError;
@@ -62,7 +62,7 @@ mod stored_keys;
 
 use awake::AwakeConnectors;
 use backlog::StoredBacklog;
-use deadlines::LoadReport;
+use deadlines::OutboxLoadSubscription;
 pub(super) use drive::ValueOutcome;
 use flink_move::MoveState;
 pub(super) use flink_move::{relayed_timer, stand_in};
@@ -88,7 +88,7 @@ pub(super) struct Connectors {
     awake: AwakeConnectors,
     order_groups: Vec<OrderGroup>,
     former_outboxes: Vec<FormerOutbox>,
-    load_reports: Vec<LoadReport>,
+    load_reports: Vec<OutboxLoadSubscription>,
     /// The number of egresses that share the storage for backlogs, and of those among them on this worker.
     all_egresses: usize,
     own_egresses: usize,
@@ -632,7 +632,7 @@ impl ConnectorSlot {
             && self.posted_types.contains(&argument.typename.as_str())
     }
 
-    fn queue_of(&self, sender: Option<&Address>) -> SenderQueue {
+    fn queue_of(&self, sender: Option<&Address>) -> SenderOutboxUsage {
         self.connector.as_ref().map(|connector| connector.queue_of(sender)).unwrap_or_default()
     }
 

@@ -8,9 +8,9 @@
 //! ```text
 //! the first 10, which show how it began │ dropped, and counted durably │ the newest
 //! ```
-//! `module.yaml` can choose to wait for the operator instead ([`WhenFull`]). Then nothing is dropped, the
-//! intake closes, and an address whose message would exceed the bound keeps retrying. A result that its peer
-//! has refused drops nothing in either case: its egress's backlog holds it.
+//! `module.yaml` can choose to wait for the operator instead ([`DeadLetterOverflowPolicy`]). Then nothing is
+//! dropped, the intake closes, and an address whose message would exceed the bound keeps retrying. A result
+//! that its peer has refused drops nothing in either case: its egress's backlog holds it.
 //!
 //! Dead letters and drop counts are ordinary stored keys, so one log frame holds the deletion, the new dead
 //! letter and the count. This module keeps an index of them, which each start rebuilds.
@@ -31,7 +31,7 @@ use fogfun_core::state::value::{
 };
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, TypeName};
-use fogfun_core::wiring::WhenFull;
+use fogfun_core::wiring::DeadLetterOverflowPolicy;
 
 use super::damage::{UncheckedReader, damaged};
 use super::epochs::EpochTracker;
@@ -42,8 +42,8 @@ use super::{CONNECTOR_TYPE, WorkerConfig};
 /// Invariant: the index lists exactly the dead letters that storage holds after the working epoch.
 #[derive(Debug)]
 pub(crate) struct DeadLetters {
-    when_full: WhenFull,
-    groups: BTreeMap<LetterGroupKey, KeyGroupLetters>,
+    when_full: DeadLetterOverflowPolicy,
+    groups: BTreeMap<LetterGroupKey, LetterGroupIndex>,
     messages_max: usize,
     bytes_max: usize,
     memory_bytes: usize,
@@ -58,7 +58,7 @@ pub(crate) struct LetterGroupKey {
 }
 
 #[derive(Default, Debug)]
-struct KeyGroupLetters {
+struct LetterGroupIndex {
     /// Maps the time and key of each dead letter to the bytes that it counts towards the bound.
     letters: BTreeMap<(u64, Vec<u8>), usize>,
     bytes: usize,
@@ -104,7 +104,7 @@ impl DeadLetters {
     /// Whether the worker must stop accepting records: the module forbids dropping dead letters, and a group
     /// of them may have no room for another.
     pub(crate) fn closes_intake(&self) -> bool {
-        self.when_full == WhenFull::Wait
+        self.when_full == DeadLetterOverflowPolicy::Wait
             && self.groups.iter().any(|(name, it)| !self.drops(name) && self.is_full(it))
     }
 
@@ -113,7 +113,7 @@ impl DeadLetters {
     pub(crate) fn status(&self, storage: &Storage<impl BaseRead>) -> Vec<DeadLetterSummary> {
         let groups =
             self.groups.iter().filter(|(_, group)| !group.letters.is_empty() || !group.dropped.is_empty());
-        let status = |(name, group): (&LetterGroupKey, &KeyGroupLetters)| DeadLetterSummary {
+        let status = |(name, group): (&LetterGroupKey, &LetterGroupIndex)| DeadLetterSummary {
             of: name.of.clone(),
             kind: name.kind.clone(),
             letters: group.letters.len() as u64,
@@ -129,7 +129,7 @@ impl DeadLetters {
 
     /// Whether the module forbids dropping dead letters, and the function's group of them may be full.
     pub(crate) fn refuses(&self, function_type: &TypeName) -> bool {
-        self.when_full == WhenFull::Wait && !self.has_room(function_type)
+        self.when_full == DeadLetterOverflowPolicy::Wait && !self.has_room(function_type)
     }
 
     pub(crate) fn has_room(&self, function_type: &TypeName) -> bool {
@@ -140,14 +140,15 @@ impl DeadLetters {
     /// Whether another dead letter of this kind may drop an earlier one.
     pub(crate) fn would_drop(&self, target: &Address, kind: DeadLetterKind) -> bool {
         let name = LetterGroupKey::of(target.function_type().as_str(), target.id(), kind.as_str());
-        self.when_full == WhenFull::Drop && self.groups.get(&name).is_some_and(|group| self.is_full(group))
+        self.when_full == DeadLetterOverflowPolicy::Drop
+            && self.groups.get(&name).is_some_and(|group| self.is_full(group))
     }
 
     fn drops(&self, name: &LetterGroupKey) -> bool {
-        self.when_full == WhenFull::Drop || name.kind == DeadLetterKind::Skipped.as_str()
+        self.when_full == DeadLetterOverflowPolicy::Drop || name.kind == DeadLetterKind::Skipped.as_str()
     }
 
-    fn is_full(&self, group: &KeyGroupLetters) -> bool {
+    fn is_full(&self, group: &LetterGroupIndex) -> bool {
         group.letters.len() >= self.messages_max || group.bytes + VALUE_BYTES_DEFAULT > self.bytes_max
     }
 

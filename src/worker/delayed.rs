@@ -11,7 +11,8 @@
 //!   `fired`, and the entries of `cancelled`.
 //! - A token is unique per sender *id*. As in StateFun, two function types with the same id share their
 //!   tokens. A function that uses its own token again replaces the message.
-//! - A message that fires into its sender's own mailbox takes a [`TimerMark`] along, and stays cancellable.
+//! - A message that fires into its sender's own mailbox takes a [`TimerCancellationTag`] along, and stays
+//!   cancellable.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +26,9 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Key, KeyKind, address_of, group_of, kind_prefix};
-use fogfun_core::state::value::{Envelope, TimerMark, decode_delayed, decode_delayed_token, encode_delayed};
+use fogfun_core::state::value::{
+    Envelope, TimerCancellationTag, decode_delayed, decode_delayed_token, encode_delayed,
+};
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 use smol_str::SmolStr;
@@ -33,7 +36,7 @@ use smol_str::SmolStr;
 use super::damage::{self, unless_damaged};
 use super::epochs::EpochTracker;
 use super::tokens::{self, CancellationIndex};
-use super::{GroupSet, REPLAYED};
+use super::{KeyGroupSet, REPLAYED};
 
 #[derive(Default, Debug)]
 pub(crate) struct Timers {
@@ -237,7 +240,7 @@ impl Timers {
     }
 
     /// Writes the messages that are not stored yet into the frame.
-    pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, counters: &mut GroupSet) {
+    pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, counters: &mut KeyGroupSet) {
         for timer in self.fresh.drain(..) {
             // A message that fired or was cancelled in the epoch that scheduled it is never stored.
             let Some(delayed) = self.waiting.get_mut(&timer) else {
@@ -628,9 +631,9 @@ impl DelayedMessage {
 
     /// If this is a timer that its target set for itself with a token, returns the token's hash, by which it
     /// can still be cancelled in the mailbox.
-    pub(crate) fn mark(&self) -> Option<TimerMark> {
+    pub(crate) fn mark(&self) -> Option<TimerCancellationTag> {
         let token = self.token.as_deref()?;
-        (self.envelope.caller.as_ref() == Some(&self.target)).then(|| TimerMark::of(token))
+        (self.envelope.caller.as_ref() == Some(&self.target)).then(|| TimerCancellationTag::of(token))
     }
 
     /// Deletes the stored copy, if there is one.

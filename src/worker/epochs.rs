@@ -12,7 +12,7 @@ use fogfun_core::state::key::Key;
 use fogfun_core::state::value::encode_counter;
 use fogfun_core::value::key_group::KeyGroup;
 
-use super::GroupSet;
+use super::KeyGroupSet;
 use super::io::WorkerOutput;
 
 #[derive(Default, Debug)]
@@ -42,7 +42,7 @@ pub(super) struct EpochTracker {
 struct FrameSection {
     frame: FrameBuilder,
     /// The key groups whose last arrival number must be stored with this section.
-    counters: GroupSet,
+    counters: KeyGroupSet,
 }
 
 /// An epoch that was cut and is not yet committed.
@@ -146,8 +146,8 @@ impl EpochTracker {
     }
 
     /// Puts the working epoch in flight. Returns its frame and its set of counters, for the parts to fill.
-    pub(super) fn cut(&mut self) -> (&mut FrameBuilder, &mut GroupSet) {
-        let next = FrameSection { frame: std::mem::take(&mut self.spare), counters: GroupSet::default() };
+    pub(super) fn cut(&mut self) -> (&mut FrameBuilder, &mut KeyGroupSet) {
+        let next = FrameSection { frame: std::mem::take(&mut self.spare), counters: KeyGroupSet::default() };
         let epoch = self.working;
         let section = std::mem::replace(&mut self.section, next);
         self.working = epoch.next();

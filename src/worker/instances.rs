@@ -25,14 +25,14 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_core::watch::QueueTrend;
 use foldhash::fast::FixedState;
-use loads::{FunctionLoads, LoadIndex};
+use loads::{FunctionLoadIndex, FunctionLoads};
 use pause::{MigrationPause, RenameRedirections};
 pub(crate) use timers::is_forget;
 
 use super::mailbox::{Mailbox, WaitingMessage};
 use super::states::StateCache;
-use super::{FunctionIndex, GroupSet, WORKING};
-use crate::permits::CallClass;
+use super::{FunctionIndex, KeyGroupSet, WORKING};
+use crate::permits::CallRiskClass;
 
 #[derive(Debug)]
 pub(crate) struct Instance {
@@ -42,7 +42,7 @@ pub(crate) struct Instance {
     pub(crate) group: KeyGroup,
     /// The index of the instance's function, cached on first use.
     pub(crate) function: Option<FunctionIndex>,
-    load: LoadIndex,
+    load: FunctionLoadIndex,
     pub(crate) mailbox: Mailbox,
     pub(crate) states: StateCache,
     status: SchedulingState,
@@ -51,7 +51,7 @@ pub(crate) struct Instance {
     /// How many leading messages are part of a request to a remote function. They stay in memory.
     pub(crate) called_envelopes: u32,
     /// How quickly the remote function answered the last call for this address.
-    pub(crate) pace: CallClass,
+    pub(crate) pace: CallRiskClass,
     pub(crate) timed_size: AdaptiveBatchSize,
     /// [`WORKING`] while the instance is in the list of those with changes for the next cut. Otherwise the
     /// last epoch in which it had changes.
@@ -230,7 +230,7 @@ impl Instances {
             status: SchedulingState::Idle,
             failures: 0,
             called_envelopes: 0,
-            pace: CallClass::default(),
+            pace: CallRiskClass::default(),
             timed_size: AdaptiveBatchSize::default(),
             touched: Epoch(0),
         };
@@ -435,7 +435,12 @@ impl Instances {
 
     /// Writes the new states and messages of the touched instances into the frame. Returns how many of those
     /// states will expire.
-    pub(super) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, counters: &mut GroupSet) -> usize {
+    pub(super) fn cut(
+        &mut self,
+        epoch: Epoch,
+        frame: &mut FrameBuilder,
+        counters: &mut KeyGroupSet,
+    ) -> usize {
         let mut expiring = 0;
         for index in self.touched.drain(..) {
             // A cut does not change an instance's size, so the running sum needs no update.

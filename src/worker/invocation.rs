@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use embassy_time::Instant;
 use fogfun_core::admin::Counter;
 use fogfun_core::function::effects::Effects;
-use fogfun_core::function::{CallClock, Context, FunctionError, Remark, StatefulFunction};
+use fogfun_core::function::{CallClock, Context, FunctionError, InvocationNote, StatefulFunction};
 use fogfun_core::remote::extension::{SkipReason, UndecodedAnswer};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
@@ -33,7 +33,7 @@ pub(super) struct Invocation<'a> {
 }
 
 pub(super) enum FunctionExit {
-    Returned(Option<Remark>),
+    Returned(Option<InvocationNote>),
     Failed(FunctionError),
     Panicked(Box<dyn Any + Send>),
 }
@@ -118,17 +118,19 @@ impl<'a> Invocation<'a> {
     /// Passes a successful function's remark to the journal and the status.
     pub(super) fn report(
         &self,
-        remark: Remark,
+        remark: InvocationNote,
         journal: &mut JournalBuffer,
         connectors: &mut Connectors,
         outputs: &mut OutputQueue,
     ) {
         match remark {
-            Remark::Unread { asked, reason } => {
+            InvocationNote::Unread { asked, reason } => {
                 journal.next_call().unread = vec![UndecodedAnswer { position: 0, asked, reason }];
             }
-            Remark::Unanswered { asked, reason } => connectors.note_unanswered(self.now, &asked, &reason),
-            Remark::Skipped(reason) => {
+            InvocationNote::Unanswered { asked, reason } => {
+                connectors.note_unanswered(self.now, &asked, &reason)
+            }
+            InvocationNote::Skipped(reason) => {
                 let is_answer = self.envelope.value.typename == ANSWER_TYPENAME;
                 outputs.count(if is_answer { Counter::AnswersLate } else { Counter::RecordsSkipped });
                 if journal.is_recording(self.now) {

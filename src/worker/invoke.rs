@@ -13,7 +13,7 @@ use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, O
 use fogfun_core::function::{FunctionError, StatefulFunction, panicked, too_many_effects};
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
-use fogfun_core::state::value::{DeadLetter, Envelope, TimerMark};
+use fogfun_core::state::value::{DeadLetter, Envelope, TimerCancellationTag};
 use fogfun_core::value::message::{EgressRecord, METHOD};
 use fogfun_core::value::{Address, TypedValue};
 
@@ -563,7 +563,7 @@ fn first_envelope<'m>(
         return Err(InvocationOutcome::Failed(error.into()));
     }
     let Some(waiting) = mailbox.in_memory().next() else { return Err(InvocationOutcome::NothingWaits) };
-    if mailbox.first_mark() == Some(TimerMark::Cancelled) {
+    if mailbox.first_mark() == Some(TimerCancellationTag::Cancelled) {
         return Err(InvocationOutcome::Cancelled);
     }
     Ok(&waiting.envelope)

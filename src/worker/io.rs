@@ -14,7 +14,7 @@ use fogfun_core::connector::shared_session::SessionUpdate;
 use fogfun_core::remote::call::{CallAttempt, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::state::epoch::Epoch;
-use fogfun_core::state::migration::{FormerName, MigrationStage};
+use fogfun_core::state::migration::{MigrationStage, RenameProgress};
 use fogfun_core::support::ClusterCapabilities;
 pub use fogfun_core::value::key_group::WorkerIndex;
 use fogfun_core::value::message::Message;
@@ -172,11 +172,11 @@ pub struct JournalEntries {
 pub struct SessionCleanupRequest {
     /// The sessions to end, in a form that only the driver of their connector kind reads.
     pub formers: DriverMessage,
-    pub(super) of: LeftoverOrigin,
+    pub(super) of: ObsoleteSessionOwner,
 }
 
 #[derive(Debug)]
-pub(super) enum LeftoverOrigin {
+pub(super) enum ObsoleteSessionOwner {
     /// The former session of this connector, which the module now points at another peer.
     Session(ConnectorIndex),
     /// The session of a connector that the module no longer declares. The worker stores `value` under `key`
@@ -202,7 +202,7 @@ pub enum ChannelItem {
     /// Answers `IdQuery`; needs no credit.
     IdPage(Box<(ConnectorIndex, IdPage)>),
     /// A query or report about a move to Flink; needs no credit.
-    Move(Box<MoveItem>),
+    Move(Box<FlinkMoveItem>),
     /// Coordinates the release of overdue timers after a downtime; needs no credit.
     CatchUp(Box<CatchUpItem>),
     /// Coordinates the renaming or deletion of states; needs no credit.
@@ -211,7 +211,7 @@ pub enum ChannelItem {
 
 /// During a move to Flink, a query from the gateway to a worker, or the worker's answer.
 #[derive(Debug, Clone, PartialEq)]
-pub enum MoveItem {
+pub enum FlinkMoveItem {
     Query(MoveQuery),
     Report(MoveReport),
 }
@@ -222,7 +222,7 @@ pub enum MigrationItem {
     Run(Migration, MigrationStage),
     Report(MigrationReport),
     /// Ends the migration. Carries the list of former names as it is after the migration.
-    End(Vec<FormerName>),
+    End(Vec<RenameProgress>),
 }
 
 /// How far a worker has come in a stage of a migration.

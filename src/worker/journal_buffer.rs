@@ -55,7 +55,7 @@ pub(crate) struct JournalBuffer {
     /// Counts the occasions on which all baselines (the journal's snapshots of states) became outdated.
     generation: u32,
     fired: VecDeque<(KeyGroup, u64)>,
-    next_call: NextCall,
+    next_call: NextCallDetails,
     /// During `fogfun replay`, the simulated wall clock in Unix microseconds. `None` in a normal run.
     replayed_unix_us: Option<u64>,
 }
@@ -69,7 +69,7 @@ struct LastCall {
 
 /// Details of the call that is about to be recorded, which only its protocol knows.
 #[derive(Default)]
-pub(crate) struct NextCall {
+pub(crate) struct NextCallDetails {
     /// The wall clock that the function saw.
     pub(crate) unix_us: Option<u64>,
     /// For each further message of a batch, how much later than the first it read the wall clock.
@@ -96,7 +96,7 @@ impl JournalBuffer {
             last_calls: HashMap::default(),
             generation: 0,
             fired: VecDeque::new(),
-            next_call: NextCall::default(),
+            next_call: NextCallDetails::default(),
             replayed_unix_us: None,
         }
     }
@@ -127,7 +127,7 @@ impl JournalBuffer {
         self.replayed_unix_us
     }
 
-    pub(crate) fn next_call(&mut self) -> &mut NextCall {
+    pub(crate) fn next_call(&mut self) -> &mut NextCallDetails {
         &mut self.next_call
     }
 
@@ -249,7 +249,7 @@ impl JournalBuffer {
     }
 }
 
-impl NextCall {
+impl NextCallDetails {
     /// The wall clock that the function saw at this message of its batch.
     pub(crate) fn unix_us_at(&self, position: usize) -> Option<u64> {
         let elapsed_us = position.checked_sub(1).and_then(|further| self.elapsed_us.get(further));

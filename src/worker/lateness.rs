@@ -25,7 +25,7 @@ pub(super) struct LatenessTracker {
 
 /// The length of each function's queue, and since when its oldest item waits.
 #[derive(Default)]
-struct QueuesByFunction<'a>(BTreeMap<&'a TypeName, (u64, Instant)>);
+struct QueueStatsByFunction<'a>(BTreeMap<&'a TypeName, (u64, Instant)>);
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     #[inline]
@@ -60,7 +60,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         let mut queues: Vec<_> = mailboxes.into_values().chain([timers]).collect();
 
-        let mut ready = QueuesByFunction::default();
+        let mut ready = QueueStatsByFunction::default();
         for (address, count, since) in self.operations.ready() {
             ready.add(address.function_type(), count, since);
         }
@@ -80,7 +80,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 }
 
-impl<'a> QueuesByFunction<'a> {
+impl<'a> QueueStatsByFunction<'a> {
     fn add(&mut self, function_type: &'a TypeName, count: u64, since: Instant) {
         let (length, oldest) = self.0.entry(function_type).or_insert((0, since));
         *length += count;
@@ -90,7 +90,7 @@ impl<'a> QueuesByFunction<'a> {
 
 /// Describes the mailboxes of each function that has messages.
 fn mailbox_status(now: Instant, instances: &Instances) -> impl Iterator<Item = (&TypeName, QueueStatus)> {
-    let mut mailboxes = QueuesByFunction::default();
+    let mut mailboxes = QueueStatsByFunction::default();
     for (_, instance) in instances.iter() {
         if let Some(since) = instance.mailbox.oldest_since()
             && let count @ 1.. = instance.mailbox.waiting_count()

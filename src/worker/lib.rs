@@ -130,7 +130,7 @@ use lateness::LatenessTracker;
 use lifecycle::Lifecycle;
 use memory::MemoryAccount;
 use migration::Migrator;
-use objects::OpenRequests;
+use objects::PendingObjectRequests;
 use offload::OffloadedCalls;
 use operations::{AsyncOperations, OperationKey, PendingOperation};
 use outputs::OutputQueue;
@@ -138,7 +138,7 @@ use overtaking::TimerOvertaking;
 use recovery::ReplayedRecords;
 use remote::RemoteCalls;
 use serde::{Deserialize, Serialize};
-use set_aside::SetAsideOrders;
+use set_aside::SetAsideDeadlines;
 use storage::Storage;
 use too_large::OversizedIds;
 
@@ -171,7 +171,7 @@ pub const CRASHES_MAX: u64 = 3;
 
 /// What a worker needs to know of the store's recovery, and of the cluster.
 #[derive(Clone, Copy, Debug)]
-pub struct WorkerStart {
+pub struct WorkerStartInfo {
     /// The last committed epoch.
     pub epoch: Epoch,
     /// The data directory's identity, part of message ids.
@@ -265,8 +265,8 @@ pub struct Worker<B, N> {
     connectors: Connectors,
     timers: Timers,
     operations: AsyncOperations,
-    open_requests: OpenRequests,
-    set_aside_orders: SetAsideOrders,
+    open_requests: PendingObjectRequests,
+    set_aside_orders: SetAsideDeadlines,
     dead_letters: DeadLetters,
     remote: RemoteCalls,
     /// The addresses with a remote call in the working epoch whose reply is expected soon, so that the cut
@@ -296,11 +296,11 @@ struct SendOutcome {
 }
 
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct GroupSet(u128);
+pub(crate) struct KeyGroupSet(u128);
 
 const _: () = assert!(KEY_GROUPS as u32 <= u128::BITS);
 
-impl GroupSet {
+impl KeyGroupSet {
     fn insert(&mut self, group: KeyGroup) {
         self.0 |= 1 << group.number();
     }
@@ -332,8 +332,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             connectors: Connectors::new(&config.application.connectors()),
             timers: Timers::default(),
             operations: AsyncOperations::default(),
-            open_requests: OpenRequests::default(),
-            set_aside_orders: SetAsideOrders::default(),
+            open_requests: PendingObjectRequests::default(),
+            set_aside_orders: SetAsideDeadlines::default(),
             dead_letters: DeadLetters::new(&config),
             remote: RemoteCalls::new(config.limits.calls_bytes),
             quick_calls: HashSet::default(),
@@ -372,7 +372,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     /// Reads pending work from the base, opens the connectors, and queues the addresses that have messages.
-    pub fn start(&mut self, now: Instant, start: WorkerStart) -> Result<(), BaseError> {
+    pub fn start(&mut self, now: Instant, start: WorkerStartInfo) -> Result<(), BaseError> {
         self.epochs = EpochTracker::after(start.epoch, self.config.limits.epoch_bytes);
         // The replayed log may hold entries that expire, so schedule another expiry sweep for after the first
         // fold.

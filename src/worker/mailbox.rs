@@ -21,10 +21,12 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Key, KeyKind, address_prefix};
-use fogfun_core::state::value::{TimerMark, decode_closed_window, decode_envelope, encode_marked_envelope};
+use fogfun_core::state::value::{
+    TimerCancellationTag, decode_closed_window, decode_envelope, encode_marked_envelope,
+};
 use fogfun_core::value::Address;
 pub(crate) use message::WaitingMessage;
-use timers::OwnTimers;
+use timers::CancellableTimers;
 use windows::ClosedWindows;
 
 use super::REPLAYED;
@@ -36,7 +38,7 @@ pub(crate) struct Mailbox {
     spilled: Option<SpilledRange>,
     back: VecDeque<WaitingMessage>,
     memory_bytes: usize,
-    timers: OwnTimers,
+    timers: CancellableTimers,
     windows: Option<Box<ClosedWindows>>,
 }
 
@@ -129,10 +131,10 @@ impl Mailbox {
     /// If the message that [`first`](Self::first) returned is a timer that the address set for itself with a
     /// token, returns the token's hash or `Cancelled`. A window that is handled already is `Cancelled` too.
     #[inline]
-    pub(crate) fn first_mark(&self) -> Option<TimerMark> {
+    pub(crate) fn first_mark(&self) -> Option<TimerCancellationTag> {
         let first = self.leading().front()?;
         if self.windows.as_ref().is_some_and(|windows| windows.is_handled(first)) {
-            return Some(TimerMark::Cancelled);
+            return Some(TimerCancellationTag::Cancelled);
         }
         self.timers.mark_of(first.arrival)
     }
@@ -166,11 +168,11 @@ impl Mailbox {
     }
 
     /// Called at startup for each closed window and each tombstone in the log or the base.
-    pub(crate) fn recover_window(&mut self, arrival: u64, mark: Option<TimerMark>) {
+    pub(crate) fn recover_window(&mut self, arrival: u64, mark: Option<TimerCancellationTag>) {
         self.change_windows(|windows| windows.recover(arrival, mark));
     }
 
-    pub(crate) fn mark_timer(&mut self, arrival: u64, mark: TimerMark) {
+    pub(crate) fn mark_timer(&mut self, arrival: u64, mark: TimerCancellationTag) {
         self.timers.mark(arrival, mark);
     }
 
@@ -179,12 +181,12 @@ impl Mailbox {
     }
 
     /// The token hashes of the address's own timers that wait in this mailbox and are not cancelled.
-    pub(crate) fn timer_marks(&self) -> impl Iterator<Item = TimerMark> {
-        self.timers.marks().filter(|mark| *mark != TimerMark::Cancelled)
+    pub(crate) fn timer_marks(&self) -> impl Iterator<Item = TimerCancellationTag> {
+        self.timers.marks().filter(|mark| *mark != TimerCancellationTag::Cancelled)
     }
 
     /// The arrival numbers of the timers that have one of these marks.
-    pub(crate) fn find_timers(&self, marks: &BTreeSet<TimerMark>) -> impl Iterator<Item = u64> {
+    pub(crate) fn find_timers(&self, marks: &BTreeSet<TimerCancellationTag>) -> impl Iterator<Item = u64> {
         self.timers.find(marks)
     }
 
@@ -209,7 +211,7 @@ impl Mailbox {
 
     /// Cancels a timer that [`read`](Self::read) returned.
     pub(crate) fn cancel_timer(&mut self, timer: WaitingMessage) {
-        self.timers.mark(timer.arrival, TimerMark::Cancelled);
+        self.timers.mark(timer.arrival, TimerCancellationTag::Cancelled);
         if timer.persisted != Epoch(0) {
             self.timers.rewrite(timer.arrival, timer.envelope);
         }
@@ -217,7 +219,7 @@ impl Mailbox {
 
     /// Whether a message is a cancelled timer or a withdrawn request, which only keeps its place.
     pub(crate) fn is_cancelled(&self, arrival: u64) -> bool {
-        self.timers.mark_of(arrival) == Some(TimerMark::Cancelled)
+        self.timers.mark_of(arrival) == Some(TimerCancellationTag::Cancelled)
     }
 
     /// Makes the current attempt at a message its last one, even if the node restarts.
@@ -286,7 +288,7 @@ impl Mailbox {
     /// writes the timers that this epoch has cancelled, and its tombstones.
     pub(crate) fn cut(&mut self, address: &Address, epoch: Epoch, frame: &mut FrameBuilder) -> bool {
         for (arrival, envelope) in self.timers.take_rewrites() {
-            let mark = Some(TimerMark::Cancelled);
+            let mark = Some(TimerCancellationTag::Cancelled);
             frame.put(&key_of(address, arrival), |out| encode_marked_envelope(&envelope, mark, out));
         }
         if let Some(windows) = &mut self.windows {
@@ -430,7 +432,7 @@ impl Mailbox {
 
     /// The number of messages that the function will still get, which is the number that an operator sees.
     pub(crate) fn waiting_count(&self) -> u64 {
-        let cancelled = self.timers.marks().filter(|mark| *mark == TimerMark::Cancelled).count();
+        let cancelled = self.timers.marks().filter(|mark| *mark == TimerCancellationTag::Cancelled).count();
         self.count().saturating_sub(cancelled as u64)
     }
 
@@ -622,7 +624,7 @@ fn windows_in(
 fn put(
     address: &Address,
     waiting: &mut WaitingMessage,
-    timers: &OwnTimers,
+    timers: &CancellableTimers,
     epoch: Epoch,
     frame: &mut FrameBuilder,
 ) {

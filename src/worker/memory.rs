@@ -1,11 +1,11 @@
 //! A worker's memory account: one bound for everything that is queued or cached. As the account fills, the
 //! worker spills, then closes the intake, then suspends addresses. It never drops a message.
 //!
-//! [`MemoryWatermark`] is the table of what happens when, and [`MemoryShare`] that of what one use of memory may take.
-//! docs/internals/decisions/0005 gives the reasons.
+//! [`MemoryWatermark`] is the table of what happens when, and [`MemoryShare`] that of what one use of memory
+//! may take. docs/internals/decisions/0005 gives the reasons.
 //!
-//! Invariant: [`MemoryWatermark::Suspend`] and the reserves `Channels`, `Call` and `Page` together fit the memory
-//! limit.
+//! Invariant: [`MemoryWatermark::Suspend`] and the reserves `Channels`, `Call` and `Page` together fit the
+//! memory limit.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::IntakeLimit;
@@ -34,8 +34,8 @@ pub(super) enum MemoryWatermark {
     /// data that cannot wait.
     Suspend = 75,
     /// Above this percentage, other workers get no credit to send messages, unless this worker has unsent
-    /// messages too. The rest is [`MemoryShare::Channels`] plus 6 %, because a channel's last message may exceed
-    /// its credit, and each new address needs an instance.
+    /// messages too. The rest is [`MemoryShare::Channels`] plus 6 %, because a channel's last message may
+    /// exceed its credit, and each new address needs an instance.
     WithholdCredit = 82,
     /// The memory limit itself. Only the recovery at a start exceeds it by much, and messages must then be
     /// evicted before other workers get credit.
@@ -205,7 +205,8 @@ impl MemoryAccount {
     /// Whether a page of a backlog may move to its outbox. A full log prevents that, unless folds are
     /// failing: if the base is full, only deleting the sent records can make room.
     pub(super) fn may_refill(&self, used: usize, outbox_bytes: usize, overlay_bytes: usize) -> bool {
-        // A worker that is paused by full storage frees no memory, so it may use the reserve `MemoryShare::Page`.
+        // A worker that is paused by full storage frees no memory, so it may use the reserve
+        // `MemoryShare::Page`.
         let is_folded = self.is_backlog_full && overlay_bytes < self.page_bytes();
         let is_reserved = outbox_bytes == 0 && (is_folded || self.is_fold_failing);
         (used <= self.stage(MemoryWatermark::Suspend) || is_reserved)

@@ -29,19 +29,19 @@ use super::{InvocationMonitor, OLDER_BOARD, Worker};
 
 /// The admin requests that wait for objects. The admin socket and the live web page limit their number.
 #[derive(Default)]
-pub(super) struct OpenRequests(Vec<OpenRequest>);
+pub(super) struct PendingObjectRequests(Vec<PendingObjectRequest>);
 
-struct OpenRequest {
+struct PendingObjectRequest {
     number: u64,
     deadline: Instant,
     /// Whether the operator calls a method, rather than only correcting or removing objects.
     is_call: bool,
     /// The messages that have no final answer yet.
-    messages: Vec<OpenMessage>,
+    messages: Vec<UnansweredMessage>,
     answers: Vec<ObjectAnswer>,
 }
 
-struct OpenMessage {
+struct UnansweredMessage {
     address: Address,
     arrival: u64,
     /// Whether the called method has run, and has left its reply to a continuation.
@@ -52,7 +52,7 @@ struct OpenMessage {
     sets_failures_aside: bool,
 }
 
-impl OpenRequests {
+impl PendingObjectRequests {
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         self.0.iter().map(|request| request.deadline).min()
     }
@@ -60,7 +60,7 @@ impl OpenRequests {
     fn reply_if_complete(
         &mut self,
         now: Instant,
-        request: OpenRequest,
+        request: PendingObjectRequest,
         epochs: &mut EpochTracker,
         outputs: &mut OutputQueue,
     ) {
@@ -79,8 +79,9 @@ impl OpenRequests {
         epochs: &mut EpochTracker,
         outputs: &mut OutputQueue,
     ) -> bool {
-        let is_it =
-            |message: &OpenMessage| message.arrival == answer.ticket && message.address.id() == answer.id;
+        let is_it = |message: &UnansweredMessage| {
+            message.arrival == answer.ticket && message.address.id() == answer.id
+        };
         let Some(position) = self.0.iter().position(|it| it.messages.iter().any(is_it)) else {
             return false;
         };
@@ -109,7 +110,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let is_call = asks.iter().any(|ask| matches!(ask.request, ObjectRequest::Call(_)));
         let deadline = now + if is_call { CALL_TIME_MAX } else { ANSWER_TIME_MAX };
         let mut request =
-            OpenRequest { number, deadline, is_call, messages: Vec::new(), answers: Vec::new() };
+            PendingObjectRequest { number, deadline, is_call, messages: Vec::new(), answers: Vec::new() };
         for ask in asks {
             if self.config.placement.owner_of(&ask.id) != self.config.index {
                 continue;
@@ -167,7 +168,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         now: Instant,
         function_type: &TypeName,
         ask: &ObjectAsk,
-    ) -> Result<OpenMessage, TaskError> {
+    ) -> Result<UnansweredMessage, TaskError> {
         let address = Address::new(function_type.clone(), &ask.id).map_err(TaskError::refused)?;
         let call = serde_json::to_vec(&ask.request).map_err(TaskError::refused)?;
         self.config
@@ -197,7 +198,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             ObjectRequest::Check { .. } | ObjectRequest::Import { .. } | ObjectRequest::Call(_)
         );
         let sets_failures_aside = needs_object && self.set_aside_orders.is_in_force(now, function_type);
-        Ok(OpenMessage { address, arrival, is_deferred: false, earlier_error: None, sets_failures_aside })
+        Ok(UnansweredMessage {
+            address,
+            arrival,
+            is_deferred: false,
+            earlier_error: None,
+            sets_failures_aside,
+        })
     }
 
     /// Handles an object's answer to an operator's message. After a restart no request waits for it, so it is
@@ -241,7 +248,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
     /// Withdraws a message that has no answer at its deadline, unless it is a call that has begun. Returns
     /// the answer for the operator.
-    fn end_wait(&mut self, now: Instant, request: &OpenRequest, message: &OpenMessage) -> ObjectAnswer {
+    fn end_wait(
+        &mut self,
+        now: Instant,
+        request: &PendingObjectRequest,
+        message: &UnansweredMessage,
+    ) -> ObjectAnswer {
         let answer = ObjectAnswer { id: message.address.id().to_owned(), ..ObjectAnswer::default() };
         if message.is_deferred {
             return ObjectAnswer { has_run: true, ..answer };

@@ -11,7 +11,8 @@
 //! - At most [`OPERATIONS_RUNNING_MAX`] run at a time. The others wait, count against the memory account, and
 //!   appear in `status`.
 //! - The last quarter of these places is for addresses that have no running operation. So the blocked
-//!   operations of one address stop no other, and neither does their memory: see [`AsyncOperations::committed`].
+//!   operations of one address stop no other, and neither does their memory: see
+//!   [`AsyncOperations::committed`].
 //! - The operations of an address begin in the order of their registration.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -27,7 +28,7 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 
-use super::GroupSet;
+use super::KeyGroupSet;
 use super::io::{OperationNumber, ShellRequest};
 use super::outputs::OutputQueue;
 
@@ -80,7 +81,7 @@ impl AsyncOperations {
     }
 
     /// Writes the operations that are not stored yet into the frame.
-    pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, counters: &mut GroupSet) {
+    pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, counters: &mut KeyGroupSet) {
         for key in self.fresh.drain(..) {
             if let Some(PendingOperation { address, operation, request }) = self.pending.get(&key) {
                 frame.put(&key.stored(address), |out| encode_operation(operation, request, out));

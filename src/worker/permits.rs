@@ -24,11 +24,11 @@ pub(crate) struct CallPermits<T> {
     taken_unproven: usize,
     has_suspect: bool,
     pub(crate) quarantine: HangQuarantine,
-    waiting: VecDeque<(T, CallClass)>,
+    waiting: VecDeque<(T, CallRiskClass)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(crate) enum CallClass {
+pub(crate) enum CallRiskClass {
     /// The address's last call was slow, or it has made none.
     #[default]
     Unproven,
@@ -46,7 +46,7 @@ pub(crate) enum CallClass {
     Offender,
 }
 
-impl CallClass {
+impl CallRiskClass {
     fn may_hang(self) -> bool {
         matches!(self, Self::Suspect | Self::PrimeSuspect | Self::Offender)
     }
@@ -66,10 +66,10 @@ impl<T: Copy> CallPermits<T> {
         }
     }
 
-    /// Takes a permit for a call, and returns the `CallClass` to pass to `leave`. If none is free, queues
+    /// Takes a permit for a call, and returns the `CallRiskClass` to pass to `leave`. If none is free, queues
     /// `who` until [`released`](Self::released) returns it.
     #[must_use]
-    pub(crate) fn ask(&mut self, now: Instant, who: T, pace: CallClass) -> Option<CallClass> {
+    pub(crate) fn ask(&mut self, now: Instant, who: T, pace: CallRiskClass) -> Option<CallRiskClass> {
         if !self.has_room(now, pace) {
             self.waiting.push_back((who, pace));
             return None;
@@ -77,18 +77,18 @@ impl<T: Copy> CallPermits<T> {
         Some(self.take(pace))
     }
 
-    /// Gives back a permit, with the `CallClass` under which it was taken. Drain [`released`](Self::released)
-    /// afterwards.
-    pub(crate) fn leave(&mut self, pace: CallClass) {
+    /// Gives back a permit, with the `CallRiskClass` under which it was taken. Drain
+    /// [`released`](Self::released) afterwards.
+    pub(crate) fn leave(&mut self, pace: CallRiskClass) {
         assert!(self.taken > 0, "more permits returned than taken");
         self.taken -= 1;
-        self.taken_unproven -= usize::from(pace == CallClass::Unproven);
+        self.taken_unproven -= usize::from(pace == CallRiskClass::Unproven);
         self.has_suspect &= !pace.may_hang();
     }
 
     /// Gives a permit to the first waiting address that may have one.
     #[must_use]
-    pub(crate) fn released(&mut self, now: Instant) -> Option<(T, CallClass)> {
+    pub(crate) fn released(&mut self, now: Instant) -> Option<(T, CallRiskClass)> {
         if self.taken == self.most {
             return None;
         }
@@ -108,29 +108,33 @@ impl<T: Copy> CallPermits<T> {
         self.waiting.len()
     }
 
-    fn has_room(&self, now: Instant, pace: CallClass) -> bool {
+    fn has_room(&self, now: Instant, pace: CallRiskClass) -> bool {
         self.taken < self.most
             && match self.in_effect(pace) {
-                CallClass::Quick | CallClass::Probe => true,
-                CallClass::Unproven => self.taken_unproven < most_of(self.most),
-                CallClass::Suspect => !self.has_suspect,
-                CallClass::PrimeSuspect => {
+                CallRiskClass::Quick | CallRiskClass::Probe => true,
+                CallRiskClass::Unproven => self.taken_unproven < most_of(self.most),
+                CallRiskClass::Suspect => !self.has_suspect,
+                CallRiskClass::PrimeSuspect => {
                     !self.has_suspect && self.quarantine.of_prime_suspects().is_over(now)
                 }
-                CallClass::Offender => !self.has_suspect && self.quarantine.of_offenders().is_over(now),
+                CallRiskClass::Offender => !self.has_suspect && self.quarantine.of_offenders().is_over(now),
             }
     }
 
-    fn take(&mut self, pace: CallClass) -> CallClass {
+    fn take(&mut self, pace: CallRiskClass) -> CallRiskClass {
         let pace = self.in_effect(pace);
         self.taken += 1;
-        self.taken_unproven += usize::from(pace == CallClass::Unproven);
+        self.taken_unproven += usize::from(pace == CallRiskClass::Unproven);
         self.has_suspect |= pace.may_hang();
         pace
     }
 
-    fn in_effect(&self, pace: CallClass) -> CallClass {
-        if self.quarantine.covers_all() && pace != CallClass::Probe { CallClass::Offender } else { pace }
+    fn in_effect(&self, pace: CallRiskClass) -> CallRiskClass {
+        if self.quarantine.covers_all() && pace != CallRiskClass::Probe {
+            CallRiskClass::Offender
+        } else {
+            pace
+        }
     }
 }
 
@@ -148,14 +152,17 @@ mod tests {
     #[test]
     fn one_function_leaves_a_quarter_and_its_slow_addresses_a_quarter_of_the_rest() {
         let mut permits = CallPermits::new(32);
-        let slow = (0..40).filter(|&who| permits.ask(NOW, who, CallClass::Unproven).is_some()).count();
-        let quick = (40..80).filter(|&who| permits.ask(NOW, who, CallClass::Quick).is_some()).count();
+        let slow = (0..40).filter(|&who| permits.ask(NOW, who, CallRiskClass::Unproven).is_some()).count();
+        let quick = (40..80).filter(|&who| permits.ask(NOW, who, CallRiskClass::Quick).is_some()).count();
         assert_eq!((slow, quick, permits.waiting()), (18, 6, 22 + 34));
         // A returned permit goes to the first waiting address of the same pace.
-        permits.leave(CallClass::Quick);
-        assert_eq!((permits.released(NOW), permits.released(NOW)), (Some((46, CallClass::Quick)), None));
-        permits.leave(CallClass::Unproven);
-        assert_eq!((permits.released(NOW), permits.released(NOW)), (Some((18, CallClass::Unproven)), None));
+        permits.leave(CallRiskClass::Quick);
+        assert_eq!((permits.released(NOW), permits.released(NOW)), (Some((46, CallRiskClass::Quick)), None));
+        permits.leave(CallRiskClass::Unproven);
+        assert_eq!(
+            (permits.released(NOW), permits.released(NOW)),
+            (Some((18, CallRiskClass::Unproven)), None)
+        );
     }
 
     #[test]
@@ -163,7 +170,7 @@ mod tests {
         for few in 1..4 {
             let mut permits = CallPermits::new(few);
             assert_eq!(
-                (0..10).filter(|&who| permits.ask(NOW, who, CallClass::Unproven).is_some()).count(),
+                (0..10).filter(|&who| permits.ask(NOW, who, CallRiskClass::Unproven).is_some()).count(),
                 few
             );
         }

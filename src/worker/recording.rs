@@ -21,7 +21,7 @@ use super::InvocationMonitor;
 use super::admin::StateSearch;
 use super::call_context::CallContext;
 use super::instances::Instance;
-use super::journal_buffer::{JournalBuffer, NextCall};
+use super::journal_buffer::{JournalBuffer, NextCallDetails};
 
 /// The most bytes of states in a baseline, the journal's snapshot of an address (chosen: an address with this
 /// much state writes 12 MB a day).
@@ -33,7 +33,7 @@ const LOOKS_PER_BYTE: usize = 4;
 const LARGE_BYTES: usize = 32 * 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum CallSize {
+enum CallSizeVerdict {
     Fits,
     /// The call is not recorded. Either it exceeds the default size limits, so that some boards could not
     /// replay it, or it is large and the budget is short.
@@ -47,7 +47,7 @@ impl<B: BaseRead> CallContext<'_, B> {
     pub(super) fn record_call(&mut self, messages: usize, effects: &Effects, bytes: usize) {
         let mut next = std::mem::take(self.journal.next_call());
         let size = if bytes > EFFECTS_BYTES_DEFAULT {
-            CallSize::TooLarge
+            CallSizeVerdict::TooLarge
         } else {
             self.size_of(messages, effects.value_bytes_max())
         };
@@ -80,25 +80,25 @@ impl<B: BaseRead> CallContext<'_, B> {
     pub(super) fn record_dead_letter(&mut self, reason: &str) {
         let size = self.size_of(1, 0);
         if self.journal.needs_entry(self.now) && self.prepare_entry(size) {
-            self.write_call(0..1, &NextCall::default(), RecordedOutcome::GivenUp(reason.to_owned()));
+            self.write_call(0..1, &NextCallDetails::default(), RecordedOutcome::GivenUp(reason.to_owned()));
         }
     }
 
     /// Decides whether a call is too large to record, from the address's first messages and the largest value
     /// among the call's effects.
-    fn size_of(&mut self, messages: usize, effect_bytes: usize) -> CallSize {
+    fn size_of(&mut self, messages: usize, effect_bytes: usize) -> CallSizeVerdict {
         let waiting = self.instances.at(self.index).mailbox.in_memory().take(messages);
         let message_bytes = waiting.map(|waiting| waiting.envelope.value.bytes().len()).max().unwrap_or(0);
         let exceeds_limits =
             effect_bytes > VALUE_BYTES_DEFAULT || SizeLimits::DEFAULT.check_argument(message_bytes).is_err();
         let must_give_way =
             message_bytes.max(effect_bytes) > LARGE_BYTES && self.journal.is_half_spent(self.now);
-        if exceeds_limits || must_give_way { CallSize::TooLarge } else { CallSize::Fits }
+        if exceeds_limits || must_give_way { CallSizeVerdict::TooLarge } else { CallSizeVerdict::Fits }
     }
 
     /// Writes the gap entry or the baseline (a snapshot of the address's states) that must precede a call in
     /// the journal. Returns whether the call may be recorded.
-    fn prepare_entry(&mut self, size: CallSize) -> bool {
+    fn prepare_entry(&mut self, size: CallSizeVerdict) -> bool {
         if !self.journal.is_recording(self.now) {
             self.journal.begin_gap(self.now, self.unix_ms());
             return false;
@@ -108,7 +108,7 @@ impl<B: BaseRead> CallContext<'_, B> {
             return false;
         }
         // A replay compares the calls of the new code, so it needs all of them.
-        if size == CallSize::TooLarge && self.journal.replayed_unix_us().is_none() {
+        if size == CallSizeVerdict::TooLarge && self.journal.replayed_unix_us().is_none() {
             let address = self.instance().address.clone();
             self.journal.leave_out(self.now, self.unix_ms(), address, hash);
             return false;
@@ -145,7 +145,7 @@ impl<B: BaseRead> CallContext<'_, B> {
     }
 
     /// Writes one call to the journal. `positions` are those of the call's messages in the mailbox.
-    fn write_call(&mut self, positions: Range<usize>, next: &NextCall, outcome: RecordedOutcome) {
+    fn write_call(&mut self, positions: Range<usize>, next: &NextCallDetails, outcome: RecordedOutcome) {
         let unix_ms = self.unix_ms();
         let Instance { address, mailbox, failures, group, .. } = self.instances.at(self.index);
         let mut waiting = mailbox.in_memory().skip(positions.start).take(positions.len()).peekable();

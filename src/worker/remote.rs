@@ -34,13 +34,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::reasons::FailedCall;
-use fogfun_core::remote::call::{AttemptFailure, CallAttempt, CallFailure, CallNumber, EndpointIndex};
+use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind, CallAttempt, CallNumber, EndpointIndex};
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::RequestExtension;
 use fogfun_core::remote::health::FunctionHealth;
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::remote::request::RecipientKind;
-use fogfun_core::remote::size::BatchSize;
+use fogfun_core::remote::size::BatchSizeEstimator;
 use fogfun_core::remote::specs::StateSpecs;
 use fogfun_core::remote::url::Url;
 use fogfun_core::state::base::BaseRead;
@@ -49,7 +49,7 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::wiring::Wiring;
 
 use self::batch::{CallPhase, CallProgress, ProbePurpose, ReceivedReply, RequestValidity};
-use self::breaker::{CallEnd, CircuitBreaker};
+use self::breaker::{CircuitBreaker, UrlHealthSignal};
 use self::budget::CallBudget;
 use self::history::CrashSuspicion;
 use self::methods::MethodStatsTable;
@@ -62,7 +62,7 @@ use super::functions::RemoteIndex;
 use super::instances::{InstanceIndex, Instances, SchedulingState};
 use super::io::ShellRequest;
 use super::memory::MemoryShare;
-use crate::permits::{CallClass, CallPermits};
+use crate::permits::{CallPermits, CallRiskClass};
 
 mod batch;
 mod breaker;
@@ -103,7 +103,7 @@ struct RemoteType {
     held: VecDeque<InstanceIndex>,
     /// Limits the concurrent calls of this type.
     permits: CallPermits<InstanceIndex>,
-    size: BatchSize,
+    size: BatchSizeEstimator,
     reply_growth: ReplyGrowth,
     /// The time per message in each of the last two calls. Two are kept, because a single slow call may only
     /// be due to the function starting up.
@@ -166,7 +166,7 @@ impl RemoteCalls {
             let breaker = self.breaker_of(url, &config, workers);
             self.types.push(RemoteType {
                 permits: CallPermits::new(self.breakers[breaker].permits),
-                size: BatchSize::new(config.batch.invocations_max),
+                size: BatchSizeEstimator::new(config.batch.invocations_max),
                 extension: RecipientKind::of(&config).extension(application.named_zone().as_ref()),
                 config: Arc::clone(&config),
                 endpoint,
@@ -246,13 +246,17 @@ impl RemoteCalls {
 
     /// Gives back an address's permit and its slot at the circuit breaker, and wakes the next in line.
     fn leave(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
-        let breaker = self.leave_breaker(context, CallEnd::Unused);
+        let breaker = self.leave_breaker(context, UrlHealthSignal::Unused);
         self.return_permit(context);
         self.release(context.now, breaker, context.instances);
     }
 
     /// Ends an address's call at its circuit breaker, and returns the breaker's index.
-    fn leave_breaker(&mut self, context: &mut CallContext<'_, impl BaseRead>, ended: CallEnd) -> usize {
+    fn leave_breaker(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        ended: UrlHealthSignal,
+    ) -> usize {
         let jitter = context.instances.jitter();
         let batch = self.calls.batch(context.index);
         batch.phase = CallPhase::Waiting;
@@ -263,7 +267,7 @@ impl RemoteCalls {
         url.breaker.ended(context.now, ended, began, jitter);
         if url.breaker.is_down().is_some() {
             url.down_since.get_or_insert(context.now);
-        } else if ended == CallEnd::Answered
+        } else if ended == UrlHealthSignal::Answered
             && let Some(since) = url.down_since.take()
         {
             let name = url.url.to_string();
@@ -359,7 +363,7 @@ impl RemoteCalls {
             Err(RequestBuildError::TooLarge(reason)) => NextAction::WaitForLimit(reason),
             Err(RequestBuildError::Unread(error)) => {
                 self.leave(context);
-                self.blame(context, &AttemptFailure::new(CallFailure::BadResponse, error.to_string()))
+                self.blame(context, &AttemptFailure::new(AttemptFailureKind::BadResponse, error.to_string()))
             }
         }
     }
@@ -373,11 +377,11 @@ impl RemoteCalls {
         if batch.permit.is_none() {
             let pace = match instance.pace {
                 _ if !function.is_program() => instance.pace,
-                _ if batch.probe.is_some() => CallClass::Probe,
-                CallClass::Quick | CallClass::Unproven => match batch.history.suspicion {
+                _ if batch.probe.is_some() => CallRiskClass::Probe,
+                CallRiskClass::Quick | CallRiskClass::Unproven => match batch.history.suspicion {
                     CrashSuspicion::None => instance.pace,
-                    CrashSuspicion::Suspect => CallClass::Suspect,
-                    CrashSuspicion::PrimeSuspect => CallClass::PrimeSuspect,
+                    CrashSuspicion::Suspect => CallRiskClass::Suspect,
+                    CrashSuspicion::PrimeSuspect => CallRiskClass::PrimeSuspect,
                 },
                 pace => pace,
             };
@@ -387,7 +391,7 @@ impl RemoteCalls {
             }
         }
 
-        if batch.permit == Some(CallClass::Offender) {
+        if batch.permit == Some(CallRiskClass::Offender) {
             batch.history.suspect();
             batch.envelopes = batch.envelopes.min(1);
         }

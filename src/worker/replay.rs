@@ -40,7 +40,7 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 
-use self::questions::Questions;
+use self::questions::QuestionMatcher;
 use self::recorded_state::{RecordedState, RecordedTimer, States};
 use self::report::is_same_state;
 pub use self::report::{ComparisonSide, DifferentResult, DifferentState, ReplayReport, TruncatedList};
@@ -100,7 +100,7 @@ pub struct Replay<'a, B, N> {
     sandbox: Sandbox<B, N>,
     loaded: BTreeSet<Address>,
     routes: RouteComparison,
-    questions: Questions,
+    questions: QuestionMatcher,
     /// The Unix time minus the runtime time of the last entry, in milliseconds.
     offset_ms: i64,
     calls_at_once: u32,
@@ -125,7 +125,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             sandbox,
             loaded: BTreeSet::new(),
             routes: RouteComparison::default(),
-            questions: Questions::default(),
+            questions: QuestionMatcher::default(),
             offset_ms: 0,
             calls_at_once: 0,
             has_begun: false,
@@ -200,7 +200,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         self.compare_states();
         self.sandbox = Sandbox::new((self.new_worker)());
         self.routes = RouteComparison::default();
-        self.questions = Questions::default();
+        self.questions = QuestionMatcher::default();
         if gap.cause != GapCause::Overload {
             self.past = RecordedState::default();
         }

@@ -18,9 +18,9 @@ use super::{InvocationMonitor, Worker};
 
 /// When the last `dlq add` of each function type expires.
 #[derive(Default)]
-pub(super) struct SetAsideOrders(BTreeMap<TypeName, Instant>);
+pub(super) struct SetAsideDeadlines(BTreeMap<TypeName, Instant>);
 
-impl SetAsideOrders {
+impl SetAsideDeadlines {
     pub(super) fn is_in_force(&self, now: Instant, function_type: &TypeName) -> bool {
         self.0.get(function_type).is_some_and(|until| now < *until)
     }

@@ -22,7 +22,7 @@ use super::damage::SurvivingEntries;
 use super::overlay::Overlay;
 use super::replayed_states::{BaseWithLog, ReplayedStates};
 use super::states::{SizeCheck, StateCache, StateView};
-use super::{GroupSet, WorkerConfig};
+use super::{KeyGroupSet, WorkerConfig};
 
 pub(super) struct Storage<B> {
     states: BaseWithLog<B>,
@@ -32,16 +32,16 @@ pub(super) struct Storage<B> {
     account_bytes: usize,
     /// Describes a value that exceeds the size limits, if the current turn has read one.
     too_large: Option<String>,
-    owned: GroupSet,
-    checked: GroupSet,
-    stopped: GroupSet,
+    owned: KeyGroupSet,
+    checked: KeyGroupSet,
+    stopped: KeyGroupSet,
     /// The last arrival number issued in each key group; 0 if none.
     arrivals: Vec<u64>,
 }
 
 impl<B: BaseRead> Storage<B> {
     pub(super) fn new(config: &WorkerConfig, base: B) -> Self {
-        let mut owned = GroupSet::default();
+        let mut owned = KeyGroupSet::default();
         let is_owned = |group: &KeyGroup| config.placement.owner(*group) == config.index;
         KeyGroup::all().filter(is_owned).for_each(|group| owned.insert(group));
         let states = BaseWithLog { replayed: ReplayedStates::default(), base };
@@ -54,8 +54,8 @@ impl<B: BaseRead> Storage<B> {
             account_bytes,
             too_large: None,
             owned,
-            checked: GroupSet::default(),
-            stopped: GroupSet::default(),
+            checked: KeyGroupSet::default(),
+            stopped: KeyGroupSet::default(),
             arrivals,
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use fogfun::host::node::snapshot::IncomingSnapshot;
-use fogfun::state::epoch::{Epoch, TimeStamp};
+use fogfun::state::epoch::{Epoch, EpochTimestamp};
 use fogfun::state::frame::{FrameBuilder, take_record};
 use fogfun::state::key::{Direction, Key};
 use fogfun::store::part::BaseChunk;
@@ -35,7 +35,7 @@ fn entries() -> Vec<LogEntry> {
         LogEntry::Frame {
             view: 1,
             epoch: Epoch(7),
-            time: TimeStamp { runtime_ms: 1234, proven: Some((1200, 1_700_000_000_000)) },
+            time: EpochTimestamp { runtime_ms: 1234, proven: Some((1200, 1_700_000_000_000)) },
             sections: vec![sections],
         },
         LogEntry::SessionEntries {
@@ -104,8 +104,12 @@ fn a_compressed_frame_is_read_as_ever() {
     let mut sections = Vec::new();
     builder.finish(&mut sections);
     let frame_bytes = sections.len();
-    let frame =
-        LogEntry::Frame { view: 1, epoch: Epoch(1), time: TimeStamp::default(), sections: vec![sections] };
+    let frame = LogEntry::Frame {
+        view: 1,
+        epoch: Epoch(1),
+        time: EpochTimestamp::default(),
+        sections: vec![sections],
+    };
     let disk = SimDisk::default();
     let old = SimDisk::default();
     let ignore = &mut |_: &[u8], _: Option<&[u8]>| ();

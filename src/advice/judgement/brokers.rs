@@ -6,10 +6,10 @@ use fogfun_core::admin::sentences::connection_cause;
 use fogfun_core::admin::wording::{duration, without_error_number};
 use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, LostSession};
 
-use super::{AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixClock, because, earlier};
+use super::{AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixTimeConverter, because, earlier};
 
 /// Returns one problem per broker or other peer, however many sessions it has.
-pub(super) fn of_brokers(status: &Status, clock: &UnixClock) -> Vec<Problem> {
+pub(super) fn of_brokers(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut problems = BTreeMap::<String, Problem>::new();
     let mut absent: Vec<_> = status.connectors().filter(|connector| !connector.is_connected()).collect();
     // A broker's problem quotes only its first session, so sort the sessions that have an error to the front.
@@ -96,7 +96,7 @@ fn of_disconnected(connector: &ConnectorStatus) -> Problem {
 }
 
 /// Returns one problem per broker that has lost the session of an ingress in the last hour.
-pub(super) fn of_lost_sessions(status: &Status, clock: &UnixClock) -> Vec<Problem> {
+pub(super) fn of_lost_sessions(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut by_broker = BTreeMap::new();
     for connector in status.connectors() {
         if let Some(lost) = connector.lost_session.filter(|lost| lost.is_recent(clock.runtime_ms)) {
@@ -111,7 +111,7 @@ pub(super) fn of_lost_sessions(status: &Status, clock: &UnixClock) -> Vec<Proble
 fn of_lost_session(
     place: &str,
     LostSession { from_ms, until_ms }: LostSession,
-    clock: &UnixClock,
+    clock: &UnixTimeConverter,
 ) -> Problem {
     let period = match from_ms {
         Some(from_ms) => {
@@ -148,7 +148,7 @@ pub(super) fn of_subscriptions(status: &Status) -> Vec<Problem> {
 
 /// Reports the problems that ingresses and egresses list in their status, such as a blocked Kafka partition.
 /// Those that may be temporary are reported only after `GRACE_MS`.
-pub(super) fn of_problems(status: &Status, clock: &UnixClock) -> Vec<Problem> {
+pub(super) fn of_problems(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut problems = Vec::new();
     for connector in status.connectors() {
         for reported in &connector.problems {

@@ -2,9 +2,9 @@
 
 use fogfun_core::admin::{FlinkStatus, FlinkStep};
 
-use super::{AlarmKind, Problem, Status, UnixClock};
+use super::{AlarmKind, Problem, Status, UnixTimeConverter};
 
-pub(super) fn of_flink(status: &Status, clock: &UnixClock) -> Vec<Problem> {
+pub(super) fn of_flink(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let Some(flink) = status.flink() else { return Vec::new() };
     let mut problems = Vec::from_iter(of_silence(status, flink, clock));
 
@@ -54,7 +54,7 @@ pub(super) fn of_flink(status: &Status, clock: &UnixClock) -> Vec<Problem> {
 }
 
 /// Reports that Flink answers late, or not at all.
-fn of_silence(status: &Status, flink: &FlinkStatus, clock: &UnixClock) -> Option<Problem> {
+fn of_silence(status: &Status, flink: &FlinkStatus, clock: &UnixTimeConverter) -> Option<Problem> {
     if flink.awaits_start {
         let text = "The held results were discarded with `flink move --discard`, and Flink's job has not \
             answered since"

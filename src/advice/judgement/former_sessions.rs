@@ -3,7 +3,7 @@
 use fogfun_core::admin::status::{FormerSessionStatus, HostStatus};
 use fogfun_core::admin::{FIELDS_OUTBOX, OUTPUTS_OUTBOX};
 
-use super::{AlarmKind, GRACE_MS, Problem, Status, UnixClock, because};
+use super::{AlarmKind, GRACE_MS, Problem, Status, UnixTimeConverter, because};
 
 pub(super) fn of_former_sessions(node: &HostStatus) -> Vec<Problem> {
     let problem = |FormerSessionStatus { name, broker, last_error }: &FormerSessionStatus| {
@@ -16,7 +16,7 @@ pub(super) fn of_former_sessions(node: &HostStatus) -> Vec<Problem> {
 }
 
 /// Reports each shared session that cannot connect, although a connected egress waits for its results.
-pub(super) fn of_former_outboxes(status: &Status, clock: &UnixClock) -> Vec<Problem> {
+pub(super) fn of_former_outboxes(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut problems = Vec::new();
     for owner in status.connectors().filter(|connector| !connector.is_connected()) {
         let name = &owner.name;

@@ -9,14 +9,14 @@ use fogfun_core::admin::{EndpointStatus, IdsTooLarge};
 use super::programs::{explains_outage, slow_replicas};
 use super::stalls::StalledProgram;
 use super::{
-    AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixClock, because, earlier, followed_by,
+    AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixTimeConverter, because, earlier, followed_by,
     short_with_remedy,
 };
 
 /// Returns one problem per URL that does not answer, or where a function fails on every message.
 pub(super) fn of_endpoints(
     status: &Status,
-    clock: &UnixClock,
+    clock: &UnixTimeConverter,
     stalls: &[StalledProgram<'_>],
 ) -> Vec<Problem> {
     let mut problems = BTreeMap::<&str, Problem>::new();
@@ -94,7 +94,7 @@ fn of_unanswered_call(status: &Status, endpoint: &EndpointStatus) -> Problem {
 }
 
 /// Returns one problem per remote function that fails for every id, while its endpoint answers.
-pub(super) fn of_failing(status: &Status, clock: &UnixClock) -> Vec<Problem> {
+pub(super) fn of_failing(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut problems = BTreeMap::<&str, Problem>::new();
     let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     // Skip only endpoints that have been down for a while: a function that crashes its server causes brief

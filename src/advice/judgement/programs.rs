@@ -7,7 +7,7 @@ use fogfun_core::admin::status::{HostStatus, ProgramStatus};
 use fogfun_core::admin::{EndpointStatus, ProgramState};
 
 use super::stalls::StalledProgram;
-use super::{AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixClock, because};
+use super::{AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixTimeConverter, because};
 
 /// Returns one problem per program that keeps exiting or hanging, or that runs without serving.
 pub(super) fn of_programs(node: &HostStatus, stalls: &[StalledProgram<'_>]) -> Vec<Problem> {
@@ -53,7 +53,11 @@ pub(super) fn slow_replicas(node: &HostStatus) -> String {
 }
 
 /// Returns one problem per program that answers no calls, unless a known fault of the program explains that.
-pub(super) fn of_stalls(node: &HostStatus, clock: &UnixClock, stalls: &[StalledProgram<'_>]) -> Vec<Problem> {
+pub(super) fn of_stalls(
+    node: &HostStatus,
+    clock: &UnixTimeConverter,
+    stalls: &[StalledProgram<'_>],
+) -> Vec<Problem> {
     let has_fault =
         |name| node.programs.iter().any(|it| it.program == name && ProgramFault::of(it).is_some());
     stalls

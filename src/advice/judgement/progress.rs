@@ -18,11 +18,12 @@
 use fogfun_core::admin::ConnectorStatus;
 
 use super::{
-    AlarmKind, GRACE_MS, HANGS_AFTER_MS, LATE_AFTER_MS, Problem, Status, UnixClock, because, kernel_log,
+    AlarmKind, GRACE_MS, HANGS_AFTER_MS, LATE_AFTER_MS, Problem, Status, UnixTimeConverter, because,
+    kernel_log,
 };
 
 /// Reports a stall that none of the `reported` problems explains.
-pub(super) fn of_progress(status: &Status, clock: &UnixClock, reported: &[Problem]) -> Vec<Problem> {
+pub(super) fn of_progress(status: &Status, clock: &UnixTimeConverter, reported: &[Problem]) -> Vec<Problem> {
     // A hung function program explains no stall of commits, clients or egresses, since it blocks none.
     if reported.iter().any(|problem| problem.halts && !problem.kind.is_of_remote_functions()) {
         return Vec::new();
@@ -36,7 +37,7 @@ pub(super) fn of_progress(status: &Status, clock: &UnixClock, reported: &[Proble
 }
 
 /// Describes what has made no progress for a while, but not yet long enough to count as a problem.
-pub(super) fn awaited(status: &Status, clock: &UnixClock) -> Option<String> {
+pub(super) fn awaited(status: &Status, clock: &UnixTimeConverter) -> Option<String> {
     let has_lasted = |since: Option<u64>| since.is_some_and(|since| clock.age_ms(since) >= GRACE_MS);
     if has_lasted(committing_since_ms(status)) {
         return Some("storage".to_owned());
@@ -52,7 +53,7 @@ pub(super) fn awaited(status: &Status, clock: &UnixClock) -> Option<String> {
     Some(format!("{} to send its results", connector.name))
 }
 
-fn of_commit(status: &Status, clock: &UnixClock) -> Option<Problem> {
+fn of_commit(status: &Status, clock: &UnixTimeConverter) -> Option<Problem> {
     let since = committing_since_ms(status).filter(|since| clock.age_ms(*since) >= HANGS_AFTER_MS)?;
     let text = "Nothing is acknowledged or sent, because a write to storage does not finish".to_owned();
     let advice = "Nothing acknowledged is lost, and the node resumes when the write completes. Check the \
@@ -65,7 +66,7 @@ fn committing_since_ms(status: &Status) -> Option<u64> {
     status.node.control.as_ref()?.committing_since_ms
 }
 
-fn of_clients(status: &Status, clock: &UnixClock) -> Option<Problem> {
+fn of_clients(status: &Status, clock: &UnixTimeConverter) -> Option<Problem> {
     let shut_out = status.node.shut_out.as_ref()?;
     let grace_ms = if shut_out.is_closed { GRACE_MS } else { HANGS_AFTER_MS };
     if shut_out.for_ms < grace_ms {
@@ -93,7 +94,7 @@ fn of_clients(status: &Status, clock: &UnixClock) -> Option<Problem> {
     Some(Problem { since_ms, ..problem })
 }
 
-fn of_results(connector: &ConnectorStatus, clock: &UnixClock) -> Option<Problem> {
+fn of_results(connector: &ConnectorStatus, clock: &UnixTimeConverter) -> Option<Problem> {
     let since = connector.unmoved_since_ms.filter(|since| clock.age_ms(*since) >= RESULTS_STUCK_AFTER_MS)?;
     if has_need_of_its_own(connector, clock) {
         return None;
@@ -112,7 +113,7 @@ fn of_results(connector: &ConnectorStatus, clock: &UnixClock) -> Option<Problem>
 
 /// Whether another rule already explains why this connector's results wait: its peer is down or silent, it
 /// reports a problem itself, or it connects to Flink.
-pub(super) fn has_need_of_its_own(connector: &ConnectorStatus, clock: &UnixClock) -> bool {
+pub(super) fn has_need_of_its_own(connector: &ConnectorStatus, clock: &UnixTimeConverter) -> bool {
     let is_away = !connector.is_connected()
         && connector.away_since_ms.is_none_or(|since| clock.age_ms(since) >= GRACE_MS);
     let is_silent = connector.silent_since_ms.is_some_and(|since| clock.age_ms(since) >= HANGS_AFTER_MS);

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use fogfun_core::admin::questions::{FailedQuestions, QuestionFailure};
 
-use super::{AlarmKind, Problem, Status, UnixClock, because, short_with_remedy};
+use super::{AlarmKind, Problem, Status, UnixTimeConverter, because, short_with_remedy};
 
 /// Returns one problem per cause of failed requests, and per egress or function type that they were sent to.
-pub(super) fn of_questions(status: &Status, clock: &UnixClock) -> Vec<Problem> {
+pub(super) fn of_questions(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut by_asked = BTreeMap::new();
     for failed in recent_failures(status, clock) {
         by_asked.entry((&failed.asked, failed.cause)).or_insert((0, failed)).0 += failed.count;
@@ -40,7 +40,7 @@ pub(super) fn of_questions(status: &Status, clock: &UnixClock) -> Vec<Problem> {
 
 pub(super) fn recent_failures<'a>(
     status: &'a Status,
-    clock: &UnixClock,
+    clock: &UnixTimeConverter,
 ) -> impl Iterator<Item = &'a FailedQuestions> {
     let all = status.workers.iter().flat_map(|worker| &worker.failed_questions);
     all.filter(|failed| clock.age_ms(failed.last_ms) < SHOWN_MS)

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use fogfun_core::admin::{EndpointStatus, MethodStatus};
 
-use super::{AlarmKind, Problem, Status, UnixClock};
+use super::{AlarmKind, Problem, Status, UnixTimeConverter};
 use crate::methods::joined;
 
 /// A program that serves functions but answers no calls, so that all their ids wait.
@@ -21,7 +21,7 @@ pub(super) struct StalledProgram<'a> {
     has_replicas: bool,
 }
 
-pub(super) fn find<'a>(status: &'a Status, clock: &UnixClock) -> Vec<StalledProgram<'a>> {
+pub(super) fn find<'a>(status: &'a Status, clock: &UnixTimeConverter) -> Vec<StalledProgram<'a>> {
     let mut by_program = BTreeMap::<&str, Vec<&EndpointStatus>>::new();
     for endpoint in status.workers.iter().flat_map(|worker| &worker.endpoints) {
         if let Some(program) = &endpoint.program {
@@ -40,7 +40,7 @@ impl<'a> StalledProgram<'a> {
         program: &'a str,
         endpoints: &[&'a EndpointStatus],
         has_replicas: bool,
-        clock: &UnixClock,
+        clock: &UnixTimeConverter,
     ) -> Option<Self> {
         let answered_ms = endpoints.iter().filter_map(|endpoint| endpoint.answered_ms).max().unwrap_or(0);
         let methods = joined(endpoints.iter().copied());
@@ -63,7 +63,7 @@ impl<'a> StalledProgram<'a> {
     }
 
     /// Describes the stall for `status`. The clause `slow_replicas` is appended to the text.
-    pub(super) fn problem(&self, clock: &UnixClock, slow_replicas: &str) -> Problem {
+    pub(super) fn problem(&self, clock: &UnixTimeConverter, slow_replicas: &str) -> Problem {
         let Self { program, waiting, .. } = self;
         let mut text = format!("`{program}` answers no call, although {waiting} ids wait");
         if let Some(address) = self.oldest {

@@ -15,10 +15,10 @@ use fogfun_core::admin::{LISTENER_NAME, QueueKind, QueueStatus, RefusalStatus};
 
 use super::progress::has_need_of_its_own;
 use super::questions::recent_failures;
-use super::{AlarmKind, Problem, Status, UnixClock, followed_by, short_with_remedy};
+use super::{AlarmKind, Problem, Status, UnixTimeConverter, followed_by, short_with_remedy};
 
 /// Reports the symptoms that none of the `reported` problems explains.
-pub(super) fn of_symptoms(status: &Status, clock: &UnixClock, reported: &[Problem]) -> Vec<Problem> {
+pub(super) fn of_symptoms(status: &Status, clock: &UnixTimeConverter, reported: &[Problem]) -> Vec<Problem> {
     // A hung program holds up only its functions. Any other stall may explain all lateness and refusals.
     if reported.iter().any(|problem| problem.halts && !problem.kind.is_of_remote_functions()) {
         return Vec::new();
@@ -139,7 +139,7 @@ fn of_refused(RefusalStatus { name, all, refused, reason }: &RefusalStatus) -> P
 /// Checks whether an already reported problem explains why work is late or refused.
 struct KnownCauses<'a> {
     status: &'a Status,
-    clock: &'a UnixClock,
+    clock: &'a UnixTimeConverter,
     reported: &'a [Problem],
 }
 

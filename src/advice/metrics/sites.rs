@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Exporter, Labels};
+use super::{Labels, MetricWriter};
 use crate::sites::{SiteHealth, SiteSummary};
 
-impl Exporter<'_> {
+impl MetricWriter<'_> {
     pub(super) fn counts_of_sites(&mut self, sites: &[SiteSummary<'_>]) {
         let mut counts = SiteHealth::ALL.into_iter().map(|health| {
             let count = sites.iter().filter(|site| site.health() == health).count();

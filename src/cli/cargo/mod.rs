@@ -11,7 +11,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Stdio;
 
-use fogfun_module::{BuiltIn, PythonApp};
+use fogfun_module::{EmbeddedModuleYaml, PythonApp};
 
 pub(super) use self::project::Project;
 #[cfg(feature = "tools")]
@@ -74,9 +74,9 @@ fn may_need_rust(project: &Project, module: Option<&Path>) -> bool {
 
 /// Returns the stateful objects of the project in `directory`. It builds the project for this computer if it
 /// may have any, because a binary for a board could not run here.
-pub(super) fn built_in(directory: &Path) -> Result<BuiltIn, String> {
+pub(super) fn built_in(directory: &Path) -> Result<EmbeddedModuleYaml, String> {
     if !directory.join(project::MANIFEST).exists() {
-        return Ok(BuiltIn::default());
+        return Ok(EmbeddedModuleYaml::default());
     }
     let project = Project::read(directory);
     if !has_application(directory) || project.names_objects() {
@@ -93,10 +93,10 @@ pub(super) fn built_in(directory: &Path) -> Result<BuiltIn, String> {
             }
         }
     }
-    Ok(BuiltIn::default())
+    Ok(EmbeddedModuleYaml::default())
 }
 
-fn ask_for_objects(directory: &Path) -> Result<BuiltIn, String> {
+fn ask_for_objects(directory: &Path) -> Result<EmbeddedModuleYaml, String> {
     let mut cargo = cargo_run(directory);
     cargo.args(["--", OBJECTS_COMMAND]);
     let output = cargo.stdin(Stdio::null()).stderr(Stdio::inherit()).output();
@@ -108,7 +108,7 @@ fn ask_for_objects(directory: &Path) -> Result<BuiltIn, String> {
     }
     let printed = String::from_utf8_lossy(&output.stdout);
     let objects = printed.split_once(DESCRIPTION_MARK).map(|(_, objects)| objects.to_owned());
-    Ok(BuiltIn { specification: None, objects })
+    Ok(EmbeddedModuleYaml { specification: None, objects })
 }
 
 fn cargo_run(directory: &Path) -> std::process::Command {
@@ -120,7 +120,7 @@ fn cargo_run(directory: &Path) -> std::process::Command {
 /// Whether the module has no Python application, no endpoint and no ingress, so that only objects could
 /// handle its records. It searches the text, because a module for the boards may need their variables.
 fn binds_no_function(module: Option<&Path>) -> bool {
-    let Ok(file) = ModuleFile::read(&BuiltIn::default(), module) else { return false };
+    let Ok(file) = ModuleFile::read(&EmbeddedModuleYaml::default(), module) else { return false };
     let mut uncommented = file.text.lines().filter_map(|line| line.split('#').next());
     uncommented.all(|line| PythonApp::is_missing_in(line) && !line.contains(".v1/ingress"))
 }
@@ -128,7 +128,7 @@ fn binds_no_function(module: Option<&Path>) -> bool {
 /// Whether the module works without any Rust code. The stock binary runs such a module itself, without cargo.
 fn links_without_rust(module: Option<&Path>) -> bool {
     let (Ok((name, text)), Ok(board)) =
-        (module_text(&BuiltIn::default(), module), loading::board::load("generic"))
+        (module_text(&EmbeddedModuleYaml::default(), module), loading::board::load("generic"))
     else {
         return false;
     };

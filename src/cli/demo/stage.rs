@@ -87,7 +87,7 @@ struct DemoLoop<'a> {
     kills: u64,
     /// Measures the recovery time. It is set from a restart (in a cluster: from a kill) until the node
     /// publishes its next record.
-    restarting: Option<PendingRestart>,
+    restarting: Option<RestartInProgress>,
     restarts: Vec<Duration>,
     /// The time of the next restart, while a killed node is down.
     start_at: Option<Instant>,
@@ -102,7 +102,7 @@ struct DemoLoop<'a> {
 }
 
 /// A node that has been started and has not yet sent a record.
-struct PendingRestart {
+struct RestartInProgress {
     since: Instant,
     /// How often the subscriber had connected before the restart. A record on one of those connections came
     /// from the killed process, and so does not show that the node has recovered.
@@ -350,7 +350,7 @@ impl<'a> DemoLoop<'a> {
         let is_recovering = self.plan.boards == 1 && self.restarting.is_some();
         let remark = if is_recovering { " again, before it had recovered" } else { "" };
         let connections = self.subscriber.connections();
-        self.restarting = (self.plan.boards > 1).then_some(PendingRestart { since, connections });
+        self.restarting = (self.plan.boards > 1).then_some(RestartInProgress { since, connections });
         let what = if self.plan.boards == 1 { "the node" } else { "the active board" };
         self.add_news(format!("kill -9 {process}: {what} is dead{remark}"));
         // If the next kill is imminent, the node restarts without delay.
@@ -365,7 +365,7 @@ impl<'a> DemoLoop<'a> {
         let since = Instant::now();
         self.node.start().map_err(DemoError::Start)?;
         if self.plan.boards == 1 {
-            self.restarting = Some(PendingRestart { since, connections: self.subscriber.connections() });
+            self.restarting = Some(RestartInProgress { since, connections: self.subscriber.connections() });
         }
         Ok(())
     }

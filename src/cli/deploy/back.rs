@@ -19,7 +19,7 @@ use super::board::calls::ScriptCall;
 use super::board::facts::{BoardFacts, newest};
 use super::board::ssh::Ssh;
 use super::settings::DeploySettings;
-use super::settings::membership::SiteMembership;
+use super::settings::membership::DeployedSiteInfo;
 use super::versions::{BinaryComparison, RollbackCandidate, VersionSlot};
 use crate::cli::Failure;
 use crate::cli::temporary::TemporaryDirectory;
@@ -32,13 +32,13 @@ const OTHER_BINARY: &str = "The previous version's binary contains a different o
                             Build your old code with the current FogFun, and run `fogfun deploy`.";
 
 /// A version of the application that was fetched from a board, and unpacked into a temporary directory.
-pub(crate) struct PackedVersion {
+pub(crate) struct FetchedVersion {
     directory: TemporaryDirectory,
     origin: VersionSource,
     kept_version: Option<String>,
 }
 
-impl PackedVersion {
+impl FetchedVersion {
     pub(super) fn previous(ssh: &Ssh, boards: &[BoardFacts]) -> Result<Self, Failure> {
         let (board, kept) = choose(boards)?;
         let mut previous = Self::fetch(ssh, board, kept.slot, VersionSource::Previous)?;
@@ -102,7 +102,7 @@ impl PackedVersion {
             origin: self.origin.clone(),
             kept_version: self.kept_version.clone(),
             variables: old.variables,
-            membership: SiteMembership::parse(&(self.text("deployed") + &self.text("app/.deployed"))),
+            membership: DeployedSiteInfo::parse(&(self.text("deployed") + &self.text("app/.deployed"))),
             snapshots: if settings.unsets_snapshots() { None } else { remembered.snapshots.clone() },
             ..Application::default()
         };

@@ -138,7 +138,7 @@ pub(crate) struct PreflightChecks<'c> {
 }
 
 /// Tells the user how to build FogFun's package or image, if a board needs one and none was found.
-pub(crate) struct ReleaseAdvice {
+pub(crate) struct ReleaseBuildHint {
     pub(crate) kind: &'static str,
     /// The folder below `target` in which the file appears.
     pub(crate) folder: &'static str,
@@ -282,7 +282,7 @@ impl<'c> PreflightChecks<'c> {
 
     /// Reports a problem if a board has no FogFun, and no recent enough package or image was found for it.
     /// `advice` says how to build one, given the path of FogFun's git clone and the missing architectures.
-    pub(crate) fn release(&mut self, advice: impl Fn(&str, &[&str]) -> ReleaseAdvice) {
+    pub(crate) fn release(&mut self, advice: impl Fn(&str, &[&str]) -> ReleaseBuildHint) {
         let files = self.files;
         // A new board's FogFun must be no older than the oldest installed one, to read the others' data.
         let oldest = self.boards.iter().filter(|board| board.has("fogfun")).map(|board| &board.build).min();
@@ -296,7 +296,7 @@ impl<'c> PreflightChecks<'c> {
             .clone
             .as_ref()
             .map_or_else(|| "CLONE".to_owned(), |clone| shell_quoted(&clone.to_string_lossy()));
-        let ReleaseAdvice { kind, folder, command } = advice(&clone, &missing);
+        let ReleaseBuildHint { kind, folder, command } = advice(&clone, &missing);
         let mut text = format!(
             "No current {kind} of FogFun for {} was found. Build it in your clone of FogFun:\n    {command}",
             missing.join(", ")

@@ -44,11 +44,11 @@ use self::application::Application;
 use self::application::bundle::Bundle;
 use self::application::release::{Architecture, ReleaseFiles};
 use self::application::values::StoredSettings;
-use self::back::PackedVersion;
+use self::back::FetchedVersion;
 use self::board::facts::BoardFacts;
 use self::board::ssh::{Ssh, SshError};
 use self::checks::PreflightChecks;
-use self::rollout::plan::{BackendHook, PlanInputs, RolloutStep};
+use self::rollout::plan::{PlanExtensionPoint, PlanInputs, RolloutStep};
 use self::rollout::{HaltReason, Rollout};
 use self::service::ServiceBackend;
 use self::settings::DeploySettings;
@@ -112,7 +112,7 @@ pub(crate) trait Backend {
     /// Undoes [`Self::pack`], for a version that comes from a board.
     fn unpack(
         &self,
-        packed: &PackedVersion,
+        packed: &FetchedVersion,
         application: &mut Application,
         settings: &DeploySettings,
         before: &StoredSettings,
@@ -137,7 +137,7 @@ pub(crate) trait Backend {
     ) -> Result<(), Failure>;
 
     /// Returns the steps that this back end adds to the plan in that phase.
-    fn steps(&self, phase: BackendHook, plan: &PlanInputs<'_>) -> Vec<RolloutStep>;
+    fn steps(&self, phase: PlanExtensionPoint, plan: &PlanInputs<'_>) -> Vec<RolloutStep>;
 
     /// Returns a warning if the snapshot directory `place` may cause trouble on this board.
     fn warning_of_place(&self, place: &str, board: &BoardFacts) -> Option<String>;

@@ -13,7 +13,7 @@ use fogfun_disk::files::replace_file;
 use super::BackendChoice;
 use super::application::outline::name_of;
 use super::application::users::UserList;
-use super::back::PackedVersion;
+use super::back::FetchedVersion;
 use super::board::calls::{BoardChange, ScriptCall};
 use super::board::facts::BoardFacts;
 use super::board::ssh::{ScriptStdin, Ssh};
@@ -134,7 +134,7 @@ fn deploy_again(
     list: UserList,
 ) -> Result<(), Failure> {
     let mut source =
-        ApplicationSource::of_boards(PackedVersion::running(ssh, &survey.boards)?, &settings, survey)?;
+        ApplicationSource::of_boards(FetchedVersion::running(ssh, &survey.boards)?, &settings, survey)?;
     source.application.user_lists.insert(name, list);
     settings.name.clone_from(&source.application.name);
     Ok(CheckedUpdate::prepare(ssh, &settings, survey, &source, Vec::new())?.roll_out()?)

@@ -11,12 +11,12 @@ use fogfun_host::snapshots::place::Destination;
 use super::application::Application;
 use super::board::calls::ScriptCall;
 use super::board::facts::BoardFacts;
-use super::board::place::{PathState, SnapshotPath};
+use super::board::place::{PathState, SnapshotPathFacts};
 use super::board::ssh::{ScriptStdin, Ssh, StderrTarget};
 use super::checks::pending_restore;
 use super::settings::DeploySettings;
 use super::settings::site::Site;
-use super::shares::SnapshotShares;
+use super::shares::SnapshotDirectories;
 use super::survey::BoardSurvey;
 use crate::cli::Failure;
 use crate::cli::snapshot::{describe, names_in};
@@ -123,7 +123,7 @@ fn locate(
         return Err(format!("--restore: there is no snapshot at {path}.").into());
     }
     let login = &first.login;
-    if let Some(failure) = SnapshotPath::survey(ssh, first, path)?.failure(first) {
+    if let Some(failure) = SnapshotPathFacts::survey(ssh, first, path)?.failure(first) {
         return Err(
             format!("--restore: {failure} Repair that share, or name a snapshot on this computer.").into()
         );
@@ -174,8 +174,8 @@ pub(super) fn require_own(description: &str, application: &Application) -> Resul
 
 /// Refuses to start without state if a board has a snapshot. The application would publish wrong results, and
 /// its first, empty snapshot would become the newest.
-pub(super) fn require_no_backup(ssh: &Ssh, shares: &SnapshotShares<'_>) -> Result<(), Failure> {
-    for (board, SnapshotPath { path: place, condition, .. }) in &shares.0 {
+pub(super) fn require_no_backup(ssh: &Ssh, shares: &SnapshotDirectories<'_>) -> Result<(), Failure> {
+    for (board, SnapshotPathFacts { path: place, condition, .. }) in &shares.0 {
         if matches!(condition, PathState::Failed(_)) {
             continue;
         }

@@ -16,20 +16,20 @@
 //! `deploy` unmounts nothing, because other programs may be writing to the share. It prints the command.
 
 use super::board::facts::{BoardFacts, RuntimeEnvironment};
-use super::board::place::{PathState, SnapshotPath, named_directory};
+use super::board::place::{PathState, SnapshotPathFacts, named_directory};
 use super::board::ssh::{Ssh, SshError, pasteable};
 use super::settings::DeploySettings;
 use super::side_by_side::side_by_side;
 
 /// Boards that have a snapshot directory, each with that directory.
-pub(crate) struct SnapshotShares<'s>(pub(crate) Vec<(&'s BoardFacts, SnapshotPath)>);
+pub(crate) struct SnapshotDirectories<'s>(pub(crate) Vec<(&'s BoardFacts, SnapshotPathFacts)>);
 
-impl<'s> SnapshotShares<'s> {
+impl<'s> SnapshotDirectories<'s> {
     /// Asks all boards at once, because each may wait for a share that hangs.
     pub(crate) fn survey(ssh: &Ssh, mut places: Vec<(&'s BoardFacts, &str)>) -> Result<Self, SshError> {
         places.retain(|(_, path)| path.starts_with('/'));
         let answers =
-            side_by_side(&places, |&(board, path)| Ok((board, SnapshotPath::survey(ssh, board, path)?)));
+            side_by_side(&places, |&(board, path)| Ok((board, SnapshotPathFacts::survey(ssh, board, path)?)));
         answers.into_iter().collect::<Result<_, _>>().map(Self)
     }
 
@@ -75,8 +75,8 @@ impl<'s> SnapshotShares<'s> {
             return Some(refusal);
         }
 
-        let is_blocking = |place: &SnapshotPath| place.blocks_start;
-        let failures = self.lines(is_blocking, SnapshotPath::failure);
+        let is_blocking = |place: &SnapshotPathFacts| place.blocks_start;
+        let failures = self.lines(is_blocking, SnapshotPathFacts::failure);
         if failures.is_empty() {
             return None;
         }
@@ -87,7 +87,7 @@ impl<'s> SnapshotShares<'s> {
             failures.join("\n"),
             settings.command_without_snapshots()
         );
-        let commands = self.lines(is_blocking, SnapshotPath::unmount_command);
+        let commands = self.lines(is_blocking, SnapshotPathFacts::unmount_command);
         if !commands.is_empty() {
             text += "\nOr unmount it, and run this command again. The nodes then write snapshots as soon as \
                      it is mounted again:\n    ";
@@ -100,8 +100,8 @@ impl<'s> SnapshotShares<'s> {
     ///
     /// A container whose start waits for a share keeps its ports, and Docker cannot cancel that start.
     pub(crate) fn refusal_of_abandoned(&self) -> Option<String> {
-        let hangs = |place: &SnapshotPath| place.hangs;
-        let failures = self.lines(hangs, SnapshotPath::failure);
+        let hangs = |place: &SnapshotPathFacts| place.hangs;
+        let failures = self.lines(hangs, SnapshotPathFacts::failure);
         if failures.is_empty() {
             return None;
         }
@@ -111,7 +111,7 @@ impl<'s> SnapshotShares<'s> {
              share, and run this command again. An unmount fails the pending writes of other programs.",
             failures.join("\n")
         );
-        for command in self.lines(hangs, SnapshotPath::unmount_command) {
+        for command in self.lines(hangs, SnapshotPathFacts::unmount_command) {
             text += &format!("\n    {command}");
         }
         Some(text)
@@ -120,8 +120,8 @@ impl<'s> SnapshotShares<'s> {
     /// Returns a line for each board whose directory `is_meant` selects.
     fn lines(
         &self,
-        is_meant: fn(&SnapshotPath) -> bool,
-        line: fn(&SnapshotPath, &BoardFacts) -> Option<String>,
+        is_meant: fn(&SnapshotPathFacts) -> bool,
+        line: fn(&SnapshotPathFacts, &BoardFacts) -> Option<String>,
     ) -> Vec<String> {
         let meant = self.0.iter().filter(|(_, place)| is_meant(place));
         meant.filter_map(|(board, place)| line(place, board)).collect()
@@ -130,7 +130,7 @@ impl<'s> SnapshotShares<'s> {
     fn refusal_of_failed(
         &self,
         settings: &DeploySettings,
-        is_needed: impl Fn(&SnapshotPath) -> bool,
+        is_needed: impl Fn(&SnapshotPathFacts) -> bool,
     ) -> Option<String> {
         let mut needed = self.0.iter().filter(|(_, place)| is_needed(place));
         let failure = needed.find_map(|(board, place)| place.failure(board))?;
@@ -173,7 +173,12 @@ impl<'s> SnapshotShares<'s> {
         self.0.iter().filter_map(|(board, place)| self.warning(board, place, settings)).collect()
     }
 
-    fn warning(&self, board: &BoardFacts, place: &SnapshotPath, settings: &DeploySettings) -> Option<String> {
+    fn warning(
+        &self,
+        board: &BoardFacts,
+        place: &SnapshotPathFacts,
+        settings: &DeploySettings,
+    ) -> Option<String> {
         if let Some(failure) = place.failure(board) {
             let mut text = format!("warning: {failure} It writes no snapshots.");
             if place.blocks_start {
@@ -202,11 +207,11 @@ impl<'s> SnapshotShares<'s> {
         Some(format!("warning: {} has nothing mounted at or above {}, so {effect}.", board.login, place.path))
     }
 
-    fn of(&self, board: &BoardFacts) -> Option<&SnapshotPath> {
+    fn of(&self, board: &BoardFacts) -> Option<&SnapshotPathFacts> {
         self.0.iter().find(|(it, _)| it.login == board.login).map(|(_, place)| place)
     }
 
-    fn is_in_use(&self, place: &SnapshotPath) -> bool {
+    fn is_in_use(&self, place: &SnapshotPathFacts) -> bool {
         self.0.iter().any(|(board, _)| board.deployed.snapshots.as_ref() == Some(&place.path))
     }
 }
@@ -224,7 +229,7 @@ pub(crate) fn abandoned_place<'b>(
     board.deployed.snapshots.as_deref().filter(|&present| Some(present) != next)
 }
 
-fn why_hidden(board: &BoardFacts, place: &SnapshotPath, settings: &DeploySettings) -> Option<String> {
+fn why_hidden(board: &BoardFacts, place: &SnapshotPathFacts, settings: &DeploySettings) -> Option<String> {
     if !place.is_in_protected_home || settings.mode.properties().is_contained {
         return None;
     }

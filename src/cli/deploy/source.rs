@@ -8,11 +8,11 @@ use super::application::bundle::Bundle;
 use super::application::difference::{ChangeEffect, ChangeSubject, Difference};
 use super::application::users::UserList;
 use super::application::values::{ACCESS_LIST, DEVICES_PASSWORD, StoredSettings};
-use super::back::PackedVersion;
+use super::back::FetchedVersion;
 use super::board::facts::newest;
 use super::checks;
 use super::settings::DeploySettings;
-use super::settings::membership::SiteMembership;
+use super::settings::membership::DeployedSiteInfo;
 use super::survey::BoardSurvey;
 use crate::cli::Failure;
 
@@ -25,7 +25,7 @@ pub(crate) struct ApplicationSource {
     /// The values in `remembered` that the boards keep although the application does not have them.
     pub(crate) kept: StoredSettings,
     /// Keeps the temporary directory alive if the application was fetched from a board.
-    packed: Option<PackedVersion>,
+    packed: Option<FetchedVersion>,
 }
 
 impl ApplicationSource {
@@ -57,12 +57,12 @@ impl ApplicationSource {
         let is_of_broker = |name: &str| settings.mode.properties().offers_broker && name == ACCESS_LIST;
         kept.files.retain(|name, _| application.outline.is_secret(name) || is_of_broker(name));
         of_site.extend(missing.into_iter().filter(|name| kept.has(name)));
-        application.membership = SiteMembership { site: Some(settings.site.clone()), own: of_site };
+        application.membership = DeployedSiteInfo { site: Some(settings.site.clone()), own: of_site };
         Ok(Self { application, remembered, kept, packed: None })
     }
 
     pub(crate) fn of_boards(
-        packed: PackedVersion,
+        packed: FetchedVersion,
         settings: &DeploySettings,
         survey: &BoardSurvey,
     ) -> Result<Self, Failure> {

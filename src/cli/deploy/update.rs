@@ -9,7 +9,7 @@ use super::application::VersionSource;
 use super::application::build;
 use super::application::bundle::Bundle;
 use super::application::release::{self, BuiltBinary, ReleaseFiles};
-use super::back::{self, PackedVersion};
+use super::back::{self, FetchedVersion};
 use super::board::calls::ScriptCall;
 use super::board::password::SudoPasswords;
 use super::board::ssh::{self, Ssh};
@@ -22,7 +22,7 @@ use super::rollout::report;
 use super::rollout::{HaltReason, Rollout};
 use super::settings::DeploySettings;
 use super::settings::site::Site;
-use super::shares::{SnapshotShares, abandoned_place};
+use super::shares::{SnapshotDirectories, abandoned_place};
 use super::source::ApplicationSource;
 use super::survey::BoardSurvey;
 use super::watch::Baseline;
@@ -183,7 +183,7 @@ fn load(
     let source = if !arguments.back {
         ApplicationSource::of_folder(settings, survey)
     } else if survey.problems.is_empty() {
-        PackedVersion::previous(ssh, &survey.boards)
+        FetchedVersion::previous(ssh, &survey.boards)
             .and_then(|packed| ApplicationSource::of_boards(packed, settings, survey))
     } else {
         return Err(refusal(&survey.problems));
@@ -206,7 +206,7 @@ pub(super) struct CheckedUpdate<'u> {
     bundle: Bundle,
     goal: RolloutGoal,
     steps: Vec<RolloutStep>,
-    shares: SnapshotShares<'u>,
+    shares: SnapshotDirectories<'u>,
 }
 
 impl<'u> CheckedUpdate<'u> {
@@ -240,7 +240,7 @@ impl<'u> CheckedUpdate<'u> {
             RolloutGoal::new(bundle.version.clone(), bundle.stack.clone(), settings, application, boards);
         let steps = plan::steps(settings, &goal, &files, boards);
         let places = boards.iter().filter_map(|board| Some((board, goal.snapshots_of(board)?)));
-        let shares = SnapshotShares::survey(ssh, places.collect())?;
+        let shares = SnapshotDirectories::survey(ssh, places.collect())?;
         let steps = plan::with_shares(steps, &PlanInputs::new(settings, &goal, boards), &shares);
         let update = Self { ssh, settings, survey, source, files, snapshot, bundle, goal, steps, shares };
         update.check_shares().map_err(|it| refusal(&[it.1]))?;
@@ -277,7 +277,7 @@ impl<'u> CheckedUpdate<'u> {
             let place = abandoned_place(board, self.goal.snapshots_of(board), self.settings)?;
             Some((board, place))
         });
-        let problem = SnapshotShares::survey(self.ssh, places.collect())?.refusal_of_abandoned();
+        let problem = SnapshotDirectories::survey(self.ssh, places.collect())?.refusal_of_abandoned();
         problem.map_or(Ok(()), |problem| Err(problem.into()))
     }
 

@@ -11,13 +11,13 @@ use crate::cli::print_error;
 use crate::loading::review::Review;
 
 #[derive(Default)]
-pub(super) struct CodeReviewer {
+pub(super) struct DeclarationTracker {
     /// The running code's report on itself, while its declarations (classes, fields and methods) are not yet
     /// stored in the data directory.
     unkept: Option<Review>,
 }
 
-impl CodeReviewer {
+impl DeclarationTracker {
     /// Prints the warnings about newly loaded code, and remembers its declarations for storing later.
     pub(super) fn on_load(&mut self, review: Review) {
         for finding in review.unserved.iter().chain(review.warnings()) {

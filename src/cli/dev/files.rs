@@ -26,7 +26,7 @@ const ENTRIES_MAX: usize = 2_000;
 /// The modification time and length of each file.
 type FileTimes = BTreeMap<PathBuf, (Option<SystemTime>, u64)>;
 
-pub(super) struct ProjectFiles {
+pub(super) struct ProjectFileWatcher {
     root: PathBuf,
     /// Further files and folders of the application, which may lie outside of `root`.
     others: Vec<PathBuf>,
@@ -42,7 +42,7 @@ enum FileAccess {
     Written,
 }
 
-impl ProjectFiles {
+impl ProjectFileWatcher {
     pub(super) fn new(root: &Path, report: &Path) -> Self {
         let _none_yet = fs::remove_file(report);
         let last = scan(root, &[]);
@@ -166,7 +166,7 @@ mod tests {
         let shared = tempfile::tempdir().unwrap();
         symlink(shared.path(), app.path().join("shared")).unwrap();
         symlink(app.path(), shared.path().join("back")).unwrap();
-        let mut files = ProjectFiles::new(app.path(), &app.path().join("report"));
+        let mut files = ProjectFileWatcher::new(app.path(), &app.path().join("report"));
         fs::write(shared.path().join("words.py"), "").unwrap();
         assert_eq!([files.poll_change(), files.poll_change()], [None, Some("shared/words.py".into())]);
         assert_eq!(files.last.len(), 1);
@@ -178,7 +178,7 @@ mod tests {
         let root = app.path().canonicalize().unwrap();
         let source = "require('./a.json')\nreadFileSync('b.json')\nwriteFileSync('b.json')\n";
         fs::write(root.join("functions.js"), source).unwrap();
-        let mut files = ProjectFiles::new(&root, &root.join("report"));
+        let mut files = ProjectFileWatcher::new(&root, &root.join("report"));
         let report = format!("r{0}/.env\0r{0}/c.csv\0w{0}/c.csv\0w{0}/d.yaml\0", root.display());
         fs::write(root.join("report"), report).unwrap();
         let names = ["a.json", "b.json", ".env", "c.csv", "d.yaml", "e.yaml", ".#f.py", "log.txt"];

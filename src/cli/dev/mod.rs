@@ -37,8 +37,8 @@ use fogfun_core::admin::wording::with_data;
 use fogfun_disk::dev_mark;
 use fogfun_module::{Module, Specification, without_origins};
 
-use self::edits::CodeReviewer;
-use self::files::ProjectFiles;
+use self::edits::DeclarationTracker;
+use self::files::ProjectFileWatcher;
 use self::keyboard::{Keyboard, TICK};
 use self::mode::DevMode;
 use self::node::NodeProcess;
@@ -72,7 +72,7 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
         keyboard: Keyboard::new()?,
         node: NodeProcess::new(arguments, manifest.clone()),
         records: RecordConsoles::default(),
-        edits: CodeReviewer::default(),
+        edits: DeclarationTracker::default(),
         specification: Specification::default(),
     };
     let exit = runner.run(directory, read);
@@ -85,7 +85,7 @@ struct DevSession<'a> {
     keyboard: Keyboard,
     node: NodeProcess<'a>,
     records: RecordConsoles,
-    edits: CodeReviewer,
+    edits: DeclarationTracker,
     /// The module of the node's last start.
     specification: Specification,
 }
@@ -103,7 +103,7 @@ impl DevSession<'_> {
 
         let report =
             std::path::absolute(self.node.data().join("opened-files")).map_err(|error| error.to_string())?;
-        let mut files = ProjectFiles::new(directory, &report);
+        let mut files = ProjectFileWatcher::new(directory, &report);
         files.watch_also(self.node.other_sources());
         if !self.node.build()? {
             return Ok(Exit::Failed);

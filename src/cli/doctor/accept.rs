@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use fogfun_advice::judgement::judge;
 use fogfun_core::admin::{AdminReply, AdminRequest, AlarmKind, Status};
-use fogfun_host::node::pause::DamagedBaseReply;
+use fogfun_host::node::pause::RepairRequestReply;
 use fogfun_host::operator::admin;
 
-use crate::cli::repair::{self, AcceptedDamage, RebuiltBase};
+use crate::cli::repair::{self, AcceptedDamage, DatabaseRebuildPaths};
 use crate::cli::{Exit, Failure, ask, print};
 
 pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
@@ -61,7 +61,7 @@ fn of_running(data: &Path, lost: Option<String>) -> Result<AcceptedDamage, Failu
     let answer = admin::ask(data, &AdminRequest::AcceptDegraded).ok().flatten();
     match answer.map(|answer| AdminReply::decode(answer.as_bytes())) {
         Some(Ok(AdminReply::Done { .. })) => return Ok(AcceptedDamage { lost, rebuilt: None }),
-        Some(Ok(reply)) if reply == DamagedBaseReply::Pauses.encode() => {}
+        Some(Ok(reply)) if reply == RepairRequestReply::Pauses.encode() => {}
         Some(Ok(AdminReply::Error { text })) => return Err(text.into()),
         // No answer is not an error, because the node may stop for the rebuild before it has sent one.
         _ => {}
@@ -75,7 +75,7 @@ fn of_running(data: &Path, lost: Option<String>) -> Result<AcceptedDamage, Failu
     Ok(accepted)
 }
 
-fn show(RebuiltBase { kept, list }: &RebuiltBase) -> Result<(), Failure> {
+fn show(DatabaseRebuildPaths { kept, list }: &DatabaseRebuildPaths) -> Result<(), Failure> {
     print(&format!(
         "the base (the node's database) was rebuilt; the damaged file is in {}: replace the storage",
         kept.display()

@@ -378,10 +378,10 @@ fn qos_wanted(role: &Role) -> Qos {
 mod tests {
     use std::time::Duration;
 
-    use fogfun_core::connector::shared_session::ResultSource;
+    use fogfun_core::connector::shared_session::EgressSourceKind;
     use fogfun_host::connections::tls::TlsError;
     use fogfun_mqtt::codec::ConnAck;
-    use fogfun_mqtt::config::{SessionSharing, SharedSession};
+    use fogfun_mqtt::config::{SessionSharingMode, SharedSessionConfig};
 
     use super::*;
     use crate::cli::check_result::Severity::{Fail, Ok as Good, Warn};
@@ -538,10 +538,10 @@ mod tests {
             Status::from(serde_json::json!({ "workers": [{ "sessions": sessions }] }))
         };
         let own = session();
-        let shared = SharedSession {
+        let shared = SharedSessionConfig {
             owner: own.name.clone(),
-            sharing: SessionSharing::OneSession,
-            source: ResultSource::Output,
+            sharing: SessionSharingMode::OneSession,
+            source: EgressSourceKind::Output,
             spacing: Duration::ZERO,
             has_qos_2: false,
             separate_until: None,

@@ -20,7 +20,7 @@ use fogfun_host::connections::{broker_probe, probe, tls};
 use fogfun_host::drivers::DRIVERS;
 use fogfun_host::node::start;
 use fogfun_host::{hardware, sensors};
-use fogfun_module::{BoardProfile, BuiltIn, Specification};
+use fogfun_module::{BoardProfile, EmbeddedModuleYaml, Specification};
 use fogfun_process::platform::platform;
 use fogfun_process::{clock, cores};
 use fogfun_store::io::WITHOUT_LOG;
@@ -220,7 +220,10 @@ fn examine_brokers(specification: &Specification, status: &Status) -> Vec<CheckR
 }
 
 /// Loads the running node's module with its variables and board profile, and also returns the file's name.
-fn module_of_node(built_in: &BuiltIn, data: &Path) -> Option<Result<(Specification, String), Failure>> {
+fn module_of_node(
+    built_in: &EmbeddedModuleYaml,
+    data: &Path,
+) -> Option<Result<(Specification, String), Failure>> {
     let (launch, run) = load::run_of_node(data)?;
     let default = built_in.specification.is_none().then_some(Path::new("module.yaml"));
     let path = run.module.as_deref().or(default).map(|path| launch.path(path));

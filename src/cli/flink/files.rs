@@ -9,10 +9,10 @@ use std::sync::Arc;
 use fogfun_core::admin::{FlinkStatus, FlinkStep, Status};
 use fogfun_disk::files::read_small_text;
 use fogfun_flink::files::{self, MODULE, ServeSettings};
-use fogfun_flink::{FlinkApplication, RecordPath, next_name, topics};
+use fogfun_flink::{FlinkApplication, IngressEgressMode, next_name, topics};
 use fogfun_host::connections::probe;
 use fogfun_kafka::config::KafkaConfig;
-use fogfun_kafka::{ClusterProbe, NewTopic, PrepareError, PreparedTopic};
+use fogfun_kafka::{ClusterProbe, NewTopic, PreparedTopic, TopicSetupError};
 use fogfun_process::clock::wall_ms;
 use fogfun_process::platform::platform;
 
@@ -42,7 +42,7 @@ pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Fail
     let mut offset_ms = 0;
     let mut steps = vec![start_step(directory)];
     let mut has_left = false;
-    if let RecordPath::Node(config) = &deployment.edge {
+    if let IngressEgressMode::Node(config) = &deployment.edge {
         url.clone_from(&config.functions);
         let status = active(data).map_err(|Failure(exit, text)| {
             Failure(exit, format!("{text}. The files need the running node's clock: check `--data`"))
@@ -70,7 +70,7 @@ pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Fail
         write_file(directory, name, &text)?;
     }
 
-    if let RecordPath::Node(_) = deployment.edge {
+    if let IngressEgressMode::Node(_) = deployment.edge {
         print_differences();
     }
     print_advice(&deployment, url, &missing, &steps);
@@ -309,7 +309,7 @@ fn measure_offset(
 const CLOCK_READINGS: usize = 5;
 
 /// Creates the topic of an egress if it is missing, and otherwise finds out how it is set up.
-fn prepare_topic(config: &Arc<KafkaConfig>, wanted: NewTopic) -> Result<PreparedTopic, PrepareError> {
+fn prepare_topic(config: &Arc<KafkaConfig>, wanted: NewTopic) -> Result<PreparedTopic, TopicSetupError> {
     let mut preparation = ClusterProbe::new(Arc::clone(config), fastrand::u64(..)).with_topic(wanted);
     probe::run(&mut preparation);
     preparation.finish_topic()

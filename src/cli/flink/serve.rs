@@ -14,7 +14,7 @@ use fogfun_core::remote::server;
 use fogfun_flink::serve::{EndpointState, OpenRequest, ServerAction};
 use fogfun_host::event::ShellEvent;
 use fogfun_host::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
-use fogfun_host::programs::{Programs, role_of};
+use fogfun_host::programs::{ProgramRunner, role_of};
 use fogfun_http::server::answer;
 use fogfun_http::server::request::{ErrorResponse, refuse_pages};
 use fogfun_module::Application;
@@ -66,7 +66,7 @@ pub(crate) fn serve(
 
 struct ServerState {
     endpoint: RefCell<EndpointState>,
-    programs: Rc<Programs>,
+    programs: Rc<ProgramRunner>,
     /// One semaphore per endpoint, which limits its concurrent calls to `pool_size`.
     pools: Vec<Semaphore>,
     request_bytes_max: usize,

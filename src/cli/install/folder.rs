@@ -64,7 +64,7 @@ pub(super) fn install(root: &InstallRoot, folder: &Path, variables: Option<&Path
     let earlier = numbers(&versions);
     let number = earlier.iter().max().map_or(1, |last| last.saturating_add(1));
     let name = format!("{VERSIONS_PATH}/{number}");
-    let version = VersionFolder { root, lock, path: root.path.join(&name), name };
+    let version = VersionInstaller { root, lock, path: root.path.join(&name), name };
     let outcome = version.prepare(folder, variables).and_then(|()| version.switch());
     let unused = if current(root) == Some(number) { &earlier[..] } else { &[number] };
     for number in unused {
@@ -110,7 +110,7 @@ fn current(root: &InstallRoot) -> Option<u64> {
     drop_in.split_once(VERSIONS_PATH)?.1.split('/').nth(1)?.parse().ok()
 }
 
-struct VersionFolder<'r> {
+struct VersionInstaller<'r> {
     root: &'r InstallRoot,
     lock: File,
     /// The version's directory, relative to the root.
@@ -118,7 +118,7 @@ struct VersionFolder<'r> {
     path: PathBuf,
 }
 
-impl VersionFolder<'_> {
+impl VersionInstaller<'_> {
     fn prepare(&self, folder: &Path, variables: Option<&Path>) -> Result<(), String> {
         let group = if self.root.is_system { ids(USER).map(|(_, group)| group) } else { None };
         self.create(group).map_err(|error| self.failed(&error))?;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fogfun_core::connector::format::{DecodeError, JSON_TYPENAME, PayloadFormat, RECORD_TYPENAME};
-use fogfun_core::connector::{ConnectorConfig, TopicSource};
+use fogfun_core::connector::{ConnectorConfig, IngressTopic};
 use fogfun_core::journal::{JournalEvent, RecordRefusal};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::message::METHOD;
@@ -44,9 +44,9 @@ pub(super) struct JournalConversion<'a> {
 
 /// The subscription or other source with which the new code would read a recorded record.
 #[derive(Clone, Copy)]
-enum RecordSource<'a> {
+enum MatchingIngressSource<'a> {
     Mqtt(&'a Subscription),
-    Other(TopicSource<'a>),
+    Other(IngressTopic<'a>),
 }
 
 type ConversionResult = Result<Envelope, (RecordRefusal, String)>;
@@ -100,7 +100,7 @@ impl<'a> JournalConversion<'a> {
 
     /// Returns the new code's subscription for a recorded record, or `None` if there is no single clear
     /// match.
-    fn reader(&self, target: &Address, topic: &str, record: &Envelope) -> Option<RecordSource<'_>> {
+    fn reader(&self, target: &Address, topic: &str, record: &Envelope) -> Option<MatchingIngressSource<'_>> {
         let function_type = target.function_type();
         let is_mqtt = header(record, "offset").is_none();
         let mut readers = Vec::new();
@@ -109,15 +109,17 @@ impl<'a> JournalConversion<'a> {
             if is_mqtt && let Some(session) = any.downcast_ref::<SessionConfig>() {
                 let takes =
                     |it: &&Subscription| it.targets.contains(function_type) && it.pattern.matches(topic);
-                readers.extend(session.subscriptions().iter().filter(takes).map(RecordSource::Mqtt));
+                readers.extend(session.subscriptions().iter().filter(takes).map(MatchingIngressSource::Mqtt));
             } else if !is_mqtt {
-                let takes = |it: &TopicSource<'_>| it.targets.contains(function_type) && it.topic == topic;
-                readers.extend(ingress.sources().into_iter().filter(takes).map(RecordSource::Other));
+                let takes = |it: &IngressTopic<'_>| it.targets.contains(function_type) && it.topic == topic;
+                readers.extend(ingress.sources().into_iter().filter(takes).map(MatchingIngressSource::Other));
             }
         }
 
         if let Some(route) = header(record, "route") {
-            readers.retain(|reader| matches!(reader, RecordSource::Mqtt(it) if it.route_name() == route));
+            readers.retain(
+                |reader| matches!(reader, MatchingIngressSource::Mqtt(it) if it.route_name() == route),
+            );
         } else if let Some(method) = header(record, METHOD) {
             let is_kept = readers.iter().any(|reader| reader.method() == Some(method));
             // If the recorded method is gone, a method that got no record in the recording is assumed to be
@@ -152,7 +154,7 @@ impl<'a> JournalConversion<'a> {
     }
 }
 
-impl<'a> RecordSource<'a> {
+impl<'a> MatchingIngressSource<'a> {
     fn convert(self, record: &Envelope, note: &mut Option<String>) -> Option<ConversionResult> {
         let recorded = &record.value;
         recorded.value.as_ref()?;
@@ -214,7 +216,7 @@ impl<'a> RecordSource<'a> {
     fn decode(self, record: &Envelope, payload: Bytes) -> Result<Envelope, DecodeError> {
         match self {
             Self::Mqtt(subscription) => decode_again(subscription, record, payload),
-            Self::Other(TopicSource { format, value_type, .. }) => {
+            Self::Other(IngressTopic { format, value_type, .. }) => {
                 let corrected = format.check(&payload, value_type.map(|name| name.as_str()))?;
                 let value = format.decode(&corrected.unwrap_or(payload), value_type.cloned())?;
                 Ok(Envelope { value, ..record.clone() })

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fogfun_disk::files::{read_small, replace_file_with};
-use fogfun_journal::recording::{CheckingWriter, Recording};
+use fogfun_journal::recording::{ChecksumWriter, Recording};
 use fogfun_module::{Application, Specification};
 use fogfun_worker::replay::ComparisonSide;
 
@@ -115,7 +115,7 @@ fn recording(arguments: &Replay) -> Result<Recording, Failure> {
 /// Streams the recorded calls from the journal, here or on the board of `--on`, into `to`. Returns the period
 /// that they cover and their size in bytes.
 fn copy(arguments: &Replay, to: &mut dyn Write) -> Result<(RangeInclusive<u64>, u64), Failure> {
-    let mut checker = CheckingWriter::new(to);
+    let mut checker = ChecksumWriter::new(to);
     match &arguments.on {
         Some(board) => fetch(board, arguments, &mut checker)?,
         None => excerpt(arguments)?.save(&mut checker)?,

@@ -16,7 +16,7 @@ use fogfun_core::value::Address;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_disk::base::LmdbBase;
 use fogfun_host::crash_markers::CrashMarkerFile;
-use fogfun_host::programs::{Programs, role_of};
+use fogfun_host::programs::{ProgramRunner, role_of};
 use fogfun_journal::recording::Recording;
 use fogfun_module::{Application, BoardProfile};
 use fogfun_worker::replay::{Replay, ReplayReport, ReplayShell};
@@ -84,7 +84,7 @@ pub(crate) fn replay(
 
 struct ReplayDriver<'a, 'n> {
     executor: &'a LocalExecutor<'static>,
-    programs: &'a Programs,
+    programs: &'a ProgramRunner,
     new: Option<&'n mut Recording>,
     conversion: JournalConversion<'a>,
 }

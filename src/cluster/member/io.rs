@@ -6,7 +6,7 @@ use crate::frame::Frame;
 use crate::members::BoardId;
 use crate::peer_info::{BoardFault, ComputeInfo, JoinPlan, SnapshotsInfo};
 use crate::repair::RepairHistory;
-use crate::replicated::{LeaderHandoff, ReplicatedInput, ReplicatedOutput};
+use crate::replicated::{NewLeaderContext, ReplicatedInput, ReplicatedOutput};
 
 #[derive(Debug)]
 pub enum MemberInput {
@@ -69,7 +69,7 @@ pub enum MemberOutput {
     /// This board leads. Start the application's node and workers from the log entries through `up_to`.
     Leads {
         up_to: u64,
-        handoff: LeaderHandoff,
+        handoff: NewLeaderContext,
         /// The messages on which other boards have crashed: hash of the address, hash of the message, number
         /// of crashes.
         died_on: Vec<(u64, u64, u64)>,

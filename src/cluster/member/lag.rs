@@ -13,9 +13,9 @@ use crate::replicated::MemberStatus;
 
 /// The voters that lack committed entries.
 #[derive(Default)]
-pub(super) struct LaggingVoters(BTreeMap<BoardId, SyncStall>);
+pub(super) struct LaggingVoters(BTreeMap<BoardId, ReplicationStall>);
 
-struct SyncStall {
+struct ReplicationStall {
     /// The last index on the board's disk.
     synced: u64,
     rounds: u32,
@@ -34,7 +34,7 @@ impl LaggingVoters {
         for &board in voters {
             if is_here(board) && status.lacks_of(board) > 0 {
                 let standstill =
-                    self.0.entry(board).or_insert(SyncStall { synced: synced(board), rounds: 0 });
+                    self.0.entry(board).or_insert(ReplicationStall { synced: synced(board), rounds: 0 });
                 standstill.rounds = standstill.rounds.saturating_add(1);
             }
         }

@@ -1,8 +1,9 @@
 //! Watches for signs of life from the missing members before `cluster recover` gives them up.
 //!
 //! A board that is missing at one instant may only be stalling or restarting. So `cluster recover` watches
-//! for [`MissingMemberWatch::TIME`], and refuses if a missing member shows up meanwhile, however briefly. Silence for
-//! the whole time does not prove that the members are lost, but the command then trusts the operator.
+//! for [`MissingMemberWatch::TIME`], and refuses if a missing member shows up meanwhile, however briefly.
+//! Silence for the whole time does not prove that the members are lost, but the command then trusts the
+//! operator.
 //!
 //! The caller times the watch, and also looks for signs of the missing members at the MQTT brokers.
 

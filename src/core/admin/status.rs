@@ -27,7 +27,7 @@ pub struct Status {
 }
 
 impl Status {
-    pub fn decode(line: &str) -> Result<Self, StatusError> {
+    pub fn decode(line: &str) -> Result<Self, StatusParseError> {
         let json = serde_json::from_slice(line.as_bytes())?;
         Ok(lenient::read(&json)?)
     }
@@ -745,7 +745,7 @@ impl From<Value> for Status {
 /// A line is not a valid status.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot read the node's status: {0}")]
-pub struct StatusError(#[from] serde_json::Error);
+pub struct StatusParseError(#[from] serde_json::Error);
 
 #[cfg(test)]
 mod tests {

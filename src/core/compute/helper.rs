@@ -84,7 +84,7 @@ impl HelperFunctions {
         from: &dyn FunctionSource,
         address: &Address,
         envelope: &Envelope,
-        state: &mut StateCopy,
+        state: &mut PrefetchedState,
         clock_us: &dyn Fn() -> u64,
     ) -> InvocationResult {
         let result = self.run(from, address, envelope, state, clock_us);
@@ -112,7 +112,7 @@ impl HelperFunctions {
         from: &dyn FunctionSource,
         address: &Address,
         Envelope { caller, value: argument, headers }: &Envelope,
-        state: &mut StateCopy,
+        state: &mut PrefetchedState,
         clock_us: &dyn Fn() -> u64,
     ) -> Result<u64, FunctionError> {
         let function_type = address.function_type();
@@ -142,14 +142,14 @@ impl HelperFunctions {
 }
 
 /// Returns a request's address, messages, state, and bound on the response.
-fn unpack(request: HelperRequest) -> Option<(Address, Vec<Envelope>, StateCopy, usize)> {
+fn unpack(request: HelperRequest) -> Option<(Address, Vec<Envelope>, PrefetchedState, usize)> {
     let address = Address::new(TypeName::parse(&request.function_type).ok()?, &request.id).ok()?;
     let envelopes = request.envelopes.iter().map(|bytes| decode_envelope(bytes)).collect::<Option<_>>()?;
-    let mut state = StateCopy {
+    let mut state = PrefetchedState {
         is_whole: false,
         wall_ms: request.wall_ms,
         sizes: request.sizes,
-        ..StateCopy::whole(request.now_ms)
+        ..PrefetchedState::whole(request.now_ms)
     };
     for fact in request.facts {
         match fact {
@@ -174,7 +174,7 @@ fn unpack(request: HelperRequest) -> Option<(Address, Vec<Envelope>, StateCopy, 
 
 /// The part of an address's state that a request to a helper process carries.
 #[derive(Clone)]
-pub struct StateCopy {
+pub struct PrefetchedState {
     pub now_ms: u64,
     /// The wall-clock time that the call's invocations see, in Unix milliseconds.
     pub wall_ms: u64,
@@ -196,7 +196,7 @@ struct KnownEntries {
     last: Option<Option<Payload>>,
 }
 
-impl StateCopy {
+impl PrefetchedState {
     /// Creates the state of an address that has nothing stored. It counts as complete, so no read fails.
     pub fn whole(now_ms: u64) -> Self {
         Self {
@@ -245,7 +245,7 @@ impl StateCopy {
     }
 }
 
-impl StateAccess for StateCopy {
+impl StateAccess for PrefetchedState {
     fn entry(&mut self, name: &str, subkey: &[u8]) -> Result<Option<&StateValue>, BaseError> {
         let known = self.known(name);
         if !known.is_whole && !known.entries.contains_key(subkey) && subkey.len() <= TABLE_KEY_BYTES_MAX {

@@ -1,7 +1,8 @@
-//! A helper process's response: a sequence of CBOR items, one [`InvocationResult`] for each message that it has tried.
+//! A helper process's response: a sequence of CBOR items, one [`InvocationResult`] for each message that it
+//! has tried.
 //!
-//! Only the last step may be something other than [`InvocationResult::Invoked`]. The messages after the last step stay in
-//! their mailbox.
+//! Only the last step may be something other than [`InvocationResult::Invoked`]. The messages after the last
+//! step stay in their mailbox.
 
 use std::time::Duration;
 

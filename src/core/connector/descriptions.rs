@@ -24,7 +24,7 @@ impl fmt::Display for BrokerAddress {
 
 /// A topic that an ingress reads, with the settings that convert its payloads to values.
 #[derive(Clone, Copy)]
-pub struct TopicSource<'a> {
+pub struct IngressTopic<'a> {
     pub topic: &'a str,
     pub format: PayloadFormat,
     pub value_type: Option<&'a SmolStr>,

@@ -34,13 +34,13 @@ pub struct DurableQueue<T> {
     /// this count at the end of the last epoch.
     passed: u64,
     passed_cut: u64,
-    cuts: VecDeque<QueueCut>,
+    cuts: VecDeque<QueueEpochBoundary>,
     /// The stored entries that the next epoch's frame deletes, each as session incarnation and entry number.
     deleted: Vec<(u64, u64)>,
 }
 
 #[derive(Debug)]
-struct QueueCut {
+struct QueueEpochBoundary {
     epoch: Epoch,
     entries: u64,
     passed: u64,
@@ -125,7 +125,7 @@ impl<T> DurableQueue<T> {
         let new = self.cut..self.next();
         self.cut = new.end;
         self.passed_cut = self.passed;
-        self.cuts.push_back(QueueCut { epoch, entries: self.cut, passed: self.passed });
+        self.cuts.push_back(QueueEpochBoundary { epoch, entries: self.cut, passed: self.passed });
         let queue: &'a Self = self;
         for number in new {
             if let Some(encode) = queue.entry(number).and_then(&encoder) {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 
-use super::io::{ClockSource, WallClock};
+use super::io::{ClockSyncStatus, WallClock};
 use crate::state::value::Envelope;
 
 pub struct OutboxExpiry {
@@ -59,7 +59,7 @@ impl SentAt {
 
 /// The send time and the timeout, which decide when a record expires.
 #[derive(Clone, Copy)]
-pub struct RecordAge {
+pub struct RecordLifetime {
     pub sent: Option<SentAt>,
     /// The timeout, if the record is a question, a request that awaits an answer. `None` for any other
     /// result.
@@ -81,7 +81,7 @@ impl OutboxExpiry {
     }
 
     pub fn handle_clock(&mut self, clock: WallClock) {
-        self.is_guessed = clock.source == ClockSource::Guess;
+        self.is_guessed = clock.source == ClockSyncStatus::Guess;
         if self.is_guessed {
             return;
         }
@@ -111,7 +111,7 @@ impl OutboxExpiry {
     }
 
     /// Registers a waiting result, so that an expiry check (sweep) is due when it expires.
-    pub fn watch(&mut self, age: RecordAge) {
+    pub fn watch(&mut self, age: RecordLifetime) {
         let Some(deadline) = self.deadline(age) else { return };
         self.due = self.due.min(deadline);
         self.needs_clock |= self.may_be_older(age);
@@ -119,7 +119,7 @@ impl OutboxExpiry {
 
     /// Whether a record may be older than runtime time says: it has a Unix send time, but there is no trusted
     /// wall clock yet to compare it with.
-    pub fn may_be_older(&self, age: RecordAge) -> bool {
+    pub fn may_be_older(&self, age: RecordLifetime) -> bool {
         self.clock.is_none() && age.sent.is_some_and(|sent| sent.unix_ms.is_some())
     }
 
@@ -145,7 +145,7 @@ impl OutboxExpiry {
     }
 
     /// Returns whether a result has expired. If it has not, schedules an expiry check for its deadline.
-    pub fn sweep(&mut self, now: Instant, age: RecordAge) -> bool {
+    pub fn sweep(&mut self, now: Instant, age: RecordLifetime) -> bool {
         let has_expired = self.deadline(age).is_some_and(|deadline| now >= deadline);
         if !has_expired {
             self.watch(age);
@@ -167,7 +167,7 @@ impl OutboxExpiry {
 
     /// Returns when a result expires. One that was stored without `giveUpAfter` has no send time, so its age
     /// counts from the node's start.
-    pub fn deadline(&self, RecordAge { sent, timeout_ms }: RecordAge) -> Option<Instant> {
+    pub fn deadline(&self, RecordLifetime { sent, timeout_ms }: RecordLifetime) -> Option<Instant> {
         let age_max_ms = self.age_max_ms.into_iter().chain(timeout_ms).min()?;
         let mut deadline_ms = sent.map_or(self.start.as_millis(), |it| it.runtime_ms) + age_max_ms;
         if let Some((clock, unix_ms)) = self.clock.zip(sent.and_then(|sent| sent.unix_ms)) {

@@ -132,7 +132,7 @@ pub struct RemainingCounts {
 
 /// Tells the connector to Flink which boards of the cluster could not continue a move after a takeover.
 #[derive(Debug)]
-pub struct LaggingBoards(pub Vec<String>);
+pub struct BoardsUnreadyForMove(pub Vec<String>);
 
 /// Tells the I/O shell that the functions have moved to Flink, so that the node calls none of them any more.
 #[derive(Debug)]

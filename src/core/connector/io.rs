@@ -94,7 +94,7 @@ pub enum SocketRequest {
     /// connector that chooses its own peers, and whose connections do no harm if a deposed leader opens them.
     Open {
         connection: ConnectionNumber,
-        peer: Box<Peer>,
+        peer: Box<ConnectTarget>,
     },
     Transmit {
         connection: ConnectionNumber,
@@ -117,7 +117,7 @@ pub enum SocketRequest {
 
 /// The other end of a connection.
 #[derive(Clone, Debug)]
-pub struct Peer {
+pub struct ConnectTarget {
     pub host: String,
     pub port: u16,
     pub tls: Option<TlsFiles>,
@@ -216,12 +216,12 @@ impl TimerHold {
 pub struct WallClock {
     pub at: Instant,
     pub unix_ms: u64,
-    pub source: ClockSource,
+    pub source: ClockSyncStatus,
 }
 
 /// The evidence that the wall clock is right, if there is any.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ClockSource {
+pub enum ClockSyncStatus {
     Synchronised,
     /// The clock was synchronised earlier in this boot.
     OnceSynchronised,

@@ -1,8 +1,8 @@
 //! Lets each kind of connector decide what happens to stored keys that no running connector uses.
 //!
 //! At a start the worker groups such keys by connector name, and passes each kind of connector its keys as a
-//! [`LeftoverKeys`]. The worker then follows the [`RetiredSession`] that the kind returns. It decodes none of
-//! the values itself.
+//! [`LeftoverKeys`]. The worker then follows the [`SessionCleanupPlan`] that the kind returns. It decodes
+//! none of the values itself.
 
 use super::io::DriverMessage;
 use super::{AllConfigs, StoredEntries};
@@ -21,7 +21,7 @@ pub struct LeftoverKeys<'a> {
 
 /// What to do with a stored session that was removed from `module.yaml`.
 #[derive(Default)]
-pub struct RetiredSession {
+pub struct SessionCleanupPlan {
     /// The number of records in the removed session's outbox. While there are any, the session is not
     /// deleted.
     pub unsent: u64,
@@ -36,7 +36,7 @@ pub struct RetiredSession {
     pub missing_feature: Option<&'static str>,
 }
 
-impl RetiredSession {
+impl SessionCleanupPlan {
     /// Describes a removed connector that has no session to delete at its peer. Only the records in its
     /// outbox are counted.
     pub fn of_outbox(leftover: LeftoverKeys<'_>) -> Self {

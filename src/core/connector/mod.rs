@@ -40,13 +40,13 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-pub use descriptions::{BrokerAddress, DryRunSubstitute, TopicSource};
+pub use descriptions::{BrokerAddress, DryRunSubstitute, IngressTopic};
 use embassy_time::Instant;
 use io::{ConnectorIndex, ConnectorInput, DriverMessage, SessionStart};
-pub use leftover::{KeptKeys, LeftoverKeys, RetiredSession};
+pub use leftover::{KeptKeys, LeftoverKeys, SessionCleanupPlan};
 pub use message_id::MessageId;
 use probe::{PeerProbe, ProbePurpose};
-use shared_session::{OrderKey, OutboxLoad, SessionUpdate};
+use shared_session::{EgressOrderingKey, OutboxLoad, SessionUpdate};
 use smol_str::SmolStr;
 pub use worker_api::*;
 
@@ -134,7 +134,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
     }
 
     /// The results of the egresses with the same key leave in the order in which their worker has got them.
-    fn order_key(&self) -> Option<OrderKey<'_>> {
+    fn order_key(&self) -> Option<EgressOrderingKey<'_>> {
         None
     }
 
@@ -228,7 +228,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
 
     /// The ingress's topics and their decoding settings, if it gives its records the header `offset`, as
     /// Kafka's ingress does. `replay` uses them to decode recorded payloads again.
-    fn sources(&self) -> Vec<TopicSource<'_>> {
+    fn sources(&self) -> Vec<IngressTopic<'_>> {
         Vec::new()
     }
 
@@ -457,8 +457,8 @@ pub trait Connector {
     }
 
     /// One sender's records in the outbox, if it [orders by sender](ConnectorConfig::orders_by_sender).
-    fn queue_of(&self, sender: Option<&Address>) -> SenderQueue {
-        SenderQueue::default()
+    fn queue_of(&self, sender: Option<&Address>) -> SenderOutboxUsage {
+        SenderOutboxUsage::default()
     }
 
     /// Makes a dead letter of the record that has been failing longest. Returns whether there is one.
@@ -502,7 +502,7 @@ pub struct OutgoingValue<'a> {
 
 /// The records of one sender in an outbox.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct SenderQueue {
+pub struct SenderOutboxUsage {
     pub bytes: usize,
     /// Whether the last delivery attempt for this sender removed a record from the outbox. False until the
     /// first attempt is over.

@@ -17,15 +17,15 @@ use crate::value::TypeName;
 
 /// Identifies the egresses of a shared session whose results keep one order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct OrderKey<'a> {
+pub struct EgressOrderingKey<'a> {
     pub owner: &'a TypeName,
-    pub source: ResultSource,
+    pub source: EgressSourceKind,
 }
 
 /// What produces the results of an egress. The two kinds have no mutual order, so that a command need not
 /// wait behind a flood of field values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ResultSource {
+pub enum EgressSourceKind {
     Output,
     Field,
 }

@@ -120,8 +120,8 @@ pub trait StoredKeysApi {
     fn recall(&self, prefix: &[u8], after: &[u8], count: usize) -> Vec<(Vec<u8>, Vec<u8>)>;
 
     /// Writes or deletes a key that the connector reads on demand, instead of getting it at the start. The
-    /// change is stored with the next commit, but does not cause one: call [`commit`](RecordExchangeApi::commit) for
-    /// that.
+    /// change is stored with the next commit, but does not cause one: call
+    /// [`commit`](RecordExchangeApi::commit) for that.
     fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>);
 
     /// Visits, in order, the newest values of the written keys that have `prefix` and are greater than
@@ -182,8 +182,8 @@ pub trait RecordExchangeApi: WorkerApi {
 
 /// The worker's interface for the connectors of a [shared session](super::shared_session).
 pub trait SharedSessionApi {
-    /// Like [`RecordExchangeApi::post`], but the value overtakes the messages that wait for room on the other worker.
-    /// So the caller must bound what it posts.
+    /// Like [`RecordExchangeApi::post`], but the value overtakes the messages that wait for room on the other
+    /// worker. So the caller must bound what it posts.
     fn post_at_once(&mut self, to: ConnectorIndex, value: TypedValue);
 
     /// Passes news to another connector, in order after earlier calls of `post_at_once`. A crash loses the

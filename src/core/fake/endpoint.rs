@@ -13,9 +13,9 @@ use smol_str::SmolStr;
 
 use crate::admin::windows::is_closed_window;
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, StateValue};
-use crate::function::testing::{AnyDirectory, MemoryState};
+use crate::function::testing::{AcceptAllDirectory, MemoryState};
 use crate::function::{Context, StatefulFunction};
-use crate::remote::call::{CallAttempt, CallFailure, CallOutcome};
+use crate::remote::call::{AttemptFailureKind, CallAttempt, CallOutcome};
 use crate::value::message::Message;
 use crate::value::payload::Payload;
 use crate::value::{Address, TypeName, TypedValue, UnknownFields};
@@ -55,9 +55,9 @@ impl Endpoint {
     pub fn answer(&mut self, body: &[u8]) -> CallOutcome {
         match self.run(body) {
             Err(text) if text == CLOSES => {
-                CallOutcome::Failed { failure: CallFailure::Broken, text: "closed".to_owned() }
+                CallOutcome::Failed { failure: AttemptFailureKind::Broken, text: "closed".to_owned() }
             }
-            Err(text) if text == HANGS => CallOutcome::Failed { failure: CallFailure::TimedOut, text },
+            Err(text) if text == HANGS => CallOutcome::Failed { failure: AttemptFailureKind::TimedOut, text },
             Ok(reply) => answered(200, Some("application/octet-stream"), reply.encode_to_vec()),
             Err(text) => answered(500, Some("text/plain"), text.into_bytes()),
         }
@@ -217,7 +217,7 @@ pub fn bounded(call: &CallAttempt, outcome: CallOutcome) -> CallOutcome {
     match (&outcome, call.reply_bytes_max) {
         (CallOutcome::Answered { body, .. }, Some(limit)) if body.len() > limit => {
             let text = format!("it has {} bytes; the limit is {limit}", body.len());
-            CallOutcome::Failed { failure: CallFailure::TooLarge, text }
+            CallOutcome::Failed { failure: AttemptFailureKind::TooLarge, text }
         }
         _ => outcome,
     }
@@ -233,7 +233,7 @@ pub const HANGS: &str = "hangs";
 pub const REJECTS: &str = "rejected";
 
 /// An SDK does not know what the module binds, and has no async operations.
-const SDK: AnyDirectory = AnyDirectory { has_operations: false };
+const SDK: AcceptAllDirectory = AcceptAllDirectory { has_operations: false };
 
 impl From<TypedValue> for wire::TypedValue {
     fn from(value: TypedValue) -> Self {

@@ -82,13 +82,13 @@ pub struct Context<'a> {
     /// Which kind of state (value, table or buffer) the function has used each name for. The function object
     /// lends this list to each invocation, to avoid an allocation per call.
     pub(super) kinds: Option<StateKinds>,
-    remark: Option<Remark>,
+    remark: Option<InvocationNote>,
 }
 
 /// A function's note on how it handled its message. It appears in the call journal and `fogfun status`, and
 /// does not change the call's effects.
 #[doc(hidden)]
-pub enum Remark {
+pub enum InvocationNote {
     /// The function could not decode the answer that it got from `asked`, an egress or a function type.
     Unread { asked: String, reason: String },
     /// The background task (blocking Rust code) named `asked` failed, or did not finish in time.
@@ -137,21 +137,21 @@ impl<'a> Context<'a> {
 
     #[doc(hidden)]
     pub fn note_unread(&mut self, asked: &str, reason: &str) {
-        self.remark = Some(Remark::Unread { asked: asked.to_owned(), reason: reason.to_owned() });
+        self.remark = Some(InvocationNote::Unread { asked: asked.to_owned(), reason: reason.to_owned() });
     }
 
     #[doc(hidden)]
     pub fn note_unanswered(&mut self, asked: &str, reason: &str) {
-        self.remark = Some(Remark::Unanswered { asked: asked.to_owned(), reason: reason.to_owned() });
+        self.remark = Some(InvocationNote::Unanswered { asked: asked.to_owned(), reason: reason.to_owned() });
     }
 
     #[doc(hidden)]
     pub fn note_skipped(&mut self, reason: String) {
-        self.remark = Some(Remark::Skipped(reason));
+        self.remark = Some(InvocationNote::Skipped(reason));
     }
 
     #[doc(hidden)]
-    pub fn take_remark(&mut self) -> Option<Remark> {
+    pub fn take_remark(&mut self) -> Option<InvocationNote> {
         self.remark.take()
     }
 

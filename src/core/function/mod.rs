@@ -37,7 +37,7 @@ pub use answer::{Answer, Failed};
 pub use buffer::PersistedAppendingBuffer;
 pub use context::Context;
 #[doc(hidden)]
-pub use context::{CallClock, Directory, Remark, check_size, too_many_effects};
+pub use context::{CallClock, Directory, InvocationNote, check_size, too_many_effects};
 pub use error::{ErrorContext, FunctionError};
 #[doc(hidden)]
 pub use error::{panic_text, panicked};

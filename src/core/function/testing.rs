@@ -141,7 +141,7 @@ impl<F: StatefulFunction> Harness<F> {
             self.now_ms,
             &mut self.effects,
             state,
-            &AnyDirectory { has_operations: true },
+            &AcceptAllDirectory { has_operations: true },
         )
         .with_clock(CallClock { unix_ms: &unix_ms, zone: &self.zone });
         context.run(&mut self.function, &message.argument)?;
@@ -360,11 +360,11 @@ impl StateAccess for MemoryState {
 }
 
 /// A `Directory` for tests, which reports every function type and egress as existing.
-pub struct AnyDirectory {
+pub struct AcceptAllDirectory {
     pub has_operations: bool,
 }
 
-impl Directory for AnyDirectory {
+impl Directory for AcceptAllDirectory {
     fn binds_function(&self, _: &TypeName) -> bool {
         true
     }

@@ -41,7 +41,7 @@ pub use summary::Summary;
 
 use crate::function::value::state_name;
 use crate::function::{Context, FunctionError, PersistedValue};
-use crate::value::time_text::TimeText;
+use crate::value::time_text::ParsedTime;
 use crate::value::{TypedValue, json};
 
 /// The type name of the timers and closed windows that an id sends to itself.
@@ -285,9 +285,9 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
     pub fn parse_time(&self, context: &mut Context<'_>, text: &str) -> Result<Timestamp, WindowError> {
         let unusable =
             || WindowError::Unusable(format!("the time `{text:.60}` is neither ISO text nor Unix seconds"));
-        match TimeText::parse(text).ok_or_else(unusable)? {
-            TimeText::Exact { unix_ns } => Timestamp::from_nanosecond(unix_ns).map_err(|_| unusable()),
-            TimeText::Local(local) => {
+        match ParsedTime::parse(text).ok_or_else(unusable)? {
+            ParsedTime::Exact { unix_ns } => Timestamp::from_nanosecond(unix_ns).map_err(|_| unusable()),
+            ParsedTime::Local(local) => {
                 let now = context.now();
                 let occurrences = || now.time_zone().to_ambiguous_timestamp(local);
                 let first = occurrences().compatible().map_err(|_| unusable())?;

@@ -9,7 +9,7 @@
 
 use embassy_time::Instant;
 
-use super::call::CallFailure;
+use super::call::AttemptFailureKind;
 use super::config::RetryPolicy;
 use super::health::FunctionHealth;
 use super::outcome::AttemptResult;
@@ -40,9 +40,9 @@ pub enum FailureCause {
 impl CallerKind {
     /// Decides what caused a failed call, from the result of the probe, a request without messages, that
     /// followed it.
-    pub fn fault(self, failure: CallFailure, probe: &AttemptResult) -> FailureCause {
+    pub fn fault(self, failure: AttemptFailureKind, probe: &AttemptResult) -> FailureCause {
         let Err(probe) = probe else { return FailureCause::Messages };
-        let is_probe_lost = probe.kind.is_down() || probe.kind == CallFailure::Broken;
+        let is_probe_lost = probe.kind.is_down() || probe.kind == AttemptFailureKind::Broken;
         match self {
             // The endpoint has just responded to the failed call, so it is not down. Its failure on the empty
             // probe request may only mean that it drops such requests.
@@ -56,12 +56,12 @@ impl CallerKind {
     }
 
     /// How many failed attempts of this kind a message gets before it is given up.
-    pub fn attempts_max(self, failure: CallFailure, retry: &RetryPolicy) -> u32 {
+    pub fn attempts_max(self, failure: AttemptFailureKind, retry: &RetryPolicy) -> u32 {
         match (failure, self) {
-            (CallFailure::Broken, Self::Node) => retry.attempts_max.max(ENDS_MIN),
+            (AttemptFailureKind::Broken, Self::Node) => retry.attempts_max.max(ENDS_MIN),
             // A crash gets as few attempts as a hang, because waiting for the endpoint's restart uses up the
             // time limit of Flink's request.
-            (CallFailure::Broken, Self::Serve) | (CallFailure::Hung, _) => {
+            (AttemptFailureKind::Broken, Self::Serve) | (AttemptFailureKind::Hung, _) => {
                 retry.attempts_max.clamp(ENDS_MIN, HANGS_MAX)
             }
             _ => retry.attempts_max.max(1),
@@ -89,7 +89,8 @@ mod tests {
     use crate::remote::call::AttemptFailure;
     use crate::remote::outcome::EncodedReply;
 
-    const CAUSES: [CallFailure; 3] = [CallFailure::Broken, CallFailure::Hung, CallFailure::BadResponse];
+    const CAUSES: [AttemptFailureKind; 3] =
+        [AttemptFailureKind::Broken, AttemptFailureKind::Hung, AttemptFailureKind::BadResponse];
 
     #[test]
     fn a_probe_decides_whose_fault_a_failure_is() {
@@ -97,17 +98,17 @@ mod tests {
         let cases = [
             (Ok(EncodedReply { body: bytes::Bytes::new(), unix_us: None }), [Messages; 3], [Messages; 3]),
             (
-                Err(AttemptFailure::new(CallFailure::Unreachable, "")),
+                Err(AttemptFailure::new(AttemptFailureKind::Unreachable, "")),
                 [Endpoint, Endpoint, Function],
                 [Endpoint; 3],
             ),
             (
-                Err(AttemptFailure::new(CallFailure::Broken, "")),
+                Err(AttemptFailure::new(AttemptFailureKind::Broken, "")),
                 [Endpoint, Endpoint, Function],
                 [Endpoint; 3],
             ),
             (
-                Err(AttemptFailure::new(CallFailure::BadResponse, "")),
+                Err(AttemptFailure::new(AttemptFailureKind::BadResponse, "")),
                 [Messages, Messages, Function],
                 [Function; 3],
             ),

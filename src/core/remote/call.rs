@@ -64,7 +64,7 @@ pub enum CallOutcome {
         unix_us: Option<u64>,
     },
     Failed {
-        failure: CallFailure,
+        failure: AttemptFailureKind,
         /// The cause, for the operator. It contains neither the URL nor the function.
         text: String,
     },
@@ -73,7 +73,7 @@ pub enum CallOutcome {
 /// How an attempt has failed. A transport reports only failures without a valid response, and
 /// [`judge`](super::outcome::judge) adds those that a response shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CallFailure {
+pub enum AttemptFailureKind {
     /// Connecting failed, or the response has a status which says that the endpoint is down.
     Unreachable,
     /// A proxy in front of the function servers (`fogfun replica`) refused this request, for example for its
@@ -92,7 +92,7 @@ pub enum CallFailure {
     BadResponse,
 }
 
-impl CallFailure {
+impl AttemptFailureKind {
     /// Whether the endpoint was unavailable for this call, which is not the fault of a message.
     pub fn is_down(self) -> bool {
         matches!(self, Self::Unreachable | Self::Refused | Self::TimedOut)
@@ -111,21 +111,24 @@ impl CallFailure {
 /// How a call has failed, and why.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AttemptFailure {
-    pub kind: CallFailure,
+    pub kind: AttemptFailureKind,
     /// The cause, for the operator: lower case, without full stop, function or URL.
     pub text: String,
 }
 
 impl AttemptFailure {
-    pub fn new(kind: CallFailure, text: impl Into<String>) -> Self {
+    pub fn new(kind: AttemptFailureKind, text: impl Into<String>) -> Self {
         Self { kind, text: text.into() }
     }
 
     pub fn too_large(bytes_max: usize) -> Self {
-        Self::new(CallFailure::TooLarge, format!("it has more than the limit of {bytes_max} bytes"))
+        Self::new(AttemptFailureKind::TooLarge, format!("it has more than the limit of {bytes_max} bytes"))
     }
 
     pub fn announced_too_large(bytes: usize, bytes_max: usize) -> Self {
-        Self::new(CallFailure::TooLarge, format!("it has {bytes} bytes; the limit is {bytes_max} bytes"))
+        Self::new(
+            AttemptFailureKind::TooLarge,
+            format!("it has {bytes} bytes; the limit is {bytes_max} bytes"),
+        )
     }
 }

@@ -11,10 +11,11 @@
 //! UnusedAttribute          1 state · 2 attribute
 //! UndecodedAnswer          1 position · 2 asked · 3 reason
 //! ```
-//! A reply with a `BatchStop` is *partial*. Its result has the effects of the first `handled` messages, the next
-//! message has failed, and the rest did not run. A caller that skips the field would take all messages as
-//! handled, so a function sends it only if the request has `takes_partial_reply`. With `takes_window_stop`,
-//! it also stops after a message that has closed a time window, and then no message has failed.
+//! A reply with a `BatchStop` is *partial*. Its result has the effects of the first `handled` messages, the
+//! next message has failed, and the rest did not run. A caller that skips the field would take all messages
+//! as handled, so a function sends it only if the request has `takes_partial_reply`. With
+//! `takes_window_stop`, it also stops after a message that has closed a time window, and then no message has
+//! failed.
 
 use smol_str::SmolStr;
 
@@ -116,7 +117,7 @@ pub enum StopCause {
 
 /// Why a reply that covers only part of its batch is invalid. None of its effects are applied.
 #[derive(Debug, thiserror::Error)]
-pub enum StopError {
+pub enum InvalidBatchStop {
     #[error("the reply is not a valid FromFunction message: in its `stop` field: {0}")]
     Malformed(#[from] WireError),
     #[error("invalid reply: it stops after {handled} messages at a failed one, but only {sent} were sent")]
@@ -126,7 +127,7 @@ pub enum StopError {
 impl BatchStop {
     /// Reads from a reply where the function stopped in a batch of `sent` messages. Returns `None` if it
     /// handled all of them.
-    pub fn read(body: &[u8], sent: u32) -> Result<Option<Self>, StopError> {
+    pub fn read(body: &[u8], sent: u32) -> Result<Option<Self>, InvalidBatchStop> {
         let mut encoded = None;
         for field in Reader::new(body) {
             let field = field?;
@@ -137,7 +138,7 @@ impl BatchStop {
         encoded.map(|encoded| Self::decode(encoded, sent)).transpose()
     }
 
-    fn decode(encoded: &[u8], sent: u32) -> Result<Self, StopError> {
+    fn decode(encoded: &[u8], sent: u32) -> Result<Self, InvalidBatchStop> {
         let mut handled = 0;
         let mut error = String::new();
         let mut cause = StopCause::Failure;
@@ -157,7 +158,7 @@ impl BatchStop {
         }
         match u32::try_from(handled) {
             Ok(handled) if handled < sent => Ok(Self { handled, error, cause }),
-            _ => Err(StopError::BeyondBatch { handled, sent }),
+            _ => Err(InvalidBatchStop::BeyondBatch { handled, sent }),
         }
     }
 }
@@ -305,8 +306,11 @@ mod tests {
         let body = b"\xa2\x06\x00\xc2\x3e\x09\x08\x02\x12\x03a\nb\x18\x01";
         let stop = BatchStop { handled: 2, error: "a b".to_owned(), cause: StopCause::Rejection };
         assert_eq!(BatchStop::read(body, 3).unwrap(), Some(stop));
-        assert!(matches!(BatchStop::read(body, 2), Err(StopError::BeyondBatch { handled: 2, sent: 2 })));
-        assert!(matches!(BatchStop::read(&body[..body.len() - 1], 3), Err(StopError::Malformed(_))));
+        assert!(matches!(
+            BatchStop::read(body, 2),
+            Err(InvalidBatchStop::BeyondBatch { handled: 2, sent: 2 })
+        ));
+        assert!(matches!(BatchStop::read(&body[..body.len() - 1], 3), Err(InvalidBatchStop::Malformed(_))));
         assert_eq!(BatchStop::read(&body[..3], 3).unwrap(), None);
     }
 

@@ -1,4 +1,4 @@
-//! Classifies the outcome of an attempt as a reply to apply, or as a [`AttemptFailure`].
+//! Classifies the outcome of an attempt as a reply to apply, or as an [`AttemptFailure`].
 //!
 //! | the attempt ended with | result |
 //! |---|---|
@@ -12,7 +12,7 @@
 
 use bytes::Bytes;
 
-use super::call::{AttemptFailure, CallFailure, CallOutcome};
+use super::call::{AttemptFailure, AttemptFailureKind, CallOutcome};
 use super::config::RetryPolicy;
 
 /// The result of an attempt. It contains all that a caller needs from the [`CallOutcome`].
@@ -38,15 +38,15 @@ pub fn judge(outcome: &CallOutcome, retry: &RetryPolicy) -> AttemptResult {
 }
 
 /// Formats a transport failure as text: what kind of failure it is, then its cause.
-fn describe(failure: CallFailure, cause: &str) -> String {
+fn describe(failure: AttemptFailureKind, cause: &str) -> String {
     match failure {
-        CallFailure::Unreachable => format!("no connection: {cause}"),
-        CallFailure::Refused => cause.to_owned(),
-        CallFailure::TimedOut => format!("no answer in time: {cause}"),
-        CallFailure::Hung => format!("the program hung, and was replaced: {cause}"),
-        CallFailure::Broken => format!("the connection broke: {cause}"),
-        CallFailure::TooLarge => format!("the answer is too long: {cause}"),
-        CallFailure::BadResponse => format!("the answer is not valid HTTP: {cause}"),
+        AttemptFailureKind::Unreachable => format!("no connection: {cause}"),
+        AttemptFailureKind::Refused => cause.to_owned(),
+        AttemptFailureKind::TimedOut => format!("no answer in time: {cause}"),
+        AttemptFailureKind::Hung => format!("the program hung, and was replaced: {cause}"),
+        AttemptFailureKind::Broken => format!("the connection broke: {cause}"),
+        AttemptFailureKind::TooLarge => format!("the answer is too long: {cause}"),
+        AttemptFailureKind::BadResponse => format!("the answer is not valid HTTP: {cause}"),
     }
 }
 
@@ -59,7 +59,7 @@ fn check_response(
 ) -> Result<(), AttemptFailure> {
     if retry.down_statuses.contains(&status) {
         return Err(AttemptFailure::new(
-            CallFailure::Unreachable,
+            AttemptFailureKind::Unreachable,
             format!("status {status}{}", excerpt(body)),
         ));
     }
@@ -81,7 +81,7 @@ fn check_response(
         }
         _ => format!("status {status}{}", excerpt(body)),
     };
-    Err(AttemptFailure::new(CallFailure::BadResponse, text))
+    Err(AttemptFailure::new(AttemptFailureKind::BadResponse, text))
 }
 
 /// Returns a colon and the start of the body, or an empty string if nothing in it is printable.
@@ -145,7 +145,7 @@ mod tests {
 
     fn text_of_bad_response(result: AttemptResult) -> String {
         let failure = result.unwrap_err();
-        assert_eq!(failure.kind, CallFailure::BadResponse, "{}", failure.text);
+        assert_eq!(failure.kind, AttemptFailureKind::BadResponse, "{}", failure.text);
         failure.text
     }
 
@@ -171,18 +171,18 @@ mod tests {
     fn down_and_failed_are_told_apart() {
         for status in DOWN_STATUSES {
             let failure = answered(status, Some(CONTENT_TYPE), b"").unwrap_err();
-            assert_eq!(failure.kind, CallFailure::Unreachable, "{status}");
+            assert_eq!(failure.kind, AttemptFailureKind::Unreachable, "{status}");
         }
         for status in [100, 199, 300, 307, 400, 404, 409, 500, 501, 599, 999] {
             let failure = answered(status, Some(CONTENT_TYPE), b"x").unwrap_err();
-            assert_eq!(failure.kind, CallFailure::BadResponse, "{status}");
+            assert_eq!(failure.kind, AttemptFailureKind::BadResponse, "{status}");
         }
         for (failure, is_down, text) in [
-            (CallFailure::Unreachable, true, "no connection: why"),
-            (CallFailure::TimedOut, true, "no answer in time: why"),
-            (CallFailure::Broken, false, "the connection broke: why"),
-            (CallFailure::TooLarge, false, "the answer is too long: why"),
-            (CallFailure::BadResponse, false, "the answer is not valid HTTP: why"),
+            (AttemptFailureKind::Unreachable, true, "no connection: why"),
+            (AttemptFailureKind::TimedOut, true, "no answer in time: why"),
+            (AttemptFailureKind::Broken, false, "the connection broke: why"),
+            (AttemptFailureKind::TooLarge, false, "the answer is too long: why"),
+            (AttemptFailureKind::BadResponse, false, "the answer is not valid HTTP: why"),
         ] {
             let outcome = CallOutcome::Failed { failure, text: "why".into() };
             assert_eq!(judge(&outcome, &retry()), Err(AttemptFailure::new(failure, text)));

@@ -36,7 +36,7 @@ use crate::value::protobuf::{Field, Reader, WireError};
 use crate::value::{Address, NameError};
 
 #[derive(Clone, PartialEq, Debug)]
-pub enum FunctionReply {
+pub enum ReplyOutcome {
     /// The function ran, and its effects are in the context.
     Done,
     /// The function did not run because the request lacked these states. Register them and repeat the
@@ -51,7 +51,7 @@ pub fn apply_reply(
     body: &[u8],
     specs: &StateSpecs,
     context: &mut Context<'_>,
-) -> Result<FunctionReply, ReplyError> {
+) -> Result<ReplyOutcome, ReplyError> {
     let applied = apply(body, specs, context);
     if applied.is_err() {
         context.forget_effects();
@@ -59,18 +59,18 @@ pub fn apply_reply(
     applied
 }
 
-fn apply(body: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -> Result<FunctionReply, ReplyError> {
+fn apply(body: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -> Result<ReplyOutcome, ReplyError> {
     let from_function = |source| ReplyError::malformed("FromFunction", source);
     match arm(body).map_err(from_function)? {
-        OneofMember::Neither => refresh(specs, context)?,
-        OneofMember::Missing(parts) => return missing(parts).map(FunctionReply::Missing),
-        OneofMember::Result(parts) => {
+        FromFunctionVariant::Neither => refresh(specs, context)?,
+        FromFunctionVariant::Missing(parts) => return missing(parts).map(ReplyOutcome::Missing),
+        FromFunctionVariant::Result(parts) => {
             send_all(parts, context)?;
             refresh(specs, context)?;
             mutate_all(parts, specs, context)?;
         }
     }
-    Ok(FunctionReply::Done)
+    Ok(ReplyOutcome::Done)
 }
 
 /// Splits a reply into one encoded result per message. Returns `None` unless it has exactly one for each of
@@ -98,23 +98,23 @@ fn mutate_all(parts: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -> Re
 
 /// Which member of a `FromFunction`'s `oneof` applies: the last one in the message, as in protobuf. A member
 /// may occur in several parts, so the slice starts at its first part after any other member.
-enum OneofMember<'a> {
+enum FromFunctionVariant<'a> {
     Neither,
     Result(&'a [u8]),
     Missing(&'a [u8]),
 }
 
-fn arm(body: &[u8]) -> Result<OneofMember<'_>, WireError> {
-    let mut arm = OneofMember::Neither;
+fn arm(body: &[u8]) -> Result<FromFunctionVariant<'_>, WireError> {
+    let mut arm = FromFunctionVariant::Neither;
     let mut rest = body;
     for field in Reader::new(body) {
         let field = field?;
         match (field.number, &arm) {
-            (INVOCATION_RESULT, OneofMember::Neither | OneofMember::Missing(_)) => {
-                arm = OneofMember::Result(rest)
+            (INVOCATION_RESULT, FromFunctionVariant::Neither | FromFunctionVariant::Missing(_)) => {
+                arm = FromFunctionVariant::Result(rest)
             }
-            (INCOMPLETE_CONTEXT, OneofMember::Neither | OneofMember::Result(_)) => {
-                arm = OneofMember::Missing(rest)
+            (INCOMPLETE_CONTEXT, FromFunctionVariant::Neither | FromFunctionVariant::Result(_)) => {
+                arm = FromFunctionVariant::Missing(rest)
             }
             _ => {}
         }

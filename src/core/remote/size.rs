@@ -2,7 +2,7 @@
 //!
 //! | limit | scope | shrinks | grows |
 //! |---|---|---|---|
-//! | [`BatchSize`] | function | by half at an oversized response | by a sixteenth after a run that fits |
+//! | [`BatchSizeEstimator`] | function | by half at an oversized response | by a sixteenth after a run that fits |
 //! | [`AdaptiveBatchSize`] | address | to what the last call's speed allows | up to eightfold per call |
 //! | [`BatchSplit`] | the messages of a failed batch | to what the failure demands | when they are consumed |
 
@@ -10,14 +10,14 @@ use std::time::Duration;
 
 /// Estimates how many messages a batch may have so that its response stays within the size limit.
 #[derive(Clone, Copy, Debug)]
-pub struct BatchSize {
+pub struct BatchSizeEstimator {
     most: u32,
     now: u32,
     /// How many batches in a row had the current maximum size and a response within the size limit.
     fitting: u32,
 }
 
-impl BatchSize {
+impl BatchSizeEstimator {
     /// Starts at `most`, which is also the upper limit.
     pub fn new(most: u32) -> Self {
         Self { most, now: most, fitting: 0 }
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn few_runs_are_in_vain_and_what_fits_again_is_used_again() {
         for fits in [1, 7, 100, 999] {
-            let mut size = BatchSize::new(1_000);
+            let mut size = BatchSizeEstimator::new(1_000);
             let mut done = 0;
             let mut in_vain = 0;
             while done < 1_000_000 {

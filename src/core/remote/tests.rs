@@ -6,7 +6,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::extension::RequestExtension;
-use super::reply::{FunctionReply, ReplyError, apply_reply};
+use super::reply::{ReplyError, ReplyOutcome, apply_reply};
 use super::request::{RecipientKind, encode_request, encode_request_for, invocation_bytes};
 use super::specs::{SpecError, StateSpec, StateSpecs, UNSET};
 use super::value::ValueToWrite;
@@ -96,7 +96,7 @@ fn apply_to(
     state: &mut MemoryState,
     body: &[u8],
     specs: &StateSpecs,
-) -> (Result<FunctionReply, ReplyError>, Effects) {
+) -> (Result<ReplyOutcome, ReplyError>, Effects) {
     let target = address(GREETER, "Bob");
     let mut effects = Effects::default();
     let mut context = Context::new(&target, None, None, NOW_MS, &mut effects, state, &Known);
@@ -104,7 +104,7 @@ fn apply_to(
     (reply, effects)
 }
 
-fn applied(body: &[u8], specs: &StateSpecs) -> (Result<FunctionReply, ReplyError>, Effects) {
+fn applied(body: &[u8], specs: &StateSpecs) -> (Result<ReplyOutcome, ReplyError>, Effects) {
     apply_to(&mut MemoryState::default(), body, specs)
 }
 
@@ -217,7 +217,7 @@ fn only_a_program_gets_the_headers_of_a_record() {
 #[test]
 fn what_the_sdk_declares_is_learnt() {
     let (reply, effects) = applied(&vector("reply.missing"), &StateSpecs::default());
-    let Ok(FunctionReply::Missing(missing)) = reply else { panic!("{reply:?}") };
+    let Ok(ReplyOutcome::Missing(missing)) = reply else { panic!("{reply:?}") };
     let by_name = |specs: Vec<StateSpec>| {
         specs.into_iter().map(|spec| (spec.name.clone(), spec)).collect::<BTreeMap<_, _>>()
     };
@@ -229,7 +229,7 @@ fn what_the_sdk_declares_is_learnt() {
 fn what_the_sdk_answers_becomes_effects() {
     let specs = registered(greeter_specs());
     let (reply, effects) = applied(&vector("reply.effects"), &specs);
-    assert_eq!(reply.unwrap(), FunctionReply::Done);
+    assert_eq!(reply.unwrap(), ReplyOutcome::Done);
     let message = |target: Address, argument: TypedValue| Message {
         target,
         caller: Some(address(GREETER, "Bob")),
@@ -284,7 +284,7 @@ fn no_bytes_and_neither_arm_are_a_function_that_did_nothing() {
     assert!(vector("reply.nothing").is_empty());
     for body in [&[][..], &result(&[]), b"\x0a\x01x"] {
         let (reply, effects) = applied(body, &StateSpecs::default());
-        assert_eq!(reply.unwrap(), FunctionReply::Done);
+        assert_eq!(reply.unwrap(), ReplyOutcome::Done);
         assert!(effects.is_empty());
     }
 }
@@ -302,7 +302,7 @@ fn every_call_lengthens_the_life_of_what_expires_after_calls() {
         assert_eq!(effects.mutations, std::slice::from_ref(&renewed));
     }
     let (reply, effects) = apply_to(&mut state, &vector("reply.missing"), &specs);
-    assert!(matches!(reply, Ok(FunctionReply::Missing(_))) && effects.is_empty(), "it did not run");
+    assert!(matches!(reply, Ok(ReplyOutcome::Missing(_))) && effects.is_empty(), "it did not run");
     let (_, effects) = apply_to(&mut state, &result(&[nested(1, &[text(2, "zero")])]), &specs);
     state.apply(&effects.mutations);
     let mut left = MemoryState::default();
@@ -325,18 +325,15 @@ fn parts_of_a_reply_are_all_of_it_and_the_last_arm_counts() {
         )
     };
     let more = StateSpec { name: "more".into(), typename: UNSET.into(), expiration: Expiration::None };
-    assert_eq!(
-        ids(&[one.clone(), two.clone()].concat()),
-        (FunctionReply::Done, vec!["1".into(), "2".into()])
-    );
-    assert_eq!(ids(&[one.clone(), missing.clone(), two].concat()), (FunctionReply::Done, vec!["2".into()]));
-    assert_eq!(ids(&[one, missing].concat()), (FunctionReply::Missing(vec![more]), vec![]));
+    assert_eq!(ids(&[one.clone(), two.clone()].concat()), (ReplyOutcome::Done, vec!["1".into(), "2".into()]));
+    assert_eq!(ids(&[one.clone(), missing.clone(), two].concat()), (ReplyOutcome::Done, vec!["2".into()]));
+    assert_eq!(ids(&[one, missing].concat()), (ReplyOutcome::Missing(vec![more]), vec![]));
     // A target in two parts, and its type given twice.
     let split = nested(
         2,
         &[nested(1, &[text(1, "no"), text(3, "x")]), target(1, &OTHER, ""), argument(2, &1_i64.into())],
     );
-    assert_eq!(ids(&result(&[split])), (FunctionReply::Done, vec!["x".into()]));
+    assert_eq!(ids(&result(&[split])), (ReplyOutcome::Done, vec!["x".into()]));
 }
 
 #[test]
@@ -373,7 +370,7 @@ fn a_fork_gets_back_what_it_put_there() {
     let egress = nested(4, &[text(1, "example"), text(2, "out"), argument(3, &note)]);
     let (reply, effects) =
         applied(&result(&[send("x", note.clone()), egress, modify("kept", note.clone())]), &specs);
-    assert_eq!(reply.unwrap(), FunctionReply::Done);
+    assert_eq!(reply.unwrap(), ReplyOutcome::Done);
     assert_eq!(effects.messages[0].argument, note);
     assert_eq!(effects.egress[0].value, note);
     let [Mutation { change: Change::Put { value, .. }, .. }] = &effects.mutations[..] else { panic!() };
@@ -385,7 +382,7 @@ fn a_state_takes_bytes_that_say_they_are_none() {
     let specs = registered(greeter_specs());
     let value = nested(3, &[text(1, i64::TYPENAME), text(3, "bytes")]);
     let (reply, effects) = applied(&result(&[nested(1, &[vec![0x08, 1], text(2, "seen"), value])]), &specs);
-    assert_eq!(reply.unwrap(), FunctionReply::Done);
+    assert_eq!(reply.unwrap(), ReplyOutcome::Done);
     assert_eq!(effects.mutations, [put("seen", state_value(i64::TYPENAME, &b"bytes"[..], None))]);
 }
 
@@ -446,7 +443,7 @@ fn a_reply_cannot_declare_without_end() {
             (0..count).map(|number: usize| nested(1, &[text(1, &number.to_string())])).collect();
         applied(&nested(101, &specs), &StateSpecs::default()).0
     };
-    assert!(matches!(declare(STATES_PER_FUNCTION_TYPE_MAX), Ok(FunctionReply::Missing(_))));
+    assert!(matches!(declare(STATES_PER_FUNCTION_TYPE_MAX), Ok(ReplyOutcome::Missing(_))));
     let error = declare(STATES_PER_FUNCTION_TYPE_MAX + 1).unwrap_err();
     assert!(matches!(error, ReplyError::Spec(SpecError::TooMany)));
 }
@@ -516,7 +513,7 @@ fn nearly_a_reply() -> impl Strategy<Value = Vec<u8>> {
 fn check(body: &[u8]) -> Result<(), TestCaseError> {
     let specs = registered(greeter_specs());
     let (reply, effects) = applied(body, &specs);
-    if !matches!(reply, Ok(FunctionReply::Done)) {
+    if !matches!(reply, Ok(ReplyOutcome::Done)) {
         prop_assert!(effects.is_empty());
     }
     if let Err(error) = reply {

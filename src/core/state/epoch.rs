@@ -21,7 +21,7 @@ impl fmt::Display for Epoch {
 /// The time stamp that is stored with each epoch in the log. After a restart, runtime time continues from the
 /// latest one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct TimeStamp {
+pub struct EpochTimestamp {
     /// Runtime time in milliseconds. It never goes back, even across restarts.
     pub runtime_ms: u64,
     /// The last pair of runtime time and Unix time, in milliseconds, that was read while the kernel reported

@@ -82,7 +82,7 @@ pub fn decode_migration(bytes: &[u8]) -> Option<(Migration, MigrationStage)> {
 
 /// A rename of a state or function type that a module has declared, and whose data migration has begun.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FormerName {
+pub struct RenameProgress {
     pub rename: Rename,
     /// Whether the migration is done, and no module without the rename has run since.
     pub is_settled: bool,
@@ -101,17 +101,17 @@ struct FormerNameOnDisk {
     is_settled: bool,
 }
 
-pub fn encode_former_names(names: &[FormerName]) -> Vec<u8> {
-    let on_disk = |former: &FormerName| {
+pub fn encode_former_names(names: &[RenameProgress]) -> Vec<u8> {
+    let on_disk = |former: &RenameProgress| {
         let Rename { function_type, name, to } = former.rename.clone();
         FormerNameOnDisk { function_type, name, to, is_settled: former.is_settled }
     };
     to_cbor(&names.iter().map(on_disk).collect::<Vec<_>>())
 }
 
-pub fn decode_former_names(bytes: &[u8]) -> Option<Vec<FormerName>> {
+pub fn decode_former_names(bytes: &[u8]) -> Option<Vec<RenameProgress>> {
     let names: Vec<FormerNameOnDisk> = minicbor::decode(bytes).ok()?;
-    let in_memory = |FormerNameOnDisk { function_type, name, to, is_settled }| FormerName {
+    let in_memory = |FormerNameOnDisk { function_type, name, to, is_settled }| RenameProgress {
         rename: Rename { function_type, name, to },
         is_settled,
     };
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn former_names_keep_their_bytes() {
         let rename = Rename { function_type: "a/b".to_owned(), name: None, to: "a/c".to_owned() };
-        let names = vec![FormerName { rename, is_settled: true }];
+        let names = vec![RenameProgress { rename, is_settled: true }];
         let bytes = b"\x81\x84\x63a/b\xf6\x63a/c\xf5";
         assert_eq!(encode_former_names(&names), bytes);
         assert_eq!(decode_former_names(bytes), Some(names));

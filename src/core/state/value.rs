@@ -84,13 +84,13 @@ impl Envelope {
 /// Marks a message in a mailbox as a timer that its address has set for itself with a token, so that it can
 /// still be cancelled there.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum TimerMark {
+pub enum TimerCancellationTag {
     /// The XXH3-64 of the token.
     Token(NonZeroU64),
     Cancelled,
 }
 
-impl TimerMark {
+impl TimerCancellationTag {
     pub fn of(token: &str) -> Self {
         let hash = xxhash_rust::xxh3::xxh3_64(token.as_bytes());
         Self::Token(NonZeroU64::new(hash).unwrap_or(NonZeroU64::MIN))
@@ -129,16 +129,17 @@ pub fn decode_envelope(bytes: &[u8]) -> Option<Envelope> {
     minicbor::decode::<EnvelopeOnDisk<'_>>(bytes).ok()?.into_envelope()
 }
 
-pub fn encode_marked_envelope(letter: &Envelope, mark: Option<TimerMark>, out: &mut Vec<u8>) {
+pub fn encode_marked_envelope(letter: &Envelope, mark: Option<TimerCancellationTag>, out: &mut Vec<u8>) {
     let timer_mark = mark.map(|mark| match mark {
-        TimerMark::Token(hash) => hash.get(),
-        TimerMark::Cancelled => 0,
+        TimerCancellationTag::Token(hash) => hash.get(),
+        TimerCancellationTag::Cancelled => 0,
     });
     encode(&EnvelopeOnDisk { timer_mark, ..letter.into() }, out);
 }
 
-/// Returns the `TimerMark` of an encoded mailbox message, which it has only if it is a cancellable timer.
-pub fn decode_timer_mark(bytes: &[u8]) -> Option<TimerMark> {
+/// Returns the `TimerCancellationTag` of an encoded mailbox message, which it has only if it is a cancellable
+/// timer.
+pub fn decode_timer_mark(bytes: &[u8]) -> Option<TimerCancellationTag> {
     // Fast path, because recovery calls this for every waiting message: most messages have too few fields to
     // contain a timer mark, and need no decoding.
     let fields = minicbor::Decoder::new(bytes).array().ok()??;
@@ -146,7 +147,7 @@ pub fn decode_timer_mark(bytes: &[u8]) -> Option<TimerMark> {
         return None;
     }
     let mark = minicbor::decode::<EnvelopeOnDisk<'_>>(bytes).ok()?.timer_mark?;
-    Some(NonZeroU64::new(mark).map_or(TimerMark::Cancelled, TimerMark::Token))
+    Some(NonZeroU64::new(mark).map_or(TimerCancellationTag::Cancelled, TimerCancellationTag::Token))
 }
 
 /// Decodes a mailbox message only if it is a closed time window. Recovery calls this for every message.
@@ -494,8 +495,11 @@ mod tests {
         let letter = Envelope { caller: None, value: TypedValue::new("a/b", &b"v"[..]), headers: None };
         let golden: [(_, &[u8]); 3] = [
             (None, b"\x83\xF6\x63a/b\x41v"),
-            (Some(TimerMark::Cancelled), b"\x86\xF6\x63a/b\x41v\xF6\xF6\0"),
-            (Some(TimerMark::of("a")), b"\x86\xF6\x63a/b\x41v\xF6\xF6\x1B\xE6\xC6\x32\xB6\x1E\x96\x4E\x1F"),
+            (Some(TimerCancellationTag::Cancelled), b"\x86\xF6\x63a/b\x41v\xF6\xF6\0"),
+            (
+                Some(TimerCancellationTag::of("a")),
+                b"\x86\xF6\x63a/b\x41v\xF6\xF6\x1B\xE6\xC6\x32\xB6\x1E\x96\x4E\x1F",
+            ),
         ];
         for (mark, bytes) in golden {
             let mut out = Vec::new();

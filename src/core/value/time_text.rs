@@ -10,14 +10,14 @@ const UNIX_DIGITS_MIN: usize = 9;
 
 /// What the text of a time says.
 #[doc(hidden)]
-pub enum TimeText {
+pub enum ParsedTime {
     /// An absolute time. It may be far outside any calendar if the device's unit is not seconds.
     Exact { unix_ns: i128 },
     /// A time without an offset.
     Local(DateTime),
 }
 
-impl TimeText {
+impl ParsedTime {
     /// Reads Unix seconds or ISO 8601.
     pub fn parse(text: &str) -> Option<Self> {
         let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));

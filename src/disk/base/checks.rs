@@ -34,9 +34,9 @@ use super::guard::LmdbGuard;
 use super::pages::{KeyRange, PageSource, RootPages};
 use super::{SharedDatabase, check_error, stored_sums};
 
-pub(super) struct GroupChecks {
+pub(super) struct DatabaseCheckState {
     opened: Instant,
-    groups: [KeyGroupChecks; KEY_GROUPS as usize],
+    groups: [KeyGroupCheckState; KEY_GROUPS as usize],
     damage: Mutex<KnownDamage>,
     survey: Mutex<PageCheckState>,
     /// The B-tree root pages of the transaction that was last checked, cached for the next check.
@@ -46,7 +46,7 @@ pub(super) struct GroupChecks {
 }
 
 #[derive(Default)]
-struct KeyGroupChecks {
+struct KeyGroupCheckState {
     /// Until this time the key group may be read without a new damage check, in milliseconds since the
     /// database was opened.
     trusted_until_ms: AtomicU64,
@@ -69,11 +69,11 @@ enum PageCheckState {
     Failed(Arc<CheckError>),
 }
 
-impl GroupChecks {
+impl DatabaseCheckState {
     pub(super) fn new() -> Self {
         Self {
             opened: Instant::now(),
-            groups: std::array::from_fn(|_| KeyGroupChecks::default()),
+            groups: std::array::from_fn(|_| KeyGroupCheckState::default()),
             damage: Mutex::default(),
             survey: Mutex::new(PageCheckState::UnderWay {
                 unchecked: KeyGroup::all().collect(),
@@ -155,7 +155,7 @@ impl GroupChecks {
     }
 }
 
-impl std::fmt::Debug for GroupChecks {
+impl std::fmt::Debug for DatabaseCheckState {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.damage().fmt(formatter)
     }
@@ -175,7 +175,7 @@ impl SharedDatabase {
         mut clock: impl FnMut() -> Duration,
     ) -> Result<(), BaseError> {
         self.checks.refuse_damaged(group)?;
-        let KeyGroupChecks { trusted_until_ms, read_since, .. } = &self.checks.groups[group.index()];
+        let KeyGroupCheckState { trusted_until_ms, read_since, .. } = &self.checks.groups[group.index()];
         let begun = clock();
         if milliseconds(begun) < trusted_until_ms.load(Ordering::SeqCst) {
             return Ok(());
@@ -191,7 +191,7 @@ impl SharedDatabase {
     /// entries in bytes.
     pub(super) fn check(&self, group: KeyGroup, source: PageSource) -> usize {
         let mut tally = ChecksumTally::default();
-        let KeyGroupChecks { trusted_until_ms, read_since, .. } = &self.checks.groups[group.index()];
+        let KeyGroupCheckState { trusted_until_ms, read_since, .. } = &self.checks.groups[group.index()];
         let begun_ms = milliseconds(self.checks.opened.elapsed());
         let used = self.add_up_group(group, source, &mut tally).unwrap_or_else(|error| {
             self.checks.note(group, error.to_string());

@@ -1,6 +1,6 @@
 //! The stored form of the `LogPosition` up to which the LMDB base is complete.
 
-use fogfun_core::state::epoch::{Epoch, TimeStamp};
+use fogfun_core::state::epoch::{Epoch, EpochTimestamp};
 use fogfun_store::LogPosition;
 
 #[derive(minicbor::Encode, minicbor::Decode)]
@@ -46,7 +46,7 @@ impl From<LogPositionOnDisk> for LogPosition {
             entry: mark.entry,
             epoch: Epoch(mark.epoch),
             view: mark.view,
-            time: TimeStamp { runtime_ms: mark.runtime_ms, proven: mark.proven },
+            time: EpochTimestamp { runtime_ms: mark.runtime_ms, proven: mark.proven },
             term: mark.term.unwrap_or_default(),
             members: mark.members.into(),
             later: mark.later,

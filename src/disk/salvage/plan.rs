@@ -14,7 +14,7 @@
 
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::state::key::group_number;
-use fogfun_store::coverage::LogCoverage;
+use fogfun_store::coverage::LogCoverageReader;
 use fogfun_store::{LogDirectory, LogPosition, OpenError};
 
 use super::pages::PageReader;
@@ -32,19 +32,19 @@ pub(super) struct SalvagePlan {
     /// For each key group, the leaf pages whose entries add up to its stored sum, which proves it intact;
     /// `None` if none were found.
     proofs: Vec<Option<VerifiedSource>>,
-    found: FileContents,
+    found: FileScan,
 }
 
 #[derive(Clone, Copy)]
 struct VerifiedSource {
     view: usize,
     /// One more leaf page that the key group needs besides those of `view`, as an index into
-    /// `FileContents::leaves`.
+    /// `FileScan::leaves`.
     further: Option<usize>,
 }
 
 /// Everything that a search of all pages found in the damaged LMDB file, from any commit.
-struct FileContents {
+struct FileScan {
     newest: ReadableCommit,
     /// Every leaf page with values, of any commit.
     leaves: Vec<LeafSummary>,
@@ -60,7 +60,7 @@ impl SalvagePlan {
     /// from the database's log position.
     pub(super) fn make<D: LogDirectory>(
         pages: &PageReader,
-        log: &mut LogCoverage<'_, D>,
+        log: &mut LogCoverageReader<'_, D>,
     ) -> Result<Option<Self>, OpenError> {
         let headers = pages.headers();
         let newest = ReadableCommit::read(pages, headers.first());
@@ -75,7 +75,7 @@ impl SalvagePlan {
             return Ok(None);
         }
 
-        let found = FileContents::search(pages, &headers, newest);
+        let found = FileScan::search(pages, &headers, newest);
         let latest = found.records.first().map(|record| record.mark.clone()).unwrap_or_default();
         let needed = found.newest.meta.record.as_ref().map_or(0, |record| record.mark.entry);
 
@@ -123,7 +123,7 @@ impl SalvagePlan {
     /// The leaf pages with entries of this key group that the newest tree does not include, each with whether
     /// it is known to be outdated. Leaves of older trees come first.
     pub(super) fn other_leaves(&self, group: u16) -> Vec<(&LeafSummary, bool)> {
-        let FileContents { newest, leaves, views, .. } = &self.found;
+        let FileScan { newest, leaves, views, .. } = &self.found;
         let is_in =
             |view: &[LeafSummary], leaf: &LeafSummary| view.iter().any(|other| other.page == leaf.page);
         let of_group = |leaves: &'_ [LeafSummary]| -> Vec<LeafSummary> {
@@ -149,7 +149,7 @@ impl SalvagePlan {
     }
 }
 
-impl FileContents {
+impl FileScan {
     fn search(pages: &PageReader, headers: &[MetaPage], newest: ReadableCommit) -> Self {
         let mut leaves = Vec::new();
         let mut strays = Vec::new();
@@ -205,7 +205,7 @@ impl FileContents {
     /// the last clean stop, and those of an empty database if the log has every entry.
     fn stand_ins<D: LogDirectory>(
         &self,
-        log: &mut LogCoverage<'_, D>,
+        log: &mut LogCoverageReader<'_, D>,
         latest: &LogPosition,
     ) -> Result<Vec<CommitMetadata>, OpenError> {
         let mut records = Vec::new();

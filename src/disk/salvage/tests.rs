@@ -84,7 +84,7 @@ impl History {
         let path = self.directory.path().join("data.mdb");
         std::fs::write(&path, file).unwrap();
         let mut disk = self.disk.copied();
-        let Some(salvage) = Salvage::survey(&path, &mut LogCoverage::read(&mut disk).unwrap()).unwrap()
+        let Some(salvage) = Salvage::survey(&path, &mut LogCoverageReader::read(&mut disk).unwrap()).unwrap()
         else {
             let (base, reader) = LmdbBase::open(self.directory.path(), 16 << 20).unwrap();
             let mut values = Values::new();

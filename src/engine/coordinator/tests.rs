@@ -22,10 +22,10 @@ struct Bench {
 
 impl Bench {
     fn new(workers: usize) -> Self {
-        Self::continuing(workers, TimeStamp::default())
+        Self::continuing(workers, EpochTimestamp::default())
     }
 
-    fn continuing(workers: usize, time: TimeStamp) -> Self {
+    fn continuing(workers: usize, time: EpochTimestamp) -> Self {
         let epoch = Epoch(7);
         let view = 1;
         let log = LogFill::Room;
@@ -501,7 +501,7 @@ const WALL: u64 = 1_700_000_000_000;
 const TWO_WEEKS: u64 = 14 * 24 * 3_600_000;
 
 /// Commits an epoch with an effect, and returns its stamp.
-fn stamp_of(bench: &mut Bench, epoch: u64) -> TimeStamp {
+fn stamp_of(bench: &mut Bench, epoch: u64) -> EpochTimestamp {
     bench.now += PAUSE;
     bench.effect(0);
     let outputs = bench.section(0, epoch, b"x");
@@ -515,19 +515,19 @@ fn stamp_of(bench: &mut Bench, epoch: u64) -> TimeStamp {
 
 #[test]
 fn a_late_proof_tells_the_downtime_once_and_frames_carry_the_newest_proof() {
-    let mut bench = Bench::continuing(1, TimeStamp { runtime_ms: 900, proven: Some((400, WALL)) });
+    let mut bench = Bench::continuing(1, EpochTimestamp { runtime_ms: 900, proven: Some((400, WALL)) });
     let proven = |wall_ms| CoordinatorInput::ClockProven { wall_ms };
     assert_eq!(names(&bench.tell(proven(WALL + 60_602))), ["downtime 60000"]);
     assert!(bench.tell(proven(WALL - TWO_WEEKS)).is_empty());
     assert!(bench.tell(proven(WALL + TWO_WEEKS)).is_empty());
     let proven = Some((1_000, WALL + TWO_WEEKS));
-    assert_eq!(stamp_of(&mut bench, 8), TimeStamp { runtime_ms: 1_100, proven });
+    assert_eq!(stamp_of(&mut bench, 8), EpochTimestamp { runtime_ms: 1_100, proven });
     assert_eq!(bench.coordinator.status().late_downtime_ms, 60_000);
 }
 
 #[test]
 fn frames_before_the_proof_have_no_pair_and_one_with_a_pair_follows() {
-    let mut bench = Bench::continuing(1, TimeStamp { runtime_ms: 900, proven: Some((400, WALL)) });
+    let mut bench = Bench::continuing(1, EpochTimestamp { runtime_ms: 900, proven: Some((400, WALL)) });
     assert_eq!(stamp_of(&mut bench, 8).proven, None, "a restart would age what this frame has begun");
     assert_eq!(bench.coordinator.status().clock, "unproven");
     assert_eq!(names(&bench.tell(CoordinatorInput::ClockProven { wall_ms: WALL })), ["downtime 0", "cut 9"]);

@@ -29,7 +29,7 @@ pub(super) struct AnsweredHellos {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum HelloAnswer {
+pub(super) enum HelloVerdict {
     InOrder,
     /// Flink's job has answered this hello (test record) before, so it has gone back to an older checkpoint.
     Repeated,
@@ -50,16 +50,16 @@ impl AnsweredHellos {
 
     /// Classifies Flink's answer to `hello`, and records it if it is in order. `owner` is the number of the
     /// move that has claimed the job, according to the answer.
-    pub(super) fn judge(&mut self, hello: &Hello, owner: Option<u64>) -> HelloAnswer {
+    pub(super) fn judge(&mut self, hello: &Hello, owner: Option<u64>) -> HelloVerdict {
         if owner != Some(hello.number) {
             let is_behind_claim = self.claimed_ms.is_some_and(|claimed_ms| claimed_ms <= hello.sent_ms);
-            return if is_behind_claim { HelloAnswer::StateLost } else { HelloAnswer::Unclaimed };
+            return if is_behind_claim { HelloVerdict::StateLost } else { HelloVerdict::Unclaimed };
         }
         if self.answered_ms.is_some_and(|answered_ms| hello.sent_ms <= answered_ms) {
-            return HelloAnswer::Repeated;
+            return HelloVerdict::Repeated;
         }
         self.continue_from(hello);
-        HelloAnswer::InOrder
+        HelloVerdict::InOrder
     }
 
     /// Records `hello` (a test record) as answered by Flink, so that from now on only answers to later hellos

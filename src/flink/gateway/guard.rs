@@ -10,16 +10,16 @@
 //! - M8: a mark that follows a missing one is reported until the operator accepts the loss.
 //! - M9: results are also held once a job continues after a mark whose answer was discarded.
 //!
-//! The guard does not know the steps of the move. Its owner calls [`StateLossGuard::hold`] when a check asks for that
-//! and the application has moved to Flink.
+//! The guard does not know the steps of the move. Its owner calls [`StateLossGuard::hold`] when a check asks
+//! for that and the application has moved to Flink.
 //!
 //! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
 use embassy_time::Instant;
 use minicbor::{Decode, Encode};
 
-use super::answers::{AnsweredHellos, HelloAnswer};
-use super::marks::{PartitionMark, PartitionMarkTracker};
+use super::answers::{AnsweredHellos, HelloVerdict};
+use super::marks::{PartitionMarkTracker, PartitionMarkVerdict};
 use crate::parcel::Hello;
 
 #[derive(Default, Encode, Decode)]
@@ -27,7 +27,7 @@ pub(super) struct StateLossGuard {
     /// Whether Flink's results may pass. It is not encoded here, because the move's `Progress` stores it in
     /// two fields.
     #[cbor(skip)]
-    hold: ResultHold,
+    hold: ResultHoldState,
     #[n(0)]
     answers: AnsweredHellos,
     #[n(1)]
@@ -50,7 +50,7 @@ pub(super) struct StateLossGuard {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum ResultHold {
+pub(super) enum ResultHoldState {
     #[default]
     Open,
     /// Flink's results are held back in Kafka until the operator releases or discards them.
@@ -62,7 +62,7 @@ pub(super) enum ResultHold {
 
 /// What an answer from Flink shows about its job.
 #[derive(Clone, Copy)]
-pub(super) enum JobCheck {
+pub(super) enum JobStateVerdict {
     Pass,
     /// The job has gone back to an older checkpoint.
     WentBack,
@@ -73,7 +73,7 @@ pub(super) enum JobCheck {
 }
 
 impl StateLossGuard {
-    pub(super) fn restore(&mut self, hold: ResultHold) {
+    pub(super) fn restore(&mut self, hold: ResultHoldState) {
         self.hold = hold;
     }
 
@@ -81,7 +81,7 @@ impl StateLossGuard {
     /// devices. Does nothing while the operator has released them.
     pub(super) fn hold(&mut self) {
         if self.released_ms().is_none() {
-            self.hold = ResultHold::Held;
+            self.hold = ResultHoldState::Held;
             // M9: send numbered marks to Flink now. If this job reads them and its results are then
             // discarded, the missing answers reveal any job that continues from there.
             self.marks.hasten();
@@ -99,7 +99,7 @@ impl StateLossGuard {
 
     pub(super) fn release(&mut self, now: Instant) {
         self.held_ms = None;
-        self.hold = ResultHold::Released { at_ms: now.as_millis() };
+        self.hold = ResultHoldState::Released { at_ms: now.as_millis() };
         self.lacks_discarded = false;
         self.marks.begin_anew(now);
     }
@@ -107,7 +107,7 @@ impl StateLossGuard {
     /// Lets results pass again after the operator has discarded the held ones. The next job must continue
     /// from the last test records (hellos and marks) that were answered before the hold.
     pub(super) fn on_discarded(&mut self) {
-        self.hold = ResultHold::Open;
+        self.hold = ResultHoldState::Open;
         self.held_ms = None;
         self.has_lost_state = false;
         self.lacks_discarded = false;
@@ -129,20 +129,20 @@ impl StateLossGuard {
 
     /// Checks what Flink's answer to `hello` (a test record) shows about its job, and stops allowing repeated
     /// results once the job has caught up. `owner` is the number of the move that has claimed the job.
-    pub(super) fn judge_hello(&mut self, hello: &Hello, owner: Option<u64>) -> JobCheck {
+    pub(super) fn judge_hello(&mut self, hello: &Hello, owner: Option<u64>) -> JobStateVerdict {
         let is_after_release = self.released_ms().is_some_and(|at_ms| at_ms <= hello.sent_ms);
         let has_caught_up = is_after_release && self.answers.is_last(hello);
         match self.answers.judge(hello, owner) {
-            HelloAnswer::InOrder | HelloAnswer::Repeated if has_caught_up => {
+            HelloVerdict::InOrder | HelloVerdict::Repeated if has_caught_up => {
                 self.answers.continue_from(hello);
                 self.end_release();
                 self.has_lost_state = false;
-                JobCheck::Pass
+                JobStateVerdict::Pass
             }
-            HelloAnswer::InOrder => JobCheck::Pass,
-            HelloAnswer::Repeated => JobCheck::WentBack,
-            HelloAnswer::Unclaimed => JobCheck::WrongJob,
-            HelloAnswer::StateLost => self.on_lost_state(),
+            HelloVerdict::InOrder => JobStateVerdict::Pass,
+            HelloVerdict::Repeated => JobStateVerdict::WentBack,
+            HelloVerdict::Unclaimed => JobStateVerdict::WrongJob,
+            HelloVerdict::StateLost => self.on_lost_state(),
         }
     }
 
@@ -162,27 +162,32 @@ impl StateLossGuard {
 
     /// Checks what Flink's answer to the mark (test record) numbered `trial` shows about its job.
     /// `first_mark` is the first mark that the job remembers in that partition; an older `serve` omits it.
-    pub(super) fn judge_mark(&mut self, now: Instant, trial: u64, first_mark: Option<u64>) -> JobCheck {
+    pub(super) fn judge_mark(
+        &mut self,
+        now: Instant,
+        trial: u64,
+        first_mark: Option<u64>,
+    ) -> JobStateVerdict {
         // If Flink's job has forgotten its first mark (test record), it has lost its state. Do not record its
         // answer, because the right job will send it again.
         if first_mark.is_some_and(|first_mark| self.marks.has_forgotten(first_mark)) {
             return self.on_lost_state();
         }
         match self.marks.judge(trial) {
-            PartitionMark::Repeated => {
+            PartitionMarkVerdict::Repeated => {
                 self.end_release();
-                JobCheck::WentBack
+                JobStateVerdict::WentBack
             }
-            PartitionMark::AfterDiscarded => {
+            PartitionMarkVerdict::AfterDiscarded => {
                 self.lacks_discarded = true;
                 self.answers.forget_since_discard();
-                JobCheck::WrongJob
+                JobStateVerdict::WrongJob
             }
-            PartitionMark::AfterGap if self.gap_ms.is_none() => {
+            PartitionMarkVerdict::AfterGap if self.gap_ms.is_none() => {
                 self.gap_ms = Some(now.as_millis());
-                JobCheck::FirstGap
+                JobStateVerdict::FirstGap
             }
-            PartitionMark::AfterGap | PartitionMark::InOrder => JobCheck::Pass,
+            PartitionMarkVerdict::AfterGap | PartitionMarkVerdict::InOrder => JobStateVerdict::Pass,
         }
     }
 
@@ -193,7 +198,7 @@ impl StateLossGuard {
     }
 
     pub(super) fn is_held(&self) -> bool {
-        self.hold == ResultHold::Held
+        self.hold == ResultHoldState::Held
     }
 
     pub(super) fn held_ms(&self) -> Option<u64> {
@@ -202,8 +207,8 @@ impl StateLossGuard {
 
     pub(super) fn released_ms(&self) -> Option<u64> {
         match self.hold {
-            ResultHold::Released { at_ms } => Some(at_ms),
-            ResultHold::Open | ResultHold::Held => None,
+            ResultHoldState::Released { at_ms } => Some(at_ms),
+            ResultHoldState::Open | ResultHoldState::Held => None,
         }
     }
 
@@ -225,19 +230,19 @@ impl StateLossGuard {
         self.gap_ms
     }
 
-    fn on_lost_state(&mut self) -> JobCheck {
+    fn on_lost_state(&mut self) -> JobStateVerdict {
         // Hold Flink's results again at a new loss of state, even if the operator has released them: that was
         // consent to repeats, but not to this loss.
         if !self.has_lost_state {
             self.has_lost_state = true;
             self.end_release();
         }
-        JobCheck::WrongJob
+        JobStateVerdict::WrongJob
     }
 
     fn end_release(&mut self) {
         if self.released_ms().is_some() {
-            self.hold = ResultHold::Open;
+            self.hold = ResultHoldState::Open;
         }
     }
 }

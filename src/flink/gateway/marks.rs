@@ -50,7 +50,7 @@ pub(super) struct PartitionMarkTracker {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum PartitionMark {
+pub(super) enum PartitionMarkVerdict {
     InOrder,
     Repeated,
     /// Flink has not answered an earlier mark (test record) of this partition, so it has skipped records.
@@ -104,24 +104,24 @@ impl PartitionMarkTracker {
         false
     }
 
-    pub(super) fn judge(&mut self, trial: u64) -> PartitionMark {
+    pub(super) fn judge(&mut self, trial: u64) -> PartitionMarkVerdict {
         let (partition, round) = partition_and_round(trial);
-        let Some(answered) = self.answered.get_mut(partition) else { return PartitionMark::InOrder };
+        let Some(answered) = self.answered.get_mut(partition) else { return PartitionMarkVerdict::InOrder };
         let before = *answered;
         let is_returning = self.after_discard.is_some_and(|first| first > before);
         let has_gap = round > self.checked_from.max(before + 1);
         if has_gap && is_returning {
             // Do not record this answer: it is from a Flink job that resumed from the wrong checkpoint, and
             // the right job will continue after round `before`.
-            return PartitionMark::AfterDiscarded;
+            return PartitionMarkVerdict::AfterDiscarded;
         }
         *answered = before.max(round);
         if has_gap {
-            PartitionMark::AfterGap
+            PartitionMarkVerdict::AfterGap
         } else if round <= before && before >= self.checked_from && !is_returning {
-            PartitionMark::Repeated
+            PartitionMarkVerdict::Repeated
         } else {
-            PartitionMark::InOrder
+            PartitionMarkVerdict::InOrder
         }
     }
 
@@ -189,7 +189,7 @@ const AWAITED_PAUSE: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
-    use super::PartitionMark::*;
+    use super::PartitionMarkVerdict::*;
     use super::*;
 
     /// Sends four rounds, and returns the marks of the second partition.

@@ -5,7 +5,7 @@ use fogfun_core::state::value::encode;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
-use super::guard::{ResultHold, StateLossGuard};
+use super::guard::{ResultHoldState, StateLossGuard};
 
 /// How far the application's move to Flink has got. It is stored after one byte for the phase.
 #[derive(Default, Encode, Decode)]
@@ -41,8 +41,8 @@ pub(super) struct MoveProgress {
     /// because queued records are addressed to the topics of this name.
     #[n(9)]
     pub(super) name: String,
-    /// Whether Flink's results are held back or released (the guard's [`ResultHold`]). It is stored in these
-    /// two fields, not in `guard`, because the release 638647f reads only them.
+    /// Whether Flink's results are held back or released (the guard's [`ResultHoldState`]). It is stored in
+    /// these two fields, not in `guard`, because the release 638647f reads only them.
     #[n(10)]
     is_held: bool,
     #[n(11)]
@@ -83,9 +83,9 @@ impl MoveProgress {
     pub(super) fn from_stored(stored: &[u8]) -> Option<Self> {
         let mut progress: Self = minicbor::decode(stored.get(1..)?).ok()?;
         progress.guard.restore(match progress.released_ms {
-            _ if progress.is_held => ResultHold::Held,
-            Some(at_ms) => ResultHold::Released { at_ms },
-            None => ResultHold::Open,
+            _ if progress.is_held => ResultHoldState::Held,
+            Some(at_ms) => ResultHoldState::Released { at_ms },
+            None => ResultHoldState::Open,
         });
         Some(progress)
     }

@@ -5,8 +5,9 @@
 //!   ▲───────┴───────┴────────┘  a refusal, or `--cancel`
 //! ```
 //! Invariants:
-//! - One commit stores the [`MoveProgress`], the records that it counts as sent, and the offsets of the receipts
-//!   that it counts as arrived. So a restarted node continues from there. Only the check begins again.
+//! - One commit stores the [`MoveProgress`], the records that it counts as sent, and the offsets of the
+//!   receipts that it counts as arrived. So a restarted node continues from there. Only the check begins
+//!   again.
 //! - M1: nothing runs on Flink before every state has its receipt.
 //! - A move gets past the step `Check` only if every board could continue the move as the leader.
 //! - M4: no queued message moves to Flink. All of them have run on the node before the first state leaves.
@@ -27,7 +28,7 @@ use fogfun_core::connector::flink_move::{
 use fogfun_core::state::frame::FrameBuilder;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::guard::JobCheck;
+use super::guard::JobStateVerdict;
 use super::hellos::HelloTracker;
 use super::progress::{MoveProgress, MoveStep};
 use super::refusal::{self, AbortReason};
@@ -270,16 +271,18 @@ impl MoveDriver {
         }
     }
 
-    fn on_job_check(&mut self, check: JobCheck) {
+    fn on_job_check(&mut self, check: JobStateVerdict) {
         self.is_dirty = true;
         match check {
-            JobCheck::Pass => {}
-            JobCheck::WentBack => {
+            JobStateVerdict::Pass => {}
+            JobStateVerdict::WentBack => {
                 self.hold();
                 self.refuse(AbortReason::Other(refusal::JOB_WENT_BACK));
             }
-            JobCheck::WrongJob => self.hold(),
-            JobCheck::FirstGap => self.events.extend(self.gap().map(|gap| (AlarmKind::KafkaGap, gap.text))),
+            JobStateVerdict::WrongJob => self.hold(),
+            JobStateVerdict::FirstGap => {
+                self.events.extend(self.gap().map(|gap| (AlarmKind::KafkaGap, gap.text)))
+            }
         }
     }
 

@@ -20,7 +20,7 @@ use fogfun_kafka::producer_record;
 
 use crate::files::tag_of;
 use crate::parcel::{Parcel, key_of};
-use crate::{DOOR, FlinkApplication, RecordPath, topic_out};
+use crate::{DOOR, FlinkApplication, IngressEgressMode, topic_out};
 
 pub(super) struct FlinkResponse {
     deployment: Arc<FlinkApplication>,
@@ -47,7 +47,7 @@ impl FlinkResponse {
     /// Directs the records for the node to the topic of the job called `name`. Writing to any other topic
     /// would make Flink's job fail.
     pub(super) fn write_for(&mut self, name: &str) {
-        if let RecordPath::Node(_) = self.deployment.edge {
+        if let IngressEgressMode::Node(_) = self.deployment.edge {
             self.topic = topic_out(name);
         }
     }
@@ -124,7 +124,7 @@ impl FlinkResponse {
     }
 
     fn egress(&mut self, sender: &str, egress: &Address, value: Envelope) {
-        let RecordPath::Kafka(all) = &self.deployment.edge else {
+        let IngressEgressMode::Kafka(all) = &self.deployment.edge else {
             return self.for_node(sender, &Parcel::message(egress, &value));
         };
         for config in all.iter().filter(|config| config.name.as_str() == egress.id()) {
@@ -148,7 +148,7 @@ impl FlinkResponse {
         // Flink's job fail.
         letter.value.value.take_if(|value| value.len() > VALUE_BYTES_DEFAULT);
 
-        if let RecordPath::Kafka(_) = self.deployment.edge {
+        if let IngressEgressMode::Kafka(_) = self.deployment.edge {
             let json = serde_json::json!({
                 "function_type": target.function_type().as_str(),
                 "id": target.id(),

@@ -16,7 +16,7 @@ use fogfun_kafka::config::Role;
 
 use super::answer::FlinkResponse;
 use crate::parcel::{MovedStates, Parcel, TransferReceipt};
-use crate::{DOOR, FlinkApplication, RECORD_OF, RecordPath};
+use crate::{DOOR, FlinkApplication, IngressEgressMode, RECORD_OF};
 
 /// What the HTTP server must do next for a request from Flink.
 #[derive(Debug)]
@@ -113,7 +113,7 @@ impl<'a> Batch<'a> {
 
     /// Converts a record that Flink has read from Kafka into a value, according to its topic's `format`.
     fn decode_record(&self, name: &str, record: &Envelope) -> Result<Envelope, String> {
-        let all = if let RecordPath::Kafka(all) = &self.deployment.edge { &all[..] } else { &[] };
+        let all = if let IngressEgressMode::Kafka(all) = &self.deployment.edge { &all[..] } else { &[] };
         let mut topics = all.iter().flat_map(|config| match &config.role {
             Role::Ingress(ingress) => &ingress.topics[..],
             Role::Egress(_) => &[],

@@ -12,13 +12,13 @@ use fogfun_core::function::Context;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::remote::blame::{self, CallerKind, FailureCause};
 use fogfun_core::remote::call::{
-    AttemptFailure, CallAttempt, CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex,
+    AttemptFailure, AttemptFailureKind, CallAttempt, CallKind, CallNumber, CallOutcome, EndpointIndex,
 };
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::{BatchStop, RequestExtension, StopCause};
 use fogfun_core::remote::health::{FunctionHealth, OUTAGE_GRACE};
 use fogfun_core::remote::outcome::judge;
-use fogfun_core::remote::reply::{FunctionReply, apply_reply};
+use fogfun_core::remote::reply::{ReplyOutcome, apply_reply};
 use fogfun_core::remote::request::{RecipientKind, encode_request_for, invocation_bytes};
 use fogfun_core::remote::specs::StateSpecs;
 use fogfun_core::state::value::Envelope;
@@ -32,7 +32,7 @@ use crate::parcel::MovedStates;
 /// What `serve` has learned about each remote function from earlier requests: its declared states and its
 /// health.
 #[derive(Default)]
-pub(super) struct RemoteFunctions(Vec<RemoteFunction>);
+pub(super) struct KnownRemoteFunctions(Vec<RemoteFunction>);
 
 struct RemoteFunction {
     function_type: TypeName,
@@ -82,7 +82,7 @@ enum CallInFlight {
     Pause(usize, String),
 }
 
-impl RemoteFunctions {
+impl KnownRemoteFunctions {
     fn find(&mut self, function_type: &TypeName, endpoint: EndpointIndex) -> &mut RemoteFunction {
         let position = self.0.iter().position(|known| known.function_type == *function_type);
         let position = position.unwrap_or_else(|| {
@@ -143,7 +143,7 @@ impl RemoteExchange {
         &mut self,
         now: Instant,
         batch: &mut Batch<'_>,
-        remotes: &mut RemoteFunctions,
+        remotes: &mut KnownRemoteFunctions,
         functions: &dyn ServedFunctions,
         outcome: Option<CallOutcome>,
     ) -> ServerAction {
@@ -230,7 +230,7 @@ impl RemoteExchange {
     fn probe(
         &mut self,
         batch: &Batch<'_>,
-        remotes: &RemoteFunctions,
+        remotes: &KnownRemoteFunctions,
         count: usize,
         why: String,
     ) -> Option<ServerAction> {
@@ -256,7 +256,7 @@ impl RemoteExchange {
         &mut self,
         now: Instant,
         batch: &mut Batch<'_>,
-        remotes: &mut RemoteFunctions,
+        remotes: &mut KnownRemoteFunctions,
         functions: &dyn ServedFunctions,
         outcome: &CallOutcome,
     ) -> Option<ServerAction> {
@@ -277,7 +277,7 @@ impl RemoteExchange {
             // call merely times out, the program may have hung before it.
             (
                 CallInFlight::Messages(count @ 1.., _),
-                Err(AttemptFailure { kind: CallFailure::TimedOut, .. }),
+                Err(AttemptFailure { kind: AttemptFailureKind::TimedOut, .. }),
             ) if count > 1 || self.config.is_program() => {
                 self.is_split = true;
                 self.is_suspect = true;
@@ -285,7 +285,10 @@ impl RemoteExchange {
             }
             // A single message timed out. The probe that follows shows whether the endpoint is down, or only
             // this message takes too long.
-            (CallInFlight::Messages(1, _), Err(AttemptFailure { kind: CallFailure::TimedOut, text })) => {
+            (
+                CallInFlight::Messages(1, _),
+                Err(AttemptFailure { kind: AttemptFailureKind::TimedOut, text }),
+            ) => {
                 self.is_suspect = true;
                 (1, text)
             }
@@ -309,7 +312,7 @@ impl RemoteExchange {
                 };
             }
             (CallInFlight::Messages(count, _), Err(failure)) => {
-                if matches!(failure.kind, CallFailure::Broken | CallFailure::Hung) {
+                if matches!(failure.kind, AttemptFailureKind::Broken | AttemptFailureKind::Hung) {
                     self.is_suspect = true;
                     self.restart_until = Some(now + RESTART_TIME);
                 }
@@ -355,7 +358,7 @@ impl RemoteExchange {
             Context::new(&batch.address, None, None, now_ms, &mut effects, &mut self.state.copy, functions);
 
         let registered = match apply_reply(body, &function.specs, &mut context) {
-            Ok(FunctionReply::Done) => {
+            Ok(ReplyOutcome::Done) => {
                 let sent = u32::try_from(count).unwrap_or(u32::MAX);
                 let stop = BatchStop::read(body, sent).map_err(|error| error.to_string())?;
                 let handled = stop.as_ref().map_or(count, |stop| stop.handled as usize);
@@ -369,7 +372,7 @@ impl RemoteExchange {
                 }
                 return Ok(stop);
             }
-            Ok(FunctionReply::Missing(specs)) => {
+            Ok(ReplyOutcome::Missing(specs)) => {
                 function.specs.register(specs).map_err(|error| error.to_string())
             }
             Err(error) => Err(error.to_string()),
@@ -389,8 +392,8 @@ impl RemoteExchange {
 
     /// How to classify this request's failures: as `Broken` once any call has lost its connection or timed
     /// out, and otherwise as `BadResponse`.
-    fn cause(&self) -> CallFailure {
-        if self.is_suspect { CallFailure::Broken } else { CallFailure::BadResponse }
+    fn cause(&self) -> AttemptFailureKind {
+        if self.is_suspect { AttemptFailureKind::Broken } else { AttemptFailureKind::BadResponse }
     }
 
     /// Decides what becomes of `count` messages whose call failed: a retry, a dead letter, or a 503 to Flink.

@@ -7,7 +7,7 @@
 //!
 //! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
-use fogfun_core::compute::helper::StateCopy;
+use fogfun_core::compute::helper::PrefetchedState;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::{Change, Effects, Mutation};
 use fogfun_core::limits::DELAY_MS_MAX;
@@ -24,7 +24,7 @@ use crate::{ADDRESS_BYTES_MAX, entry_bytes};
 
 /// An address's state during a request.
 pub(super) struct AddressState {
-    pub(super) copy: StateCopy,
+    pub(super) copy: PrefetchedState,
     /// An upper bound of the state's size.
     bytes: usize,
     sweep_ms: Option<u64>,
@@ -89,7 +89,7 @@ impl AddressState {
     fn decode(value: Option<&StateValue>, now_ms: u64) -> Option<Self> {
         let stored =
             value.map_or(Some(StoredValue::default()), |value| minicbor::decode(&value.value).ok())?;
-        let copy = StateCopy::whole(now_ms.max(stored.written_ms));
+        let copy = PrefetchedState::whole(now_ms.max(stored.written_ms));
         let timers = OwnTimers::new(stored.timers.unwrap_or_default());
         let mut address = Self { copy, bytes: 0, sweep_ms: stored.sweep_ms, timers, is_changed: false };
         address.add(&stored.entries)?;
@@ -143,8 +143,9 @@ impl AddressState {
     }
 
     fn apply_mutations(&mut self, effects: &mut Effects) -> Result<(), FunctionError> {
-        let size =
-            |state: &StateCopy| state.live().map(|(name, key, value)| entry_bytes(name, key, value)).sum();
+        let size = |state: &PrefetchedState| {
+            state.live().map(|(name, key, value)| entry_bytes(name, key, value)).sum()
+        };
         for Mutation { name, change } in &effects.mutations {
             if let Change::Put { subkey, value } = change {
                 self.bytes += entry_bytes(name, subkey, value);

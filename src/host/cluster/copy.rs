@@ -27,7 +27,7 @@ use fogfun_core::state::base::BaseError;
 use fogfun_disk::base::{LmdbBase, LmdbReader, decode_mark};
 use fogfun_disk::files::{sync_directory, unless_missing};
 use fogfun_process::spawn_thread;
-use fogfun_store::part::{BaseChunk, IncomingCopy, PART_BYTES};
+use fogfun_store::part::{BaseChunk, IncomingDatabaseCopy, PART_BYTES};
 use fogfun_store::{BaseWriter, LogDirectory, Store};
 use serde::{Deserialize, Serialize};
 
@@ -75,7 +75,7 @@ enum CopyMessage {
 struct DatabaseDownload {
     from: u64,
     /// `None` between a failed attempt and the next one.
-    copy: Option<IncomingCopy<LmdbBase>>,
+    copy: Option<IncomingDatabaseCopy<LmdbBase>>,
     /// When to repeat the request, or to start the next attempt.
     due: Instant,
 }
@@ -185,9 +185,9 @@ impl DatabaseCopier {
             let directory = self.data.join(PART);
             remove(&directory).map_err(failed)?;
             let (base, _) = LmdbBase::open(&directory, self.map_bytes)?;
-            download.copy = Some(IncomingCopy::into_empty(base));
+            download.copy = Some(IncomingDatabaseCopy::into_empty(base));
         }
-        if let Some(from_key) = download.copy.as_ref().and_then(IncomingCopy::wanted) {
+        if let Some(from_key) = download.copy.as_ref().and_then(IncomingDatabaseCopy::wanted) {
             self.send(download.from, &CopyMessage::Ask { from_key: from_key.to_vec() });
         }
         Ok(())
@@ -393,7 +393,7 @@ mod tests {
 
         LmdbBase::open(&data.path().join("base"), MAP_BYTES).unwrap();
         let (copy, _) = LmdbBase::open(&data.path().join(PART), MAP_BYTES).unwrap();
-        let mut copy = IncomingCopy::into_empty(copy);
+        let mut copy = IncomingDatabaseCopy::into_empty(copy);
         let mut parts = 0;
         while let Some(from_key) = copy.wanted().map(<[u8]>::to_vec) {
             let read = || BaseChunk::read(&reader, &from_key, 5_000).unwrap();

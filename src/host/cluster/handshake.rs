@@ -22,7 +22,7 @@ use fogfun_cluster::BoardId;
 use fogfun_cluster::twins::ProcessIntroduction;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Handshake {
+pub(super) struct HandshakeMessage {
     pub(super) board: u64,
     pub(super) start: u64,
     pub(super) port: u16,
@@ -38,7 +38,7 @@ pub(super) struct Handshake {
     pub(super) shut_out: Vec<u64>,
 }
 
-impl Handshake {
+impl HandshakeMessage {
     pub(super) fn new(sender: ProcessIntroduction, port: u16, host: String, cluster: u64) -> Self {
         let ProcessIntroduction { board, process, is_checking, age_us, shut_out } = sender;
         Self { board: board.0, start: process, port, host, checks: is_checking, cluster, age_us, shut_out }
@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn a_handshake_has_these_bytes() {
         let host = "attic".to_owned();
-        let handshake = Handshake {
+        let handshake = HandshakeMessage {
             board: 0x0102,
             start: 3,
             port: 7077,
@@ -138,17 +138,21 @@ mod tests {
         let bytes =
             *b"fogfun\x01\0\x02\x01\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\xa5\x1b\x05attic\x01\x04\0\0\0\0\0\0\0";
         assert_eq!(handshake.encode(), &bytes[..]);
-        assert_eq!(Handshake::decode(&bytes).as_ref(), Ok(&handshake));
-        let handshake = Handshake { age_us: Some(5), shut_out: vec![6], ..handshake };
+        assert_eq!(HandshakeMessage::decode(&bytes).as_ref(), Ok(&handshake));
+        let handshake = HandshakeMessage { age_us: Some(5), shut_out: vec![6], ..handshake };
         let longer = [&bytes[..], b"\x05\0\0\0\0\0\0\0\x01\x06\0\0\0\0\0\0\0"].concat();
         assert_eq!(handshake.encode(), longer);
-        Handshake::decode(&longer[..longer.len() - 1]).unwrap_err();
-        assert_eq!(Handshake::decode(&[&longer[..], b"more"].concat()), Ok(handshake), "of a later version");
+        HandshakeMessage::decode(&longer[..longer.len() - 1]).unwrap_err();
+        assert_eq!(
+            HandshakeMessage::decode(&[&longer[..], b"more"].concat()),
+            Ok(handshake),
+            "of a later version"
+        );
         for end in 0..bytes.len() {
-            Handshake::decode(&bytes[..end]).unwrap_err();
+            HandshakeMessage::decode(&bytes[..end]).unwrap_err();
         }
         let mut newer = bytes;
         newer[6] = 2;
-        assert!(Handshake::decode(&newer).unwrap_err().contains("version 2"));
+        assert!(HandshakeMessage::decode(&newer).unwrap_err().contains("version 2"));
     }
 }

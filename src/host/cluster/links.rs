@@ -24,7 +24,7 @@ use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-pub use clone_check::StateConflict;
+pub use clone_check::DataDirectoryConflict;
 use fogfun_advice::judgement::THIS_BOARD;
 use fogfun_cluster::BoardId;
 use fogfun_cluster::twins::TwinDetector;
@@ -39,7 +39,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::{ClientConfig, ServerConfig};
 
 use super::connection::{Connection, link_failure};
-use super::handshake::Handshake;
+use super::handshake::HandshakeMessage;
 use super::key::ClusterKey;
 use super::peers::{NameResolution, PeerAddress};
 use crate::sensors;
@@ -525,7 +525,7 @@ impl PeerLinks {
         let Some(PeerConnection { origin, address, .. }) = self.connections.get(&number) else { return };
         let origin = *origin;
         let address = *address;
-        let other = match Handshake::decode(frame) {
+        let other = match HandshakeMessage::decode(frame) {
             Ok(other) => other,
             Err(text) => return self.close(now, number, &io::Error::new(ErrorKind::InvalidData, text)),
         };
@@ -577,7 +577,7 @@ impl PeerLinks {
 
     fn handshake(&self) -> Bytes {
         let OwnIdentity { port, host, cluster, .. } = &self.own;
-        Handshake::new(self.twins.introduce(clock::now()), *port, host.clone(), *cluster).encode()
+        HandshakeMessage::new(self.twins.introduce(clock::now()), *port, host.clone(), *cluster).encode()
     }
 
     /// Notes which board has this address, so that the address is not dialled while that board is linked.
@@ -589,7 +589,7 @@ impl PeerLinks {
     }
 
     /// Makes this connection the link to the board that sent the handshake.
-    fn link(&mut self, number: u64, other: Handshake, address: SocketAddr) {
+    fn link(&mut self, number: u64, other: HandshakeMessage, address: SocketAddr) {
         let board = other.board;
         if let Some(contact) = self.connections.get_mut(&number) {
             contact.stage = HandshakeStage::Linked(board);

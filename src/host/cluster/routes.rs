@@ -14,13 +14,13 @@ pub struct BoardAddresses {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListenerRoutes {
     /// The route to the leader's MQTT listener. `None` unless another board leads, and has the listener.
-    pub leader: Option<Route>,
+    pub leader: Option<RouteToLeader>,
     /// The addresses of the boards that have a link to this one.
     pub linked: Vec<IpAddr>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Route {
+pub struct RouteToLeader {
     pub term: u64,
     /// The local address of this board's link to the leader. The leader trusts forwarded connections only
     /// from that address.
@@ -31,7 +31,7 @@ pub struct Route {
 /// What a follower does with one of the module's HTTP ports.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum HttpRoute {
-    To(Route),
+    To(RouteToLeader),
     /// No leader is known, or this board has no link to the leader.
     NoLeader,
     /// The follower must leave the port closed, for this reason.
@@ -70,7 +70,7 @@ impl HttpRoute {
             return Self::Closed("the active board listens only on loopback; set `address: 0.0.0.0`");
         }
         let host = if listen.ip().is_unspecified() { leader.host } else { listen.ip() };
-        Self::To(Route { term, from: leader.from, to: SocketAddr::new(host, listen.port()) })
+        Self::To(RouteToLeader { term, from: leader.from, to: SocketAddr::new(host, listen.port()) })
     }
 }
 

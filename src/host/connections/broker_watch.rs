@@ -20,14 +20,14 @@ use super::mqtt_client::{BrokerDialer, ClientError};
 
 /// Connects with each of the cluster's client ids, on one thread per id. After this is dropped, the threads
 /// stop reconnecting.
-pub(crate) struct BrokerWatch {
+pub(crate) struct ActiveBoardDetector {
     /// The client ids that another client has taken back. Closed when all threads have ended.
     in_use: Receiver<String>,
     gives_up_at: Instant,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum WatchResult {
+pub(crate) enum ActiveBoardVerdict {
     Pending,
     InUse {
         client_id: String,
@@ -37,7 +37,7 @@ pub(crate) enum WatchResult {
     Nothing,
 }
 
-impl BrokerWatch {
+impl ActiveBoardDetector {
     /// Starts to watch, until `until`, whether another board uses the cluster's client ids at the brokers.
     /// `cluster` is the identity in those ids.
     pub(crate) fn begin(module: &Specification, cluster: u64, until: Instant) -> Self {
@@ -53,11 +53,11 @@ impl BrokerWatch {
         Self { in_use, gives_up_at: until + OVERTIME_MAX }
     }
 
-    pub(crate) fn poll(&mut self) -> WatchResult {
+    pub(crate) fn poll(&mut self) -> ActiveBoardVerdict {
         match self.in_use.try_recv() {
-            Ok(client_id) => WatchResult::InUse { client_id },
-            Err(TryRecvError::Empty) if Instant::now() < self.gives_up_at => WatchResult::Pending,
-            Err(TryRecvError::Empty | TryRecvError::Closed) => WatchResult::Nothing,
+            Ok(client_id) => ActiveBoardVerdict::InUse { client_id },
+            Err(TryRecvError::Empty) if Instant::now() < self.gives_up_at => ActiveBoardVerdict::Pending,
+            Err(TryRecvError::Empty | TryRecvError::Closed) => ActiveBoardVerdict::Nothing,
         }
     }
 }
@@ -121,11 +121,11 @@ mod tests {
     use super::*;
     use crate::connections::mqtt_client::tests::{LONG, MockBroker, RESUMED, run};
 
-    fn watch(mock: &MockBroker) -> BrokerWatch {
-        BrokerWatch::begin(&mock.module(&["me"]), 7, Instant::now() + LONG)
+    fn watch(mock: &MockBroker) -> ActiveBoardDetector {
+        ActiveBoardDetector::begin(&mock.module(&["me"]), 7, Instant::now() + LONG)
     }
 
-    fn client_id_in_use(watch: &BrokerWatch) -> String {
+    fn client_id_in_use(watch: &ActiveBoardDetector) -> String {
         run(watch.in_use.recv()).unwrap()
     }
 
@@ -154,7 +154,7 @@ mod tests {
         drop(run(mock.accept()));
         let (peer, _) = run(mock.answer(RESUMED));
         std::thread::sleep(HOLD_MIN + Duration::from_millis(500));
-        assert_eq!(watch.poll(), WatchResult::Pending);
+        assert_eq!(watch.poll(), ActiveBoardVerdict::Pending);
         drop(peer);
         assert_eq!(client_id_in_use(&watch), "out0");
     }

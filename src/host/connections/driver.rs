@@ -1,8 +1,8 @@
 //! The driver trait: the code on thread 0 that owns the sockets of one kind of ingress or egress.
 //!
 //! A driver and its [connectors](fogfun_core::connector) exchange parcels (in-memory values of any type). The
-//! driver pushes [`ShellEvent::Parcel`] into the inbox, or returns a parcel from [`ConnectorDriver::receive`]. It
-//! gets those that a connector passes to
+//! driver pushes [`ShellEvent::Parcel`] into the inbox, or returns a parcel from
+//! [`ConnectorDriver::receive`]. It gets those that a connector passes to
 //! [`send_after_commit`](fogfun_core::connector::WorkerApi::send_after_commit) or
 //! [`send_now`](fogfun_core::connector::WorkerApi::send_now).
 
@@ -24,7 +24,7 @@ use super::reactor::Reactor;
 use crate::event::ShellEvent;
 
 /// What a driver is created with.
-pub struct DriverStart<'a> {
+pub struct DriverContext<'a> {
     pub application: &'a Arc<Application>,
     /// This board's size limits. If another board in the cluster has lower ones, the worker enforces those.
     pub sizes: SizeLimits,

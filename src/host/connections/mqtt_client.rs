@@ -1,7 +1,7 @@
 //! The MQTT client for everything but records: metrics, `doctor`, `dev`, probes, and ending former sessions.
 //!
-//! A `BrokerClient` is one connection after its CONNACK. Unlike a [session](fogfun_mqtt::client::session) it stores
-//! nothing, acknowledges nothing by itself, and leaves reconnecting to its caller.
+//! A `BrokerClient` is one connection after its CONNACK. Unlike a [session](fogfun_mqtt::client::session) it
+//! stores nothing, acknowledges nothing by itself, and leaves reconnecting to its caller.
 //!
 //! Invariants:
 //! - Every login reads the password file again, so a corrected password needs no restart.

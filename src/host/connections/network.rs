@@ -1,9 +1,10 @@
 //! The connections to brokers: one socket for each connection that a connector asks for.
 //!
 //! A task per connection opens the socket (TCP, then TLS). The shell itself waits for input
-//! ([`BrokerConnections::poll_readable`]), reads it ([`BrokerConnections::receive`]) and passes it to the connector. Writes are
-//! collected during the shell's turn, and [`BrokerConnections::flush`] writes them together; the task writes whatever
-//! would block. Each `Connect` is answered by at most one `Connected` and exactly one `Disconnected`.
+//! ([`BrokerConnections::poll_readable`]), reads it ([`BrokerConnections::receive`]) and passes it to the
+//! connector. Writes are collected during the shell's turn, and [`BrokerConnections::flush`] writes them
+//! together; the task writes whatever would block. Each `Connect` is answered by at most one `Connected` and
+//! exactly one `Disconnected`.
 //!
 //! Bounds: reading pauses while the connector's worker has `RECEIVED_BYTES_UNDER_WAY_MAX` unprocessed bytes.
 //! If more than [`OUTGOING_BYTES_MAX`] wait for the broker, the connection is closed and the connector
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use std::task::Context;
 
 use bytes::Bytes;
-use fogfun_core::connector::io::Peer;
+use fogfun_core::connector::io::ConnectTarget;
 use fogfun_core::limits::SizeLimits;
 use fogfun_mqtt::client::session::ConnectionNumber;
 use fogfun_process::inbox::Inbox;
@@ -35,7 +36,7 @@ pub const OUTGOING_BYTES_MAX: usize = SizeLimits::HIGHEST.value_bytes + 1024 * 1
 
 pub struct BrokerConnections {
     /// Each MQTT session's broker.
-    brokers: Vec<Peer>,
+    brokers: Vec<ConnectTarget>,
     executor: Rc<LocalExecutor<'static>>,
     inbox: Arc<Inbox<ShellEvent>>,
     /// The shared read buffer. It holds no data between calls.
@@ -58,7 +59,7 @@ struct ConnectionEntry {
 
 impl BrokerConnections {
     pub fn new(
-        brokers: Vec<Peer>,
+        brokers: Vec<ConnectTarget>,
         executor: Rc<LocalExecutor<'static>>,
         inbox: Arc<Inbox<ShellEvent>>,
     ) -> Self {
@@ -81,7 +82,7 @@ impl BrokerConnections {
         self.open(connector, number, broker.clone());
     }
 
-    pub fn open(&mut self, connector: ConnectorIndex, number: ConnectionNumber, peer: Peer) {
+    pub fn open(&mut self, connector: ConnectorIndex, number: ConnectionNumber, peer: ConnectTarget) {
         let connection = Rc::new(Connection::default());
         let inbox = Arc::clone(&self.inbox);
         let post = move |input| inbox.push(ShellEvent::Network { connector, input });

@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 use smol::Timer;
 
 use super::relaying::{DIAL_TIME_MAX, dial};
-use crate::cluster::routes::Route;
+use crate::cluster::routes::RouteToLeader;
 
 /// The current state of a follower's relays, which forward MQTT and HTTP clients to the leader.
 #[derive(PartialEq)]
 pub(crate) struct RelayActivity {
     /// The route to the leader for each port whose clients this follower forwards.
-    pub(crate) routes: Vec<Route>,
+    pub(crate) routes: Vec<RouteToLeader>,
     /// The number of clients that this follower could not forward to the leader.
     pub(crate) not_passed: u64,
 }
@@ -44,7 +44,7 @@ pub(crate) async fn probe(look: impl Fn() -> RelayActivity, report: impl Fn(Opti
     }
 }
 
-async fn first_failure(routes: &[Route]) -> Option<(Route, String)> {
+async fn first_failure(routes: &[RouteToLeader]) -> Option<(RouteToLeader, String)> {
     for route in routes {
         if let Err(error) = dial(*route, DIAL_TIME_MAX).await {
             return Some((*route, format!("{}: {}", route.to, error.kind())));
@@ -56,12 +56,12 @@ async fn first_failure(routes: &[Route]) -> Option<(Route, String)> {
 /// The route to the leader on which the latest test connections have all failed, and when the first of them
 /// began.
 #[derive(Default)]
-struct RouteOutage(Option<(Route, Instant)>);
+struct RouteOutage(Option<(RouteToLeader, Instant)>);
 
 impl RouteOutage {
     /// Records a probe. `failed` is the route of a failed probe, or `None` after a success. Returns whether
     /// the outage has lasted long enough to report.
-    fn note(&mut self, failed: Option<Route>, began: Instant, now: Instant) -> bool {
+    fn note(&mut self, failed: Option<RouteToLeader>, began: Instant, now: Instant) -> bool {
         let Some(failed) = failed else {
             self.0 = None;
             return false;
@@ -103,7 +103,7 @@ mod tests {
         let mut outage = RouteOutage::default();
         let mut note = |term: Option<u64>, second: u64| {
             let now = start + Duration::from_secs(second);
-            outage.note(term.map(|term| Route { term, from: HERE, to: (HERE, 1).into() }), now, now)
+            outage.note(term.map(|term| RouteToLeader { term, from: HERE, to: (HERE, 1).into() }), now, now)
         };
         assert!(!note(Some(1), 0));
         assert!(!note(Some(1), 4));
@@ -123,7 +123,7 @@ mod tests {
         let port = TcpListener::from(port);
         let to = port.local_addr().unwrap();
         let open = TcpListener::bind((HERE, 0)).unwrap();
-        let routes = [open.local_addr().unwrap(), to].map(|to| Route { term: 1, from: HERE, to });
+        let routes = [open.local_addr().unwrap(), to].map(|to| RouteToLeader { term: 1, from: HERE, to });
         let look = || RelayActivity { routes: routes.to_vec(), not_passed: 0 };
         let (sender, reports) = smol::channel::unbounded();
         let probing = async { match probe(look, |report| sender.try_send(report).unwrap()).await {} };

@@ -19,7 +19,7 @@ use smol::{Async, Timer};
 
 use super::age::time_since_last_receive;
 use super::timeout::timeout;
-use crate::cluster::routes::Route;
+use crate::cluster::routes::RouteToLeader;
 
 /// How long bytes may wait at the follower. `None` sets no limit.
 #[derive(Clone, Copy, Default)]
@@ -35,7 +35,7 @@ pub(crate) struct RelayTimeouts {
 pub(crate) const DIAL_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Connects to the leader.
-pub(crate) async fn dial(route: Route, time_max: Duration) -> io::Result<Async<TcpStream>> {
+pub(crate) async fn dial(route: RouteToLeader, time_max: Duration) -> io::Result<Async<TcpStream>> {
     timeout(time_max, connect(route)).await.unwrap_or(Err(ErrorKind::TimedOut.into()))
 }
 
@@ -62,7 +62,7 @@ pub(crate) async fn read(from: &Async<TcpStream>) -> Option<Vec<u8>> {
     from.read_with(read_chunk).await.ok().filter(|chunk| !chunk.is_empty())
 }
 
-async fn connect(Route { from, to, .. }: Route) -> io::Result<Async<TcpStream>> {
+async fn connect(RouteToLeader { from, to, .. }: RouteToLeader) -> io::Result<Async<TcpStream>> {
     let family = if to.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let socket = rustix::net::socket_with(family, SocketType::STREAM, flags, None)?;

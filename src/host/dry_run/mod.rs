@@ -30,7 +30,7 @@ use fogfun_process::{SpawnError, spawn_thread};
 use self::stand_in::{PrintedLine, StandInConfig};
 pub use self::stand_in::{shown_topic, typed_record};
 use self::subscriber::Subscriber;
-use crate::connections::driver::{ConnectorDriver, DriverStart};
+use crate::connections::driver::{ConnectorDriver, DriverContext};
 use crate::connections::mqtt_client::as_client_of;
 
 /// Changes `application` for a dry run, so that it receives real records but prints its results instead of
@@ -64,7 +64,7 @@ fn free_port(name: &TypeName) -> Result<SocketAddr, NoFreePort> {
     Ok(listen)
 }
 
-pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
+pub fn start(node: &DriverContext<'_>) -> Box<dyn ConnectorDriver> {
     let mut subscribers = Vec::new();
     for (index, config) in node.application.of_kind::<StandInConfig>() {
         if let StandInConfig::Mqtt(connector) = &*config

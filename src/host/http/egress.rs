@@ -20,7 +20,7 @@ use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
 use fogfun_core::connector::probe::ProbeVerdict;
 use fogfun_core::limits::DELAY_MS_MAX;
-use fogfun_core::remote::call::{AttemptFailure, CallFailure};
+use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind};
 use fogfun_core::remote::config::TransportSettings;
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::key_group::KeyGroup;
@@ -36,13 +36,13 @@ use fogfun_process::inbox::Inbox;
 use hyper::{Method, Response};
 use smol::{LocalExecutor, Task, Timer};
 
-use super::client::{ConnectionSettings, HttpClient, WholeBody};
-use crate::connections::driver::{ConnectorDriver, DriverStart};
+use super::client::{CompleteBodyMarker, ConnectionSettings, HttpClient};
+use crate::connections::driver::{ConnectorDriver, DriverContext};
 use crate::connections::{dial, tls};
 use crate::dev::is_under_dev;
 use crate::event::ShellEvent;
 
-pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
+pub fn start(node: &DriverContext<'_>) -> Box<dyn ConnectorDriver> {
     let configs = node.application.of_kind::<EgressConfig>().into_iter();
     let egress = |(connector, config)| {
         let egress = EgressClient::new(config, node.executor, node.inbox);
@@ -279,11 +279,14 @@ impl EgressClient {
                 // whose response a function awaits) instead, because the server may already have carried it
                 // out.
                 if has_left.replace(true) && request.is_question() {
-                    return Err(AttemptFailure::new(CallFailure::Broken, "the server closed the connection"));
+                    return Err(AttemptFailure::new(
+                        AttemptFailureKind::Broken,
+                        "the server closed the connection",
+                    ));
                 }
                 filled
                     .request()
-                    .map_err(|error| AttemptFailure::new(CallFailure::BadResponse, error.to_string()))
+                    .map_err(|error| AttemptFailure::new(AttemptFailureKind::BadResponse, error.to_string()))
             };
             let response = self.client.send(&self.route, &filled.url, &make, deadline, body_time_max).await?;
             if redirects == REDIRECTS_MAX || !filled.follow(&response, &self.config) {
@@ -341,7 +344,7 @@ async fn before_timeout<T>(request: &OutgoingRequest, work: impl Future<Output =
 /// if the body is too long.
 fn is_cut_short(response: &Response<Bytes>) -> bool {
     response.status().is_success()
-        && response.extensions().get::<WholeBody>().is_none()
+        && response.extensions().get::<CompleteBodyMarker>().is_none()
         && response.body().len() <= BODY_BYTES_MAX
 }
 

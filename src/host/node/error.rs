@@ -9,7 +9,7 @@ use fogfun_disk::files::{DirectoryError, OwnerError, PathError};
 use fogfun_process::SpawnError;
 use fogfun_process::platform::platform;
 use fogfun_store::OpenError;
-use fogfun_store::part::NotTruncated;
+use fogfun_store::part::LogTruncationError;
 
 use crate::cluster::member::rescue::FetchError;
 
@@ -64,7 +64,7 @@ pub enum RunError {
 
     // A board of a cluster.
     #[error(transparent)]
-    NotTruncated(#[from] NotTruncated),
+    NotTruncated(#[from] LogTruncationError),
     #[error(transparent)]
     Fetch(#[from] FetchError),
     #[error("the database is damaged, and this board cannot get a copy from another board yet: {0}")]

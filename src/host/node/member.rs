@@ -20,7 +20,7 @@ use std::time::Duration;
 use embassy_time::Instant;
 use fogfun_cluster::peer_info::PeerInfo;
 use fogfun_cluster::{
-    BoardId, LeaderHandoff, Member, MemberInput, MemberSettings, RaftInput, ReplicatedInput, membership,
+    BoardId, Member, MemberInput, MemberSettings, NewLeaderContext, RaftInput, ReplicatedInput, membership,
 };
 use fogfun_core::backoff::ticks;
 use fogfun_core::support::ClusterCapabilities;
@@ -30,7 +30,7 @@ use fogfun_disk::files::FileDisk;
 use fogfun_module::Application;
 use fogfun_process::clock::{ClockAnchor, now, wall_ms};
 use fogfun_process::inbox::Inbox;
-use fogfun_process::notify::{ServiceManager, StartProgress};
+use fogfun_process::notify::{ServiceManager, StartTimeoutExtender};
 use fogfun_process::signals::ReloadCheck;
 use fogfun_process::{AbortOnPanic, SpawnError, last_addresses, spawn_thread};
 use fogfun_store::{RecoveredState, Store};
@@ -39,10 +39,10 @@ use smol::LocalExecutor;
 use smol::future::or;
 
 use self::follower::FollowerLoop;
-use self::open::{BoardResources, OpenedMember, seconds};
+use self::open::{BoardResources, MemberStartupState, seconds};
 use self::reports::ReportRouter;
 use super::error::RunError;
-use super::shell::{FollowerHandover, open_signals_and_admin};
+use super::shell::{PromotionResources, open_signals_and_admin};
 use super::snapshot::SnapshotSource;
 use super::start::{self, EarlyServices, StartOptions};
 use super::threads::{self, StoreHandle, StoreJob};
@@ -58,7 +58,7 @@ use crate::connections::listener::relay::RelayState;
 use crate::connections::relay_probe::{RelayActivity, probe};
 use crate::http::ingress::relay::HttpRelay;
 use crate::operator::admin;
-use crate::programs::Programs;
+use crate::programs::ProgramRunner;
 use crate::{clock_file, compute, sensors};
 
 /// The cluster options of this board.
@@ -92,7 +92,7 @@ pub fn serve(start: StartOptions, others: ClusterOptions) -> Result<(), RunError
     // thread unblocks them.
     reexec::hold_signals();
     let supervisor = ServiceManager::from_environment();
-    let _progress = StartProgress::new(&supervisor);
+    let _progress = StartTimeoutExtender::new(&supervisor);
     last_addresses::keep_in(&start.data);
     let mut metrics = start.open_metrics();
     let BoardResources { ports, store, recovered, reader, standing } =
@@ -143,7 +143,7 @@ struct BoardContext {
     http_relay: Rc<HttpRelay>,
     /// The inbox of the member thread.
     commands: Arc<Inbox<MemberCommand>>,
-    programs: Rc<Programs>,
+    programs: Rc<ProgramRunner>,
     executor: Rc<LocalExecutor<'static>>,
     store: StoreHandle,
     reader: LmdbReader,
@@ -155,9 +155,9 @@ struct BoardContext {
 }
 
 /// What a newly elected board needs to build its node.
-struct LeaderStart {
+struct LeaderStartupState {
     up_to: u64,
-    handoff: LeaderHandoff,
+    handoff: NewLeaderContext,
     suspects: Vec<Suspect>,
     support: ClusterCapabilities,
     is_takeover: bool,
@@ -181,7 +181,7 @@ impl BoardContext {
 
         let main = &services.inboxes.main;
         let executor = Rc::new(LocalExecutor::new());
-        let programs = Programs::of_node(&application, Some(&data), &executor, main);
+        let programs = ProgramRunner::of_node(&application, Some(&data), &executor, main);
         let commands = Arc::<Inbox<MemberCommand>>::default();
         readiness::watch(&application, &executor, main, &commands);
         let relay = RelayState::new(Arc::clone(main));
@@ -251,7 +251,7 @@ impl BoardContext {
         services: &EarlyServices,
         others: &ClusterOptions,
         recovered: &RecoveredState,
-        standing: OpenedMember,
+        standing: MemberStartupState,
     ) -> Result<JoinHandle<()>, SpawnError> {
         let commands = Arc::clone(&self.commands);
         let emit = Box::new(move |output| commands.push(MemberCommand::Copier(output)));
@@ -296,7 +296,7 @@ impl BoardContext {
         services: &EarlyServices,
         others: &ClusterOptions,
         recovered: &RecoveredState,
-        standing: &OpenedMember,
+        standing: &MemberStartupState,
     ) -> MemberSettings {
         let suspects = services.markers.suspects().into_iter();
         let repairs = copy::repairs(&self.data);
@@ -334,7 +334,7 @@ impl BoardContext {
     }
 
     /// Forwards the listener's MQTT clients to the active board. Returns only after a permanent failure.
-    async fn pass_clients_on(&self, ports: Option<&Ports>) -> Result<Option<LeaderStart>, String> {
+    async fn pass_clients_on(&self, ports: Option<&Ports>) -> Result<Option<LeaderStartupState>, String> {
         let Some((ports, listener)) = ports.zip(self.application.listener.as_deref()) else {
             return std::future::pending().await;
         };
@@ -343,7 +343,7 @@ impl BoardContext {
 
     /// Repeatedly tests whether the active board's ports, to which this board forwards clients, are
     /// reachable. Never returns.
-    async fn probe_relays(&self) -> Result<Option<LeaderStart>, String> {
+    async fn probe_relays(&self) -> Result<Option<LeaderStartupState>, String> {
         if self.application.listener.is_none() && self.application.http_ports().is_empty() {
             return std::future::pending().await;
         }
@@ -366,7 +366,7 @@ impl BoardContext {
         &self,
         services: &EarlyServices,
         page: Option<SocketAddr>,
-    ) -> Result<Option<LeaderStart>, String> {
+    ) -> Result<Option<LeaderStartupState>, String> {
         let notice = cfg_select! {
             feature = "page" => crate::operator::page::notice::serve(page, &self.data, &services.inboxes.main),
             _ => std::future::pending(),
@@ -375,12 +375,12 @@ impl BoardContext {
     }
 
     /// Builds the node and runs it. It continues where the last leader stopped, as after a crash.
-    fn take_over(&self, services: EarlyServices, lead: LeaderStart) -> Result<(), RunError> {
+    fn take_over(&self, services: EarlyServices, lead: LeaderStartupState) -> Result<(), RunError> {
         self.commands.input(MemberInput::RelayFailure(None));
         readiness::watch_modules(&self.application, &self.executor, &services.inboxes.main, &self.commands);
         readiness::watch_versions(&self.application, &self.executor, &services.inboxes.main, &self.commands);
 
-        let joined = FollowerHandover {
+        let joined = PromotionResources {
             executor: Rc::clone(&self.executor),
             programs: Rc::clone(&self.programs),
             relay: Arc::clone(&self.relay),

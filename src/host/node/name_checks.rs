@@ -15,22 +15,22 @@ use smol::{LocalExecutor, Task};
 
 use crate::connections::timeout::timeout;
 use crate::event::ShellEvent;
-use crate::programs::Programs;
+use crate::programs::ProgramRunner;
 use crate::programs::declaration::check_name;
 
 /// The handle of the task that checks whether the programs declare the new names that renames in module.yaml
 /// introduce. Dropping it stops the task.
-pub(super) struct NameChecks {
+pub(super) struct RenameCheckTask {
     wake: Sender<()>,
     _task: Task<()>,
 }
 
-impl NameChecks {
+impl RenameCheckTask {
     pub(super) fn start(
         application: &Arc<Application>,
         executor: &LocalExecutor<'static>,
         inbox: &Arc<Inbox<ShellEvent>>,
-        programs: Rc<Programs>,
+        programs: Rc<ProgramRunner>,
     ) -> Self {
         let (wake, woken) = smol::channel::bounded(1);
         let task = repeat(Arc::clone(application), Arc::clone(inbox), programs, woken);
@@ -48,7 +48,7 @@ impl NameChecks {
 async fn repeat(
     application: Arc<Application>,
     inbox: Arc<Inbox<ShellEvent>>,
-    programs: Rc<Programs>,
+    programs: Rc<ProgramRunner>,
     woken: Receiver<()>,
 ) {
     loop {

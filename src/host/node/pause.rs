@@ -16,7 +16,7 @@ use crate::cluster::reexec;
 
 /// What a running node with a damaged base answers to `doctor --accept`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DamagedBaseReply {
+pub enum RepairRequestReply {
     /// The node stops and releases its data directory, so that the command can rebuild the base. It restarts
     /// afterwards.
     Pauses,
@@ -28,7 +28,7 @@ pub enum DamagedBaseReply {
     GetsCopy,
 }
 
-impl DamagedBaseReply {
+impl RepairRequestReply {
     pub fn encode(self) -> AdminReply {
         AdminReply::Error { text: self.text().to_owned() }
     }
@@ -55,9 +55,9 @@ impl DamagedBaseReply {
 /// A shared flag that makes a stopping node restart afterwards, once `doctor --accept` has rebuilt its
 /// damaged base.
 #[derive(Clone, Default, Debug)]
-pub struct RepairPause(Arc<AtomicBool>);
+pub struct PauseForRepairFlag(Arc<AtomicBool>);
 
-impl RepairPause {
+impl PauseForRepairFlag {
     /// Cleans up in case this process was re-executed after a pause: unblocks the stop signals, and reaps the
     /// old child processes.
     pub(super) fn new() -> Self {
@@ -100,6 +100,6 @@ mod tests {
     #[test]
     fn a_pause_is_announced_in_the_words_that_released_commands_expect() {
         let text = "the base is damaged: the node pauses, so that `fogfun doctor --accept` can rebuild it";
-        assert_eq!(DamagedBaseReply::Pauses.encode(), AdminReply::Error { text: text.to_owned() });
+        assert_eq!(RepairRequestReply::Pauses.encode(), AdminReply::Error { text: text.to_owned() });
     }
 }

@@ -12,7 +12,7 @@ use fogfun_cluster::peer_info::BoardFault;
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminAnswer, AdminRequest};
 use fogfun_core::connector::ConnectorRole;
-use fogfun_core::connector::flink_move::{GATEWAY, LaggingBoards};
+use fogfun_core::connector::flink_move::{BoardsUnreadyForMove, GATEWAY};
 use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_disk::files::hash;
@@ -157,14 +157,14 @@ pub(super) fn watch_modules(
 
 /// Lists the boards that may not support a move to Flink. A version without a gateway cannot load this
 /// module, so a board that runs the same module supports a move.
-fn lagging_boards(cluster: &ClusterStatus) -> LaggingBoards {
+fn lagging_boards(cluster: &ClusterStatus) -> BoardsUnreadyForMove {
     let silent = cluster.boards.iter().filter(|board| board.away_ms.is_some() || board.version.is_none());
     let away = silent.map(|board| format!("the board {} is unreachable", board.name));
     let other = cluster
         .other_module
         .iter()
         .map(|name| format!("the board {name} runs a different module or an older FogFun"));
-    LaggingBoards(away.chain(other).collect())
+    BoardsUnreadyForMove(away.chain(other).collect())
 }
 
 /// The interval between requests for the board's own status. Each request visits every function instance in

@@ -16,7 +16,7 @@ use fogfun_process::{failpoint, spawn_thread};
 use smol::channel::Sender;
 
 use crate::cluster::member::MemberCommand;
-use crate::connections::broker_watch::{BrokerWatch, WatchResult};
+use crate::connections::broker_watch::{ActiveBoardDetector, ActiveBoardVerdict};
 use crate::operator::admin;
 
 /// Starts `cluster recover` by watching for other running boards, and returns at once.
@@ -26,7 +26,7 @@ pub(super) fn begin(
     answer: Sender<AdminAnswer>,
 ) {
     let recovery =
-        RecoverCommand { commands: Arc::clone(commands), application: Arc::clone(application), answer };
+        RecoveryWatch { commands: Arc::clone(commands), application: Arc::clone(application), answer };
     let asked = move |cluster: ClusterStatus| {
         // If the thread cannot start, the client sees that its request went unanswered.
         let _no_thread = spawn_thread("recover", move || recovery.run(cluster.number));
@@ -34,13 +34,13 @@ pub(super) fn begin(
     commands.push(MemberCommand::Status(Box::new(asked)));
 }
 
-struct RecoverCommand {
+struct RecoveryWatch {
     commands: Arc<Inbox<MemberCommand>>,
     application: Arc<Application>,
     answer: Sender<AdminAnswer>,
 }
 
-impl RecoverCommand {
+impl RecoveryWatch {
     /// Watches for other running boards, and then either starts `cluster recover` or answers with a refusal.
     /// `cluster` is the identity in the cluster's client ids.
     fn run(self, cluster: Option<u64>) {
@@ -57,23 +57,24 @@ impl RecoverCommand {
     fn watch(&self, cluster: Option<u64>) -> Result<(), String> {
         let boards = self.check_boards(None)?;
         let until = Instant::now() + watch_time();
-        let mut brokers = cluster.map(|cluster| BrokerWatch::begin(&self.application, cluster, until));
+        let mut brokers =
+            cluster.map(|cluster| ActiveBoardDetector::begin(&self.application, cluster, until));
         loop {
             std::thread::sleep(CHECK_EVERY);
             let is_over = until <= Instant::now();
-            let finding = brokers.as_mut().map_or(WatchResult::Nothing, BrokerWatch::poll);
+            let finding = brokers.as_mut().map_or(ActiveBoardVerdict::Nothing, ActiveBoardDetector::poll);
             self.check_boards(Some(boards.clone()))?;
             if self.answer.is_closed() {
                 return Err("the command was interrupted".to_owned());
             }
             match finding {
-                WatchResult::InUse { client_id } => {
+                ActiveBoardVerdict::InUse { client_id } => {
                     return Err(format!(
                         "another board is active: it uses the client id `{client_id}` at the broker. Repair the network between the boards"
                     ));
                 }
-                WatchResult::Nothing if is_over => return Ok(()),
-                WatchResult::Nothing | WatchResult::Pending => {}
+                ActiveBoardVerdict::Nothing if is_over => return Ok(()),
+                ActiveBoardVerdict::Nothing | ActiveBoardVerdict::Pending => {}
             }
         }
     }

@@ -14,7 +14,7 @@ use fogfun_module::{Application, DeclaredSettings};
 use fogfun_mqtt::codec::{Connect, Filter, Packet, RetainHandling};
 use fogfun_mqtt::config::{Qos, SessionConfig};
 use fogfun_objects::refresh::{
-    FieldRefresh, RefreshInput, RefreshOutput, RefreshRequest, RefreshResponse, RetainedValues,
+    FieldRefresh, RefreshInput, RefreshIoRequest, RefreshIoResponse, RefreshOutput, RetainedValues,
 };
 use fogfun_process::clock::ClockAnchor;
 use fogfun_process::inbox::Inbox;
@@ -27,14 +27,14 @@ use crate::event::ShellEvent;
 use crate::operator::{admin, declarations};
 
 /// The handle of the task that drives a [`FieldRefresh`]. Dropping it stops the task.
-pub(super) struct RefreshTask {
+pub(super) struct FieldRefreshTask {
     machine: Rc<RefCell<FieldRefresh>>,
     clock: ClockAnchor,
     wake: Sender<()>,
     _task: Task<()>,
 }
 
-struct RefreshDriver {
+struct FieldRefreshDriver {
     machine: Rc<RefCell<FieldRefresh>>,
     clock: ClockAnchor,
     woken: Receiver<()>,
@@ -43,7 +43,7 @@ struct RefreshDriver {
     data: PathBuf,
 }
 
-impl RefreshTask {
+impl FieldRefreshTask {
     pub(super) fn start(
         application: &Arc<Application>,
         executor: &LocalExecutor<'static>,
@@ -53,7 +53,7 @@ impl RefreshTask {
         let clock = ClockAnchor::start(embassy_time::Instant::MIN);
         let machine = Rc::new(RefCell::new(FieldRefresh::new(clock.now(), application)?));
         let (wake, woken) = smol::channel::bounded(1);
-        let driver = RefreshDriver {
+        let driver = FieldRefreshDriver {
             machine: Rc::clone(&machine),
             clock,
             woken,
@@ -70,7 +70,7 @@ impl RefreshTask {
     }
 }
 
-impl RefreshDriver {
+impl FieldRefreshDriver {
     async fn run(self) {
         loop {
             let now = self.clock.now();
@@ -90,20 +90,20 @@ impl RefreshDriver {
         }
     }
 
-    async fn respond(&self, request: RefreshRequest) -> RefreshResponse {
+    async fn respond(&self, request: RefreshIoRequest) -> RefreshIoResponse {
         match request {
-            RefreshRequest::Declarations => {
-                RefreshResponse::Declarations(declarations::read_aside(self.data.clone()).await.objects)
+            RefreshIoRequest::Declarations => {
+                RefreshIoResponse::Declarations(declarations::read_aside(self.data.clone()).await.objects)
             }
-            RefreshRequest::Retained(egress, filters) => {
+            RefreshIoRequest::Retained(egress, filters) => {
                 match read_retained(&self.application.at_brokers[egress.0], filters).await {
-                    Ok(values) => RefreshResponse::Retained(values),
-                    Err(error) => RefreshResponse::Failed(error.to_string()),
+                    Ok(values) => RefreshIoResponse::Retained(values),
+                    Err(error) => RefreshIoResponse::Failed(error.to_string()),
                 }
             }
-            RefreshRequest::Admin(request) => match admin::request(&self.inbox, *request).await {
-                Some(AdminAnswer::Reply(reply)) => RefreshResponse::Admin(reply),
-                _ => RefreshResponse::Failed("the node is not committing changes".to_owned()),
+            RefreshIoRequest::Admin(request) => match admin::request(&self.inbox, *request).await {
+                Some(AdminAnswer::Reply(reply)) => RefreshIoResponse::Admin(reply),
+                _ => RefreshIoResponse::Failed("the node is not committing changes".to_owned()),
             },
         }
     }

@@ -18,7 +18,7 @@ use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, AlarmKind, Event
 use fogfun_core::backoff::ticks;
 use fogfun_core::connector::flink_move::FunctionsMovedNotice;
 use fogfun_core::connector::io::{
-    ClockSource, ConnectionNumber, ConnectorInput, ConnectorNotice, DriverMessage, SocketRequest,
+    ClockSyncStatus, ConnectionNumber, ConnectorInput, ConnectorNotice, DriverMessage, SocketRequest,
 };
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::support::ClusterCapabilities;
@@ -43,7 +43,7 @@ use smol::channel::Sender;
 
 use self::wait::WorkState;
 use super::error::RunError;
-use super::refresh::RefreshTask;
+use super::refresh::FieldRefreshTask;
 use super::threads::{StoreHandle, StoreJob, invoke_for_a_turn};
 use super::usage::UnusedStateTask;
 use super::watchdog::WatchdogWaker;
@@ -51,7 +51,7 @@ use super::{operations, snapshot};
 use crate::clock_file;
 use crate::cluster::member::{MemberCommand, MemberInbox};
 use crate::compute::ComputeHandle;
-use crate::connections::driver::{ConnectorDriver, DriverStart};
+use crate::connections::driver::{ConnectorDriver, DriverContext};
 use crate::connections::listener::relay::RelayState;
 use crate::connections::listener::{self, Ports};
 use crate::connections::network::{BrokerConnections, peer_of_session};
@@ -59,8 +59,8 @@ use crate::connections::reactor::Reactor;
 use crate::connections::session_cleanup::SessionCleanup;
 use crate::connections::timeout::ReusedTimer;
 use crate::connections::tls::expiry::CertificateWatch;
-use crate::crash_markers::WorkerMonitor;
-use crate::dev::DevUse;
+use crate::crash_markers::CrashMarkerWriter;
+use crate::dev::DevModeUsage;
 use crate::drivers::DRIVERS;
 use crate::event::{Inboxes, ShellEvent};
 use crate::node::wall_clock::WallClockReader;
@@ -68,7 +68,7 @@ use crate::operator::alarms::Alarms;
 use crate::operator::metrics::MetricsPort;
 use crate::operator::ready::{self, FirstConnectOutcome};
 use crate::operator::{admin, metrics, reports};
-use crate::programs::Programs;
+use crate::programs::ProgramRunner;
 
 /// The time that sessions get to end cleanly after SIGTERM. More lets more handshakes finish, but delays a
 /// shutdown.
@@ -92,7 +92,7 @@ pub struct ShellConfig {
     /// The constant fields of `status`: version, identity, and the result of recovery.
     pub about: HostStatus,
     pub certificates: CertificateWatch,
-    pub(crate) dev_use: DevUse,
+    pub(crate) dev_use: DevModeUsage,
     pub supervisor: ServiceManager,
     /// Whether the node runs inside another program, which handles the signals.
     pub is_embedded: bool,
@@ -108,14 +108,14 @@ pub struct ShellConfig {
     /// Set if helper processes may invoke functions.
     pub compute: Option<ComputeHandle>,
     /// Set if the board is part of a cluster.
-    pub member: Option<FollowerHandover>,
+    pub member: Option<PromotionResources>,
 }
 
 /// The resources that a board takes over from its time as a follower when it becomes the leader.
-pub struct FollowerHandover {
+pub struct PromotionResources {
     /// The executor that already serves signals and the admin socket.
     pub executor: Rc<LocalExecutor<'static>>,
-    pub programs: Rc<Programs>,
+    pub programs: Rc<ProgramRunner>,
     pub relay: Arc<RelayState>,
     /// The open HTTP ports, by their addresses in the module. Clients may wait in their backlogs.
     pub http_ports: Vec<(std::net::SocketAddr, std::net::TcpListener)>,
@@ -136,7 +136,7 @@ pub struct Shell {
     config: ShellConfig,
     clock: Arc<ClockAnchor>,
     /// The coordinator and worker 0.
-    engine: Engine<LmdbReader, WorkerMonitor>,
+    engine: Engine<LmdbReader, CrashMarkerWriter>,
     watchdog: Arc<WatchdogWaker>,
     inboxes: Inboxes,
     store: StoreHandle,
@@ -147,7 +147,7 @@ pub struct Shell {
     /// For each connector, whether its login takes the session at its broker away from any other board.
     has_session: Vec<bool>,
     session_cleanup: SessionCleanup,
-    programs: Rc<Programs>,
+    programs: Rc<ProgramRunner>,
     drivers: Vec<Box<dyn ConnectorDriver>>,
     /// Notifies the live page of a commit. The capacity is one, so notifications coalesce.
     page_commits: Sender<()>,
@@ -156,7 +156,7 @@ pub struct Shell {
     admin_requests_sent: u64,
     /// `None` in an offline command, which knows no functions.
     usage: Option<UnusedStateTask>,
-    refresh: Option<RefreshTask>,
+    refresh: Option<FieldRefreshTask>,
     alarms: Alarms,
     /// The outcome of each session's first connection attempt; `None` after `ready` is logged.
     attempts: Option<Vec<FirstConnectOutcome>>,
@@ -166,7 +166,7 @@ pub struct Shell {
     /// Reads the wall clock for connectors that depend on the time of day, such as schedules. `None` if there
     /// are none.
     wall_clock: Option<WallClockReader>,
-    leadership_check: LeadershipCheck<PendingAction>,
+    leadership_check: LeadershipCheck<DeferredLeaderAction>,
     /// Whether the board lost leadership while stopping. Another board has all data, so this one exits at
     /// once.
     is_deposed: bool,
@@ -189,7 +189,7 @@ struct PendingAdminRequest {
 }
 
 /// An action that is deferred until a majority of the boards has confirmed that this board still leads.
-enum PendingAction {
+enum DeferredLeaderAction {
     Connect { connector: ConnectorIndex, connection: ConnectionNumber },
     Input { connector: ConnectorIndex, input: ConnectorInput },
     Parcel { connector: ConnectorIndex, parcel: DriverMessage },
@@ -202,7 +202,7 @@ impl Shell {
     pub fn new(
         mut config: ShellConfig,
         clock: Arc<ClockAnchor>,
-        engine: Engine<LmdbReader, WorkerMonitor>,
+        engine: Engine<LmdbReader, CrashMarkerWriter>,
         watchdog: Arc<WatchdogWaker>,
         inboxes: Inboxes,
         store: StoreHandle,
@@ -215,12 +215,12 @@ impl Shell {
         let reactor = application.is_mqtt_only().then(Reactor::new).and_then(Result::ok).map(Rc::new);
         let programs = match &config.member {
             Some(member) => Rc::clone(&member.programs),
-            None => Programs::of_node(application, config.data.as_deref(), &executor, inbox),
+            None => ProgramRunner::of_node(application, config.data.as_deref(), &executor, inbox),
         };
 
         let http_ports = config.member.as_mut().map(|member| std::mem::take(&mut member.http_ports));
         let http_ports = &http_ports.unwrap_or_default();
-        let node = DriverStart {
+        let node = DriverContext {
             application,
             sizes: config.sizes,
             boot: config.boot,
@@ -308,7 +308,7 @@ impl Shell {
             let application = &self.config.application;
             let inbox = &self.inboxes.main;
             self.config.journal.start(self.config.boot);
-            let start_refresh = |data| RefreshTask::start(application, &executor, inbox, data);
+            let start_refresh = |data| FieldRefreshTask::start(application, &executor, inbox, data);
             self.refresh = self.config.data.clone().and_then(start_refresh);
             self.usage =
                 Some(UnusedStateTask::start(application, &executor, inbox, Rc::clone(&self.programs)));
@@ -338,13 +338,19 @@ impl Shell {
     /// Starts the live page's server. Returns the channel on which to notify it of each commit.
     #[cfg(feature = "page")]
     fn serve_page(&self, address: std::net::SocketAddr, data: &Path) -> Sender<()> {
-        use crate::operator::page::{self, PageStart};
+        use crate::operator::page::{self, PageServerOptions};
 
         let (committed, commits) = smol::channel::bounded(1);
         let application = &self.config.application;
         let data = data.to_owned();
-        let start =
-            PageStart { address, application, data, clock: &self.clock, inbox: &self.inboxes.main, commits };
+        let start = PageServerOptions {
+            address,
+            application,
+            data,
+            clock: &self.clock,
+            inbox: &self.inboxes.main,
+            commits,
+        };
         page::listen(start, &self.executor).unwrap_or_else(|why| {
             log::warn!(
                 "cannot serve the live \
@@ -404,7 +410,7 @@ impl Shell {
             }
             for at in 0..self.drivers.len() {
                 if let Some((connector, parcel)) = self.drivers[at].receive() {
-                    self.execute(now, PendingAction::Parcel { connector, parcel });
+                    self.execute(now, DeferredLeaderAction::Parcel { connector, parcel });
                     self.drain(now);
                 }
             }
@@ -453,7 +459,7 @@ impl Shell {
             // When the clock first becomes synchronised, tell the coordinator at the same moment as the
             // schedules. Otherwise timers and schedule ticks that came due during a downtime would fire out
             // of order.
-            if reading.source == ClockSource::Synchronised && !self.config.is_clock_synchronised {
+            if reading.source == ClockSyncStatus::Synchronised && !self.config.is_clock_synchronised {
                 self.prove_clock(now);
             }
             let notice = Broadcast::Notice(ConnectorNotice::Clock(reading));
@@ -511,7 +517,7 @@ impl Shell {
                 self.deliver(now, RoutedInput::Worker(owner, WorkerInput::Parcel { connector, parcel }));
             }
             ShellEvent::Confirm { connector, parcel } => {
-                self.confirm(now, None, PendingAction::Parcel { connector, parcel })
+                self.confirm(now, None, DeferredLeaderAction::Parcel { connector, parcel })
             }
             // Only wakes the loop, which checks after every turn whether the node may stop.
             ShellEvent::Served => {}
@@ -535,13 +541,13 @@ impl Shell {
     fn on_network(&mut self, now: Instant, connector: ConnectorIndex, input: ConnectorInput) {
         let has_session = self.has_session[connector.0];
         if self.config.member.is_some() && has_session && self.leadership_check.holds(connector, &input) {
-            return self.confirm(now, Some(connector), PendingAction::Input { connector, input });
+            return self.confirm(now, Some(connector), DeferredLeaderAction::Input { connector, input });
         }
         self.take_from_network(now, connector, input);
     }
 
     /// Executes `action` once a majority has confirmed this board's leadership, or at once on a single board.
-    fn confirm(&mut self, now: Instant, connector: Option<ConnectorIndex>, action: PendingAction) {
+    fn confirm(&mut self, now: Instant, connector: Option<ConnectorIndex>, action: DeferredLeaderAction) {
         match &self.config.member {
             Some(member) => {
                 let question = self.leadership_check.hold(connector, action);
@@ -551,20 +557,22 @@ impl Shell {
         }
     }
 
-    fn execute(&mut self, now: Instant, action: PendingAction) {
+    fn execute(&mut self, now: Instant, action: DeferredLeaderAction) {
         match action {
-            PendingAction::Connect { connector, connection } => self.network.connect(connector, connection),
-            PendingAction::Input { connector, input } => {
+            DeferredLeaderAction::Connect { connector, connection } => {
+                self.network.connect(connector, connection)
+            }
+            DeferredLeaderAction::Input { connector, input } => {
                 self.take_from_network(now, connector, input);
             }
-            PendingAction::Parcel { connector, parcel } => {
+            DeferredLeaderAction::Parcel { connector, parcel } => {
                 self.deliver(
                     now,
                     RoutedInput::Worker(WorkerIndex(0), WorkerInput::Parcel { connector, parcel }),
                 );
             }
-            PendingAction::Admin { request, answer } => self.ask_workers(now, request, answer, None),
-            PendingAction::Operate { worker, number, operation, request } => {
+            DeferredLeaderAction::Admin { request, answer } => self.ask_workers(now, request, answer, None),
+            DeferredLeaderAction::Operate { worker, number, operation, request } => {
                 let Some(operation) = self.config.application.operations.get(&operation).cloned() else {
                     unreachable!("a context registers only what is bound")
                 };
@@ -628,7 +636,7 @@ impl Shell {
         match shell_request {
             ShellRequest::Socket { connector, request } => self.run_socket_request(now, connector, request),
             ShellRequest::Operate { number, operation, request } => {
-                self.confirm(now, None, PendingAction::Operate { worker, number, operation, request });
+                self.confirm(now, None, DeferredLeaderAction::Operate { worker, number, operation, request });
             }
             ShellRequest::Call(call) if self.config.data.is_some() => self.programs.call(worker, call),
             ShellRequest::Leave(leaving) if self.config.data.is_some() => {
@@ -666,7 +674,7 @@ impl Shell {
     fn run_socket_request(&mut self, now: Instant, connector: ConnectorIndex, request: SocketRequest) {
         match request {
             SocketRequest::Connect { connection } if self.config.data.is_some() => {
-                self.confirm(now, None, PendingAction::Connect { connector, connection });
+                self.confirm(now, None, DeferredLeaderAction::Connect { connector, connection });
             }
             SocketRequest::Open { connection, peer } if self.config.data.is_some() => {
                 self.network.open(connector, connection, *peer);

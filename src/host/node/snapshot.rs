@@ -72,9 +72,9 @@ struct MissingDataBlock {
 }
 
 /// For each key group, the checksum of the entries that were written or read so far.
-struct GroupSums([u64; KEY_GROUPS as usize]);
+struct KeyGroupChecksums([u64; KEY_GROUPS as usize]);
 
-impl GroupSums {
+impl KeyGroupChecksums {
     fn new() -> Self {
         Self([0; KEY_GROUPS as usize])
     }
@@ -192,7 +192,7 @@ pub fn write(
     let head = SnapshotHeader { format: FORMAT, identity, made_ms: wall_ms(), mark, sums, board, lacks };
     let mut block = Vec::new();
     let mut from_key = Vec::new();
-    let mut sums = GroupSums::new();
+    let mut sums = KeyGroupChecksums::new();
     sealed_block::seal(&mut block, MAGIC, &head);
     loop {
         to.write_all(&block).map_err(WriteError::Output)?;
@@ -240,7 +240,7 @@ impl<'r> IncomingSnapshot<'r> {
         mut self,
         take: &mut dyn FnMut(&[u8], &BaseChunk) -> std::io::Result<()>,
     ) -> Result<Option<String>, ReadError> {
-        let mut sums = GroupSums::new();
+        let mut sums = KeyGroupChecksums::new();
         let mut gaps = None::<MissingDataBlock>;
         let none = BaseChunk { records: Vec::new(), next_key: Vec::new() };
         take(&self.block, &none).map_err(ReadError::NotTaken)?;

@@ -15,12 +15,12 @@ pub struct SnapshotStatus(Arc<Mutex<SharedStatus>>);
 #[derive(Default)]
 struct SharedStatus {
     /// `None` if periodic snapshots are off.
-    schedule: Option<SnapshotSchedule>,
+    schedule: Option<SnapshotHealth>,
     /// The callback that tells the other boards the outcome of each snapshot. `None` outside a cluster.
     gossip: Option<Box<dyn Fn(SnapshotsInfo) + Send>>,
 }
 
-struct SnapshotSchedule {
+struct SnapshotHealth {
     every: Duration,
     /// When the last snapshot succeeded, or when the schedule began if none has.
     well: Instant,
@@ -31,8 +31,7 @@ struct SnapshotSchedule {
 
 impl SnapshotStatus {
     pub fn begin(&self, every: Duration) {
-        self.lock().schedule =
-            Some(SnapshotSchedule { every, well: Instant::now(), error: None, asked: None });
+        self.lock().schedule = Some(SnapshotHealth { every, well: Instant::now(), error: None, asked: None });
     }
 
     /// Tells `gossip` at once whether snapshots are on, and later each outcome.
@@ -75,7 +74,7 @@ impl SnapshotStatus {
     pub fn status(&self) -> Option<SnapshotsStatus> {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let shared = self.lock();
-        let SnapshotSchedule { every, well, error, asked } = shared.schedule.as_ref()?;
+        let SnapshotHealth { every, well, error, asked } = shared.schedule.as_ref()?;
         let hangs = asked.is_some_and(|asked| asked.elapsed() > ANSWER_TIME_MAX);
         Some(SnapshotsStatus {
             every_ms: millis(*every),

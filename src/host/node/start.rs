@@ -28,7 +28,7 @@ use fogfun_core::value::key_group::Placement;
 use fogfun_disk::base::{DATA, LmdbBase, LmdbReader};
 use fogfun_disk::dev_mark;
 use fogfun_disk::files::{self, FileDisk, LOCK_WAIT_MAX, PathError, create_directory};
-use fogfun_disk::survey::{BoardCount, DamageSurvey, survey};
+use fogfun_disk::survey::{DamageSurvey, DeploymentKind, survey};
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_engine::start::{EngineConfig, LogReplay, WorkerBlueprint};
 use fogfun_engine::time::StartupClocks;
@@ -37,15 +37,15 @@ use fogfun_journal::Journal;
 use fogfun_module::Application;
 use fogfun_process::clock::{ClockAnchor, proven_wall_ms};
 use fogfun_process::inbox::Inbox;
-use fogfun_process::notify::{ServiceManager, StartProgress};
+use fogfun_process::notify::{ServiceManager, StartTimeoutExtender};
 use fogfun_process::platform::platform;
 use fogfun_process::signals::ReloadCheck;
 use fogfun_process::{SpawnError, allocator, failpoint, runtime};
 use fogfun_store::{OpenError, RecoveredState, Store, StoreCommand, StoreEvent, StoreLimits};
 
 use super::error::{MissingDataError, RunError};
-use super::pause::RepairPause;
-use super::shell::{FollowerHandover, Shell, ShellConfig};
+use super::pause::PauseForRepairFlag;
+use super::shell::{PromotionResources, Shell, ShellConfig};
 use super::snapshot::{self, SnapshotSource};
 use super::snapshot_status::SnapshotStatus;
 use super::threads::{self, NodeWorker, StoreHandle, Teardown};
@@ -57,8 +57,8 @@ use crate::cluster::{copy, exclusion_markers};
 use crate::compute::{self, ComputeHandle, ComputeReport};
 use crate::connections::listener::Ports;
 use crate::connections::tls::expiry::CertificateWatch;
-use crate::crash_markers::{CrashMarkerFile, WorkerMonitor};
-use crate::dev::{DevUse, is_under_dev};
+use crate::crash_markers::{CrashMarkerFile, CrashMarkerWriter};
+use crate::dev::{DevModeUsage, is_under_dev};
 use crate::event::{Inboxes, ShellEvent};
 use crate::operator::admin;
 use crate::operator::metrics::MetricsPort;
@@ -124,7 +124,7 @@ pub fn serve(start: StartOptions) -> Result<(), RunError> {
         );
     }
     let data = start.data.clone();
-    let pause = RepairPause::new();
+    let pause = PauseForRepairFlag::new();
     let (shell, store) = assemble(start, StartPurpose::Serve, Some(pause.clone()))?;
     let served = shell.run();
     let closed = closing::wait_for_store(&store);
@@ -197,7 +197,7 @@ fn ask_until_found(main: &Inbox<ShellEvent>, mut request: AdminRequest) -> Optio
 pub(crate) fn assemble(
     start: StartOptions,
     purpose: StartPurpose,
-    pause: Option<RepairPause>,
+    pause: Option<PauseForRepairFlag>,
 ) -> Result<(Shell, JoinHandle<()>), RunError> {
     let placement = Placement::new(usize::from(start.board.workers));
     let mut replayed = LogReplay::new(placement);
@@ -214,7 +214,7 @@ pub(crate) fn assemble(
     let ports = listener.and_then(|listener| Ports::bind(listener).ok());
     let metrics = start.open_metrics();
 
-    let mut progress = StartProgress::new(&supervisor);
+    let mut progress = StartTimeoutExtender::new(&supervisor);
     let mut replay = |key: &[u8], value: Option<&[u8]>| {
         progress.step();
         replayed.take(key, value);
@@ -273,7 +273,7 @@ fn warn_of_old_copy() {
 pub(crate) struct EarlyServices {
     start: StartOptions,
     is_served: bool,
-    dev_use: DevUse,
+    dev_use: DevModeUsage,
     pub(crate) supervisor: ServiceManager,
     pub(crate) journal: Journal,
     pub(crate) markers: Arc<CrashMarkerFile>,
@@ -290,7 +290,7 @@ impl EarlyServices {
         is_served: bool,
         supervisor: ServiceManager,
     ) -> Result<Self, RunError> {
-        let dev_use = DevUse::of(&start.data);
+        let dev_use = DevModeUsage::of(&start.data);
         if is_served && !is_under_dev() {
             dev_mark::remove(&start.data).map_err(PathError::at(&start.data))?;
         }
@@ -364,7 +364,7 @@ impl EarlyServices {
         replayed: LogReplay,
         reader: &LmdbReader,
         store: StoreHandle,
-        member: Option<FollowerHandover>,
+        member: Option<PromotionResources>,
     ) -> Result<Shell, RunError> {
         reader.distrust();
         let last_stamp = recovered.time;
@@ -474,7 +474,7 @@ impl EarlyServices {
     fn resume_clock(
         &self,
         recovered: &mut RecoveredState,
-        member: Option<&FollowerHandover>,
+        member: Option<&PromotionResources>,
     ) -> (Arc<ClockAnchor>, StartupClocks) {
         let saved = clock_file::read(&self.start.data, recovered.identity);
         let wall_ms = proven_wall_ms();
@@ -494,7 +494,7 @@ fn build_worker(
     seed: WorkerBlueprint,
     now: embassy_time::Instant,
     base: LmdbReader,
-    markers: WorkerMonitor,
+    markers: CrashMarkerWriter,
 ) -> Result<NodeWorker, String> {
     let mut worker = seed.build(now, base, markers).map_err(|error| cannot_start(&error))?;
     worker.start_journal();
@@ -605,7 +605,7 @@ pub(crate) fn snapshot_offline(data: &Path, to: &mut dyn std::io::Write) -> Resu
     files::become_owner(data)?;
     let board = fogfun_module::BoardProfile::default();
     let surveyed = FileDisk::open_read_only(&data.join("log")).map(|mut disk| survey(data, &mut disk));
-    if let Ok(Ok(DamageSurvey { salvage: Some(_), boards: BoardCount::One, .. })) = surveyed {
+    if let Ok(Ok(DamageSurvey { salvage: Some(_), boards: DeploymentKind::One, .. })) = surveyed {
         let (store, recovered, base) = open_store(&board, data, StartPurpose::Read, &mut |_, _| ())?;
         let view = SnapshotView { base, pending: store.pending_fold() };
         return Ok(snapshot::write(&view, recovered.identity, store.status().lost(), to)?);

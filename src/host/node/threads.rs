@@ -25,10 +25,10 @@ use fogfun_store::{BaseWriter, LogDirectory, RecoveredState, Store, StoreCommand
 use fogfun_worker::Worker;
 use fogfun_worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
 
-use super::pause::{DamagedBaseReply, RepairPause};
+use super::pause::{PauseForRepairFlag, RepairRequestReply};
 use super::view::SnapshotView;
 use super::watchdog::WatchdogWaker;
-use crate::crash_markers::WorkerMonitor;
+use crate::crash_markers::CrashMarkerWriter;
 use crate::event::{Inboxes, ShellEvent};
 
 /// The maximum number of invocations between two polls of the inbox. More starves the sockets; fewer wastes
@@ -38,7 +38,7 @@ pub const INVOCATIONS_PER_TURN: usize = 256;
 /// the iteration at most four times as long, unless a single invocation is slower.
 const TURN_MIN: Ticks = Ticks::from_micros(500);
 
-pub type NodeWorker = Worker<LmdbReader, WorkerMonitor>;
+pub type NodeWorker = Worker<LmdbReader, CrashMarkerWriter>;
 
 /// Spawns a worker thread. The thread builds the worker itself, because functions never change threads.
 pub fn spawn_worker(
@@ -184,7 +184,7 @@ pub struct StoreHandle {
     pub summary: Arc<Mutex<Option<StoreStatus>>>,
     /// Lets the node stop and restart itself, so that `doctor --accept` can rebuild a damaged base. Set only
     /// on a single board whose node owns the process.
-    pub pause: Option<RepairPause>,
+    pub pause: Option<PauseForRepairFlag>,
     /// Whether the node runs inside another program, and so cannot restart itself for the rebuild of a
     /// damaged base.
     pub is_embedded: bool,
@@ -347,9 +347,9 @@ impl<D: LogDirectory, B: BaseWriter> StoreThread<D, B> {
             pause.begin();
         }
         let reply = match pause {
-            Some(_) => DamagedBaseReply::Pauses,
-            None if self.path.is_embedded => DamagedBaseReply::CannotPause,
-            None => DamagedBaseReply::GetsCopy,
+            Some(_) => RepairRequestReply::Pauses,
+            None if self.path.is_embedded => RepairRequestReply::CannotPause,
+            None => RepairRequestReply::GetsCopy,
         };
         let _gone = answer.try_send(AdminAnswer::Reply(reply.encode()));
         if pause.is_some() {

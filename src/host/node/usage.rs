@@ -19,7 +19,7 @@ use fogfun_core::admin::status::HostStatus;
 use fogfun_core::admin::{
     AdminAnswer, AdminReply, AdminRequest, AlarmKind, IncompleteReasons, StoredStates, UnusedStates,
 };
-use fogfun_core::remote::call::{CallFailure, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{AttemptFailureKind, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::UrlTemplate;
 use fogfun_core::remote::declaration::FunctionDeclaration;
 use fogfun_core::remote::outcome::judge;
@@ -32,24 +32,24 @@ use fogfun_worker::io::Broadcast;
 use smol::channel::{Receiver, Sender};
 use smol::{LocalExecutor, Task, Timer};
 
-use super::name_checks::NameChecks;
+use super::name_checks::RenameCheckTask;
 use crate::connections::timeout::timeout;
 use crate::event::ShellEvent;
 use crate::operator::admin;
-use crate::programs::Programs;
+use crate::programs::ProgramRunner;
 use crate::programs::declaration::declaration_call;
 
 /// The handle of the task that finds stored states which no function uses. Dropping it stops the task.
 pub(super) struct UnusedStateTask {
-    result: Rc<SurveyResult>,
+    result: Rc<UnusedStateScanResult>,
     wake: Sender<()>,
     _task: Task<()>,
     /// Checks the states that module.yaml renames. The search for unused states skips those.
-    name_checks: NameChecks,
+    name_checks: RenameCheckTask,
 }
 
 #[derive(Default)]
-struct SurveyResult {
+struct UnusedStateScanResult {
     unused: RefCell<Vec<UnusedStates>>,
     is_current: Cell<bool>,
     /// Whether a program that starts again may change the result: its declarations caused an entry in
@@ -60,8 +60,8 @@ struct SurveyResult {
 struct UnusedStateScan {
     application: Arc<Application>,
     inbox: Arc<Inbox<ShellEvent>>,
-    programs: Rc<Programs>,
-    result: Rc<SurveyResult>,
+    programs: Rc<ProgramRunner>,
+    result: Rc<UnusedStateScanResult>,
 }
 
 /// The number of ids by function type and state name. The entry without a state name counts all ids of the
@@ -73,11 +73,11 @@ impl UnusedStateTask {
         application: &Arc<Application>,
         executor: &LocalExecutor<'static>,
         inbox: &Arc<Inbox<ShellEvent>>,
-        programs: Rc<Programs>,
+        programs: Rc<ProgramRunner>,
     ) -> Self {
-        let result = Rc::new(SurveyResult::default());
+        let result = Rc::new(UnusedStateScanResult::default());
         let (wake, woken) = smol::channel::bounded(1);
-        let name_checks = NameChecks::start(application, executor, inbox, Rc::clone(&programs));
+        let name_checks = RenameCheckTask::start(application, executor, inbox, Rc::clone(&programs));
         let survey = UnusedStateScan {
             application: Arc::clone(application),
             inbox: Arc::clone(inbox),
@@ -228,7 +228,7 @@ impl UnusedStateScan {
         let config = &self.application.endpoints[endpoint.0];
         let call = declaration_call(&self.application, endpoint, function_type)?;
         let outcome = self.programs.perform(&call).await;
-        if matches!(outcome, CallOutcome::Failed { failure: CallFailure::Unreachable, .. }) {
+        if matches!(outcome, CallOutcome::Failed { failure: AttemptFailureKind::Unreachable, .. }) {
             self.result.depends_on_program.set(true);
         }
         let reply = judge(&outcome, &config.retry).ok()?.body;

@@ -16,7 +16,7 @@
 use std::path::{Path, PathBuf};
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::io::{ClockSource, WallClock};
+use fogfun_core::connector::io::{ClockSyncStatus, WallClock};
 use fogfun_disk::files::read_small_text;
 use fogfun_process::clock::{ClockAnchor, boot_micros, boot_name, proven_wall_ms, wall_ms};
 use fogfun_process::spawn_thread;
@@ -72,13 +72,13 @@ impl WallClockReader {
 
     /// Returns how far the wall clock can be trusted, and its Unix time in milliseconds. If the clock is
     /// synchronised, records that in the data directory.
-    pub(super) fn judge(&mut self) -> (ClockSource, u64) {
+    pub(super) fn judge(&mut self) -> (ClockSyncStatus, u64) {
         let is_synchronised = proven_wall_ms().is_some();
         let unix_ms = wall_ms();
         let boot_ms = boot_time(unix_ms);
         let known = &mut self.evidence;
         let source = known.source(boot_ms);
-        if is_synchronised && source != ClockSource::OnceSynchronised {
+        if is_synchronised && source != ClockSyncStatus::OnceSynchronised {
             known.synchronised_ms = Some(boot_ms);
             known.expects_synchronisation = true;
             let file = self.file.clone();
@@ -87,20 +87,20 @@ impl WallClockReader {
             // this synchronisation at its next restart.
             let _detached = spawn_thread("clock", move || drop(file.map(|file| std::fs::write(file, text))));
         }
-        (if is_synchronised { ClockSource::Synchronised } else { source }, unix_ms)
+        (if is_synchronised { ClockSyncStatus::Synchronised } else { source }, unix_ms)
     }
 }
 
 impl ClockEvidence {
     /// Decides how far to trust a wall clock that the kernel does not report as synchronised. `boot_ms` is
     /// the Unix time of the boot according to that clock.
-    fn source(self, boot_ms: u64) -> ClockSource {
+    fn source(self, boot_ms: u64) -> ClockSyncStatus {
         let agrees = |other: Option<u64>| other.is_some_and(|other| other.abs_diff(boot_ms) <= AGREES_MS);
         match self {
-            _ if agrees(self.synchronised_ms) => ClockSource::OnceSynchronised,
-            _ if agrees(self.hardware_ms) => ClockSource::Battery,
-            Self { expects_synchronisation: true, .. } => ClockSource::Guess,
-            _ => ClockSource::Host,
+            _ if agrees(self.synchronised_ms) => ClockSyncStatus::OnceSynchronised,
+            _ if agrees(self.hardware_ms) => ClockSyncStatus::Battery,
+            Self { expects_synchronisation: true, .. } => ClockSyncStatus::Guess,
+            _ => ClockSyncStatus::Host,
         }
     }
 }
@@ -126,21 +126,21 @@ mod tests {
 
     #[test]
     fn a_board_guesses_unless_a_battery_or_an_earlier_synchronisation_agrees() {
-        assert_eq!(BOARD.source(BOOT_MS), ClockSource::Guess);
+        assert_eq!(BOARD.source(BOOT_MS), ClockSyncStatus::Guess);
         // A Raspberry Pi 5 without a battery has a hardware clock that starts in 1970.
-        assert_eq!(ClockEvidence { hardware_ms: Some(0), ..BOARD }.source(BOOT_MS), ClockSource::Guess);
+        assert_eq!(ClockEvidence { hardware_ms: Some(0), ..BOARD }.source(BOOT_MS), ClockSyncStatus::Guess);
         assert_eq!(
             ClockEvidence { hardware_ms: Some(BOOT_MS + 900), ..BOARD }.source(BOOT_MS),
-            ClockSource::Battery
+            ClockSyncStatus::Battery
         );
         let offline = ClockEvidence { synchronised_ms: Some(BOOT_MS), ..BOARD };
-        assert_eq!(offline.source(BOOT_MS), ClockSource::OnceSynchronised);
-        assert_eq!(offline.source(BOOT_MS + 3_600_000), ClockSource::Guess);
+        assert_eq!(offline.source(BOOT_MS), ClockSyncStatus::OnceSynchronised);
+        assert_eq!(offline.source(BOOT_MS + 3_600_000), ClockSyncStatus::Guess);
     }
 
     #[test]
     fn a_machine_that_never_reports_a_synchronisation_is_believed() {
-        assert_eq!(ClockEvidence::default().source(BOOT_MS), ClockSource::Host);
+        assert_eq!(ClockEvidence::default().source(BOOT_MS), ClockSyncStatus::Host);
     }
 
     #[test]

@@ -97,7 +97,7 @@ impl WatchdogWaker {
     ) {
         let mut since: BTreeMap<usize, (u64, u64)> = BTreeMap::new();
         let bound = u64::try_from(invocation_max.as_micros()).unwrap_or(u64::MAX);
-        let mut watched = WatchedTime { passed: 0, checked_at: monotonic_micros(), gap_max: bound / 2 };
+        let mut watched = WatchdogClock { passed: 0, checked_at: monotonic_micros(), gap_max: bound / 2 };
 
         while !self.is_ending.load(Ordering::SeqCst) {
             let now = watched.check(monotonic_micros());
@@ -147,7 +147,7 @@ impl WatchdogWaker {
 }
 
 /// The time during which the watchdog was able to run, in microseconds.
-struct WatchedTime {
+struct WatchdogClock {
     passed: u64,
     checked_at: u64,
     /// The most time that is counted between two checks: twice their normal interval. A longer gap means that
@@ -155,7 +155,7 @@ struct WatchedTime {
     gap_max: u64,
 }
 
-impl WatchedTime {
+impl WatchdogClock {
     /// Records a check at `now`, and returns the total watched time.
     fn check(&mut self, now: u64) -> u64 {
         self.passed += now.saturating_sub(self.checked_at).min(self.gap_max);
@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn a_process_that_was_stopped_has_not_worked_meanwhile() {
-        let mut watched = WatchedTime { passed: 0, checked_at: 1_000_000, gap_max: 500 };
+        let mut watched = WatchdogClock { passed: 0, checked_at: 1_000_000, gap_max: 500 };
         assert_eq!(watched.check(1_000_250), 250);
         assert_eq!(watched.check(9_000_000), 750, "stopped");
         assert_eq!(watched.check(9_000_250), 1_000, "an endless loop is found all the same");

@@ -51,7 +51,7 @@ fn usable_socket_path(data: &Path) -> io::Result<PathBuf> {
     Err(io::Error::new(io::ErrorKind::InvalidInput, text))
 }
 
-/// Posts every request as an [`ShellEvent::Admin`]. Replaces a socket left by a killed process, which is safe
+/// Posts every request as a [`ShellEvent::Admin`]. Replaces a socket left by a killed process, which is safe
 /// because the caller holds the directory's lock.
 pub fn listen(
     data: &Path,

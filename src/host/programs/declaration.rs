@@ -9,11 +9,11 @@ use fogfun_core::value::{Address, TypeName};
 use fogfun_core::wiring::{FunctionBinding, Wiring};
 use fogfun_module::Application;
 
-use super::Programs;
+use super::ProgramRunner;
 
 /// Asks the program whether its code declares the new name of `rename`. The check always passes for a
 /// function that is not in a program which the node starts.
-pub async fn check_name(application: &Application, programs: &Programs, rename: &Rename) -> NameCheck {
+pub async fn check_name(application: &Application, programs: &ProgramRunner, rename: &Rename) -> NameCheck {
     if let Some(function_type) = rename.present_type()
         && application.is_in_program(&function_type)
         && let Some(FunctionBinding::Remote(endpoint)) = application.binding(&function_type)

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes};
-use fogfun_core::remote::call::{CallFailure, CallOutcome};
+use fogfun_core::remote::call::{AttemptFailureKind, CallOutcome};
 use fogfun_core::remote::frames::{FrameWriter, ReplyReader};
 use fogfun_supervisor::{AttemptNumber, SupervisorInput};
 use smol::Async;
@@ -122,7 +122,7 @@ impl FrameConnection {
                 Some(_) => SupervisorInput::Broke(number, text),
                 None => SupervisorInput::Attempted(
                     number,
-                    CallOutcome::Failed { failure: CallFailure::Unreachable, text },
+                    CallOutcome::Failed { failure: AttemptFailureKind::Unreachable, text },
                 ),
             });
         }

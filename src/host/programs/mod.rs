@@ -38,14 +38,14 @@ use async_signal::{Signal, Signals};
 use fogfun_core::admin::status::ProgramStatus;
 use fogfun_core::admin::{ProgramState, ReplicaStatus};
 use fogfun_core::remote::call::{
-    AttemptFailure, CallAttempt, CallFailure, CallKind, CallNumber, CallOutcome,
+    AttemptFailure, AttemptFailureKind, CallAttempt, CallKind, CallNumber, CallOutcome,
 };
 use fogfun_core::remote::url::{ServerAddress, Url};
 use fogfun_engine::RoutedInput;
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::{clock, runtime};
-pub use fogfun_supervisor::HostProcessKind;
+pub use fogfun_supervisor::SupervisorRole;
 use fogfun_supervisor::{
     AttemptNumber, CallTarget, Caller, ProcessNumber, Supervisor, SupervisorInput, SupervisorOutput,
 };
@@ -68,16 +68,16 @@ use crate::http::client::{HttpClient, by_address};
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the supervisor's role in a node or command: with `--replicas`, under `fogfun dev`, or ordinary.
-pub fn role_of(application: &Application) -> HostProcessKind {
+pub fn role_of(application: &Application) -> SupervisorRole {
     match &application.replicas {
-        Some(_) => HostProcessKind::NodeWithReplicas,
-        None if is_under_dev() => HostProcessKind::Dev,
-        None => HostProcessKind::Node,
+        Some(_) => SupervisorRole::NodeWithReplicas,
+        None if is_under_dev() => SupervisorRole::Dev,
+        None => SupervisorRole::Node,
     }
 }
 
 /// Calls a module's functions in other processes.
-pub struct Programs {
+pub struct ProgramRunner {
     pub(crate) client: HttpClient,
     supervisor: RefCell<Supervisor>,
     children: Vec<ChildProcess>,
@@ -103,16 +103,16 @@ pub struct Programs {
 
 /// Cancels a call whose future is dropped.
 struct CancelOnDrop<'a> {
-    programs: &'a Programs,
+    programs: &'a ProgramRunner,
     number: CallNumber,
 }
 
-impl Programs {
+impl ProgramRunner {
     /// Starts all programs of `application`, with sockets in the service's runtime directory or else in
     /// `data`. Without `data`, as in an offline command, no function can be called.
     pub fn start(
         application: &Application,
-        role: HostProcessKind,
+        role: SupervisorRole,
         data: Option<&Path>,
         executor: &Rc<LocalExecutor<'static>>,
         inbox: &Arc<Inbox<ShellEvent>>,
@@ -414,7 +414,9 @@ impl Programs {
         }
         self.report(match result {
             Ok(outcome) => SupervisorInput::Attempted(number, outcome),
-            Err(AttemptFailure { kind: CallFailure::Broken, text }) => SupervisorInput::Broke(number, text),
+            Err(AttemptFailure { kind: AttemptFailureKind::Broken, text }) => {
+                SupervisorInput::Broke(number, text)
+            }
             Err(AttemptFailure { kind, text }) => {
                 SupervisorInput::Attempted(number, CallOutcome::Failed { failure: kind, text })
             }

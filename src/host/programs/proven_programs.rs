@@ -23,7 +23,7 @@ use smol::{LocalExecutor, Timer};
 
 use super::child::ChildProcess;
 use super::fingerprint::of_application;
-use super::{Programs, role_of};
+use super::{ProgramRunner, role_of};
 use crate::event::ShellEvent;
 
 /// The most fingerprints in the file `served`. Chosen: enough for the programs of many versions, and they fit
@@ -31,7 +31,7 @@ use crate::event::ShellEvent;
 const FINGERPRINTS_MAX: usize = 30;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-impl Programs {
+impl ProgramRunner {
     /// Starts the programs of a node, and adds each new one's fingerprint to the file `served` when all its
     /// processes serve.
     pub(crate) fn of_node(
@@ -48,7 +48,7 @@ impl Programs {
     }
 }
 
-async fn prove_all(programs: Rc<Programs>, file: PathBuf) {
+async fn prove_all(programs: Rc<ProgramRunner>, file: PathBuf) {
     for processes in programs.children.chunk_by(|one, next| one.process.program == next.process.program) {
         prove(processes, &file).await;
     }

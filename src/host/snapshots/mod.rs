@@ -32,7 +32,7 @@ use fogfun_process::spawn_thread;
 use fogfun_store::audit::GroupChecksums;
 use fogfun_store::{BaseWriter, LogDirectory, LogPosition, OpenError, found, set_aside};
 
-use self::place::{Destination, PlaceError, name_end};
+use self::place::{Destination, DestinationError, name_end};
 use self::writers::delay_in;
 use crate::node::snapshot::{IncomingSnapshot, ReadError, WAIT_MAX, spawn};
 use crate::node::snapshot_status::SnapshotStatus;
@@ -163,7 +163,9 @@ impl SnapshotTask {
         let newest = match own.last().map(|newest| kept.watch(|| self.place.open(newest))).transpose() {
             // Another board wrote this snapshot to the shared folder under a different user id, so it is
             // unreadable. This board then follows its own schedule.
-            Err(PlaceError::Failed { source, .. }) if source.kind() == io::ErrorKind::PermissionDenied => {
+            Err(DestinationError::Failed { source, .. })
+                if source.kind() == io::ErrorKind::PermissionDenied =>
+            {
                 None
             }
             newest => newest?,

@@ -56,7 +56,7 @@ impl Destination {
     }
 
     /// The names and sizes of the snapshots, oldest first.
-    pub fn list(&self) -> Result<Vec<(String, u64)>, PlaceError> {
+    pub fn list(&self) -> Result<Vec<(String, u64)>, DestinationError> {
         let listed = match self {
             Self::Directory(directory) => std::fs::read_dir(directory).and_then(|entries| {
                 let mut files = Vec::new();
@@ -76,7 +76,7 @@ impl Destination {
         Ok(names)
     }
 
-    pub fn open<'p>(&'p self, name: &'p str) -> Result<Box<dyn Read + 'p>, PlaceError> {
+    pub fn open<'p>(&'p self, name: &'p str) -> Result<Box<dyn Read + 'p>, DestinationError> {
         match self {
             Self::Directory(directory) => {
                 let opened = File::open(directory.join(name));
@@ -86,7 +86,7 @@ impl Destination {
         }
     }
 
-    pub fn remove(&self, name: &str) -> Result<(), PlaceError> {
+    pub fn remove(&self, name: &str) -> Result<(), DestinationError> {
         let removed = match self {
             Self::Directory(directory) => std::fs::remove_file(directory.join(name)),
             Self::Bucket(bucket) => bucket.remove(name).map_err(io::Error::other),
@@ -106,7 +106,7 @@ impl Destination {
     }
 
     /// Saves a snapshot. Its name appears only when it is complete and durable.
-    pub fn save(&self, incoming: IncomingSnapshot<'_>) -> Result<SavedSnapshot, PlaceError> {
+    pub fn save(&self, incoming: IncomingSnapshot<'_>) -> Result<SavedSnapshot, DestinationError> {
         let SnapshotHeader { identity, made_ms, board, .. } = incoming.head;
         // The name has milliseconds, because several snapshots may be made in the same second.
         let time = utc(made_ms);
@@ -126,12 +126,12 @@ impl Destination {
     }
 
     /// Prefixes an error with the path or URL.
-    fn with_path<T>(&self, name: &str, done: io::Result<T>) -> Result<T, PlaceError> {
+    fn with_path<T>(&self, name: &str, done: io::Result<T>) -> Result<T, DestinationError> {
         done.map_err(|source| match self {
             Self::Directory(directory) if directory.try_exists().is_ok_and(|exists| !exists) => {
-                PlaceError::NoDirectory(directory.clone())
+                DestinationError::NoDirectory(directory.clone())
             }
-            _ => PlaceError::Failed { place: self.show(name), source },
+            _ => DestinationError::Failed { place: self.show(name), source },
         })
     }
 }
@@ -185,7 +185,7 @@ const EXTENSION: &str = ".snapshot";
 
 /// Why an operation on a [`Destination`] has failed.
 #[derive(Debug, thiserror::Error)]
-pub enum PlaceError {
+pub enum DestinationError {
     #[error("{0}: no such directory; create it, or mount its disk")]
     NoDirectory(PathBuf),
     #[error("{place}: {source}")]

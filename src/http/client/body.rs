@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Write};
 use bytes::Bytes;
 use flate2::write::MultiGzDecoder;
 use flate2::{Decompress, FlushDecompress, Status};
-use fogfun_core::remote::call::{AttemptFailure, CallFailure};
+use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind};
 use hyper::HeaderMap;
 use hyper::header::CONTENT_ENCODING;
 
@@ -70,7 +70,7 @@ fn wrong(error: &io::Error, bytes_max: usize) -> AttemptFailure {
 }
 
 fn malformed(text: String) -> AttemptFailure {
-    AttemptFailure::new(CallFailure::BadResponse, text)
+    AttemptFailure::new(AttemptFailureKind::BadResponse, text)
 }
 
 enum BodyDecoder {

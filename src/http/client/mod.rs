@@ -13,7 +13,7 @@ pub use self::request::{Headers, InvalidHeader, is_reserved_header};
 pub use self::tap::WireObserver;
 
 /// Bytes of a response's status line and headers, or of its trailers, at most. More is
-/// [`BadResponse`](fogfun_core::remote::call::CallFailure::BadResponse). hyper accepts 100 headers.
+/// [`BadResponse`](fogfun_core::remote::call::AttemptFailureKind::BadResponse). hyper accepts 100 headers.
 pub const HEAD_BYTES_MAX: usize = 16 * 1024;
 /// Bytes of a connection's read and write buffers. Smaller buffers make large bodies slow.
 pub const CONNECTION_BUFFER_BYTES: usize = 64 * 1024;

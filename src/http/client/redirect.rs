@@ -1,6 +1,6 @@
 //! Redirects: resolves a `location` header, and decides whether the client follows it.
 
-use fogfun_core::remote::call::{AttemptFailure, CallFailure};
+use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind};
 use fogfun_core::remote::url::{ServerAddress, Url, UrlError};
 use hyper::Response;
 use hyper::header::LOCATION;
@@ -15,8 +15,9 @@ pub fn redirect<B>(url: &Url, response: &Response<B>) -> Option<Result<Url, Atte
 pub fn location<B>(url: &Url, response: &Response<B>) -> Option<Result<Url, AttemptFailure>> {
     let location = response.headers().get(LOCATION)?;
     let location = String::from_utf8_lossy(location.as_bytes());
-    let malformed =
-        |text| AttemptFailure::new(CallFailure::BadResponse, format!("redirected to `{location}`: {text}"));
+    let malformed = |text| {
+        AttemptFailure::new(AttemptFailureKind::BadResponse, format!("redirected to `{location}`: {text}"))
+    };
     Some(target(url, &location).map_err(malformed))
 }
 

@@ -1,7 +1,7 @@
 //! The request to an endpoint: a POST as StateFun sends it, with the user's own headers.
 
 use bytes::Bytes;
-use fogfun_core::remote::call::{AttemptFailure, CallAttempt, CallFailure};
+use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind, CallAttempt};
 use fogfun_core::remote::config::TransportSettings;
 use fogfun_core::remote::url::Url;
 use hyper::header::{HOST, HeaderMap, HeaderName, HeaderValue};
@@ -44,7 +44,7 @@ impl Headers {
     pub fn request(&self, call: &CallAttempt, url: &Url) -> Result<Request<FullBody>, AttemptFailure> {
         let unfit = |what: &str| {
             let text = format!("`{what}` is not valid in an HTTP request");
-            AttemptFailure::new(CallFailure::Unreachable, text)
+            AttemptFailure::new(AttemptFailureKind::Unreachable, text)
         };
         let host = url.host_header();
         let is_own = url.tls == call.url.tls && url.server == call.url.server;

@@ -3,13 +3,13 @@
 use super::lanes::{NumberedRecord, RecordDisposition};
 use super::outcome::{FailureCause, RequestOutcome};
 
-pub(super) struct Batches {
+pub(super) struct AdaptiveBatcher {
     points_max: usize,
     /// The number of points in the last request.
     sent: usize,
 }
 
-impl Batches {
+impl AdaptiveBatcher {
     pub(super) const NEW: Self = Self { points_max: POINTS_MAX, sent: 0 };
 
     /// Returns the body of the next request, which contains as many of the leading `points` as fit.

@@ -16,7 +16,7 @@ use fogfun_core::connector::durable_queue::DurableQueue;
 use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, DriverMessage};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorStart, DeadLetterReason, MemoryUse, OutgoingValue, SendError,
-    SenderQueue, WorkerApi,
+    SenderOutboxUsage, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -25,27 +25,26 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use fogfun_core::value::question::QUESTION_TYPENAME;
 
-use super::batches::Batches;
+use super::batches::AdaptiveBatcher;
 use super::config::{BodyFormat, EgressConfig};
 use super::expiry::OutboxExpiry;
 use super::lanes::{
-    FailureContext, NumberedRecord, QuestionDeadline, RecordDisposition, RemovedRecords, SendTurn,
-    SenderLanes,
+    EgressFacts, NumberedRecord, QuestionDeadline, RecordDisposition, RemovedRecords, SendTurn, SenderLanes,
 };
 use super::outcome::{FailureCause, RequestFailure, RequestOutcome, RequestReport};
 use super::pace::RequestPacer;
-use super::point_times::PointTimes;
+use super::point_times::TimestampAllocator;
 use super::questions::{OpenQuestions, RecordOutcome};
 use super::record::{QueuedRecord, SenderKey};
 use super::request::{AbortRequest, OutgoingRequest};
 use super::search::BadPointSearch;
 use super::silence::ServerSilence;
-use super::stamp::ResultMetadata;
+use super::stamp::RecordSendMetadata;
 use super::tally::UnfinishedTotals;
 
 pub(super) struct Egress {
     config: Arc<EgressConfig>,
-    circumstances: FailureContext,
+    circumstances: EgressFacts,
     /// Numbers, stores and deletes the records.
     outbox: DurableQueue<Box<QueuedRecord>>,
     tally: UnfinishedTotals,
@@ -55,7 +54,7 @@ pub(super) struct Egress {
     /// wait.
     is_full: bool,
     lanes: SenderLanes,
-    batches: Batches,
+    batches: AdaptiveBatcher,
     search: BadPointSearch,
     expiry: OutboxExpiry,
     questions: OpenQuestions,
@@ -63,10 +62,10 @@ pub(super) struct Egress {
     /// Set while the functions cannot accept answers, during a move to Flink. The egress then neither starts
     /// nor finishes a request.
     is_paused: bool,
-    /// The random [salt](ResultMetadata::salt) that keeps the `Idempotency-Key` of new results unique after a
-    /// restore.
+    /// The random [salt](RecordSendMetadata::salt) that keeps the `Idempotency-Key` of new results unique
+    /// after a restore.
     salt: u64,
-    times: PointTimes,
+    times: TimestampAllocator,
     /// The time at which the worker last called `flush`.
     now: Instant,
     answers: Vec<RequestReport>,
@@ -113,21 +112,21 @@ impl Egress {
         }
 
         let mut egress = Self {
-            circumstances: FailureContext { varies_by_record: config.varies_by_record(), recovered: next },
+            circumstances: EgressFacts { varies_by_record: config.varies_by_record(), recovered: next },
             config,
             outbox: DurableQueue::new(Direction::Out, next),
             tally,
             undelivered: 0,
             is_full: false,
             lanes,
-            batches: Batches::NEW,
+            batches: AdaptiveBatcher::NEW,
             search: BadPointSearch::NEW,
             expiry,
             questions: OpenQuestions::new(now, next),
             silence: ServerSilence::new(now, 0),
             is_paused: false,
             salt: start.seed,
-            times: PointTimes::new(now, times.as_deref()),
+            times: TimestampAllocator::new(now, times.as_deref()),
             now,
             answers: Vec::new(),
             stop: None,
@@ -456,7 +455,7 @@ impl Connector for Egress {
         } else {
             self.config.give_up_after.map(|_| self.expiry.sent_at(now))
         };
-        ResultMetadata { salt, sent }.write(envelope);
+        RecordSendMetadata { salt, sent }.write(envelope);
     }
 
     fn handle_outgoing(
@@ -469,7 +468,7 @@ impl Connector for Egress {
         // An InfluxDB point from the backlog or from a retried dead letter keeps the timestamp that it
         // already has.
         let time_of = |series| envelope.time_ms().or_else(|| self.times.next(now, series));
-        let stamp = ResultMetadata::read(envelope);
+        let stamp = RecordSendMetadata::read(envelope);
         let mut record = QueuedRecord::new(self.config.format, envelope, stamp.salted(message_id), time_of)?;
         record.sent = stamp.sent;
         // A question has no send time if a commit stored it while it was in transit between two workers. Give
@@ -534,7 +533,7 @@ impl Connector for Egress {
         firsts.min().map_or(0, |oldest| self.outbox.next() - oldest)
     }
 
-    fn queue_of(&self, sender: Option<&Address>) -> SenderQueue {
+    fn queue_of(&self, sender: Option<&Address>) -> SenderOutboxUsage {
         self.tally.queue_of(&SenderKey::Caller(sender.cloned()))
     }
 
@@ -604,7 +603,7 @@ fn with_failure(what: &str, record: &QueuedRecord, failure: Option<&String>) -> 
     }
 }
 
-/// The storage key under which this egress saves its [`PointTimes`].
+/// The storage key under which this egress saves its [`TimestampAllocator`].
 fn times_key(config: &EgressConfig) -> Key<'_> {
     Key::Accepted { id: config.name.as_str(), incarnation: 0, number: 0 }
 }

@@ -17,7 +17,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use fogfun_core::value::time_text::{TimeText, seconds_to_ns};
+use fogfun_core::value::time_text::{ParsedTime, seconds_to_ns};
 use serde::Deserialize;
 use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64;
@@ -156,11 +156,11 @@ fn push_escaped(text: &str, escaped: &[char], line: &mut String) {
 /// Reads Unix seconds, which may be quoted, or ISO text with an offset.
 fn nanoseconds(time: &Value) -> Result<i64, String> {
     let nanoseconds = match time {
-        Value::String(text) => match TimeText::parse(text) {
-            Some(TimeText::Exact { unix_ns }) => Some(unix_ns),
+        Value::String(text) => match ParsedTime::parse(text) {
+            Some(ParsedTime::Exact { unix_ns }) => Some(unix_ns),
             // A local time is refused: points in the hour that repeats after summer time would overwrite each
             // other.
-            Some(TimeText::Local(_)) | None => None,
+            Some(ParsedTime::Local(_)) | None => None,
         },
         _ => time.as_f64().map(seconds_to_ns),
     };

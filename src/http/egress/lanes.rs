@@ -28,7 +28,7 @@ use fogfun_core::connector::queue::shrink;
 
 use super::outcome::{FailureCause, RequestFailure, RequestOutcome};
 use super::pace::RequestPacer;
-use super::places::{InFlightLimit, InFlightPermit, PermitRenewals};
+use super::places::{InFlightLimit, InFlightPermit, PermitRenewer};
 use super::record::{QueuedRecord, SenderKey};
 
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub(super) struct SenderLanes {
     parked: Vec<SendTurn>,
     in_flight: BTreeMap<u64, RequestAttempt>,
     places: InFlightLimit,
-    renewals: PermitRenewals,
+    renewals: PermitRenewer,
     /// The requests in flight whose records were removed. They are listed until the host is told to abort
     /// them.
     abandoned: Vec<u64>,
@@ -58,8 +58,8 @@ pub(super) struct SenderLanes {
     failing: usize,
     /// Why the last attempt could not connect to the server.
     unreachable: Option<String>,
-    /// How many InfluxDB points from failed batches wait for each [row](QueuedRecord::row), which is a series and a
-    /// time.
+    /// How many InfluxDB points from failed batches wait for each [row](QueuedRecord::row), which is a series
+    /// and a time.
     suspected: BTreeMap<u64, u64>,
 }
 
@@ -179,7 +179,7 @@ impl RecordDisposition {
 }
 
 /// Facts about the whole egress that are needed to judge the failure of a single record.
-pub(super) struct FailureContext {
+pub(super) struct EgressFacts {
     /// Whether the URL or a header depends on the record, so that a 403 or 404 may concern only one sender.
     pub(super) varies_by_record: bool,
     /// Records below this number were stored before the node started, so the server may have received them
@@ -198,7 +198,7 @@ impl SenderLanes {
             parked: Vec::new(),
             in_flight: BTreeMap::new(),
             places,
-            renewals: PermitRenewals::default(),
+            renewals: PermitRenewer::default(),
             abandoned: Vec::new(),
             pace,
             started: 0,
@@ -318,7 +318,7 @@ impl SenderLanes {
         &self,
         request: u64,
         outcome: RequestOutcome,
-        circumstances: &FailureContext,
+        circumstances: &EgressFacts,
     ) -> RecordDisposition {
         let RequestOutcome::Failed(failure) = outcome else { return RecordDisposition::Taken(1) };
         let attempt = &self.in_flight[&request];

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use embassy_time::Duration;
-use fogfun_core::remote::call::{self, CallFailure};
+use fogfun_core::remote::call::{self, AttemptFailureKind};
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::question::is_refusal_status;
 use hyper::header::{DATE, HeaderName, LOCATION, RETRY_AFTER};
@@ -156,7 +156,7 @@ impl RequestOutcome {
     pub fn of_failure(failure: &call::AttemptFailure, mask: &SecretMask) -> Self {
         let text = mask.quote(&failure.text);
         match failure.kind {
-            CallFailure::Unreachable => Self::failed(FailureCause::Unreachable, text),
+            AttemptFailureKind::Unreachable => Self::failed(FailureCause::Unreachable, text),
             _ => Self::failed(FailureCause::Unanswered, format!("the request got no valid answer: {text}")),
         }
     }

@@ -69,15 +69,15 @@ impl InFlightPermit {
 
 /// Renews places while the server works through a queue.
 #[derive(Debug, Default)]
-pub(super) struct PermitRenewals {
-    server: ServerBehaviour,
+pub(super) struct PermitRenewer {
+    server: ServerConcurrency,
     /// The latest start of a request that has been answered.
     newest_start: Option<Instant>,
 }
 
 /// What the answers have shown about the server.
 #[derive(Clone, Copy, Debug, Default)]
-enum ServerBehaviour {
+enum ServerConcurrency {
     #[default]
     Unknown,
     /// A request has kept its place until its answer only through renewals. Any answer now renews places, so
@@ -87,7 +87,7 @@ enum ServerBehaviour {
     Parallel { until: Instant },
 }
 
-impl PermitRenewals {
+impl PermitRenewer {
     pub(super) fn on_answer<'a>(
         &mut self,
         now: Instant,
@@ -97,15 +97,15 @@ impl PermitRenewals {
         let took = now - answered.began;
         self.newest_start = self.newest_start.max(Some(answered.began));
         if self.newest_start.is_some_and(|newest| newest >= answered.began + COUNTED_FOR) {
-            self.server = ServerBehaviour::Parallel { until: now + took * 2 };
+            self.server = ServerConcurrency::Parallel { until: now + took * 2 };
         }
         let has_place = now < answered.until;
         match self.server {
-            ServerBehaviour::Parallel { until } if now < until => return,
-            _ if has_place && took > COUNTED_FOR => self.server = ServerBehaviour::HasLongQueue,
-            _ if has_place => self.server = ServerBehaviour::Unknown,
-            ServerBehaviour::HasLongQueue => {}
-            ServerBehaviour::Unknown | ServerBehaviour::Parallel { .. } => return,
+            ServerConcurrency::Parallel { until } if now < until => return,
+            _ if has_place && took > COUNTED_FOR => self.server = ServerConcurrency::HasLongQueue,
+            _ if has_place => self.server = ServerConcurrency::Unknown,
+            ServerConcurrency::HasLongQueue => {}
+            ServerConcurrency::Unknown | ServerConcurrency::Parallel { .. } => return,
         }
         // A request that has waited twice as long was overtaken, so it does not stand in the same queue.
         for place in in_flight.filter(|place| now - place.began < took * 2) {

@@ -13,12 +13,12 @@
 use std::collections::BTreeMap;
 
 use embassy_time::Instant;
-use fogfun_core::connector::io::{ClockSource, WallClock};
+use fogfun_core::connector::io::{ClockSyncStatus, WallClock};
 use fogfun_core::state::value::encode;
 use minicbor::{Decode, Encode};
 
 #[derive(Debug)]
-pub(super) struct PointTimes {
+pub(super) struct TimestampAllocator {
     clock: Option<WallClock>,
     /// The earliest time that a point can get, in Unix milliseconds, and when it was last set.
     floor_ms: u64,
@@ -38,7 +38,7 @@ struct StoredTimes {
     ahead: Vec<(u64, u64)>,
 }
 
-impl PointTimes {
+impl TimestampAllocator {
     pub(super) fn new(now: Instant, stored: Option<&[u8]>) -> Self {
         let stored = stored.and_then(|bytes| minicbor::decode::<StoredTimes>(bytes).ok());
         Self {
@@ -51,7 +51,9 @@ impl PointTimes {
     }
 
     pub(super) fn handle_clock(&mut self, clock: WallClock) {
-        if clock.source != ClockSource::Guess && self.floor_ms > clock.unix_ms.saturating_add(BEHIND_MS_MAX) {
+        if clock.source != ClockSyncStatus::Guess
+            && self.floor_ms > clock.unix_ms.saturating_add(BEHIND_MS_MAX)
+        {
             self.floor_ms = clock.unix_ms;
             self.floor_at = clock.at;
             self.last_ms.clear();
@@ -108,15 +110,15 @@ mod tests {
 
     const NOON: u64 = 1_767_268_800_000;
 
-    fn started(stored: Option<&[u8]>, unix_ms: u64, source: ClockSource) -> PointTimes {
-        let mut times = PointTimes::new(Instant::MIN, stored);
+    fn started(stored: Option<&[u8]>, unix_ms: u64, source: ClockSyncStatus) -> TimestampAllocator {
+        let mut times = TimestampAllocator::new(Instant::MIN, stored);
         times.handle_clock(WallClock { at: Instant::MIN, unix_ms, source });
         times
     }
 
     /// The stored value after three points of the series 1 and one of the series 2, all at noon.
     fn stored_after_burst() -> Vec<u8> {
-        let mut times = started(None, NOON, ClockSource::Host);
+        let mut times = started(None, NOON, ClockSyncStatus::Host);
         let given = [1, 1, 2, 1].map(|series| times.next(Instant::MIN, series).unwrap() - NOON);
         assert_eq!(given, [0, 1, 0, 2]);
         let mut stored = Vec::new();
@@ -132,7 +134,7 @@ mod tests {
 
     #[test]
     fn a_leader_with_a_slower_clock_repeats_no_time() {
-        let mut times = started(Some(&stored_after_burst()), NOON - 10_000, ClockSource::Synchronised);
+        let mut times = started(Some(&stored_after_burst()), NOON - 10_000, ClockSyncStatus::Synchronised);
         assert_eq!([1, 2].map(|series| times.next(Instant::MIN, series)), [Some(NOON + 3), Some(NOON + 1)]);
         assert_eq!(times.next(Instant::from_secs(4), 2), Some(NOON + 2_001), "half speed");
         assert_eq!(times.next(Instant::from_secs(30), 2), Some(NOON + 20_000), "the clock has caught up");
@@ -142,7 +144,7 @@ mod tests {
     fn only_a_trusted_clock_takes_the_times_far_back() {
         let yesterday = NOON - 86_400_000;
         let first = |source| started(Some(&stored_after_burst()), yesterday, source).next(Instant::MIN, 1);
-        assert_eq!(first(ClockSource::Guess), Some(NOON + 3));
-        assert_eq!(first(ClockSource::Synchronised), Some(yesterday));
+        assert_eq!(first(ClockSyncStatus::Guess), Some(NOON + 3));
+        assert_eq!(first(ClockSyncStatus::Synchronised), Some(yesterday));
     }
 }

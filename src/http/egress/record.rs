@@ -21,7 +21,7 @@ use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::config::BodyFormat;
-use super::expiry::{RecordAge, SentAt};
+use super::expiry::{RecordLifetime, SentAt};
 use super::form;
 use super::influx::Point;
 use super::request::OutgoingRequest;
@@ -209,8 +209,8 @@ impl QueuedRecord {
         self.caller.clone().zip(Question::of(&self.value))
     }
 
-    pub(super) fn age(&self) -> RecordAge {
-        RecordAge { sent: self.sent, timeout_ms: self.timeout_ms.map(NonZeroU64::get) }
+    pub(super) fn age(&self) -> RecordLifetime {
+        RecordLifetime { sent: self.sent, timeout_ms: self.timeout_ms.map(NonZeroU64::get) }
     }
 
     pub(super) fn sender(&self) -> SenderKey {

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use encoding_rs::Encoding;
 use fogfun_core::connector::format::PayloadFormat;
-use fogfun_core::remote::call::{AttemptFailure, CallFailure};
+use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind};
 use fogfun_core::value::question::{AnswerFormat, BODY_BYTES_MAX, RawAnswer, body_too_long};
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Response, StatusCode};
@@ -31,7 +31,7 @@ pub struct Reply {
 impl Reply {
     pub fn of(response: &Response<Bytes>) -> Self {
         let body = decompressed(response).map_err(|failure| match failure.kind {
-            CallFailure::TooLarge => body_too_long(),
+            AttemptFailureKind::TooLarge => body_too_long(),
             _ => format!("the body of the answer cannot be read: {}", failure.text),
         });
         Self { status: response.status(), charset: charset(response), body }

@@ -20,12 +20,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::batches::Batches;
+use super::batches::AdaptiveBatcher;
 use super::lanes::{NumberedRecord, REFUSALS_MAX, RecordDisposition};
 use super::outcome::{FailureCause, RequestFailure, RequestOutcome};
 
 pub(super) struct BadPointSearch {
-    batches: Batches,
+    batches: AdaptiveBatcher,
     /// The outbox number of the first point in the last batch that was sent.
     first: u64,
     /// Set if the server refused a batch with only the point `first`. The next request tests whether the
@@ -48,7 +48,7 @@ struct PointFailures {
 
 impl BadPointSearch {
     pub(super) const NEW: Self = Self {
-        batches: Batches::NEW,
+        batches: AdaptiveBatcher::NEW,
         first: 0,
         refusal: None,
         refused: 0,

@@ -13,14 +13,14 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::expiry::SentAt;
 
 #[derive(Clone, Copy)]
-pub(super) struct ResultMetadata {
+pub(super) struct RecordSendMetadata {
     /// A random number chosen at the node's start. A data directory that is restored from a disk image issues
     /// its message ids again, but with another salt.
     pub(super) salt: Option<u64>,
     pub(super) sent: Option<SentAt>,
 }
 
-impl ResultMetadata {
+impl RecordSendMetadata {
     pub(super) fn read(envelope: &Envelope) -> Self {
         let number = |name| envelope.headers.as_ref()?.text(name)?.parse().ok();
         Self { salt: number(SALT), sent: SentAt::read(envelope) }

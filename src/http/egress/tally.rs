@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::connector::SenderQueue;
+use fogfun_core::connector::SenderOutboxUsage;
 
 use super::record::{QueuedRecord, SenderKey};
 
@@ -13,7 +13,7 @@ use super::record::{QueuedRecord, SenderKey};
 pub(super) struct UnfinishedTotals {
     count: u64,
     bytes: usize,
-    senders: BTreeMap<SenderKey, SenderQueue>,
+    senders: BTreeMap<SenderKey, SenderOutboxUsage>,
 }
 
 impl UnfinishedTotals {
@@ -43,7 +43,7 @@ impl UnfinishedTotals {
         }
     }
 
-    pub(super) fn queue_of(&self, sender: &SenderKey) -> SenderQueue {
+    pub(super) fn queue_of(&self, sender: &SenderKey) -> SenderOutboxUsage {
         self.senders.get(sender).copied().unwrap_or_default()
     }
 
@@ -52,6 +52,6 @@ impl UnfinishedTotals {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.bytes + self.senders.len() * 2 * size_of::<(SenderKey, SenderQueue)>()
+        self.bytes + self.senders.len() * 2 * size_of::<(SenderKey, SenderOutboxUsage)>()
     }
 }

@@ -10,7 +10,7 @@ use fogfun_core::limits::{ENDPOINT_HEADERS_MAX, HEADER_BYTES_MAX};
 use fogfun_document::error::ErrorCollector;
 use fogfun_document::fields::{self, MappingReader};
 use fogfun_document::keys;
-use fogfun_document::settings::{DeclaredSettings, FileUse, NamedFile};
+use fogfun_document::settings::{DeclaredSettings, FileUse, ReferencedFile};
 use fogfun_document::yaml::{MappingEntry, Value, Yaml};
 use hyper::Method;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName};
@@ -84,12 +84,16 @@ pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredS
 fn template<T>(
     node: &Yaml,
     parse: impl FnOnce(&str, &mut dyn FnMut(&str) -> usize) -> Result<T, TemplateError>,
-    files: &mut Vec<NamedFile>,
+    files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> Option<T> {
     let text = fields::text(node, report)?;
     let parsed = parse(text, &mut |path| {
-        files.push(NamedFile { used_as: FileUse::Password, path: report.beside(path), place: node.place });
+        files.push(ReferencedFile {
+            used_as: FileUse::Password,
+            path: report.beside(path),
+            place: node.place,
+        });
         files.len() - 1
     });
     parsed.map_err(|error| report.add(node.place, error.to_string(), None)).ok()
@@ -97,7 +101,7 @@ fn template<T>(
 
 fn headers(
     node: &Yaml,
-    files: &mut Vec<NamedFile>,
+    files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> Vec<(HeaderName, Template)> {
     if !matches!(node.value, Value::Mapping(_) | Value::Broken) {

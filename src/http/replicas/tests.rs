@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fogfun_core::remote::call::{CallAttempt, CallFailure, CallNumber, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{AttemptFailureKind, CallAttempt, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::outcome::CONTENT_TYPE;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::Secret;
@@ -77,7 +77,7 @@ fn the_answer_of_a_proxy_or_another_server_is_no_outcome_of_a_program() {
         answered => panic!("{answered:?}"),
     };
     for status in [StatusCode::OK, StatusCode::INTERNAL_SERVER_ERROR, StatusCode::BAD_GATEWAY] {
-        assert_eq!(failure(status), CallFailure::Unreachable, "{status}");
+        assert_eq!(failure(status), AttemptFailureKind::Unreachable, "{status}");
     }
-    assert_eq!(failure(StatusCode::PAYLOAD_TOO_LARGE), CallFailure::Refused);
+    assert_eq!(failure(StatusCode::PAYLOAD_TOO_LARGE), AttemptFailureKind::Refused);
 }

@@ -5,7 +5,7 @@
 //! | `authorization` | each request | `Bearer` and the secret, if there is one |
 //! | `fogfun-version` | each request | the fingerprint of the code |
 //! | `fogfun-endpoint`, `fogfun-trial`, `fogfun-reply-bytes` | a call | those of the [`CallAttempt`] |
-//! | `fogfun-outcome` | a response | the program's status, or the name of a [`CallFailure`] |
+//! | `fogfun-outcome` | a response | the program's status, or the name of an [`AttemptFailureKind`] |
 //! | `fogfun-time` | a response | the Unix microseconds that the function was told |
 //!
 //! A call is a POST of the `ToFunction`, and a probe is a GET. A replica that has passed a call on answers
@@ -15,7 +15,7 @@
 
 use bytes::Bytes;
 use fogfun_core::remote::call::{
-    AttemptFailure, CallAttempt, CallFailure, CallKind, CallOutcome, EndpointIndex,
+    AttemptFailure, AttemptFailureKind, CallAttempt, CallKind, CallOutcome, EndpointIndex,
 };
 use fogfun_core::remote::outcome::printable;
 use fogfun_core::remote::url::Url;
@@ -49,7 +49,9 @@ pub fn request(
         }
     }
     let body = FullBody(call.map(|call| call.body.clone()));
-    request.body(body).map_err(|error| AttemptFailure::new(CallFailure::Unreachable, error.to_string()))
+    request
+        .body(body)
+        .map_err(|error| AttemptFailure::new(AttemptFailureKind::Unreachable, error.to_string()))
 }
 
 /// A node's HTTP request to a `fogfun replica`, which runs functions for it: a health probe or a call.
@@ -134,10 +136,10 @@ pub fn read_response(response: &Response<Bytes>) -> CallOutcome {
     let (failure, text) = match text(headers, OUTCOME).and_then(|name| named(&FAILURES, name)) {
         Some(failure) => (failure, printable(body)),
         None if status.is_success() => {
-            (CallFailure::Unreachable, "the server is not a `fogfun replica`".to_owned())
+            (AttemptFailureKind::Unreachable, "the server is not a `fogfun replica`".to_owned())
         }
-        None if status.is_client_error() => (CallFailure::Refused, refusal()),
-        None => (CallFailure::Unreachable, refusal()),
+        None if status.is_client_error() => (AttemptFailureKind::Refused, refusal()),
+        None => (AttemptFailureKind::Unreachable, refusal()),
     };
     CallOutcome::Failed { failure, text }
 }
@@ -167,14 +169,14 @@ pub(super) const CALL_KINDS: [(&str, CallKind); 4] = [
     ("suspects", CallKind::Suspects),
     ("suspect", CallKind::Suspect),
 ];
-pub(super) const FAILURES: [(&str, CallFailure); 7] = [
-    ("unreachable", CallFailure::Unreachable),
-    ("refused", CallFailure::Refused),
-    ("timed-out", CallFailure::TimedOut),
-    ("hung", CallFailure::Hung),
-    ("broken", CallFailure::Broken),
-    ("too-large", CallFailure::TooLarge),
-    ("malformed", CallFailure::BadResponse),
+pub(super) const FAILURES: [(&str, AttemptFailureKind); 7] = [
+    ("unreachable", AttemptFailureKind::Unreachable),
+    ("refused", AttemptFailureKind::Refused),
+    ("timed-out", AttemptFailureKind::TimedOut),
+    ("hung", AttemptFailureKind::Hung),
+    ("broken", AttemptFailureKind::Broken),
+    ("too-large", AttemptFailureKind::TooLarge),
+    ("malformed", AttemptFailureKind::BadResponse),
 ];
 
 const VERSION: &str = "fogfun-version";

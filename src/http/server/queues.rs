@@ -15,7 +15,7 @@ pub(crate) const FETCHABLE_BYTES_MAX: Limit<usize> = Limit { real: 4 * 1024 * 10
 const RECORD_BYTES: usize = 32;
 
 #[derive(Debug, Default)]
-pub struct TopicQueues {
+pub struct PlaygroundEgressQueues {
     topics: BTreeMap<String, VecDeque<String>>,
     records: usize,
     bytes: usize,
@@ -23,7 +23,7 @@ pub struct TopicQueues {
     dropped: u64,
 }
 
-impl TopicQueues {
+impl PlaygroundEgressQueues {
     pub fn new(topics: &[String], sizes: &SizeLimits) -> Self {
         let bytes_max = FETCHABLE_BYTES_MAX.get() + 4 * (sizes.value_bytes - VALUE_BYTES_DEFAULT);
         let mut queues = Self { bytes_max, ..Self::default() };
@@ -106,8 +106,8 @@ mod tests {
         TypedValue::new(EGRESS_RECORD, json.into_bytes())
     }
 
-    fn queues() -> TopicQueues {
-        TopicQueues::new(&["a".to_owned(), "b".to_owned()], &SizeLimits::DEFAULT)
+    fn queues() -> PlaygroundEgressQueues {
+        PlaygroundEgressQueues::new(&["a".to_owned(), "b".to_owned()], &SizeLimits::DEFAULT)
     }
 
     #[test]
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn the_largest_results_that_the_board_allows_can_wait() {
-        let mut queues = TopicQueues::new(&["a".to_owned()], &SizeLimits::HIGHEST);
+        let mut queues = PlaygroundEgressQueues::new(&["a".to_owned()], &SizeLimits::HIGHEST);
         let largest = record("a", &"x".repeat(SizeLimits::HIGHEST.value_bytes));
         queues.push(&largest).unwrap();
         queues.push(&largest).unwrap();

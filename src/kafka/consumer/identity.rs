@@ -10,14 +10,14 @@ use crate::values::RecordFingerprint;
 /// Detects that a topic without an id was created again, by remembering the last record read from a partition
 /// (the *witness*).
 #[derive(Default)]
-pub(super) struct TopicIdentity {
+pub(super) struct TopicRecreationDetector {
     witness: Option<RecordFingerprint>,
     /// Whether the last record that was read has been fetched again and compared, since the node started and
     /// since the last error.
     is_checked: bool,
 }
 
-impl TopicIdentity {
+impl TopicRecreationDetector {
     pub(super) fn stored(witness: Option<RecordFingerprint>) -> Self {
         Self { witness, is_checked: false }
     }

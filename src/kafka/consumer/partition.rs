@@ -2,7 +2,7 @@
 
 use embassy_time::Instant;
 
-use super::identity::TopicIdentity;
+use super::identity::TopicRecreationDetector;
 use crate::config::EARLIEST;
 use crate::values::ConsumerPosition;
 
@@ -23,7 +23,7 @@ pub(super) struct Partition {
     /// accepts that.
     pub(super) has_shrunk: bool,
     /// Detects that a topic without an id was created again, by comparing the last record that was read.
-    pub(super) identity: TopicIdentity,
+    pub(super) identity: TopicRecreationDetector,
     /// The offset at which an open transaction holds up reading, and since when.
     pub(super) held_up: Option<(i64, Instant)>,
     /// I2: set until the start offsets of all partitions of a new topic are known and stored together. None
@@ -82,7 +82,7 @@ impl Partition {
             last_epoch: position.last_epoch,
             missed: position.missed,
             has_shrunk: position.has_shrunk == Some(true),
-            identity: TopicIdentity::stored(position.witness),
+            identity: TopicRecreationDetector::stored(position.witness),
             committed: (position.next >= 0).then_some(position.next),
             ..Self::at(position.next)
         }

@@ -5,7 +5,7 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::WorkerApi;
 
 use super::Consumer;
-use super::identity::TopicIdentity;
+use super::identity::TopicRecreationDetector;
 use super::partition::SeekTarget;
 use crate::batch::BatchError;
 use crate::wire::TopicPartition;
@@ -76,7 +76,7 @@ impl Consumer {
             if let Some(end) = partition.end.filter(|end| partition.next < *end) {
                 partition.next = end;
                 partition.last_epoch = None;
-                partition.identity = TopicIdentity::default();
+                partition.identity = TopicRecreationDetector::default();
                 partition.is_dirty = true;
             }
         }

@@ -47,7 +47,7 @@ pub(super) struct PartitionLane {
     bytes_max: Option<usize>,
     /// After a repeated batch was delivered: the offsets where its first attempt may have landed too. They
     /// are checked for a duplicate before anything else is sent.
-    between: Option<OffsetGap>,
+    between: Option<UnsearchedOffsets>,
     doubt: Option<PossibleDuplicates>,
     /// Since when a quota has made the broker refuse every fetch that searches for the sent batch.
     refused_since: Option<Instant>,
@@ -58,7 +58,7 @@ type PossibleDuplicates = usize;
 
 /// The offsets between the end of the search for a batch and the place where its repeat was written. A late
 /// first attempt could be there.
-struct OffsetGap {
+struct UnsearchedOffsets {
     offsets: Range<i64>,
     stamp: ProducerStamp,
     count: usize,
@@ -119,7 +119,7 @@ impl PendingBatch {
 /// The requests that a partition may need, the most urgent first: query its end offset, send the batch, or
 /// search for the batch. Sending precedes searching, because a batch may be sent only for a limited time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum LaneRequest {
+pub(super) enum LaneRequestKind {
     Floor,
     Send,
     ReadBack,
@@ -147,26 +147,26 @@ impl PartitionLane {
         in_batch.or(self.queue.front()).map(|record| record.number)
     }
 
-    pub(super) fn next_request(&mut self, now: Instant) -> Option<LaneRequest> {
+    pub(super) fn next_request(&mut self, now: Instant) -> Option<LaneRequestKind> {
         if self.is_asked {
             return None;
         }
         if self.between.is_some() {
-            return Some(LaneRequest::ReadBack);
+            return Some(LaneRequestKind::ReadBack);
         }
         let Some(batch) = &mut self.batch else {
-            return (!self.queue.is_empty() && !self.can_form(now)).then_some(LaneRequest::Floor);
+            return (!self.queue.is_empty() && !self.can_form(now)).then_some(LaneRequestKind::Floor);
         };
         match batch.step {
             BatchState::Committing { .. } => None,
-            BatchState::Ready { until } if now < until => Some(LaneRequest::Send),
+            BatchState::Ready { until } if now < until => Some(LaneRequestKind::Send),
             // The last check is too old: a late attempt may have arrived since, or another board may have
             // become the Raft leader. Search the partition again.
             BatchState::Ready { .. } => {
                 batch.step = BatchState::Unsure { from: batch.floor, bytes: 0 };
-                Some(LaneRequest::ReadBack)
+                Some(LaneRequestKind::ReadBack)
             }
-            BatchState::Unsure { .. } => Some(LaneRequest::ReadBack),
+            BatchState::Unsure { .. } => Some(LaneRequestKind::ReadBack),
         }
     }
 
@@ -214,7 +214,7 @@ impl PartitionLane {
         }
     }
 
-    /// Encodes the batch for [`LaneRequest::Send`], and counts an attempt to send it.
+    /// Encodes the batch for [`LaneRequestKind::Send`], and counts an attempt to send it.
     pub(super) fn send(&mut self, time_ms: i64) -> Bytes {
         let Some(batch) = &mut self.batch else { unreachable!("a lane without a batch has nothing to send") };
         batch.step = BatchState::Unsure { from: batch.floor, bytes: 0 };
@@ -224,7 +224,8 @@ impl PartitionLane {
         writer.finish(batch.stamp, time_ms, 0).into()
     }
 
-    /// The offset from which [`LaneRequest::ReadBack`] fetches, to search the partition for the sent batch.
+    /// The offset from which [`LaneRequestKind::ReadBack`] fetches, to search the partition for the sent
+    /// batch.
     pub(super) fn reading_from(&self) -> i64 {
         match (&self.between, self.batch.as_ref().map(|batch| batch.step)) {
             (Some(between), _) => between.offsets.start,
@@ -238,7 +239,7 @@ impl PartitionLane {
     pub(super) fn read_back(&mut self, now: Instant, mut fetched: Bytes, end: i64) -> Vec<Record> {
         self.refused_since = None;
 
-        if let Some(OffsetGap { mut offsets, stamp, count }) = self.between.take() {
+        if let Some(UnsearchedOffsets { mut offsets, stamp, count }) = self.between.take() {
             while let Ok(Some(found)) = batch::Batch::take(&mut fetched)
                 && found.stamp != stamp
             {
@@ -310,7 +311,8 @@ impl PartitionLane {
             return Vec::new();
         };
         let from = read_to.filter(|from| attempts > 1 && offset > *from && !is_doubted);
-        self.between = from.map(|from| OffsetGap { offsets: from..offset, stamp, count: records.len() });
+        self.between =
+            from.map(|from| UnsearchedOffsets { offsets: from..offset, stamp, count: records.len() });
         let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
         // Kafka's sequence numbers continue at 0 after the largest.
         self.following =
@@ -430,12 +432,12 @@ mod tests {
         lane.on_read_refused(at(0), at(25));
         lane.on_read_refused(at(25), at(50));
         assert!(
-            lane.next_request(at(50)) == Some(LaneRequest::ReadBack)
+            lane.next_request(at(50)) == Some(LaneRequestKind::ReadBack)
                 && lane.take_possible_duplicates().is_none()
         );
         lane.on_read_refused(at(50), at(75));
         assert!(
-            lane.next_request(at(75)) == Some(LaneRequest::Send)
+            lane.next_request(at(75)) == Some(LaneRequestKind::Send)
                 && lane.take_possible_duplicates() == Some(1)
         );
     }
@@ -460,7 +462,7 @@ mod tests {
             lane.read_back(NOW, Bytes::new(), 10);
             lane.send(-1);
             assert_eq!(lane.acknowledge(NOW, 11).len(), 1);
-            assert!(lane.next_request(NOW) == Some(LaneRequest::ReadBack) && lane.reading_from() == 10);
+            assert!(lane.next_request(NOW) == Some(LaneRequestKind::ReadBack) && lane.reading_from() == 10);
             lane.read_back(NOW, log(&[(10, producer), (11, OWN)]), 12);
             assert!(lane.take_possible_duplicates() == doubt && lane.next_request(NOW).is_none());
         }

@@ -5,7 +5,7 @@ use fogfun_core::value::credentials::{Secret, TlsFiles};
 use fogfun_document::error::ErrorCollector;
 use fogfun_document::fields::{self, MappingReader};
 use fogfun_document::keys;
-use fogfun_document::settings::{FileUse, NamedFile};
+use fogfun_document::settings::{FileUse, ReferencedFile};
 use fogfun_document::yaml::Yaml;
 
 use super::properties::{LOGINS, UnreadProperties};
@@ -15,7 +15,7 @@ use crate::config::{BrokerAddress, ClusterConfig, SaslCredentials, SaslMechanism
 pub fn read<'n>(
     fields: &mut MappingReader<'n>,
     properties: &mut UnreadProperties<'n>,
-    files: &mut Vec<NamedFile>,
+    files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> ClusterConfig {
     let address = match properties.take("bootstrap.servers") {
@@ -102,7 +102,7 @@ fn addresses(node: &Yaml, report: &mut ErrorCollector) -> Option<Vec<BrokerAddre
 fn tls<'n>(
     fields: &mut MappingReader<'n>,
     properties: &mut UnreadProperties<'n>,
-    files: &mut Vec<NamedFile>,
+    files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> TlsFiles {
     if let Some(node) = properties.take("ssl.endpoint.identification.algorithm")

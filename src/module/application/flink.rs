@@ -9,7 +9,7 @@ use fogfun_core::remote::config::RetryPolicy;
 use fogfun_core::value::TypeName;
 use fogfun_core::wiring::{FunctionBinding, Wiring};
 use fogfun_flink::serve::{EndpointState, ServedFunctions};
-use fogfun_flink::{ApplicationSummary, FlinkApplication, FlinkConfig, RecordPath, UnfitForFlink};
+use fogfun_flink::{ApplicationSummary, FlinkApplication, FlinkConfig, IngressEgressMode, UnfitForFlink};
 use fogfun_kafka::config::KafkaConfig;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -21,13 +21,13 @@ impl Application {
     pub fn deployment(&self) -> Result<FlinkApplication, UnfitForFlink> {
         let mut outline = self.outline();
         let (name, edge) = match self.of_kind::<FlinkConfig>().pop() {
-            Some((_, flink)) => (flink.name.clone(), RecordPath::Node(flink)),
+            Some((_, flink)) => (flink.name.clone(), IngressEgressMode::Node(flink)),
             None => {
                 outline.incompatibilities.extend(self.node_only_parts());
                 let kafka: Vec<Arc<KafkaConfig>> = self.of_kind().into_iter().map(|(_, it)| it).collect();
                 let first = kafka.first().map_or("", |kafka| kafka.name.as_str()).to_ascii_lowercase();
                 let name = first.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-                (name, RecordPath::Kafka(kafka))
+                (name, IngressEgressMode::Kafka(kafka))
             }
         };
         if !outline.incompatibilities.is_empty() {

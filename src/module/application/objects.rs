@@ -8,7 +8,7 @@ use crate::kinds::{REVIEW_MARK, UserDocumentFacts};
 
 /// The description of an application's Rust objects, which their `App` passes to the module.
 #[doc(hidden)]
-pub struct Objects {
+pub struct RustObjectsDescription {
     pub function_types: Vec<TypeName>,
     /// The YAML documents that the objects add to `module.yaml`.
     pub wiring: String,
@@ -23,7 +23,7 @@ pub struct Objects {
 
 #[doc(hidden)]
 #[derive(Clone, Default)]
-pub struct BuiltIn {
+pub struct EmbeddedModuleYaml {
     pub specification: Option<&'static str>,
     /// The objects' generated YAML, followed by their declarations and warnings, in the format that a Python
     /// application prints.
@@ -40,13 +40,13 @@ impl Application {
 impl Module {
     #[doc(hidden)]
     #[must_use]
-    pub fn with_objects(self, objects: Objects) -> Self {
+    pub fn with_objects(self, objects: RustObjectsDescription) -> Self {
         Self { objects: Some(objects), ..self }
     }
 
     #[doc(hidden)]
-    pub fn built_in(&self) -> BuiltIn {
-        BuiltIn {
+    pub fn built_in(&self) -> EmbeddedModuleYaml {
+        EmbeddedModuleYaml {
             specification: self.specification,
             objects: self.objects.as_ref().map(|it| self.printed(it)),
         }
@@ -66,7 +66,7 @@ impl Module {
             .map_or_else(|| text.to_owned(), |it| UserDocumentFacts::of(text).join(text, &it.wiring))
     }
 
-    fn printed(&self, objects: &Objects) -> String {
+    fn printed(&self, objects: &RustObjectsDescription) -> String {
         let is_object = |name: &str| objects.function_types.iter().any(|object| object.as_str() == name);
         let functions = self.functions.iter().map(|(name, _)| name.as_str());
         let mut declarations = objects.declarations.clone();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fogfun_core::admin::Rename;
 use fogfun_core::compute::helper::FunctionSource;
-use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, MessageId, RetiredSession, StoredEntries};
+use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, MessageId, SessionCleanupPlan, StoredEntries};
 use fogfun_core::function::StatefulFunction;
 use fogfun_core::function::router::Router;
 use fogfun_core::remote::call::EndpointIndex;
@@ -14,7 +14,7 @@ use fogfun_core::remote::extension::NamedZone;
 use fogfun_core::state::key::{KeyKind, kind_prefix};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, TypeName, TypedValue};
-use fogfun_core::wiring::{FunctionBinding, WhenFull, Wiring};
+use fogfun_core::wiring::{DeadLetterOverflowPolicy, FunctionBinding, Wiring};
 use fogfun_mqtt::config::Role;
 use fogfun_mqtt::format::outbox_of;
 use jiff::tz::TimeZone;
@@ -78,7 +78,7 @@ impl Wiring for Application {
         Some((record.topic.into(), record.payload.to_vec()))
     }
 
-    fn retire(&self, name: &str, stored: StoredEntries, identity: u64) -> RetiredSession {
+    fn retire(&self, name: &str, stored: StoredEntries, identity: u64) -> SessionCleanupPlan {
         protocols::retire(LeftoverKeys { name, stored, identity, module: &self.connectors().into() })
     }
 
@@ -122,7 +122,7 @@ impl Wiring for Application {
         self.specification.renames()
     }
 
-    fn when_full(&self) -> WhenFull {
+    fn when_full(&self) -> DeadLetterOverflowPolicy {
         self.when_full
     }
 }

@@ -1,8 +1,8 @@
 //! `fogfun.python.v1/app`: a Python file that prints further documents, its *wiring*.
 //!
-//! The caller runs the file, and [`UserDocumentFacts::join`] appends its output to the module's text. So all later
-//! steps read one ordinary module, and errors find their [`origin`] in that text. The YAML generated for a
-//! Rust application's objects is appended in the same way.
+//! The caller runs the file, and [`UserDocumentFacts::join`] appends its output to the module's text. So all
+//! later steps read one ordinary module, and errors find their [`origin`] in that text. The YAML generated
+//! for a Rust application's objects is appended in the same way.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,15 +1,15 @@
 //! `fogfun.dead-letters.v1/policy`: what happens if there are too many dead letters.
 
-use fogfun_core::wiring::WhenFull;
+use fogfun_core::wiring::DeadLetterOverflowPolicy;
 
 use crate::error::{ErrorCollector, Span};
 use crate::fields::{self, MappingReader};
 use crate::yaml::Yaml;
 
-pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<(WhenFull, Span)> {
+pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<(DeadLetterOverflowPolicy, Span)> {
     let mut fields = MappingReader::of(spec, "`spec` of `fogfun.dead-letters.v1/policy`", report)?;
     let node = fields.required("whenFull", "wait");
     fields.finish(report);
-    let words = [("drop", WhenFull::Drop), ("wait", WhenFull::Wait)];
+    let words = [("drop", DeadLetterOverflowPolicy::Drop), ("wait", DeadLetterOverflowPolicy::Wait)];
     Some((fields::one_of(node?, &words, report)?, node?.place))
 }

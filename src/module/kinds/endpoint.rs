@@ -19,7 +19,7 @@ use crate::endpoint::check_header_value;
 use crate::error::ErrorCollector;
 use crate::fields::{self, MappingReader};
 use crate::keys;
-use crate::settings::{DeclaredSettings, FileUse, NamedFile};
+use crate::settings::{DeclaredSettings, FileUse, ReferencedFile};
 use crate::yaml::Yaml;
 
 /// The version of the endpoint kind, which determines how the transport is configured.
@@ -210,7 +210,7 @@ fn retry(node: Option<&Yaml>, report: &mut ErrorCollector) -> RetryPolicy {
 
 fn headers(
     node: Option<&Yaml>,
-    files: &mut Vec<NamedFile>,
+    files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> Vec<(String, Secret)> {
     let Some((node, nodes)) = node.and_then(|node| Some((node, fields::items(node, report)?))) else {
@@ -244,7 +244,7 @@ fn headers(
         if let Some(file) = file_node
             && let Some(path) = fields::path(file, report)
         {
-            files.push(NamedFile { used_as: FileUse::Header(headers.len()), path, place: file.place });
+            files.push(ReferencedFile { used_as: FileUse::Header(headers.len()), path, place: file.place });
         }
 
         fields.finish(report);

@@ -16,14 +16,14 @@ use fogfun_core::remote::config::{EndpointConfig, ServedTypes};
 use fogfun_core::state::key::Direction;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::CertificateUse;
-use fogfun_core::wiring::WhenFull;
+use fogfun_core::wiring::DeadLetterOverflowPolicy;
 use fogfun_http::replicas::ReplicaSettings;
 use fogfun_mqtt::config::{MetricsConfig, Role, SessionConfig};
 use fogfun_mqtt::listener::ListenerConfig;
 
 use super::error::{ErrorCollector, LoadError, SourceFile, Span};
 use super::protocols::PROTOCOLS;
-use super::settings::{DeclaredSettings, FileUse, NamedFile};
+use super::settings::{DeclaredSettings, FileUse, ReferencedFile};
 use super::yaml::Yaml;
 
 mod app;
@@ -127,7 +127,7 @@ pub struct Specification {
     /// The gateway to Flink. In the list of connectors it comes after `others`.
     pub gateway: Option<DeclaredSettings<dyn ConnectorConfig>>,
     pub metrics: Option<DeclaredSettings<MetricsConfig>>,
-    pub when_full: WhenFull,
+    pub when_full: DeadLetterOverflowPolicy,
     pub renames: Vec<DeclaredSettings<Rename>>,
     pub time: TimeSettings,
     pub warnings: Vec<LoadError>,
@@ -238,7 +238,7 @@ impl Specification {
         let of_connectors = connectors.iter().flat_map(|connector| &connector.files);
         let of_endpoints = self.endpoints.iter().flat_map(|endpoint| &endpoint.files);
         let of_metrics = self.metrics.iter().flat_map(|metrics| &metrics.files);
-        let with_use = |file: &NamedFile| match file.used_as {
+        let with_use = |file: &ReferencedFile| match file.used_as {
             FileUse::Ca => Some((file.path.clone(), CertificateUse::Trusted)),
             FileUse::ClientCertificate | FileUse::ServerCertificate => {
                 Some((file.path.clone(), CertificateUse::Presented))

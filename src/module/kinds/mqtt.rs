@@ -14,7 +14,7 @@ use crate::broker_url::BrokerUrl;
 use crate::error::ErrorCollector;
 use crate::fields::{self, MappingReader};
 use crate::keys;
-use crate::settings::NamedFile;
+use crate::settings::ReferencedFile;
 use crate::yaml::Yaml;
 
 /// Reads the fields that MQTT ingress and egress share. Returns a session even if fields are invalid, so that
@@ -23,7 +23,7 @@ pub(super) fn session(
     fields: &mut MappingReader<'_>,
     role: Role,
     report: &mut ErrorCollector,
-) -> Option<(SessionConfig, Vec<NamedFile>)> {
+) -> Option<(SessionConfig, Vec<ReferencedFile>)> {
     let id = fields.required("id", "example/fridges").and_then(|node| fields::type_name(node, report));
     let mut files = Vec::new();
     let broker = broker(fields, &mut files, report);
@@ -70,7 +70,7 @@ pub(super) fn template(node: &Yaml, report: &mut ErrorCollector) -> Option<Topic
 pub(super) fn login(
     fields: &mut MappingReader<'_>,
     protocol: Protocol,
-    files: &mut Vec<NamedFile>,
+    files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> Option<String> {
     let user = keys::login(fields, files, report);
@@ -92,7 +92,7 @@ pub(super) fn keep_alive(fields: &mut MappingReader<'_>, report: &mut ErrorColle
 
 pub(super) fn broker(
     fields: &mut MappingReader<'_>,
-    files: &mut Vec<NamedFile>,
+    files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> BrokerConfig {
     let address_node = fields.required("address", "mqtt://localhost");

@@ -9,12 +9,12 @@ use std::time::Duration;
 use fogfun_mqtt::config::Role;
 use fogfun_mqtt::listener::{AccessList, ListenerConfig, PACKET_BYTES_DEFAULT, SitePattern, TlsConfig};
 
-use super::{Specification, WhenFull, mqtt, mqtt_sessions, mqtt_sites, mqtt_web_socket};
+use super::{DeadLetterOverflowPolicy, Specification, mqtt, mqtt_sessions, mqtt_sites, mqtt_web_socket};
 use crate::board::BoardProfile;
 use crate::error::ErrorCollector;
 use crate::fields::{self, MappingReader};
 use crate::keys;
-use crate::settings::{DeclaredSettings, FileUse, NamedFile};
+use crate::settings::{DeclaredSettings, FileUse, ReferencedFile};
 use crate::users::PasswordFile;
 use crate::yaml::{Value, Yaml};
 
@@ -115,7 +115,7 @@ fn read_port(
     }
 }
 
-fn read_tls(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut ErrorCollector) -> Option<TlsConfig> {
+fn read_tls(node: &Yaml, files: &mut Vec<ReferencedFile>, report: &mut ErrorCollector) -> Option<TlsConfig> {
     let mut fields = MappingReader::of(node, "`tls`", report)?;
     let port = fields.number("port", 1, u16::MAX, report).unwrap_or(TLS_PORT);
     let certificate = fields.required("certificateFile", "server.pem");
@@ -125,7 +125,7 @@ fn read_tls(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut ErrorCollector
     Some(TlsConfig { port, certificate_file: certificate_file?, key_file: key_file? })
 }
 
-fn check_users(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: &mut ErrorCollector) {
+fn check_users(file: &ReferencedFile, bytes: &[u8], config: &ListenerConfig, report: &mut ErrorCollector) {
     let path = file.path.display();
     match PasswordFile::read(bytes) {
         Err(error) => report.add(file.place, format!("`{path}`: {error}"), None),
@@ -167,7 +167,12 @@ fn check_users(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: 
     }
 }
 
-fn check_access_list(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: &mut ErrorCollector) {
+fn check_access_list(
+    file: &ReferencedFile,
+    bytes: &[u8],
+    config: &ListenerConfig,
+    report: &mut ErrorCollector,
+) {
     let path = file.path.display();
     match AccessList::read(bytes) {
         Err(error) => report.add(file.place, format!("`{path}`: {error}"), None),
@@ -228,7 +233,9 @@ impl Specification {
             self.listener = Some(DeclaredSettings::new(ListenerConfig::default(), &spec, Vec::new()));
         }
         let Some(listener) = &mut self.listener else { return };
-        Arc::make_mut(&mut listener.config).dead_letters_max.take_if(|_| self.when_full == WhenFull::Wait);
+        Arc::make_mut(&mut listener.config)
+            .dead_letters_max
+            .take_if(|_| self.when_full == DeadLetterOverflowPolicy::Wait);
         let ports = listener.ports();
         if let Some((http, address)) = self.declared_ports().find(|(_, at)| ports.contains(&at.port())) {
             let message = format!("`{}` and the listener have the same port {}", http.name(), address.port());

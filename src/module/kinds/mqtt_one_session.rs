@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use fogfun_core::connector::shared_session::ResultSource;
-use fogfun_mqtt::config::{Qos, Role, SessionConfig, SessionSharing, SharedSession};
+use fogfun_core::connector::shared_session::EgressSourceKind;
+use fogfun_mqtt::config::{Qos, Role, SessionConfig, SessionSharingMode, SharedSessionConfig};
 
-use super::result_sources::{SourcedEgress, sources_of};
+use super::result_sources::{EgressQueueAssignment, sources_of};
 use super::{Specification, mqtt};
 use crate::error::{ErrorCollector, Span};
 use crate::fields::{self, MappingReader};
@@ -76,10 +76,10 @@ impl Specification {
             }
             check_topics(&party, report);
 
-            let shared = SharedSession {
+            let shared = SharedSessionConfig {
                 owner: owner.name.clone(),
-                sharing: SessionSharing::OneSession,
-                source: ResultSource::Output,
+                sharing: SessionSharingMode::OneSession,
+                source: EgressSourceKind::Output,
                 spacing: party.iter().map(|session| session.spacing()).max().unwrap_or_default(),
                 has_qos_2: party.iter().any(|session| has_qos_2(session)),
                 separate_until: None,
@@ -88,10 +88,11 @@ impl Specification {
                 Arc::make_mut(&mut session.config).shared = Some(shared.clone());
             }
 
-            for SourcedEgress { index, source, .. } in sources_of(&self.at_brokers, |session| uses(&session))
+            for EgressQueueAssignment { index, source, .. } in
+                sources_of(&self.at_brokers, |session| uses(&session))
             {
                 let config = Arc::make_mut(&mut self.at_brokers[index].config);
-                config.shared = Some(SharedSession { source, ..shared.clone() });
+                config.shared = Some(SharedSessionConfig { source, ..shared.clone() });
             }
         }
     }

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::admin::{FIELDS_OUTBOX, OUTPUTS_OUTBOX};
-use fogfun_core::connector::shared_session::ResultSource;
+use fogfun_core::connector::shared_session::EgressSourceKind;
 use fogfun_core::support::DataFeature;
 use fogfun_core::value::TypeName;
-use fogfun_mqtt::config::{IDENTITY, Protocol, SessionConfig, SessionSharing, SharedSession};
+use fogfun_mqtt::config::{IDENTITY, Protocol, SessionConfig, SessionSharingMode, SharedSessionConfig};
 
 use super::mqtt_one_session::{self, SESSION_KEYS, has_qos_2, is_at, text_entry};
 use super::result_sources::{source_of, sources_of};
@@ -43,15 +43,15 @@ impl Specification {
             let Some(mut owner) = outbox_at(document, &name, unheard) else { return };
 
             // With MQTT 3.1.1 a session has 20 results in flight, which is too few for all fields.
-            let is_too_slow = source == ResultSource::Field && owner.broker.protocol == Protocol::V311;
+            let is_too_slow = source == EgressSourceKind::Field && owner.broker.protocol == Protocol::V311;
             let mut members = Vec::new();
             if is_allowed && !is_too_slow && !owner.broker.is_listener() {
                 members.extend(sources.iter().filter(|egress| egress.source == source));
             }
 
-            let shared = SharedSession {
+            let shared = SharedSessionConfig {
                 owner: name.clone(),
-                sharing: SessionSharing::Outbox,
+                sharing: SessionSharingMode::Outbox,
                 source,
                 spacing: Duration::ZERO,
                 has_qos_2: members.iter().any(|member| has_qos_2(&self.at_brokers[member.index])),
@@ -64,7 +64,7 @@ impl Specification {
                     DataFeature::SharedOutboxes
                 };
                 let config = Arc::make_mut(&mut self.at_brokers[member.index].config);
-                config.shared = Some(SharedSession { separate_until: Some(feature), ..shared.clone() });
+                config.shared = Some(SharedSessionConfig { separate_until: Some(feature), ..shared.clone() });
             }
 
             let config = Arc::make_mut(&mut owner.config);
@@ -101,7 +101,7 @@ fn has_own_settings(egress: &DeclaredSettings<SessionConfig>, broker: &Yaml) -> 
         || mqtt_broker::KEYS.iter().any(|key| egress.spec.find(key) != broker.find(key))
 }
 
-const OUTBOXES: [(ResultSource, TypeName); 2] = [
-    (ResultSource::Output, TypeName::from_static(OUTPUTS_OUTBOX)),
-    (ResultSource::Field, TypeName::from_static(FIELDS_OUTBOX)),
+const OUTBOXES: [(EgressSourceKind, TypeName); 2] = [
+    (EgressSourceKind::Output, TypeName::from_static(OUTPUTS_OUTBOX)),
+    (EgressSourceKind::Field, TypeName::from_static(FIELDS_OUTBOX)),
 ];

@@ -1,6 +1,6 @@
 //! The keys `source` and `sourceTopic`, with which the wiring of objects tells outputs from fields.
 
-use fogfun_core::connector::shared_session::ResultSource;
+use fogfun_core::connector::shared_session::EgressSourceKind;
 use fogfun_mqtt::config::SessionConfig;
 
 use crate::error::ErrorCollector;
@@ -23,9 +23,9 @@ pub fn without_sources(text: &str) -> String {
 }
 
 /// An egress of objects, and the queue in which its results wait.
-pub(super) struct SourcedEgress {
+pub(super) struct EgressQueueAssignment {
     pub(super) index: usize,
-    pub(super) source: ResultSource,
+    pub(super) source: EgressSourceKind,
     /// Whether this is a field whose topic equals an output's only for particular ids, as `home/{id}/power`
     /// can equal `home/alarm/{id}`.
     pub(super) crosses_output: bool,
@@ -36,21 +36,21 @@ pub(super) struct SourcedEgress {
 pub(super) fn sources_of(
     sessions: &[DeclaredSettings<SessionConfig>],
     is_wanted: impl Fn(&DeclaredSettings<SessionConfig>) -> bool,
-) -> Vec<SourcedEgress> {
+) -> Vec<EgressQueueAssignment> {
     let mut egresses = Vec::new();
     let mut output_topics = Vec::new();
     for (index, session) in sessions.iter().enumerate().filter(|(_, session)| is_wanted(session)) {
         let Some(source) = source_of(session) else { continue };
-        egresses.push(SourcedEgress { index, source, crosses_output: false });
-        if source == ResultSource::Output {
+        egresses.push(EgressQueueAssignment { index, source, crosses_output: false });
+        if source == EgressSourceKind::Output {
             output_topics.extend(levels_of(session));
         }
     }
 
-    for field in egresses.iter_mut().filter(|egress| egress.source == ResultSource::Field) {
+    for field in egresses.iter_mut().filter(|egress| egress.source == EgressSourceKind::Field) {
         let Some(topic) = levels_of(&sessions[field.index]) else { continue };
         if output_topics.iter().any(|other| covers(&topic, other) || covers(other, &topic)) {
-            field.source = ResultSource::Output;
+            field.source = EgressSourceKind::Output;
         } else {
             field.crosses_output = output_topics.iter().any(|other| may_be_equal(&topic, other));
         }
@@ -58,7 +58,7 @@ pub(super) fn sources_of(
     egresses
 }
 
-pub(super) fn source_of(egress: &DeclaredSettings<SessionConfig>) -> Option<ResultSource> {
+pub(super) fn source_of(egress: &DeclaredSettings<SessionConfig>) -> Option<EgressSourceKind> {
     let text = egress.explicit(SOURCE)?.text()?;
     WORDS.iter().find(|(word, _)| *word == text).map(|(_, source)| *source)
 }
@@ -112,4 +112,5 @@ fn may_be_equal(one: &[TopicLevel<'_>], other: &[TopicLevel<'_>]) -> bool {
 const SOURCE: &str = "source";
 /// The topic of an output that fills its own placeholders. Its egress has no `topic`.
 const SOURCE_TOPIC: &str = "sourceTopic";
-const WORDS: [(&str, ResultSource); 2] = [("output", ResultSource::Output), ("field", ResultSource::Field)];
+const WORDS: [(&str, EgressSourceKind); 2] =
+    [("output", EgressSourceKind::Output), ("field", EgressSourceKind::Field)];

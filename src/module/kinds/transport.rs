@@ -13,14 +13,14 @@ use fogfun_core::value::credentials::TlsFiles;
 
 use crate::error::{ErrorCollector, Span};
 use crate::fields::{self, MappingReader};
-use crate::settings::{FileUse, NamedFile};
+use crate::settings::{FileUse, ReferencedFile};
 use crate::yaml::Yaml;
 use crate::{plug_in, suggest};
 
 /// Reads `transport`. Omitted and invalid fields get their defaults.
 pub(super) fn read(
     node: Option<&Yaml>,
-    files: &mut Vec<NamedFile>,
+    files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> TransportSettings {
     let Some(mut fields) = node.and_then(|node| MappingReader::of(node, "`transport`", report)) else {
@@ -116,7 +116,7 @@ pub(super) fn remove_ignored(transport: &mut Yaml) {
 
 fn read_async(
     mut fields: MappingReader<'_>,
-    files: &mut Vec<NamedFile>,
+    files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> TransportSettings {
     let call_node = fields.optional("call");
@@ -159,7 +159,11 @@ fn read_async(
     TransportSettings { pool_ttl: pool_ttl.unwrap_or(ASYNC_POOL_TTL), tls, ..times }
 }
 
-fn tls(fields: &mut MappingReader<'_>, files: &mut Vec<NamedFile>, report: &mut ErrorCollector) -> TlsFiles {
+fn tls(
+    fields: &mut MappingReader<'_>,
+    files: &mut Vec<ReferencedFile>,
+    report: &mut ErrorCollector,
+) -> TlsFiles {
     let ca = file(fields.optional("trust_cacerts"), FileUse::Ca, files, report);
     let certificate_node = fields.optional("client_cert");
     let key_node = fields.optional("client_key");
@@ -182,7 +186,7 @@ fn tls(fields: &mut MappingReader<'_>, files: &mut Vec<NamedFile>, report: &mut 
 fn file(
     node: Option<&Yaml>,
     used_as: FileUse,
-    files: &mut Vec<NamedFile>,
+    files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> Option<PathBuf> {
     let node = node?;
@@ -197,7 +201,7 @@ fn file(
         None => text,
     };
     let path = report.beside(path);
-    files.push(NamedFile { used_as, path: path.clone(), place: node.place });
+    files.push(ReferencedFile { used_as, path: path.clone(), place: node.place });
     Some(path)
 }
 

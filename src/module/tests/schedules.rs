@@ -6,8 +6,8 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ScheduleStatus};
 use fogfun_core::connector::io::{
-    ClockSource, ConnectorInput, ConnectorNotice, DriverMessage, IdPage, IdQuery, IdSelection, IntakeState,
-    SessionStart, WallClock,
+    ClockSyncStatus, ConnectorInput, ConnectorNotice, DriverMessage, IdPage, IdQuery, IdSelection,
+    IntakeState, SessionStart, WallClock,
 };
 use fogfun_core::connector::{
     Connector, ConnectorConfig, ConnectorStart, DeadLetterReason, DecodedRecord, FunctionApi, GatewayApi,
@@ -166,11 +166,11 @@ impl Bench {
 
     fn at(spec: &str, time: &str) -> Self {
         let mut bench = Self::new(spec);
-        bench.set(time, ClockSource::Synchronised);
+        bench.set(time, ClockSyncStatus::Synchronised);
         bench
     }
 
-    fn set(&mut self, time: &str, source: ClockSource) -> &mut Self {
+    fn set(&mut self, time: &str, source: ClockSyncStatus) -> &mut Self {
         self.wall_ms = unix_ms(time);
         self.input(ConnectorInput::Notice(ConnectorNotice::Clock(WallClock {
             at: self.now,
@@ -217,7 +217,7 @@ impl Bench {
         self
     }
 
-    fn restart(&mut self, time: &str, source: ClockSource) -> &mut Self {
+    fn restart(&mut self, time: &str, source: ClockSyncStatus) -> &mut Self {
         self.connector = open(&self.config, &self.stored);
         self.set(time, source)
     }
@@ -252,7 +252,7 @@ impl Bench {
 }
 
 const NOON: &str = "2027-01-10T12:00:00+01:00";
-const SYNCHRONISED: ClockSource = ClockSource::Synchronised;
+const SYNCHRONISED: ClockSyncStatus = ClockSyncStatus::Synchronised;
 const DAY: u64 = 86_400;
 
 #[test]
@@ -450,33 +450,36 @@ fn an_interval_waits_for_a_small_step_back_and_goes_on_after_a_large_one() {
 fn a_guess_fires_no_time_of_day_unless_the_module_trusts_it() {
     let hourly = berlin("cron: 30 * * * *");
     let mut bench = Bench::at(&hourly, NOON);
-    assert_eq!(bench.restart("2027-02-01T00:00:00Z", ClockSource::Guess).wait(DAY).short(), "");
+    assert_eq!(bench.restart("2027-02-01T00:00:00Z", ClockSyncStatus::Guess).wait(DAY).short(), "");
     assert!(bench.status().waits_for_clock);
     assert_eq!(bench.set("2027-01-10T14:00:00+01:00", SYNCHRONISED).short(), "10T13:30:00+1");
     let fires = |key: &str, time, source| {
         !Bench::new(&format!("{key}{hourly}")).set(time, source).wait(3_600).ticks().is_empty()
     };
-    assert!(fires("", NOON, ClockSource::Host) && fires("", NOON, ClockSource::Battery));
-    assert!(fires("clock: trusted, ", NOON, ClockSource::Guess));
-    assert!(!fires("clock: trusted, ", "1970-01-01T00:01:00Z", ClockSource::Guess));
-    assert!(!fires("clock: synchronised, ", NOON, ClockSource::Host));
+    assert!(fires("", NOON, ClockSyncStatus::Host) && fires("", NOON, ClockSyncStatus::Battery));
+    assert!(fires("clock: trusted, ", NOON, ClockSyncStatus::Guess));
+    assert!(!fires("clock: trusted, ", "1970-01-01T00:01:00Z", ClockSyncStatus::Guess));
+    assert!(!fires("clock: synchronised, ", NOON, ClockSyncStatus::Host));
 }
 
 #[test]
 fn an_interval_goes_on_by_a_guess_and_repeats_nothing() {
     let mut bench = Bench::at(&berlin("every: 1 min, missed: all"), NOON);
-    bench.wait(60).restart("1970-01-01T00:00:30Z", ClockSource::Guess).wait(60);
+    bench.wait(60).restart("1970-01-01T00:00:30Z", ClockSyncStatus::Guess).wait(60);
     bench.set("2027-01-10T12:03:30+01:00", SYNCHRONISED);
     assert_eq!(bench.wait(1).short(), "10T12:01:00+0 10T12:02:00+0 10T12:03:00+0");
     let mut new = Bench::new(&berlin("every: 1 min, missed: all"));
-    assert_eq!(new.set("1970-01-01T00:00:30Z", ClockSource::Guess).wait(60).ticks().len(), 1);
+    assert_eq!(new.set("1970-01-01T00:00:30Z", ClockSyncStatus::Guess).wait(60).ticks().len(), 1);
     assert_eq!(new.set(NOON, SYNCHRONISED).wait(60).short(), "10T12:01:00+0", "no tick for 57 years");
 }
 
 #[test]
 fn a_start_fires_once_and_the_operator_fires_by_name() {
     let mut bench = Bench::new(&berlin("at: start"));
-    assert_eq!(bench.set(NOON, ClockSource::Guess).wait(60).set(NOON, SYNCHRONISED).short(), "10T12:00:00+0");
+    assert_eq!(
+        bench.set(NOON, ClockSyncStatus::Guess).wait(60).set(NOON, SYNCHRONISED).short(),
+        "10T12:00:00+0"
+    );
     assert_eq!(bench.restart(NOON, SYNCHRONISED).wait(5).short(), "10T12:00:00+0");
     assert_eq!(bench.input(ConnectorInput::Trigger("other".into())).short(), "");
     assert_eq!(bench.input(ConnectorInput::Trigger("start".into())).short(), "10T12:00:05+0");

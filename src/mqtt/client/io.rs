@@ -44,7 +44,7 @@ pub enum SessionOutput {
     /// Discard the sessions at these former brokers or client ids, which module.yaml no longer names.
     Leave { locations: Vec<SessionLocation> },
     /// An event to count and possibly log.
-    Event(SessionEvent),
+    Event(SessionAlarm),
     /// Answers [`ConnectorInput::Stop`]: the session has disconnected and has no further output.
     Stopped,
 }
@@ -68,7 +68,7 @@ impl RefusalScope {
 
 /// An event of a session. Events are counted by kind, and logged at most once per kind and minute.
 #[derive(Clone, Debug, PartialEq)]
-pub struct SessionEvent {
+pub struct SessionAlarm {
     /// The kind of event. Its kebab-case name is also the name of its counter.
     pub kind: AlarmKind,
     pub text: String,

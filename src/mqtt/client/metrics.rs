@@ -1,7 +1,8 @@
 //! The topics of a node's metrics, one retained value each: `$fogfun/<node>/<metric>`.
 //!
-//! Some brokers refuse topics that begin with `$`. [`TopicPrefixChoice`] decides when to try `fogfun/…` instead, and
-//! [`PublishedMetrics`] decides which values must be sent. The host's I/O code owns the connection.
+//! Some brokers refuse topics that begin with `$`. [`TopicPrefixChoice`] decides when to try `fogfun/…`
+//! instead, and [`PublishedMetrics`] decides which values must be sent. The host's I/O code owns the
+//! connection.
 
 use std::collections::BTreeMap;
 

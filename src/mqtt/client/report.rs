@@ -23,7 +23,7 @@ use crate::config::Qos;
 
 #[derive(Debug, Default)]
 pub(super) struct SiteReporter {
-    hub: HubState,
+    hub: ReportDeliveryState,
     /// Rate-limits reports: each changed report advances this time by [`PAUSE`], and no changed report is
     /// sent while this time is too far in the future.
     charged_until: Option<Instant>,
@@ -31,7 +31,7 @@ pub(super) struct SiteReporter {
 
 /// Which report the server of the current connection has received.
 #[derive(Debug, Default)]
-enum HubState {
+enum ReportDeliveryState {
     /// The server does not accept reports, and that has not been logged yet.
     #[default]
     Declines,
@@ -45,20 +45,20 @@ enum HubState {
 
 impl SiteReporter {
     pub(super) fn connected(&mut self, wants_reports: bool) {
-        self.hub = if wants_reports { HubState::Lacks } else { HubState::Declines };
+        self.hub = if wants_reports { ReportDeliveryState::Lacks } else { ReportDeliveryState::Declines };
     }
 
     /// Sends the report if it is due.
     pub(super) fn offer(&mut self, now: Instant, report: SiteReport, wire: &mut OutputBuffer) {
         match &self.hub {
-            HubState::Declines => {
-                self.hub = HubState::HasDeclined;
+            ReportDeliveryState::Declines => {
+                self.hub = ReportDeliveryState::HasDeclined;
                 return wire.event(AlarmKind::PublishRefused, DECLINED);
             }
-            HubState::HasDeclined => return,
-            HubState::Lacks => {}
-            HubState::Has { sent_at, .. } if now >= *sent_at + REPEAT_AFTER => {}
-            HubState::Has { report: sent, .. } => {
+            ReportDeliveryState::HasDeclined => return,
+            ReportDeliveryState::Lacks => {}
+            ReportDeliveryState::Has { sent_at, .. } if now >= *sent_at + REPEAT_AFTER => {}
+            ReportDeliveryState::Has { report: sent, .. } => {
                 let Some(burst) = burst_for(sent, &report) else { return };
                 let charged_until = self.charged_until.unwrap_or(now).max(now) + PAUSE;
                 if charged_until > now + PAUSE * burst {
@@ -68,7 +68,7 @@ impl SiteReporter {
             }
         }
         wire.send(&Packet::Publish(Publish::new(REPORT_TOPIC, report.encode(), Qos::AtMostOnce)));
-        self.hub = HubState::Has { report: Box::new(report), sent_at: now };
+        self.hub = ReportDeliveryState::Has { report: Box::new(report), sent_at: now };
     }
 }
 

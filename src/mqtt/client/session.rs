@@ -38,7 +38,7 @@ use fogfun_core::value::credentials::Secret;
 use super::inbound::{DuplicateCheck, InboundHandshakes};
 pub use super::io::{
     ConnectionNumber, ConnectorInput, IntakeState, MessageId, OutboxRecord, ReceivedPublish, RefusalScope,
-    SessionEvent, SessionLocation, SessionOutput, SessionStart,
+    SessionAlarm, SessionLocation, SessionOutput, SessionStart,
 };
 use super::outbound::{BrokerLimits, Outbound};
 use super::reason::{describe_reason, describe_throttling};
@@ -63,7 +63,7 @@ mod reader;
 mod renewal;
 mod stale_ids;
 
-use catch_up::CatchUp;
+use catch_up::BacklogEndDetector;
 use connection::{peer_of, run_id_of};
 use held_publishes::{HeldPublishes, IncomingPublish};
 use identity::SessionIdentity;
@@ -120,7 +120,7 @@ pub struct Session {
     stale_ids: Option<StaleIdRelease>,
     liveness: Liveness,
     losses: LossPeriod,
-    catch_up: CatchUp,
+    catch_up: BacklogEndDetector,
     reports: SiteReporter,
     run_id: Option<String>,
     stopping: Option<Instant>,
@@ -200,7 +200,7 @@ impl Session {
             overflow: InboundOverflow::None,
             liveness: Liveness::new(ticks(config.keep_alive)),
             losses: LossPeriod::default(),
-            catch_up: CatchUp::default(),
+            catch_up: BacklogEndDetector::default(),
             reports: SiteReporter::default(),
             run_id: config.is_at_hub.then(|| run_id_of(seed)),
             stopping: None,

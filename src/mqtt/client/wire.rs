@@ -7,7 +7,7 @@ use embassy_time::Instant;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::state::key::Key;
 
-use super::io::{ConnectionNumber, SessionEvent, SessionOutput};
+use super::io::{ConnectionNumber, SessionAlarm, SessionOutput};
 use crate::codec::{self, Packet, PublishRef};
 use crate::config::Protocol;
 
@@ -60,7 +60,7 @@ impl OutputBuffer {
     }
 
     pub(super) fn event(&mut self, kind: AlarmKind, text: impl Into<String>) {
-        self.outputs.push_back(SessionOutput::Event(SessionEvent { kind, text: text.into() }));
+        self.outputs.push_back(SessionOutput::Event(SessionAlarm { kind, text: text.into() }));
     }
 
     /// Emits an event that `status` also shows as the last error.

@@ -10,7 +10,7 @@ use std::any::Any;
 use std::sync::Arc;
 
 use fogfun_core::connector::io::DriverMessage;
-use fogfun_core::connector::{AllConfigs, LeftoverKeys, RetiredSession};
+use fogfun_core::connector::{AllConfigs, LeftoverKeys, SessionCleanupPlan};
 use fogfun_core::state::key::Key;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 
@@ -21,9 +21,9 @@ use crate::listener::ListenerConfig;
 
 /// Decides how to clean up after an ingress or egress that module.yaml no longer names: what to store, and at
 /// which brokers to discard its session.
-pub fn retire(leftover: LeftoverKeys<'_>) -> RetiredSession {
+pub fn retire(leftover: LeftoverKeys<'_>) -> SessionCleanupPlan {
     if !leftover.stored.iter().any(|(key, _)| matches!(Key::decode(key), Some(Key::Session { .. }))) {
-        return RetiredSession::of_outbox(leftover);
+        return SessionCleanupPlan::of_outbox(leftover);
     }
     let LeftoverKeys { name, stored, identity, module } = leftover;
     CurrentSessions::of(module, identity).retire(name, &RecoveredSession::of(stored))
@@ -40,25 +40,25 @@ impl CurrentSessions {
         Self { module: Arc::clone(module), identity }
     }
 
-    pub(super) fn retire(&self, name: &str, recovered: &RecoveredSession) -> RetiredSession {
+    pub(super) fn retire(&self, name: &str, recovered: &RecoveredSession) -> SessionCleanupPlan {
         let AbandonedSession { marked, locations, ended } = recovered.abandon();
         let formers = self.formers(name, &locations);
         let unsent = recovered.waiting() as u64;
         if !formers.is_empty() {
-            return RetiredSession {
+            return SessionCleanupPlan {
                 unsent,
                 marked,
                 to_delete: Some((DriverMessage::new(formers), ended)),
-                ..RetiredSession::default()
+                ..SessionCleanupPlan::default()
             };
         }
         // No broker needs to be contacted, for example because a current ingress or egress uses the same
         // client id and has taken over the broker's session.
-        RetiredSession {
+        SessionCleanupPlan {
             unsent,
             marked: if locations.is_empty() { marked } else { Some(ended) },
             to_delete: None,
-            ..RetiredSession::default()
+            ..SessionCleanupPlan::default()
         }
     }
 

@@ -18,7 +18,7 @@ use fogfun_core::connector::expiry::SentAt;
 use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, ConnectorNotice, IntakeState};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorStart, MemoryUse, MessageId, NOT_AN_EGRESS, OutgoingValue,
-    RetiredSession, SendError, WorkerApi,
+    SendError, SessionCleanupPlan, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -94,7 +94,7 @@ struct ConnectorAtListener {
     announcer: Option<Box<DiscoveryAnnouncer>>,
     /// What remains from before the move from a broker to the listener: the old session, and its unsent
     /// records. New values wait until a flush has passed those records on, so that they do not overtake them.
-    start: Option<Box<(RetiredSession, Vec<OutboxRecord>)>>,
+    start: Option<Box<(SessionCleanupPlan, Vec<OutboxRecord>)>>,
     /// The first result from before the move, until its topic has a subscriber.
     first_held: Option<Box<OutboxRecord>>,
     /// Whether this connector has moved here from a broker, and keeps its old session until the listener is
@@ -313,7 +313,7 @@ impl Connector for ConnectorAtListener {
 
 impl ConnectorAtListener {
     /// Discards the connector's former session at a broker, now that the connector has moved to the listener.
-    fn leave_broker(&mut self, now: Instant, retired: RetiredSession, worker: &mut dyn WorkerApi) {
+    fn leave_broker(&mut self, now: Instant, retired: SessionCleanupPlan, worker: &mut dyn WorkerApi) {
         if let Some(marked) = retired.marked {
             worker.peer().append(1, now, self.session_key(), marked);
             self.moved_until = now + HELD_MAX;

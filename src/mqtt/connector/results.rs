@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use embassy_time::Instant;
 use fogfun_core::backoff::ticks;
-use fogfun_core::connector::expiry::{OutboxExpiry, RecordAge, SentAt};
+use fogfun_core::connector::expiry::{OutboxExpiry, RecordLifetime, SentAt};
 use fogfun_core::connector::io::ConnectorNotice;
 use fogfun_core::connector::{AllConfigs, MessageId, NOT_AN_EGRESS, OutgoingValue, SendError, WorkerApi};
 use fogfun_core::state::value::Envelope;
@@ -140,8 +140,8 @@ impl ResultPreparer {
     }
 }
 
-fn age_of(waiting: &Envelope) -> RecordAge {
-    RecordAge { sent: SentAt::read(waiting), timeout_ms: None }
+fn age_of(waiting: &Envelope) -> RecordLifetime {
+    RecordLifetime { sent: SentAt::read(waiting), timeout_ms: None }
 }
 
 /// Returns the topic within which a value must keep its order. Returns `None` with QoS 0, which promises

@@ -1,4 +1,4 @@
-//! One session for [several ingresses and egresses](crate::config::SessionSharing).
+//! One session for [several ingresses and egresses](crate::config::SessionSharingMode).
 //!
 //! The *owner* is an ordinary connector with a session, which also subscribes and publishes for the others,
 //! the *members*. [`owner`] contains what it does for them, [`member`] is a member's connector, and `post`

@@ -17,7 +17,7 @@ use super::client_faults::ClientFaults;
 use super::config::ListenerConfig;
 use super::io::SocketCommand;
 use super::records::pool::RecordPool;
-use super::records::publish_order::HeldRecords;
+use super::records::publish_order::PublishArrivalOrder;
 use super::records::retained_in_memory::RetainedInMemory;
 
 pub(super) struct ListenerContext<'a> {
@@ -47,7 +47,7 @@ pub(super) struct ListenerState {
     /// For each topic, the latest result that reached no site and no subscriber. The newest comes first.
     pub(super) lost_results: Vec<LostResult>,
     pub(super) pool: RecordPool,
-    pub(super) held: HeldRecords,
+    pub(super) held: PublishArrivalOrder,
     pub(super) retained: RetainedInMemory,
     /// `None` if there is no access list, or until the I/O layer has read it.
     pub(super) access: Option<Arc<AccessList>>,

@@ -70,8 +70,8 @@ pub enum ListenerInput {
     Moved {
         connection: ConnectionNumber,
     },
-    /// Answers [`SocketCommand::Admit`] with the result of the login check, once this board is confirmed as the
-    /// leader.
+    /// Answers [`SocketCommand::Admit`] with the result of the login check, once this board is confirmed as
+    /// the leader.
     Admitted {
         connection: ConnectionNumber,
         is_login_right: bool,
@@ -80,7 +80,8 @@ pub enum ListenerInput {
     Congested {
         connection: ConnectionNumber,
     },
-    /// The socket has accepted all transmitted bytes. Answers [`SocketCommand::Drain`], or follows `Congested`.
+    /// The socket has accepted all transmitted bytes. Answers [`SocketCommand::Drain`], or follows
+    /// `Congested`.
     Drained {
         connection: ConnectionNumber,
     },
@@ -122,7 +123,7 @@ pub enum SocketCommand {
     /// `Admitted`.
     Admit {
         connection: ConnectionNumber,
-        login: Option<Login>,
+        login: Option<LoginCredentials>,
     },
     Transmit {
         connection: ConnectionNumber,
@@ -145,13 +146,13 @@ pub enum SocketCommand {
 }
 
 #[derive(Clone)]
-pub struct Login {
+pub struct LoginCredentials {
     pub user: String,
     /// The password as bytes, because MQTT does not require it to be text.
     pub password: Vec<u8>,
 }
 
-impl std::fmt::Debug for Login {
+impl std::fmt::Debug for LoginCredentials {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Login").field("user", &self.user).finish_non_exhaustive()
     }

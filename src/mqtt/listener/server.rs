@@ -28,13 +28,13 @@ use super::records::record::Record;
 use super::retained;
 use super::routing::connectors::SubscribedConnectors;
 use super::routing::dispatcher::Dispatcher;
-use super::sessions::catch_up::CatchUp;
+use super::sessions::catch_up::ClientBacklogTracker;
 use super::sessions::cleanup::PendingDeletions;
 use super::sessions::connection::{SMALL_BYTES_MAX, STUCK_BYTES_MAX};
 use super::sessions::inherited_wills::InheritedWills;
-use super::sessions::session::{ClientLimits, NextStep, Session};
+use super::sessions::session::{BackpressureLimits, NextStep, Session};
 use super::sessions::table::SessionTable;
-use super::sessions::waiting_publishes::WaitingBounds;
+use super::sessions::waiting_publishes::WaitingByteLimits;
 use super::storage_format::client_key;
 use super::wire::handshakes::{CONNECT_TIME_MAX, PendingConnects};
 use super::wire::outdated_connections::EndedSessions;
@@ -44,7 +44,7 @@ use crate::codec::cursor::{DisconnectReason, code};
 pub(super) struct Server {
     pub(super) sessions: SessionTable,
     pub(super) dispatcher: Dispatcher,
-    pub(super) catch_up: CatchUp,
+    pub(super) catch_up: ClientBacklogTracker,
     pub(super) hub: Hub,
     handshakes: PendingConnects,
     cleanup: PendingDeletions,
@@ -324,7 +324,7 @@ impl Server {
     /// Returns the current limits for a client: whether it may publish, how many bytes may wait in its
     /// connection, and the memory left for filters. Sessions may use three quarters of the memory; once they
     /// use half, the limit on waiting bytes drops sharply.
-    fn allowance(&self, context: &ListenerContext<'_>) -> ClientLimits {
+    fn allowance(&self, context: &ListenerContext<'_>) -> BackpressureLimits {
         let usage = self.sessions.usage();
         let bytes_max = context.state.config.memory_bytes;
         let is_short = usage.sessions >= bytes_max / 2;
@@ -332,9 +332,9 @@ impl Server {
         // Let a connection whose PUBLISHes are stuck buffer more of them only while less than half of the
         // memory for large packets is used, because the extra bytes are charged to that memory.
         let has_spare = !is_short && usage.large < large_bytes_max(context) / 2;
-        ClientLimits {
+        BackpressureLimits {
             may_publish: self.dispatcher.is_open() && !self.is_stopping && !context.state.is_damaged,
-            waiting: WaitingBounds { usual, with_qos_0: if has_spare { STUCK_BYTES_MAX } else { usual } },
+            waiting: WaitingByteLimits { usual, with_qos_0: if has_spare { STUCK_BYTES_MAX } else { usual } },
             room: (bytes_max / 4 * 3).saturating_sub(usage.sessions),
         }
     }

@@ -19,11 +19,11 @@ use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_module::Application;
 
 use super::retained::RetainedValues;
-use super::rule::{ClassRule, RetainedTopics};
+use super::rule::{ClassRefreshPlanner, RetainedValuesByLocation};
 use super::settings::EgressSettings;
 
 /// What the shell must read or send.
-pub enum RefreshRequest {
+pub enum RefreshIoRequest {
     /// Reads the classes from the declarations in the data directory.
     Declarations,
     /// Reads the retained values that match the topic filters, through a second connection to the broker of
@@ -33,8 +33,8 @@ pub enum RefreshRequest {
     Admin(Box<AdminRequest>),
 }
 
-/// The outcome of a [`RefreshRequest`].
-pub enum RefreshResponse {
+/// The outcome of a [`RefreshIoRequest`].
+pub enum RefreshIoResponse {
     /// The classes, by function type.
     Declarations(BTreeMap<String, Class>),
     /// The values at the broker.
@@ -54,7 +54,7 @@ pub(super) struct RefreshAttempt {
     steps: VecDeque<RefreshStep>,
     /// `None` while the stored settings are unknown.
     settings: Option<EgressSettings>,
-    retained: RetainedTopics,
+    retained: RetainedValuesByLocation,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -83,7 +83,7 @@ enum RefreshStep {
 
 /// Lists the objects of one class page by page, and sends them the requests that the rule finds.
 struct ObjectScan {
-    rule: ClassRule,
+    rule: ClassRefreshPlanner,
     reader: RowReader<'static>,
     asks: VecDeque<ObjectAsk>,
     /// Whether all objects so far were listed, and have carried out their requests.
@@ -103,7 +103,7 @@ impl RefreshAttempt {
             application: Arc::clone(application),
             steps,
             settings: None,
-            retained: RetainedTopics::default(),
+            retained: RetainedValuesByLocation::default(),
         }
     }
 
@@ -112,13 +112,13 @@ impl RefreshAttempt {
     }
 
     /// Returns `None` when the attempt is over.
-    pub(super) fn next_request(&mut self) -> Option<RefreshRequest> {
+    pub(super) fn next_request(&mut self) -> Option<RefreshIoRequest> {
         loop {
             let request = match self.steps.front_mut()? {
-                RefreshStep::ReadDeclarations => return Some(RefreshRequest::Declarations),
+                RefreshStep::ReadDeclarations => return Some(RefreshIoRequest::Declarations),
                 RefreshStep::ReadBroker(egress, filters) => {
                     self.retained.at_broker = None;
-                    return Some(RefreshRequest::Retained(*egress, filters.clone()));
+                    return Some(RefreshIoRequest::Retained(*egress, filters.clone()));
                 }
                 RefreshStep::ReadSettings => Some(AdminRequest::EntitySettingsGet),
                 RefreshStep::StoreSettings => {
@@ -130,7 +130,7 @@ impl RefreshAttempt {
                 RefreshStep::Compare(pass) => pass.next_request(),
             };
             if let Some(request) = request {
-                return Some(RefreshRequest::Admin(Box::new(request)));
+                return Some(RefreshIoRequest::Admin(Box::new(request)));
             }
             if let Some(RefreshStep::Compare(pass)) = self.steps.pop_front()
                 && pass.is_complete
@@ -141,20 +141,20 @@ impl RefreshAttempt {
         }
     }
 
-    pub(super) fn handle_response(&mut self, response: RefreshResponse) {
+    pub(super) fn handle_response(&mut self, response: RefreshIoResponse) {
         let Some(step) = self.steps.pop_front() else { return };
         if let Some(why) = response.why_unanswered() {
             self.failure = Some(RefreshFailure::Unanswered(why.to_owned()));
         }
         match (step, response) {
-            (RefreshStep::ReadSettings, RefreshResponse::Admin(AdminReply::EntitySettings { json })) => {
+            (RefreshStep::ReadSettings, RefreshIoResponse::Admin(AdminReply::EntitySettings { json })) => {
                 self.settings = Some(EgressSettings::new(&self.application, &json));
             }
-            (RefreshStep::StoreSettings, RefreshResponse::Admin(AdminReply::Done { .. })) => {}
+            (RefreshStep::StoreSettings, RefreshIoResponse::Admin(AdminReply::Done { .. })) => {}
             (RefreshStep::ReadSettings | RefreshStep::StoreSettings, _) => self.settings = None,
-            (_, RefreshResponse::Declarations(classes)) => self.plan(&classes),
-            (_, RefreshResponse::Retained(values)) => self.retained.at_broker = Some(values),
-            (_, RefreshResponse::Admin(AdminReply::Retained { records, next })) => {
+            (_, RefreshIoResponse::Declarations(classes)) => self.plan(&classes),
+            (_, RefreshIoResponse::Retained(values)) => self.retained.at_broker = Some(values),
+            (_, RefreshIoResponse::Admin(AdminReply::Retained { records, next })) => {
                 self.retained.at_listener.get_or_insert_default().insert_stored(&records);
                 if next.is_some() {
                     self.steps.push_front(RefreshStep::ReadListener { after: next });
@@ -162,22 +162,22 @@ impl RefreshAttempt {
             }
             (
                 step,
-                RefreshResponse::Failed(why) | RefreshResponse::Admin(AdminReply::Error { text: why }),
+                RefreshIoResponse::Failed(why) | RefreshIoResponse::Admin(AdminReply::Error { text: why }),
             ) => {
                 self.fail(&step, why);
             }
-            (RefreshStep::Compare(mut pass), RefreshResponse::Admin(reply)) => {
+            (RefreshStep::Compare(mut pass), RefreshIoResponse::Admin(reply)) => {
                 if pass.handle_reply(reply, &self.retained) {
                     self.steps.push_front(RefreshStep::Compare(pass));
                 }
             }
-            (step, RefreshResponse::Admin(_)) => self.fail(&step, "storage is damaged".to_owned()),
+            (step, RefreshIoResponse::Admin(_)) => self.fail(&step, "storage is damaged".to_owned()),
         }
     }
 
     fn plan(&mut self, classes: &BTreeMap<String, Class>) {
-        let rules = ClassRule::of_all(&self.application, classes, self.settings.as_ref());
-        if rules.iter().any(ClassRule::reads_listener) {
+        let rules = ClassRefreshPlanner::of_all(&self.application, classes, self.settings.as_ref());
+        if rules.iter().any(ClassRefreshPlanner::reads_listener) {
             self.steps.push_back(RefreshStep::ReadListener { after: None });
         }
         for rule in rules {
@@ -213,7 +213,7 @@ impl ObjectScan {
     }
 
     /// Returns whether the pass can continue.
-    fn handle_reply(&mut self, reply: AdminReply, retained: &RetainedTopics) -> bool {
+    fn handle_reply(&mut self, reply: AdminReply, retained: &RetainedValuesByLocation) -> bool {
         match reply {
             AdminReply::State { entries, next } => {
                 let is_last = next.is_none();
@@ -238,7 +238,7 @@ impl ObjectScan {
     }
 }
 
-impl RefreshResponse {
+impl RefreshIoResponse {
     /// Whether the workers were busy with the request until this response.
     pub(super) fn is_work(&self) -> bool {
         let Self::Admin(reply) = self else { return false };

@@ -18,7 +18,7 @@ use super::retained::RetainedValues;
 use super::settings::{EgressSettings, entities_of};
 
 /// Applies the rule to the objects of one class, as they are listed.
-pub(super) struct ClassRule {
+pub(super) struct ClassRefreshPlanner {
     pub(super) function_type: String,
     application: Arc<Application>,
     class: Class,
@@ -28,7 +28,7 @@ pub(super) struct ClassRule {
 
 /// The retained values that an attempt has read. `None` means that they are unknown.
 #[derive(Default)]
-pub(super) struct RetainedTopics {
+pub(super) struct RetainedValuesByLocation {
     pub(super) at_broker: Option<RetainedValues>,
     pub(super) at_listener: Option<RetainedValues>,
 }
@@ -74,7 +74,7 @@ pub(super) fn may_repeat(session: &DeclaredSettings<SessionConfig>) -> bool {
     is_retained && session.broker_name().is_none() && !session.has_one_session()
 }
 
-impl ClassRule {
+impl ClassRefreshPlanner {
     /// Returns a rule for each class that may have something to publish or announce.
     pub(super) fn of_all(
         application: &Arc<Application>,
@@ -152,7 +152,7 @@ impl ClassRule {
     }
 
     /// Returns the requests for one listed object.
-    pub(super) fn asks_of(&mut self, row: Row, retained: &RetainedTopics) -> Vec<ObjectAsk> {
+    pub(super) fn asks_of(&mut self, row: Row, retained: &RetainedValuesByLocation) -> Vec<ObjectAsk> {
         let with_id = self.fields.iter().filter(|field| field.topic.contains("{id}"));
         let refresh = self.refresh(&row, with_id, retained);
         // A broker that has lost a value may have lost announcements too, and a control without a value has
@@ -180,7 +180,7 @@ impl ClassRule {
 
     /// Returns the request that is known only after the last object: for the topics without `{id}`, or for
     /// the controls of a fixed id that has no state yet.
-    pub(super) fn last_ask(&self, retained: &RetainedTopics) -> Option<ObjectAsk> {
+    pub(super) fn last_ask(&self, retained: &RetainedValuesByLocation) -> Option<ObjectAsk> {
         match &self.owner {
             TopicOwner::NotListed => {
                 self.announce(self.class.id.as_ref()?, |field| field.is_control && field.is_due())
@@ -203,7 +203,7 @@ impl ClassRule {
         &self,
         row: &Row,
         fields: impl Iterator<Item = &'a EntityField>,
-        retained: &RetainedTopics,
+        retained: &RetainedValuesByLocation,
     ) -> Option<ObjectAsk> {
         let is_subscribed = |topic: &str| self.application.mqtt().any(|it| it.pattern_of(topic).is_some());
         let outdated =
@@ -260,7 +260,7 @@ impl EntityField {
         self.is_control || self.field.default.is_some() || self.is_published(row)
     }
 
-    fn is_outdated(&self, row: &Row, retained: &RetainedTopics) -> bool {
+    fn is_outdated(&self, row: &Row, retained: &RetainedValuesByLocation) -> bool {
         let values = match self.place {
             Some(RetainedLocation::Broker(_)) => &retained.at_broker,
             Some(RetainedLocation::Listener) => &retained.at_listener,

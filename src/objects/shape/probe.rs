@@ -286,7 +286,7 @@ impl<'a> de::VariantAccess<'a> for ProbeDeserializer<'a> {
     }
 
     fn tuple_variant<V: Visitor<'a>>(self, length: usize, visitor: V) -> Result<V::Value, Error> {
-        self.enter(VariantContent { form: RequestedForm::Tuple(length), visitor })
+        self.enter(VariantContentSeed { form: RequestedForm::Tuple(length), visitor })
     }
 
     fn struct_variant<V: Visitor<'a>>(
@@ -294,17 +294,17 @@ impl<'a> de::VariantAccess<'a> for ProbeDeserializer<'a> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.enter(VariantContent { form: RequestedForm::Struct(named::<V>("variant", fields)), visitor })
+        self.enter(VariantContentSeed { form: RequestedForm::Struct(named::<V>("variant", fields)), visitor })
     }
 }
 
 /// Reads the content of a variant as a tuple or a struct.
-struct VariantContent<V> {
+struct VariantContentSeed<V> {
     form: RequestedForm,
     visitor: V,
 }
 
-impl<'a, V: Visitor<'a>> DeserializeSeed<'a> for VariantContent<V> {
+impl<'a, V: Visitor<'a>> DeserializeSeed<'a> for VariantContentSeed<V> {
     type Value = V::Value;
 
     fn deserialize<D: de::Deserializer<'a>>(self, deserializer: D) -> Result<V::Value, D::Error> {

@@ -1,8 +1,8 @@
 //! The clocks of a board: what a start knows about the time, and when the wall clock is synchronised.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::io::{ClockSource, ConnectorNotice, WallClock};
-use fogfun_core::state::epoch::TimeStamp;
+use fogfun_core::connector::io::{ClockSyncStatus, ConnectorNotice, WallClock};
+use fogfun_core::state::epoch::EpochTimestamp;
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_engine::time::{StartupClocks, downtime_ms};
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
@@ -23,7 +23,7 @@ impl Simulation {
         &mut self,
         index: BoardIndex,
         continued: Option<Instant>,
-        stamp: &mut TimeStamp,
+        stamp: &mut EpochTimestamp,
     ) {
         let mut synchronised_after = None;
         if self.plan.faults.clock_jumps && !self.is_healing {
@@ -72,13 +72,16 @@ impl Simulation {
         }
         let at = self.boards[index.0].runtime(self.now);
         let unix_ms = self.wall_ms(index);
-        let right = WallClock { at, unix_ms, source: ClockSource::Synchronised };
+        let right = WallClock { at, unix_ms, source: ClockSyncStatus::Synchronised };
         let mut readings = vec![(self.now, right)];
         if self.plan.faults.syncs_late && self.chance(2) {
             let unix_ms = unix_ms + self.random.u64(0..2 * JUMP_MS_MAX) - JUMP_MS_MAX;
             let is_trusted = self.plan.sabotage == PlantedBug::TrustsGuess;
-            let guess =
-                WallClock { at, unix_ms, source: if is_trusted { right.source } else { ClockSource::Guess } };
+            let guess = WallClock {
+                at,
+                unix_ms,
+                source: if is_trusted { right.source } else { ClockSyncStatus::Guess },
+            };
             let later = self.now + Duration::from_millis(self.random.u64(1..SYNC_MS_MAX));
             readings = vec![(self.now, guess), (later, right)];
         }

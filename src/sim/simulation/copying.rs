@@ -5,7 +5,7 @@
 use embassy_time::Duration;
 use fogfun_cluster::{BoardId, MemberInput};
 use fogfun_store::fake::base::SimBase;
-use fogfun_store::part::{BaseChunk, IncomingCopy};
+use fogfun_store::part::{BaseChunk, IncomingDatabaseCopy};
 use fogfun_store::{BaseWriter, LogPosition};
 
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
@@ -15,7 +15,7 @@ use super::{PipeId, Simulation};
 /// An incoming copy of a base.
 pub(super) struct DatabaseDownload {
     from: BoardId,
-    copy: IncomingCopy<SimBase>,
+    copy: IncomingDatabaseCopy<SimBase>,
     /// Counts this process's requests for parts.
     asked: u64,
 }
@@ -34,7 +34,7 @@ impl Simulation {
         let download = &mut cluster_machines.download;
         let asked = download.as_ref().map_or(0, |download| download.asked);
         self.trace.remark(self.now, &format!("board {} asks for a base", index.0));
-        *download = Some(DatabaseDownload { from, copy: IncomingCopy::into_empty(base), asked });
+        *download = Some(DatabaseDownload { from, copy: IncomingDatabaseCopy::into_empty(base), asked });
         self.ask_for_part(index);
     }
 

@@ -1,7 +1,7 @@
 //! The events that a board's process handles.
 
 use fogfun_cluster::scheduler::io::ComputeInput;
-use fogfun_cluster::{BoardId, LeaderHandoff, MemberInput};
+use fogfun_cluster::{BoardId, MemberInput, NewLeaderContext};
 use fogfun_core::compute::message::SchedulerMessage;
 use fogfun_core::remote::call::CallAttempt;
 use fogfun_engine::coordinator::CoordinatorInput;
@@ -33,7 +33,7 @@ pub(super) enum BoardEvent {
     /// The board has become leader, and builds node and workers from the entries up to `up_to`.
     Lead {
         up_to: u64,
-        handoff: LeaderHandoff,
+        handoff: NewLeaderContext,
     },
     /// A message from another board's scheduler or copier.
     PeerMessage {

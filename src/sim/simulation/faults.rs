@@ -6,7 +6,7 @@ use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_cluster::ReplicatedInput;
 use fogfun_core::fake::endpoint::{answered, bounded, messages_in};
-use fogfun_core::remote::call::{CallAttempt, CallFailure, CallOutcome};
+use fogfun_core::remote::call::{AttemptFailureKind, CallAttempt, CallOutcome};
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_mqtt::fake_broker::{BrokerInput, BrokerSettings};
 use fogfun_store::fake::disk::DiskFault;
@@ -226,30 +226,32 @@ impl Simulation {
         };
         // Some of the failures come after the function has run.
         let outcome = match kind {
-            _ if self.outages.without_endpoint == Some(board) => failed(CallFailure::Unreachable, "no route"),
+            _ if self.outages.without_endpoint == Some(board) => {
+                failed(AttemptFailureKind::Unreachable, "no route")
+            }
             _ if is_broken => answered(500, Some("text/plain"), b"no such module".to_vec()),
-            0 => failed(CallFailure::Unreachable, "refused"),
-            1 => failed(CallFailure::TimedOut, "no answer"),
+            0 => failed(AttemptFailureKind::Unreachable, "refused"),
+            1 => failed(AttemptFailureKind::TimedOut, "no answer"),
             2 => answered(503, None, Vec::new()),
             3 => answered(500, Some("text/plain"), b"out of luck".to_vec()),
             4 => answered(200, Some("text/html"), b"<html>".to_vec()),
             5 => answered(200, Some("application/octet-stream"), vec![0xA2, 0x06, 0x7F, 1]),
             6 => {
                 endpoint.answer(&call.body);
-                failed(CallFailure::Broken, "closed")
+                failed(AttemptFailureKind::Broken, "closed")
             }
             7 => {
                 endpoint.answer(&call.body);
-                failed(CallFailure::TimedOut, "answered late")
+                failed(AttemptFailureKind::TimedOut, "answered late")
             }
             8 => {
                 endpoint.restart();
-                failed(CallFailure::Unreachable, "redeployed")
+                failed(AttemptFailureKind::Unreachable, "redeployed")
             }
             _ if is_late && self.plan.sabotage == PlantedBug::RepeatsSlowBatch => {
-                failed(CallFailure::Unreachable, "too slow")
+                failed(AttemptFailureKind::Unreachable, "too slow")
             }
-            _ if is_late => failed(CallFailure::TimedOut, "too slow"),
+            _ if is_late => failed(AttemptFailureKind::TimedOut, "too slow"),
             _ => bounded(call, endpoint.answer(&call.body)),
         };
         let times_out = is_late || kind == 1 || kind == 7;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes};
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::flink_move::{GATEWAY, LaggingBoards};
+use fogfun_core::connector::flink_move::{BoardsUnreadyForMove, GATEWAY};
 use fogfun_core::connector::io::{
     ConnectionNumber, ConnectorIndex, ConnectorInput, DriverMessage, IntakeState, SocketRequest,
 };
@@ -68,7 +68,8 @@ impl Simulation {
     pub(super) fn tell_gateway(&mut self, board: BoardIndex, lagging: Vec<String>) {
         let Some((connector, _)) = self.application.of_kind::<FlinkConfig>().pop() else { return };
         let worker = Placement::new(self.boards[board.0].workers()).owner_of(GATEWAY.as_str());
-        let input = WorkerInput::Parcel { connector, parcel: DriverMessage::new(LaggingBoards(lagging)) };
+        let input =
+            WorkerInput::Parcel { connector, parcel: DriverMessage::new(BoardsUnreadyForMove(lagging)) };
         self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
     }
 

@@ -14,7 +14,7 @@ use fogfun_cluster::peer_info::PeerInfo;
 use fogfun_cluster::scheduler::io::ComputeInput;
 use fogfun_cluster::twins::TwinDetector;
 use fogfun_cluster::{
-    BoardId, LeaderHandoff, Member, MemberInput, MemberOutput, MemberSettings, MemberStart, Membership,
+    BoardId, Member, MemberInput, MemberOutput, MemberSettings, MemberStart, Membership, NewLeaderContext,
     OperatorNotice, RaftEvent, RaftInput, ReplicatedInput, ReplicatedOutput, RestartReason,
 };
 use fogfun_core::admin::reasons::Exclusion;
@@ -356,7 +356,7 @@ impl Simulation {
     }
 
     /// Builds node and workers from base and log, as a start does.
-    pub(super) fn lead(&mut self, index: BoardIndex, up_to: u64, handoff: LeaderHandoff) {
+    pub(super) fn lead(&mut self, index: BoardIndex, up_to: u64, handoff: NewLeaderContext) {
         let term = handoff.term;
         self.trace.remark(self.now, &format!("board {} leads in term {term}, from entry {up_to}", index.0));
         self.counts.leads += 1;

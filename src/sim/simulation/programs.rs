@@ -4,11 +4,11 @@
 //! all. Sickness never strikes at a suspect's call, because no rule could tell that from a bad message.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::remote::call::{CallAttempt, CallFailure, CallKind, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{AttemptFailureKind, CallAttempt, CallKind, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::UrlTemplate;
 use fogfun_supervisor::{
-    AttemptNumber, CallTarget, Caller, HostProcessKind, ProcessNumber, Supervisor, SupervisorInput,
-    SupervisorOutput,
+    AttemptNumber, CallTarget, Caller, ProcessNumber, Supervisor, SupervisorInput, SupervisorOutput,
+    SupervisorRole,
 };
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 
@@ -43,9 +43,9 @@ impl Simulation {
     pub(super) fn call_program(&mut self, board: BoardIndex, worker: WorkerIndex, mut call: CallAttempt) {
         let host = SupervisorHost::Board(board);
         if self.boards[board.0].programs.is_none() && self.plan.faults.replicas == 0 {
-            self.start_programs(host, HostProcessKind::Node);
+            self.start_programs(host, SupervisorRole::Node);
         } else if self.boards[board.0].programs.is_none() {
-            self.start_programs(host, HostProcessKind::NodeWithReplicas);
+            self.start_programs(host, SupervisorRole::NodeWithReplicas);
             self.find_replicas(board);
         }
         if self.plan.sabotage == PlantedBug::BlamesBystanders && call.kind != CallKind::Probe {
@@ -54,7 +54,7 @@ impl Simulation {
         self.supervise(host, SupervisorInput::Call(Caller::Worker(worker), call));
     }
 
-    pub(super) fn start_programs(&mut self, host: SupervisorHost, role: HostProcessKind) {
+    pub(super) fn start_programs(&mut self, host: SupervisorHost, role: SupervisorRole) {
         let endpoints = self.application.endpoints.iter().map(|endpoint| endpoint.config.clone()).collect();
         let supervisor = Supervisor::new(self.now, role, endpoints);
         let processes = supervisor.processes().map(|_| Process::default()).collect();
@@ -85,7 +85,7 @@ impl Simulation {
             SupervisorInput::Broke(attempt, text) if self.plan.sabotage == PlantedBug::BlamesBystanders => {
                 SupervisorInput::Attempted(
                     attempt,
-                    CallOutcome::Failed { failure: CallFailure::Broken, text },
+                    CallOutcome::Failed { failure: AttemptFailureKind::Broken, text },
                 )
             }
             input => input,
@@ -134,10 +134,10 @@ impl Simulation {
                 SupervisorOutput::Called(Caller::Worker(worker), call, mut outcome),
                 SupervisorHost::Board(board),
             ) => {
-                if let CallOutcome::Failed { failure: failure @ CallFailure::Hung, .. } = &mut outcome
+                if let CallOutcome::Failed { failure: failure @ AttemptFailureKind::Hung, .. } = &mut outcome
                     && self.plan.sabotage == PlantedBug::BlamesNoMessage
                 {
-                    *failure = CallFailure::TimedOut;
+                    *failure = AttemptFailureKind::TimedOut;
                 }
                 let input = WorkerInput::Called { call, outcome };
                 self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
@@ -225,7 +225,7 @@ impl Simulation {
         }
         let Some(endpoint) = &mut self.endpoint else { unreachable!("see `with_endpoint`") };
         match (endpoint.answer(&call.body), host) {
-            (CallOutcome::Failed { failure: CallFailure::TimedOut, .. }, _) => {
+            (CallOutcome::Failed { failure: AttemptFailureKind::TimedOut, .. }, _) => {
                 self.process(host, number).is_blocked = self.plan.faults.hangs_block_all;
             }
             (CallOutcome::Failed { .. }, SupervisorHost::Replica(replica))
@@ -290,7 +290,7 @@ impl Simulation {
 }
 
 pub(super) fn unreachable(why: &str) -> CallOutcome {
-    CallOutcome::Failed { failure: CallFailure::Unreachable, text: why.to_owned() }
+    CallOutcome::Failed { failure: AttemptFailureKind::Unreachable, text: why.to_owned() }
 }
 
 const WORK_MS_MAX: u64 = 20;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::remote::call::{CallAttempt, CallNumber, CallOutcome};
 use fogfun_core::remote::url::{ServerAddress, Url};
-use fogfun_supervisor::{AttemptNumber, Caller, HostProcessKind, ProbeResult, ReplicaUrls, SupervisorInput};
+use fogfun_supervisor::{AttemptNumber, Caller, ProbeResult, ReplicaUrls, SupervisorInput, SupervisorRole};
 
 use super::event::{BoardEvent, BoardIndex, ProgramEvent, SupervisorHost};
 use super::programs::{Programs, unreachable};
@@ -59,7 +59,7 @@ impl Simulation {
     pub(super) fn start_replica(&mut self, replica: usize) {
         self.break_requests(replica);
         self.replicas[replica].outage = None;
-        self.start_programs(SupervisorHost::Replica(replica), HostProcessKind::Replica);
+        self.start_programs(SupervisorHost::Replica(replica), SupervisorRole::Replica);
     }
 
     /// Begins an outage, and returns its end. A single replica is soon back, because all ids wait for it.

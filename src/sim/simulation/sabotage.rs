@@ -9,7 +9,7 @@ use fogfun_core::connector::io::TimerHold;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::{FrameBuilder, read_sections};
 use fogfun_core::state::key::{HTTP_OUTBOX, Key, KeyKind};
-use fogfun_core::state::value::{TimerMark, decode_closed_window, decode_timer_mark};
+use fogfun_core::state::value::{TimerCancellationTag, decode_closed_window, decode_timer_mark};
 use fogfun_kafka::fake_broker::PlantedMistake;
 use fogfun_store::fake::disk::IgnoredSyncs;
 use fogfun_worker::io::{CatchUpItem, ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
@@ -542,7 +542,7 @@ fn alter_catch_up(sabotage: PlantedBug, item: &mut ChannelItem) {
 
 fn is_cancellation(key: &[u8], value: Option<&[u8]>) -> bool {
     matches!(Key::decode(key), Some(Key::Mailbox { .. }))
-        && value.and_then(decode_timer_mark) == Some(TimerMark::Cancelled)
+        && value.and_then(decode_timer_mark) == Some(TimerCancellationTag::Cancelled)
 }
 
 fn is_window(value: Option<&[u8]>) -> bool {

@@ -18,7 +18,7 @@ use fogfun_store::fake::disk::SimDisk;
 use fogfun_worker::NoMonitor;
 use fogfun_worker::io::WorkerOutput;
 use fogfun_worker::io::{ShellRequest, WorkerIndex, WorkerInput};
-use fogfun_worker::{Worker, WorkerConfig, WorkerStart};
+use fogfun_worker::{Worker, WorkerConfig, WorkerStartInfo};
 
 use crate::counting::counting;
 
@@ -77,7 +77,7 @@ fn started(in_base: &[u64], in_log: &[(u64, bool)]) -> Worker<SimBase, NoMonitor
         worker.replay(&envelope_key(arrival), is_put.then_some(&value[..])).unwrap();
     }
     let sessions = Some(SessionStart::Resume);
-    let start = WorkerStart {
+    let start = WorkerStartInfo {
         epoch: Epoch(10),
         identity: 1,
         ids: 0,

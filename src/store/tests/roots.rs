@@ -123,7 +123,7 @@ fn a_lost_log_is_reported_with_the_time_of_the_last_intact_epoch() {
         (None, "an unknown time (the clock was not synchronised)"),
     ] {
         let (mut disk, base, mut store) = written(3);
-        let time = TimeStamp { runtime_ms: 5_000, proven };
+        let time = EpochTimestamp { runtime_ms: 5_000, proven };
         assert!(append(
             &mut store,
             vec![LogEntry::Frame { view: 1, epoch: Epoch(4), time, sections: Vec::new() }]

@@ -38,7 +38,7 @@ fn entry(term: u64, number: u64) -> ReplicatedEntry {
     builder.put(&key, |out| out.extend(vec![u8::try_from(number % 251).unwrap(); 80]));
     let mut sections = Vec::new();
     builder.finish(&mut sections);
-    let time = TimeStamp { runtime_ms: number, proven: None };
+    let time = EpochTimestamp { runtime_ms: number, proven: None };
     ReplicatedEntry::new(
         term,
         &LogEntry::Frame { view: 1, epoch: Epoch(number), time, sections: vec![sections] },

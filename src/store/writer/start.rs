@@ -12,7 +12,7 @@ use std::io;
 
 use bytes::Bytes;
 use fogfun_core::state::base::BaseError;
-use fogfun_core::state::epoch::{Epoch, TimeStamp};
+use fogfun_core::state::epoch::{Epoch, EpochTimestamp};
 
 use super::{PendingWrite, Store, TERM_ALONE, UnfoldedChanges};
 use crate::commit_note::CommitNote;
@@ -33,7 +33,7 @@ pub struct RecoveredState {
     pub epoch: Epoch,
     pub view: u64,
     /// The time of the latest frame in the log or the database.
-    pub time: TimeStamp,
+    pub time: EpochTimestamp,
     /// The random number that identifies the data directory.
     pub identity: u64,
     /// A number that goes into message ids. It differs for each leadership of a cluster, so that two leaders

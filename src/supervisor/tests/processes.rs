@@ -1,15 +1,15 @@
 //! The schedules of a process.
 
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::remote::call::CallFailure::{Broken, Hung, TimedOut, Unreachable};
+use fogfun_core::remote::call::AttemptFailureKind::{Broken, Hung, TimedOut, Unreachable};
 use fogfun_core::remote::call::{CallKind, CallNumber};
 
 use super::{Bench, CONNECT_MS, HEAD_START_MS, TIMEOUT_MS, failed};
-use crate::{CallTarget, HostProcessKind, ProcessNumber, SupervisorInput};
+use crate::{CallTarget, ProcessNumber, SupervisorInput, SupervisorRole};
 
 const FIRST: ProcessNumber = ProcessNumber(0);
 
-fn serving(role: HostProcessKind) -> Bench {
+fn serving(role: SupervisorRole) -> Bench {
     let mut bench = Bench::new(role, 1);
     bench.tell(SupervisorInput::Listens(FIRST));
     bench
@@ -42,7 +42,7 @@ impl Bench {
 
 #[test]
 fn a_call_waits_for_a_start_but_not_for_longer_than_connect() {
-    let mut bench = Bench::new(HostProcessKind::Node, 1);
+    let mut bench = Bench::new(SupervisorRole::Node, 1);
     bench.calls(&[1]);
     bench.pass(CONNECT_MS);
     assert_eq!(bench.failures(), [(1, Unreachable)]);
@@ -56,7 +56,7 @@ fn a_call_waits_for_a_start_but_not_for_longer_than_connect() {
 
 #[test]
 fn a_process_that_does_not_listen_is_replaced_and_the_next_gets_twice_the_time() {
-    let mut bench = Bench::new(HostProcessKind::Node, 1);
+    let mut bench = Bench::new(SupervisorRole::Node, 1);
     bench.pass(20_000);
     assert_eq!((bench.ends, bench.alarms[0].0), (1, AlarmKind::ProgramHung));
     bench.end();
@@ -71,7 +71,7 @@ fn a_process_that_does_not_listen_is_replaced_and_the_next_gets_twice_the_time()
 fn only_the_first_start_after_an_end_with_messages_is_blamed_on_them() {
     let is_blamed =
         |bench: &Bench| bench.supervisor.process_status(bench.now, FIRST).unwrap().restarts_after_message;
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     bench.await_start();
     assert!(!is_blamed(&bench));
     bench.tell(SupervisorInput::Listens(FIRST));
@@ -84,7 +84,7 @@ fn only_the_first_start_after_an_end_with_messages_is_blamed_on_them() {
 
 #[test]
 fn during_a_long_pause_calls_fail_with_the_cause() {
-    let mut bench = Bench::new(HostProcessKind::Node, 1);
+    let mut bench = Bench::new(SupervisorRole::Node, 1);
     bench.calls(&[1]);
     (0..4).for_each(|_| bench.await_start());
     assert!(bench.outcomes.is_empty());
@@ -94,7 +94,7 @@ fn during_a_long_pause_calls_fail_with_the_cause() {
 
 #[test]
 fn an_end_is_blamed_on_the_only_call_with_messages() {
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     bench.calls(&[1]);
     bench.call(2, CallKind::Probe);
     bench.break_connection(1);
@@ -105,7 +105,7 @@ fn an_end_is_blamed_on_the_only_call_with_messages() {
 
 #[test]
 fn after_an_end_with_several_calls_each_is_repeated_alone() {
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     bench.calls(&[1, 2, 3]);
     bench.restart();
     assert_eq!(bench.under_way(), [1]);
@@ -120,7 +120,7 @@ fn after_an_end_with_several_calls_each_is_repeated_alone() {
 
 #[test]
 fn a_call_that_a_dead_process_refuses_waits_for_the_next_start() {
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     bench.calls(&[1]);
     bench.break_connection(1);
     bench.calls(&[2]);
@@ -131,7 +131,7 @@ fn a_call_that_a_dead_process_refuses_waits_for_the_next_start() {
 
 #[test]
 fn a_connection_that_breaks_without_an_end_fails_only_its_call() {
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     bench.calls(&[1, 2]);
     bench.break_connection(1);
     bench.pass(500);
@@ -140,7 +140,7 @@ fn a_connection_that_breaks_without_an_end_fails_only_its_call() {
 
 #[test]
 fn an_end_that_is_reported_late_is_not_blamed_on_several_calls() {
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     bench.calls(&[1, 2]);
     bench.break_connection(1);
     bench.break_connection(2);
@@ -152,7 +152,7 @@ fn an_end_that_is_reported_late_is_not_blamed_on_several_calls() {
 
 #[test]
 fn new_calls_and_suspects_take_turns_although_each_of_them_ends_the_process() {
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     bench.calls(&[1, 2]);
     let mut turns = Vec::new();
     for new in 10..14 {
@@ -166,7 +166,7 @@ fn new_calls_and_suspects_take_turns_although_each_of_them_ends_the_process() {
 
 #[test]
 fn suspects_stay_apart_across_a_slow_start() {
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     bench.calls(&[1, 2]);
     bench.await_start();
     bench.pass(2 * CONNECT_MS);
@@ -177,7 +177,7 @@ fn suspects_stay_apart_across_a_slow_start() {
 #[test]
 fn after_a_suspect_has_ended_a_process_other_calls_catch_up_for_as_long_as_the_start_took() {
     for (start_ms, reserved_ms) in [(1_000, 1_000), (15_000, 5_000)] {
-        let mut bench = serving(HostProcessKind::Node);
+        let mut bench = serving(SupervisorRole::Node);
         bench.calls(&[1, 2]);
         bench.restart();
         bench.restart_in(start_ms);
@@ -194,7 +194,7 @@ fn after_a_suspect_has_ended_a_process_other_calls_catch_up_for_as_long_as_the_s
 
 #[test]
 fn a_new_call_that_ends_a_reserved_process_passes_the_turn_to_the_suspects() {
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     bench.calls(&[1, 2]);
     bench.restart();
     bench.restart_in(1_000);
@@ -208,7 +208,7 @@ fn a_new_call_that_ends_a_reserved_process_passes_the_turn_to_the_suspects() {
 
 #[test]
 fn a_slow_suspect_holds_others_up_for_a_head_start_that_doubles_if_they_break_it() {
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     bench.calls(&[1, 2]);
     bench.restart();
     for (new, head_start_ms) in [(3, HEAD_START_MS), (4, 2 * HEAD_START_MS)] {
@@ -224,7 +224,7 @@ fn a_slow_suspect_holds_others_up_for_a_head_start_that_doubles_if_they_break_it
 
 #[test]
 fn a_message_is_blamed_for_a_hang_only_in_a_process_that_was_sound() {
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     for (number, kind, ends) in
         [(1, CallKind::Ordinary, 0), (2, CallKind::Suspects, 0), (3, CallKind::Suspect, 1)]
     {
@@ -247,7 +247,7 @@ fn a_message_is_blamed_for_a_hang_only_in_a_process_that_was_sound() {
 #[test]
 fn the_calls_that_a_replacement_interrupts_are_suspects_only_if_the_whole_process_hangs() {
     for (answers, repeated) in [(true, vec![2, 3]), (false, vec![2])] {
-        let mut bench = serving(HostProcessKind::Node);
+        let mut bench = serving(SupervisorRole::Node);
         bench.call(1, CallKind::Probe);
         bench.pass(TIMEOUT_MS - 1);
         bench.calls(&[2, 3, 4]);
@@ -263,7 +263,7 @@ fn the_calls_that_a_replacement_interrupts_are_suspects_only_if_the_whole_proces
 #[test]
 fn a_suspect_is_not_blamed_if_another_call_may_have_blocked_it() {
     for (answers, failure) in [(true, Hung), (false, TimedOut)] {
-        let mut bench = serving(HostProcessKind::Node);
+        let mut bench = serving(SupervisorRole::Node);
         bench.call(1, CallKind::Suspect);
         bench.pass(1);
         bench.calls(&[2]);
@@ -279,7 +279,7 @@ fn a_suspect_is_not_blamed_if_another_call_may_have_blocked_it() {
 
 #[test]
 fn a_process_that_accepts_no_connection_for_a_whole_timeout_is_replaced() {
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     bench.calls(&[1]);
     bench.finish(1, failed(Unreachable, "refused"));
     bench.pass(TIMEOUT_MS - 1);
@@ -293,7 +293,7 @@ fn a_process_that_accepts_no_connection_for_a_whole_timeout_is_replaced() {
 
 #[test]
 fn a_reload_repeats_the_calls_side_by_side_and_ends_the_pause_after_a_failed_start() {
-    let mut bench = serving(HostProcessKind::Dev);
+    let mut bench = serving(SupervisorRole::Dev);
     bench.calls(&[1, 2]);
     bench.tell(SupervisorInput::Reload);
     bench.restart();
@@ -309,7 +309,7 @@ fn a_reload_repeats_the_calls_side_by_side_and_ends_the_pause_after_a_failed_sta
 
 #[test]
 fn a_cancelled_call_has_no_outcome_and_may_be_what_ends_the_process() {
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     bench.calls(&[1, 2]);
     bench.tell(SupervisorInput::Cancel(CallNumber(1)));
     bench.restart();
@@ -318,7 +318,7 @@ fn a_cancelled_call_has_no_outcome_and_may_be_what_ends_the_process() {
 
 #[test]
 fn after_a_stop_calls_fail_and_nothing_starts() {
-    let mut bench = serving(HostProcessKind::Node);
+    let mut bench = serving(SupervisorRole::Node);
     bench.calls(&[1]);
     bench.tell(SupervisorInput::Stop);
     bench.end();
@@ -328,7 +328,7 @@ fn after_a_stop_calls_fail_and_nothing_starts() {
 
 #[test]
 fn a_replica_keeps_no_process_in_which_a_call_has_timed_out() {
-    let mut bench = serving(HostProcessKind::Replica);
+    let mut bench = serving(SupervisorRole::Replica);
     bench.calls(&[1]);
     bench.pass(TIMEOUT_MS);
     assert_eq!((bench.failures(), bench.ends), (vec![(1, TimedOut)], 1));
@@ -336,7 +336,7 @@ fn a_replica_keeps_no_process_in_which_a_call_has_timed_out() {
 
 #[test]
 fn a_replica_chooses_its_least_busy_process_and_refuses_a_call_while_none_serves() {
-    let mut bench = Bench::new(HostProcessKind::Replica, 2);
+    let mut bench = Bench::new(SupervisorRole::Replica, 2);
     bench.calls(&[1]);
     assert_eq!(bench.outcomes[&1], failed(Unreachable, "`f.py` is starting"));
     assert!(bench.supervisor.obstacle().is_some());

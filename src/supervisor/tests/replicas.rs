@@ -1,12 +1,12 @@
 //! The schedules of replicas.
 
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::remote::call::CallFailure::{Broken, Hung, Refused, TimedOut, TooLarge, Unreachable};
+use fogfun_core::remote::call::AttemptFailureKind::{Broken, Hung, Refused, TimedOut, TooLarge, Unreachable};
 use fogfun_core::remote::call::CallOutcome;
 use fogfun_core::remote::url::{ServerAddress, Url};
 
 use super::{Bench, CONNECT_MS, TIMEOUT_MS, failed, reply};
-use crate::{CallTarget, HostProcessKind, ProbeResult, ReplicaUrls, SupervisorInput};
+use crate::{CallTarget, ProbeResult, ReplicaUrls, SupervisorInput, SupervisorRole};
 
 /// A reply that stops at its second message, which has failed or is rejected.
 const FAILED_LATER: &[u8] = b"\xc2\x3e\x05\x08\x01\x12\x01x";
@@ -14,7 +14,7 @@ const REJECTED_LATER: &[u8] = b"\xc2\x3e\x04\x08\x01\x18\x01";
 
 /// Tests name replicas by their ports, from 1 on.
 fn with_replicas(count: u16) -> Bench {
-    let mut bench = Bench::new(HostProcessKind::NodeWithReplicas, 1);
+    let mut bench = Bench::new(SupervisorRole::NodeWithReplicas, 1);
     bench.find(1..=count);
     bench.probe(|_| ProbeResult::Passed);
     bench
@@ -84,7 +84,7 @@ fn is_unreachable(outcome: &CallOutcome) -> bool {
 
 #[test]
 fn a_call_waits_for_the_first_lookup_and_probe() {
-    let mut bench = Bench::new(HostProcessKind::NodeWithReplicas, 1);
+    let mut bench = Bench::new(SupervisorRole::NodeWithReplicas, 1);
     bench.calls(&[1]);
     bench.find(1..=1);
     bench.probe(|_| ProbeResult::Passed);

@@ -91,7 +91,7 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
         after: &[u8],
         visit: &mut dyn FnMut(&[u8], [&str; 2], DeadLetter) -> ControlFlow<()>,
     ) -> Result<(), TaskError> {
-        let wanted = WantedLetters::parse(letters)?;
+        let wanted = ParsedLetterFilter::parse(letters)?;
         let mut flow = ControlFlow::Continue(());
         for group in self.storage.groups(after).filter(|group| wanted.group.is_none_or(|only| only == *group))
         {
@@ -121,7 +121,7 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
 }
 
 /// A parsed filter for dead letters. `None` matches everything.
-struct WantedLetters<'a> {
+struct ParsedLetterFilter<'a> {
     key: Option<Vec<u8>>,
     group: Option<KeyGroup>,
     function_type: Option<&'a str>,
@@ -131,7 +131,7 @@ struct WantedLetters<'a> {
     letter_group: Option<u64>,
 }
 
-impl<'a> WantedLetters<'a> {
+impl<'a> ParsedLetterFilter<'a> {
     fn parse(letters: &'a DeadLetterFilter) -> Result<Self, TaskError> {
         let DeadLetterFilter { key, function_type, id, reason, group: letter_group } = letters;
         let mut function_type = function_type.as_deref();

@@ -25,7 +25,7 @@ use fogfun_core::state::key::{Key, KeyKind, address_prefix};
 use fogfun_core::state::value::{Envelope, decode_envelope, encode_envelope};
 use fogfun_core::value::Address;
 
-use super::growth::LowWater;
+use super::growth::LowWaterMark;
 use super::held_senders::HeldSenders;
 use super::refused_results::{RefusedResults, TopicHash};
 use crate::epochs::EpochTracker;
@@ -40,7 +40,7 @@ pub(super) struct StoredBacklog {
     records: u64,
     /// Bytes of their keys and values.
     bytes: u64,
-    pub(super) low_water: LowWater,
+    pub(super) low_water: LowWaterMark,
     /// The number of records in the *main queue*: the part of the backlog that no read has skipped.
     in_main_queue: u64,
     /// A lower bound of the arrival numbers of the records that no read has reached yet. Below it, the LMDB
@@ -71,7 +71,7 @@ pub(super) struct BacklogPage {
 }
 
 /// The refused results that one read has found, each with its topic.
-pub(super) struct RefusedPage {
+pub(super) struct RefusedResultsPage {
     pub(super) records: Vec<(TopicHash, BacklogRecord)>,
     /// The arrival number at which the read has stopped; `None` at the end of the backlog.
     pub(super) end: Option<u64>,
@@ -167,8 +167,8 @@ impl StoredBacklog {
         of: &Address,
         from: u64,
         mut room: usize,
-    ) -> Result<RefusedPage, BaseError> {
-        let mut page = RefusedPage { records: Vec::new(), end: None };
+    ) -> Result<RefusedResultsPage, BaseError> {
+        let mut page = RefusedResultsPage { records: Vec::new(), end: None };
         scan(storage, of, from, &mut |arrival, bytes, value| {
             if room == 0 {
                 page.end = Some(arrival);

@@ -18,7 +18,7 @@ use crate::io::{ConnectorIndex, WorkerIndex};
 use crate::storage::Storage;
 
 /// The reports about a shared outbox on this worker to another worker, which has an expiring egress of it.
-pub(super) struct LoadReport {
+pub(super) struct OutboxLoadSubscription {
     owner: ConnectorIndex,
     worker: WorkerIndex,
     egress: ConnectorIndex,
@@ -71,7 +71,7 @@ impl Connectors {
 
     /// At a start, finds the workers that need the load of a shared outbox on this one.
     pub(super) fn plan_load_reports(&mut self, config: &WorkerConfig) {
-        let mut reports = Vec::<LoadReport>::new();
+        let mut reports = Vec::<OutboxLoadSubscription>::new();
         for egress in self.slots.indices() {
             let slot = &self.slots[egress];
             if slot.has_expiring_backlog
@@ -79,7 +79,7 @@ impl Connectors {
                 && let Some(worker) = self.other_worker_of(egress, config)
                 && !reports.iter().any(|report| report.owner == owner && report.worker == worker)
             {
-                reports.push(LoadReport { owner, worker, egress, reported: None });
+                reports.push(OutboxLoadSubscription { owner, worker, egress, reported: None });
             }
         }
         self.load_reports = reports;
@@ -93,7 +93,7 @@ impl Connectors {
         channels: &mut WorkerChannels,
     ) {
         for position in 0..self.load_reports.len() {
-            let LoadReport { owner, egress, reported, .. } = self.load_reports[position];
+            let OutboxLoadSubscription { owner, egress, reported, .. } = self.load_reports[position];
             if let Some(load) = self.outbox_load(&self.slots[owner])
                 && reported != Some(load)
             {

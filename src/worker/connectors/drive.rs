@@ -24,11 +24,11 @@ use super::records::{ConnectorContext, RecordOrigin};
 use super::{ConnectorSlot, Connectors, StoredConnectors};
 use crate::channels::join;
 use crate::epochs::EpochTracker;
-use crate::io::{ConnectorIndex, LeftoverOrigin, ShellRequest};
+use crate::io::{ConnectorIndex, ObsoleteSessionOwner, ShellRequest};
 use crate::mailbox::key_of;
 use crate::memory::MemoryShare;
 use crate::storage::Storage;
-use crate::{InvocationMonitor, Worker, WorkerConfig, WorkerStart};
+use crate::{InvocationMonitor, Worker, WorkerConfig, WorkerStartInfo};
 
 /// What became of a value that was passed to a connector.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     pub(crate) fn open_connectors(
         &mut self,
         now: Instant,
-        node: &WorkerStart,
+        node: &WorkerStartInfo,
         start: SessionStart,
         mut connectors: StoredConnectors,
     ) -> Result<(), BaseError> {
@@ -124,12 +124,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.end_unnamed(now, node.identity, connectors)
     }
 
-    pub(crate) fn handle_left(&mut self, now: Instant, of: LeftoverOrigin) {
+    pub(crate) fn handle_left(&mut self, now: Instant, of: ObsoleteSessionOwner) {
         match of {
-            LeftoverOrigin::Session(connector) => {
+            ObsoleteSessionOwner::Session(connector) => {
                 self.handle_connector_input(now, connector, ConnectorInput::Left)
             }
-            LeftoverOrigin::Unnamed { key, value } => {
+            ObsoleteSessionOwner::Unnamed { key, value } => {
                 self.storage.write(key, Some(value));
                 self.epochs.mark_dirty(now);
             }
@@ -143,7 +143,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if notice == ConnectorNotice::LossAccepted {
             for (key, value) in self.connectors.accept_loss() {
                 if group_of(&key).is_some_and(|group| self.storage.check_sound(group)) {
-                    self.handle_left(now, LeftoverOrigin::Unnamed { key, value });
+                    self.handle_left(now, ObsoleteSessionOwner::Unnamed { key, value });
                 }
             }
         }

@@ -34,7 +34,7 @@ use crate::damage::UncheckedReader;
 use crate::delayed::{DelayedMessage, TimerKey};
 use crate::instances::{Instances, SchedulingState};
 use crate::invocation_outcome::InvocationOutcome;
-use crate::io::{ChannelItem, MoveItem};
+use crate::io::{ChannelItem, FlinkMoveItem};
 use crate::storage::Storage;
 
 mod drive;
@@ -50,7 +50,7 @@ pub(crate) struct MoveState {
     is_closed: bool,
     /// The queries and reports about the move to Flink that wait to be handled, each with the worker that
     /// sent it.
-    inbox: VecDeque<(WorkerIndex, MoveItem)>,
+    inbox: VecDeque<(WorkerIndex, FlinkMoveItem)>,
     due: Option<Instant>,
     /// While the gateway counts all workers' remaining work (a census): the number of reports still missing,
     /// and the sum of those received.
@@ -128,17 +128,17 @@ impl MoveState {
             }
         }
         for worker in &asked {
-            channels.pass(*worker, ChannelItem::Move(Box::new(MoveItem::Query(query.clone()))));
+            channels.pass(*worker, ChannelItem::Move(Box::new(FlinkMoveItem::Query(query.clone()))));
         }
         if asked.is_empty() {
-            self.receive(now, own, MoveItem::Query(query));
+            self.receive(now, own, FlinkMoveItem::Query(query));
         }
     }
 
     /// Queues a query or report about the move to Flink. A new phase in it applies at once, because the
     /// messages that follow may depend on it.
-    pub(crate) fn receive(&mut self, now: Instant, from: WorkerIndex, item: MoveItem) {
-        if let MoveItem::Query(MoveQuery::Remaining(phase)) = item {
+    pub(crate) fn receive(&mut self, now: Instant, from: WorkerIndex, item: FlinkMoveItem) {
+        if let FlinkMoveItem::Query(MoveQuery::Remaining(phase)) = item {
             self.phase = phase;
         }
         self.inbox.push_back((from, item));
@@ -148,8 +148,8 @@ impl MoveState {
     /// Returns the envelope to store in a message's dead letter. A function that has moved to Flink returns
     /// its failed messages in a wrapper, which this removes.
     pub(crate) fn letter_of(&self, target: &Address, envelope: Envelope) -> Envelope {
-        match LocalWork::of(target, &envelope) {
-            LocalWork::Failed(dead) if self.phase.has_left() => dead.letter,
+        match MovedMessageAction::of(target, &envelope) {
+            MovedMessageAction::Failed(dead) if self.phase.has_left() => dead.letter,
             _ => envelope,
         }
     }
@@ -158,7 +158,7 @@ impl MoveState {
         self.due
     }
 
-    fn pop(&mut self) -> Option<(WorkerIndex, MoveItem)> {
+    fn pop(&mut self) -> Option<(WorkerIndex, FlinkMoveItem)> {
         self.due.take_if(|_| self.inbox.len() <= 1);
         self.inbox.pop_front()
     }
@@ -179,7 +179,7 @@ impl MoveState {
         }
         *awaited -= 1;
         if *awaited == 1 {
-            self.receive(now, own, MoveItem::Query(MoveQuery::Remaining(self.phase)));
+            self.receive(now, own, FlinkMoveItem::Query(MoveQuery::Remaining(self.phase)));
         }
         self.gathering.take_if(|(awaited, _)| *awaited == 0).map(|(_, all)| all)
     }
@@ -253,29 +253,29 @@ pub(crate) fn stand_in(
     directory: &dyn Directory,
     effects: &mut Effects,
 ) -> InvocationOutcome {
-    match LocalWork::of(target, envelope) {
-        LocalWork::Operation(effect) if directory.has_operation(&effect.operation) => {
+    match MovedMessageAction::of(target, envelope) {
+        MovedMessageAction::Operation(effect) if directory.has_operation(&effect.operation) => {
             effects.clear();
             effects.operations.push(effect);
             InvocationOutcome::Succeeded
         }
-        LocalWork::Operation(effect) => {
+        MovedMessageAction::Operation(effect) => {
             InvocationOutcome::Failed(format!("this node has no operation `{}`", effect.operation).into())
         }
-        LocalWork::Failed(dead) => InvocationOutcome::GivenUp(Box::new(dead)),
-        LocalWork::Relay => InvocationOutcome::Left,
+        MovedMessageAction::Failed(dead) => InvocationOutcome::GivenUp(Box::new(dead)),
+        MovedMessageAction::Relay => InvocationOutcome::Left,
     }
 }
 
 /// What the node does with a message whose function has moved to Flink.
-enum LocalWork {
+enum MovedMessageAction {
     Operation(OperationEffect),
     Failed(DeadLetter),
     /// Forward the message to Flink. Examples are the outcome of an operation, and a retried dead letter.
     Relay,
 }
 
-impl LocalWork {
+impl MovedMessageAction {
     fn of(target: &Address, Envelope { caller, value: argument, .. }: &Envelope) -> Self {
         let work = match &*argument.typename {
             _ if caller.as_ref() != Some(target) => None,

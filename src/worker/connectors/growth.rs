@@ -44,7 +44,7 @@ impl BacklogGrowth {
 /// The lowest size of a backlog since it could last not drain. Growth above it shows that a connected peer is
 /// too slow.
 #[derive(Default, Debug)]
-pub(super) struct LowWater(u64);
+pub(super) struct LowWaterMark(u64);
 
 /// The size of a backlog, or of those of an order group.
 #[derive(Clone, Copy)]
@@ -53,7 +53,7 @@ pub(super) struct BacklogSize {
     pub(super) can_drain: bool,
 }
 
-impl LowWater {
+impl LowWaterMark {
     /// Returns by how many bytes the backlog has grown while it could drain.
     pub(super) fn observe(&mut self, level: BacklogSize) -> u64 {
         self.0 = if level.can_drain { self.0.min(level.bytes) } else { level.bytes };

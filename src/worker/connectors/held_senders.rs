@@ -21,7 +21,7 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::connector::SenderQueue;
+use fogfun_core::connector::SenderOutboxUsage;
 use fogfun_core::value::Address;
 
 /// The senders whose records stay in the backlog while those of other senders pass. The key `None` stands for
@@ -104,7 +104,7 @@ pub(super) enum AllowanceLeft {
 impl SenderAllowance {
     /// How much of this allowance a sender's queued records leave. A sender without records always has room,
     /// however large its next one is.
-    pub(super) fn room(self, queue: SenderQueue, share_bytes: usize) -> AllowanceLeft {
+    pub(super) fn room(self, queue: SenderOutboxUsage, share_bytes: usize) -> AllowanceLeft {
         let bytes_max = match self {
             Self::Moving => share_bytes / MOVING_PARTS,
             Self::Still => share_bytes / STILL_PARTS,

@@ -29,7 +29,7 @@ use fogfun_core::value::key_group::KeyGroup;
 
 use super::Connectors;
 use super::backlog::MOVED_BYTES;
-use super::growth::{BacklogSize, LowWater};
+use super::growth::{BacklogSize, LowWaterMark};
 use crate::io::ConnectorIndex;
 use crate::memory::MemoryShare;
 use crate::storage::Storage;
@@ -44,7 +44,7 @@ pub(super) struct OrderGroup {
     has_main_queue: bool,
     /// The bytes that its egresses on this worker have in the shared outbox.
     outbox_bytes: usize,
-    low_water: LowWater,
+    low_water: LowWaterMark,
 }
 
 impl OrderGroup {

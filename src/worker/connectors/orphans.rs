@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::wording::{self, lacks_feature};
-use fogfun_core::connector::RetiredSession;
+use fogfun_core::connector::SessionCleanupPlan;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, group_of};
 use fogfun_core::value::key_group::KeyGroup;
@@ -13,14 +13,14 @@ use fogfun_core::value::key_group::KeyGroup;
 use super::backlog::StoredBacklog;
 use super::{Connectors, StoredConnectors};
 use crate::damage::unless_damaged;
-use crate::io::{LeftoverOrigin, SessionCleanupRequest, ShellRequest};
+use crate::io::{ObsoleteSessionOwner, SessionCleanupRequest, ShellRequest};
 use crate::storage::Storage;
 use crate::{InvocationMonitor, Worker, WorkerConfig};
 
 #[derive(Default)]
 pub(super) struct OrphanedConnector {
     pub(super) name: String,
-    pub(super) retired: RetiredSession,
+    pub(super) retired: SessionCleanupPlan,
     /// Identifies each unsent result in the session's stored outbox, by the session's incarnation and the
     /// result's number.
     pub(super) outbox: Vec<(u64, u64)>,
@@ -76,7 +76,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             unsent += 1;
             ControlFlow::Continue(())
         });
-        let retired = RetiredSession { unsent, ..RetiredSession::default() };
+        let retired = SessionCleanupPlan { unsent, ..SessionCleanupPlan::default() };
         self.end_session(
             now,
             OrphanedConnector { name: name.to_owned(), retired, ..OrphanedConnector::default() },
@@ -100,10 +100,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         let key = Key::Session { id: name }.to_vec();
         if let Some(value) = orphan.retired.marked {
-            self.handle_left(now, LeftoverOrigin::Unnamed { key: key.clone(), value });
+            self.handle_left(now, ObsoleteSessionOwner::Unnamed { key: key.clone(), value });
         }
         if let Some((formers, value)) = orphan.retired.to_delete {
-            let of = LeftoverOrigin::Unnamed { key, value };
+            let of = ObsoleteSessionOwner::Unnamed { key, value };
             self.outputs.request(ShellRequest::Leave(Box::new(SessionCleanupRequest { formers, of })));
         }
     }

@@ -41,7 +41,7 @@ use super::{ConnectorSlot, Connectors};
 use crate::channels::credit_of;
 use crate::deduplication::DeduplicationEntry;
 use crate::io::{
-    Broadcast, ConnectorIndex, LeftoverOrigin, SessionCleanupRequest, ShellRequest, WorkerOutput,
+    Broadcast, ConnectorIndex, ObsoleteSessionOwner, SessionCleanupRequest, ShellRequest, WorkerOutput,
 };
 use crate::outputs::OutputQueue;
 use crate::storage::Storage;
@@ -281,7 +281,7 @@ impl<B: BaseRead, N: InvocationMonitor> PeerApi for ConnectorContext<'_, B, N> {
     }
 
     fn leave(&mut self, formers: DriverMessage) {
-        let of = LeftoverOrigin::Session(self.index);
+        let of = ObsoleteSessionOwner::Session(self.index);
         self.worker.outputs.request(ShellRequest::Leave(Box::new(SessionCleanupRequest { formers, of })));
     }
 }

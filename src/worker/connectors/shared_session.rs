@@ -1,9 +1,9 @@
-//! Carries the posts and the updates of a [shared session](fogfun_core::connector::shared_session) between its
-//! connectors.
+//! Carries the posts and the updates of a [shared session](fogfun_core::connector::shared_session) between
+//! its connectors.
 //!
-//! Neither posts nor updates need channel credit. A worker whose backlog is full grants no credit, so two such
-//! workers could otherwise deadlock, each waiting for the session on the other. An egress limits its posts by
-//! its share of the outboxes instead.
+//! Neither posts nor updates need channel credit. A worker whose backlog is full grants no credit, so two
+//! such workers could otherwise deadlock, each waiting for the session on the other. An egress limits its
+//! posts by its share of the outboxes instead.
 
 use embassy_time::Instant;
 use fogfun_core::connector::shared_session::SessionUpdate;

@@ -13,13 +13,13 @@ use foldhash::fast::FixedState;
 #[derive(Debug, Default)]
 pub(super) struct FunctionLoads {
     loads: Vec<FunctionLoad>,
-    indices: HashMap<TypeName, LoadIndex, FixedState>,
+    indices: HashMap<TypeName, FunctionLoadIndex, FixedState>,
     /// The loads that have changed since the last observation.
-    changed: Vec<LoadIndex>,
+    changed: Vec<FunctionLoadIndex>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LoadIndex(u32);
+pub(super) struct FunctionLoadIndex(u32);
 
 /// The work that waits for one function type.
 #[derive(Debug, Default)]
@@ -32,19 +32,19 @@ pub(super) struct FunctionLoad {
 }
 
 impl FunctionLoads {
-    pub(super) fn index_of(&mut self, function_type: &TypeName) -> LoadIndex {
+    pub(super) fn index_of(&mut self, function_type: &TypeName) -> FunctionLoadIndex {
         if let Some(&index) = self.indices.get(function_type) {
             return index;
         }
         let Ok(index) = u32::try_from(self.loads.len()) else { unreachable!("the types fit into memory") };
         self.loads.push(FunctionLoad::default());
-        self.indices.insert(function_type.clone(), LoadIndex(index));
-        LoadIndex(index)
+        self.indices.insert(function_type.clone(), FunctionLoadIndex(index));
+        FunctionLoadIndex(index)
     }
 
     /// Notes that the number of messages in a mailbox has changed.
     #[inline]
-    pub(super) fn on_change(&mut self, index: LoadIndex, before: u64, after: u64) {
+    pub(super) fn on_change(&mut self, index: FunctionLoadIndex, before: u64, after: u64) {
         let load = &mut self.loads[index.0 as usize];
         load.messages = load.messages + after - before;
         load.ids = load.ids + usize::from(after > 0) - usize::from(before > 0);

@@ -12,7 +12,7 @@ use super::{InstanceIndex, Instances, SchedulingState};
 pub(crate) enum MigrationPause {
     /// These types are paused, and each mailbox receives only the messages addressed to it.
     Apart(Vec<TypeName>),
-    Joined(TypeRename, EarlierMessages),
+    Joined(TypeRename, EarlierMessagesLocation),
 }
 
 /// Which function types are blocked, and which messages are redirected, because of renames in `module.yaml`.
@@ -48,7 +48,7 @@ pub(crate) struct TypeRename {
 /// While a function type is renamed, whether an id's earlier messages are in its mailbox under the old or the
 /// new type.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum EarlierMessages {
+pub(crate) enum EarlierMessagesLocation {
     Old,
     New,
 }
@@ -160,8 +160,8 @@ impl Instances {
         let old = with_type(target, &renaming.old);
         let new = with_type(target, &renaming.new);
         let ends_with_old = match front {
-            EarlierMessages::Old => self.has_messages(&old) && !self.has_messages(&new),
-            EarlierMessages::New => self.has_messages(&old),
+            EarlierMessagesLocation::Old => self.has_messages(&old) && !self.has_messages(&new),
+            EarlierMessagesLocation::New => self.has_messages(&old),
         };
         Some(if ends_with_old { old } else { new })
     }

@@ -9,7 +9,7 @@ use embassy_time::Instant;
 use fogfun_core::admin::objects::FORGET_TOKEN;
 use fogfun_core::function::effects::DelayedEffect;
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::value::TimerMark;
+use fogfun_core::state::value::TimerCancellationTag;
 use fogfun_core::value::message::Message;
 
 use super::pause::with_type;
@@ -41,7 +41,13 @@ impl CancelledTimers {
 
 impl Instances {
     /// Adds a timer that its target has set for itself.
-    pub(crate) fn enqueue_timer(&mut self, now: Instant, timer: Message, arrival: u64, mark: TimerMark) {
+    pub(crate) fn enqueue_timer(
+        &mut self,
+        now: Instant,
+        timer: Message,
+        arrival: u64,
+        mark: TimerCancellationTag,
+    ) {
         let (target, envelope) = split(timer);
         let index = self.find_or_insert(&target);
         let index = self.enqueue(now, index, arrival, envelope);
@@ -49,7 +55,7 @@ impl Instances {
     }
 
     /// Marks a message of this instance as its own timer.
-    pub(crate) fn mark_timer(&mut self, index: InstanceIndex, arrival: u64, mark: TimerMark) {
+    pub(crate) fn mark_timer(&mut self, index: InstanceIndex, arrival: u64, mark: TimerCancellationTag) {
         let instance = self.at(index);
         instance.mailbox.mark_timer(arrival, mark);
         let function_type = instance.address.function_type().clone();
@@ -73,7 +79,7 @@ impl Instances {
             let cancelling =
                 effects.iter().filter(|it| is_sender || matches!(it, DelayedEffect::Cancel { .. }));
             let mut marks: BTreeSet<_> =
-                cancelling.filter_map(DelayedEffect::token).map(TimerMark::of).collect();
+                cancelling.filter_map(DelayedEffect::token).map(TimerCancellationTag::of).collect();
             let Instance { address, mailbox, status, called_envelopes, .. } = &*self.at(index);
             if is_sender && effects.iter().any(is_forget) {
                 marks.extend(mailbox.timer_marks());

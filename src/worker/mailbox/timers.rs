@@ -1,8 +1,8 @@
 //! Which messages of a mailbox are timers that its address has set for itself under a token.
 //!
 //! Such a timer can be cancelled until its call begins. Messages leave a mailbox only in order, so a
-//! cancelled timer keeps its place, and the worker skips it when it comes first. The [`TimerMark`] is stored
-//! with the message, and the epoch that cancels the timer stores the message again.
+//! cancelled timer keeps its place, and the worker skips it when it comes first. The [`TimerCancellationTag`]
+//! is stored with the message, and the epoch that cancels the timer stores the message again.
 //!
 //! | a crash comes after the commit that has | the next start finds |
 //! |---|---|
@@ -20,34 +20,38 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use fogfun_core::state::value::{Envelope, TimerMark};
+use fogfun_core::state::value::{Envelope, TimerCancellationTag};
 
 /// Tracks which messages of a mailbox are the address's own timers, which it can still cancel by token.
 /// Boxed, because most mailboxes have none and then need only a pointer.
 #[derive(Default, Debug)]
-pub(super) struct OwnTimers(Option<Box<MarkedTimers>>);
+pub(super) struct CancellableTimers(Option<Box<MarkedTimers>>);
 
 #[derive(Default, Debug)]
 struct MarkedTimers {
     /// Arrival numbers in ascending order, each with its mark.
-    marks: VecDeque<(u64, TimerMark)>,
+    marks: VecDeque<(u64, TimerCancellationTag)>,
     /// The stored timers that the working epoch has cancelled. They count towards the epoch's size limit.
     rewrites: BTreeMap<u64, Envelope>,
     /// The arrival number of the message that is in its last attempt.
     last_attempt: Option<u64>,
 }
 
-impl OwnTimers {
+impl CancellableTimers {
     #[inline]
-    pub(super) fn mark_of(&self, arrival: u64) -> Option<TimerMark> {
+    pub(super) fn mark_of(&self, arrival: u64) -> Option<TimerCancellationTag> {
         let marked = self.0.as_ref()?;
         Some(marked.marks[marked.search(arrival).ok()?].1)
     }
 
     /// The mark with which a message is stored.
     #[inline]
-    pub(super) fn stored_mark_of(&self, arrival: u64) -> Option<TimerMark> {
-        if self.is_last_attempt(arrival) { Some(TimerMark::Cancelled) } else { self.mark_of(arrival) }
+    pub(super) fn stored_mark_of(&self, arrival: u64) -> Option<TimerCancellationTag> {
+        if self.is_last_attempt(arrival) {
+            Some(TimerCancellationTag::Cancelled)
+        } else {
+            self.mark_of(arrival)
+        }
     }
 
     #[inline]
@@ -60,21 +64,21 @@ impl OwnTimers {
     }
 
     /// The arrival numbers of the timers that have one of these marks.
-    pub(super) fn find(&self, wanted: &BTreeSet<TimerMark>) -> impl Iterator<Item = u64> {
+    pub(super) fn find(&self, wanted: &BTreeSet<TimerCancellationTag>) -> impl Iterator<Item = u64> {
         let marks = self.0.iter().flat_map(|marked| &marked.marks);
         marks.filter(|(_, mark)| wanted.contains(mark)).map(|(arrival, _)| *arrival)
     }
 
-    pub(super) fn marks(&self) -> impl Iterator<Item = TimerMark> {
+    pub(super) fn marks(&self) -> impl Iterator<Item = TimerCancellationTag> {
         self.0.iter().flat_map(|marked| &marked.marks).map(|(_, mark)| *mark)
     }
 
     /// Marks the message with this arrival number as a timer with a token, or as cancelled. A cancelled timer
     /// stays cancelled.
-    pub(super) fn mark(&mut self, arrival: u64, mark: TimerMark) {
+    pub(super) fn mark(&mut self, arrival: u64, mark: TimerCancellationTag) {
         let marked = self.0.get_or_insert_default();
         match marked.search(arrival) {
-            Ok(index) if mark == TimerMark::Cancelled => marked.marks[index].1 = mark,
+            Ok(index) if mark == TimerCancellationTag::Cancelled => marked.marks[index].1 = mark,
             Ok(_) => {}
             Err(index) => marked.marks.insert(index, (arrival, mark)),
         }
@@ -109,7 +113,7 @@ impl OwnTimers {
     #[inline]
     pub(super) fn memory_bytes(&self) -> usize {
         let Some(marked) = &self.0 else { return 0 };
-        size_of::<MarkedTimers>() + marked.marks.capacity() * size_of::<(u64, TimerMark)>()
+        size_of::<MarkedTimers>() + marked.marks.capacity() * size_of::<(u64, TimerCancellationTag)>()
     }
 }
 

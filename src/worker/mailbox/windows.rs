@@ -25,7 +25,7 @@ use std::ops::Range;
 use fogfun_core::admin::windows::{MESSAGE_TYPENAME, is_closed_window};
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
-use fogfun_core::state::value::{Envelope, TimerMark, encode_marked_envelope};
+use fogfun_core::state::value::{Envelope, TimerCancellationTag, encode_marked_envelope};
 use fogfun_core::value::TypedValue;
 
 use super::message::WaitingMessage;
@@ -51,9 +51,9 @@ impl ClosedWindows {
     }
 
     /// Notes a window or a tombstone from the log or the base, in any order.
-    pub(super) fn recover(&mut self, arrival: u64, mark: Option<TimerMark>) {
+    pub(super) fn recover(&mut self, arrival: u64, mark: Option<TimerCancellationTag>) {
         self.waiting.end = self.waiting.end.max(arrival + 1);
-        if mark == Some(TimerMark::Cancelled) {
+        if mark == Some(TimerCancellationTag::Cancelled) {
             self.pass(arrival);
         }
     }
@@ -125,7 +125,7 @@ impl ClosedWindows {
         for arrival in std::mem::take(&mut self.tombstones) {
             let value = TypedValue::new(MESSAGE_TYPENAME, TOMBSTONE.to_vec());
             let tombstone = Envelope { caller: None, value, headers: None };
-            let mark = Some(TimerMark::Cancelled);
+            let mark = Some(TimerCancellationTag::Cancelled);
             frame.put(&key_of(arrival), |out| encode_marked_envelope(&tombstone, mark, out));
         }
     }

@@ -7,7 +7,7 @@ use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_core::wiring::RESERVED_NAMESPACE;
 
 use super::windows;
-use crate::instances::pause::{EarlierMessages, MigrationPause, TypeRename};
+use crate::instances::pause::{EarlierMessagesLocation, MigrationPause, TypeRename};
 
 /// The temporary function type under which messages wait while the rename of a state rewrites some of them.
 const ASIDE: TypeName = TypeName::from_static("fogfun.rename/waiting");
@@ -75,9 +75,11 @@ impl MigrationPlan {
             (None, _) => MigrationPause::Apart(vec![self.source.function_type.clone()]),
             (Some(TypeRename { old, new }), MigrationStage::Check) => MigrationPause::Apart(vec![old, new]),
             (Some(renaming), MigrationStage::Prepare) => {
-                MigrationPause::Joined(renaming, EarlierMessages::Old)
+                MigrationPause::Joined(renaming, EarlierMessagesLocation::Old)
             }
-            (Some(renaming), MigrationStage::Move) => MigrationPause::Joined(renaming, EarlierMessages::New),
+            (Some(renaming), MigrationStage::Move) => {
+                MigrationPause::Joined(renaming, EarlierMessagesLocation::New)
+            }
         })
     }
 }

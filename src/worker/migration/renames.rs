@@ -20,7 +20,7 @@
 //! | after the migration | keeps those messages. The new module repeats the migration, which moves them |
 
 use fogfun_core::admin::{Action, Migration, NameCheck, Rename, RenameStatus};
-use fogfun_core::state::migration::FormerName;
+use fogfun_core::state::migration::RenameProgress;
 
 use super::plan::MigrationPlan;
 use crate::instances::pause::RenameRedirections;
@@ -31,7 +31,7 @@ pub(super) struct Renames {
     /// The module's renames, those of function types first, because a state's rename refers to the new type.
     /// `None` if no function runs here: for an offline command, or after a move to Flink.
     declared: Option<Vec<Rename>>,
-    stored: Vec<FormerName>,
+    stored: Vec<RenameProgress>,
     has_changed: bool,
     /// The module's renames for which the program has not confirmed that it uses the new name.
     unconfirmed: Vec<(Rename, NameCheck)>,
@@ -54,11 +54,11 @@ impl Renames {
         }
     }
 
-    pub(super) fn stored(&self) -> &[FormerName] {
+    pub(super) fn stored(&self) -> &[RenameProgress] {
         &self.stored
     }
 
-    pub(super) fn set_stored(&mut self, stored: Vec<FormerName>) {
+    pub(super) fn set_stored(&mut self, stored: Vec<RenameProgress>) {
         self.stored = stored;
     }
 
@@ -86,7 +86,7 @@ impl Renames {
     /// Notes that a migration has passed its stage `Check`, and so begins to change data.
     pub(super) fn on_begun(&mut self, migration: &Migration) {
         if let Some(rename) = migration.rename().filter(|rename| self.is_declared(rename)) {
-            self.put(FormerName { rename, is_settled: false });
+            self.put(RenameProgress { rename, is_settled: false });
         }
     }
 
@@ -99,7 +99,7 @@ impl Renames {
         };
         let has_freed = self.free(rename.present());
         if self.is_declared(&rename) {
-            self.put(FormerName { rename, is_settled: true });
+            self.put(RenameProgress { rename, is_settled: true });
         }
         has_freed
     }
@@ -184,7 +184,7 @@ impl Renames {
         self.stored.iter().any(|former| former.rename == *rename && former.is_settled)
     }
 
-    fn put(&mut self, former: FormerName) {
+    fn put(&mut self, former: RenameProgress) {
         self.free(former.rename.former());
         self.stored.push(former);
         self.has_changed = true;

@@ -26,7 +26,7 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::{Key, address_of};
 use fogfun_core::state::migration::MigrationStage;
-use fogfun_core::state::value::TimerMark;
+use fogfun_core::state::value::TimerCancellationTag;
 use fogfun_core::value::payload::Payload;
 use fogfun_core::value::{Address, TypeName};
 
@@ -397,8 +397,8 @@ impl MigrationSweep {
                 let renamed_mark = |mark| tokens::renamed_mark(mark, &waiting.envelope.value, renaming);
                 let mark = mark.map(|mark| renamed_mark(mark).unwrap_or(mark));
 
-                let is_tombstone =
-                    mark == Some(TimerMark::Cancelled) && is_closed_window(&waiting.envelope.value);
+                let is_tombstone = mark == Some(TimerCancellationTag::Cancelled)
+                    && is_closed_window(&waiting.envelope.value);
                 if !is_tombstone {
                     let arrival = parts.storage.next_arrival(to.key_group());
                     let to = parts.instances.find_or_insert(to);
@@ -507,7 +507,7 @@ impl<B: BaseRead> MigrationContext<'_, B> {
     fn take_first_message(
         &mut self,
         index: InstanceIndex,
-    ) -> Result<Option<(WaitingMessage, Option<TimerMark>)>, BaseError> {
+    ) -> Result<Option<(WaitingMessage, Option<TimerCancellationTag>)>, BaseError> {
         let group = self.instances.at(index).group;
         if !self.storage.check_sound(group) {
             return Ok(None);

@@ -4,7 +4,7 @@
 //! renamed class cancels by its new type, so its timers need that too. All other tokens stay as they are.
 
 use fogfun_core::limits::TOKEN_BYTES_MAX;
-use fogfun_core::state::value::TimerMark;
+use fogfun_core::state::value::TimerCancellationTag;
 use fogfun_core::value::{Address, TypedValue};
 use serde_json::Value;
 use smol_str::{SmolStr, format_smolstr};
@@ -34,10 +34,10 @@ pub(super) fn renamed(token: &str, message: &TypedValue, old: &str, new: &str) -
 /// A mark is only a hash, so the token, `TYPE.method` or `TYPE.method:key`, must be guessed. That works only
 /// if it has no key, or if its key is one of the call's arguments.
 pub(super) fn renamed_mark(
-    mark: TimerMark,
+    mark: TimerCancellationTag,
     message: &TypedValue,
     renaming: &TypeRename,
-) -> Option<TimerMark> {
+) -> Option<TimerCancellationTag> {
     if message.typename != CALL_TYPENAME {
         return None;
     }
@@ -50,8 +50,8 @@ pub(super) fn renamed_mark(
         key => format!(".{method}:{key}"),
     });
     let mut rests = std::iter::once(format!(".{method}")).chain(keyed);
-    let rest = rests.find(|rest| TimerMark::of(&format!("{}{rest}", renaming.old)) == mark)?;
-    Some(TimerMark::of(&format!("{}{rest}", renaming.new)))
+    let rest = rests.find(|rest| TimerCancellationTag::of(&format!("{}{rest}", renaming.old)) == mark)?;
+    Some(TimerCancellationTag::of(&format!("{}{rest}", renaming.new)))
 }
 
 const CALL_TYPENAME: &str = "fogfun.types/call";

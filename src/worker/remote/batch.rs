@@ -17,7 +17,7 @@ use fogfun_core::remote::size::BatchSplit;
 use super::history::FailureHistory;
 use super::sizes::CallSizes;
 use crate::functions::RemoteIndex;
-use crate::permits::CallClass;
+use crate::permits::CallRiskClass;
 
 /// The progress of an address's current call.
 #[derive(Debug)]
@@ -28,9 +28,9 @@ pub(super) struct CallProgress {
     /// If set, the next request or the one in flight is a probe: it has no messages, and only tests the
     /// endpoint.
     pub(super) probe: Option<ProbePurpose>,
-    /// If the batch holds one of its function's permits for concurrent calls, the `CallClass` under which it
-    /// was taken.
-    pub(super) permit: Option<CallClass>,
+    /// If the batch holds one of its function's permits for concurrent calls, the `CallRiskClass` under which
+    /// it was taken.
+    pub(super) permit: Option<CallRiskClass>,
     /// How many leading messages the call carries; 0 until the request is built.
     pub(super) envelopes: u32,
     pub(super) split: BatchSplit,

@@ -40,7 +40,7 @@ pub(crate) struct CircuitBreaker<T> {
 
 /// What the end of a call shows about its URL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum CallEnd {
+pub(crate) enum UrlHealthSignal {
     /// The endpoint responded, possibly with an error.
     Answered,
     Down,
@@ -99,16 +99,16 @@ impl<T> CircuitBreaker<T> {
 
     /// Records the end of a call. `began` is the `now` of the [`ask`](Self::ask) or
     /// [`released`](Self::released) that admitted it, and `jitter` is random. Drain `released` afterwards.
-    pub(crate) fn ended(&mut self, now: Instant, result: CallEnd, began: Instant, jitter: u64) {
+    pub(crate) fn ended(&mut self, now: Instant, result: UrlHealthSignal, began: Instant, jitter: u64) {
         assert!(self.in_flight > 0, "a call ended that never began");
         self.in_flight -= 1;
         match result {
-            CallEnd::Answered => {
+            UrlHealthSignal::Answered => {
                 self.answered = Some(now);
                 self.mode = BreakerState::Closed;
             }
-            CallEnd::Down => self.on_down(now, began, jitter),
-            CallEnd::Unused => {
+            UrlHealthSignal::Down => self.on_down(now, began, jitter),
+            UrlHealthSignal::Unused => {
                 if let BreakerState::Open { probe, .. } = &mut self.mode
                     && *probe == Some(began)
                 {
@@ -221,9 +221,9 @@ mod tests {
         assert!(breaker.ask(at(0), 1) && breaker.ask(at(0), 2));
         assert!(!breaker.ask(at(0), 3) && !breaker.ask(at(0), 5));
         assert_eq!((breaker.in_flight(), breaker.waiting(), breaker.poll_timeout()), (2, 2, None));
-        breaker.ended(at(1), CallEnd::Answered, at(0), 0);
+        breaker.ended(at(1), UrlHealthSignal::Answered, at(0), 0);
         assert_eq!((breaker.released(at(1)), breaker.released(at(1))), (Some(3), None));
-        breaker.ended(at(2), CallEnd::Answered, at(0), 0);
+        breaker.ended(at(2), UrlHealthSignal::Answered, at(0), 0);
         assert!(!breaker.ask(at(2), 6), "5 has waited longer");
         assert_eq!((breaker.released(at(2)), breaker.released(at(2))), (Some(5), None));
     }
@@ -232,7 +232,7 @@ mod tests {
     fn while_down_one_probe_at_a_time_goes_later_and_later() {
         let mut breaker = breaker(4);
         assert!(breaker.ask(at(0), 0));
-        breaker.ended(at(10), CallEnd::Down, at(0), 0);
+        breaker.ended(at(10), UrlHealthSignal::Down, at(0), 0);
         for who in 1..=3 {
             assert!(!breaker.ask(at(10), who));
         }
@@ -245,12 +245,12 @@ mod tests {
             let who = breaker.released(until).unwrap();
             assert_eq!((breaker.released(until), breaker.poll_timeout()), (None, None), "one probe");
             now = until;
-            breaker.ended(now, CallEnd::Down, until, 0);
+            breaker.ended(now, UrlHealthSignal::Down, until, 0);
             assert!(!breaker.ask(now, who));
         }
         let (_, until) = breaker.is_down().unwrap();
         assert_eq!(breaker.released(until), Some(1));
-        breaker.ended(until, CallEnd::Answered, until, 0);
+        breaker.ended(until, UrlHealthSignal::Answered, until, 0);
         assert_eq!(breaker.is_down(), None);
         assert_eq!(
             (breaker.released(until), breaker.released(until), breaker.released(until)),
@@ -262,7 +262,7 @@ mod tests {
     fn a_url_that_is_said_to_answer_admits_its_window_at_once() {
         let mut breaker = breaker(2);
         assert!(breaker.ask(at(0), 1));
-        breaker.ended(at(1), CallEnd::Down, at(0), 0);
+        breaker.ended(at(1), UrlHealthSignal::Down, at(0), 0);
         assert!((1..=3).all(|who| !breaker.ask(at(1), who)));
         breaker.close();
         assert_eq!([0; 3].map(|_| breaker.released(at(2))), [Some(1), Some(2), None]);
@@ -272,10 +272,10 @@ mod tests {
     fn a_down_counts_only_if_nothing_answered_since_it_began() {
         let mut breaker = breaker(3);
         assert!(breaker.ask(at(0), 1) && breaker.ask(at(5), 2) && breaker.ask(at(20), 3));
-        breaker.ended(at(10), CallEnd::Answered, at(5), 0);
-        breaker.ended(at(30), CallEnd::Down, at(0), 0);
+        breaker.ended(at(10), UrlHealthSignal::Answered, at(5), 0);
+        breaker.ended(at(30), UrlHealthSignal::Down, at(0), 0);
         assert_eq!(breaker.is_down(), None, "at 10 it lived");
-        breaker.ended(at(31), CallEnd::Down, at(20), 0);
+        breaker.ended(at(31), UrlHealthSignal::Down, at(20), 0);
         assert_eq!(breaker.is_down(), Some((1, at(81))));
     }
 
@@ -283,9 +283,9 @@ mod tests {
     fn a_call_that_begins_as_another_is_answered_counts() {
         let mut breaker = breaker(1);
         assert!(breaker.ask(at(0), 1) && !breaker.ask(at(0), 2));
-        breaker.ended(at(10), CallEnd::Answered, at(0), 0);
+        breaker.ended(at(10), UrlHealthSignal::Answered, at(0), 0);
         assert_eq!(breaker.released(at(10)), Some(2));
-        breaker.ended(at(20), CallEnd::Down, at(10), 0);
+        breaker.ended(at(20), UrlHealthSignal::Down, at(10), 0);
         assert!(breaker.is_down().is_some());
     }
 
@@ -295,13 +295,13 @@ mod tests {
         assert!(
             breaker.ask(at(0), 1) && breaker.ask(at(0), 2) && breaker.ask(at(0), 3) && !breaker.ask(at(0), 4)
         );
-        breaker.ended(at(1), CallEnd::Down, at(0), 0);
-        breaker.ended(at(2), CallEnd::Down, at(0), 0);
+        breaker.ended(at(1), UrlHealthSignal::Down, at(0), 0);
+        breaker.ended(at(2), UrlHealthSignal::Down, at(0), 0);
         assert_eq!(breaker.is_down(), Some((1, at(51))));
         assert_eq!(breaker.released(at(51)), Some(4), "though 3 is still in flight");
-        breaker.ended(at(60), CallEnd::Down, at(0), 0);
+        breaker.ended(at(60), UrlHealthSignal::Down, at(0), 0);
         assert_eq!(breaker.is_down(), Some((1, at(51))));
-        breaker.ended(at(61), CallEnd::Down, at(51), 0);
+        breaker.ended(at(61), UrlHealthSignal::Down, at(51), 0);
         assert_eq!(breaker.is_down(), Some((2, at(161))));
     }
 
@@ -309,8 +309,8 @@ mod tests {
     fn a_late_answer_closes_the_breaker() {
         let mut breaker = breaker(2);
         assert!(breaker.ask(at(0), 1) && breaker.ask(at(0), 2) && !breaker.ask(at(0), 3));
-        breaker.ended(at(1), CallEnd::Down, at(0), 0);
-        breaker.ended(at(2), CallEnd::Answered, at(0), 0);
+        breaker.ended(at(1), UrlHealthSignal::Down, at(0), 0);
+        breaker.ended(at(2), UrlHealthSignal::Answered, at(0), 0);
         assert_eq!((breaker.is_down(), breaker.released(at(2))), (None, Some(3)));
     }
 
@@ -373,7 +373,7 @@ mod tests {
                 }
                 1 | 2 if !self.in_flight.is_empty() => {
                     let (_, began, _) = self.in_flight.remove(pick % self.in_flight.len());
-                    let result = if action == 1 { CallEnd::Answered } else { CallEnd::Down };
+                    let result = if action == 1 { UrlHealthSignal::Answered } else { UrlHealthSignal::Down };
                     self.breaker.ended(now, result, began, jitter);
                     if action == 1 {
                         // No call in flight is a probe any more.

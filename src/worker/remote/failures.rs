@@ -9,7 +9,7 @@ use fogfun_core::admin::reasons::FailedCall;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::backoff::{Backoff, ticks};
 use fogfun_core::remote::blame::{self, CallerKind, FailureCause};
-use fogfun_core::remote::call::{AttemptFailure, CallFailure};
+use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind};
 use fogfun_core::remote::config::{EndpointConfig, OnFailure};
 use fogfun_core::remote::outcome::AttemptResult;
 use fogfun_core::state::base::BaseRead;
@@ -18,7 +18,7 @@ use super::RemoteCalls;
 use super::batch::ProbePurpose;
 use super::history::CrashSuspicion;
 use crate::call_context::{CallContext, NextAction};
-use crate::permits::CallClass;
+use crate::permits::CallRiskClass;
 use crate::quarantine::HungCall;
 
 impl RemoteCalls {
@@ -30,16 +30,16 @@ impl RemoteCalls {
     ) -> NextAction {
         let batch = self.calls.batch(context.index);
         match failure.kind {
-            CallFailure::Unreachable => self.retry_while_down(context, &failure.text),
-            CallFailure::Refused => self.wait_for_proxy(context, &failure.text),
-            CallFailure::TimedOut if context.instance().mailbox.begins_with_operator_call() => {
+            AttemptFailureKind::Unreachable => self.retry_while_down(context, &failure.text),
+            AttemptFailureKind::Refused => self.wait_for_proxy(context, &failure.text),
+            AttemptFailureKind::TimedOut if context.instance().mailbox.begins_with_operator_call() => {
                 self.fail(context, failure)
             }
-            CallFailure::TimedOut => {
+            AttemptFailureKind::TimedOut => {
                 batch.history.suspect();
                 self.halve(context, &failure.text)
             }
-            CallFailure::Broken => {
+            AttemptFailureKind::Broken => {
                 // The call has crashed its program, so the supervisor must run it separately from other
                 // calls.
                 if self.types[batch.function.0].is_program() {
@@ -47,8 +47,8 @@ impl RemoteCalls {
                 }
                 self.fail(context, failure)
             }
-            CallFailure::Hung | CallFailure::BadResponse => self.fail(context, failure),
-            CallFailure::TooLarge => self.ask_for_less(context, &failure.text),
+            AttemptFailureKind::Hung | AttemptFailureKind::BadResponse => self.fail(context, failure),
+            AttemptFailureKind::TooLarge => self.ask_for_less(context, &failure.text),
         }
     }
 
@@ -103,7 +103,7 @@ impl RemoteCalls {
         let timeout = function.config.transport.work_time_max().saturating_mul(workers);
         let hang = HungCall {
             is_first_of_message: batch.history.blamed_attempts == 0,
-            is_of_offender: batch.permit == Some(CallClass::Offender),
+            is_of_offender: batch.permit == Some(CallRiskClass::Offender),
             timeout: ticks(timeout),
         };
         function.permits.quarantine.hung(hang);
@@ -115,7 +115,7 @@ impl RemoteCalls {
     pub(super) fn note_reply(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
         let batch = self.calls.batch(context.index);
         let function = batch.function;
-        let is_offender = batch.permit == Some(CallClass::Offender);
+        let is_offender = batch.permit == Some(CallRiskClass::Offender);
         self.types[function.0].permits.quarantine.answered(is_offender);
     }
 
@@ -151,7 +151,7 @@ impl RemoteCalls {
     ) -> NextAction {
         let ProbePurpose::CauseOf(failure) = probe else {
             return match result {
-                Err(lost) if lost.kind.is_down() || lost.kind == CallFailure::Broken => {
+                Err(lost) if lost.kind.is_down() || lost.kind == AttemptFailureKind::Broken => {
                     self.retry_while_down(context, &lost.text)
                 }
                 _ => context.requeue(),
@@ -177,7 +177,7 @@ impl RemoteCalls {
         if context.instance().mailbox.begins_with_operator_call() {
             return self.reject(context, &reason);
         }
-        self.blame(context, &AttemptFailure::new(CallFailure::TooLarge, reason))
+        self.blame(context, &AttemptFailure::new(AttemptFailureKind::TooLarge, reason))
     }
 
     /// The reply was too long. Repeats the call with more room, or else reduces the batch size for all
@@ -239,7 +239,7 @@ impl RemoteCalls {
             failed.cause = format!("{}; an earlier attempt: {error}", failed.cause);
         }
 
-        let is_too_large = failure.kind == CallFailure::TooLarge;
+        let is_too_large = failure.kind == AttemptFailureKind::TooLarge;
         let is_last = is_too_large
             || batch.history.blamed_attempts >= CallerKind::Node.attempts_max(failure.kind, &policy.retry);
         if !is_last || policy.on_failure == OnFailure::Block {
@@ -257,8 +257,8 @@ impl RemoteCalls {
         } else {
             let instance = context.instances.at(context.index);
             instance.failures += 1;
-            if failure.kind == CallFailure::Hung {
-                instance.pace = CallClass::Offender;
+            if failure.kind == AttemptFailureKind::Hung {
+                instance.pace = CallRiskClass::Offender;
             }
             self.finish_batch(context, 1);
             NextAction::GiveUp(String::from(failed))
@@ -294,7 +294,7 @@ impl RemoteCalls {
         let failed_attempts = batch.history.failed_attempts;
         let (policy, failed) = self.record_failure(context, reason);
         if failed_attempts > LONE_FAILURE_FACTOR * policy.retry.attempts_max && !self.others_fail(context) {
-            self.blame(context, &AttemptFailure::new(CallFailure::BadResponse, reason))
+            self.blame(context, &AttemptFailure::new(AttemptFailureKind::BadResponse, reason))
         } else {
             self.wait_for_function(context, &policy, &failed)
         }

@@ -5,7 +5,7 @@
 
 use embassy_time::Instant;
 use fogfun_core::admin::reasons::FailedCall;
-use fogfun_core::remote::call::CallFailure;
+use fogfun_core::remote::call::AttemptFailureKind;
 
 #[derive(Default, Debug)]
 pub(super) struct FailureHistory {
@@ -55,9 +55,9 @@ impl FailureHistory {
     }
 
     /// Notes how a call or a probe has ended. `failure` is `None` for a reply.
-    pub(super) fn note_call(&mut self, began: Instant, failure: Option<CallFailure>) {
+    pub(super) fn note_call(&mut self, began: Instant, failure: Option<AttemptFailureKind>) {
         self.refused = None;
-        if failure.is_some_and(CallFailure::is_timeout) {
+        if failure.is_some_and(AttemptFailureKind::is_timeout) {
             self.timed_out_since.get_or_insert(began);
         } else {
             self.timed_out_since = None;

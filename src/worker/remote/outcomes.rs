@@ -1,16 +1,16 @@
 //! Ends a call: measures it, tells the circuit breaker and the permits, and passes its reply or failure on.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::remote::call::{CallFailure, CallKind, CallNumber, CallOutcome};
+use fogfun_core::remote::call::{AttemptFailureKind, CallKind, CallNumber, CallOutcome};
 use fogfun_core::remote::outcome::{AttemptResult, EncodedReply, judge};
 use fogfun_core::state::base::BaseRead;
 
 use super::batch::{CallPhase, CallProgress, ProbePurpose, ReceivedReply, RequestValidity};
-use super::breaker::CallEnd;
+use super::breaker::UrlHealthSignal;
 use super::{RemoteCalls, SLOW_AFTER};
 use crate::call_context::{CallContext, NextAction};
 use crate::instances::InstanceIndex;
-use crate::permits::CallClass;
+use crate::permits::CallRiskClass;
 
 impl RemoteCalls {
     /// Returns the address of a call that has ended. [`handle_outcome`](Self::handle_outcome) follows.
@@ -51,17 +51,20 @@ impl RemoteCalls {
         let breaker = self.types[self.calls.batch(context.index).function.0].breaker;
         let is_down = self.breakers[breaker].breaker.is_down().is_some();
         let ended = match call.failure {
-            None | Some(CallFailure::Refused | CallFailure::TooLarge | CallFailure::BadResponse) => {
-                CallEnd::Answered
-            }
+            None
+            | Some(
+                AttemptFailureKind::Refused | AttemptFailureKind::TooLarge | AttemptFailureKind::BadResponse,
+            ) => UrlHealthSignal::Answered,
             // The messages may have caused the failure. A probe will show whether they did.
-            Some(CallFailure::Broken | CallFailure::Hung) if call.has_messages() && !is_down => {
-                CallEnd::Unused
+            Some(AttemptFailureKind::Broken | AttemptFailureKind::Hung)
+                if call.has_messages() && !is_down =>
+            {
+                UrlHealthSignal::Unused
             }
-            Some(_) => CallEnd::Down,
+            Some(_) => UrlHealthSignal::Down,
         };
         self.leave_breaker(context, ended);
-        if ended == CallEnd::Answered && call.has_messages() {
+        if ended == UrlHealthSignal::Answered && call.has_messages() {
             self.breakers[breaker].answered = Some(context.now);
             self.calls.batch(context.index).waits_since = None;
         }
@@ -71,17 +74,17 @@ impl RemoteCalls {
     /// Updates the function's quarantine for hung calls, and gives back the address's permit unless its next
     /// call needs it.
     fn update_permits(&mut self, context: &mut CallContext<'_, impl BaseRead>, call: &EndedCall) {
-        if call.failure.is_some_and(CallFailure::is_timeout) && call.kind.timeout_replaces_process() {
+        if call.failure.is_some_and(AttemptFailureKind::is_timeout) && call.kind.timeout_replaces_process() {
             self.note_replacement(context);
         }
         let batch = self.calls.batch(context.index);
         match (call.failure, &batch.probe) {
             // The first address to time out is the likeliest cause. It keeps its permit, so that it retries
             // first and is the one that gets quarantined if it hangs the program again.
-            (None, Some(ProbePurpose::Availability)) if batch.permit == Some(CallClass::Suspect) => {}
+            (None, Some(ProbePurpose::Availability)) if batch.permit == Some(CallRiskClass::Suspect) => {}
             // After a hang, the address keeps its permit for the probe that follows. Otherwise the next
             // suspected call could hang the program during that probe.
-            (Some(CallFailure::Hung), None) => self.note_hang(context),
+            (Some(AttemptFailureKind::Hung), None) => self.note_hang(context),
             (None, None) => {
                 self.note_reply(context);
                 self.return_permit(context);
@@ -110,7 +113,7 @@ impl RemoteCalls {
 /// A call or a probe that has just ended.
 struct EndedCall {
     /// How the call has failed, or `None` if it has a reply.
-    failure: Option<CallFailure>,
+    failure: Option<AttemptFailureKind>,
     kind: CallKind,
     validity: RequestValidity,
     took: Duration,
@@ -134,9 +137,12 @@ impl EndedCall {
     fn measure(&self, context: &mut CallContext<'_, impl BaseRead>) {
         let is_reply = self.failure.is_none();
         let instance = context.instances.at(context.index);
-        if instance.pace != CallClass::Offender || is_reply && self.has_messages() {
-            instance.pace =
-                if is_reply && self.took < SLOW_AFTER { CallClass::Quick } else { CallClass::Unproven };
+        if instance.pace != CallRiskClass::Offender || is_reply && self.has_messages() {
+            instance.pace = if is_reply && self.took < SLOW_AFTER {
+                CallRiskClass::Quick
+            } else {
+                CallRiskClass::Unproven
+            };
         }
         if !is_reply {
             instance.called_envelopes = 0;

@@ -5,11 +5,11 @@ use fogfun_core::admin::Counter;
 use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::Effects;
-use fogfun_core::remote::call::{AttemptFailure, CallFailure};
+use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind};
 use fogfun_core::remote::extension::{
     BatchStop, SkipReason, StopCause, elapsed_us, skipped, skips, unread_answers,
 };
-use fogfun_core::remote::reply::{FunctionReply, ReplyError, apply_reply, read_result, results_by_message};
+use fogfun_core::remote::reply::{ReplyError, ReplyOutcome, apply_reply, read_result, results_by_message};
 use fogfun_core::remote::size::AdaptiveBatchSize;
 use fogfun_core::remote::specs::StateSpecs;
 use fogfun_core::state::base::BaseRead;
@@ -22,7 +22,7 @@ use super::methods::SkippedRecord;
 use super::{RemoteCalls, RemoteType, SLOW_AFTER};
 use crate::call_context::{ApplyError, CallContext, NextAction};
 use crate::instances::{InstanceIndex, Instances};
-use crate::journal_buffer::NextCall;
+use crate::journal_buffer::NextCallDetails;
 
 /// The messages that a reply has handled. Their statistics are counted only once the reply's effects are
 /// applied.
@@ -75,7 +75,7 @@ impl RemoteCalls {
         }
 
         match reply.map_err(|error| failure_of(&error))? {
-            FunctionReply::Done => {
+            ReplyOutcome::Done => {
                 let mut stop = BatchStop::read(body, envelopes)
                     .map_err(|error| FunctionError::new(error.to_string()))?;
                 // An older Python package runs on after a closed window. That window will overtake the failed
@@ -103,7 +103,7 @@ impl RemoteCalls {
                     let specs = &self.types[function.0].specs;
                     let took_us = Some((context.now - began).as_micros());
                     let each_message = effects_by_message(context, body, specs, handled).unwrap_or_default();
-                    *context.journal.next_call() = NextCall {
+                    *context.journal.next_call() = NextCallDetails {
                         unix_us,
                         elapsed_us: elapsed_us(body),
                         took_us,
@@ -123,7 +123,7 @@ impl RemoteCalls {
                     skipped_records,
                 }))
             }
-            FunctionReply::Missing(missing) => {
+            ReplyOutcome::Missing(missing) => {
                 let new = specs.register(missing).map_err(|error| FunctionError::new(error.to_string()))?;
                 if new == 0 && specs.version() == specs_version {
                     return Err(FunctionError::new("it asks for states that it was sent"));
@@ -196,7 +196,10 @@ impl RemoteCalls {
                 } else if error.is_terminal() {
                     self.refuse(context, error.to_string())
                 } else {
-                    self.fail(context, AttemptFailure::new(CallFailure::BadResponse, error.to_string()))
+                    self.fail(
+                        context,
+                        AttemptFailure::new(AttemptFailureKind::BadResponse, error.to_string()),
+                    )
                 }
             }
             Ok(mut handled) => {
@@ -248,7 +251,7 @@ impl RemoteCalls {
         if stop.cause == StopCause::Rejection {
             self.reject(context, &stop.error)
         } else {
-            self.fail(context, AttemptFailure::new(CallFailure::BadResponse, stop.error))
+            self.fail(context, AttemptFailure::new(AttemptFailureKind::BadResponse, stop.error))
         }
     }
 

@@ -12,7 +12,7 @@ use super::sizes::state_bytes;
 use super::{RemoteCalls, RemoteType};
 use crate::call_context::CallContext;
 use crate::instances::Instance;
-use crate::permits::CallClass;
+use crate::permits::CallRiskClass;
 
 /// Why a request cannot be built.
 pub(super) enum RequestBuildError {
@@ -56,7 +56,7 @@ impl RemoteCalls {
 
         if batch.envelopes == 0 {
             let most = size.now().min(timed_size.now()).min(batch.split.now().unwrap_or(u32::MAX));
-            let most = if batch.permit == Some(CallClass::Offender) { 1 } else { most };
+            let most = if batch.permit == Some(CallRiskClass::Offender) { 1 } else { most };
             let sizes = mailbox.batch().map(|waiting| invocation_bytes(recipient, &waiting.envelope));
             let bytes_max = config.batch.bytes_max.min(limit.saturating_sub(states_bytes));
             let is_alone = mailbox.count() == 1;

@@ -12,7 +12,7 @@ use fogfun_core::value::question::{Question, RawAnswer};
 use crate::CONNECTOR_TYPE;
 
 #[derive(Default)]
-pub(super) struct Questions(Vec<QuestionPair>);
+pub(super) struct QuestionMatcher(Vec<QuestionPair>);
 
 /// A recorded question and its counterpart in the replay. At least one of them exists.
 struct QuestionPair {
@@ -24,7 +24,7 @@ struct QuestionPair {
     new: Option<(Question, u64)>,
 }
 
-impl Questions {
+impl QuestionMatcher {
     pub(super) fn add_recorded(&mut self, call: &RecordedCall) {
         for (egress, question) in questions_of(call) {
             let pair = self.pair(&call.address, egress, &question, |pair| pair.recorded_ticket.is_none());

@@ -11,14 +11,14 @@ pub(super) fn apply(renames: &[Rename], entry: &mut JournalEntry) {
     // Function types come first, because the rename of a state names the new type.
     for is_of_state in [false, true] {
         for rename in renames.iter().filter(|rename| rename.name.is_some() == is_of_state) {
-            Renaming(rename).entry(entry);
+            JournalEntryRenamer(rename).entry(entry);
         }
     }
 }
 
-struct Renaming<'a>(&'a Rename);
+struct JournalEntryRenamer<'a>(&'a Rename);
 
-impl Renaming<'_> {
+impl JournalEntryRenamer<'_> {
     fn entry(&self, entry: &mut JournalEntry) {
         match &mut entry.event {
             JournalEvent::Baseline(baseline) => {

@@ -3,8 +3,8 @@
 //! A *route* is a sender and a target. Closed windows have a route of their own, because they overtake other
 //! messages. A message of the new code waits for the turn of a recorded message on its route.
 //!
-//! Invariant: once [`pop_surplus`](RouteComparison::pop_surplus) returns `None`, no route has more new messages than
-//! recorded ones.
+//! Invariant: once [`pop_surplus`](RouteComparison::pop_surplus) returns `None`, no route has more new
+//! messages than recorded ones.
 
 use std::collections::{HashMap, VecDeque};
 

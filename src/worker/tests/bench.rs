@@ -23,7 +23,7 @@ use fogfun_core::support::{ClusterCapabilities, DataFeatures};
 use fogfun_core::value::key_group::Placement;
 use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypeName, TypedValue};
-use fogfun_core::wiring::WhenFull;
+use fogfun_core::wiring::DeadLetterOverflowPolicy;
 use fogfun_core::wiring::Wiring;
 use fogfun_http::config::HttpConfig;
 use fogfun_http::connector::{AcceptRequest, PostedRecord};
@@ -41,7 +41,7 @@ use crate::io::{
     Broadcast, ChannelItem, ConnectorIndex, OperationNumber, ShellRequest, WorkerIndex, WorkerInput,
     WorkerOutput,
 };
-use crate::{Worker, WorkerConfig, WorkerStart};
+use crate::{Worker, WorkerConfig, WorkerStartInfo};
 
 pub(super) const OUT: TypeName = TypeName::from_static("test/out");
 
@@ -189,11 +189,11 @@ impl Bench {
         self.tell(worker, WorkerInput::Computed { number, outcome });
     }
 
-    /// Restarts with [`WhenFull::Wait`].
+    /// Restarts with [`DeadLetterOverflowPolicy::Wait`].
     pub(super) fn wait_when_full(&mut self) {
         let workers = self.workers.len();
         self.workers.clear();
-        Arc::get_mut(&mut self.application).unwrap().specification.when_full = WhenFull::Wait;
+        Arc::get_mut(&mut self.application).unwrap().specification.when_full = DeadLetterOverflowPolicy::Wait;
         self.restart(workers);
     }
 
@@ -255,7 +255,7 @@ impl Bench {
             worker
                 .start(
                     self.now,
-                    WorkerStart {
+                    WorkerStartInfo {
                         epoch,
                         identity: 1,
                         ids: 0,

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::connector::io::{ClockSource, ConnectorNotice, WallClock};
+use fogfun_core::connector::io::{ClockSyncStatus, ConnectorNotice, WallClock};
 use fogfun_core::function::{Context, FunctionError, PersistedValue};
 use fogfun_core::limits::WorkerLimits;
-use fogfun_core::remote::call::{CallFailure, CallOutcome};
+use fogfun_core::remote::call::{AttemptFailureKind, CallOutcome};
 use fogfun_core::value::TypedValue;
 use fogfun_module::{Application, Module, Specification};
 
@@ -70,7 +70,7 @@ impl Rig {
         let application = Arc::new(Application::link(module, specification).unwrap());
         let limits = WorkerLimits { attempts_max: u32::MAX, ..limits() };
         let mut rig = Self { bench: Bench::of(workers, limits, application), ear, wall_ms: MIDNIGHT_MS };
-        rig.show_clock(ClockSource::Synchronised);
+        rig.show_clock(ClockSyncStatus::Synchronised);
         rig
     }
 
@@ -84,7 +84,7 @@ impl Rig {
         }
     }
 
-    fn show_clock(&mut self, source: ClockSource) {
+    fn show_clock(&mut self, source: ClockSyncStatus) {
         let reading = WallClock { at: self.bench.now, unix_ms: self.wall_ms, source };
         self.broadcast(Broadcast::Notice(ConnectorNotice::Clock(reading)));
     }
@@ -99,7 +99,7 @@ impl Rig {
         self.bench.now += fogfun_core::backoff::ticks(downtime);
         self.wall_ms += 1_000 * downtime.as_secs();
         self.bench.restart(self.bench.workers.len());
-        self.show_clock(ClockSource::Synchronised);
+        self.show_clock(ClockSyncStatus::Synchronised);
     }
 
     /// Lives for this long, meets each timeout on time, and returns what the ear has heard.
@@ -125,8 +125,10 @@ impl Rig {
         self.bench.send(&address("remote/a", "x"), "waits");
         self.restart_after(downtime);
         self.bench.live();
-        self.bench
-            .end_call(|_| CallOutcome::Failed { failure: CallFailure::Unreachable, text: String::new() });
+        self.bench.end_call(|_| CallOutcome::Failed {
+            failure: AttemptFailureKind::Unreachable,
+            text: String::new(),
+        });
     }
 }
 
@@ -204,18 +206,18 @@ fn a_clock_that_is_set_after_the_start_brings_ticks_and_timers_in_their_order() 
     let mut rig = Rig::new(2, &schedules("test/one", list));
     // The node has run for long enough that runtime time can go back by the downtime.
     rig.bench.now += embassy_time::Duration::from_secs(86_400);
-    rig.show_clock(ClockSource::Synchronised);
+    rig.show_clock(ClockSyncStatus::Synchronised);
     rig.send(&id_of(0, 2), "after 240 x four");
     rig.send(&id_of(1, 2), "after 120 x two");
     rig.bench.live();
     rig.bench.restart(2);
     rig.bench.workers.iter_mut().for_each(|worker| worker.await_downtime());
-    rig.show_clock(ClockSource::Guess);
+    rig.show_clock(ClockSyncStatus::Guess);
     assert_eq!(rig.wait(5), NOTHING);
     rig.broadcast(Broadcast::Downtime(fogfun_core::backoff::ticks(8 * HOUR)));
     assert_eq!(rig.wait(1), NOTHING);
     rig.wall_ms += 8 * 3_600_000;
-    rig.show_clock(ClockSource::Synchronised);
+    rig.show_clock(ClockSyncStatus::Synchronised);
     assert_eq!(rig.wait(1), ["x one", "x two", "x three", "x four"]);
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterFilter};
-use fogfun_core::connector::io::{ClockSource, ConnectorNotice, WallClock};
+use fogfun_core::connector::io::{ClockSyncStatus, ConnectorNotice, WallClock};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
 use fogfun_core::wiring::Wiring;
@@ -61,7 +61,7 @@ fn wait(bench: &mut Bench, time: Duration) {
 }
 
 fn show_clock(bench: &mut Bench, unix_ms: u64) {
-    let clock = WallClock { at: bench.now, unix_ms, source: ClockSource::Synchronised };
+    let clock = WallClock { at: bench.now, unix_ms, source: ClockSyncStatus::Synchronised };
     bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::Clock(clock))));
 }
 

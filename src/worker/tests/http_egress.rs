@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fogfun_advice::judgement::judge;
 use fogfun_core::admin::{AdminReply, AdminRequest, ConnectorStatus, DeadLetterFilter, Status};
-use fogfun_core::connector::io::{ClockSource, ConnectorNotice, DriverMessage, WallClock};
+use fogfun_core::connector::io::{ClockSyncStatus, ConnectorNotice, DriverMessage, WallClock};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
 use fogfun_core::value::TypeName;
@@ -73,7 +73,7 @@ impl Rig {
     }
 
     fn show_clock(&mut self, unix_ms: u64) {
-        let clock = WallClock { at: self.bench.now, unix_ms, source: ClockSource::Synchronised };
+        let clock = WallClock { at: self.bench.now, unix_ms, source: ClockSyncStatus::Synchronised };
         self.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::Clock(clock))));
     }
 

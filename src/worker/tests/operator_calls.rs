@@ -10,7 +10,7 @@ use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::compute::message::HelperOutcome;
 use fogfun_core::fake::endpoint::Endpoint;
 use fogfun_core::function::{Context, FunctionError, PersistedValue, StatefulFunction};
-use fogfun_core::remote::call::{CallFailure, CallOutcome};
+use fogfun_core::remote::call::{AttemptFailureKind, CallOutcome};
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::value::{TypedValue, Value};
 use fogfun_module::Module;
@@ -113,7 +113,7 @@ impl Club {
     }
 
     /// Fails the program's request in this way, or lets the helper exit.
-    fn fail(&mut self, failure: CallFailure) {
+    fn fail(&mut self, failure: AttemptFailureKind) {
         let text = "as planned".to_owned();
         if self.bench.jobs.is_empty() {
             self.bench.end_call(|_| CallOutcome::Failed { failure, text });
@@ -191,7 +191,12 @@ fn a_result_in_the_epoch_of_the_deadline_leaves_no_stored_message() {
 /// C2.
 #[test]
 fn an_interrupted_call_is_reported_and_not_retried() {
-    for failure in [CallFailure::Broken, CallFailure::TimedOut, CallFailure::Hung, CallFailure::BadResponse] {
+    for failure in [
+        AttemptFailureKind::Broken,
+        AttemptFailureKind::TimedOut,
+        AttemptFailureKind::Hung,
+        AttemptFailureKind::BadResponse,
+    ] {
         for mut club in Club::in_both() {
             club.call();
             club.fail(failure);
@@ -205,9 +210,12 @@ fn an_interrupted_call_is_reported_and_not_retried() {
 /// C3.
 #[test]
 fn a_call_that_fails_after_its_deadline_is_only_logged() {
-    for failure in
-        [CallFailure::Broken, CallFailure::TimedOut, CallFailure::Unreachable, CallFailure::TooLarge]
-    {
+    for failure in [
+        AttemptFailureKind::Broken,
+        AttemptFailureKind::TimedOut,
+        AttemptFailureKind::Unreachable,
+        AttemptFailureKind::TooLarge,
+    ] {
         for mut club in Club::in_both() {
             club.call();
             club.answer_after(DEADLINE);
@@ -244,7 +252,7 @@ fn a_call_that_fails_after_a_restart_makes_no_dead_letter() {
         club.bench.commit();
         club.bench.restart(1);
         club.bench.settle();
-        club.fail(CallFailure::Broken);
+        club.fail(AttemptFailureKind::Broken);
         club.assert_ends_with(Some(1));
     }
 }
@@ -284,7 +292,7 @@ fn a_call_waits_for_a_program_that_is_down_until_its_deadline() {
     for (is_back, bills) in [(true, 2), (false, 1)] {
         let mut club = Club::in_program();
         club.call();
-        club.fail(CallFailure::Unreachable);
+        club.fail(AttemptFailureKind::Unreachable);
         club.bench.pass_time(DEADLINE / 2);
         club.bench.settle();
         if !is_back {

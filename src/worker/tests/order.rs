@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::connector::io::{ClockSource, ConnectorNotice, SessionStart, WallClock};
+use fogfun_core::connector::io::{ClockSyncStatus, ConnectorNotice, SessionStart, WallClock};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
 use fogfun_core::support::{DataFeature, DataFeatures};
@@ -263,7 +263,7 @@ fn o6_expired_dropped_or_damaged_results_hold_up_no_other() {
 fn waiting_for_the_clock() -> Linked {
     let mut plant = start(&yaml(DEFAULT).replace("out/valve", "out/valve, giveUpAfter: 1 h"));
     let clock =
-        WallClock { at: plant.bench.now, unix_ms: 1_800_000_000_000, source: ClockSource::Synchronised };
+        WallClock { at: plant.bench.now, unix_ms: 1_800_000_000_000, source: ClockSyncStatus::Synchronised };
     plant.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::Clock(clock))));
     plant.cut();
     send(&mut plant, 0..3, |number| ["pump", "valve", "pump"][number]);

@@ -9,7 +9,9 @@ use fogfun_advice::table::Cell;
 use fogfun_core::admin::objects::{ObjectAnswer, ObjectRequest};
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::support::{DataFeature, DataFeatures};
-use fogfun_objects::refresh::{RefreshInput, RefreshOutput, RefreshRequest, RefreshResponse, RetainedValues};
+use fogfun_objects::refresh::{
+    RefreshInput, RefreshIoRequest, RefreshIoResponse, RefreshOutput, RetainedValues,
+};
 use fogfun_objects::{App, Cx, State, function};
 use home::{Home, Version};
 
@@ -180,7 +182,7 @@ fn rest_after(answer: ObjectAnswer, serves_after: Option<u64>) -> u64 {
     home.linked.wait(Duration::from_secs(1));
     let sent = home.linked.bench.now;
     while let Some(RefreshOutput::Request(request)) = home.refresh.poll_output(sent) {
-        if matches!(&request, RefreshRequest::Admin(admin) if matches!(**admin, AdminRequest::Objects { .. }))
+        if matches!(&request, RefreshIoRequest::Admin(admin) if matches!(**admin, AdminRequest::Objects { .. }))
         {
             break;
         }
@@ -191,7 +193,7 @@ fn rest_after(answer: ObjectAnswer, serves_after: Option<u64>) -> u64 {
         home.refresh.handle_input(after(seconds), RefreshInput::Serving);
     }
     let reply = AdminReply::Objects { answers: vec![ObjectAnswer::default(), answer] };
-    home.refresh.handle_input(after(4), RefreshInput::Response(RefreshResponse::Admin(reply)));
+    home.refresh.handle_input(after(4), RefreshInput::Response(RefreshIoResponse::Admin(reply)));
     (home.refresh.poll_timeout().unwrap() - after(4)).as_secs()
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use fogfun_core::fake::endpoint::{Endpoint, answered};
 use fogfun_core::function::{Context, FunctionError, PersistedValue, StatefulFunction};
 use fogfun_core::limits::WorkerLimits;
-use fogfun_core::remote::call::{CallFailure, CallOutcome};
+use fogfun_core::remote::call::{AttemptFailureKind, CallOutcome};
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::value::TypedValue;
 use fogfun_module::Module;
@@ -56,7 +56,7 @@ fn bench(ear: &Ear, workers: usize) -> Bench {
     Bench::new(workers, limits(), module)
 }
 
-fn failed(failure: CallFailure) -> CallOutcome {
+fn failed(failure: AttemptFailureKind) -> CallOutcome {
     CallOutcome::Failed { failure, text: "as planned".to_owned() }
 }
 
@@ -298,7 +298,7 @@ fn a_call_counts_as_unanswered_across_a_timeout() {
     bench.settle();
     let began = since(&mut bench).unwrap();
     bench.pass_time(Duration::from_secs(60));
-    bench.end_call(|_| failed(CallFailure::TimedOut));
+    bench.end_call(|_| failed(AttemptFailureKind::TimedOut));
     bench.settle();
     assert_eq!(since(&mut bench), Some(began));
     for _ in 0..3 {
@@ -318,7 +318,7 @@ fn an_endpoint_that_is_down_makes_its_addresses_wait_with_the_identical_request(
     bench.settle();
     let first: Bytes = bench.calls[0].1.body.clone();
     for turn in 0..20 {
-        bench.end_call(|_| failed(CallFailure::Unreachable));
+        bench.end_call(|_| failed(AttemptFailureKind::Unreachable));
         bench.send(&address("remote/a", "x"), "count");
         bench.settle();
         assert!(bench.calls.is_empty(), "it waits");
@@ -380,7 +380,7 @@ fn waiting_for_an_endpoint_writes_nothing() {
     bench.settle();
     bench.commit();
     for _ in 0..5 {
-        bench.end_call(|_| failed(CallFailure::TimedOut));
+        bench.end_call(|_| failed(AttemptFailureKind::TimedOut));
         bench.settle();
         assert!(bench.workers[0].epochs.first_effect().is_none());
         bench.pass_time(Duration::from_secs(2));

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fogfun::state::base::BaseRead as _;
-use fogfun::state::epoch::{Epoch, TimeStamp};
+use fogfun::state::epoch::{Epoch, EpochTimestamp};
 use fogfun::state::frame::{FrameBuilder, read_records, read_sections};
 use fogfun::state::key::{Key, KeyKind};
 use fogfun::state::value::decode_state;
@@ -282,7 +282,7 @@ impl Opened {
 
     fn append(&mut self, sections: Vec<u8>) -> Result<(), String> {
         let RecoveredState { view, epoch, time, .. } = self.recovered;
-        let time = TimeStamp { runtime_ms: time.runtime_ms, proven: time.proven };
+        let time = EpochTimestamp { runtime_ms: time.runtime_ms, proven: time.proven };
         let frame =
             LogEntry::Frame { view: view.max(1), epoch: Epoch(epoch.0 + 1), time, sections: vec![sections] };
         match self.store.handle(StoreCommand::Append(vec![frame])) {

@@ -33,12 +33,12 @@ use fogfun::mqtt::client::session::{
 use fogfun::mqtt::config::{Qos, Role, SessionConfig};
 use fogfun::remote::call::CallOutcome;
 use fogfun::remote::frames::ReplyReader;
-use fogfun::remote::reply::{FunctionReply, apply_reply, read_result, results_by_message};
+use fogfun::remote::reply::{ReplyOutcome, apply_reply, read_result, results_by_message};
 use fogfun::remote::request::encode_request;
 use fogfun::remote::server::BatchRequest;
 use fogfun::remote::specs::{StateSpec, StateSpecs, UNSET};
 use fogfun::state::base::BaseError;
-use fogfun::state::epoch::{Epoch, TimeStamp};
+use fogfun::state::epoch::{Epoch, EpochTimestamp};
 use fogfun::state::frame::FrameBuilder;
 use fogfun::state::{key::Key, value};
 use fogfun::store::sealed_block::{HEAD_BYTES, length};
@@ -188,7 +188,7 @@ fn written() -> BTreeMap<String, Vec<u8>> {
             builder.put(&key, |out| out.extend_from_slice(b"value"));
             let mut sections = Vec::new();
             builder.finish(&mut sections);
-            let time = TimeStamp { runtime_ms: epoch, proven: None };
+            let time = EpochTimestamp { runtime_ms: epoch, proven: None };
             let frame = LogEntry::Frame { view: 1, epoch: Epoch(epoch), time, sections: vec![sections] };
             store.handle(StoreCommand::Append(vec![frame]));
         }
@@ -445,7 +445,7 @@ struct Answered {
 
 impl StatefulFunction for Answered {
     fn invoke(&mut self, context: &mut Context<'_>, _: &TypedValue) -> Result<(), FunctionError> {
-        if let Ok(FunctionReply::Missing(specs)) = apply_reply(&self.body, &self.specs, context) {
+        if let Ok(ReplyOutcome::Missing(specs)) = apply_reply(&self.body, &self.specs, context) {
             let _ = self.specs.register(specs);
             let _ = apply_reply(&self.body, &self.specs, context);
         }

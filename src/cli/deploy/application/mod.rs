@@ -30,7 +30,7 @@ use self::values::{REMOVED_BROKER, StoredSettings};
 use super::BackendChoice;
 use super::board::facts::{BoardFacts, newest};
 use super::settings::env_file::{VARIABLES_FILE, Variables, is_portable};
-use super::settings::membership::SiteMembership;
+use super::settings::membership::DeployedSiteInfo;
 use super::settings::{DeploySettings, name_from};
 use crate::cli::load::is_this_machine;
 use crate::cli::temporary::TemporaryDirectory;
@@ -43,7 +43,7 @@ pub(crate) struct Application {
     pub(crate) name: String,
     pub(crate) folder: PathBuf,
     pub(crate) origin: VersionSource,
-    pub(crate) membership: SiteMembership,
+    pub(crate) membership: DeployedSiteInfo,
     /// The name of the binary of the application's Cargo package; `None` if it has no Rust code.
     pub(crate) package: Option<String>,
     /// Whether the node starts programs for its functions, such as Python.

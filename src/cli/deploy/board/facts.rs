@@ -7,7 +7,7 @@ use fogfun_advice::probes::{NotReady, StatusOutcome, readiness};
 use fogfun_core::admin::{ConnectorStatus, ProgramState, Status};
 
 use super::mounts::name_in_folder;
-use crate::cli::deploy::settings::membership::SiteMembership;
+use crate::cli::deploy::settings::membership::DeployedSiteInfo;
 use crate::cli::deploy::settings::{assignment, name_from};
 use crate::cli::deploy::versions::InstalledVersions;
 use crate::cli::deploy::watch::Baseline;
@@ -75,7 +75,7 @@ pub(crate) struct BoardFacts {
     /// Whether this version's environment variables are in a shared file outside its directory, which another
     /// version may have overwritten.
     pub(crate) lacks_own_variables: bool,
-    pub(crate) deployed: DeployHistory,
+    pub(crate) deployed: StoredDeployState,
     pub(crate) node: NodeFacts,
     pub(crate) swarm: SwarmFacts,
 }
@@ -88,7 +88,7 @@ pub(crate) enum RuntimeEnvironment {
 
 /// What earlier runs of `deploy` have stored on the board.
 #[derive(Default)]
-pub(crate) struct DeployHistory {
+pub(crate) struct StoredDeployState {
     /// A counter that grows with each deployed version. It is zero on a new board, and on one that an older
     /// `deploy` set up.
     pub(crate) serial: u64,
@@ -115,7 +115,7 @@ pub(crate) struct DeployHistory {
     /// The baseline (the known failures) against which the last working version was judged to work.
     pub(crate) passed: Baseline,
     pub(crate) versions: InstalledVersions,
-    pub(crate) membership: SiteMembership,
+    pub(crate) membership: DeployedSiteInfo,
 }
 
 #[derive(Default)]
@@ -277,7 +277,7 @@ impl BoardFacts {
     }
 }
 
-impl DeployHistory {
+impl StoredDeployState {
     fn note(&mut self, key: &str, value: &str) {
         let bytes = |encoded: &str| BASE64_STANDARD.decode(encoded).ok();
         let text = || bytes(value).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());

@@ -11,7 +11,7 @@ use super::ssh::{Ssh, SshError, pasteable};
 /// The directories that systemd's `ProtectHome` hides from a service.
 const HOME_DIRECTORIES: [&str; 3] = ["/home", "/root", "/run/user"];
 
-pub(crate) struct SnapshotPath {
+pub(crate) struct SnapshotPathFacts {
     pub(crate) path: String,
     pub(crate) condition: PathState,
     /// The mount point at or above the path. `None` on the root file system.
@@ -38,7 +38,7 @@ pub(crate) enum PathState {
     Failed(String),
 }
 
-impl SnapshotPath {
+impl SnapshotPathFacts {
     pub(crate) fn survey(ssh: &Ssh, board: &BoardFacts, path: &str) -> Result<Self, SshError> {
         Ok(Self::parse(board, path, &ssh.ask(&board.login, &ScriptCall::Place { path })?))
     }

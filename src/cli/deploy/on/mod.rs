@@ -13,7 +13,7 @@ use fogfun_process::clock::wall_ms;
 use self::address::BoardSelection;
 use super::board::calls::ScriptCall;
 use super::board::facts::{BoardFacts, ClusterRole};
-use super::board::place::SnapshotPath;
+use super::board::place::SnapshotPathFacts;
 use super::board::ssh::{ScriptStdin, Ssh, SshError, StderrTarget, is_named};
 use super::console::Console;
 use crate::cli::arguments::{ClusterCommand, Command, STANDARD_STREAM, SnapshotCommand, StateCommand};
@@ -34,8 +34,8 @@ pub(in crate::cli) fn split<'w>(words: &[&'w str]) -> Option<(&'w str, Vec<&'w s
 /// Runs `words` on `board`. `command` is their parsed form.
 pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<Exit, Failure> {
     let asks_node = uses_data(&mut command);
-    let target = TargetBoards::of(&command)?;
-    if !asks_node && !matches!(target, TargetBoards::Files | TargetBoards::Place) {
+    let target = CommandRouting::of(&command)?;
+    if !asks_node && !matches!(target, CommandRouting::Files | CommandRouting::Place) {
         return Err(Failure::usage(
             "--on is for commands that query a node, such as status, why, state and dlq",
         ));
@@ -50,30 +50,30 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
     let (session, board) = BoardConnections::open(board)?;
     let run = |board: &BoardFacts| session.run(board, &words, input_of(&command));
     match target {
-        TargetBoards::Named | TargetBoards::Files => run(&board),
-        TargetBoards::Place => {
+        CommandRouting::Named | CommandRouting::Files => run(&board),
+        CommandRouting::Place => {
             let missing =
                 || format!("{} writes no periodic snapshots: name a directory to list", board.login);
             let place = board.deployed.snapshots.as_deref().ok_or_else(missing)?;
             if place.starts_with('/')
-                && let Some(failure) = SnapshotPath::survey(&session.ssh, &board, place)?.failure(&board)
+                && let Some(failure) = SnapshotPathFacts::survey(&session.ssh, &board, place)?.failure(&board)
             {
                 return Err(failure.into());
             }
             session.run(&board, &with(&words, &[place]), ScriptStdin::None)
         }
-        TargetBoards::Advice => session.advise(&board, &words),
-        TargetBoards::Status => {
+        CommandRouting::Advice => session.advise(&board, &words),
+        CommandRouting::Status => {
             let exit = session.advise(&board, &words)?;
             // Only the active board knows of failing messages, so its status is shown too.
             let Ok(Some(active)) = session.active_beside(&board) else { return Ok(exit) };
             let of_active = show_status(&session.ssh, &active)?;
             Ok(if exit == Exit::Done { of_active } else { exit })
         }
-        TargetBoards::Active => run(&session.active_or(board)?),
-        TargetBoards::LatestCalls => session.find_latest_calls(&session.active_or(board)?, &words),
-        TargetBoards::Journals => session.search_journals(&board, &words),
-        TargetBoards::OneJournal => {
+        CommandRouting::Active => run(&session.active_or(board)?),
+        CommandRouting::LatestCalls => session.find_latest_calls(&session.active_or(board)?, &words),
+        CommandRouting::Journals => session.search_journals(&board, &words),
+        CommandRouting::OneJournal => {
             session.name_other_journals(&board);
             run(&board)
         }
@@ -100,7 +100,7 @@ pub(in crate::cli) fn output(board: &str, words: &[&str], to: &mut dyn Write) ->
 
 /// Which boards get a command.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum TargetBoards {
+pub(crate) enum CommandRouting {
     /// The board that the user names.
     Named,
     /// The named board, for a command whose output suggests further commands.
@@ -120,7 +120,7 @@ pub(crate) enum TargetBoards {
     OneJournal,
 }
 
-impl TargetBoards {
+impl CommandRouting {
     pub(crate) fn of(command: &Command) -> Result<Self, Failure> {
         Ok(match command {
             Command::Why(why) if why.erase => Self::Named,

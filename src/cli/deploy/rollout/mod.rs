@@ -22,7 +22,7 @@ use super::console::Console;
 use super::on::{at, probe, with_data_of_service};
 use super::restore::{self, SnapshotLocation};
 use super::settings::DeploySettings;
-use super::shares::SnapshotShares;
+use super::shares::SnapshotDirectories;
 use super::side_by_side::side_by_side;
 use super::versions::{IncomingVersion, InstalledVersions, VersionSlot};
 use super::watch::Baseline;
@@ -44,7 +44,7 @@ pub(crate) struct Rollout<'r> {
     pub(crate) files: &'r ReleaseFiles,
     pub(crate) bundle: &'r Bundle,
     pub(crate) goal: &'r RolloutGoal,
-    pub(crate) shares: &'r SnapshotShares<'r>,
+    pub(crate) shares: &'r SnapshotDirectories<'r>,
     pub(crate) snapshot: Option<&'r SnapshotLocation>,
     pub(crate) baseline: &'r Baseline,
 }

@@ -17,7 +17,7 @@ use crate::cli::deploy::application::release::ReleaseFiles;
 use crate::cli::deploy::application::users::{UserList, UserLists};
 use crate::cli::deploy::board::facts::{BoardFacts, ClusterRole, NodeFacts, active, newest};
 use crate::cli::deploy::settings::DeploySettings;
-use crate::cli::deploy::shares::SnapshotShares;
+use crate::cli::deploy::shares::SnapshotDirectories;
 
 /// What the boards are to run.
 #[derive(Default)]
@@ -60,7 +60,7 @@ pub(crate) enum RolloutAction {
 
 /// The places in a plan at which a back end may add steps.
 #[derive(Clone, Copy)]
-pub(crate) enum BackendHook {
+pub(crate) enum PlanExtensionPoint {
     /// Before all other steps.
     First,
     /// Before the new boards start that replace lost members.
@@ -126,7 +126,7 @@ pub(crate) fn steps(
     let backend = settings.mode.backend();
     let properties = backend.properties();
     let plan = PlanInputs::new(settings, goal, boards);
-    let mut steps = backend.steps(BackendHook::First, &plan);
+    let mut steps = backend.steps(PlanExtensionPoint::First, &plan);
 
     let version = &boards[0].version;
     let is_settled = boards.iter().all(|board| board.version == *version && board.node.is_ready());
@@ -143,12 +143,12 @@ pub(crate) fn steps(
     let is_old = |board: &BoardFacts| files.upgrade_for(board).is_some();
     steps.extend(plan.step(RolloutAction::Upgrade, |at, board| plan.is_new(at) && is_old(board)));
     steps.extend(plan.step(RolloutAction::Stage, |at, _| plan.is_new(at)));
-    steps.extend(backend.steps(BackendHook::Newcomers, &plan));
+    steps.extend(backend.steps(PlanExtensionPoint::Newcomers, &plan));
     steps.extend(plan.step(RolloutAction::Switch, |at, board| plan.is_new(at) && plan.needs_switch(board)));
     steps.extend(plan.step(RolloutAction::Replace, |at, _| plan.is_new(at)));
 
     steps.extend(plan.step(RolloutAction::Upgrade, |at, board| !plan.is_new(at) && is_old(board)));
-    let mut switches = backend.steps(BackendHook::Members, &plan);
+    let mut switches = backend.steps(PlanExtensionPoint::Members, &plan);
     switches
         .extend(plan.step(RolloutAction::Switch, |at, board| !plan.is_new(at) && plan.needs_switch(board)));
     let has_work = !switches.is_empty();
@@ -172,7 +172,7 @@ pub(crate) fn steps(
 pub(crate) fn with_shares(
     others: Vec<RolloutStep>,
     plan: &PlanInputs<'_>,
-    shares: &SnapshotShares<'_>,
+    shares: &SnapshotDirectories<'_>,
 ) -> Vec<RolloutStep> {
     let mut steps = Vec::new();
     steps.extend(
@@ -282,7 +282,7 @@ pub(crate) fn way_back(
         return Vec::new();
     }
     let mut steps =
-        settings.mode.backend().steps(BackendHook::Rollback, &PlanInputs::new(settings, goal, boards));
+        settings.mode.backend().steps(PlanExtensionPoint::Rollback, &PlanInputs::new(settings, goal, boards));
     steps.push(RolloutStep { action: RolloutAction::Revert, boards: (0..boards.len()).collect() });
     steps
 }

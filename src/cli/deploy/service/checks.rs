@@ -1,6 +1,6 @@
 //! What a board needs to run FogFun as a service. It is pure.
 
-use crate::cli::deploy::checks::{PreflightChecks, ReleaseAdvice, SET_ASIDE};
+use crate::cli::deploy::checks::{PreflightChecks, ReleaseBuildHint, SET_ASIDE};
 
 /// The free disk space that a board needs. Chosen: two versions with their packages, and the node's log.
 const FREE_MIB_MIN: u64 = 200;
@@ -43,8 +43,8 @@ fn options(checks: &mut PreflightChecks<'_>) {
     }
 }
 
-fn advice_for_packages(clone: &str, architectures: &[&str]) -> ReleaseAdvice {
+fn advice_for_packages(clone: &str, architectures: &[&str]) -> ReleaseBuildHint {
     let build = |architecture| format!("{clone}/cross/package --install {architecture}");
     let commands: Vec<String> = architectures.iter().map(build).collect();
-    ReleaseAdvice { kind: "package", folder: "debian", command: commands.join(" && ") }
+    ReleaseBuildHint { kind: "package", folder: "debian", command: commands.join(" && ") }
 }

@@ -16,12 +16,12 @@ use super::application::outline::ModuleSummary;
 use super::application::release::{Architecture, ReleaseFiles};
 use super::application::sdk::{PROTOBUF, SdkPackages};
 use super::application::values::StoredSettings;
-use super::back::PackedVersion;
+use super::back::FetchedVersion;
 use super::board::calls::ScriptCall;
 use super::board::facts::BoardFacts;
 use super::board::ssh::{Ssh, SshError};
 use super::checks::PreflightChecks;
-use super::rollout::plan::{BackendHook, PlanInputs, RolloutStep};
+use super::rollout::plan::{PlanExtensionPoint, PlanInputs, RolloutStep};
 use super::settings::DeploySettings;
 use super::settings::env_file::{self, Variables};
 use super::{Backend, BackendChoice, BackendProperties};
@@ -101,7 +101,7 @@ impl Backend for ServiceBackend {
     /// A service's bundle has the application's folder unchanged.
     fn unpack(
         &self,
-        _: &PackedVersion,
+        _: &FetchedVersion,
         _: &mut Application,
         _: &DeploySettings,
         _: &StoredSettings,
@@ -140,7 +140,7 @@ impl Backend for ServiceBackend {
         Ok(bundle::pack(bundle, settings, application, boards)?)
     }
 
-    fn steps(&self, _: BackendHook, _: &PlanInputs<'_>) -> Vec<RolloutStep> {
+    fn steps(&self, _: PlanExtensionPoint, _: &PlanInputs<'_>) -> Vec<RolloutStep> {
         Vec::new()
     }
 

@@ -12,14 +12,14 @@ use super::site::Site;
 const NO_SITE: &str = ".";
 
 #[derive(Clone, Default)]
-pub(crate) struct SiteMembership {
+pub(crate) struct DeployedSiteInfo {
     /// The site for which the version was deployed; `None` if an older `deploy` did not record that.
     pub(crate) site: Option<Site>,
     /// The names of the site's own variables and files, which override the shared ones.
     pub(crate) own: BTreeSet<String>,
 }
 
-impl SiteMembership {
+impl DeployedSiteInfo {
     pub(crate) fn parse(text: &str) -> Self {
         let mut membership = Self::default();
         for (key, value) in text.lines().filter_map(|line| line.split_once(' ')) {

@@ -6,9 +6,9 @@ use super::machines::{lost_machines, manager};
 use crate::cli::deploy::BackendAction;
 use crate::cli::deploy::board::calls::{BoardChange, ScriptCall};
 use crate::cli::deploy::board::facts::{BoardFacts, ClusterRole};
-use crate::cli::deploy::board::place::{PathState, SnapshotPath};
+use crate::cli::deploy::board::place::{PathState, SnapshotPathFacts};
 use crate::cli::deploy::board::ssh::ScriptStdin;
-use crate::cli::deploy::rollout::plan::{BackendHook, PlanInputs, RolloutAction, RolloutStep};
+use crate::cli::deploy::rollout::plan::{PlanExtensionPoint, PlanInputs, RolloutAction, RolloutStep};
 use crate::cli::deploy::rollout::{HaltReason, Rollout, takeover};
 use crate::cli::deploy::versions::VersionSlot;
 
@@ -21,14 +21,14 @@ enum SwarmAction {
     RevertStack,
 }
 
-pub(super) fn steps(phase: BackendHook, plan: &PlanInputs<'_>) -> Vec<RolloutStep> {
+pub(super) fn steps(phase: PlanExtensionPoint, plan: &PlanInputs<'_>) -> Vec<RolloutStep> {
     let has_stack = plan.boards.iter().any(|board| board.swarm.stack == plan.goal.stack);
     match phase {
-        BackendHook::First => formation(plan),
-        BackendHook::Newcomers => missing_broker(plan, |at| plan.is_new(at)),
-        BackendHook::Members if has_stack => missing_broker(plan, |at| !plan.is_new(at)),
-        BackendHook::Members => whole_stack(plan, &SwarmAction::Stack),
-        BackendHook::Rollback => whole_stack(plan, &SwarmAction::RevertStack),
+        PlanExtensionPoint::First => formation(plan),
+        PlanExtensionPoint::Newcomers => missing_broker(plan, |at| plan.is_new(at)),
+        PlanExtensionPoint::Members if has_stack => missing_broker(plan, |at| !plan.is_new(at)),
+        PlanExtensionPoint::Members => whole_stack(plan, &SwarmAction::Stack),
+        PlanExtensionPoint::Rollback => whole_stack(plan, &SwarmAction::RevertStack),
     }
 }
 
@@ -105,7 +105,7 @@ fn await_spare_board(rollout: &Rollout<'_>) -> Result<(), HaltReason> {
     for board in rollout.probe_all()?.iter().filter(|board| board.node.role == ClusterRole::Stopped) {
         let Some(old) = board.deployed.snapshots.as_deref() else { continue };
         let is_dropped = old.starts_with('/') && Some(old) != rollout.goal.snapshots_of(board);
-        if is_dropped && SnapshotPath::survey(rollout.ssh, board, old)?.condition != PathState::Exists {
+        if is_dropped && SnapshotPathFacts::survey(rollout.ssh, board, old)?.condition != PathState::Exists {
             let note =
                 format!("    {} runs no node, so the application may pause during this step.", board.login);
             rollout.ssh.console.say(&note);

@@ -13,7 +13,7 @@ use crate::cli::deploy::application::broker;
 use crate::cli::deploy::application::bundle::{Bundle, MARK};
 use crate::cli::deploy::application::release::ReleaseFiles;
 use crate::cli::deploy::application::values::{ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, StoredSettings};
-use crate::cli::deploy::back::PackedVersion;
+use crate::cli::deploy::back::FetchedVersion;
 use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::board::mounts::{PAGE_USERS, name_in_folder, target_of};
 use crate::cli::deploy::settings::DeploySettings;
@@ -147,7 +147,7 @@ fn add_mosquitto(
 }
 
 pub(super) fn unpack(
-    packed: &PackedVersion,
+    packed: &FetchedVersion,
     application: &mut Application,
     settings: &DeploySettings,
     before: &StoredSettings,
@@ -171,7 +171,7 @@ pub(super) fn unpack(
 
 /// Moves the Docker secrets of a fetched version back into its application folder, and returns their paths
 /// there.
-fn return_secrets(packed: &PackedVersion) -> io::Result<Vec<PathBuf>> {
+fn return_secrets(packed: &FetchedVersion) -> io::Result<Vec<PathBuf>> {
     let mounts = packed.text("mounts");
     let mut secrets = Vec::new();
     for (file, target) in mounts.lines().filter_map(|line| line.split_once(' ')) {

@@ -9,7 +9,7 @@ use super::stack;
 use crate::cli::deploy::application::VersionSource;
 use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::board::ssh::pasteable;
-use crate::cli::deploy::checks::{PreflightChecks, ReleaseAdvice, SET_ASIDE};
+use crate::cli::deploy::checks::{PreflightChecks, ReleaseBuildHint, SET_ASIDE};
 
 /// The free disk space that a board needs. Chosen: the image with Python unpacks to about 130 MiB for each of
 /// three architectures.
@@ -42,7 +42,7 @@ fn image(checks: &mut PreflightChecks<'_>) {
     }
     // One image file serves all boards, so the suggested command builds all of their architectures.
     let options = checks.architectures(|_| true).join(" --only ");
-    checks.release(|clone, _| ReleaseAdvice {
+    checks.release(|clone, _| ReleaseBuildHint {
         kind: "image",
         folder: "dist",
         command: format!("{clone}/cross/release --install --only {options} {}", env!("CARGO_PKG_VERSION")),

@@ -19,12 +19,12 @@ use super::application::Application;
 use super::application::bundle::Bundle;
 use super::application::release::{Architecture, ReleaseFiles};
 use super::application::values::StoredSettings;
-use super::back::PackedVersion;
+use super::back::FetchedVersion;
 use super::board::facts::BoardFacts;
 use super::board::mounts::PAGE_USERS;
 use super::board::ssh::{Ssh, SshError};
 use super::checks::PreflightChecks;
-use super::rollout::plan::{BackendHook, PlanInputs, RolloutStep};
+use super::rollout::plan::{PlanExtensionPoint, PlanInputs, RolloutStep};
 use super::settings::DeploySettings;
 use super::settings::env_file::{VARIABLES_FILE, Variables};
 use super::{Backend, BackendProperties};
@@ -87,7 +87,7 @@ impl Backend for SwarmBackend {
 
     fn unpack(
         &self,
-        packed: &PackedVersion,
+        packed: &FetchedVersion,
         application: &mut Application,
         settings: &DeploySettings,
         before: &StoredSettings,
@@ -115,7 +115,7 @@ impl Backend for SwarmBackend {
         bundle::pack(bundle, settings, application, files, boards)
     }
 
-    fn steps(&self, phase: BackendHook, plan: &PlanInputs<'_>) -> Vec<RolloutStep> {
+    fn steps(&self, phase: PlanExtensionPoint, plan: &PlanInputs<'_>) -> Vec<RolloutStep> {
         actions::steps(phase, plan)
     }
 

@@ -12,7 +12,7 @@ use crate::cli::deploy::application::users::UserList;
 use crate::cli::deploy::application::values::{self, StoredSettings};
 use crate::cli::deploy::back;
 use crate::cli::deploy::board::mounts;
-use crate::cli::deploy::on::TargetBoards;
+use crate::cli::deploy::on::CommandRouting;
 use crate::cli::deploy::restore;
 use crate::cli::deploy::rollout::takeover;
 use crate::cli::deploy::service::peers;
@@ -446,18 +446,18 @@ fn mosquitto_may_take_the_port_of_the_listener_but_of_no_other_program() {
 #[test]
 fn the_parsed_command_decides_which_boards_are_asked() {
     for (line, target) in [
-        ("why --find --erase", TargetBoards::Journals),
-        ("why --erase", TargetBoards::Named),
-        ("why -- --since", TargetBoards::LatestCalls),
-        ("why --since 3h --json", TargetBoards::OneJournal),
-        ("status --data d", TargetBoards::Status),
-        ("status --json", TargetBoards::Named),
-        ("snapshot list", TargetBoards::Place),
-        ("cluster add", TargetBoards::Active),
+        ("why --find --erase", CommandRouting::Journals),
+        ("why --erase", CommandRouting::Named),
+        ("why -- --since", CommandRouting::LatestCalls),
+        ("why --since 3h --json", CommandRouting::OneJournal),
+        ("status --data d", CommandRouting::Status),
+        ("status --json", CommandRouting::Named),
+        ("snapshot list", CommandRouting::Place),
+        ("cluster add", CommandRouting::Active),
     ] {
         let words: Vec<&str> = line.split(' ').collect();
         assert_eq!(
-            TargetBoards::of(&help::parse("fogfun", &words).unwrap().command).unwrap(),
+            CommandRouting::of(&help::parse("fogfun", &words).unwrap().command).unwrap(),
             target,
             "{line}"
         );

@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use super::*;
-use crate::cli::deploy::board::place::SnapshotPath;
-use crate::cli::deploy::shares::{SnapshotShares, abandoned_place};
+use crate::cli::deploy::board::place::SnapshotPathFacts;
+use crate::cli::deploy::shares::{SnapshotDirectories, abandoned_place};
 
 const PATH: &str = "/mnt/backup/home";
 const MOUNTED: &str = "mount /mnt/backup";
@@ -14,12 +14,12 @@ const EXISTS: &str = "exists yes";
 const DEAD: &str = "failure Host is down";
 const BLOCKING: &str = "failure Host is down\nblocks-start yes\nfailed-mount /mnt/backup";
 
-fn shares<'b>(boards: &'b [BoardFacts], answers: &[&str]) -> SnapshotShares<'b> {
-    SnapshotShares(
+fn shares<'b>(boards: &'b [BoardFacts], answers: &[&str]) -> SnapshotDirectories<'b> {
+    SnapshotDirectories(
         boards
             .iter()
             .zip(answers)
-            .map(|(board, answer)| (board, SnapshotPath::parse(board, PATH, answer)))
+            .map(|(board, answer)| (board, SnapshotPathFacts::parse(board, PATH, answer)))
             .collect(),
     )
 }
@@ -174,6 +174,10 @@ fn the_effective_settings_of_the_unit_decide_what_is_hidden() {
             "systemctl() {{ echo 'LoadState={unit}'; }}; content() {{ echo '{drop_in}'; }}; survey_sandbox"
         );
         let board = BoardFacts::parse("a", &on_board(BackendChoice::Service, &code));
-        assert_eq!(SnapshotPath::parse(&board, path, "").is_in_protected_home, is_hidden, "{unit} {path}");
+        assert_eq!(
+            SnapshotPathFacts::parse(&board, path, "").is_in_protected_home,
+            is_hidden,
+            "{unit} {path}"
+        );
     }
 }

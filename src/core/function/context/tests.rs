@@ -8,7 +8,7 @@ use jiff::{Timestamp, ZonedDateTime};
 
 use super::{CallClock, Context};
 use crate::function::effects::{DelayedEffect, Effects};
-use crate::function::testing::{AnyDirectory, Harness, MemoryState};
+use crate::function::testing::{AcceptAllDirectory, Harness, MemoryState};
 use crate::value::{Address, TypeName, TypedValue};
 
 const CLOCK: TypeName = TypeName::from_static("test/clock");
@@ -52,7 +52,7 @@ fn an_invocation_reads_the_clock_once_and_only_on_demand() {
     let address = Address::new(CLOCK, "x").unwrap();
     let mut effects = Effects::default();
     let mut state = MemoryState::default();
-    let directory = AnyDirectory { has_operations: false };
+    let directory = AcceptAllDirectory { has_operations: false };
     let zone = TimeZone::UTC;
     let context = Context::new(&address, None, None, 0, &mut effects, &mut state, &directory)
         .with_clock(CallClock { unix_ms: &unix_ms, zone: &zone });

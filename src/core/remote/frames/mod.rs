@@ -11,7 +11,7 @@
 mod reader;
 mod writer;
 
-pub use self::reader::{Answer, ReplyReader, UnknownKind};
+pub use self::reader::{Answer, ReplyReader, UnknownFrameKind};
 pub use self::writer::FrameWriter;
 
 /// The environment variable by which a node offers a program this binary transport instead of HTTP. It holds

@@ -10,7 +10,7 @@
 //! The reader holds one body at most. It skips one that exceeds its call's size limit, or that no call waits
 //! for.
 
-use crate::remote::call::{CallFailure, CallOutcome};
+use crate::remote::call::{AttemptFailureKind, CallOutcome};
 use crate::remote::outcome::CONTENT_TYPE;
 
 #[derive(Default)]
@@ -36,7 +36,7 @@ struct ReplyFrame {
 /// The bytes are not a valid reply, so the connection cannot be used any more.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the program sent the invalid byte {0} where a reply must begin")]
-pub struct UnknownKind(u8);
+pub struct UnknownFrameKind(u8);
 
 impl ReplyReader {
     /// Consumes `input` until one call's reply is complete, and returns it. `bytes_max` returns the size
@@ -45,7 +45,7 @@ impl ReplyReader {
         &mut self,
         input: &mut &[u8],
         bytes_max: &dyn Fn(u64) -> Option<usize>,
-    ) -> Result<Option<Answer>, UnknownKind> {
+    ) -> Result<Option<Answer>, UnknownFrameKind> {
         loop {
             let part = take(input, self.missing);
             self.missing -= part.len();
@@ -78,19 +78,19 @@ impl ReplyReader {
         &mut self,
         head: [u8; HEAD_BYTES],
         bytes_max: &dyn Fn(u64) -> Option<usize>,
-    ) -> Result<Option<Answer>, UnknownKind> {
+    ) -> Result<Option<Answer>, UnknownFrameKind> {
         let [kind, a, b, c, d, number @ ..] = head;
         let (status, content_type) = match kind {
             b'R' => (200, CONTENT_TYPE),
             b'E' => (500, "text/plain"),
-            _ => return Err(UnknownKind(kind)),
+            _ => return Err(UnknownFrameKind(kind)),
         };
         let number = u64::from_le_bytes(number);
         self.missing = u32::from_le_bytes([a, b, c, d]) as usize;
         let Some(bound) = bytes_max(number) else { return Ok(None) };
         if self.missing > bound {
             let text = format!("it has {} bytes; the limit is {bound}", self.missing);
-            return Ok(Some((number, CallOutcome::Failed { failure: CallFailure::TooLarge, text })));
+            return Ok(Some((number, CallOutcome::Failed { failure: AttemptFailureKind::TooLarge, text })));
         }
         self.reply =
             Some(ReplyFrame { number, status, content_type, body: Vec::with_capacity(self.missing) });

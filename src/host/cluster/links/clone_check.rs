@@ -21,11 +21,11 @@ use fogfun_process::clock;
 use super::{
     HANDSHAKE_TIME_MAX, HandshakeStage, KNOWN_MAX, LinkEvent, LinkOrigin, PeerConnection, PeerLinks,
 };
-use crate::cluster::handshake::Handshake;
+use crate::cluster::handshake::HandshakeMessage;
 
 /// Why a board must not run with its data directory: another board or cluster uses a copy of the same data.
 #[derive(Debug, PartialEq, Eq)]
-pub enum StateConflict {
+pub enum DataDirectoryConflict {
     /// Another board runs with the same identity.
     Twin { why: String },
     /// This board would found a cluster with its data, but a cluster with a copy of that data is already
@@ -38,7 +38,7 @@ pub(super) struct CloneCheck {
     /// Set if this board has run alone so far and now brings its data into a cluster. Holds the identity that
     /// it used at the brokers, which a cluster founded from a copy of the data has as its id.
     brings: Option<u64>,
-    conflict: Option<StateConflict>,
+    conflict: Option<DataDirectoryConflict>,
     undecided: Option<UndecidedTwin>,
 }
 
@@ -60,7 +60,11 @@ impl PeerLinks {
     /// Checks whether another board runs with a copy of this board's data, and returns the conflict if so.
     /// `brings` is this board's identity at the brokers if it has run alone so far. Blocks until all peers
     /// have been tried, or for `wait_max`.
-    pub fn check_for_clones(&mut self, brings: Option<u64>, wait_max: Duration) -> Option<StateConflict> {
+    pub fn check_for_clones(
+        &mut self,
+        brings: Option<u64>,
+        wait_max: Duration,
+    ) -> Option<DataDirectoryConflict> {
         let until = Instant::now() + wait_max;
         self.twins.begin_check();
         self.clone_check = Some(CloneCheck { brings, conflict: None, undecided: None });
@@ -88,7 +92,13 @@ impl PeerLinks {
     }
 
     /// Handles a handshake on connection `number`. Returns whether the connection may become a link.
-    pub(super) fn admit(&mut self, now: Instant, number: u64, at: SocketAddr, other: &Handshake) -> bool {
+    pub(super) fn admit(
+        &mut self,
+        now: Instant,
+        number: u64,
+        at: SocketAddr,
+        other: &HandshakeMessage,
+    ) -> bool {
         let Some(contact) = self.connections.get(&number) else { return false };
         let admission = self.twins.handle_introduction(clock::now(), contact.opened, &other.introduction());
         self.refused.remove(&at);
@@ -129,7 +139,7 @@ impl PeerLinks {
 
     /// During the startup check for clones, examines the handshake of a board with another id. Records a
     /// conflict if that board's cluster was founded with a copy of this board's data.
-    fn note_in_check(&mut self, at: SocketAddr, other: &Handshake) {
+    fn note_in_check(&mut self, at: SocketAddr, other: &HandshakeMessage) {
         if self.clone_check.is_none() || other.board == self.own.board {
             return;
         }
@@ -140,7 +150,7 @@ impl PeerLinks {
         check.undecided.take_if(|undecided| undecided.address == at);
         if check.brings == Some(other.cluster) {
             let why = format!("{name} is still running with the state from which this one was copied");
-            check.conflict.get_or_insert(StateConflict::Cluster { why });
+            check.conflict.get_or_insert(DataDirectoryConflict::Cluster { why });
         }
     }
 
@@ -155,7 +165,7 @@ impl PeerLinks {
 
     /// Refuses a link to a twin (a duplicate of another board) that is barred from the cluster, and informs
     /// the twin if its version supports that.
-    fn refuse(&mut self, now: Instant, number: u64, at: SocketAddr, other: &Handshake) {
+    fn refuse(&mut self, now: Instant, number: u64, at: SocketAddr, other: &HandshakeMessage) {
         let handshake = self.handshake();
         let Some(contact) = self.connections.get_mut(&number) else { return };
         contact.stage = HandshakeStage::AwaitsClose(now + HANDSHAKE_TIME_MAX.get());
@@ -178,7 +188,7 @@ impl PeerLinks {
         self.events.push_back(LinkEvent::Alarm { kind: AlarmKind::BoardTwice, text });
     }
 
-    fn stay_out(&mut self, at: SocketAddr, other: &Handshake) {
+    fn stay_out(&mut self, at: SocketAddr, other: &HandshakeMessage) {
         let name = self.name_at(at);
         let why = if other.board == self.own.board {
             format!("{name} is running with a copy of this data directory")
@@ -186,7 +196,7 @@ impl PeerLinks {
             format!("{name} knows another board that is running with a copy of this data directory")
         };
         match &mut self.clone_check {
-            Some(check) => check.conflict = Some(StateConflict::Twin { why }),
+            Some(check) => check.conflict = Some(DataDirectoryConflict::Twin { why }),
             None => self.events.push_back(LinkEvent::ShutOut { why }),
         }
     }

@@ -226,7 +226,7 @@ fn odd_board(boards: &mut [Board], board: u64) -> Connection {
     let (client, _) = ClusterKey::of(KEY).tls().unwrap();
     let address = SocketAddr::from(([127, 0, 0, 1], boards[0].port()));
     let mut odd = Connection::dial(address, &client).unwrap();
-    let handshake = Handshake {
+    let handshake = HandshakeMessage {
         board,
         start: 1,
         port: 1,
@@ -315,7 +315,11 @@ fn a_peer_that_accepts_connections_and_sends_no_handshake_is_stalled() {
 }
 
 /// Runs the startup check on `first` while driving `second`. Returns the result, and `second`.
-fn check_for_clones(first: &mut Board, second: Board, brings: Option<u64>) -> (Option<StateConflict>, Board) {
+fn check_for_clones(
+    first: &mut Board,
+    second: Board,
+    brings: Option<u64>,
+) -> (Option<DataDirectoryConflict>, Board) {
     let is_over = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
         let other = scope.spawn(|| {
@@ -340,7 +344,8 @@ fn a_board_looks_whether_another_one_goes_on_with_what_it_has() {
     let found = |board, brings, lives| {
         let (found, lives) = check_for_clones(&mut Board::start(board, 1, 0, &[port]), lives, brings);
         assert_eq!(lives.events, [], "it hears nothing of that");
-        let why = found.map(|(StateConflict::Twin { why } | StateConflict::Cluster { why })| why);
+        let why =
+            found.map(|(DataDirectoryConflict::Twin { why } | DataDirectoryConflict::Cluster { why })| why);
         (why.map(|text| text.split_once(' ').unwrap().1.to_owned()), lives)
     };
     let copy = Some("is running with a copy of this data directory".to_owned());

@@ -38,8 +38,8 @@ pub fn fetch_base(
     let from = find_source(&mut links, own, about)?;
     log::warn!("copying the state from {}", links.name_of(from).unwrap_or_default());
 
-    // A `DatabaseCopier` needs a local LMDB base to compare the copy with. The real one cannot be opened, so give it
-    // an empty one.
+    // A `DatabaseCopier` needs a local LMDB base to compare the copy with. The real one cannot be opened, so
+    // give it an empty one.
     let empty = data.join("base.empty");
     let (_, reader) = LmdbBase::open(&empty, map_bytes)?;
     let _stays_open = std::fs::remove_dir_all(empty);

@@ -7,7 +7,7 @@ use fogfun_cluster::repair::RepairHistory;
 use fogfun_cluster::{
     EntryPosition, FoldedPrefix, MemberSettings, MemberStart, RaftStart, ReplicatedInput, membership,
 };
-use fogfun_core::state::epoch::{Epoch, TimeStamp};
+use fogfun_core::state::epoch::{Epoch, EpochTimestamp};
 use fogfun_store::{LogEntry, LogFill, ReplicatedEntry, StoreCommand, StoreEvent, TermAndVote};
 
 use super::*;
@@ -154,7 +154,7 @@ impl Board {
         for epoch in epochs {
             let before = self.committed();
             let epoch = Epoch(epoch);
-            let time = TimeStamp::default();
+            let time = EpochTimestamp::default();
             let frame = LogEntry::Frame { view: 1, epoch, time, sections: Vec::new() };
             self.inbox.input(ReplicatedInput::Coordinator(StoreCommand::Append(vec![frame])));
             wait_until("a commit", || self.committed() > before);

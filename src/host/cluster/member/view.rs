@@ -18,7 +18,7 @@ use fogfun_process::clock::wall_ms;
 
 use super::BoardNames;
 use crate::cluster::links::PeerLinks;
-use crate::cluster::routes::{BoardAddresses, HttpRoute, LinkedBoard, ListenerRoutes, Route};
+use crate::cluster::routes::{BoardAddresses, HttpRoute, LinkedBoard, ListenerRoutes, RouteToLeader};
 use crate::compute::status_of;
 
 /// A read-only view of this board's cluster state, which builds the texts for `status` and the log, with
@@ -227,7 +227,11 @@ impl<'m> StatusView<'m> {
             let (from, host) = self.links.ends(leader.0)?;
             let about = self.table.of(leader)?;
             let port = about.listener_port.filter(|port| *port > 0)?;
-            Some(Route { term, from, to: SocketAddr::new(about.listener_address.unwrap_or(host), port) })
+            Some(RouteToLeader {
+                term,
+                from,
+                to: SocketAddr::new(about.listener_address.unwrap_or(host), port),
+            })
         };
         let linked = self.links.boards().into_iter().filter_map(|board| Some(self.links.ends(board)?.1));
         let listener = ListenerRoutes { leader: route(), linked: linked.collect() };

@@ -18,7 +18,7 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::{ConnectionNumber, DriverMessage};
 use fogfun_disk::files;
 use fogfun_module::users::{LoggedInUsers, PasswordFile};
-use fogfun_mqtt::listener::io::Login;
+use fogfun_mqtt::listener::io::LoginCredentials;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::{SpawnError, spawn_thread};
 use fogfun_worker::io::ConnectorIndex;
@@ -40,7 +40,7 @@ struct PasswordCheck {
     connection: ConnectionNumber,
     address: IpAddr,
     socket: Weak<()>,
-    login: Login,
+    login: LoginCredentials,
     hash: Vec<u8>,
 }
 
@@ -95,7 +95,7 @@ impl LoginThread {
         connection: ConnectionNumber,
         address: IpAddr,
         socket: Weak<()>,
-        login: Login,
+        login: LoginCredentials,
     ) {
         // A zero byte separates user name and password unambiguously, because a user name cannot contain
         // U+0000.
@@ -215,7 +215,7 @@ mod tests {
     fn ask(checker: &mut PasswordChecker, number: u64, host: u8, user: &str, password: &str) -> Arc<()> {
         let socket = Arc::new(());
         let hash = format!("{user} {password}").into_bytes();
-        let login = Login { user: user.to_owned(), password: password.into() };
+        let login = LoginCredentials { user: user.to_owned(), password: password.into() };
         let connection = ConnectionNumber(number);
         let address = [10, 0, 0, host].into();
         checker.checks.push_back(PasswordCheck {

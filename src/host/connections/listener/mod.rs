@@ -49,20 +49,20 @@ use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use rustls::ServerConfig;
 use smol::{Async, LocalExecutor, Task};
-use socket::{ClientSocket, Framing, PeerKind, WriteReport};
+use socket::{BackpressureChange, ClientSocket, Framing, PeerKind};
 pub use tls::{CertificateError, server_config};
-use tls::{HUNG_UP, TlsConnection, TlsEnd};
-use transfers::LargeWrites;
+use tls::{HUNG_UP, TlsCloseReason, TlsConnection};
+use transfers::WriteProgressMonitor;
 
 use super::age;
-use super::driver::{ConnectorDriver, DriverStart};
+use super::driver::{ConnectorDriver, DriverContext};
 use super::reactor::Reactor;
 use crate::event::ShellEvent;
 
 /// Returns the driver, if the module has the listener. `ports` are the ports that were already bound during
 /// startup. Only a member of a cluster has a `relay`.
 pub fn start(
-    node: &DriverStart<'_>,
+    node: &DriverContext<'_>,
     ports: Option<Ports>,
     relay: Option<Arc<RelayState>>,
     clock: Arc<ClockAnchor>,
@@ -87,7 +87,7 @@ pub fn start(
         opened: 0,
         lingering: VecDeque::new(),
         touched: Vec::new(),
-        transfers: LargeWrites::default(),
+        transfers: WriteProgressMonitor::default(),
         // A single board tells the listener at once that no board runs an older version. In a cluster, that
         // list comes later from the member thread.
         inputs: if relay.is_some() { Vec::new() } else { vec![ListenerInput::OlderBoards(Vec::new())] },
@@ -128,7 +128,7 @@ struct ListenerSockets {
     lingering: VecDeque<ConnectionNumber>,
     /// The sockets that [`flush`](ConnectorDriver::flush) must visit.
     touched: Vec<ConnectionNumber>,
-    transfers: LargeWrites,
+    transfers: WriteProgressMonitor,
     inputs: Vec<ListenerInput>,
     events: Vec<epoll::Event>,
     /// The one read buffer. It holds no data between calls.
@@ -241,11 +241,13 @@ impl ConnectorDriver for ListenerSockets {
                 Ok(_) if socket.is_closing() && socket.unwritten_bytes() > LINGERING_BYTES_MAX => {
                     self.remove(connection)
                 }
-                Ok(Some(WriteReport::Congested)) => {
+                Ok(Some(BackpressureChange::Congested)) => {
                     self.transfers.watch(connection);
                     self.inputs.push(ListenerInput::Congested { connection })
                 }
-                Ok(Some(WriteReport::Drained)) => self.inputs.push(ListenerInput::Drained { connection }),
+                Ok(Some(BackpressureChange::Drained)) => {
+                    self.inputs.push(ListenerInput::Drained { connection })
+                }
                 Ok(None) => {}
                 Err(_) => self.remove(connection),
             }
@@ -376,7 +378,7 @@ impl ListenerSockets {
         let count = match socket.read(&mut self.buffer[..bytes_max]) {
             Ok(0) => return,
             Ok(count) => count,
-            Err(_) if socket.is_handshaking() => return self.end_tls(connection, &TlsEnd::Closed),
+            Err(_) if socket.is_handshaking() => return self.end_tls(connection, &TlsCloseReason::Closed),
             Err(_) => return self.remove(connection),
         };
         self.is_readable |= count == bytes_max;
@@ -467,11 +469,11 @@ impl ListenerSockets {
         self.remove(connection);
     }
 
-    fn end_tls(&mut self, connection: ConnectionNumber, end: &TlsEnd) {
+    fn end_tls(&mut self, connection: ConnectionNumber, end: &TlsCloseReason) {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
         let failure = match end {
-            TlsEnd::Failed(why) => Some(why.as_str()),
-            TlsEnd::Closed => socket.is_handshaking().then_some(HUNG_UP),
+            TlsCloseReason::Failed(why) => Some(why.as_str()),
+            TlsCloseReason::Closed => socket.is_handshaking().then_some(HUNG_UP),
         };
         if let Some(why) = failure {
             let text = format!("TLS with a client at {} failed: {why}", socket.peer.ip());

@@ -37,7 +37,7 @@ use smol::future::{or, poll_fn, yield_now};
 use smol::{Async, LocalExecutor};
 
 use super::ports::{self, AcceptedConnection, Ports, Transport};
-use crate::cluster::routes::{ListenerRoutes, Route};
+use crate::cluster::routes::{ListenerRoutes, RouteToLeader};
 use crate::connections::age::established_at;
 use crate::connections::relaying::{DIAL_TIME_MAX, LEADERLESS_TIME_MAX, RelayTimeouts, carry, dial, read};
 use crate::connections::timeout::timeout;
@@ -137,7 +137,7 @@ impl RelayState {
     /// long.
     async fn serve(
         self: &Arc<Self>,
-        route: Route,
+        route: RouteToLeader,
         ports: &[(Async<TcpListener>, Transport)],
         connections_max: usize,
         passing: &LocalExecutor<'static>,
@@ -203,7 +203,7 @@ impl RelayState {
         let _never_closed = self.changes.1.recv().await;
     }
 
-    pub fn leader(&self) -> Option<Route> {
+    pub fn leader(&self) -> Option<RouteToLeader> {
         self.routes().leader
     }
 
@@ -221,7 +221,7 @@ impl ForwardingGuard {
         Self(Arc::clone(relay))
     }
 
-    async fn serve(self, accepted: AcceptedConnection, route: Route, displaced: Receiver<()>) {
+    async fn serve(self, accepted: AcceptedConnection, route: RouteToLeader, displaced: Receiver<()>) {
         let address = accepted.peer.ip();
         if let Err(error) = pass(accepted, route, displaced).await {
             self.0.report(
@@ -263,7 +263,7 @@ async fn accept(ports: &[(Async<TcpListener>, Transport)]) -> Option<io::Result<
 /// is not an error.
 async fn pass(
     AcceptedConnection { stream, peer, transport }: AcceptedConnection,
-    route: Route,
+    route: RouteToLeader,
     displaced: Receiver<()>,
 ) -> io::Result<()> {
     let client = Async::new(stream)?;

@@ -68,7 +68,7 @@ pub(super) enum Framing {
 }
 
 /// What must be reported to the listener after a write.
-pub(super) enum WriteReport {
+pub(super) enum BackpressureChange {
     Congested,
     Drained,
 }
@@ -138,7 +138,7 @@ impl ClientSocket {
     }
 
     /// Writes as much as the socket accepts, and updates the epoll.
-    pub(super) fn flush(&mut self, epoll: &OwnedFd) -> io::Result<Option<WriteReport>> {
+    pub(super) fn flush(&mut self, epoll: &OwnedFd) -> io::Result<Option<BackpressureChange>> {
         self.is_touched = false;
         let mut is_written = self.write();
         if let Framing::WebSocket(server) = &mut self.framing
@@ -169,8 +169,8 @@ impl ClientSocket {
         }
 
         Ok(match (is_written, std::mem::replace(&mut self.reports_drain, !is_written)) {
-            (true, true) => Some(WriteReport::Drained),
-            (false, false) => Some(WriteReport::Congested),
+            (true, true) => Some(BackpressureChange::Drained),
+            (false, false) => Some(BackpressureChange::Congested),
             _ => None,
         })
     }

@@ -40,10 +40,10 @@ pub(super) struct TlsSession {
 #[derive(Default)]
 pub(super) struct Plaintext {
     pub(super) bytes: Vec<u8>,
-    pub(super) end: Option<TlsEnd>,
+    pub(super) end: Option<TlsCloseReason>,
 }
 
-pub(super) enum TlsEnd {
+pub(super) enum TlsCloseReason {
     /// The client has ended TLS in the orderly way.
     Closed,
     /// TLS has failed, for this reason.
@@ -67,7 +67,9 @@ impl TlsConnection {
                 *self = Self::Begun(Box::new(encryption));
                 decrypted
             }
-            Err(error) => Plaintext { bytes: Vec::new(), end: Some(TlsEnd::Failed(error.to_string())) },
+            Err(error) => {
+                Plaintext { bytes: Vec::new(), end: Some(TlsCloseReason::Failed(error.to_string())) }
+            }
         }
     }
 
@@ -167,18 +169,20 @@ impl TlsSession {
         Ok(())
     }
 
-    fn decrypt_some(&mut self, encrypted: &mut &[u8], bytes: &mut Vec<u8>) -> Result<(), TlsEnd> {
+    fn decrypt_some(&mut self, encrypted: &mut &[u8], bytes: &mut Vec<u8>) -> Result<(), TlsCloseReason> {
         match self.connection.read_tls(encrypted) {
-            Ok(0) => return Err(TlsEnd::Closed),
+            Ok(0) => return Err(TlsCloseReason::Closed),
             Ok(_) => {}
-            Err(error) => return Err(TlsEnd::Failed(error.to_string())),
+            Err(error) => return Err(TlsCloseReason::Failed(error.to_string())),
         }
-        self.connection.process_new_packets().map_err(|error| TlsEnd::Failed(describe_failure(&error)))?;
+        self.connection
+            .process_new_packets()
+            .map_err(|error| TlsCloseReason::Failed(describe_failure(&error)))?;
         let mut reader = self.connection.reader();
         loop {
             let count = match reader.fill_buf() {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
-                Ok([]) | Err(_) => return Err(TlsEnd::Closed),
+                Ok([]) | Err(_) => return Err(TlsCloseReason::Closed),
                 Ok(plain) => {
                     bytes.extend_from_slice(plain);
                     plain.len()

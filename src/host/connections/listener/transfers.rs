@@ -14,7 +14,7 @@ use smol::Timer;
 use crate::connections::transfer::{SAMPLE_INTERVAL, TransferSample};
 
 #[derive(Default)]
-pub(super) struct LargeWrites {
+pub(super) struct WriteProgressMonitor {
     /// For each watched socket, the counts of queued and acknowledged bytes at the last sample.
     samples: BTreeMap<ConnectionNumber, TransferSample>,
     /// `None` while no socket is watched.
@@ -22,7 +22,7 @@ pub(super) struct LargeWrites {
     is_due: bool,
 }
 
-impl LargeWrites {
+impl WriteProgressMonitor {
     pub(super) fn watch(&mut self, connection: ConnectionNumber) {
         self.samples.entry(connection).or_default();
     }

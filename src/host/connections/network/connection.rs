@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fogfun_core::connector::io::Peer;
+use fogfun_core::connector::io::ConnectTarget;
 use fogfun_core::remote::url::ServerAddress;
 use fogfun_core::value::credentials::Secret;
 use fogfun_disk::files::read_provided;
@@ -217,7 +217,7 @@ impl Connection {
 /// Opens the socket and keeps it until either side ends the connection.
 pub(super) async fn drive(
     connection: Rc<Connection>,
-    peer: Peer,
+    peer: ConnectTarget,
     number: ConnectionNumber,
     post: impl Fn(ConnectorInput),
 ) {
@@ -247,17 +247,17 @@ pub(super) async fn drive(
 
 /// Returns the settings for connecting to an MQTT session's broker. They contain the password file's path,
 /// because the file is read again for every connection.
-pub(crate) fn peer_of_session(session: &SessionConfig, password_file: Option<&Path>) -> Peer {
-    Peer {
+pub(crate) fn peer_of_session(session: &SessionConfig, password_file: Option<&Path>) -> ConnectTarget {
+    ConnectTarget {
         keep_alive: Some(session.keep_alive),
         password_file: password_file.map(Path::to_owned),
         ..peer_of(&session.broker)
     }
 }
 
-fn peer_of(broker: &BrokerConfig) -> Peer {
+fn peer_of(broker: &BrokerConfig) -> ConnectTarget {
     let BrokerConfig { host, port, tls, web_socket_path, alpn, .. } = broker.clone();
-    Peer { host, port, tls, web_socket_path, alpn, keep_alive: None, password_file: None }
+    ConnectTarget { host, port, tls, web_socket_path, alpn, keep_alive: None, password_file: None }
 }
 
 pub(crate) async fn open(broker: &BrokerConfig) -> io::Result<Stream> {
@@ -265,7 +265,7 @@ pub(crate) async fn open(broker: &BrokerConfig) -> io::Result<Stream> {
 }
 
 /// Connects within the timeouts above. Rereads the TLS files, to pick up a renewed certificate.
-pub(crate) async fn open_peer(peer: &Peer) -> io::Result<Stream> {
+pub(crate) async fn open_peer(peer: &ConnectTarget) -> io::Result<Stream> {
     let server = ServerAddress::Tcp { host: peer.host.clone(), port: peer.port };
     let tls = async {
         let Some(files) = &peer.tls else { return Ok(None) };

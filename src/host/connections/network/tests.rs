@@ -176,7 +176,8 @@ fn tcp_probes_only_a_connection_without_a_long_keep_alive() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let session = test_session(listener.local_addr().unwrap().port(), None);
     for (seconds, is_probed) in [(None, true), (Some(30), true), (Some(31), false), (Some(1_200), false)] {
-        let peer = Peer { keep_alive: seconds.map(Duration::from_secs), ..peer_of_session(&session, None) };
+        let peer =
+            ConnectTarget { keep_alive: seconds.map(Duration::from_secs), ..peer_of_session(&session, None) };
         let stream = smol::block_on(open_peer(&peer)).unwrap();
         assert_eq!(rustix::net::sockopt::socket_keepalive(&stream), Ok(is_probed), "{seconds:?}");
     }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fogfun_core::remote::call::{AttemptFailure, CallFailure};
+use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind};
 use fogfun_core::remote::url::Url;
 use fogfun_http::FullBody;
 use fogfun_http::client::{CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX};
@@ -38,7 +38,7 @@ impl Connection {
         }
         (&mut self.driver).await.map_err(failure::of_hyper)?;
         Err(AttemptFailure::new(
-            CallFailure::Broken,
+            AttemptFailureKind::Broken,
             "the server closed the connection before the request was sent",
         ))
     }
@@ -65,7 +65,7 @@ pub(super) async fn open(
         .ignore_invalid_headers_in_responses(is_of_egress);
     let (sender, connection) = handshake(builder, socket).await.map_err(failure::of_hyper)?;
     let Some(executor) = shared.executor.upgrade() else {
-        return Err(AttemptFailure::new(CallFailure::Broken, "the node is stopping"));
+        return Err(AttemptFailure::new(AttemptFailureKind::Broken, "the node is stopping"));
     };
     let driver = executor.spawn(connection);
     let ttl = route.transport.pool_ttl.mul_f64(1.0 + fastrand::f64() * TTL_JITTER);

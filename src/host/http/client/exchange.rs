@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fogfun_core::remote::call::{AttemptFailure, CallAttempt, CallFailure, CallOutcome};
+use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind, CallAttempt, CallOutcome};
 use fogfun_core::remote::config::TransportSettings;
 use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::url::Url;
@@ -22,7 +22,7 @@ use super::connection::{self, Connection};
 use super::failure;
 use super::pool::{ConnectionPermit, PoolKey};
 use super::socket::SocketActivity;
-use super::{ClientState, ConnectionSettings, MakeRequest, WholeBody};
+use super::{ClientState, CompleteBodyMarker, ConnectionSettings, MakeRequest};
 use crate::connections::timeout::timeout;
 
 pub(super) async fn perform(
@@ -36,7 +36,7 @@ pub(super) async fn perform(
     let headers = endpoint.headers().await;
     let attempted = match &*headers {
         Ok(headers) => exchange.attempt(call, headers).await,
-        Err(error) => Err(AttemptFailure::new(CallFailure::Unreachable, error.to_string())),
+        Err(error) => Err(AttemptFailure::new(AttemptFailureKind::Unreachable, error.to_string())),
     };
     // The programs' supervisor treats `Unreachable` as proof that no process received the request. So for a
     // program, report `Broken` instead if the request was already sent once.
@@ -68,10 +68,10 @@ pub(super) async fn send(
     let (mut head, mut incoming) = response.into_parts();
     let mut body = Vec::new();
     let read = read_beginning(&mut incoming, &mut body, route.transport.payload_bytes_max);
-    if timeout(body_time_max, read).await == Some(BodyRead::Whole) {
+    if timeout(body_time_max, read).await == Some(BodyCompleteness::Whole) {
         drop(incoming);
         exchange.keep(lease);
-        head.extensions.insert(WholeBody);
+        head.extensions.insert(CompleteBodyMarker);
     }
     Ok(Response::from_parts(head, body.into()))
 }
@@ -126,16 +126,16 @@ impl<'a> Exchange<'a> {
     /// Turns `Unreachable` into `Broken` if the request was already sent once, because the server may have
     /// executed that first attempt.
     fn in_doubt(&self, failure: AttemptFailure) -> AttemptFailure {
-        let has_gone = failure.kind == CallFailure::Unreachable && self.was_sent.get();
-        if has_gone { AttemptFailure { kind: CallFailure::Broken, ..failure } } else { failure }
+        let has_gone = failure.kind == AttemptFailureKind::Unreachable && self.was_sent.get();
+        if has_gone { AttemptFailure { kind: AttemptFailureKind::Broken, ..failure } } else { failure }
     }
 
     fn late(&self) -> AttemptFailure {
         let time = self.transport().call;
         if self.is_connected.get() {
-            AttemptFailure::new(CallFailure::TimedOut, format!("no complete answer within {time:?}"))
+            AttemptFailure::new(AttemptFailureKind::TimedOut, format!("no complete answer within {time:?}"))
         } else {
-            AttemptFailure::new(CallFailure::Unreachable, format!("no connection within {time:?}"))
+            AttemptFailure::new(AttemptFailureKind::Unreachable, format!("no connection within {time:?}"))
         }
     }
 
@@ -156,7 +156,7 @@ impl<'a> Exchange<'a> {
             let next = next?;
             if redirects == redirects_max {
                 let text = format!("redirected more than {redirects_max} times, most recently to {next}");
-                return Err(AttemptFailure::new(CallFailure::Unreachable, text));
+                return Err(AttemptFailure::new(AttemptFailureKind::Unreachable, text));
             }
             redirects += 1;
             self.shared.calls.borrow_mut().redirects += 1;
@@ -184,8 +184,8 @@ impl<'a> Exchange<'a> {
             match self.send(&mut connection, request).await {
                 Ok(response) => return Ok((response, LeasedConnection { slot, connection })),
                 Err(failure) => {
-                    let was_closed =
-                        failure.kind == CallFailure::Broken && connection.traffic.received() == received;
+                    let was_closed = failure.kind == AttemptFailureKind::Broken
+                        && connection.traffic.received() == received;
                     if !was_closed {
                         return Err(failure);
                     }
@@ -278,23 +278,23 @@ pub(super) async fn read(incoming: &mut Incoming, mut body: PartialBody) -> Resu
 }
 
 #[derive(PartialEq)]
-enum BodyRead {
+enum BodyCompleteness {
     Whole,
     /// Only the beginning of the body was read. The rest is still on the connection, or lost.
     Part,
 }
 
 /// Appends at most `bytes_max` bytes of a body to `body`.
-async fn read_beginning(incoming: &mut Incoming, body: &mut Vec<u8>, bytes_max: usize) -> BodyRead {
+async fn read_beginning(incoming: &mut Incoming, body: &mut Vec<u8>, bytes_max: usize) -> BodyCompleteness {
     while let Some(frame) = poll_fn(|context| Pin::new(&mut *incoming).poll_frame(context)).await {
-        let Ok(frame) = frame else { return BodyRead::Part };
+        let Ok(frame) = frame else { return BodyCompleteness::Part };
         body.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
         if body.len() > bytes_max {
             body.truncate(bytes_max);
-            return BodyRead::Part;
+            return BodyCompleteness::Part;
         }
     }
-    BodyRead::Whole
+    BodyCompleteness::Whole
 }
 
 /// Runs `work`, and fails if the connection is idle for longer than the transport's read or write timeout.
@@ -326,5 +326,5 @@ fn idle_timeout(traffic: &SocketActivity, idle_max: Duration) -> AttemptFailure 
     } else {
         format!("the server sent nothing for {idle_max:?}")
     };
-    AttemptFailure::new(CallFailure::TimedOut, text)
+    AttemptFailure::new(AttemptFailureKind::TimedOut, text)
 }

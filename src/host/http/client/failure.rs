@@ -3,12 +3,12 @@
 use std::error::Error;
 use std::io::{self, ErrorKind};
 
-use fogfun_core::remote::call::{AttemptFailure, CallFailure};
+use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind};
 
 use crate::connections::tls;
 
 pub(super) fn unreachable(error: &io::Error) -> AttemptFailure {
-    AttemptFailure::new(CallFailure::Unreachable, chain(error))
+    AttemptFailure::new(AttemptFailureKind::Unreachable, chain(error))
 }
 
 pub(super) fn of_hyper(error: hyper::Error) -> AttemptFailure {
@@ -19,9 +19,9 @@ pub(super) fn of_hyper(error: hyper::Error) -> AttemptFailure {
             && tls::of_rustls(error).is_none()
     };
     let kind = if error.is_parse() || of_socket.is_some_and(is_wrong) {
-        CallFailure::BadResponse
+        AttemptFailureKind::BadResponse
     } else {
-        CallFailure::Broken
+        AttemptFailureKind::Broken
     };
     AttemptFailure::new(kind, chain(&error))
 }

@@ -198,7 +198,7 @@ impl ClientState {
 /// Marks a response of [`HttpClient::send`] whose body is complete. It is stored in the response's
 /// extensions.
 #[derive(Clone)]
-pub(crate) struct WholeBody;
+pub(crate) struct CompleteBodyMarker;
 
 /// Builds a request. It is called again if an idle connection turns out to be closed.
 type MakeRequest<'a> = &'a dyn Fn() -> Result<Request<FullBody>, AttemptFailure>;

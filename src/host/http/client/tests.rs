@@ -8,7 +8,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fogfun_core::remote::call::{CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{AttemptFailureKind, CallKind, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::{
     BatchLimits, OnFailure, RetryPolicy, ServedTypes, TransportSettings, UrlTemplate,
 };
@@ -143,7 +143,7 @@ fn pong() -> CallOutcome {
 }
 
 #[track_caller]
-fn check_failed(outcome: CallOutcome, expected: CallFailure, words: &str) {
+fn check_failed(outcome: CallOutcome, expected: AttemptFailureKind, words: &str) {
     let CallOutcome::Failed { failure, text } = outcome else { panic!("{outcome:?}") };
     assert_eq!(failure, expected, "{text}");
     assert!(text.contains(words), "{text}");
@@ -213,7 +213,7 @@ fn headers_that_frame_a_message_cannot_be_configured() {
     let mut transport = transport();
     transport.headers = vec![("Content-Length".to_owned(), Secret("7".to_owned()))];
     let outcome = Client::new(transport).ask("http://127.0.0.1:1/");
-    check_failed(outcome, CallFailure::Unreachable, "`Content-Length` cannot be sent");
+    check_failed(outcome, AttemptFailureKind::Unreachable, "`Content-Length` cannot be sent");
 }
 
 #[test]
@@ -234,42 +234,50 @@ fn whatever_a_server_says_is_its_answer() {
 fn a_server_that_is_not_there_is_unreachable() {
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let mut client = Client::new(transport());
-    check_failed(client.ask(&format!("http://127.0.0.1:{port}/")), CallFailure::Unreachable, "refused");
+    check_failed(
+        client.ask(&format!("http://127.0.0.1:{port}/")),
+        AttemptFailureKind::Unreachable,
+        "refused",
+    );
     // A bare system has no /etc/hosts.
     if std::net::ToSocketAddrs::to_socket_addrs(&("localhost", port)).is_ok() {
         let outcome = client.ask(&format!("http://localhost:{port}/"));
-        check_failed(outcome, CallFailure::Unreachable, "refused");
+        check_failed(outcome, AttemptFailureKind::Unreachable, "refused");
     }
     check_failed(
         client.ask("http://no.such.host.invalid/"),
-        CallFailure::Unreachable,
+        AttemptFailureKind::Unreachable,
         "no.such.host.invalid",
     );
-    check_failed(client.ask("http+unix:///no/such.sock/"), CallFailure::Unreachable, "/no/such.sock");
+    check_failed(client.ask("http+unix:///no/such.sock/"), AttemptFailureKind::Unreachable, "/no/such.sock");
     assert_eq!(client.count("connections_opened"), 0);
 }
 
 #[test]
 fn what_is_no_response_is_malformed() {
-    check_failed(say(b"SSH-2.0-OpenSSH\r\n\r\n"), CallFailure::BadResponse, "HTTP");
-    check_failed(say(b"HTTP/1.1 abc\r\n\r\n"), CallFailure::BadResponse, "HTTP");
+    check_failed(say(b"SSH-2.0-OpenSSH\r\n\r\n"), AttemptFailureKind::BadResponse, "HTTP");
+    check_failed(say(b"HTTP/1.1 abc\r\n\r\n"), AttemptFailureKind::BadResponse, "HTTP");
     let chunked = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nxyz\r\n";
-    check_failed(say(chunked), CallFailure::BadResponse, "");
+    check_failed(say(chunked), AttemptFailureKind::BadResponse, "");
     let many: String = (0..101).map(|number| format!("x-{number}: y\r\n")).collect();
-    check_failed(say(format!("HTTP/1.1 200 OK\r\n{many}\r\n").as_bytes()), CallFailure::BadResponse, "");
+    check_failed(
+        say(format!("HTTP/1.1 200 OK\r\n{many}\r\n").as_bytes()),
+        AttemptFailureKind::BadResponse,
+        "",
+    );
     let long = format!("HTTP/1.1 200 OK\r\nx: {}\r\n\r\n", "y".repeat(HEAD_BYTES_MAX));
-    check_failed(say(long.as_bytes()), CallFailure::BadResponse, "");
+    check_failed(say(long.as_bytes()), AttemptFailureKind::BadResponse, "");
     let endless = format!("HTTP/1.1 200 OK\r\nx: {}", "y".repeat(10 * CONNECTION_BUFFER_BYTES));
-    check_failed(say(endless.as_bytes()), CallFailure::BadResponse, "");
+    check_failed(say(endless.as_bytes()), AttemptFailureKind::BadResponse, "");
 }
 
 #[test]
 fn a_response_that_breaks_off_is_broken() {
-    check_failed(say(b""), CallFailure::Broken, "");
-    check_failed(say(b"HTTP/1.1 200"), CallFailure::Broken, "");
-    check_failed(say(b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nabc"), CallFailure::Broken, "");
+    check_failed(say(b""), AttemptFailureKind::Broken, "");
+    check_failed(say(b"HTTP/1.1 200"), AttemptFailureKind::Broken, "");
+    check_failed(say(b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nabc"), AttemptFailureKind::Broken, "");
     let chunked = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nabc";
-    check_failed(say(chunked), CallFailure::Broken, "");
+    check_failed(say(chunked), AttemptFailureKind::Broken, "");
 }
 
 #[test]
@@ -278,7 +286,7 @@ fn a_response_beyond_the_bound_is_too_large() {
     let most = vec![b'x'; PAYLOAD_BYTES_MAX];
     let whole = [head(PAYLOAD_BYTES_MAX).as_bytes(), &most].concat();
     assert_eq!(say(&whole), answered(200, "", &most), "as much as is allowed");
-    let too_large = |outcome| check_failed(outcome, CallFailure::TooLarge, "100000 bytes");
+    let too_large = |outcome| check_failed(outcome, AttemptFailureKind::TooLarge, "100000 bytes");
     too_large(say(head(PAYLOAD_BYTES_MAX + 1).as_bytes()));
     let chunk = [b"3e8\r\n", &vec![b'x'; 1000][..], b"\r\n"].concat();
     let chunked = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
@@ -305,7 +313,7 @@ fn compressed_bodies_are_read() {
 
 #[test]
 fn bodies_that_are_not_compressed_as_they_say_are_malformed() {
-    let malformed = |outcome| check_failed(outcome, CallFailure::BadResponse, "compressed");
+    let malformed = |outcome| check_failed(outcome, AttemptFailureKind::BadResponse, "compressed");
     let plain = b"plain text that is no stream of any kind";
     for (encoding, whole) in [("gzip", gzip(plain)), ("deflate", zlib(plain))] {
         malformed(compressed(encoding, plain));
@@ -325,7 +333,11 @@ fn a_server_that_hangs_ends_by_the_call_time() {
         peer.wait_for_close();
     });
     let mut client = Client::new(TransportSettings { call: SHORT, ..transport() });
-    check_failed(client.ask(&server.url("/")), CallFailure::TimedOut, "no complete answer within 100ms");
+    check_failed(
+        client.ask(&server.url("/")),
+        AttemptFailureKind::TimedOut,
+        "no complete answer within 100ms",
+    );
     client.run_until(|http| http.status().connections_open == 0);
 }
 
@@ -341,7 +353,7 @@ fn a_slow_loris_ends_by_the_call_time() {
     // A busy machine may suspend the server for seconds.
     let mut client =
         Client::new(TransportSettings { call: 70 * SHORT, read: Some(60 * SHORT), ..transport() });
-    check_failed(client.ask(&server.url("/")), CallFailure::TimedOut, "no complete answer");
+    check_failed(client.ask(&server.url("/")), AttemptFailureKind::TimedOut, "no complete answer");
 }
 
 #[test]
@@ -352,7 +364,11 @@ fn silence_ends_by_the_read_time() {
         peer.wait_for_close();
     });
     let mut client = Client::new(TransportSettings { read: Some(SHORT), write: Some(LONG), ..transport() });
-    check_failed(client.ask(&server.url("/")), CallFailure::TimedOut, "the server sent nothing for 100ms");
+    check_failed(
+        client.ask(&server.url("/")),
+        AttemptFailureKind::TimedOut,
+        "the server sent nothing for 100ms",
+    );
 }
 
 #[test]
@@ -360,7 +376,7 @@ fn a_server_that_does_not_read_ends_by_the_write_time() {
     let server = Server::start(|mut peer| peer.wait_for_end());
     let mut client = Client::new(TransportSettings { read: Some(LONG), write: Some(SHORT), ..transport() });
     let outcome = client.ask_all(&server.url("/"), &[vec![0; 32 << 20].into()]).remove(0);
-    check_failed(outcome, CallFailure::TimedOut, "stopped reading the request for 100ms");
+    check_failed(outcome, AttemptFailureKind::TimedOut, "stopped reading the request for 100ms");
     client.run_until(|http| http.status().connections_open == 0);
     server.end();
 }
@@ -425,11 +441,15 @@ fn endless_redirects_end() {
     let outcome = client.ask(&server.url("/"));
     check_failed(
         outcome,
-        CallFailure::Unreachable,
+        AttemptFailureKind::Unreachable,
         "redirected more than 3 times, most recently to http://127.0.0.1",
     );
     assert_eq!(server.requests().len(), 4);
-    check_failed(say(b"HTTP/1.1 307 X\r\nlocation: gopher://x/\r\n\r\n"), CallFailure::BadResponse, "gopher");
+    check_failed(
+        say(b"HTTP/1.1 307 X\r\nlocation: gopher://x/\r\n\r\n"),
+        AttemptFailureKind::BadResponse,
+        "gopher",
+    );
     assert_eq!(say(b"HTTP/1.1 302 X\r\n\r\n"), answered(302, "", b""), "it says nowhere to go");
 }
 
@@ -513,8 +533,8 @@ fn a_request_is_repeated_once_and_only_if_nothing_came() {
     });
     let mut client = Client::new(transport());
     assert_eq!(client.ask(&server.url("/")), pong());
-    check_failed(client.ask(&server.url("/")), CallFailure::Broken, "");
-    check_failed(client.ask(&server.url("/")), CallFailure::Broken, "");
+    check_failed(client.ask(&server.url("/")), AttemptFailureKind::Broken, "");
+    check_failed(client.ask(&server.url("/")), AttemptFailureKind::Broken, "");
     assert_eq!(client.count("calls_repeated_on_a_fresh_connection"), 0);
     assert_eq!(server.requests().len(), 3);
 }

@@ -33,7 +33,7 @@ use fogfun_core::limits::{SizeLimits, VALUE_BYTES_DEFAULT};
 use fogfun_core::value::{Address, TypedValue};
 use fogfun_http::config::{HttpConfig, HttpRole};
 use fogfun_http::connector::CommitNotice;
-use fogfun_http::server::queues::TopicQueues;
+use fogfun_http::server::queues::PlaygroundEgressQueues;
 use fogfun_http::server::{BODY_BYTES_MAX, CONNECTIONS_MAX};
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
@@ -43,10 +43,10 @@ use smol::{Async, LocalExecutor, Task};
 
 use self::refusals::RefusalReporter;
 use super::server::{HttpServer, RequestsPerConnection, ResponseBody};
-use crate::connections::driver::{ConnectorDriver, DriverStart};
+use crate::connections::driver::{ConnectorDriver, DriverContext};
 use crate::event::ShellEvent;
 
-pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
+pub fn start(node: &DriverContext<'_>) -> Box<dyn ConnectorDriver> {
     let ports = HttpPorts::new(
         Arc::clone(node.application),
         node.sizes,
@@ -82,7 +82,7 @@ impl HttpPorts {
             HttpRole::PlaygroundEgress { topics } => Some(topics.as_slice()),
             HttpRole::Ingress(_) => None,
         });
-        let queues = TopicQueues::new(topics.unwrap_or_default(), &sizes);
+        let queues = PlaygroundEgressQueues::new(topics.unwrap_or_default(), &sizes);
         // If the limit on a value's size is above its default, raise the memory for request bodies so that
         // four of the largest still fit.
         let bodies_bytes_max = BODY_BYTES_MAX.get() + 4 * (sizes.value_bytes - VALUE_BYTES_DEFAULT);
@@ -206,7 +206,7 @@ struct ServerState {
     records: Cell<u64>,
     /// The requests in flight, by record number.
     under_way: RefCell<HashMap<u64, exchange::RequestInFlight>>,
-    queues: RefCell<TopicQueues>,
+    queues: RefCell<PlaygroundEgressQueues>,
 }
 
 impl ServerState {

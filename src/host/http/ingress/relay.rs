@@ -35,7 +35,7 @@ use smol::future::{or, yield_now};
 use smol::{Async, LocalExecutor, Task, Timer};
 
 use super::refusals::RefusalReporter;
-use crate::cluster::routes::{HttpRoute, Route};
+use crate::cluster::routes::{HttpRoute, RouteToLeader};
 use crate::connections::accept::serve_clients;
 use crate::connections::age::time_since_last_receive;
 use crate::connections::relaying::{
@@ -74,7 +74,7 @@ struct RelayedPort {
 /// The route to the current leader, along which connections are forwarded. Dropping this closes those
 /// connections.
 struct LeaderRoute {
-    route: Route,
+    route: RouteToLeader,
     /// A channel that carries nothing. Forwarded connections end when it closes.
     end: (Sender<Infallible>, Receiver<Infallible>),
 }
@@ -135,7 +135,7 @@ impl HttpRelay {
     }
 
     /// The routes to the leader for those ports whose clients are being forwarded.
-    pub(crate) fn routes(&self) -> impl Iterator<Item = Route> {
+    pub(crate) fn routes(&self) -> impl Iterator<Item = RouteToLeader> {
         self.ports.iter().filter_map(|port| port.current_term()).map(|(route, _)| route)
     }
 
@@ -281,7 +281,7 @@ impl RelayedPort {
     }
 
     /// The route for a new connection, and a channel that closes when the connection must end.
-    fn current_term(&self) -> Option<(Route, Receiver<Infallible>)> {
+    fn current_term(&self) -> Option<(RouteToLeader, Receiver<Infallible>)> {
         let term = self.term.borrow();
         let term = term.as_ref().filter(|term| self.route.get() == HttpRoute::To(term.route))?;
         Some((term.route, term.end.1.clone()))

@@ -23,7 +23,7 @@ use fogfun_process::inbox::Inbox;
 use fogfun_worker::Suspect;
 use fogfun_worker::io::Broadcast;
 
-use super::{BoardContext, LeaderStart};
+use super::{BoardContext, LeaderStartupState};
 use crate::cluster::member::MemberCommand;
 use crate::cluster::member::MemberInbox;
 use crate::compute::ComputeHandle;
@@ -40,7 +40,7 @@ use crate::node::threads::StoreJob;
 use crate::node::watchdog::WatchdogWaker;
 use crate::operator::admin;
 use crate::operator::alarms::Alarms;
-use crate::programs::Programs;
+use crate::programs::ProgramRunner;
 
 /// Thread 0 of a follower, which answers admin requests until this board is elected.
 pub(super) struct FollowerLoop {
@@ -54,7 +54,7 @@ pub(super) struct FollowerLoop {
     about: HostStatus,
     certificates: CertificateWatch,
     application: Arc<Application>,
-    programs: Rc<Programs>,
+    programs: Rc<ProgramRunner>,
     relay: Arc<RelayState>,
     http_relay: Rc<HttpRelay>,
 }
@@ -86,7 +86,7 @@ impl FollowerLoop {
 
     /// Answers admin requests until this board is elected leader. Returns `None` if the process should stop
     /// instead.
-    pub(super) async fn wait_for_lead(self) -> Result<Option<LeaderStart>, String> {
+    pub(super) async fn wait_for_lead(self) -> Result<Option<LeaderStartupState>, String> {
         let mut events = VecDeque::new();
         let mut alarms = Alarms::default();
         let mut support = ClusterCapabilities { features: DataFeatures::NONE, sizes: SizeLimits::DEFAULT };
@@ -105,7 +105,13 @@ impl FollowerLoop {
                         // Put the remaining events back into the inbox, so that this board handles them as
                         // the leader.
                         events.drain(..).for_each(|event| self.inboxes.main.push(event));
-                        return Ok(Some(LeaderStart { up_to, handoff, suspects, support, is_takeover }));
+                        return Ok(Some(LeaderStartupState {
+                            up_to,
+                            handoff,
+                            suspects,
+                            support,
+                            is_takeover,
+                        }));
                     }
                     ShellEvent::Member(MemberOutput::Failed { text }) => return Err(text),
                     ShellEvent::Alarm { kind, text } if alarms.count_event(Instant::now(), kind, &text) => {

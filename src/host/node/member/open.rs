@@ -13,14 +13,14 @@ use fogfun_disk::base::{DATA, LmdbBase, LmdbReader};
 use fogfun_disk::files::{FileDisk, PathError};
 use fogfun_process::clock::wall_ms;
 use fogfun_process::notify::ServiceManager;
-use fogfun_store::coverage::LogCoverage;
+use fogfun_store::coverage::LogCoverageReader;
 use fogfun_store::part::truncate_contradicted;
 use fogfun_store::{BaseWriter, RecoveredState, Store};
 
 use super::ClusterOptions;
 use crate::cluster::copy;
 use crate::cluster::exclusion_markers::{self, LEFT_BEHIND, TWIN};
-use crate::cluster::links::{PeerLinks, StateConflict};
+use crate::cluster::links::{DataDirectoryConflict, PeerLinks};
 use crate::cluster::member::rescue::fetch_base;
 use crate::connections::listener::Ports;
 use crate::node::aside;
@@ -33,12 +33,12 @@ pub(super) struct BoardResources {
     pub(super) store: Store<FileDisk, LmdbBase>,
     pub(super) recovered: RecoveredState,
     pub(super) reader: LmdbReader,
-    pub(super) standing: OpenedMember,
+    pub(super) standing: MemberStartupState,
 }
 
 /// This board's links to its peers, its Raft state, and whether it may take part in the cluster, as
 /// determined at startup.
-pub(super) struct OpenedMember {
+pub(super) struct MemberStartupState {
     pub(super) links: PeerLinks,
     pub(super) found: MemberStart,
     /// Why the board must not serve, if so.
@@ -76,7 +76,7 @@ pub(super) fn open(
     let is_twin = left_behind.is_some() && start.data.join(TWIN).exists();
     found.checkpoint_every = ticks(others.compare_every);
 
-    let standing = OpenedMember { links, found, left_behind, is_twin };
+    let standing = MemberStartupState { links, found, left_behind, is_twin };
     Ok(BoardResources { ports, store, recovered, reader, standing })
 }
 
@@ -92,7 +92,7 @@ fn open_store(
         Err(why) => why,
     };
     let is_log_lost = FileDisk::open_read_only(&start.data.join("log"))
-        .is_ok_and(|mut log| LogCoverage::read(&mut log).is_ok_and(|log| log.is_lost()));
+        .is_ok_and(|mut log| LogCoverageReader::read(&mut log).is_ok_and(|log| log.is_lost()));
     if is_log_lost {
         replace_lost_log(start, others, supervisor, why)?;
     } else if (others.needs_copy)(&start.data) {
@@ -143,7 +143,7 @@ fn fetch_copy(
     let own = BoardId(fogfun_store::identity(locked).map_err(RunError::Log)?);
     let links = PeerLinks::open(&others.key, entropy()?, entropy()?, others.port, &others.peers)
         .map_err(RunError::Part)?;
-    let begins = LogCoverage::read(locked).and_then(|mut log| log.beginning());
+    let begins = LogCoverageReader::read(locked).and_then(|mut log| log.beginning());
     // If this board has no log, the copy must include at least log entry 1, which lists the members.
     let begins = begins.map_err(RunError::Log)?.unwrap_or(1);
     let map_bytes = start::map_bytes(&start.board);
@@ -181,11 +181,11 @@ fn open_links(
             MemberStart::new(recovered, store.shared_log(), 0).ok_or(RunError::NewerMembers)?.cluster(),
         );
         left_behind = match links.check_for_clones(brings, wait_max) {
-            Some(StateConflict::Twin { why }) => {
+            Some(DataDirectoryConflict::Twin { why }) => {
                 exclusion_markers::note_twin(data, &why);
                 Some(Exclusion::MayHaveOwnData(why))
             }
-            Some(StateConflict::Cluster { why }) => {
+            Some(DataDirectoryConflict::Cluster { why }) => {
                 exclusion_markers::note(&behind, &why);
                 Some(Exclusion::MayHaveOwnData(why))
             }

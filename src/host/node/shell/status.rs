@@ -12,7 +12,7 @@ use fogfun_engine::RoutedInput;
 use fogfun_store::StoreStatus;
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 
-use super::{PendingAction, PendingAdminRequest, Shell};
+use super::{DeferredLeaderAction, PendingAdminRequest, Shell};
 use crate::cluster::member::MemberCommand;
 use crate::compute::ComputeHandle;
 use crate::event::ShellEvent;
@@ -54,7 +54,7 @@ impl Shell {
                 return member.commands.push(MemberCommand::Status(Box::new(asked)));
             }
             if request.only_reads() {
-                return self.confirm(now, None, PendingAction::Admin { request, answer });
+                return self.confirm(now, None, DeferredLeaderAction::Admin { request, answer });
             }
         }
         self.ask_workers(now, request, answer, cluster);

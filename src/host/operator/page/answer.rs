@@ -16,7 +16,7 @@ use fogfun_http::server::answer::whole;
 use fogfun_http::server::request::ErrorResponse;
 use fogfun_web::files::PageFile;
 use fogfun_web::routes::{ENTRIES_MAX, Route};
-use fogfun_web::sorted_ids::{SortedIds, SortedQuery};
+use fogfun_web::sorted_ids::{SortedIds, SortedIdsQuery};
 use fogfun_web::{access, answers, columns};
 use hyper::body::Incoming;
 use hyper::header::{
@@ -155,7 +155,7 @@ impl PageState {
 
     /// Returns the first rows of the sorted list of matching ids. Only the ids read within `SORTED_IDS_MAX`
     /// and `SORT_TIME_MAX` are sorted.
-    async fn sorted_ids(&self, query: &SortedQuery) -> Result<Value, ErrorResponse> {
+    async fn sorted_ids(&self, query: &SortedIdsQuery) -> Result<Value, ErrorResponse> {
         let declared = self.declarations().await;
         let is_listed = |entry: &IdEntry| {
             let class = declared.objects.get(&entry.function_type);

@@ -32,7 +32,7 @@ use fogfun_process::inbox::Inbox;
 use fogfun_process::platform::platform;
 use fogfun_web::columns::UnitsByTopic;
 use fogfun_web::flow::{FlowBox, MessageCounts, declared_flows, first_message, places, topics};
-use fogfun_web::now::{self, HostFacts, MessageCountHistory, SAMPLE_MS};
+use fogfun_web::now::{self, MessageCountHistory, OverviewInputs, SAMPLE_MS};
 use hyper::StatusCode;
 use serde_json::Value;
 use smol::channel::Receiver;
@@ -51,7 +51,7 @@ const CLIENTS_MAX: usize = 32;
 /// How long the node may take to answer: a change is answered when it is durable.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 
-pub(crate) struct PageStart<'a> {
+pub(crate) struct PageServerOptions<'a> {
     pub(crate) address: SocketAddr,
     pub(crate) application: &'a Application,
     pub(crate) data: PathBuf,
@@ -85,7 +85,10 @@ struct PageState {
 }
 
 /// Serves until the executor is dropped.
-pub(crate) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<'static>>) -> Result<(), String> {
+pub(crate) fn listen(
+    start: PageServerOptions<'_>,
+    executor: &Rc<LocalExecutor<'static>>,
+) -> Result<(), String> {
     let authenticator = auth::Authenticator::new(start.data.join(crate::users::USERS_FILE), start.address);
     let address = authenticator.address();
     let advice = "`--page ADDRESS:PORT` chooses another address";
@@ -199,7 +202,7 @@ impl PageState {
         let id_counts = self.id_counter.counts(self).await;
         let uptime_ms = self.uptime_ms();
         self.history.borrow_mut().catch_up(uptime_ms);
-        let around = HostFacts {
+        let around = OverviewInputs {
             board: &self.board,
             data: &self.data,
             clock: self.time(),

@@ -21,7 +21,7 @@ use embassy_time::{Duration, Instant};
 use crate::codec::ConnAck;
 
 #[derive(Debug, Default)]
-pub(super) struct CatchUp {
+pub(super) struct BacklogEndDetector {
     /// Whether the functions' timers are held back until the broker has delivered its queued records.
     is_awaited: bool,
     has_marks: bool,
@@ -41,7 +41,7 @@ pub(super) struct CatchUp {
     next_probe: Option<Instant>,
 }
 
-impl CatchUp {
+impl BacklogEndDetector {
     pub(super) fn enable_marks(&mut self) {
         self.has_marks = true;
     }

@@ -16,10 +16,10 @@ use crate::client::outbound::UnansweredPacket;
 
 /// Watches the oldest packet to which the broker owes an answer.
 #[derive(Debug, Default)]
-pub(super) struct OverdueWatch(Option<(UnansweredPacket, Stage)>);
+pub(super) struct OverdueWatch(Option<(UnansweredPacket, OverdueStage)>);
 
 #[derive(Debug, Clone, Copy)]
-enum Stage {
+enum OverdueStage {
     Waiting { ping_at: Instant },
     Pinged,
     Skipped { lost_at: Instant },
@@ -28,31 +28,31 @@ enum Stage {
 impl OverdueWatch {
     pub(super) fn observe(&mut self, now: Instant, oldest: Option<UnansweredPacket>) {
         if self.0.map(|(watched, _)| watched) != oldest {
-            self.0 = oldest.map(|oldest| (oldest, Stage::Waiting { ping_at: now + ANSWER_TIME_MAX }));
+            self.0 = oldest.map(|oldest| (oldest, OverdueStage::Waiting { ping_at: now + ANSWER_TIME_MAX }));
         }
     }
 
     pub(super) fn on_ping_sent(&mut self, now: Instant) {
         if let Some((_, stage)) = &mut self.0
-            && matches!(*stage, Stage::Waiting { ping_at } if ping_at <= now)
+            && matches!(*stage, OverdueStage::Waiting { ping_at } if ping_at <= now)
         {
-            *stage = Stage::Pinged;
+            *stage = OverdueStage::Pinged;
         }
     }
 
     pub(super) fn on_pong(&mut self, now: Instant) {
-        if let Some((_, stage @ Stage::Pinged)) = &mut self.0 {
-            *stage = Stage::Skipped { lost_at: now + ANSWER_TIME_MAX };
+        if let Some((_, stage @ OverdueStage::Pinged)) = &mut self.0 {
+            *stage = OverdueStage::Skipped { lost_at: now + ANSWER_TIME_MAX };
         }
     }
 
     pub(super) fn ping_at(&self) -> Option<Instant> {
-        if let Some((_, Stage::Waiting { ping_at })) = self.0 { Some(ping_at) } else { None }
+        if let Some((_, OverdueStage::Waiting { ping_at })) = self.0 { Some(ping_at) } else { None }
     }
 
     /// When to close the connection, because the broker answered a later PINGREQ but not the watched packet.
     pub(super) fn lost_at(&self) -> Option<Instant> {
-        if let Some((_, Stage::Skipped { lost_at })) = self.0 { Some(lost_at) } else { None }
+        if let Some((_, OverdueStage::Skipped { lost_at })) = self.0 { Some(lost_at) } else { None }
     }
 }
 

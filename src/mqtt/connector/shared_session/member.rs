@@ -20,7 +20,7 @@ use fogfun_core::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
 use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, DriverMessage, SocketRequest};
 use fogfun_core::connector::shared_session::{OutboxLoad, RecordTotals, SessionUpdate, SessionView};
 use fogfun_core::connector::{
-    Connector, ConnectorCondition, ConnectorStart, MemoryUse, OutgoingValue, RetiredSession, SendError,
+    Connector, ConnectorCondition, ConnectorStart, MemoryUse, OutgoingValue, SendError, SessionCleanupPlan,
     WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
@@ -77,7 +77,7 @@ enum SharingPhase {
     Joining {
         outbox: Vec<OutboxRecord>,
         stale: Vec<(u64, u64)>,
-        retired: Box<RetiredSession>,
+        retired: Box<SessionCleanupPlan>,
     },
     Joined,
     /// The connector's stored data is damaged. All it does is tell the session's owner not to wait for it.
@@ -157,7 +157,7 @@ impl Member {
             SharingPhase::Joining { outbox, stale, retired } => {
                 worker.shared().tell(self.owner, update(true));
                 let outbox = std::mem::take(outbox);
-                let RetiredSession { marked, to_delete, .. } = std::mem::take(&mut **retired);
+                let SessionCleanupPlan { marked, to_delete, .. } = std::mem::take(&mut **retired);
                 self.stale = std::mem::take(stale);
                 self.phase = SharingPhase::Joined;
                 outbox.into_iter().for_each(|record| self.post(record, worker));
@@ -251,7 +251,7 @@ impl SharingPhase {
             let own = SessionConfig { client_id, shared: None, ..config.clone() };
             return Self::Separate(Box::new(MqttConnector::new(own, now, recovered, start)));
         }
-        let mut retired = RetiredSession::default();
+        let mut retired = SessionCleanupPlan::default();
         if config.is_egress() && recovered.may_have_sent() {
             let client_id = recovered.client_id().unwrap_or(&config.client_id).to_owned();
             let mut own = SessionConfig { client_id, shared: None, ..config.clone() };

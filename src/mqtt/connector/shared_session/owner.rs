@@ -18,7 +18,7 @@ use smol_str::SmolStr;
 use super::sessions_of;
 use crate::client::session::{RefusalScope, Session};
 use crate::config::{
-    IdSource, PayloadFormat, Qos, RetainedPolicy, Role, SessionConfig, SessionSharing, Subscription,
+    IdSource, PayloadFormat, Qos, RetainedPolicy, Role, SessionConfig, SessionSharingMode, Subscription,
     TopicPattern,
 };
 use crate::connector::post::{SessionMessage, bytes_of};
@@ -26,8 +26,8 @@ use crate::home_assistant::{birth_topics, is_birth};
 use crate::publish::{OutboxRecord, ReceivedPublish};
 
 pub(in crate::connector) struct Members {
-    sharing: SessionSharing,
-    members: Vec<SharingConnector>,
+    sharing: SessionSharingMode,
+    members: Vec<MemberEntry>,
     /// The indices in `members` of the ingresses, and of the egresses by their names.
     ingresses: Vec<usize>,
     egresses: HashMap<SmolStr, usize, FixedState>,
@@ -52,14 +52,14 @@ pub(in crate::connector) struct Members {
     finished_at: Option<Instant>,
 }
 
-struct SharingConnector {
+struct MemberEntry {
     index: ConnectorIndex,
     config: Arc<SessionConfig>,
     view: SessionView,
     told: SessionView,
 }
 
-impl SharingConnector {
+impl MemberEntry {
     fn birth_topics(&self) -> BTreeSet<String> {
         match &self.config.role {
             Role::Egress(egress) => birth_topics(egress),
@@ -76,7 +76,7 @@ impl Members {
         module: &[Arc<dyn ConnectorConfig>],
     ) -> Option<Box<Self>> {
         let sharing = owner.sharing()?;
-        let member = |(index, config): (ConnectorIndex, Arc<SessionConfig>)| SharingConnector {
+        let member = |(index, config): (ConnectorIndex, Arc<SessionConfig>)| MemberEntry {
             index,
             config,
             view: SessionView::default(),
@@ -87,14 +87,14 @@ impl Members {
         let (egresses, ingresses): (Vec<_>, _) =
             (0..members.len()).partition(|&it| members[it].config.is_egress());
         let awaited = match sharing {
-            SessionSharing::OneSession => egresses.iter().map(|&it| members[it].index).collect(),
-            SessionSharing::Outbox => Vec::new(),
+            SessionSharingMode::OneSession => egresses.iter().map(|&it| members[it].index).collect(),
+            SessionSharingMode::Outbox => Vec::new(),
         };
         Some(Box::new(Self {
             sharing,
             ingresses,
             egresses: egresses.iter().map(|&it| (members[it].config.name.as_str().into(), it)).collect(),
-            birth_topics: members.iter().flat_map(SharingConnector::birth_topics).collect(),
+            birth_topics: members.iter().flat_map(MemberEntry::birth_topics).collect(),
             members,
             told: SessionView::default(),
             changed: Vec::new(),
@@ -156,9 +156,11 @@ impl Members {
     pub(in crate::connector) fn may_connect(&mut self, worker: &mut dyn WorkerApi) -> bool {
         let features = worker.shared().features();
         let is_wanted = match self.sharing {
-            SessionSharing::OneSession => features.has(DataFeature::SharedSessions),
-            SessionSharing::Outbox if !self.outbox.is_empty() => true,
-            SessionSharing::Outbox => features.has(DataFeature::SharedOutboxes) && !self.members.is_empty(),
+            SessionSharingMode::OneSession => features.has(DataFeature::SharedSessions),
+            SessionSharingMode::Outbox if !self.outbox.is_empty() => true,
+            SessionSharingMode::Outbox => {
+                features.has(DataFeature::SharedOutboxes) && !self.members.is_empty()
+            }
         };
         if !is_wanted && !self.is_held_back {
             // Report the broker as unreachable, so that the node becomes ready without waiting for this
@@ -171,14 +173,14 @@ impl Members {
 
     /// Whether this is a shared outbox without results, whose egresses all have other sessions.
     pub(in crate::connector) fn is_unused(&self) -> bool {
-        self.sharing == SessionSharing::Outbox
+        self.sharing == SessionSharingMode::Outbox
             && self.outbox.is_empty()
             && (self.is_held_back || self.members.is_empty())
     }
 
     /// Whether this is a shared outbox that no egress of the module uses.
     pub(in crate::connector) fn is_deserted(&self) -> bool {
-        self.sharing == SessionSharing::Outbox && self.members.is_empty()
+        self.sharing == SessionSharingMode::Outbox && self.members.is_empty()
     }
 
     /// Counts a result that enters the outbox.
@@ -268,7 +270,7 @@ impl Members {
             self.changed = (0..self.members.len()).collect();
         }
         for position in self.changed.drain(..) {
-            let SharingConnector { index, view, told, .. } = &mut self.members[position];
+            let MemberEntry { index, view, told, .. } = &mut self.members[position];
             *view =
                 SessionView { taken: view.taken, unsent: view.unsent, finished: view.finished, ..connection };
             if std::mem::replace(told, *view) != *view {

@@ -47,7 +47,7 @@ pub(crate) trait SessionOwner {
 
 /// The stored sessions, by client id, that module.yaml declared before the restart and still declares.
 #[derive(Default)]
-pub(crate) struct RecoveredDeclarations(BTreeMap<String, RecoveredDeclaredSession>);
+pub(crate) struct RecoveredDeclaredSessions(BTreeMap<String, RecoveredDeclaredSession>);
 
 struct RecoveredDeclaredSession {
     declared: Arc<DeclaredSession>,
@@ -55,7 +55,7 @@ struct RecoveredDeclaredSession {
     removed_ms: Option<u64>,
 }
 
-impl RecoveredDeclarations {
+impl RecoveredDeclaredSessions {
     /// Remembers a stored session if it is still declared. Such a session stores the time of its site's
     /// removal in `absent_since_ms`, so this call takes that time out and puts in the time of the client's
     /// disconnect.

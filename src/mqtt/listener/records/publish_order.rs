@@ -14,7 +14,7 @@ use crate::config::Qos;
 
 /// The arrival order of the PUBLISHes that wait in clients' connections and have reached no subscriber yet.
 #[derive(Debug, Default)]
-pub(crate) struct HeldRecords(Rc<RecordPositions>);
+pub(crate) struct PublishArrivalOrder(Rc<RecordPositions>);
 
 #[derive(Debug, Default)]
 struct RecordPositions {
@@ -33,14 +33,14 @@ struct PublishOrderKey {
     position: u64,
 }
 
-/// A record's position among the [`HeldRecords`]. Dropping this value removes the record from them.
+/// A record's position among the [`PublishArrivalOrder`]. Dropping this value removes the record from them.
 #[derive(Debug)]
 pub(crate) struct RecordPosition {
     key: PublishOrderKey,
     all: Rc<RecordPositions>,
 }
 
-impl HeldRecords {
+impl PublishArrivalOrder {
     pub(crate) fn insert(&self, topic: TopicHash, qos: Qos) -> Box<RecordPosition> {
         let position = self.0.next.replace(self.0.next.get() + 1);
         let key = PublishOrderKey { topic, is_qos_0: qos == Qos::AtMostOnce, position };

@@ -21,7 +21,7 @@ use crate::listener::sessions::session::{SESSION_BYTES, SMALL_SESSION_BYTES, Ses
 use crate::listener::storage_format::StoredSession;
 use crate::listener::wire::connect::Connect;
 use crate::listener::wire::handshakes::{CompletedConnect, TAKEOVER_DELAY};
-use crate::listener::wire::outdated_connections::{CLOSE_AWAITED, ConnectionOrder, only_qos_0};
+use crate::listener::wire::outdated_connections::{CLOSE_AWAITED, ConnectionRecency, only_qos_0};
 use crate::listener::wire::writer::turn_away;
 
 impl Server {
@@ -33,7 +33,7 @@ impl Server {
             return turn_away(arrival.connection, arrival.connect.version, reason, &mut context.state.wire);
         }
         let order = self.order_of(&arrival, context.now);
-        if order == ConnectionOrder::Older {
+        if order == ConnectionRecency::Older {
             return self.dismiss(arrival, order, context);
         }
         if let Some(until) = probe::send(&arrival, &mut self.sessions, context) {
@@ -51,7 +51,7 @@ impl Server {
             context.event(AlarmKind::ClientIdShared, &text);
             self.handshakes.delay_takeover(context.now, arrival);
             advance(&mut self.sweep_at, context.now + TAKEOVER_DELAY);
-        } else if order == ConnectionOrder::Unknown && !arrival.is_ended {
+        } else if order == ConnectionRecency::Unknown && !arrival.is_ended {
             self.hold(context.now + CLOSE_AWAITED, arrival);
         } else {
             self.admit_unless_outdated(arrival, context);
@@ -70,22 +70,22 @@ impl Server {
         context: &mut ListenerContext<'_>,
     ) {
         match self.order_of(&arrival, context.now) {
-            ConnectionOrder::Older => self.dismiss(arrival, ConnectionOrder::Older, context),
-            ConnectionOrder::Unknown if arrival.is_ended => {
-                self.dismiss(arrival, ConnectionOrder::Unknown, context)
+            ConnectionRecency::Older => self.dismiss(arrival, ConnectionRecency::Older, context),
+            ConnectionRecency::Unknown if arrival.is_ended => {
+                self.dismiss(arrival, ConnectionRecency::Unknown, context)
             }
-            ConnectionOrder::Unknown | ConnectionOrder::Newer => self.admit(arrival, context),
+            ConnectionRecency::Unknown | ConnectionRecency::Newer => self.admit(arrival, context),
         }
     }
 
-    fn order_of(&self, arrival: &CompletedConnect, now: Instant) -> ConnectionOrder {
+    fn order_of(&self, arrival: &CompletedConnect, now: Instant) -> ConnectionRecency {
         let id = &arrival.connect.client_id;
         if let Some(session) = self.sessions.with_id(id) {
-            return ConnectionOrder::of(arrival.reached, session.reached_at, now);
+            return ConnectionRecency::of(arrival.reached, session.reached_at, now);
         }
         self.ended
             .reached_at(id)
-            .map_or(ConnectionOrder::Newer, |last| ConnectionOrder::of(arrival.reached, Some(last), now))
+            .map_or(ConnectionRecency::Newer, |last| ConnectionRecency::of(arrival.reached, Some(last), now))
     }
 
     /// Closes, without CONNACK, a connection that the network delayed and its client has abandoned. Only its
@@ -93,7 +93,7 @@ impl Server {
     fn dismiss(
         &mut self,
         arrival: CompletedConnect,
-        order: ConnectionOrder,
+        order: ConnectionRecency,
         context: &mut ListenerContext<'_>,
     ) {
         let id = quoted_excerpt(&arrival.connect.client_id);

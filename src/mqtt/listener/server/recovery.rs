@@ -8,7 +8,7 @@ use fogfun_core::state::key::{KeyKind, PREFIX_BYTES, listener_key};
 
 use super::{SESSION_KINDS, Server};
 use crate::listener::context::ListenerContext;
-use crate::listener::hub::users::RecoveredDeclarations;
+use crate::listener::hub::users::RecoveredDeclaredSessions;
 use crate::listener::retained;
 use crate::listener::sessions::session::{NEVER_EXPIRES, Session, granted_expiry_s};
 use crate::listener::storage_format::{DISPATCHER, StoredLoss, StoredSession, number_of, session_number_of};
@@ -28,7 +28,7 @@ impl Server {
         let mut ended = Vec::new();
         let mut sessions = 0;
         let mut restarted = Vec::new();
-        let mut declarations = RecoveredDeclarations::default();
+        let mut declarations = RecoveredDeclaredSessions::default();
         let config = Arc::clone(&context.state.config);
         let expiry_s_max = granted_expiry_s(NEVER_EXPIRES, context);
         context.scan(&listener_key(KeyKind::Client, &[]), &[], &mut |key, value| {

@@ -24,7 +24,7 @@ use crate::config::Qos;
 use crate::listener::context::ListenerContext;
 
 #[derive(Default)]
-pub(crate) struct CatchUp {
+pub(crate) struct ClientBacklogTracker {
     /// The sessions whose clients may still send records that they queued during the outage, by session
     /// number.
     watched: BTreeMap<u64, WatchedClient>,
@@ -84,7 +84,7 @@ enum ClientActivity {
     },
 }
 
-impl CatchUp {
+impl ClientBacklogTracker {
     pub(crate) fn on_hold(&mut self, hold: TimerHold) {
         self.stage = match (hold, self.stage) {
             (TimerHold::Everything, _) => CatchUpStage::Beginning,

@@ -21,7 +21,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::state::epoch::Epoch;
 
 use super::lateness::DeliveryDelay;
-use super::waiting_publishes::{WaitingBounds, WaitingPublishes};
+use super::waiting_publishes::{WaitingByteLimits, WaitingPublishes};
 use crate::codec::cursor::{DisconnectReason, code};
 use crate::codec::fields::kind;
 use crate::config::Qos;
@@ -154,7 +154,7 @@ impl Connection {
     pub(crate) fn next(
         &mut self,
         now: Instant,
-        bounds: WaitingBounds,
+        bounds: WaitingByteLimits,
     ) -> Result<Option<ClientPacket>, DisconnectReason> {
         if self.wanted_reading(bounds) == ReadState::On { self.reader.next(now) } else { Ok(None) }
     }
@@ -214,7 +214,7 @@ impl Connection {
     /// If no waiting PUBLISH was accepted for a second, drops the oldest QoS 0 records until the socket can
     /// be read again. Those that the subscribers already have are dropped first. Returns how many were
     /// dropped.
-    pub(super) fn unblock(&mut self, bounds: WaitingBounds, context: &mut ListenerContext<'_>) -> u64 {
+    pub(super) fn unblock(&mut self, bounds: WaitingByteLimits, context: &mut ListenerContext<'_>) -> u64 {
         if self.stuck_at().is_some_and(|at| at <= context.now) {
             self.progress = PublishProgress::Stuck;
         }
@@ -270,7 +270,7 @@ impl Connection {
     }
 
     /// Called after the client was served: frees spare buffers, and pauses or resumes reading its socket.
-    pub(crate) fn finish(&mut self, bounds: WaitingBounds, context: &mut ListenerContext<'_>) {
+    pub(crate) fn finish(&mut self, bounds: WaitingByteLimits, context: &mut ListenerContext<'_>) {
         self.reader.compact();
         if !self.is_ended {
             self.writer.finish(context);
@@ -336,7 +336,7 @@ impl Connection {
 
     /// Whether the socket is closed, all received bytes are handled, and the client's time to reconnect is
     /// over.
-    pub(crate) fn is_over(&self, now: Instant, bounds: WaitingBounds) -> bool {
+    pub(crate) fn is_over(&self, now: Instant, bounds: WaitingByteLimits) -> bool {
         self.is_ended
             && self.waiting.is_empty()
             && self.wanted_reading(bounds) == ReadState::On
@@ -383,12 +383,12 @@ impl Connection {
         }
     }
 
-    fn waiting_bytes_max(&self, bounds: WaitingBounds) -> usize {
+    fn waiting_bytes_max(&self, bounds: WaitingByteLimits) -> usize {
         let holds_up_qos_0 = self.uses_qos_0 && self.progress == PublishProgress::Stuck;
         if holds_up_qos_0 { bounds.with_qos_0 } else { bounds.usual }
     }
 
-    fn wanted_reading(&self, bounds: WaitingBounds) -> ReadState {
+    fn wanted_reading(&self, bounds: WaitingByteLimits) -> ReadState {
         let bytes_max = self.waiting_bytes_max(bounds);
         // A DISCONNECT must not overtake the records before it.
         let is_full = self.waiting.bytes() > bytes_max

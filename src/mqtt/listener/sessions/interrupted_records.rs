@@ -1,8 +1,8 @@
 //! Recognises the records that a site (a remote node) resends after a clone of it has used its session.
 //!
 //! A packet id identifies a repeat only while one client uses the session. So before a restarted or cloned
-//! site (a remote node) gets the session, the listener notes the [`RecordFingerprint`] of each QoS 2 record that
-//! awaits PUBREL. No packet from a client removes a fingerprint.
+//! site (a remote node) gets the session, the listener notes the [`RecordFingerprint`] of each QoS 2 record
+//! that awaits PUBREL. No packet from a client removes a fingerprint.
 //!
 //! | situation | rule |
 //! |---|---|
@@ -22,7 +22,7 @@ use crate::listener::storage_format::{INTERRUPTED_ID, held_key};
 use crate::listener::wire::reader::Publish;
 
 #[derive(Debug, Default)]
-pub(crate) struct InterruptedRecords {
+pub(crate) struct ResendDeduplicator {
     /// The hashes of the QoS 2 records that awaited PUBREL when a restarted or cloned client took over the
     /// session, oldest first.
     fingerprints: Vec<RecordFingerprint>,
@@ -35,7 +35,7 @@ pub(crate) struct InterruptedRecords {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RecordFingerprint(NonZeroU64);
 
-impl InterruptedRecords {
+impl ResendDeduplicator {
     pub(crate) fn recover(&mut self, value: &[u8]) {
         self.fingerprints =
             value.chunks(RecordFingerprint::BYTES).filter_map(RecordFingerprint::decode).collect();

@@ -24,7 +24,7 @@ use fogfun_core::state::key::KeyKind;
 use fogfun_core::state::value::to_cbor;
 
 use super::delivery::{Delivery, SendAttempt};
-use super::unnumbered_records::UnnumberedRecords;
+use super::unnumbered_records::Qos0Queue;
 use crate::codec::cursor::{ProtocolVersion, code};
 use crate::codec::fields::kind;
 use crate::config::Qos;
@@ -42,7 +42,7 @@ pub(crate) struct DeliveryQueue {
     entry_bytes: usize,
     /// The topics of the numbered records that are not sent yet, including those that are only on storage.
     topics: WaitingTopics,
-    unnumbered: UnnumberedRecords,
+    unnumbered: Qos0Queue,
     flights: VecDeque<InFlightPublish>,
     next: u64,
     /// The lowest number that the current connection has not sent.
@@ -254,7 +254,7 @@ impl DeliveryQueue {
         self.unsent = self.flights.front().map_or(self.unsent, |flight| flight.number);
         self.entries = VecDeque::new();
         self.flights = VecDeque::new();
-        self.unnumbered = UnnumberedRecords::default();
+        self.unnumbered = Qos0Queue::default();
         self.topics.forget_below(self.next);
         self.entry_bytes = 0;
     }
@@ -345,7 +345,7 @@ impl DeliveryQueue {
         self.flights.get(skipped).map_or_else(|| self.first_unsent(), |flight| flight.number)..self.next
     }
 
-    pub(crate) fn unnumbered(&self) -> &UnnumberedRecords {
+    pub(crate) fn unnumbered(&self) -> &Qos0Queue {
         &self.unnumbered
     }
 

@@ -20,7 +20,7 @@ use super::connection::Connection;
 use super::filters::SessionSubscriptions;
 use super::queue::DeliveryQueue;
 use super::unreleased_ids::UnreleasedIds;
-use super::waiting_publishes::WaitingBounds;
+use super::waiting_publishes::WaitingByteLimits;
 use crate::codec::cursor::{DisconnectReason, code};
 use crate::listener::access::ClientIdentity;
 use crate::listener::client_faults::ClientFaults;
@@ -88,10 +88,10 @@ pub(crate) struct Session {
 
 /// The limits that currently apply to a client, given the listener's load and free memory.
 #[derive(Clone, Copy)]
-pub(crate) struct ClientLimits {
+pub(crate) struct BackpressureLimits {
     /// Whether the listener can route published records now. The worker must accept input too.
     pub(crate) may_publish: bool,
-    pub(crate) waiting: WaitingBounds,
+    pub(crate) waiting: WaitingByteLimits,
     /// The memory that is left for new filters.
     pub(crate) room: usize,
 }

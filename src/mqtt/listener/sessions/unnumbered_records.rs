@@ -16,9 +16,9 @@ use crate::listener::context::ListenerContext;
 use crate::listener::records::topic_hash::WaitingTopics;
 
 #[derive(Debug, Default)]
-pub(crate) struct UnnumberedRecords {
-    at_once: VecDeque<UnnumberedRecord>,
-    after_commit: VecDeque<UnnumberedRecord>,
+pub(crate) struct Qos0Queue {
+    at_once: VecDeque<Qos0QueueEntry>,
+    after_commit: VecDeque<Qos0QueueEntry>,
     /// The topics in `after_commit`.
     topics: WaitingTopics,
     /// The sequence number for the next queued record, which orders the two lanes.
@@ -27,7 +27,7 @@ pub(crate) struct UnnumberedRecords {
 }
 
 #[derive(Debug)]
-struct UnnumberedRecord {
+struct Qos0QueueEntry {
     position: u64,
     /// The number of the first QoS 1 or 2 record that was queued after this QoS 0 record. It orders the two
     /// kinds.
@@ -37,7 +37,7 @@ struct UnnumberedRecord {
     delivery: Delivery,
 }
 
-impl UnnumberedRecords {
+impl Qos0Queue {
     /// Queues a QoS 0 record, to be sent once the epoch `awaited` is committed. `precedes` is the number that
     /// the next QoS 1 or 2 record will get.
     pub(crate) fn push(
@@ -48,7 +48,7 @@ impl UnnumberedRecords {
         context: &ListenerContext<'_>,
     ) {
         let topic = delivery.record.topic_hash;
-        let entry = UnnumberedRecord { position: self.next, precedes, awaited, since: context.now, delivery };
+        let entry = Qos0QueueEntry { position: self.next, precedes, awaited, since: context.now, delivery };
         let front = self.after_commit.front().map(|front| front.position);
         self.next += 1;
         self.entry_bytes += entry.memory_bytes();
@@ -109,7 +109,7 @@ impl UnnumberedRecords {
     /// them.
     pub(super) fn own_bytes(&self) -> usize {
         let entries = self.at_once.capacity() + self.after_commit.capacity();
-        entries * size_of::<UnnumberedRecord>() + self.topics.memory_bytes()
+        entries * size_of::<Qos0QueueEntry>() + self.topics.memory_bytes()
     }
 
     fn is_first_after_commit(&self, committed: Epoch) -> bool {
@@ -120,7 +120,7 @@ impl UnnumberedRecords {
     }
 }
 
-impl UnnumberedRecord {
+impl Qos0QueueEntry {
     fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.delivery.memory_bytes()
     }

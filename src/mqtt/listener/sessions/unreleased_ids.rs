@@ -5,10 +5,10 @@
 //! new. The DUP flag is ignored, because FogFun's own egress resends without it.
 //!
 //! A site (a remote node) with a new or copied SD card reuses the packet ids of its declared session. So for
-//! declared sessions the compared content includes the message id, and for a site [`InterruptedRecords`]
+//! declared sessions the compared content includes the message id, and for a site [`ResendDeduplicator`]
 //! remembers the records even after their packet ids are gone.
 
-use super::interrupted_records::{InterruptedRecords, RecordFingerprint};
+use super::interrupted_records::{RecordFingerprint, ResendDeduplicator};
 use crate::listener::context::{LAZILY, ListenerContext};
 use crate::listener::small_map::SmallMap;
 use crate::listener::storage_format::{INTERRUPTED_ID, held_key};
@@ -19,7 +19,7 @@ pub(crate) struct UnreleasedIds {
     /// The session's number, if it is persistent.
     stored_as: Option<u64>,
     ids: SmallMap<u16, UnreleasedPublish>,
-    interrupted: InterruptedRecords,
+    interrupted: ResendDeduplicator,
 }
 
 #[derive(Debug, Clone, Copy)]

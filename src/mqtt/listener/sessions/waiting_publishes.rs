@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use crate::listener::records::publish_order::{HeldRecords, PLACE_BYTES};
+use crate::listener::records::publish_order::{PLACE_BYTES, PublishArrivalOrder};
 use crate::listener::wire::reader::Publish;
 
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ pub(crate) struct WaitingPublishes {
 
 /// How many bytes of PUBLISHes may wait in a connection before its socket is not read.
 #[derive(Clone, Copy)]
-pub(crate) struct WaitingBounds {
+pub(crate) struct WaitingByteLimits {
     pub(crate) usual: usize,
     /// The higher limit for a stuck connection whose client also publishes with QoS 0, so that QoS 0 is still
     /// read.
@@ -49,7 +49,7 @@ impl WaitingPublishes {
 
     /// Called after the client was served. Enters the records that still wait into the arrival order of all
     /// connections, so that later records of their topics do not overtake them.
-    pub(crate) fn finish(&mut self, held: &HeldRecords) {
+    pub(crate) fn finish(&mut self, held: &PublishArrivalOrder) {
         if self.publishes.is_empty() {
             self.publishes.shrink_to(1);
         }

@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::codec::cursor::{DisconnectReason, FixedHeader, ProtocolVersion, code, refuse};
 use crate::codec::fields::kind;
 use crate::codec::reader::{ConnectFields, WillFields};
-use crate::listener::io::Login;
+use crate::listener::io::LoginCredentials;
 use crate::listener::records::record::{Record, RecordFields};
 use crate::listener::records::will::Will;
 use crate::listener::storage_format::CLIENT_ID_BYTES_MAX;
@@ -26,7 +26,7 @@ pub(crate) struct Connect {
     pub(crate) receive_maximum: u16,
     pub(crate) packet_bytes_max: u32,
     pub(crate) will: Option<Will>,
-    pub(crate) login: Option<Login>,
+    pub(crate) login: Option<LoginCredentials>,
     pub(crate) run_id: Option<RunId>,
 }
 
@@ -94,7 +94,8 @@ impl Connect {
             packet_bytes_max,
             will: will.map(|will| will_of(will, keep_alive_s)),
             // Some clients send an empty name if they have no login.
-            login: (!user.is_empty()).then(|| Login { user: user.to_owned(), password: password.to_vec() }),
+            login: (!user.is_empty())
+                .then(|| LoginCredentials { user: user.to_owned(), password: password.to_vec() }),
             run_id: properties.run_id.map(RunId::of),
         })
     }

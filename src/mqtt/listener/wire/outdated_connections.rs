@@ -28,13 +28,13 @@ use crate::listener::io::FirstContactTime;
 
 /// Whether a connection is newer or older than the last one with the same client id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ConnectionOrder {
+pub(crate) enum ConnectionRecency {
     Newer,
     Older,
     Unknown,
 }
 
-impl ConnectionOrder {
+impl ConnectionRecency {
     /// Compares a connection's arrival time with `last`, that of the last connection with the same client id.
     /// `last` is `None` for a session that an older version has stored.
     pub(crate) fn of(reached: FirstContactTime, last: Option<Instant>, now: Instant) -> Self {
@@ -72,7 +72,10 @@ impl EndedSessions {
 
 /// Reduces an abandoned connection to its QoS 0 records, as a closed connection without client id or will, so
 /// that they are published without affecting the client's session. Returns `None` if there are none.
-pub(crate) fn only_qos_0(mut arrival: CompletedConnect, order: ConnectionOrder) -> Option<CompletedConnect> {
+pub(crate) fn only_qos_0(
+    mut arrival: CompletedConnect,
+    order: ConnectionRecency,
+) -> Option<CompletedConnect> {
     let mut records = Vec::new();
     let mut rest = &arrival.bytes[..];
     while let Ok(Some(header)) = FixedHeader::read(rest, arrival.connect.version)
@@ -81,7 +84,7 @@ pub(crate) fn only_qos_0(mut arrival: CompletedConnect, order: ConnectionOrder) 
         if header.first & !RETAIN == kind::PUBLISH {
             // If the connection is known to be older, clear RETAIN, so that its value cannot replace a newer
             // retained one.
-            records.push(if order == ConnectionOrder::Older { kind::PUBLISH } else { header.first });
+            records.push(if order == ConnectionRecency::Older { kind::PUBLISH } else { header.first });
             records.extend_from_slice(&packet[1..]);
         }
         rest = behind;

@@ -17,7 +17,7 @@ use crate::codec::fields::{kind, property};
 use crate::codec::reader::{FORBIDDEN_PUBLISH_FLAGS, FilterFields, PublishStart, read_filters};
 use crate::config::Qos;
 use crate::listener::filter_tree::SubscriptionOptions;
-use crate::listener::records::publish_order::{HeldRecords, RecordPosition};
+use crate::listener::records::publish_order::{PublishArrivalOrder, RecordPosition};
 use crate::listener::records::record::{Record, RecordFields, expiry_ms};
 use crate::listener::records::topic_hash::TopicHash;
 
@@ -80,7 +80,7 @@ pub(crate) struct Publish {
 
 impl Publish {
     /// Whether the record must wait for an earlier record of its topic that waits in some connection.
-    pub(crate) fn is_delayed_by(&self, held: &HeldRecords) -> bool {
+    pub(crate) fn is_delayed_by(&self, held: &PublishArrivalOrder) -> bool {
         !self.is_relayed && held.delay(self.topic, self.qos, self.place.as_deref())
     }
 }

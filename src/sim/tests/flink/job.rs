@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use embassy_time::Instant;
-use fogfun_core::remote::call::{CallFailure, CallOutcome};
+use fogfun_core::remote::call::{AttemptFailureKind, CallOutcome};
 use fogfun_core::remote::request::encode_request;
 use fogfun_core::remote::server::BatchRequest;
 use fogfun_core::remote::value::{WireAddress, WireValue};
@@ -16,7 +16,7 @@ use fogfun_core::value::topic_records::KafkaRecord;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use fogfun_flink::parcel::Parcel;
 use fogfun_flink::serve::{EndpointState, OpenRequest, ServerAction};
-use fogfun_flink::{DOOR, RecordPath};
+use fogfun_flink::{DOOR, IngressEgressMode};
 use fogfun_module::Application;
 
 pub(super) struct Job {
@@ -154,16 +154,18 @@ impl Job {
             match exchange.advance(&mut self.endpoint, Instant::from_millis(self.now_ms), outcome.take()) {
                 ServerAction::Call(call) if call.body.windows(4).any(|word| word == b"hang") => {
                     outcome = Some(CallOutcome::Failed {
-                        failure: CallFailure::TimedOut,
+                        failure: AttemptFailureKind::TimedOut,
                         text: "no answer".into(),
                     });
                 }
                 ServerAction::Call(call) => {
-                    let down =
-                        CallOutcome::Failed { failure: CallFailure::Unreachable, text: "it is down".into() };
+                    let down = CallOutcome::Failed {
+                        failure: AttemptFailureKind::Unreachable,
+                        text: "it is down".into(),
+                    };
                     let far = if self.now_ms >= self.down_until_ms { self.far.as_mut() } else { None };
                     outcome = Some(far.map_or(down, |far| far.answer(&call.body)));
-                    if let Some(CallOutcome::Failed { failure: CallFailure::Broken, .. }) = outcome {
+                    if let Some(CallOutcome::Failed { failure: AttemptFailureKind::Broken, .. }) = outcome {
                         self.down_until_ms = self.now_ms + self.restart_ms;
                     }
                 }
@@ -201,7 +203,7 @@ impl Job {
         for egress in fields(result, 4) {
             let name = format!("{}/{}", text(egress, 1), text(egress, 2));
             let deployment = self.application.deployment().unwrap();
-            let is_of_module = matches!(deployment.edge, RecordPath::Kafka(_)) && name == "test/out";
+            let is_of_module = matches!(deployment.edge, IngressEgressMode::Kafka(_)) && name == "test/out";
             assert!(is_of_module || name == format!("fogfun/{}", self.own_topic), "{name} is no egress");
             let record = KafkaRecord::decode(value(egress, 3).value).unwrap();
             let key = String::from_utf8(record.key.to_vec()).unwrap();

@@ -16,7 +16,7 @@ use super::{damage, read_page, relayed, unbound};
 use crate::channels::{credit_of, join, split};
 use crate::connectors::Connectors;
 use crate::instances::{Instance, InstanceIndex};
-use crate::io::{ChannelItem, MoveItem};
+use crate::io::{ChannelItem, FlinkMoveItem};
 use crate::{InvocationMonitor, Worker, WorkerConfig};
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
@@ -25,15 +25,15 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     pub(crate) fn advance_move(&mut self, now: Instant) {
         let Some((from, item)) = self.connectors.moving.pop() else { return };
         let report = match item {
-            MoveItem::Report(report) => report,
-            MoveItem::Query(MoveQuery::Remaining(_)) => self.count_remaining(now),
-            MoveItem::Query(MoveQuery::States(after)) => {
+            FlinkMoveItem::Report(report) => report,
+            FlinkMoveItem::Query(MoveQuery::Remaining(_)) => self.count_remaining(now),
+            FlinkMoveItem::Query(MoveQuery::States(after)) => {
                 read_page(now, &self.storage, &self.instances, &after, self.account.page_bytes())
             }
         };
         let Some(gateway) = self.connectors.moving.gateway() else { return };
         if !self.connectors.open.contains(&gateway) {
-            self.channels.pass(from, ChannelItem::Move(Box::new(MoveItem::Report(report))));
+            self.channels.pass(from, ChannelItem::Move(Box::new(FlinkMoveItem::Report(report))));
         } else if let Some(report) = self.connectors.moving.gather(now, self.config.index, report) {
             self.drive(now, gateway, |connector, api| {
                 connector.handle_parcel(&DriverMessage::new(report), api)

@@ -222,7 +222,7 @@ fn q7_a_clock_that_was_read_after_the_turn_began_ends_the_question_before_its_re
     rig.commit(&[("a", "1")]);
     rig.bench.restart(1);
     let at = rig.bench.now + embassy_time::Duration::from_millis(1);
-    let clock = WallClock { at, unix_ms: NOON_MS + 2 * TIMEOUT_MS, source: ClockSource::Synchronised };
+    let clock = WallClock { at, unix_ms: NOON_MS + 2 * TIMEOUT_MS, source: ClockSyncStatus::Synchronised };
     rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::Clock(clock))));
     assert_eq!(rig.requests(), []);
 }
@@ -245,7 +245,7 @@ fn q7_a_question_from_flink_waits_for_a_trusted_clock() {
     for (age_ms, requests) in [(1, 1), (TIMEOUT_MS, 0)] {
         let mut rig = rig();
         let now = rig.bench.now;
-        let guess = WallClock { at: now, unix_ms: NOON_MS, source: ClockSource::Guess };
+        let guess = WallClock { at: now, unix_ms: NOON_MS, source: ClockSyncStatus::Guess };
         rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::Clock(guess))));
 
         let mut headers = fogfun_core::value::message::Headers::new();
@@ -268,7 +268,7 @@ fn q7_only_older_questions_and_results_wait_for_the_clock() {
     rig.show_clock(NOON_MS);
     rig.commit(&[("a", "old")]);
     rig.bench.restart(1);
-    let guess = WallClock { at: rig.bench.now, unix_ms: NOON_MS, source: ClockSource::Guess };
+    let guess = WallClock { at: rig.bench.now, unix_ms: NOON_MS, source: ClockSyncStatus::Guess };
     rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(ConnectorNotice::Clock(guess))));
     assert_eq!(bodies(&rig.commit(&[("b", "plain"), ("c", "new")])), ["new"]);
     rig.show_clock(NOON_MS + 1);

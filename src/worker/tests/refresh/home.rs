@@ -10,7 +10,7 @@ use fogfun_core::value::key_group::Placement;
 use fogfun_module::{Application, Module, REVIEW_MARK};
 use fogfun_mqtt::fake_broker::BrokerSettings;
 use fogfun_objects::refresh::{
-    FieldRefresh, RefreshInput, RefreshOutput, RefreshRequest, RefreshResponse, RetainedValues,
+    FieldRefresh, RefreshInput, RefreshIoRequest, RefreshIoResponse, RefreshOutput, RetainedValues,
 };
 use fogfun_objects::{App, State, function};
 
@@ -189,19 +189,19 @@ impl Home {
         true
     }
 
-    pub(super) fn respond(&mut self, request: RefreshRequest) {
+    pub(super) fn respond(&mut self, request: RefreshIoRequest) {
         let response = match request {
-            RefreshRequest::Declarations => RefreshResponse::Declarations(self.classes.clone()),
-            RefreshRequest::Retained(_, filters) => self.read_retained(&filters),
-            RefreshRequest::Admin(request) => RefreshResponse::Admin(self.ask(&request)),
+            RefreshIoRequest::Declarations => RefreshIoResponse::Declarations(self.classes.clone()),
+            RefreshIoRequest::Retained(_, filters) => self.read_retained(&filters),
+            RefreshIoRequest::Admin(request) => RefreshIoResponse::Admin(self.ask(&request)),
         };
         self.refresh.handle_input(self.linked.bench.now, RefreshInput::Response(response));
     }
 
-    fn read_retained(&mut self, filters: &[String]) -> RefreshResponse {
+    fn read_retained(&mut self, filters: &[String]) -> RefreshIoResponse {
         self.reads += 1;
         if self.refuses_reads {
-            return RefreshResponse::Failed("not authorised".to_owned());
+            return RefreshIoResponse::Failed("not authorised".to_owned());
         }
         self.listen();
         let mut values = RetainedValues::default();
@@ -216,7 +216,7 @@ impl Home {
                 values.insert(topic.as_bytes(), payload.as_bytes());
             }
         }
-        RefreshResponse::Retained(values)
+        RefreshIoResponse::Retained(values)
     }
 
     fn ask(&mut self, request: &AdminRequest) -> AdminReply {

@@ -15,7 +15,7 @@ fn a_message_on_which_the_connection_closes_is_a_dead_letter_with_others_beside_
                 bench.send(&address("remote/a", "y"), "count");
             }
             answer_for(&mut bench, Duration::from_secs(1), |body| match says(body, "closes") {
-                true => failed(CallFailure::Broken),
+                true => failed(AttemptFailureKind::Broken),
                 false => endpoint.answer(body),
             });
         }
@@ -34,8 +34,8 @@ fn a_dead_letter_keeps_its_functions_error_if_the_last_attempt_breaks() {
     let mut error = Some(answered(500, Some("text/plain"), b"its own fault".to_vec()));
     answer_for(&mut bench, Duration::from_secs(20), |body| match (says(body, "own"), says(body, "closes")) {
         (false, false) => endpoint.answer(body),
-        (true, false) => error.take().unwrap_or(failed(CallFailure::Broken)),
-        (_, true) => failed(CallFailure::Broken),
+        (true, false) => error.take().unwrap_or(failed(AttemptFailureKind::Broken)),
+        (_, true) => failed(AttemptFailureKind::Broken),
     });
     let letters = bench.events_of("dead-letter");
     let [first, second] = &letters[..] else { panic!("{letters:?}") };
@@ -51,7 +51,7 @@ fn where_every_connection_closes_the_endpoint_is_down_and_no_message_is_given_up
         bench.send(&address("remote/a", id), "count");
     }
     // As a container's proxy does while the container is away.
-    answer_for(&mut bench, Duration::from_secs(600), |_| failed(CallFailure::Broken));
+    answer_for(&mut bench, Duration::from_secs(600), |_| failed(AttemptFailureKind::Broken));
     assert!(bench.events_of("dead-letter").is_empty());
     assert!(!bench.events_of("endpoint-down").is_empty());
     answer_for(&mut bench, Duration::from_secs(2), |body| endpoint.answer(body));
@@ -84,13 +84,13 @@ fn who_waits_for_a_probe_is_not_held_for_a_leader_who_waits_behind_him() {
     };
     bench.send(&address("remote/a", "x"), "count");
     bench.settle();
-    bench.end_call(|_| failed(CallFailure::Unreachable));
+    bench.end_call(|_| failed(AttemptFailureKind::Unreachable));
     bench.send(&address("remote/a", "y"), "count");
     // Now y leads, and x waits for the next probe on its own.
     pass(&mut bench, 1_000);
     pass(&mut bench, 300);
     assert!(says(&bench.calls[0].1.body, "y"));
-    bench.end_call(|_| failed(CallFailure::TimedOut));
+    bench.end_call(|_| failed(AttemptFailureKind::TimedOut));
     // y leads again, behind x.
     pass(&mut bench, 100);
     pass(&mut bench, 1_000);
@@ -104,7 +104,7 @@ fn messages_that_hang_keep_no_endpoint_down_that_answers() {
     let mut endpoint = endpoint();
     bench.send(&address("remote/a", "hangs"), "count");
     bench.settle();
-    bench.end_call(|_| failed(CallFailure::TimedOut));
+    bench.end_call(|_| failed(AttemptFailureKind::TimedOut));
     bench.send(&address("remote/a", "good"), "count");
     bench.settle();
     assert!(bench.calls.is_empty(), "the endpoint seems to be down");
@@ -170,7 +170,7 @@ fn how_many_messages_have_an_answer_that_fits_is_learnt() {
     while !bench.calls.is_empty() {
         let invocations = bench.end_call(|body| match body.len() {
             ..5_000 => endpoint.answer(body),
-            _ => failed(CallFailure::TooLarge),
+            _ => failed(AttemptFailureKind::TooLarge),
         });
         runs += invocations.invocations.len();
         bench.settle();
@@ -228,7 +228,7 @@ fn an_endpoint_that_is_up_again_is_told_once_with_how_long_it_was_down_and_who_w
     for id in ["x", "y", "z"] {
         bench.send(&address("remote/a", id), "count");
     }
-    answer_for(&mut bench, Duration::from_secs(60), |_| failed(CallFailure::Unreachable));
+    answer_for(&mut bench, Duration::from_secs(60), |_| failed(AttemptFailureKind::Unreachable));
     assert!(bench.events_of("endpoint-up").is_empty());
     answer_for(&mut bench, Duration::from_secs(2), |body| endpoint.answer(body));
     let up = bench.events_of("endpoint-up");
@@ -250,7 +250,7 @@ fn after_an_outage_of_replicas_no_address_waits_for_the_call_of_another() {
     }
     bench.settle();
     while !bench.calls.is_empty() {
-        bench.end_call(|_| failed(CallFailure::Unreachable));
+        bench.end_call(|_| failed(AttemptFailureKind::Unreachable));
         bench.settle();
     }
     bench.tell(0, WorkerInput::Broadcast(Broadcast::Serving(replicas, ProcessIndex(0))));
@@ -268,7 +268,7 @@ fn a_batch_that_a_proxy_refuses_is_split_and_its_large_message_waits_alone() {
     for _ in 0..10 {
         bench.send(&address("remote/a", "y"), "count");
         answer_for(&mut bench, Duration::from_secs(1), |body| match says(body, "oversized") {
-            true => failed(CallFailure::Refused),
+            true => failed(AttemptFailureKind::Refused),
             false => endpoint.answer(body),
         });
     }
@@ -288,7 +288,7 @@ fn when_functions_begin_to_serve_the_backoff_ends() {
     }
     bench.settle();
     while !bench.calls.is_empty() {
-        bench.end_call(|_| failed(CallFailure::Unreachable));
+        bench.end_call(|_| failed(AttemptFailureKind::Unreachable));
         bench.settle();
     }
     let called = bench.calls.len();

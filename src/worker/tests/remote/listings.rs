@@ -1,7 +1,7 @@
 //! A schedule's tick for all ids: the list moves at the speed of the function, and passes over damage.
 
 use fogfun_core::admin::{AdminReply, AdminRequest};
-use fogfun_core::connector::io::{ClockSource, ConnectorNotice, WallClock};
+use fogfun_core::connector::io::{ClockSyncStatus, ConnectorNotice, WallClock};
 use fogfun_core::state::key::group_of;
 use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_core::value::Value;
@@ -50,7 +50,7 @@ fn schedule(bench: &mut Bench, target: &str, keys: &str) {
 }
 
 fn set_clock(bench: &mut Bench, unix_ms: u64) {
-    let clock = ConnectorNotice::Clock(WallClock { at: bench.now, unix_ms, source: ClockSource::Guess });
+    let clock = ConnectorNotice::Clock(WallClock { at: bench.now, unix_ms, source: ClockSyncStatus::Guess });
     (0..bench.workers.len()).for_each(|at| bench.tell(at, WorkerInput::Broadcast(Broadcast::Notice(clock))));
 }
 
@@ -67,7 +67,7 @@ fn a_function_that_is_down_gets_one_page_and_later_the_rest() {
         let mut endpoint = counter();
         let mut bench = with_ids(workers, &mut endpoint);
         tick(&mut bench);
-        live_for(&mut bench, 5, |_| failed(CallFailure::Unreachable));
+        live_for(&mut bench, 5, |_| failed(AttemptFailureKind::Unreachable));
         let waiting: u64 = bench.statuses().iter().map(|status| status.messages_waiting).sum();
         assert!((129..=384).contains(&waiting), "{waiting}");
         live_for(&mut bench, 10, |body| endpoint.answer(body));
@@ -96,7 +96,7 @@ fn one_id_gets_its_next_tick_when_it_has_taken_the_last() {
         let mut endpoint = counter();
         let id = id_of(owner, 2);
         schedule(&mut bench, "remote/a", &format!("every: 1 s, id: '{id}', missed: all"));
-        live_for(&mut bench, 20, |_| failed(CallFailure::Unreachable));
+        live_for(&mut bench, 20, |_| failed(AttemptFailureKind::Unreachable));
         assert_eq!(bench.status(owner).messages_waiting, 1);
         live_for(&mut bench, 10, |body| endpoint.answer(body));
         assert!([long(29), long(30)].contains(&count(&mut bench, &id)));

@@ -132,7 +132,7 @@ fn an_id_waits_through_a_timeout_and_a_probe_until_its_message_is_answered() {
     let since_ms = bench.now.as_millis();
     send_record(&mut bench, "x", "plug");
     bench.pass_time(Duration::from_secs(120));
-    bench.end_call(|_| failed(CallFailure::TimedOut));
+    bench.end_call(|_| failed(AttemptFailureKind::TimedOut));
     bench.pass_time(Duration::from_secs(60));
     bench.settle();
     assert!(bench.end_call(|body| endpoint.answer(body)).invocations.is_empty());

@@ -23,7 +23,9 @@ fn serve(bench: &mut Bench, endpoint: &mut Endpoint, per_message: Duration) -> V
         let messages = u32::try_from(messages).unwrap();
         let is_in_time = per_message * messages < TIMEOUT;
         bench.pass_time(TIMEOUT.min(per_message * messages));
-        bench.end_call(|body| if is_in_time { endpoint.answer(body) } else { failed(CallFailure::TimedOut) });
+        bench.end_call(
+            |body| if is_in_time { endpoint.answer(body) } else { failed(AttemptFailureKind::TimedOut) },
+        );
         bench.settle();
         batches.extend((messages > 0).then_some((messages, is_in_time)));
     }
@@ -90,7 +92,11 @@ fn a_message_that_hangs_its_program_three_times_is_a_dead_letter() {
                 return endpoint.answer(body);
             }
             kinds.push(kind);
-            failed(if kind == CallKind::Suspect { CallFailure::Hung } else { CallFailure::TimedOut })
+            failed(if kind == CallKind::Suspect {
+                AttemptFailureKind::Hung
+            } else {
+                AttemptFailureKind::TimedOut
+            })
         });
     }
     assert_eq!(
@@ -114,8 +120,9 @@ fn a_message_that_ends_its_program_takes_no_other_with_it() {
         bench.settle();
         let has_ended = bench.calls.iter().any(|(_, call)| says(&call.body, "fatal"));
         for _ in 0..bench.calls.len() {
-            bench
-                .end_call(|body| if has_ended { failed(CallFailure::Broken) } else { endpoint.answer(body) });
+            bench.end_call(|body| {
+                if has_ended { failed(AttemptFailureKind::Broken) } else { endpoint.answer(body) }
+            });
         }
         bench.pass_time(Duration::from_secs(60));
     }
@@ -141,7 +148,7 @@ fn a_message_that_has_hung_its_program_rests_after_the_restart_while_others_go_o
                 return endpoint.answer(body);
             }
             attempts += 1;
-            failed(CallFailure::TimedOut)
+            failed(AttemptFailureKind::TimedOut)
         });
         assert_eq!(bench.status(0).messages_waiting, 1);
         attempts

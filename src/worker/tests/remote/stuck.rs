@@ -19,7 +19,7 @@ fn drop_all(bench: &mut Bench) -> u64 {
 
 #[test]
 fn one_message_each_for_many_ids_of_a_bad_endpoint_leaves_the_intake_open() {
-    for outcome in [failed(CallFailure::Unreachable), answered(500, None, Vec::new())] {
+    for outcome in [failed(AttemptFailureKind::Unreachable), answered(500, None, Vec::new())] {
         let limits = WorkerLimits { memory_bytes: 1024 * 1024, ..limits() };
         let mut bench = Bench::new(1, limits, module(|_, _| Ok(())));
         let mut endpoint = endpoint();
@@ -54,7 +54,7 @@ fn a_mailbox_spills_although_messages_keep_arriving() {
         |bench: &mut Bench| bench.send(&address("remote/a", "x"), format!("{:10000}", "count").as_str());
     for _ in 0..10 {
         (0..20).for_each(|_| send(&mut bench));
-        answer_for(&mut bench, Duration::from_millis(100), |_| failed(CallFailure::Unreachable));
+        answer_for(&mut bench, Duration::from_millis(100), |_| failed(AttemptFailureKind::Unreachable));
         bench.commit();
         send(&mut bench);
         bench.fold();
@@ -76,8 +76,8 @@ fn dropped_messages_have_no_effect_and_hold_nothing_wherever_their_addresses_wai
                 0..3 => bench.send(&address("remote/a", ids[random.usize(..ids.len())]), "here"),
                 3 => bench.pass_time(Duration::from_millis(300)),
                 _ if bench.calls.is_empty() => {}
-                4 => drop(bench.end_call(|_| failed(CallFailure::TimedOut))),
-                5 => drop(bench.end_call(|_| failed(CallFailure::Broken))),
+                4 => drop(bench.end_call(|_| failed(AttemptFailureKind::TimedOut))),
+                5 => drop(bench.end_call(|_| failed(AttemptFailureKind::Broken))),
                 _ => drop(bench.end_call(|body| endpoint.answer(body))),
             }
             if random.bool() {

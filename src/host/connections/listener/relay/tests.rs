@@ -38,7 +38,7 @@ impl Follower {
 
     fn follow(&self, term: u64, to: SocketAddr) {
         self.relay.set_routes(ListenerRoutes {
-            leader: Some(Route { term, from: HERE, to }),
+            leader: Some(RouteToLeader { term, from: HERE, to }),
             ..ListenerRoutes::default()
         });
     }

@@ -59,7 +59,7 @@ fn tls_shows_and_checks_certificates() {
     assert_eq!(ask("ca.pem", Some("client.key"), None), pong());
     assert_eq!(ask("ca.pem", Some("encrypted.key"), Some("secret")), pong());
     assert_eq!(ask("ca.pem", Some("scrypt.key"), Some("secret")), pong());
-    let unreachable = |outcome, words| check_failed(outcome, CallFailure::Unreachable, words);
+    let unreachable = |outcome, words| check_failed(outcome, AttemptFailureKind::Unreachable, words);
     unreachable(ask("ca.pem", Some("encrypted.key"), Some("guess")), "encrypted.key: the password does not");
     unreachable(ask("ca.pem", Some("encrypted.key"), None), "encrypted.key: the key is encrypted");
     unreachable(ask("ca.pem", Some("missing.key"), None), "missing.key");
@@ -75,7 +75,7 @@ fn tls_shows_and_checks_certificates() {
         key_password: None,
     };
     let outcome = Client::new(TransportSettings { tls, ..transport() }).ask(&modern.url("/"));
-    check_failed(outcome, CallFailure::Unreachable, "TLS");
+    check_failed(outcome, AttemptFailureKind::Unreachable, "TLS");
 }
 
 #[test]
@@ -85,6 +85,6 @@ fn a_server_that_does_not_shake_hands_ends_by_the_connect_time() {
     let tls = TlsFiles { ca: Some(directory.path().join("ca.pem")), client: None, key_password: None };
     let mut client = Client::new(TransportSettings { tls, connect: SHORT, ..transport() });
     let outcome = client.ask(&server.url("/").replace("http:", "https:"));
-    check_failed(outcome, CallFailure::Unreachable, "no connection within 100ms");
+    check_failed(outcome, AttemptFailureKind::Unreachable, "no connection within 100ms");
     assert_eq!(client.count("connections_open"), 0);
 }

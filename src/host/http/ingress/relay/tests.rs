@@ -31,7 +31,7 @@ impl Rig {
     }
 
     fn route(&self, term: u64) -> HttpRoute {
-        HttpRoute::To(Route { term, from: HERE, to: self.leader.get_ref().local_addr().unwrap() })
+        HttpRoute::To(RouteToLeader { term, from: HERE, to: self.leader.get_ref().local_addr().unwrap() })
     }
 
     async fn follow(&self, route: HttpRoute) {
@@ -131,7 +131,8 @@ fn a_leader_that_does_not_listen_gives_503() {
     Rig::run(async |rig| {
         // The socket of a client does not listen, and keeps other tests off its port.
         let other = TcpStream::connect(rig.leader.get_ref().local_addr().unwrap()).unwrap();
-        rig.follow(HttpRoute::To(Route { term: 2, from: HERE, to: other.local_addr().unwrap() })).await;
+        rig.follow(HttpRoute::To(RouteToLeader { term: 2, from: HERE, to: other.local_addr().unwrap() }))
+            .await;
         assert_refused(rig.client(), "cannot reach the active board").await;
     });
 }
@@ -179,7 +180,7 @@ fn clients_beyond_the_bound_get_503() {
 #[test]
 fn a_circle_ends_at_the_bound() {
     Rig::run(async |rig| {
-        rig.follow(HttpRoute::To(Route { term: 2, from: HERE, to: rig.address() })).await;
+        rig.follow(HttpRoute::To(RouteToLeader { term: 2, from: HERE, to: rig.address() })).await;
         rest(rig.client()).await;
         assert!(rig.status().last_refusal.contains("are in use"), "{:?}", rig.status());
     });

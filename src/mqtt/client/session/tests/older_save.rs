@@ -1,12 +1,12 @@
 //! The broker or the node restarts from an older save. docs/internals/protocols/mqtt-session.md has the
 //! schedules.
 
-use fogfun_core::connector::shared_session::ResultSource;
+use fogfun_core::connector::shared_session::EgressSourceKind;
 
 use super::bench::*;
 use super::*;
 use crate::codec::{MESSAGE_ID_PROPERTY, Publish};
-use crate::config::{SessionSharing, SharedSession};
+use crate::config::{SessionSharingMode, SharedSessionConfig};
 
 /// Records 1 to `count` with the same content, all of them finished.
 fn listener_that_finished(count: u16) -> Bench {
@@ -261,10 +261,10 @@ fn a_store_that_was_set_back_has_the_broker_forget_an_egress() {
 fn a_new_card_frees_its_packet_ids_unless_the_hub_declares_its_session() {
     for is_declared in [false, true] {
         let config = ingress(Protocol::V5, Qos::ExactlyOnce, &["in/+"]);
-        let shared = SharedSession {
+        let shared = SharedSessionConfig {
             owner: config.name.clone(),
-            sharing: SessionSharing::OneSession,
-            source: ResultSource::Output,
+            sharing: SessionSharingMode::OneSession,
+            source: EgressSourceKind::Output,
             spacing: Default::default(),
             has_qos_2: true,
             separate_until: None,

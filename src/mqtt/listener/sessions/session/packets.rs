@@ -11,7 +11,7 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::state::epoch::Epoch;
 use smol_str::SmolStr;
 
-use super::{ClientLimits, NextStep, SMALL_SESSION_BYTES, Session};
+use super::{BackpressureLimits, NextStep, SMALL_SESSION_BYTES, Session};
 use crate::codec::cursor::{DisconnectReason, ProtocolVersion, code, refuse};
 use crate::codec::fields::kind;
 use crate::config::Qos;
@@ -29,7 +29,7 @@ impl Session {
     /// next packet.
     pub(in crate::listener) fn step(
         &mut self,
-        allowance: ClientLimits,
+        allowance: BackpressureLimits,
         tree: &mut FilterTree,
         context: &mut ListenerContext<'_>,
     ) -> Result<NextStep, DisconnectReason> {

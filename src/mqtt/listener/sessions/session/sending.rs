@@ -3,7 +3,7 @@
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::state::epoch::Epoch;
 
-use super::{ClientLimits, Session};
+use super::{BackpressureLimits, Session};
 use crate::config::Qos;
 use crate::listener::access::ClientIdentity;
 use crate::listener::config::ListenerConfig;
@@ -87,7 +87,11 @@ impl Session {
 
     /// Called after the client's packets are handled: sends the queued records and retained values that are
     /// ready.
-    pub(in crate::listener) fn finish(&mut self, allowance: ClientLimits, context: &mut ListenerContext<'_>) {
+    pub(in crate::listener) fn finish(
+        &mut self,
+        allowance: BackpressureLimits,
+        context: &mut ListenerContext<'_>,
+    ) {
         if self.owes_will {
             self.store(context);
         }

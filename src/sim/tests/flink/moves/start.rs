@@ -12,7 +12,7 @@ use fogfun_module::Application;
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
 use fogfun_worker::NoMonitor;
-use fogfun_worker::{Worker, WorkerConfig, WorkerStart};
+use fogfun_worker::{Worker, WorkerConfig, WorkerStartInfo};
 
 use super::FOR_ALL_IDS;
 use crate::swarm::{self, Trouble};
@@ -41,7 +41,7 @@ fn start_moved(application: Arc<Application>) -> String {
     };
     let mut worker = Worker::new(config, SimBase::new(&SimDisk::default()), NoMonitor);
     worker.replay(&PHASE_KEY.to_vec(), Some(&[MovePhase::Away as u8])).unwrap();
-    let start = WorkerStart {
+    let start = WorkerStartInfo {
         epoch: Epoch(1),
         identity: 1,
         ids: 0,
