@@ -5,8 +5,8 @@
 //!
 //! | source | waits |
 //! |---|---|
-//! | timers, `dlq retry` | above [`MemoryShare::WaitingIds`]. One still passes for every two consumed messages |
-//! | timers that [overtake](super::overtaking) | above their function's part of [`MemoryShare::OvertakingIds`] |
+//! | timers, `dlq retry` | above [`MemoryShare::WaitingIds`]. One passes for every two consumed messages |
+//! | timers that [overtake](super::overtaking) | above their type's part of [`MemoryShare::OvertakingIds`] |
 //! | a function's messages, other workers | above [`MemoryShare::WaitingIdsMax`] |
 //! | records | while the intake is closed |
 //! | ticks for all ids | until the functions have taken [the last page](super::connectors) |

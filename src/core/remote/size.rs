@@ -2,7 +2,7 @@
 //!
 //! | limit | scope | shrinks | grows |
 //! |---|---|---|---|
-//! | [`BatchSizeEstimator`] | function | by half at an oversized response | by a sixteenth after a run that fits |
+//! | [`BatchSizeEstimator`] | function | by half at an oversized response | by 1/16 after a run that fits |
 //! | [`AdaptiveBatchSize`] | address | to what the last call's speed allows | up to eightfold per call |
 //! | [`BatchSplit`] | the messages of a failed batch | to what the failure demands | when they are consumed |
 
