@@ -314,6 +314,24 @@ spec: {{id: app/clock, schedules: [{{name: far, cron: '0 0 0 1 1 * 2090', target
 }
 
 #[test]
+fn the_example_request_names_the_fixed_id_of_a_class() {
+    let Some(mut user) = User::with_python() else { return };
+    let port = free_port();
+    let app = format!(
+        "from fogfun import App, Function, on_request
+app = App('garden', port={port})
+class Pump(Function, app=app, id='well'):
+    @on_request
+    def toggle(self): pass
+"
+    );
+    fs::write(user.directory.join("app.py"), app).unwrap();
+
+    user.start();
+    user.expect(&format!("http://127.0.0.1:{port}/garden/pump/well/toggle"));
+}
+
+#[test]
 fn a_data_file_is_reloaded_and_a_file_that_the_function_writes_is_not() {
     let Some(mut user) = User::with_python() else { return };
     user.create("");

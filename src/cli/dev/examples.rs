@@ -1,9 +1,14 @@
 //! The lines with which `dev` shows how to send a first record.
 
+use std::path::Path;
+
 use fogfun_core::remote::config::ServedTypes;
+use fogfun_core::value::percent::percent_encoded;
 use fogfun_http::config::{AllowedTargets, HttpConfig, HttpRole, RequestFormat};
 use fogfun_mqtt::config::{IdPart, IdSource, PayloadFormat, Subscription};
 use serde_json::Value;
+
+use crate::cli::addresses::class_of;
 
 /// Returns a line that sends a record to `subscription`.
 pub(super) fn record(subscription: &Subscription) -> String {
@@ -19,7 +24,8 @@ pub(super) fn record(subscription: &Subscription) -> String {
 }
 
 /// Returns a `curl` command that sends a record to `http`, if that is an ingress with FogFun's own HTTP API.
-pub(super) fn webhook(http: &HttpConfig) -> Option<String> {
+/// It addresses a class's fixed id, if the declarations in `data` have one.
+pub(super) fn webhook(http: &HttpConfig, data: &Path) -> Option<String> {
     let HttpRole::Ingress(ingress) = &http.role else { return None };
     let function = match &ingress.targets {
         AllowedTargets::Listed(listed) => match listed.first()? {
@@ -29,6 +35,9 @@ pub(super) fn webhook(http: &HttpConfig) -> Option<String> {
         AllowedTargets::Every => "NAMESPACE/NAME".to_owned(),
     };
     let method = ingress.methods_of(&function).first().map(|method| format!("/{method}")).unwrap_or_default();
+    let fixed_id = class_of(data, &function).and_then(|class| class.id);
+    let id = percent_encoded(fixed_id.as_deref().unwrap_or("kitchen"));
+
     let listen = http.listen;
     let path = &ingress.path;
     let place = if listen.ip().is_unspecified() {
@@ -37,7 +46,7 @@ pub(super) fn webhook(http: &HttpConfig) -> Option<String> {
         listen.to_string()
     };
     (ingress.dialect == RequestFormat::Fogfun)
-        .then(|| format!("curl -d your_field=1 http://{place}{path}/{function}/kitchen{method}"))
+        .then(|| format!("curl -d your_field=1 http://{place}{path}/{function}/{id}{method}"))
 }
 
 pub(super) fn payload(topic: &str, format: PayloadFormat, id: Option<&IdSource>) -> String {

@@ -126,11 +126,13 @@ impl DevSession<'_> {
             let tick = Instant::now() + TICK;
             let is_debugging =
                 self.node.debugger.as_mut().is_some_and(|it| it.serve_prompt(&self.keyboard.lines));
-            if self.node.is_ready()? && !is_debugging {
-                self.records.publish_until(tick, &self.keyboard.lines, self.node.data());
-            }
+            let is_ready = self.node.is_ready()?;
+            // The prompt's examples are made from the stored declarations.
             if self.node.identity.is_some() {
                 self.edits.on_running(self.node.data());
+            }
+            if is_ready && !is_debugging {
+                self.records.publish_until(tick, &self.keyboard.lines, self.node.data());
             }
             std::thread::sleep(tick.saturating_duration_since(Instant::now()));
 

@@ -11,6 +11,7 @@ use fogfun_core::admin::{AdminReply, AdminRequest, StateFilter};
 use fogfun_core::value::TypeName;
 use fogfun_host::connections::mqtt_client::as_client_of;
 use fogfun_host::dry_run::{shown_topic, typed_record};
+use fogfun_http::config::HttpConfig;
 use fogfun_module::{DeclaredSettings, Specification};
 use fogfun_mqtt::codec::Publish;
 use fogfun_mqtt::config::{BrokerConfig, SessionConfig, Subscription};
@@ -42,8 +43,8 @@ pub(super) struct RecordConsoles {
     /// The port of the module's listener. `dev` must not start a temporary broker on it.
     listener_port: Option<u16>,
     clocks: Vec<Arc<SchedulesConfig>>,
-    /// A command that sends a record to the first HTTP ingress.
-    webhook: Option<String>,
+    /// The HTTP connectors for which a `curl` command may be suggested.
+    http_connectors: Vec<Arc<HttpConfig>>,
     kafka: KafkaHints,
     is_prompt_due: bool,
 }
@@ -95,7 +96,7 @@ impl RecordConsoles {
         self.connections.clear();
         self.is_prompt_due = true;
         self.clocks = specification.of_kind().into_iter().map(|(_, config)| config).collect();
-        self.webhook = specification.of_kind().iter().find_map(|(_, http)| examples::webhook(http));
+        self.http_connectors = specification.of_kind().into_iter().map(|(_, config)| config).collect();
         self.kafka = KafkaHints::of(specification, mode);
         if mode == DevMode::DryRun {
             self.prepare_dry_run(specification);
@@ -140,7 +141,7 @@ impl RecordConsoles {
 
     fn prepare_dry_run(&mut self, specification: &Specification) {
         // No `curl` command is suggested, because its request would reach the production node.
-        self.webhook = None;
+        self.http_connectors.clear();
         self.dry_ingresses = specification.mqtt().filter(|session| !session.is_egress()).cloned().collect();
     }
 
@@ -155,7 +156,8 @@ impl RecordConsoles {
             if let Some(example) = self.subscriptions().next().map(|(_, first)| examples::record(first)) {
                 print(&format!("To send a record, type a topic and a payload, for example:\n    {example}"));
             }
-            if let Some(command) = &self.webhook {
+            let webhook = self.http_connectors.iter().find_map(|http| examples::webhook(http, data));
+            if let Some(command) = &webhook {
                 print(&format!(
                     "To send a record over HTTP, run in another terminal, for example:\n    {command}"
                 ));
@@ -165,7 +167,7 @@ impl RecordConsoles {
                     "To send a record to Kafka, run in another terminal, for example:\n    {command}"
                 ));
             }
-            if self.subscriptions().next().is_some() || self.webhook.is_some() || self.kafka.kcat.is_some() {
+            if self.subscriptions().next().is_some() || webhook.is_some() || self.kafka.kcat.is_some() {
                 print("Replace the example's payload with one that your function expects.");
             }
             if self.kafka.has_records {
