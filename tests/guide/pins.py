@@ -83,6 +83,17 @@ def relay_and_button(bed: Bed, fogfun: Path) -> None:
     claim("a clean stop releases the relay's pin")
 
 
+def slow_handler(bed: Bed, fogfun: Path) -> None:
+    log = bed.write("pins.log", "")
+    code = code_of("A relay and a button").replace("8090", str(bed.port())) + WIRES
+    node = start(bed, fogfun, code + "import atexit, time; atexit.register(time.sleep, 3600)")
+    until("the pins are open", lambda: "watching" in log.read_text())
+
+    node.process.terminate()
+    until("the node warns", lambda: "`atexit` handlers, may not have finished" in node.log())
+    claim("the log says that a slow handler was killed")
+
+
 def serial_meter(bed: Bed, fogfun: Path) -> None:
     meter, port = os.openpty()
 
@@ -112,6 +123,6 @@ def await_field(node: Node, function: str, id: str, value: str) -> None:
 
 
 if __name__ == "__main__":
-    for trial in (relay_and_button, serial_meter):
+    for trial in (relay_and_button, slow_handler, serial_meter):
         with Bed() as bed:
             trial(bed, Path(sys.argv[1]).resolve())

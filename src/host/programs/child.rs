@@ -25,7 +25,7 @@ use super::interpreter;
 use super::link::FrameConnection;
 use super::load::CpuLoad;
 use super::output::{self, OutputTail};
-use super::shim::{ProgramExit, SHIM_COMMAND};
+use super::shim::{ProgramExit, SHIM_COMMAND, STOP_TIMEOUT};
 use crate::connections::reactor::Reactor;
 use crate::connections::timeout::timeout;
 
@@ -50,6 +50,8 @@ pub(super) struct ChildProcess {
     /// it stops the program.
     shim: RefCell<Option<UnixStream>>,
     has_listened: Cell<bool>,
+    /// When the node asked the current process to exit.
+    ending_since: Cell<Option<Instant>>,
     load: RefCell<CpuLoad>,
     output: RefCell<OutputTail>,
     /// The advice that is appended to the description of the last exit.
@@ -67,6 +69,7 @@ impl ChildProcess {
             socket,
             shim: RefCell::default(),
             has_listened: Cell::new(false),
+            ending_since: Cell::new(None),
             load: RefCell::default(),
             remedy: Cell::default(),
         }
@@ -77,6 +80,7 @@ impl ChildProcess {
     pub(super) fn prepare(&self) -> io::Result<(UnixStream, UnixStream)> {
         self.output.borrow_mut().begin();
         self.has_listened.set(false);
+        self.ending_since.set(None);
         let (own, of_shim) = UnixStream::pair()?;
         self.shim.replace(Some(own.try_clone()?));
         Ok((own, of_shim))
@@ -101,6 +105,7 @@ impl ChildProcess {
         self.output.borrow_mut().forget_start();
         if let Some(shim) = &*self.shim.borrow() {
             let _ended = shim.shutdown(std::net::Shutdown::Write);
+            self.ending_since.set(self.ending_since.get().or(Some(Instant::now())));
         }
     }
 
@@ -192,6 +197,7 @@ impl ChildProcess {
             std::future::pending().await
         };
         let end = smol::future::or(ended, meanwhile).await;
+        self.warn_of_slow_exit();
 
         // The last output may still be in the pipe.
         timeout(LAST_WORDS_TIME_MAX, output::read(&mut output, take)).await;
@@ -201,6 +207,17 @@ impl ChildProcess {
         }
         drop(smol::unblock(move || shim.wait()).await);
         Ok(end)
+    }
+
+    /// The shim's SIGKILL may have interrupted the code that releases a pin.
+    fn warn_of_slow_exit(&self) {
+        if self.ending_since.get().is_some_and(|since| since.elapsed() >= STOP_TIMEOUT) {
+            log::warn!(
+                "{}: it did not exit within {STOP_TIMEOUT:?} of SIGTERM, so its clean-up, such as Python's \
+                 `atexit` handlers, may not have finished",
+                self.process
+            );
+        }
     }
 
     /// Returns whether the program listens, and if so connects to its socket for framed calls, if it has one.
