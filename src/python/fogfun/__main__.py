@@ -101,7 +101,7 @@ def _remedy(error: Exception) -> str:
     if _is_of_device(error):
         return (
             "\nOpen a pin or a port in a method, not at the top level: FogFun also imports this file while"
-            " the running version holds the device. See docs/guide/pins.md."
+            " the running version holds the device, and on your PC. See docs/guide/pins.md."
         )
     return ""
 
@@ -112,7 +112,7 @@ def _is_of_device(error: Exception) -> bool:
 
     modules = [frame.f_globals.get("__name__") for frame, _ in traceback.walk_tb(error.__traceback__)]
     packages = {str(module).partition(".")[0] for module in modules}
-    return not isinstance(error, ImportError) and not packages.isdisjoint(_DEVICE_PACKAGES)
+    return not isinstance(error, ModuleNotFoundError) and not packages.isdisjoint(_DEVICE_PACKAGES)
 
 
 def _fail(text: str) -> NoReturn:

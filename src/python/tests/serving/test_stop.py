@@ -123,11 +123,13 @@ class Stop(unittest.TestCase):
 
 class Advice(unittest.TestCase):
     def test_only_a_device_at_the_top_level_leads_to_the_guide(self) -> None:
-        library = "def claim(): raise Exception('GPIO busy')"
+        library = "def claim(error=Exception): raise error('GPIO busy')"
         wiring = "import fogfun.__main__ as it; it.main(['--wiring', 'app.py'])"
         for code, is_device in [
             ("import errno; raise OSError(errno.EADDRINUSE, 'in use')", True),
             ("import lgpio; lgpio.claim()", True),
+            ("import lgpio; lgpio.claim(ImportError)", True),
+            ("import lgpio; lgpio.claim(ModuleNotFoundError)", False),
             ("import lgpio; open('missing')", False),
         ]:
             output = run_in({"app.py": code, "lgpio.py": library}, wiring)
