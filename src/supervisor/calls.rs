@@ -303,6 +303,11 @@ impl PendingCall {
         self.call.kind != CallKind::Probe
     }
 
+    /// Whether the call may be sent again although a program may have run it.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        self.call.kind != CallKind::Unrepeatable
+    }
+
     pub(crate) fn timeout(&self) -> Duration {
         ticks(self.config.transport.work_time_max())
     }

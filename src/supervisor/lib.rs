@@ -26,11 +26,13 @@
 //! | a replica exits with several calls | none fails: each is repeated, and runs alone after a second exit |
 //! | a proxy refuses one call | the replica stays up, and only that call waits |
 //! | a name loses an address | that replica finishes its calls, and gets no more |
+//! | an operator's call is under way in any of these schedules | it fails instead of being repeated |
 //!
 //! Invariants:
 //! - Each call that is not cancelled gets exactly one outcome, of the same kinds whichever way it has taken.
-//! - `Broken` and `Hung` mean that no other call can be the cause. The caller decides whether such a failure
-//!   uses up a retry of its messages, according to [`blame`](fogfun_core::remote::blame).
+//! - `Broken` and `Hung` mean that no other call can be the cause, except for an operator's call. The caller
+//!   decides whether such a failure uses up a retry of its messages, according to
+//!   [`blame`](fogfun_core::remote::blame).
 //! - After `Unreachable`, or the timeout of a probe or a single suspect, [`SupervisorOutput::Serving`]
 //!   follows as soon as the program serves.
 //!

@@ -130,7 +130,8 @@ impl SupervisedProcess {
         let running = attempts.iter().filter(|attempt| attempt.pending.has_messages()).count();
         for RunningCall { mut pending, .. } in attempts {
             let others = running - usize::from(pending.has_messages());
-            if others == 0 && !self.has_abandoned {
+            let is_cause = others == 0 && !self.has_abandoned;
+            if is_cause || !pending.is_repeatable() {
                 self.was_ended_by_suspect |= pending.is_suspect;
                 pending.fail(AttemptFailureKind::Broken, format!("the program ended: {why}"), outputs);
             } else {
@@ -194,7 +195,7 @@ impl SupervisedProcess {
         let attempts = self.calls.abandon(&|attempt| attempt.broken.is_some(), outputs);
         let is_alone = attempts.len() == 1;
         for RunningCall { mut pending, broken, .. } in attempts {
-            if is_alone || pending.is_suspect || !pending.has_messages() {
+            if is_alone || pending.is_suspect || !pending.has_messages() || !pending.is_repeatable() {
                 pending.fail(AttemptFailureKind::Broken, broken.unwrap_or_default(), outputs);
             } else {
                 pending.breaks += 1;
@@ -262,8 +263,12 @@ impl SupervisedProcess {
         repeat: fn(&mut CallQueue, Instant, PendingCall),
         outputs: &mut OutputQueue,
     ) {
-        for attempt in self.calls.abandon(&|_| true, outputs) {
-            repeat(&mut self.calls, now, attempt.pending);
+        for RunningCall { pending, .. } in self.calls.abandon(&|_| true, outputs) {
+            if pending.is_repeatable() {
+                repeat(&mut self.calls, now, pending);
+            } else {
+                pending.fail(AttemptFailureKind::Broken, "the node stopped the program".to_owned(), outputs);
+            }
         }
     }
 }

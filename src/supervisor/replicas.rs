@@ -123,9 +123,13 @@ impl Replicas {
             // may only have waited behind large calls.
             ProbeResult::Unanswered(_) if replica.answered.is_some_and(|answered| answered >= began) => {}
             ProbeResult::Unanswered(why) => {
-                replica.take_down(now, why, outputs);
-                for attempt in self.calls.abandon(&|attempt| replica.has(attempt), outputs) {
-                    self.calls.repeat(now, attempt.pending);
+                replica.take_down(now, why.clone(), outputs);
+                for RunningCall { pending, .. } in self.calls.abandon(&|it| replica.has(it), outputs) {
+                    if pending.is_repeatable() {
+                        self.calls.repeat(now, pending);
+                    } else {
+                        pending.fail(AttemptFailureKind::Broken, why.clone(), outputs);
+                    }
                 }
             }
         }
@@ -181,7 +185,8 @@ impl Replicas {
     ) {
         let Some(mut attempt) = self.calls.take(number) else { return };
         self.calls.isolates = true;
-        if attempt.is_fair && self.replica_of(&attempt).latest_attempt == Some(number) {
+        let was_alone = attempt.is_fair && self.replica_of(&attempt).latest_attempt == Some(number);
+        if was_alone || !attempt.pending.is_repeatable() {
             return self.judge(
                 now,
                 attempt,
@@ -277,7 +282,7 @@ impl Replicas {
             return self.calls.answer(now, pending, outcome, outputs);
         };
         let peer = Arc::clone(&replica.peer);
-        if self.believed_failure(&pending).is_some() {
+        if self.believed_failure(&pending).is_some() || !pending.is_repeatable() {
             return self.fail(pending, outcome, outputs);
         }
         pending.tried.push(Arc::clone(&peer));

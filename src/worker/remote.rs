@@ -412,6 +412,8 @@ impl RemoteCalls {
         batch.phase = CallPhase::InFlight(RequestValidity::Current);
         context.instances.set_status(context.index, SchedulingState::Calling);
         context.instance().called_envelopes = batch.envelopes;
+        batch.is_operator_call = context.instance().mailbox.begins_with_operator_call();
+
         let endpoint = function.endpoint;
         let url = Arc::clone(&self.breakers[function.breaker].url);
         let kind = batch.call_kind();

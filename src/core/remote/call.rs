@@ -29,7 +29,8 @@ pub struct CallAttempt {
     pub reply_bytes_max: Option<usize>,
 }
 
-/// Classifies a call by what its timeout would say about whether the program hangs. Calls to a URL ignore it.
+/// Tells the supervisor what a call's timeout would say about whether the program hangs, and whether it may
+/// repeat the call. Calls to a URL ignore it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallKind {
     Ordinary,
@@ -41,6 +42,9 @@ pub enum CallKind {
     /// The request has one message, and a call to its address has timed out since the last success. The
     /// message may hang the program.
     Suspect,
+    /// The request is an operator's call of a method, which may act outside the node. Once a program may have
+    /// it, the supervisor fails it instead of repeating it.
+    Unrepeatable,
 }
 
 impl CallKind {

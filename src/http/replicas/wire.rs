@@ -5,6 +5,7 @@
 //! | `authorization` | each request | `Bearer` and the secret, if there is one |
 //! | `fogfun-version` | each request | the fingerprint of the code |
 //! | `fogfun-endpoint`, `fogfun-trial`, `fogfun-reply-bytes` | a call | those of the [`CallAttempt`] |
+//! | `fogfun-unrepeatable` | an operator's call | `true`. Its kind is `ordinary`, which 0.1.2 accepts |
 //! | `fogfun-outcome` | a response | the program's status, or the name of an [`AttemptFailureKind`] |
 //! | `fogfun-time` | a response | the Unix microseconds that the function was told |
 //!
@@ -44,6 +45,9 @@ pub fn request(
             .method(Method::POST)
             .header(ENDPOINT, call.endpoint.0)
             .header(CALL_KIND, name_of(&CALL_KINDS, call.kind));
+        if call.kind == CallKind::Unrepeatable {
+            request = request.header(UNREPEATABLE, "true");
+        }
         if let Some(bytes) = call.reply_bytes_max {
             request = request.header(REPLY_BYTES, bytes);
         }
@@ -90,6 +94,7 @@ pub fn read_request<B>(
     let (Some(endpoint), Some(kind)) = (endpoint, kind) else {
         return Err(ErrorResponse::new(StatusCode::BAD_REQUEST, NOT_A_NODE));
     };
+    let kind = if headers.contains_key(UNREPEATABLE) { CallKind::Unrepeatable } else { kind };
     Ok(ReplicaRequest::Call { endpoint, kind, reply_bytes_max: number(headers, REPLY_BYTES) })
 }
 
@@ -163,11 +168,12 @@ fn named<T: Copy>(names: &[(&'static str, T)], name: &str) -> Option<T> {
     names.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
 }
 
-pub(super) const CALL_KINDS: [(&str, CallKind); 4] = [
+pub(super) const CALL_KINDS: [(&str, CallKind); 5] = [
     ("ordinary", CallKind::Ordinary),
     ("probe", CallKind::Probe),
     ("suspects", CallKind::Suspects),
     ("suspect", CallKind::Suspect),
+    ("ordinary", CallKind::Unrepeatable),
 ];
 pub(super) const FAILURES: [(&str, AttemptFailureKind); 7] = [
     ("unreachable", AttemptFailureKind::Unreachable),
@@ -182,6 +188,7 @@ pub(super) const FAILURES: [(&str, AttemptFailureKind); 7] = [
 const VERSION: &str = "fogfun-version";
 const ENDPOINT: &str = "fogfun-endpoint";
 const CALL_KIND: &str = "fogfun-trial";
+const UNREPEATABLE: &str = "fogfun-unrepeatable";
 const REPLY_BYTES: &str = "fogfun-reply-bytes";
 const OUTCOME: &str = "fogfun-outcome";
 const TIME: &str = "fogfun-time";

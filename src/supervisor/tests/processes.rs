@@ -347,3 +347,27 @@ fn a_replica_chooses_its_least_busy_process_and_refuses_a_call_while_none_serves
         (&CallTarget::Process(ProcessNumber(1)), None)
     );
 }
+
+#[test]
+fn an_interrupted_call_of_an_operator_fails_and_only_the_other_call_is_repeated() {
+    let exit: fn(&mut Bench) = |_| {};
+    let reload: fn(&mut Bench) = |bench| bench.tell(SupervisorInput::Reload);
+    let break_both: fn(&mut Bench) = |bench| {
+        bench.break_connection(1);
+        bench.break_connection(2);
+        bench.pass(1_000);
+    };
+
+    for (interrupt, is_restarted) in [(exit, true), (reload, true), (break_both, false)] {
+        let mut bench = serving(SupervisorRole::Node);
+        bench.call(1, CallKind::Unrepeatable);
+        bench.calls(&[2]);
+
+        interrupt(&mut bench);
+        if is_restarted {
+            bench.restart();
+        }
+        assert_eq!(bench.failures(), [(1, Broken)]);
+        assert_eq!(bench.under_way(), [2]);
+    }
+}

@@ -2,7 +2,7 @@
 
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::remote::call::AttemptFailureKind::{Broken, Hung, Refused, TimedOut, TooLarge, Unreachable};
-use fogfun_core::remote::call::CallOutcome;
+use fogfun_core::remote::call::{CallKind, CallOutcome};
 use fogfun_core::remote::url::{ServerAddress, Url};
 
 use super::{Bench, CONNECT_MS, TIMEOUT_MS, failed, reply};
@@ -234,4 +234,27 @@ fn a_replica_that_has_lost_its_address_finishes_its_calls_and_gets_no_more() {
     bench.answer(1);
     bench.pass(500);
     assert_eq!((&bench.outcomes[&1], bench.probes.len()), (&reply(b""), 1));
+}
+
+#[test]
+fn a_call_of_an_operator_moves_only_if_no_replica_has_got_it() {
+    let interruptions: [fn(&mut Bench); 3] = [
+        |bench| bench.break_connection(1),
+        |bench| bench.finish(1, error("it panicked")),
+        |bench| bench.take_down(bench.replica_of(1).unwrap()),
+    ];
+    for interrupt in interruptions {
+        let mut bench = with_replicas(2);
+        bench.call(1, CallKind::Unrepeatable);
+        bench.calls(&[2, 3]);
+
+        interrupt(&mut bench);
+        assert!(bench.outcomes.contains_key(&1));
+        assert_eq!(bench.under_way(), [2, 3]);
+    }
+
+    let mut bench = with_replicas(2);
+    bench.call(1, CallKind::Unrepeatable);
+    bench.finish(1, failed(Unreachable, "refused"));
+    assert_eq!(bench.under_way(), [1]);
 }

@@ -33,6 +33,8 @@ pub(super) struct CallProgress {
     pub(super) permit: Option<CallRiskClass>,
     /// How many leading messages the call carries; 0 until the request is built.
     pub(super) envelopes: u32,
+    /// Whether the last request has carried an operator's call.
+    pub(super) is_operator_call: bool,
     pub(super) split: BatchSplit,
     pub(super) sizes: CallSizes,
     /// The version of the function's state declarations from which the request was built.
@@ -98,6 +100,7 @@ impl CallProgress {
             probe: None,
             permit: None,
             envelopes: 0,
+            is_operator_call: false,
             split: BatchSplit::default(),
             sizes: CallSizes::default(),
             specs_version: 0,
@@ -119,6 +122,7 @@ impl CallProgress {
     pub(super) fn call_kind(&self) -> CallKind {
         match (&self.probe, self.history.is_suspect(), self.envelopes) {
             (Some(_), ..) => CallKind::Probe,
+            (None, ..) if self.is_operator_call => CallKind::Unrepeatable,
             (None, false, _) => CallKind::Ordinary,
             (None, true, 1) => CallKind::Suspect,
             (None, true, _) => CallKind::Suspects,

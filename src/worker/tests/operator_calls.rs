@@ -10,7 +10,7 @@ use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::compute::message::HelperOutcome;
 use fogfun_core::fake::endpoint::Endpoint;
 use fogfun_core::function::{Context, FunctionError, PersistedValue, StatefulFunction};
-use fogfun_core::remote::call::{AttemptFailureKind, CallOutcome};
+use fogfun_core::remote::call::{AttemptFailureKind, CallKind, CallOutcome};
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::value::{TypedValue, Value};
 use fogfun_module::Module;
@@ -186,6 +186,19 @@ fn a_result_in_the_epoch_of_the_deadline_leaves_no_stored_message() {
         assert_eq!(club.bench.workers[0].instances.held().envelopes, 0);
         club.assert_ends_with(Some(2));
     }
+}
+
+/// C2.
+#[test]
+fn the_supervisor_may_repeat_each_request_except_that_of_a_call() {
+    let mut club = Club::in_program();
+    club.call();
+    club.send("x", &["reading"]);
+    assert_eq!(club.bench.calls[0].1.kind, CallKind::Unrepeatable);
+
+    club.bench.end_call(|body| club.endpoint.answer(body));
+    club.bench.settle();
+    assert_eq!(club.bench.calls[0].1.kind, CallKind::Ordinary);
 }
 
 /// C2.
