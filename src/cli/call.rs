@@ -139,26 +139,44 @@ fn call_all(command: &Call, call: &OperatorCall) -> Result<Exit, Failure> {
     }
 
     check_node(command)?;
-    let mut answered = 0;
+    let mut counts = OutcomeCounts::default();
     let mut rest = &ids[..];
     while !rest.is_empty() {
         let (batch, later) = rest.split_at(rest.len().min(ASKS_MAX));
-        answered += call_batch(command, call, batch).map_err(|Failure(exit, text)| match later.first() {
+        call_batch(command, call, batch, &mut counts).map_err(|Failure(exit, text)| match later.first() {
             Some(next) => Failure(exit, format!("{text}\nThe ids from `{next}` on were not called.")),
             None => Failure(exit, text),
         })?;
         rest = later;
     }
 
+    let OutcomeCounts { answered, unfinished } = counts;
     if answered < ids.len() {
-        return Err(format!("answered: {answered} of {objects}").into());
+        let mut text = format!("answered: {answered} of {objects}");
+        if unfinished > 0 {
+            text +=
+                &format!("\nmay still take effect: {}, so do not repeat those", count(unfinished, "call"));
+        }
+        return Err(text.into());
     }
     print(&format!("called: {objects}"));
     ask::whole(&lacks, Exit::Done)
 }
 
-/// Prints a line for each id, and returns how many methods have returned. Fails if further calls are useless.
-fn call_batch(command: &Call, call: &OperatorCall, ids: &[String]) -> Result<usize, Failure> {
+#[derive(Default)]
+struct OutcomeCounts {
+    answered: usize,
+    /// The calls without an answer that may still take effect.
+    unfinished: u64,
+}
+
+/// Prints a line for each id, and counts the outcomes. Fails if further calls are useless.
+fn call_batch(
+    command: &Call,
+    call: &OperatorCall,
+    ids: &[String],
+    counts: &mut OutcomeCounts,
+) -> Result<(), Failure> {
     let ask = |id: &String| ObjectAsk { id: id.clone(), request: ObjectRequest::Call(call.clone()) };
     let span = format!("the ids from `{}` to `{}`", ids[0], ids[ids.len() - 1]);
     let mut answers = ask_objects(&command.data, &command.function_type, ids.iter().map(ask).collect())
@@ -184,20 +202,20 @@ fn call_batch(command: &Call, call: &OperatorCall, ids: &[String]) -> Result<usi
         _ => {}
     }
 
-    let mut returned = 0;
     for (id, outcome) in outcomes {
         let id = printable(&id, &[]);
         if let OperatorCallOutcome::Returned(value) = &outcome {
             print(&format!("{id}: {}", shown(value)));
-            returned += 1;
+            counts.answered += 1;
         } else {
             print_error(&format!("{id}: {outcome}"));
+            counts.unfinished += u64::from(outcome.is_unfinished());
         }
     }
     if is_behind_failures {
         print_error(&format!("{remedy}\nCall only the ids whose call will not happen, one by one."));
     }
-    Ok(returned)
+    Ok(())
 }
 
 /// Formats an answer as JSON. A method without a result has returned `null`.

@@ -10,6 +10,7 @@ use fogfun_core::admin::objects::SET_ASIDE_MINUTES;
 use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter};
+use fogfun_core::limits::DEAD_LETTERS_MAX;
 use fogfun_core::state::key::CONNECTOR_TYPE;
 
 use super::arguments::{DlqAdd, DlqCommand, DlqDrop, DlqList, DlqRetry, DlqShow};
@@ -142,12 +143,15 @@ fn add_messages(data: &Path, function_type: &str, count_max: u64) -> Result<Exit
 /// Tells the operator how an import or a call can get past the failing messages of a class.
 pub(super) fn remedy_for_failures(data: &Path, function_type: &str) -> String {
     let name = shell_quoted(function_type);
+    let set = with_data(&format!("fogfun state set {name} ID FIELD VALUE"), data);
     let add = with_data(&format!("fogfun dlq add {name}"), data);
     let retry = with_data(&format!("fogfun dlq retry --type {name} --yes"), data);
     format!(
-        "Set the failing messages aside as dead letters: {add}\nThen try again within {SET_ASIDE_MINUTES} \
-         minutes, which also sets aside those that have come meanwhile.\nWhen the cause is fixed, send them \
-         again: {retry}"
+        "If a wrong field is the cause, correct it. The waiting messages then run in their order: {set}\n\
+         Or, if fewer than {DEAD_LETTERS_MAX} wait, set them aside as dead letters: {add}\n\
+         Then try again within {SET_ASIDE_MINUTES} minutes, which also sets aside those that have come \
+         meanwhile.\n\
+         When the cause is fixed, send them again, unless they would overwrite newer values: {retry}"
     )
 }
 

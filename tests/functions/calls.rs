@@ -195,6 +195,18 @@ fn a_slow_call_takes_effect_and_one_that_is_reported_as_withdrawn_has_none() {
     plant.assert_litres(1);
 }
 
+/// C1.
+#[test]
+fn the_summary_of_all_ids_counts_the_calls_that_may_still_take_effect() {
+    let Some(plant) = Plant::new(Language::Python) else { return };
+    let gate = plant.node.module_path().with_file_name("gate");
+    let words = format!("refill_when {} --all-ids --yes", gate.display());
+    plant.call(&words, 1, "answered: 0 of 1 object\nmay still take effect: 1 call");
+
+    fs::write(gate, "").unwrap();
+    plant.assert_litres(1);
+}
+
 /// O16.
 #[test]
 fn an_import_behind_failing_readings_names_the_error_and_a_remedy_that_loses_none() {
@@ -210,6 +222,7 @@ fn an_import_behind_failing_readings_names_the_error_and_a_remedy_that_loses_non
         wait_until("a reading is given up", WAIT_MAX, || !node.dead_letters().is_empty());
         let (_, text) = run(node, &import);
         assert!(text.contains("the pump is dry") && text.contains("fogfun dlq add plant/pump"), "{text}");
+        assert!(text.contains("fogfun state set plant/pump ID FIELD VALUE"), "{text}");
 
         expect(node, "dlq add plant/pump", 0, "set aside");
         send_doses(10);

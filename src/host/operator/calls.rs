@@ -54,6 +54,11 @@ impl OperatorCallOutcome {
             ObjectAnswer { .. } => Self::Unknown,
         }
     }
+
+    /// Whether the call may still take effect.
+    pub fn is_unfinished(&self) -> bool {
+        matches!(self, Self::Deferred | Self::Running | Self::Unknown)
+    }
 }
 
 impl fmt::Display for OperatorCallOutcome {
