@@ -35,7 +35,7 @@ mod state;
 mod timers;
 
 use batch::Batch;
-pub use batch::ServerAction;
+pub use batch::NextRequestStep;
 use state::AddressState;
 
 /// What `fogfun serve` needs to know about the application's functions.
@@ -91,17 +91,17 @@ impl EndpointState {
 
     /// Records the outcome of a request from Flink. Keeps the first address that was refused with 503,
     /// because later refusals may only be a consequence of the first.
-    fn note(&mut self, now: Instant, address: &Address, next: &ServerAction) {
+    fn note(&mut self, now: Instant, address: &Address, next: &NextRequestStep) {
         match next {
-            ServerAction::Reply(_) => _ = self.refused.take_if(|refused| refused.1 == *address),
-            ServerAction::Unavailable(why) => {
+            NextRequestStep::Reply(_) => _ = self.refused.take_if(|refused| refused.1 == *address),
+            NextRequestStep::Unavailable(why) => {
                 self.events.push((AlarmKind::EndpointFailing, EventText::of_address(address, why)));
                 if self.refused.as_ref().is_none_or(|refused| refused.1 == *address) {
                     let why = &why[..why.floor_char_boundary(TROUBLE_BYTES_MAX)];
                     self.refused = Some((now, address.clone(), why.to_owned()));
                 }
             }
-            ServerAction::Call(_) | ServerAction::Wait(_) => {}
+            NextRequestStep::Call(_) | NextRequestStep::Wait(_) => {}
         }
     }
 }
@@ -145,12 +145,12 @@ impl<'a> OpenRequest<'a> {
         endpoint: &mut EndpointState,
         now: Instant,
         outcome: Option<CallOutcome>,
-    ) -> ServerAction {
+    ) -> NextRequestStep {
         let begun = Arc::clone(self.begun.get_or_insert_with(|| Arc::new((now, self.batch.address.clone()))));
         self.batch.elapsed_ms = now.saturating_duration_since(begun.0).as_millis();
         self.batch.is_late = now >= begun.0 + Duration::from_secs(endpoint.deployment.call_seconds() / 2);
         let next = self.dispatch(endpoint, now, outcome);
-        if matches!(next, ServerAction::Call(_)) && Arc::weak_count(&begun) == 0 {
+        if matches!(next, NextRequestStep::Call(_)) && Arc::weak_count(&begun) == 0 {
             endpoint.waiting.retain(|other| other.strong_count() > 0);
             endpoint.waiting.push(Arc::downgrade(&begun));
         }
@@ -166,7 +166,7 @@ impl<'a> OpenRequest<'a> {
         endpoint: &mut EndpointState,
         now: Instant,
         outcome: Option<CallOutcome>,
-    ) -> ServerAction {
+    ) -> NextRequestStep {
         let batch = &mut self.batch;
         let function_type = match batch.request.target.to_address() {
             Ok(address) => address.function_type().clone(),

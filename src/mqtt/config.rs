@@ -33,13 +33,13 @@ pub struct SessionConfig {
     pub packet_bytes_max: u32,
     pub role: Role,
     /// Set if this connector owns or uses an MQTT session that several share.
-    pub shared: Option<SharedSessionConfig>,
+    pub shared: Option<SharedSessionMembership>,
     /// Whether the broker has `report: true`, and so is known to be a hub: another FogFun node's listener.
     pub is_at_hub: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct SharedSessionConfig {
+pub struct SharedSessionMembership {
     /// The connector that owns the session. The session settings of the others are ignored.
     pub owner: TypeName,
     pub sharing: SessionSharingMode,

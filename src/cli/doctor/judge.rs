@@ -381,7 +381,7 @@ mod tests {
     use fogfun_core::connector::shared_session::EgressSourceKind;
     use fogfun_host::connections::tls::TlsError;
     use fogfun_mqtt::codec::ConnAck;
-    use fogfun_mqtt::config::{SessionSharingMode, SharedSessionConfig};
+    use fogfun_mqtt::config::{SessionSharingMode, SharedSessionMembership};
 
     use super::*;
     use crate::cli::check_result::Severity::{Fail, Ok as Good, Warn};
@@ -538,7 +538,7 @@ mod tests {
             Status::from(serde_json::json!({ "workers": [{ "sessions": sessions }] }))
         };
         let own = session();
-        let shared = SharedSessionConfig {
+        let shared = SharedSessionMembership {
             owner: own.name.clone(),
             sharing: SessionSharingMode::OneSession,
             source: EgressSourceKind::Output,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::remote::outcome::CONTENT_TYPE;
 use fogfun_core::remote::server;
-use fogfun_flink::serve::{EndpointState, OpenRequest, ServerAction};
+use fogfun_flink::serve::{EndpointState, NextRequestStep, OpenRequest};
 use fogfun_host::event::ShellEvent;
 use fogfun_host::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
 use fogfun_host::programs::{ProgramRunner, role_of};
@@ -105,13 +105,13 @@ impl ServerState {
             events.into_iter().for_each(|(kind, text)| self.inbox.push(ShellEvent::Alarm { kind, text }));
 
             match next {
-                ServerAction::Call(call) => {
+                NextRequestStep::Call(call) => {
                     let _permit = self.pools[call.endpoint.0].acquire().await;
                     outcome = Some(self.programs.perform(&call).await);
                 }
-                ServerAction::Wait(pause) => _ = Timer::after(pause).await,
-                ServerAction::Reply(reply) => return Ok(reply),
-                ServerAction::Unavailable(text) => {
+                NextRequestStep::Wait(pause) => _ = Timer::after(pause).await,
+                NextRequestStep::Reply(reply) => return Ok(reply),
+                NextRequestStep::Unavailable(text) => {
                     return Err(ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, text));
                 }
             }

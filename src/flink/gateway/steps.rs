@@ -41,7 +41,7 @@ pub(super) struct MoveDriver {
     identity: u64,
     progress: MoveProgress,
     is_dirty: bool,
-    step: StepState,
+    step: MoveStepFindings,
     /// The phase of the move that the workers were last told.
     told: MovePhase,
     /// Whether the workers have been asked for a page of state or a count of their messages, and have not
@@ -69,7 +69,7 @@ pub(super) struct MoveDriver {
 
 /// What the move has learned during its current step. It is not stored, so it begins empty after a restart.
 #[derive(Default)]
-struct StepState {
+struct MoveStepFindings {
     /// Whether the pending query to the workers was made in this step. An answer from an earlier step is
     /// ignored.
     has_asked: bool,
@@ -98,7 +98,7 @@ impl MoveDriver {
             identity,
             progress: MoveProgress::from_stored(stored).unwrap_or_else(unread),
             is_dirty: false,
-            step: StepState::default(),
+            step: MoveStepFindings::default(),
             told,
             is_asking: false,
             report: None,
@@ -211,7 +211,7 @@ impl MoveDriver {
         self.progress.step = step;
         self.progress.cursor = has_pages.then(|| Vec::new().into());
         let deadline = matches!(step, MoveStep::Check | MoveStep::Rest).then(|| now + STEP_TIMEOUT);
-        self.step = StepState { deadline, ..StepState::default() };
+        self.step = MoveStepFindings { deadline, ..MoveStepFindings::default() };
         self.is_dirty = true;
         if has_pages {
             self.hellos.hasten();

@@ -20,7 +20,7 @@ use crate::{DOOR, FlinkApplication, IngressEgressMode, RECORD_OF};
 
 /// What the HTTP server must do next for a request from Flink.
 #[derive(Debug)]
-pub enum ServerAction {
+pub enum NextRequestStep {
     Call(CallAttempt),
     Wait(Duration),
     /// Answer with this `FromFunction`.
@@ -155,17 +155,17 @@ impl<'a> Batch<'a> {
 
     /// The pause before the next attempt. Flink's request has a timeout, so the pauses for all its messages
     /// together are limited to `PAUSES_MAX`.
-    pub(super) fn pause(&mut self, retry: &RetryPolicy) -> ServerAction {
+    pub(super) fn pause(&mut self, retry: &RetryPolicy) -> NextRequestStep {
         let wanted =
             Duration::from(Backoff::configured(retry.backoff_first, retry.backoff_max).nth(self.failures));
         let pause = wanted.min(PAUSES_MAX - self.paused);
         self.paused += pause;
-        ServerAction::Wait(pause)
+        NextRequestStep::Wait(pause)
     }
 
     /// Answers a request for a function that cannot run: its messages become dead letters with the reason
     /// `why`, and states from the node are refused.
-    pub(super) fn refuse_all(&mut self, why: &str) -> ServerAction {
+    pub(super) fn refuse_all(&mut self, why: &str) -> NextRequestStep {
         while let Some(item) = self.peek(0)
             && self.answer.response.byte_count() < REPLY_BYTES_MAX
         {
@@ -178,10 +178,10 @@ impl<'a> Batch<'a> {
         self.finish()
     }
 
-    pub(super) fn finish(&mut self) -> ServerAction {
+    pub(super) fn finish(&mut self) -> NextRequestStep {
         match std::mem::take(&mut self.answer.response) {
-            response if response.byte_count() < REPLY_BYTES_MAX => ServerAction::Reply(response.finish()),
-            _ => ServerAction::Unavailable(format!("the reply has more than {REPLY_BYTES_MAX} bytes")),
+            response if response.byte_count() < REPLY_BYTES_MAX => NextRequestStep::Reply(response.finish()),
+            _ => NextRequestStep::Unavailable(format!("the reply has more than {REPLY_BYTES_MAX} bytes")),
         }
     }
 }

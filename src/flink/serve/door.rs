@@ -15,15 +15,15 @@ use fogfun_core::state::value::{StateValue, decode_delayed, decode_unsent};
 use fogfun_core::value::{TypeName, TypedValue, UnknownFields, Value};
 
 use super::ServedFunctions;
-use super::batch::{Batch, ServerAction, own_address};
+use super::batch::{Batch, NextRequestStep, own_address};
 use crate::DOOR;
 use crate::parcel::{HelloReply, MARK_PREFIX, Parcel, ParcelDecodeError, TransferReceipt};
 
-pub(super) fn pass_on(batch: &mut Batch<'_>, functions: &dyn ServedFunctions) -> ServerAction {
+pub(super) fn pass_on(batch: &mut Batch<'_>, functions: &dyn ServedFunctions) -> NextRequestStep {
     let mut first_mark = None;
     if batch.address.id().starts_with(MARK_PREFIX) {
         let Some(stored) = batch.request.state(FIRST_MARK) else {
-            return ServerAction::Reply(ResponseBuilder::missing(FIRST_MARK, i64::TYPENAME));
+            return NextRequestStep::Reply(ResponseBuilder::missing(FIRST_MARK, i64::TYPENAME));
         };
         first_mark = stored.and_then(number_in);
     }
@@ -101,9 +101,9 @@ fn pass_one_on(
     Ok(())
 }
 
-pub(super) fn welcome(batch: &mut Batch<'_>, trouble: Option<String>) -> ServerAction {
+pub(super) fn welcome(batch: &mut Batch<'_>, trouble: Option<String>) -> NextRequestStep {
     let Some(stored) = batch.request.state(OWNER) else {
-        return ServerAction::Reply(ResponseBuilder::missing(OWNER, i64::TYPENAME));
+        return NextRequestStep::Reply(ResponseBuilder::missing(OWNER, i64::TYPENAME));
     };
     let mut owner = stored.and_then(number_in);
     for envelope in (0..batch.request.count()).filter_map(|position| batch.request.message(position)) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fogfun_core::compute::helper::HelperFunctions;
 
 use super::ServedFunctions;
-use super::batch::{Batch, BatchItem, ServerAction};
+use super::batch::{Batch, BatchItem, NextRequestStep};
 use super::state::AddressState;
 
 pub(super) fn advance(
@@ -13,7 +13,7 @@ pub(super) fn advance(
     batch: &mut Batch<'_>,
     helper: &mut HelperFunctions,
     functions: &dyn ServedFunctions,
-) -> ServerAction {
+) -> NextRequestStep {
     state.copy.wall_ms = batch.wall_ms;
     for _ in 0..MESSAGES_PER_STEP {
         match batch.peek(0) {
@@ -40,7 +40,7 @@ pub(super) fn advance(
             Some(BatchItem::Invalid(letter, why)) => batch.dead_letter(letter, &why),
         }
     }
-    ServerAction::Wait(Duration::ZERO)
+    NextRequestStep::Wait(Duration::ZERO)
 }
 
 /// How many messages are handled before control returns to the caller, which reads the clock again.

@@ -25,7 +25,7 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypeName};
 
 use super::ServedFunctions;
-use super::batch::{Batch, BatchItem, ServerAction, own_address};
+use super::batch::{Batch, BatchItem, NextRequestStep, own_address};
 use super::state::AddressState;
 use crate::parcel::MovedStates;
 
@@ -146,7 +146,7 @@ impl RemoteExchange {
         remotes: &mut KnownRemoteFunctions,
         functions: &dyn ServedFunctions,
         outcome: Option<CallOutcome>,
-    ) -> ServerAction {
+    ) -> NextRequestStep {
         if let Some(next) =
             outcome.and_then(|outcome| self.on_outcome(now, batch, remotes, functions, &outcome))
         {
@@ -188,7 +188,7 @@ impl RemoteExchange {
     }
 
     /// Calls the function with the next messages, as far as the endpoint's limits allow.
-    fn call(&mut self, batch: &mut Batch<'_>, specs: &StateSpecs) -> ServerAction {
+    fn call(&mut self, batch: &mut Batch<'_>, specs: &StateSpecs) -> NextRequestStep {
         let recipient = RecipientKind::of(&self.config);
         let count_max = if self.is_split { 1 } else { self.config.batch.invocations_max as usize };
         let mut messages = Vec::<Envelope>::new();
@@ -215,7 +215,7 @@ impl RemoteExchange {
             _ => CallKind::Ordinary,
         };
         match self.config.url.url_for(&batch.address) {
-            Some(url) => ServerAction::Call(CallAttempt {
+            Some(url) => NextRequestStep::Call(CallAttempt {
                 number: CallNumber(0),
                 endpoint: self.endpoint,
                 url,
@@ -233,14 +233,14 @@ impl RemoteExchange {
         remotes: &KnownRemoteFunctions,
         count: usize,
         why: String,
-    ) -> Option<ServerAction> {
+    ) -> Option<NextRequestStep> {
         let witness =
             own_address(remotes.witness(batch.address.function_type(), self.endpoint), batch.address.id());
         let body =
             fogfun_core::remote::request::encode_request(&witness, std::iter::empty(), std::iter::empty());
         self.asked = CallInFlight::Probe(count, why);
         let url = self.config.url.url_for(&witness)?;
-        Some(ServerAction::Call(CallAttempt {
+        Some(NextRequestStep::Call(CallAttempt {
             number: CallNumber(0),
             endpoint: self.endpoint,
             url,
@@ -259,7 +259,7 @@ impl RemoteExchange {
         remotes: &mut KnownRemoteFunctions,
         functions: &dyn ServedFunctions,
         outcome: &CallOutcome,
-    ) -> Option<ServerAction> {
+    ) -> Option<NextRequestStep> {
         let function = remotes.find(batch.address.function_type(), self.endpoint);
         let asked = std::mem::replace(&mut self.asked, CallInFlight::Messages(0, 0));
         let may_wait = !batch.is_late && self.restart_until.is_some_and(|until| now < until);
@@ -293,10 +293,10 @@ impl RemoteExchange {
                 (1, text)
             }
             (CallInFlight::Messages(..), Err(failure)) if failure.kind.is_down() && may_wait => {
-                return Some(ServerAction::Wait(RESTART_POLL));
+                return Some(NextRequestStep::Wait(RESTART_POLL));
             }
             (CallInFlight::Messages(..), Err(failure)) if failure.kind.is_down() => {
-                return Some(ServerAction::Unavailable(failure.text));
+                return Some(NextRequestStep::Unavailable(failure.text));
             }
             (CallInFlight::Probe(count, why) | CallInFlight::Pause(count, why), result) => {
                 let fault = CallerKind::Serve.fault(self.cause(), &result);
@@ -305,9 +305,11 @@ impl RemoteExchange {
                     // restarts, so a message that crashes its program would block forever.
                     (FailureCause::Endpoint, _) if may_wait => {
                         self.asked = CallInFlight::Pause(count, why);
-                        Some(ServerAction::Wait(RESTART_POLL))
+                        Some(NextRequestStep::Wait(RESTART_POLL))
                     }
-                    (FailureCause::Endpoint, Err(failure)) => Some(ServerAction::Unavailable(failure.text)),
+                    (FailureCause::Endpoint, Err(failure)) => {
+                        Some(NextRequestStep::Unavailable(failure.text))
+                    }
                     _ => self.blame(now, batch, function, count, why, fault),
                 };
             }
@@ -406,7 +408,7 @@ impl RemoteExchange {
         count: usize,
         why: String,
         fault: FailureCause,
-    ) -> Option<ServerAction> {
+    ) -> Option<NextRequestStep> {
         let letter = match batch.peek(0)? {
             BatchItem::Message(letter) => letter,
             BatchItem::States(states) if states.trial.is_some() => {
@@ -414,7 +416,7 @@ impl RemoteExchange {
                 return None;
             }
             BatchItem::Invalid(..) => return None,
-            _ => return Some(ServerAction::Unavailable(why)),
+            _ => return Some(NextRequestStep::Unavailable(why)),
         };
 
         // Send the messages one at a time, to find the one that fails.
@@ -438,7 +440,7 @@ impl RemoteExchange {
             let is_spent = works && health.fails_since().is_some_and(|since| now >= since + OUTAGE_GRACE);
             self.gives_up = is_spent || health.gives_one_up(now);
             if !self.gives_up {
-                return Some(ServerAction::Unavailable(why));
+                return Some(NextRequestStep::Unavailable(why));
             }
         }
 

@@ -17,7 +17,7 @@ use fogfun_core::value::payload::Payload;
 use fogfun_core::value::{Address, TypedValue, UnknownFields};
 use minicbor::{Decode, Encode};
 
-use super::batch::{Batch, SWEEP, ServerAction};
+use super::batch::{Batch, NextRequestStep, SWEEP};
 use super::timers::{OwnTimers, StoredTimers, is_removal};
 use crate::parcel::{MovedStates, StateEntry};
 use crate::{ADDRESS_BYTES_MAX, entry_bytes};
@@ -52,9 +52,9 @@ struct StoredValue {
 impl AddressState {
     /// Decodes the address's state from Flink's request. If Flink did not send it, or it cannot be decoded,
     /// the error is the reply to send to Flink.
-    pub(super) fn open(batch: &mut Batch<'_>) -> Result<Self, ServerAction> {
+    pub(super) fn open(batch: &mut Batch<'_>) -> Result<Self, NextRequestStep> {
         let Some(stored) = batch.request.state(NAME) else {
-            return Err(ServerAction::Reply(ResponseBuilder::missing(NAME, TYPENAME)));
+            return Err(NextRequestStep::Reply(ResponseBuilder::missing(NAME, TYPENAME)));
         };
         let state = Self::decode(stored, batch.now_ms);
         state.ok_or_else(|| {
@@ -77,7 +77,7 @@ impl AddressState {
     }
 
     /// Adds the state to the reply if it has changed, and returns the finished reply to Flink.
-    pub(super) fn finish(&mut self, batch: &mut Batch<'_>) -> ServerAction {
+    pub(super) fn finish(&mut self, batch: &mut Batch<'_>) -> NextRequestStep {
         self.timers.prune(batch.now_ms);
         let lacks_sweep = self.sweep_ms.is_none() && self.token_expiry_ms().is_some();
         if self.is_changed || self.timers.is_changed() || lacks_sweep {

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_mqtt::config::Role;
-use fogfun_mqtt::listener::{AccessList, ListenerConfig, PACKET_BYTES_DEFAULT, SitePattern, TlsConfig};
+use fogfun_mqtt::listener::{
+    AccessList, ListenerConfig, PACKET_BYTES_DEFAULT, SiteUsersDeclaration, TlsConfig,
+};
 
 use super::{DeadLetterOverflowPolicy, Specification, mqtt, mqtt_sessions, mqtt_sites, mqtt_web_socket};
 use crate::board::BoardProfile;
@@ -141,7 +143,7 @@ fn check_users(file: &ReferencedFile, bytes: &[u8], config: &ListenerConfig, rep
                     report.warn(file.place, format!("no user of `{path}` is a site"), help);
                 }
                 for name in &sites.except {
-                    if !names.iter().any(|user| SitePattern::fits(name, user)) {
+                    if !names.iter().any(|user| SiteUsersDeclaration::fits(name, user)) {
                         let message = format!(
                             "`{path}` has no user `{name}`, which is listed under \
                             `except`"

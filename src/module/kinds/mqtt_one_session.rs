@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use fogfun_core::connector::shared_session::EgressSourceKind;
-use fogfun_mqtt::config::{Qos, Role, SessionConfig, SessionSharingMode, SharedSessionConfig};
+use fogfun_mqtt::config::{Qos, Role, SessionConfig, SessionSharingMode, SharedSessionMembership};
 
 use super::result_sources::{EgressQueueAssignment, sources_of};
 use super::{Specification, mqtt};
@@ -76,7 +76,7 @@ impl Specification {
             }
             check_topics(&party, report);
 
-            let shared = SharedSessionConfig {
+            let shared = SharedSessionMembership {
                 owner: owner.name.clone(),
                 sharing: SessionSharingMode::OneSession,
                 source: EgressSourceKind::Output,
@@ -92,7 +92,7 @@ impl Specification {
                 sources_of(&self.at_brokers, |session| uses(&session))
             {
                 let config = Arc::make_mut(&mut self.at_brokers[index].config);
-                config.shared = Some(SharedSessionConfig { source, ..shared.clone() });
+                config.shared = Some(SharedSessionMembership { source, ..shared.clone() });
             }
         }
     }

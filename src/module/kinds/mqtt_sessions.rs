@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use fogfun_mqtt::config::Qos;
 use fogfun_mqtt::listener::{
-    CLIENT_ID_BYTES_MAX, DECLARED_SESSIONS_MAX, DeclaredSession, ListenerConfig, SitePattern, is_filter,
+    CLIENT_ID_BYTES_MAX, DECLARED_SESSIONS_MAX, DeclaredSession, ListenerConfig, SiteUsersDeclaration,
+    is_filter,
 };
 
 use super::twice;
@@ -83,7 +84,7 @@ fn read_session(
     let topics = fields.optional("topics").and_then(|node| fields::items(node, report)).unwrap_or_default();
     if let SessionListOwner::Sites = owner {
         for node in topics.iter().chain(node.find("clientId")) {
-            if node.text().is_some_and(|text| text.replace(SitePattern::USER, "").contains('%')) {
+            if node.text().is_some_and(|text| text.replace(SiteUsersDeclaration::USER, "").contains('%')) {
                 let help = "write `%u` for the site's user".to_owned();
                 report.warn(node.place, "only `%u` is replaced, so this `%` stays as it is", help);
             }
@@ -109,7 +110,7 @@ fn client_id(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
 
 fn client_id_of_sites(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
     let text = client_id(node, report)?;
-    if !text.contains(SitePattern::USER) {
+    if !text.contains(SiteUsersDeclaration::USER) {
         let help = "write `%u` for the site's user, as in `\"%u-shop-hub\"`".to_owned();
         return report.reject(node.place, format!("all sites would have the client id `{text}`"), help);
     }

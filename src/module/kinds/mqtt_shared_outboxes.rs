@@ -11,7 +11,7 @@ use fogfun_core::admin::{FIELDS_OUTBOX, OUTPUTS_OUTBOX};
 use fogfun_core::connector::shared_session::EgressSourceKind;
 use fogfun_core::support::DataFeature;
 use fogfun_core::value::TypeName;
-use fogfun_mqtt::config::{IDENTITY, Protocol, SessionConfig, SessionSharingMode, SharedSessionConfig};
+use fogfun_mqtt::config::{IDENTITY, Protocol, SessionConfig, SessionSharingMode, SharedSessionMembership};
 
 use super::mqtt_one_session::{self, SESSION_KEYS, has_qos_2, is_at, text_entry};
 use super::result_sources::{source_of, sources_of};
@@ -49,7 +49,7 @@ impl Specification {
                 members.extend(sources.iter().filter(|egress| egress.source == source));
             }
 
-            let shared = SharedSessionConfig {
+            let shared = SharedSessionMembership {
                 owner: name.clone(),
                 sharing: SessionSharingMode::Outbox,
                 source,
@@ -64,7 +64,8 @@ impl Specification {
                     DataFeature::SharedOutboxes
                 };
                 let config = Arc::make_mut(&mut self.at_brokers[member.index].config);
-                config.shared = Some(SharedSessionConfig { separate_until: Some(feature), ..shared.clone() });
+                config.shared =
+                    Some(SharedSessionMembership { separate_until: Some(feature), ..shared.clone() });
             }
 
             let config = Arc::make_mut(&mut owner.config);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fogfun_core::admin::SiteReport;
 use fogfun_mqtt::config::{Protocol, Role};
-use fogfun_mqtt::listener::{ListenerConfig, SitePattern};
+use fogfun_mqtt::listener::{ListenerConfig, SiteUsersDeclaration};
 
 use super::mqtt_one_session::is_at;
 use super::mqtt_sessions::{self, SessionListOwner};
@@ -20,7 +20,7 @@ pub(super) fn read(
     node: &Yaml,
     listener: &ListenerConfig,
     report: &mut ErrorCollector,
-) -> Option<SitePattern> {
+) -> Option<SiteUsersDeclaration> {
     let mut fields = MappingReader::of(node, "`sites`", report)?;
     let users = fields.optional("users").map_or_else(|| vec!["*".to_owned()], |node| names(node, report));
     let except = fields.optional("except").map(|node| names(node, report)).unwrap_or_default();
@@ -56,7 +56,7 @@ pub(super) fn read(
         return report.reject(list.place, "a site needs a session", help);
     }
     let sessions = mqtt_sessions::read_list(list, SessionListOwner::Sites, listener, report);
-    Some(SitePattern { users, except, sessions, away_max: away_max.unwrap_or(AWAY_MAX) })
+    Some(SiteUsersDeclaration { users, except, sessions, away_max: away_max.unwrap_or(AWAY_MAX) })
 }
 
 /// Reads one name, or a list of names.

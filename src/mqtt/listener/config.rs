@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fogfun_core::value::TypeName;
 
-use super::declarations::{DeclaredSession, SitePattern};
+use super::declarations::{DeclaredSession, SiteUsersDeclaration};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListenerConfig {
@@ -30,7 +30,7 @@ pub struct ListenerConfig {
     /// The declared sessions that module.yaml lists. Their client ids are distinct.
     pub sessions: Vec<Arc<DeclaredSession>>,
     /// Which users are sites (other nodes for which this one is the hub). It requires `users_file`.
-    pub sites: Option<SitePattern>,
+    pub sites: Option<SiteUsersDeclaration>,
     pub connections_max: usize,
     /// The largest packet that a client may send, in bytes.
     pub packet_bytes_max: usize,

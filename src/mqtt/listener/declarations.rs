@@ -24,7 +24,7 @@ pub struct DeclaredSession {
 
 /// Says which users are sites, and which sessions each has.
 #[derive(Clone, Debug, PartialEq)]
-pub struct SitePattern {
+pub struct SiteUsersDeclaration {
     /// Names of users. One `*` in a name stands for any text.
     pub users: Vec<String>,
     /// The users that are not sites although they match `users`. `*` works as it does there.
@@ -36,7 +36,7 @@ pub struct SitePattern {
     pub away_max: Duration,
 }
 
-impl SitePattern {
+impl SiteUsersDeclaration {
     pub const USER: &str = "%u";
 
     pub fn includes(&self, user: &str) -> bool {

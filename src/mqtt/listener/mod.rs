@@ -55,7 +55,7 @@ pub use config::{
     DECLARED_SESSIONS_MAX, HOME_ID, ListenerConfig, NAME, PACKET_BYTES_DEFAULT, TlsConfig, WebSocketConfig,
 };
 use context::{ListenerContext, ListenerState};
-pub use declarations::{DeclaredSession, SitePattern};
+pub use declarations::{DeclaredSession, SiteUsersDeclaration};
 use embassy_time::{Duration, Instant};
 pub use filter_tree::is_filter;
 use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, LISTENER_NAME, ListenerStatus, WorkerStatus};

@@ -36,7 +36,7 @@ pub(super) struct RetainedPage {
 
 /// The retained value that a topic had before a new record replaces it.
 #[derive(Clone, Copy)]
-struct PreviousValue {
+struct PreviousValueSummary {
     /// The size of its key and value in bytes, or 0 if it was deleted and that deletion is not written yet.
     bytes: u64,
     /// Whether the stored value equals the new value.
@@ -241,16 +241,20 @@ fn visit_memory<'a>(
     ControlFlow::Continue(())
 }
 
-fn value_before(key: &[u8], record: &Record, context: &mut ListenerContext<'_>) -> Option<PreviousValue> {
+fn value_before(
+    key: &[u8],
+    record: &Record,
+    context: &mut ListenerContext<'_>,
+) -> Option<PreviousValueSummary> {
     let bytes_with = |value: &[u8]| (key.len() + value.len()) as u64;
     if let Some(unwritten) = context.state.retained.unwritten.get(key) {
         let bytes = unwritten.as_ref().map_or(0, |value| bytes_with(value.bytes()));
-        return Some(PreviousValue { bytes, is_same: false });
+        return Some(PreviousValueSummary { bytes, is_same: false });
     }
     let mut before = None;
     context.scan(key, &[], &mut |found, value| {
         let is_same = value == record.bytes();
-        before = (found == key).then(|| PreviousValue { bytes: bytes_with(value), is_same });
+        before = (found == key).then(|| PreviousValueSummary { bytes: bytes_with(value), is_same });
         ControlFlow::Break(())
     });
     before

@@ -21,7 +21,7 @@ use fogfun::cluster::founding::MemberList;
 use fogfun::cluster::peer_info::{GossipTable, PeerInfo};
 use fogfun::cluster::{BoardId, Members, RaftMessage};
 use fogfun::flink::parcel::Parcel;
-use fogfun::flink::serve::{OpenRequest, ServerAction};
+use fogfun::flink::serve::{NextRequestStep, OpenRequest};
 use fogfun::function::testing::Harness;
 use fogfun::host::node::snapshot::IncomingSnapshot;
 use fogfun::kafka::batch::{FetchedRecords, seal};
@@ -139,7 +139,7 @@ spec: {name: home, address: 'kafka:9092', functions: 'http://functions:8000'}";
         bodies.iter().map(|body| &**body).chain([data]).filter_map(|body| BatchRequest::decode(body).ok())
     {
         let next = OpenRequest::new(&endpoint, request, 1_000).advance(&mut endpoint, Instant::MIN, None);
-        assert!(matches!(next, ServerAction::Reply(_) | ServerAction::Wait(_)), "{next:?}");
+        assert!(matches!(next, NextRequestStep::Reply(_) | NextRequestStep::Wait(_)), "{next:?}");
     }
 }
 

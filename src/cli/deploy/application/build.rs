@@ -92,7 +92,7 @@ fn build(console: &Console, name: &str, architecture: &Architecture) -> Result<P
     // unable to run build scripts from elsewhere, and cargo would not link again for another C library.
     let mut directory = target_directory().join("deploy").join(program);
     let mut command = Command::new(program);
-    if builder == BuildCommand::Cross
+    if builder == BuildTool::Cross
         && let Some((variable, image)) =
             cross::image_variable(triple, Path::new(""), &|name| std::env::var(name).ok())
     {
@@ -102,7 +102,7 @@ fn build(console: &Console, name: &str, architecture: &Architecture) -> Result<P
     command.args(["build", "--release", "--bin", name, "--target", triple]);
     command.arg("--target-dir").arg(&directory);
     let linker = format!("CARGO_TARGET_{}_LINKER", triple.to_uppercase().replace('-', "_"));
-    if builder == BuildCommand::Cargo && std::env::var_os(&linker).is_none() {
+    if builder == BuildTool::Cargo && std::env::var_os(&linker).is_none() {
         command.env(linker, architecture.compiler);
     }
     console.say(&format!("build {name} for {} with {program}", architecture.debian));
@@ -122,14 +122,14 @@ fn mark_as_cache(directory: &Path) -> Result<(), String> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum BuildCommand {
+enum BuildTool {
     /// Compiles in a container, and links with the container's C library.
     Cross,
     /// Compiles on this computer, and links with a C compiler and a C library for the board's architecture.
     Cargo,
 }
 
-impl BuildCommand {
+impl BuildTool {
     fn program(self) -> &'static str {
         match self {
             Self::Cross => "cross",
@@ -158,14 +158,14 @@ impl InstalledTools {
     }
 
     /// Chooses a builder. If none can work, the error has the command that installs the missing tools.
-    fn builder(&self, architecture: &Architecture) -> Result<BuildCommand, String> {
+    fn builder(&self, architecture: &Architecture) -> Result<BuildTool, String> {
         let has = |program| self.programs.contains(&program);
         if !has("cargo") {
             return Err("The application is in Rust, and cargo is missing. See https://rustup.rs.".to_owned());
         }
         // Without Docker or Podman, `cross` would silently use the compiler of this computer.
         if has("cross") && (has("docker") || has("podman")) {
-            return Ok(BuildCommand::Cross);
+            return Ok(BuildTool::Cross);
         }
         let mut commands = Vec::new();
         if !has(architecture.compiler) {
@@ -175,7 +175,7 @@ impl InstalledTools {
             commands.push(format!("rustup target add {}", architecture.triples[0]));
         }
         if commands.is_empty() {
-            return Ok(BuildCommand::Cargo);
+            return Ok(BuildTool::Cargo);
         }
         Err(format!(
             "This computer cannot build the application for {}. Install Docker and `cross`:\n    \
@@ -194,7 +194,7 @@ mod tests {
 
     const GCC: &str = "aarch64-linux-gnu-gcc";
 
-    fn builder(programs: &[&'static str], has_standard_library: bool) -> Result<BuildCommand, String> {
+    fn builder(programs: &[&'static str], has_standard_library: bool) -> Result<BuildTool, String> {
         InstalledTools { programs: programs.to_vec(), has_standard_library }.builder(&ARCHITECTURES[0])
     }
 
@@ -209,9 +209,9 @@ mod tests {
 
     #[test]
     fn cross_comes_first_if_it_has_an_engine() {
-        assert_eq!(builder(&["cargo", "cross", "docker", GCC], true), Ok(BuildCommand::Cross));
-        assert_eq!(builder(&["cargo", "cross", "podman"], false), Ok(BuildCommand::Cross));
-        assert_eq!(builder(&["cargo", "cross", GCC], true), Ok(BuildCommand::Cargo));
+        assert_eq!(builder(&["cargo", "cross", "docker", GCC], true), Ok(BuildTool::Cross));
+        assert_eq!(builder(&["cargo", "cross", "podman"], false), Ok(BuildTool::Cross));
+        assert_eq!(builder(&["cargo", "cross", GCC], true), Ok(BuildTool::Cargo));
     }
 
     #[test]

@@ -50,7 +50,7 @@ use smol::{LocalExecutor, Timer};
 
 pub(crate) use self::once::{RequestError, ask_once};
 use self::pool::ConnectionPool;
-use self::replicas::ReplicaRoute;
+use self::replicas::ReplicaClientSettings;
 pub(crate) use self::replicas::by_address;
 pub(crate) use self::socket::{READ_BYTES, ScratchBuffer, Socket};
 use crate::event::ShellEvent;
@@ -92,7 +92,7 @@ impl HttpClient {
             for (endpoint, declared) in shared.endpoints.iter_mut().zip(&module.endpoints) {
                 endpoint.secrets = declared.has_secrets().then(|| declared.clone());
             }
-            shared.replicas = ReplicaRoute::of(module);
+            shared.replicas = ReplicaClientSettings::of(module);
         }
         self
     }
@@ -170,7 +170,7 @@ struct ClientState {
     calls: RefCell<HttpStatus>,
     /// Whether the task that closes expired idle connections is running.
     is_sweeping: Cell<bool>,
-    replicas: Option<ReplicaRoute>,
+    replicas: Option<ReplicaClientSettings>,
 }
 
 impl ClientState {

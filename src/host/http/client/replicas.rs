@@ -15,12 +15,12 @@ use super::{ConnectionSettings, HttpClient, exchange};
 use crate::connections::dial;
 use crate::connections::timeout::timeout;
 
-pub(super) struct ReplicaRoute {
+pub(super) struct ReplicaClientSettings {
     settings: Arc<ReplicaSettings>,
     route: ConnectionSettings,
 }
 
-impl ReplicaRoute {
+impl ReplicaClientSettings {
     /// Returns the HTTP settings for calls to `fogfun replica` servers, or `None` if the module's programs do
     /// not run on such servers.
     pub(super) fn of(module: &Specification) -> Option<Self> {
@@ -64,7 +64,7 @@ impl HttpClient {
         call: Option<&CallAttempt>,
         bytes_max: usize,
     ) -> Result<CallOutcome, AttemptFailure> {
-        let Some(ReplicaRoute { settings, route }) = &self.shared.replicas else {
+        let Some(ReplicaClientSettings { settings, route }) = &self.shared.replicas else {
             unreachable!("only a module with replicas has peers")
         };
         let request = || wire::request(&settings.credentials, &peer.named, call);

@@ -22,7 +22,7 @@ use embassy_time::Instant;
 use super::Hub;
 use crate::listener::config::ListenerConfig;
 use crate::listener::context::{ListenerContext, quoted_excerpt};
-use crate::listener::declarations::{DeclaredSession, SitePattern};
+use crate::listener::declarations::{DeclaredSession, SiteUsersDeclaration};
 use crate::listener::sessions::session::Session;
 use crate::listener::sessions::table::SessionTable;
 use crate::listener::storage_format::StoredSession;
@@ -134,7 +134,7 @@ pub(crate) fn add(
 
 /// Creates or reactivates the declared sessions of one site. The error says why that failed, and what to do.
 fn add_site(
-    pattern: &SitePattern,
+    pattern: &SiteUsersDeclaration,
     user: &str,
     owner: &mut impl SessionOwner,
     context: &mut ListenerContext<'_>,

@@ -15,7 +15,7 @@ use fogfun_core::value::protobuf::{Field, Reader};
 use fogfun_core::value::topic_records::KafkaRecord;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use fogfun_flink::parcel::Parcel;
-use fogfun_flink::serve::{EndpointState, OpenRequest, ServerAction};
+use fogfun_flink::serve::{EndpointState, NextRequestStep, OpenRequest};
 use fogfun_flink::{DOOR, IngressEgressMode};
 use fogfun_module::Application;
 
@@ -152,13 +152,13 @@ impl Job {
         exchange.set_wall_ms(self.wall_offset_ms + self.now_ms);
         loop {
             match exchange.advance(&mut self.endpoint, Instant::from_millis(self.now_ms), outcome.take()) {
-                ServerAction::Call(call) if call.body.windows(4).any(|word| word == b"hang") => {
+                NextRequestStep::Call(call) if call.body.windows(4).any(|word| word == b"hang") => {
                     outcome = Some(CallOutcome::Failed {
                         failure: AttemptFailureKind::TimedOut,
                         text: "no answer".into(),
                     });
                 }
-                ServerAction::Call(call) => {
+                NextRequestStep::Call(call) => {
                     let down = CallOutcome::Failed {
                         failure: AttemptFailureKind::Unreachable,
                         text: "it is down".into(),
@@ -169,9 +169,9 @@ impl Job {
                         self.down_until_ms = self.now_ms + self.restart_ms;
                     }
                 }
-                ServerAction::Wait(_) => self.now_ms += self.step_ms,
-                ServerAction::Reply(reply) => return Some(reply),
-                ServerAction::Unavailable(why) => {
+                NextRequestStep::Wait(_) => self.now_ms += self.step_ms,
+                NextRequestStep::Reply(reply) => return Some(reply),
+                NextRequestStep::Unavailable(why) => {
                     self.refusals.push(why);
                     return None;
                 }

@@ -6,7 +6,7 @@ use fogfun_core::connector::shared_session::EgressSourceKind;
 use super::bench::*;
 use super::*;
 use crate::codec::{MESSAGE_ID_PROPERTY, Publish};
-use crate::config::{SessionSharingMode, SharedSessionConfig};
+use crate::config::{SessionSharingMode, SharedSessionMembership};
 
 /// Records 1 to `count` with the same content, all of them finished.
 fn listener_that_finished(count: u16) -> Bench {
@@ -261,7 +261,7 @@ fn a_store_that_was_set_back_has_the_broker_forget_an_egress() {
 fn a_new_card_frees_its_packet_ids_unless_the_hub_declares_its_session() {
     for is_declared in [false, true] {
         let config = ingress(Protocol::V5, Qos::ExactlyOnce, &["in/+"]);
-        let shared = SharedSessionConfig {
+        let shared = SharedSessionMembership {
             owner: config.name.clone(),
             sharing: SessionSharingMode::OneSession,
             source: EgressSourceKind::Output,
