@@ -252,6 +252,15 @@ impl Pump {
         self.inputs += 1;
     }
 
+    #[on("dose/{id}")]
+    fn dose(&mut self) -> Result {
+        if self.litres == 0 {
+            return Err("the pump is dry".into());
+        }
+        self.litres -= 1;
+        Ok(())
+    }
+
     #[on_request]
     fn ping(&mut self) {
         self.inputs += 1;
