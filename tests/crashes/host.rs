@@ -8,6 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use fogfun::admin::AdminRequest;
+use fogfun::host::operator::admin;
+
 use crate::support::connection::Connection;
 use crate::support::mosquitto::free_port;
 use crate::support::node::{self, Node, WAIT_MAX};
@@ -63,18 +66,16 @@ fn a_backlog_many_times_the_receive_maximum_is_taken_in() {
 #[test]
 fn a_second_sigterm_ends_at_once() {
     let Some(mut rig) = Rig::start(HASTY) else { return };
-    let (script, _) = script(20_000, 0);
-    drop(publish(rig.pace(5_000), script));
-    wait_until("records flow", WAIT_MAX, || rig.subscriber.count() > 200);
-    // A broker that answers nothing keeps handshakes open, which a stop waits for.
-    wait_until("the broker owes an answer", WAIT_MAX, || {
-        rig.broker.freeze();
-        let owes = handshakes_open(&rig.node.status().0) > 0;
-        if !owes {
-            rig.broker.thaw();
-        }
-        owes
-    });
+    rig.send(&[("a", "1")]);
+    rig.wait_records("a", &["1 1"]);
+
+    // A stop waits for open handshakes. The result that is made after the freeze can get no answer, whereas
+    // the answer to an earlier one may be in the socket already.
+    rig.broker.freeze();
+    let record = AdminRequest::RecordSend { topic: "in/a".to_owned(), payload: "2".to_owned() };
+    admin::ask(&rig.node.data(), &record).unwrap().expect("the node runs");
+    wait_until("the broker owes an answer", WAIT_MAX, || results_in_flight(&rig.node.status().0) > 0);
+
     rig.node.ask_to_stop();
     // Two signals that are pending together count as one.
     wait_until("the first is handled", WAIT_MAX, || rig.node.log().contains("stopping\n"));
@@ -85,12 +86,8 @@ fn a_second_sigterm_ends_at_once() {
     std::mem::forget(rig.subscriber);
 }
 
-/// Records that a session has sent or taken in and whose handshakes are not finished.
-fn handshakes_open(status: &serde_json::Value) -> u64 {
-    let count = |session: &serde_json::Value, name: &str| session[name].as_u64().unwrap();
-    sessions(status)
-        .map(|session| count(session, "outbox_in_flight") + count(session, "accepted_unfinished"))
-        .sum()
+fn results_in_flight(status: &serde_json::Value) -> u64 {
+    sessions(status).map(|session| session["outbox_in_flight"].as_u64().unwrap()).sum()
 }
 
 #[test]
