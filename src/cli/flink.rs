@@ -87,10 +87,11 @@ fn print_differences() {
         "note: an application behaves differently on Flink (docs/guide/flink.md#limits):\n\
          - Overdue timers fire before queued records, so an outage of the node can raise false silence \
          alarms.\n\
-         - Waiting records run before a closed window.\n\
+         - Waiting records run before a closed window, so its method can see newer fields.\n\
          - Outputs of different objects have no order.\n\
          - `give_up_after` counts from a result's arrival at the node, and the machines' clocks must agree.\n\
-         - Fields are not restored when the broker loses them.\n\
+         - Fields are not restored when the broker loses them, so their topics stay empty until they change.\n\
+         - `status` does not report skipped records, such as those without a JSON key, or unreadable answers.\n\
          - The commands `state` (including its export), `call`, `why` and `timers` stop working.",
     );
 }
