@@ -98,6 +98,7 @@ async fn probe_targets(application: &Application, programs: &ProgramRunner) -> R
         else {
             continue;
         };
+
         let body = encode_request(&address, iter::empty(), iter::empty());
         let call = CallAttempt {
             number: CallNumber(0),
@@ -108,6 +109,7 @@ async fn probe_targets(application: &Application, programs: &ProgramRunner) -> R
             reply_bytes_max: None,
         };
         let outcome = programs.perform(&call).await;
+
         let why = match judge(&outcome, &config.retry) {
             Ok(_) => continue,
             // An HTTP status such as 503 does not show that the function is missing, so the check passes.

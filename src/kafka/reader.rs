@@ -183,18 +183,21 @@ fn topics(node: &Yaml, report: &mut ErrorCollector) -> Vec<TopicConfig> {
 fn topic(node: &Yaml, report: &mut ErrorCollector) -> Option<TopicConfig> {
     let mut fields = MappingReader::of(node, "a topic", report)?;
     let name = fields.required("topic", "names").and_then(|node| topic_name(node, report));
+
     let format =
         fields.optional("format").map_or(Some(PayloadFormat::Raw), |node| keys::format(node, report));
     let value_type = keys::value_type(&mut fields, format, report);
     if value_type.as_deref() == Some(RECORD_TYPENAME) {
         report.add(fields.place(), format!("`{RECORD_TYPENAME}` describes MQTT records only"), None);
     }
+
     let targets = keys::targets(fields.optional("targets"), report);
     let ignored = fields.optional("ignoreOffsetsOf").and_then(|node| fields::items(node, report));
     let ignored = ignored.into_iter().flatten().filter_map(|node| fields::type_name(node, report)).collect();
     let skip_to = fields.optional("skipTo").map(|node| skip_to(node, report)).unwrap_or_default();
     let ignores_tombstones =
         fields.optional("ignoreTombstones").and_then(|node| fields::boolean(node, report)).unwrap_or(false);
+
     // StateFun requires `targets`. If it is missing, an unknown key may be a misspelling of it. Report that
     // key as an error, because the error about missing targets would hide a warning.
     if targets.is_empty() {
@@ -202,6 +205,7 @@ fn topic(node: &Yaml, report: &mut ErrorCollector) -> Option<TopicConfig> {
     } else {
         fields.finish_leniently(hint, report);
     }
+
     Some(TopicConfig {
         name: name?,
         format: format?,

@@ -144,6 +144,7 @@ impl Replicas {
     ) {
         let Some(mut attempt) = self.calls.take(number) else { return };
         let replica = self.replica_of(&attempt);
+
         match outcome {
             CallOutcome::Failed { failure: AttemptFailureKind::Unreachable, text } => {
                 replica.take_down(now, text, outputs);

@@ -274,12 +274,15 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             self.report.calls_left_out += 1;
             return Ok(());
         };
+
         let began_ms = now_ms.saturating_sub(call.took_us.unwrap_or(0).div_ceil(1000));
         let has_expired_meanwhile =
             states.values().any(|it| it.is_expired(now_ms) && !it.is_expired(began_ms));
+
         self.report.calls += 1;
         self.calls_at_once = 0;
         self.load(&call.address);
+
         let mut new = Vec::new();
         for (message, unix_us) in call.messages.iter().zip(&call.unix_us) {
             self.sandbox.set_time(now_ms, *unix_us);
@@ -299,9 +302,11 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             }
             new.extend(self.run(&call.address)?);
         }
+
         self.past.apply(now_ms, call);
         self.routes.add_recorded(call);
         self.questions.add_recorded(call);
+
         self.report.compare(Some(call), &new, has_expired_meanwhile);
         self.settle()
     }

@@ -123,6 +123,7 @@ fn run_after(
     settings.name.clone_from(&source.application.name);
     let update = CheckedUpdate::prepare(ssh, &settings, survey, &source, programs)?;
     update.announce(&written);
+
     // After an update that failed to start, `--back` only cleans up, which does not count as a change.
     let has_steps = if arguments.back {
         update.steps.iter().any(RolloutStep::starts_version)
@@ -133,8 +134,10 @@ fn run_after(
         update.print_steps();
         return Ok(if has_steps { DeployOutcome::Planned } else { DeployOutcome::Unchanged(Exit::Done) });
     }
+
     settings.write()?;
     update.bundle.save_password_of_devices(&settings.site)?;
+
     let baseline = observation::baseline(ssh, &survey.boards, &update.steps)?;
     let rollout = update.rollout(&baseline);
     match rollout.run(&update.steps) {
@@ -226,8 +229,10 @@ impl<'u> CheckedUpdate<'u> {
         } else {
             ReleaseFiles::default()
         };
+
         // The snapshot comes first, so that the user never removes state for a restore that must fail.
         let snapshot = restore::find(ssh, settings, application, survey).map_err(|it| refusal(&[it.1]))?;
+
         let findings = checks::run(settings, application, &files, boards);
         let mut problems = [survey.problems.clone(), findings.problems].concat();
         problems.extend(checks::of_logins(settings, &survey.running, &application.outline));
@@ -235,13 +240,16 @@ impl<'u> CheckedUpdate<'u> {
             // A warning may show the real cause, such as the wrong folder.
             return Err(refusal(&[application.warnings.clone(), problems].concat()));
         }
+
         let bundle = Bundle::pack(settings, application, &source.kept, &files, boards)?;
         let goal =
             RolloutGoal::new(bundle.version.clone(), bundle.stack.clone(), settings, application, boards);
         let steps = plan::steps(settings, &goal, &files, boards);
+
         let places = boards.iter().filter_map(|board| Some((board, goal.snapshots_of(board)?)));
         let shares = SnapshotDirectories::survey(ssh, places.collect())?;
         let steps = plan::with_shares(steps, &PlanInputs::new(settings, &goal, boards), &shares);
+
         let update = Self { ssh, settings, survey, source, files, snapshot, bundle, goal, steps, shares };
         update.check_shares().map_err(|it| refusal(&[it.1]))?;
         update.check_abandoned_shares().map_err(|it| refusal(&[it.1]))?;

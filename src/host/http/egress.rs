@@ -271,6 +271,7 @@ impl EgressClient {
         let deadline = Instant::now() + time_max;
         let needs_body = request.is_question() || self.config.meaning.field.is_some();
         let body_time_max = if needs_body { time_max } else { BODY_TIME_MAX };
+
         let mut redirects = 0;
         loop {
             has_left.set(false);
@@ -289,6 +290,7 @@ impl EgressClient {
                     .map_err(|error| AttemptFailure::new(AttemptFailureKind::BadResponse, error.to_string()))
             };
             let response = self.client.send(&self.route, &filled.url, &make, deadline, body_time_max).await?;
+
             if redirects == REDIRECTS_MAX || !filled.follow(&response, &self.config) {
                 return Ok(response);
             }

@@ -308,20 +308,24 @@ impl Shell {
             let application = &self.config.application;
             let inbox = &self.inboxes.main;
             self.config.journal.start(self.config.boot);
+
             let start_refresh = |data| FieldRefreshTask::start(application, &executor, inbox, data);
             self.refresh = self.config.data.clone().and_then(start_refresh);
             self.usage =
                 Some(UnusedStateTask::start(application, &executor, inbox, Rc::clone(&self.programs)));
+
             if let Some(port) = &mut self.config.metrics {
                 port.attach(inbox).map_err(RunError::Part)?;
             }
             metrics::publish(application, data, self.config.boot, &executor, inbox)
                 .map_err(RunError::Part)?;
             reports::start(application, data, &executor, inbox);
+
             self.drivers.iter_mut().try_for_each(|driver| driver.start()).map_err(RunError::Part)?;
             if let Some(address) = self.config.page {
                 self.page_commits = self.serve_page(address, data);
             }
+
             if self.config.is_embedded {
                 admin::listen(data, &executor, inbox).map_err(RunError::AdminSocket)?;
             } else if self.config.member.is_none() {

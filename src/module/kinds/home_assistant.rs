@@ -39,9 +39,11 @@ fn entity(node: &Yaml, topic: &TopicTemplate, report: &mut ErrorCollector) -> Op
     let mut fields = MappingReader::of(node, "`homeAssistant`", report)?;
     let component = fields.required("component", "sensor").and_then(|node| component(node, report));
     let prefix = fields.optional("discoveryPrefix").and_then(|node| prefix(node, report));
+
     let device = fields.optional("device").and_then(|node| device(node, topic, report));
     let is_of_each = topic.placeholders().any(|of_caller| of_caller == CallerAddressPart::Id);
     let of_each = || if is_of_each { TopicTemplate::parse("{caller.id}").ok() } else { None };
+
     let given =
         fields.optional("discovery").filter(|node| MappingReader::of(node, "`discovery`", report).is_some());
     let mut discovery = mapping(given.map_or(&[], Yaml::entries), topic, report);
@@ -51,9 +53,11 @@ fn entity(node: &Yaml, topic: &TopicTemplate, report: &mut ErrorCollector) -> Op
             discovery.entry(key).or_insert(text.into());
         }
     }
+
     let suffix = text("suffix");
     let value_template = text("valueTemplate");
     fields.finish(report);
+
     let component = component?.to_owned();
     let device = device.or_else(of_each);
     let entity = DiscoveryEntity {

@@ -226,6 +226,7 @@ impl Specification {
                 }
             }
         }
+
         let metrics = self.metrics.as_ref().filter(|metrics| metrics.broker.is_listener());
         let first = self.at_listener.first().map(|first| first.place(&["address"]));
         if let Some(place) = first.or(metrics.map(|metrics| metrics.place(&["address"])))
@@ -234,10 +235,12 @@ impl Specification {
             let spec = Yaml { value: Value::Null, place };
             self.listener = Some(DeclaredSettings::new(ListenerConfig::default(), &spec, Vec::new()));
         }
+
         let Some(listener) = &mut self.listener else { return };
         Arc::make_mut(&mut listener.config)
             .dead_letters_max
             .take_if(|_| self.when_full == DeadLetterOverflowPolicy::Wait);
+
         let ports = listener.ports();
         if let Some((http, address)) = self.declared_ports().find(|(_, at)| ports.contains(&at.port())) {
             let message = format!("`{}` and the listener have the same port {}", http.name(), address.port());

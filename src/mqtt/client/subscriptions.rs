@@ -125,6 +125,7 @@ impl Subscriptions {
                 routes::filters(subscriptions).into_iter().map(wanted).collect()
             }
         };
+
         Self {
             wanted,
             held,

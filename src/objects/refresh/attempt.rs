@@ -146,6 +146,7 @@ impl RefreshAttempt {
         if let Some(why) = response.why_unanswered() {
             self.failure = Some(RefreshFailure::Unanswered(why.to_owned()));
         }
+
         match (step, response) {
             (RefreshStep::ReadSettings, RefreshIoResponse::Admin(AdminReply::EntitySettings { json })) => {
                 self.settings = Some(EgressSettings::new(&self.application, &json));

@@ -140,6 +140,7 @@ impl Rollout<'_> {
         let board = &self.boards[at];
         self.ssh.console.say(&action.describe(board, self.files));
         let _progress = show_progress(self.ssh.console.clone());
+
         let snapshots = self.goal.snapshots_of(board);
         match action {
             RolloutAction::Upgrade => self.upgrade(at),

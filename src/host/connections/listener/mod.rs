@@ -149,13 +149,16 @@ impl ConnectorDriver for ListenerSockets {
             instance: {error}"
             )
         })?));
+
         self.watch_users()?;
         self.watch_access_list()?;
         self.watch_certificate()?;
+
         self.connections_max = ports::room_for(self.config.connections_max);
         if let Some(text) = lack_of_files(&self.config) {
             log::warn!("{}: {text}", AlarmKind::ListenerFull);
         }
+
         let with_tls = match &self.config.tls {
             None => String::new(),
             Some(tls) if self.config.has_plain_port() => format!(", and with TLS on port {}", tls.port),
@@ -167,6 +170,7 @@ impl ConnectorDriver for ListenerSockets {
             Some(Some(port)) => format!(", also over WebSocket, both on the MQTT port and on port {port}"),
         };
         log::info!("listening for MQTT clients on {}{with_tls}{with_web_socket}", self.config.addresses()[0]);
+
         self.ports = Some(ports);
         Ok(())
     }

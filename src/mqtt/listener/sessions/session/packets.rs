@@ -128,12 +128,14 @@ impl Session {
         if parts.topic.starts_with('$') {
             return true;
         }
+
         let mut topics = std::iter::once(parts.topic).chain(parts.response_topic());
         let Some(topic) =
             topics.find(|topic| !context.state.allows(self.identity(), TopicAction::Write, topic))
         else {
             return true;
         };
+
         let login = self
             .user
             .as_deref()
@@ -144,6 +146,7 @@ impl Session {
             quoted_excerpt(topic)
         );
         context.refuse(AlarmKind::RecordForbidden, 1, &text);
+
         context.state.status.forbidden += 1;
         if let Some(faults) = context.state.client_faults.get_mut(&self.id) {
             faults.forbidden_topic = Some(topic.to_owned());
