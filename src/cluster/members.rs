@@ -17,7 +17,8 @@ use serde::{Deserialize, Serialize};
 #[cbor(transparent)]
 pub struct BoardId(#[n(0)] pub u64);
 
-/// The payload of an entry of kind [`MEMBERS`](fogfun_store::Entry::MEMBERS), encoded as a CBOR array.
+/// The payload of an entry of kind [`MEMBERS`](fogfun_store::ReplicatedEntry::MEMBERS), encoded as a CBOR
+/// array.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Members {
     #[n(0)]

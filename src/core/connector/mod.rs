@@ -92,7 +92,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         self.name().as_str()
     }
 
-    /// The type names of the values that other connectors [post](PostApi::post) to this one.
+    /// The type names of the values that other connectors [post](RecordExchangeApi::post) to this one.
     fn posted_types(&self) -> &'static [&'static str] {
         &[]
     }
@@ -271,8 +271,8 @@ pub enum ConnectorRole {
     /// Accepts the values that functions and routers send to its name.
     Egress,
     /// The built-in MQTT server. It exchanges records between its clients and other connectors by
-    /// [posting](PostApi::post) them. Functions cannot send to it directly. It stores its clients' queues
-    /// under separate keys.
+    /// [posting](RecordExchangeApi::post) them. Functions cannot send to it directly. It stores its clients'
+    /// queues under separate keys.
     Listener,
     /// Carries all messages to and from Flink once the application has [moved](flink_move) there. Functions
     /// cannot send to it directly.

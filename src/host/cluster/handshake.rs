@@ -9,7 +9,7 @@
 //! | 2 | the board's listening port |
 //! | 1 | length of the host's name |
 //! | … | the host's name |
-//! | 1 | 1 while the board [looks](super::links::Links::check_for_clones) whether it may take part |
+//! | 1 | 1 while the board [looks](super::links::PeerLinks::check_for_clones) whether it may take part |
 //! | 8 | the cluster's id; 0 while the board is not a member |
 //! | 8 | the age of the process in microseconds. Earlier versions end before this field |
 //! | 1 | the number of processes that the board knows to be [shut out](fogfun_cluster::twins) |

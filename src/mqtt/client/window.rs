@@ -6,7 +6,7 @@
 //! ```
 //! A window is a [`DurableQueue`] of handshakes, and dereferences to it.
 //!
-//! [`Inbound`](super::inbound) and [`Outbound`](super::outbound) interpret the packets. These invariants hold
+//! [`inbound`](super::inbound) and [`outbound`](super::outbound) interpret the packets. These invariants hold
 //! for both:
 //! - PUBREL or PUBCOMP is sent only after the log entry that records the PUBREC or PUBREL is durable.
 //! - Finished entries leave from the front. A stored entry is deleted only after the log entry that marks it

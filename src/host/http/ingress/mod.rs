@@ -1,7 +1,7 @@
 //! The module's HTTP ports, which receive records: handlers of one HTTP server, on thread 0.
 //!
 //! ```text
-//! socket ─→ head ─→ body, bounded ─→ `TakeRecord` ──→ worker ─┬─ `Taken`, once committed ─→ 202, or 503
+//! socket ─→ head ─→ body, bounded → `AcceptRequest` → worker ─┬─ `Taken`, once committed ─→ 202, or 503
 //!                                                             └─ `Replied`, once committed ─→ 200
 //! GET /<topic> ←─ queue of the playground's egress ←─ `Fetchable`, once committed
 //! ```
