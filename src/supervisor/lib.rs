@@ -26,7 +26,7 @@
 //! | a replica exits with several calls | none fails: each is repeated, and runs alone after a second exit |
 //! | a proxy refuses one call | the replica stays up, and only that call waits |
 //! | a name loses an address | that replica finishes its calls, and gets no more |
-//! | an operator's call is under way in any of these schedules | it fails instead of being repeated |
+//! | a program may have run an operator's call | it fails where another call would be repeated |
 //!
 //! Invariants:
 //! - Each call that is not cancelled gets exactly one outcome, of the same kinds whichever way it has taken.

@@ -168,6 +168,7 @@ fn named<T: Copy>(names: &[(&'static str, T)], name: &str) -> Option<T> {
     names.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
 }
 
+/// A name is read as its first kind. So `Unrepeatable` comes last, and only its own header selects it.
 pub(super) const CALL_KINDS: [(&str, CallKind); 5] = [
     ("ordinary", CallKind::Ordinary),
     ("probe", CallKind::Probe),
