@@ -9,13 +9,12 @@ use std::time::Duration;
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_schedule::rule::{ScheduleRule, SunRule};
-use fogfun_schedule::zone::Zone;
 use fogfun_schedule::{ClockTrust, EARLIEST_MS, MissedTickPolicy, Schedule, SchedulesConfig};
 use solar_positioning::{Horizon, Location};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::schedule_place;
-use super::time::{TimeSettings, has_unit, read_zone};
+use super::time::{TimeSettings, has_unit, read_system_zone, read_zone};
 use crate::error::ErrorCollector;
 use crate::fields::{self, MappingReader, parse_duration};
 use crate::origin::SourceLanguage;
@@ -33,10 +32,7 @@ pub(super) fn read(
     let zone = match fields.optional("timeZone") {
         Some(node) => read_zone(node, report),
         None if time.has_own_zone => Some(time.zone.clone()),
-        None => Zone::of_system(report.time_zone.as_deref()).or_else(|| {
-            let help = "correct it, or add `timeZone: Europe/Berlin`".to_owned();
-            report.reject(spec.begin(), "the environment variable `TZ` is not a valid time zone", help)
-        }),
+        None => read_system_zone(spec, report),
     };
     let trusts = [
         ("auto", ClockTrust::Auto),

@@ -114,6 +114,18 @@ pub(super) fn read_zone(node: &Yaml, report: &mut ErrorCollector) -> Option<Zone
     }
 }
 
+/// Reads the system's zone for the document `spec`, which names none.
+pub(super) fn read_system_zone(spec: &Yaml, report: &mut ErrorCollector) -> Option<Zone> {
+    if let Some(zone) = Zone::of_system(report.time_zone.as_deref()) {
+        return Some(zone);
+    }
+
+    let text = report.time_zone.as_deref().unwrap_or_default();
+    let names = Zone::named(text).err().unwrap_or_default();
+    let help = format!("its value is `{text}`; {}", advise(text, &names));
+    report.reject(spec.begin(), "the environment variable `TZ` is not a valid time zone", help)
+}
+
 /// Returns the help for an unknown time zone. It suggests only zones named after places, because an offset or
 /// an abbreviation that differs in one character is hours off.
 fn advise(text: &str, names: &[String]) -> String {

@@ -36,6 +36,14 @@ fn without_settings_functions_go_by_the_zone_of_the_system() {
 }
 
 #[test]
+fn a_misspelt_zone_of_the_system_is_quoted_and_corrected() {
+    let environment = |name: &str| (name == "TZ").then(|| "Europe/Berln".to_owned());
+    let module = schedules("latitude: 52.5, longitude: 13.4");
+    let error = Specification::parse("module.yaml", &module, &environment).err().unwrap().to_string();
+    assert!(error.contains("its value is `Europe/Berln`; did you mean `Europe/Berlin`?"), "{error}");
+}
+
+#[test]
 fn the_zone_of_the_system_is_read_from_its_file() {
     let module = Specification::parse("module.yaml", &settings(""), &|_| None).unwrap();
     let module = module.with_zone_file(&|path| {
