@@ -112,7 +112,9 @@ fn cancel(data: &Path, [function_type, id]: [&str; 2], which: Option<&str>) -> R
     if ask::count(data, &request)? == 0 {
         return Err(Failure(
             Exit::NotFound,
-            "not found: the timer has just fired or been replaced".to_owned(),
+            "not found: the timer has just fired or been replaced. To stop one that sets itself in a fast \
+             loop, correct its code"
+                .to_owned(),
         ));
     }
 

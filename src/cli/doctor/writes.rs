@@ -14,8 +14,9 @@ const CARD_BYTES_A_DAY_MAX: u64 = 10_000_000_000;
 /// The running time from which the rate is judged. Chosen: the writes at startup hardly count by then.
 const COUNTED_MS_MIN: u64 = 3_600_000;
 const CHECK: &str = "writes";
-const ADVICE: &str = "this rate wears out an SD card. Find the busiest function on the live page, and look \
-    for a timer that sets itself in a loop. If the load is intended, move the data to an SSD";
+const ADVICE: &str = "this rate wears out an SD card. `fogfun why` shows the latest calls: look for a timer \
+    that sets itself in a loop, and correct its code. If the load is intended, move the data to an SSD. The \
+    rate is the average since the node started, so check it again after a restart";
 
 /// Reports how much the node writes per day. Returns `None` for an older node, which does not report the
 /// period that its counters cover.
