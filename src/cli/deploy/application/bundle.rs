@@ -75,6 +75,7 @@ impl Bundle {
             broker: application.mosquitto.clone(),
             peers: application.peers.clone(),
             has_replicas: application.has_replicas,
+            time_zone: application.derived.get("TZ").cloned(),
             ..StoredSettings::default()
         };
         let directory = TemporaryDirectory::guarded()?;

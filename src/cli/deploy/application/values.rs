@@ -37,6 +37,8 @@ pub(crate) struct StoredSettings {
     pub(crate) peers: Option<String>,
     /// Whether the Swarm stack runs `fogfun replica` on every board.
     pub(crate) has_replicas: bool,
+    /// The time zone that `deploy` has taken from the boards for their containers.
+    pub(crate) time_zone: Option<String>,
 }
 
 impl StoredSettings {
@@ -64,7 +66,7 @@ impl StoredSettings {
         Ok(values)
     }
 
-    /// Reads the user's variables, and the broker's address, from the file `variables` of a bundle.
+    /// Reads the user's variables, the broker's address and the time zone from a bundle's file `variables`.
     pub(crate) fn of_variables(
         text: &str,
         mode: BackendChoice,
@@ -78,8 +80,9 @@ impl StoredSettings {
         }
         values.former_broker.clone_from(&values.broker);
         if let Some((own, derived)) = text.split_once(DERIVED) {
-            values.former_broker =
-                backend.decode_variables(derived)?.remove(REMOVED_BROKER).or(values.former_broker);
+            let mut derived = backend.decode_variables(derived)?;
+            values.former_broker = derived.remove(REMOVED_BROKER).or(values.former_broker);
+            values.time_zone = derived.remove("TZ");
             values.variables = backend.decode_variables(own)?;
             return Ok(values);
         }

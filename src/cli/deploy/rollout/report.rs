@@ -43,8 +43,8 @@ pub(crate) fn of_differences(differences: &[Difference]) -> Vec<String> {
     texts
 }
 
-/// Returns notes to print before the boards change: an `--unset` without effect, a moved broker, and the
-/// consequences of `--without`.
+/// Returns notes to print before the boards change: an `--unset` without effect, a moved broker, another
+/// time zone, and the consequences of `--without`.
 pub(crate) fn announcements(
     settings: &DeploySettings,
     before: &StoredSettings,
@@ -64,6 +64,14 @@ pub(crate) fn announcements(
         texts.push(format!(
             "The broker moves from {old} to {new}, because no board has the old address. Point your devices \
              to the new one."
+        ));
+    }
+    if let Some((old, new)) = before.time_zone.as_ref().zip(after.time_zone.as_ref())
+        && old != new
+    {
+        texts.push(format!(
+            "The time zone changes from {old} to {new}, as on the boards. Schedules without a zone of their \
+             own move with it."
         ));
     }
     if !settings.absent.is_empty() {

@@ -145,6 +145,20 @@ fn the_broker_keeps_its_address_while_a_board_may_have_it() {
 }
 
 #[test]
+fn another_time_zone_of_the_boards_is_announced() {
+    let announcement = |before: &str, after: &str| {
+        let stored = |zone| {
+            let text = values::encode(&variables(&[]), &variables(&[("TZ", zone)]), BackendChoice::Swarm);
+            StoredSettings::of_variables(&text, BackendChoice::Swarm, false, &[]).unwrap()
+        };
+        report::announcements(&DeploySettings::default(), &stored(before), &stored(after)).concat()
+    };
+
+    assert!(announcement("Europe/Berlin", "Asia/Tokyo").contains("from Europe/Berlin to Asia/Tokyo"));
+    assert_eq!(announcement("Asia/Tokyo", "Asia/Tokyo"), "");
+}
+
+#[test]
 fn peers_stay_if_another_computer_has_other_names_for_the_boards() {
     let boards = cluster(["hostname x", "hostname y", "hostname z"]);
     let peers = |before| peers::peers(&settings(BackendChoice::Service, &boards), before, &boards).unwrap();
