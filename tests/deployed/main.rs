@@ -458,6 +458,32 @@ fn a_new_card_stops_without_its_share_until_the_user_decides() {
 }
 
 #[test]
+fn snapshots_do_not_move_to_a_directory_that_the_service_cannot_see() {
+    on_board(
+        r#"deploy 0 attic --snapshots /run/share
+        sed -i 's|^snapshots=.*|snapshots=/run/user/nas|' deploy.conf
+        deploy 1
+        said ProtectHome
+        test ! -e /run/user/nas
+        deploy 1 --dry-run --snapshots /var/tmp/backup
+        said PrivateTmp"#,
+    );
+}
+
+#[test]
+fn a_closed_directory_above_the_snapshots_is_named() {
+    on_board(
+        r#"install -d -m 750 /run/media
+        mkdir /run/media/stick
+        deploy 1 attic --snapshots /run/media/stick
+        said 'may not enter /run/media.'
+        test ! -e /run/media/stick/home
+        chmod o+x /run/media
+        deploy 0 attic --snapshots /run/media/stick"#,
+    );
+}
+
+#[test]
 fn a_failed_clean_up_rolls_nothing_back() {
     on_board(
         r#"deploy 2 attic,cellar
@@ -570,5 +596,5 @@ fn on_board(script: &str) {
     command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/src/python"));
     let output = command.output().unwrap();
     let said = [output.stdout, output.stderr].concat();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&said));
+    assert!(output.status.success(), "{}\n{}", String::from_utf8_lossy(&said), output.status);
 }

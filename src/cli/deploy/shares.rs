@@ -5,7 +5,7 @@
 //! | is missing on a mounted disk | is created | is created | is created by a new board or `--snapshots` |
 //! | is missing on the root file system | stops the run (1) | is created | stays missing (2) |
 //! | fails or hangs | stops the run | stops the run | stops the run if no node could start |
-//! | is hidden from the service | stops a run with `--snapshots` | the same | gets a warning |
+//! | is hidden from the service | stops a run with `--snapshots` | stops the run | gets a warning |
 //!
 //! 1. The share may have a backup. With `--snapshots` in this command, the directory is created.
 //! 2. The node then raises its alarm. A directory below the mount point would take the snapshots unnoticed
@@ -33,11 +33,14 @@ impl<'s> SnapshotDirectories<'s> {
         answers.into_iter().collect::<Result<_, _>>().map(Self)
     }
 
-    /// Returns why the service cannot use a new directory that `--snapshots` names.
+    /// Returns why the service cannot use a directory that is new in `--snapshots` or in `deploy.conf`.
     pub(crate) fn refusal_of_hidden(&self, settings: &DeploySettings) -> Option<String> {
-        if !settings.names_snapshots {
+        // New cards do not show whether the directory in `deploy.conf` was already in use.
+        let has_application = self.0.iter().any(|(board, _)| board.has_application());
+        if !has_application && !settings.names_snapshots {
             return None;
         }
+
         let mut new = self.0.iter().filter(|(_, place)| !self.is_in_use(place));
         new.find_map(|(board, place)| why_hidden(board, place, settings))
     }
@@ -230,12 +233,14 @@ pub(crate) fn abandoned_place<'b>(
 }
 
 fn why_hidden(board: &BoardFacts, place: &SnapshotPathFacts, settings: &DeploySettings) -> Option<String> {
-    if !place.is_in_protected_home || settings.mode.properties().is_contained {
+    if settings.mode.properties().is_contained {
         return None;
     }
+
+    let hidden = place.hidden_in.as_ref()?;
     Some(format!(
-        "{} cannot write snapshots to {}, because the service's ProtectHome hides all home directories. \
-         Mount the disk or share below /mnt, and name it as in --snapshots /mnt/backup.",
-        board.login, place.path
+        "{} cannot write snapshots to {}, because the service's {} hides {}. Mount the disk or share below \
+         /mnt, and name its mount point, as in --snapshots /mnt/backup.",
+        board.login, place.path, hidden.setting, hidden.path
     ))
 }

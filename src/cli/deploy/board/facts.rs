@@ -31,7 +31,7 @@ pub(crate) struct BoardFacts {
     pub(crate) free_mib: Option<u64>,
     /// The mount points, apart from `/`.
     pub(crate) mounts: Vec<String>,
-    /// The directories that the board's own settings exempt from the `ProtectHome` of FogFun's systemd unit.
+    /// The directories that the board's own settings exempt from the sandbox of FogFun's systemd unit.
     pub(crate) unprotected: Vec<String>,
     /// The Debian package names of the software that is installed and works on the board.
     pub(crate) packages: Vec<String>,

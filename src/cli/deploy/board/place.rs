@@ -8,8 +8,14 @@ use super::calls::ScriptCall;
 use super::facts::BoardFacts;
 use super::ssh::{Ssh, SshError, pasteable};
 
-/// The directories that systemd's `ProtectHome` hides from a service.
-const HOME_DIRECTORIES: [&str; 3] = ["/home", "/root", "/run/user"];
+/// The directories that FogFun's systemd unit hides from the service, unless a board's own settings differ.
+const HIDDEN_DIRECTORIES: [HiddenDirectory; 5] = [
+    HiddenDirectory { path: "/home", setting: "ProtectHome" },
+    HiddenDirectory { path: "/root", setting: "ProtectHome" },
+    HiddenDirectory { path: "/run/user", setting: "ProtectHome" },
+    HiddenDirectory { path: "/tmp", setting: "PrivateTmp" },
+    HiddenDirectory { path: "/var/tmp", setting: "PrivateTmp" },
+];
 
 pub(crate) struct SnapshotPathFacts {
     pub(crate) path: String,
@@ -20,8 +26,8 @@ pub(crate) struct SnapshotPathFacts {
     failed_mount: Option<String>,
     /// Whether the path has failed by giving no answer.
     pub(crate) hangs: bool,
-    /// Whether the path, or the target of its links, is in a home directory that a service cannot see.
-    pub(crate) is_in_protected_home: bool,
+    /// The directory that a service cannot see, if it contains the path or the target of the path's links.
+    pub(crate) hidden_in: Option<HiddenDirectory>,
     /// Whether `/etc/fstab` has a mount point at or above the path, other than the root.
     pub(crate) is_in_fstab: bool,
     /// Whether Docker or systemd would start no node, because the path has failed.
@@ -36,6 +42,12 @@ pub(crate) enum PathState {
     Missing,
     /// Its file system returns this error, or does not answer.
     Failed(String),
+}
+
+pub(crate) struct HiddenDirectory {
+    pub(crate) path: &'static str,
+    /// The setting of the systemd unit that hides the directory.
+    pub(crate) setting: &'static str,
 }
 
 impl SnapshotPathFacts {
@@ -59,7 +71,7 @@ impl SnapshotPathFacts {
             mount,
             failed_mount: fact("failed-mount").map(str::to_owned),
             hangs: fact("hangs").is_some(),
-            is_in_protected_home: is_protected(Path::new(path), board) || is_protected(real, board),
+            hidden_in: hidden_directory(Path::new(path), board).or_else(|| hidden_directory(real, board)),
             is_in_fstab: fact("in-fstab").is_some(),
             blocks_start: fact("blocks-start").is_some(),
             has_dead_mount: fact("dead-mount").is_some(),
@@ -84,9 +96,11 @@ impl SnapshotPathFacts {
     }
 }
 
-fn is_protected(path: &Path, board: &BoardFacts) -> bool {
-    let is_in_home = HOME_DIRECTORIES.iter().any(|home| path.starts_with(home));
-    is_in_home && !board.unprotected.iter().any(|directory| path.starts_with(directory))
+fn hidden_directory(path: &Path, board: &BoardFacts) -> Option<HiddenDirectory> {
+    if board.unprotected.iter().any(|directory| path.starts_with(directory)) {
+        return None;
+    }
+    HIDDEN_DIRECTORIES.into_iter().find(|directory| path.starts_with(directory.path))
 }
 
 /// Returns the directory that `--snapshots` has named, without the application's subdirectory.

@@ -106,6 +106,19 @@ make_writable() {
     can_write "$@" && echo "All users may now create files in $2, because it belongs to another user."
 }
 
+# closed_directory USER PLACE: prints the outermost directory above the place that the user may not enter.
+closed_directory() {
+    local directory closed=
+    directory=$(dirname "$(realpath -m "$2")")
+    until [ "$directory" = / ]; do
+        if [ -d "$directory" ] && ! as_user "$1" "$1" test -x "$directory"; then
+            closed=$directory
+        fi
+        directory=$(dirname "$directory")
+    done
+    echo "$closed"
+}
+
 # prepare_place USER PLACE new|known
 prepare_place() {
     [[ $2 = /* ]] || return 0
@@ -121,9 +134,17 @@ prepare_place() {
         echo "$2 does not exist, so the node writes no snapshots until you mount its disk or create it."
         return 0
     fi
-    ! make_writable "$1" "$2" || return 0
+
+    closed=$(closed_directory "$1" "$2")
+    if [ "$closed" ]; then
+        remedy="That user may not enter $closed. Mount the disk below /mnt, or run \`sudo chmod o+x $closed\` there"
+    elif make_writable "$1" "$2"; then
+        return 0
+    else
+        remedy='Give that user write access'
+    fi
     echo "The node's user $(id -u "$1" 2>/dev/null || echo "$1") cannot write snapshots to $2." \
-        'Give that user write access; for FAT or exFAT, mount the disk with the option uid= or umask=000.'
+        "$remedy; for FAT or exFAT, mount the disk with the option uid= or umask=000."
     [ "$3" = known ]
 }
 

@@ -152,10 +152,15 @@ failure_of() {
     esac
 }
 
-# failed_mount PATH: prints the first mount point on the way to PATH that does not work, or nothing. It follows
-# the links itself, because `realpath` would wait for a share that hangs.
-failed_mount() {
-    local path='' rest=$1/ links=0 name target
+# failed_mount PATH: prints the first mount point on the way to PATH that does not work, or nothing.
+failed_mount() { first_on_the_way is_failed_mount "$1"; }
+
+is_failed_mount() { [[ $(content /proc/mounts) = *" ${1// /\\040} "* && $(failure_of "$1") ]]; }
+
+# first_on_the_way TEST PATH: prints the first directory on the way to PATH that passes the test, or nothing. It
+# follows the links itself, because `realpath` would wait for a share that hangs.
+first_on_the_way() {
+    local path='' rest=$2/ links=0 name target
     # Linux follows at most 40 links, too.
     while [ "$rest" ] && [ $links -le 40 ]; do
         name=${rest%%/*} rest=${rest#*/}
@@ -165,8 +170,7 @@ failed_mount() {
         esac
 
         path+=/$name
-        if [[ $(content /proc/mounts) = *" ${path// /\\040} "* ]]; then
-            [ "$(failure_of "$path")" ] || continue
+        if "$1" "$path"; then
             echo "$path"
             return
         fi

@@ -6,27 +6,36 @@ directory_of() { if [ "$1" = current ]; then installed; else echo "$home/$1"; fi
 # writable_path PLACE: systemd starts no service if a path that it must make writable fails or hangs. So for a
 # network share, this prints the directory that contains its mount point, unless that is the root.
 writable_path() {
-    local path=$1 target type
+    local share parent
+    share=$(first_on_the_way is_network_mount "$1")
+    parent=${share%/*}
+    echo "${parent:-$1}"
+}
+
+# is_network_mount DIRECTORY: the share need not be mounted yet.
+is_network_mount() {
+    local target type
     while read -r _ target type _; do
-        target=${target%/}
-        [[ $type =~ ^(nfs4?|cifs|smb3|fuse|fuse\..*)$ && $path/ = "$target"/* && ${target%/*} ]] || continue
-        path=${target%/*}
+        [[ ${target%/} != "$1" || ! $type =~ ^(nfs4?|cifs|smb3|fuse|fuse\..*)$ ]] || return 0
     done < <(content /proc/mounts /etc/fstab | sed '/^\s*#/d')
-    echo "$path"
+    return 1
 }
 
 # start_needs PLACE
 start_needs() { [ "$(writable_path "$1")" = "$1" ]; }
 
-# Prints the directories that the service sees although FogFun's unit has ProtectHome=yes.
+# Prints the directories that the service sees although FogFun's unit has ProtectHome=yes and PrivateTmp=yes.
 survey_sandbox() {
     local unit
-    unit=$(systemctl show --property=LoadState,ProtectHome,BindPaths fogfun 2>/dev/null)
+    unit=$(systemctl show --property=LoadState,ProtectHome,PrivateTmp,BindPaths fogfun 2>/dev/null)
     # systemd reads no drop-in before the unit is installed.
     [[ $unit = *LoadState=loaded* ]] || unit=$(content $drop_ins/*.conf)
     case $(sed -n 's/^ProtectHome=//p' <<<"$unit" | tail -n 1) in
-        no | false | off | 0 | read-only) fact unprotected / ;;
+        no | false | off | 0 | read-only) printf 'unprotected %s\n' /home /root /run/user ;;
         tmpfs) sed -n 's/^BindPaths=//p' <<<"$unit" | tr ' ' '\n' | cut -d : -f 2 | sed -E 's/^-?/unprotected /' ;;
+    esac
+    case $(sed -n 's/^PrivateTmp=//p' <<<"$unit" | tail -n 1) in
+        no | false | off | 0) printf 'unprotected %s\n' /tmp /var/tmp ;;
     esac
 }
 

@@ -107,6 +107,18 @@ fn the_sandbox_of_a_service_opens_further_only_for_a_network_share() {
 }
 
 #[test]
+fn a_service_does_not_need_a_network_share_that_its_directory_links_to() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().canonicalize().unwrap();
+    symlink("mnt/backup", root.join("link")).unwrap();
+
+    let root = root.to_str().unwrap();
+    let code =
+        format!("content() {{ echo 'nas:/b {root}/mnt/backup nfs rw'; }}; writable_path {root}/link/home");
+    assert_eq!(on_board(BackendChoice::Service, &code).trim(), format!("{root}/mnt"));
+}
+
+#[test]
 fn a_swarm_cannot_give_up_a_share_for_which_docker_waits() {
     let boards = boards(&[USING, &format!("{USING};container 1")]);
     let swarm = settings(BackendChoice::Swarm, &boards);
@@ -145,7 +157,7 @@ fn the_failed_mount_is_never_a_disk_that_links_to_it() {
 
 #[test]
 fn a_directory_that_the_service_cannot_see_is_refused_only_if_it_is_newly_given() {
-    let judge = |facts, settings| {
+    let judge = |facts: &str, settings| {
         let boards = boards(&[facts]);
         let shares = shares(&boards, &["real-path /home/pi/nas/home"]);
         let warns = shares.warnings(&settings).concat().contains("ProtectHome");
@@ -153,6 +165,8 @@ fn a_directory_that_the_service_cannot_see_is_refused_only_if_it_is_newly_given(
     };
     assert_eq!(judge("", named()), (true, true));
     assert_eq!(judge("", remembered()), (false, true));
+    assert_eq!(judge("name home", remembered()), (true, true));
+    assert_eq!(judge(&format!("name home;{USING}"), remembered()), (false, true));
     assert_eq!(judge(USING, named()), (false, true));
     assert_eq!(judge("", DeploySettings { mode: BackendChoice::Swarm, ..named() }), (false, false));
 }
@@ -169,15 +183,15 @@ fn the_effective_settings_of_the_unit_decide_what_is_hidden() {
         ("loaded\nProtectHome=tmpfs\nBindPaths=", "", "/home/pi/nas", true),
         (bound, "", "/home/pi/nas", false),
         (bound, "", "/home/pi/other", true),
+        ("loaded\nProtectHome=no\nPrivateTmp=yes", "", "/var/tmp/backup", true),
+        ("loaded\nProtectHome=yes\nPrivateTmp=no", "", "/tmp/backup", false),
+        ("not-found\nPrivateTmp=no", "", "/tmp/backup", true),
     ] {
         let code = format!(
             "systemctl() {{ echo 'LoadState={unit}'; }}; content() {{ echo '{drop_in}'; }}; survey_sandbox"
         );
         let board = BoardFacts::parse("a", &on_board(BackendChoice::Service, &code));
-        assert_eq!(
-            SnapshotPathFacts::parse(&board, path, "").is_in_protected_home,
-            is_hidden,
-            "{unit} {path}"
-        );
+        let place = SnapshotPathFacts::parse(&board, path, "");
+        assert_eq!(place.hidden_in.is_some(), is_hidden, "{unit} {path}");
     }
 }
