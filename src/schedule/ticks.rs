@@ -32,6 +32,25 @@ pub(super) struct ScheduleProgress {
     pub(super) sending: Option<TickInProgress>,
     #[cbor(n(4), default, skip_if = "BusyIds::is_empty")]
     pub(super) busy_ids: BusyIds,
+    /// The UTC offset that the schedule's zone had at `last_ms`, if the ticks depend on the zone. Version
+    /// 0.1.2 ignores this field, and stores none.
+    #[n(5)]
+    offset_seconds: Option<i32>,
+}
+
+impl ScheduleProgress {
+    fn set_last(&mut self, last_ms: u64, rule: &ScheduleRule, zone: &Zone) {
+        self.last_ms = last_ms;
+        if matches!(rule, ScheduleRule::Cron(_)) {
+            self.offset_seconds = zone.offset_seconds(last_ms);
+        }
+    }
+
+    /// Whether the zone has changed since this progress was stored. A time that has passed in the new zone
+    /// was never due, so it must not count as missed.
+    fn is_of_other_zone(&self, zone: &Zone) -> bool {
+        self.offset_seconds.is_some_and(|offset| Some(offset) != zone.offset_seconds(self.last_ms))
+    }
 }
 
 #[derive(Encode, Decode, Clone, PartialEq, Eq, Debug)]
@@ -82,9 +101,10 @@ impl TickCutoffs {
 
 impl TickGenerator {
     pub(super) fn new(schedule: &Schedule, zone: &Zone, stored: Option<ScheduleProgress>) -> Self {
+        let continued = stored.as_ref().filter(|progress| !progress.is_of_other_zone(zone));
         Self {
-            next_ms: stored.as_ref().and_then(|progress| schedule.rule.next(progress.last_ms, zone)),
-            has_begun: stored.is_some(),
+            next_ms: continued.and_then(|progress| schedule.rule.next(progress.last_ms, zone)),
+            has_begun: continued.is_some(),
             progress: stored.unwrap_or_default(),
             is_dirty: false,
             request: if matches!(schedule.rule, ScheduleRule::Start) {
@@ -136,21 +156,25 @@ impl TickGenerator {
         if matches!(self.request, ExtraTick::New) {
             self.request = ExtraTick::At(now_ms);
         }
-        self.progress.last_ms = match schedule.rule {
+
+        let begin_ms = match schedule.rule {
             ScheduleRule::Start => return,
             ScheduleRule::Cron(_) | ScheduleRule::Sun(_) if self.has_begun || !clock.is_trusted => return,
+            ScheduleRule::Cron(_) | ScheduleRule::Sun(_) => now_ms.max(self.progress.last_ms),
             ScheduleRule::Every(_) if self.has_begun && !self.is_ahead_of(now_ms) => {
                 if !self.progress.began_by_guess || !clock.is_trusted {
                     return;
                 }
                 now_ms.max(self.progress.last_ms)
             }
-            _ => now_ms,
+            ScheduleRule::Every(_) => now_ms,
         };
+
+        self.progress.set_last(begin_ms, &schedule.rule, zone);
         self.progress.began_by_guess = !clock.is_trusted;
         self.has_begun = true;
         self.is_dirty = true;
-        self.next_ms = schedule.rule.next(self.progress.last_ms, zone);
+        self.next_ms = schedule.rule.next(begin_ms, zone);
     }
 
     /// Takes the first tick that is due, unless it is held back while the node catches up after a downtime.
@@ -166,7 +190,7 @@ impl TickGenerator {
             self.request = ExtraTick::None;
             return Some(Tick { time_ms, missed: 0 });
         }
-        self.progress.last_ms = time_ms;
+        self.progress.set_last(time_ms, &schedule.rule, zone);
         self.next_ms = schedule.rule.next(time_ms, zone);
         self.is_dirty = true;
         Some(Tick { time_ms, missed: std::mem::take(&mut self.progress.skipped) })
@@ -188,7 +212,8 @@ impl TickGenerator {
             if !is_skipped {
                 return true;
             }
-            self.progress.last_ms = due_ms;
+
+            self.progress.set_last(due_ms, &schedule.rule, zone);
             self.next_ms = next_ms;
             self.progress.skipped += 1;
             if let ScheduleRule::Every(period_ms) = schedule.rule {

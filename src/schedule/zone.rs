@@ -85,7 +85,11 @@ impl Zone {
 
     /// How far the zone is ahead of UTC at this time.
     pub fn offset_hours(&self, unix_ms: u64) -> f64 {
-        self.local(unix_ms).map_or(0.0, |time| f64::from(time.offset().seconds()) / 3_600.0)
+        self.offset_seconds(unix_ms).map_or(0.0, |seconds| f64::from(seconds) / 3_600.0)
+    }
+
+    pub(super) fn offset_seconds(&self, unix_ms: u64) -> Option<i32> {
+        self.local(unix_ms).map(|time| time.offset().seconds())
     }
 
     pub fn local(&self, unix_ms: u64) -> Option<ZonedDateTime> {

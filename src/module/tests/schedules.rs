@@ -504,6 +504,53 @@ fn a_changed_schedule_begins_anew_and_reports_an_unfinished_tick() {
     assert_eq!((&bench.worker.events[..], bench.stored.len()), (&["tick-incomplete"][..], 1));
 }
 
+/// Returns a schedule for 07:00 in Berlin that has had one tick, and is about to restart in another zone.
+fn daily_moved_to(zone: &str) -> Bench {
+    let spec = berlin("at: '07:00'");
+    let mut bench = Bench::at(&spec, NOON);
+    assert_eq!(bench.wait(DAY).short(), "11T07:00:00+0");
+
+    bench.config = parse(&spec.replace("Europe/Berlin", zone)).unwrap();
+    bench
+}
+
+#[test]
+fn a_change_of_zone_sends_no_tick_for_an_earlier_time() {
+    let mut bench = daily_moved_to("America/New_York");
+    assert_eq!(bench.restart("2027-01-11T12:00:00-05:00", SYNCHRONISED).short(), "");
+    assert_eq!(bench.wait(DAY).ticks(), [("2027-01-12T07:00:00-05:00".to_owned(), 0)]);
+}
+
+#[test]
+fn a_downtime_after_a_change_of_zone_misses_its_tick() {
+    let mut bench = daily_moved_to("America/New_York");
+    bench.restart("2027-01-11T12:00:00-05:00", SYNCHRONISED);
+    assert_eq!(bench.restart("2027-01-12T12:00:00-05:00", SYNCHRONISED).short(), "12T07:00:00+0");
+}
+
+#[test]
+fn a_zone_with_the_same_time_continues_a_schedule() {
+    let mut bench = daily_moved_to("Europe/Paris");
+    assert_eq!(bench.restart("2027-01-12T12:00:00+01:00", SYNCHRONISED).short(), "12T07:00:00+0");
+}
+
+#[test]
+fn a_downtime_into_summer_time_is_not_a_change_of_zone() {
+    let mut bench = Bench::at(&berlin("at: '07:00'"), "2027-03-27T12:00:00+01:00");
+    assert_eq!(bench.restart("2027-03-28T12:00:00+02:00", SYNCHRONISED).short(), "28T07:00:00+0");
+}
+
+#[test]
+fn progress_that_was_stored_without_a_zone_continues() {
+    let mut bench = Bench::at(&berlin("at: '13:00'"), NOON);
+    let progress = bench.stored.values_mut().next().unwrap();
+    assert_eq!(hex::encode(&progress), "a4001b000001a2ff414f80010002f405190e10");
+
+    // Version 0.1.2 stores no field 5.
+    *progress = hex::decode("a3001b000001a2ff414f80010002f4").unwrap();
+    assert_eq!(bench.restart("2027-01-10T15:00:00+01:00", SYNCHRONISED).short(), "10T13:00:00+0");
+}
+
 #[test]
 fn a_dead_letter_is_sent_again_as_it_was() {
     let mut bench = Bench::at(&berlin("at: start"), NOON);
