@@ -1,5 +1,7 @@
 //! The command `timers`: lists delayed messages and schedules, and when they are due, or cancels one.
 
+mod cancel;
+
 use std::path::Path;
 
 use fogfun_core::admin::{
@@ -25,7 +27,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     let id = id.or_else(|| words.next().map(str::to_owned));
     match (cancels, &function_type, &id, &words.collect::<Vec<_>>()[..]) {
         (true, Some(function_type), Some(id), which @ ([] | [_])) => {
-            return cancel(&data, [function_type, id], which.first().copied());
+            return cancel::cancel(&data, [function_type, id], which.first().copied());
         }
         (false, _, _, []) => {}
         _ => return Err(Failure::usage("expected [TYPE [ID]], or cancel TYPE ID [TIMER]")),
@@ -84,65 +86,6 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     }
     ask::whole(&lacks, Exit::Done)
 }
-
-/// Cancels the one timer for this address that `which` names.
-fn cancel(data: &Path, [function_type, id]: [&str; 2], which: Option<&str>) -> Result<Exit, Failure> {
-    let mut lacks = ask::ReplyCaveats::default();
-    let TimerPage { now_ms, timers, .. } =
-        read(data, Some(function_type), Some(id), None, OF_ID_MAX, &mut lacks)?;
-    let named: Vec<_> =
-        timers.iter().filter(|timer| which.is_none_or(|which| is_named(timer, which))).collect();
-    let [timer] = named[..] else {
-        if timers.is_empty() {
-            addresses::warn_of_unknown_type(data, function_type);
-            return Err(Failure(
-                Exit::NotFound,
-                format!("not found: no timer is pending for {function_type}/{id}"),
-            ));
-        }
-        let row = |timer: &TimerEntry| {
-            vec![name_of(timer), due(timer.due_ms, now_ms), decode::show_message(&timer.value)]
-        };
-        print(&ask::table(&["TIMER", "DUE", "MESSAGE"], &timers.iter().map(row).collect::<Vec<_>>()));
-        let exit = if named.is_empty() { Exit::NotFound } else { Exit::Usage };
-        return Err(Failure(exit, "add one of these timers after the id".to_owned()));
-    };
-
-    let request = AdminRequest::timer_cancellation(&timer.caller, &timer.key).ok_or_else(ask::unexpected)?;
-    if ask::count(data, &request)? == 0 {
-        return Err(Failure(
-            Exit::NotFound,
-            "not found: the timer has just fired or been replaced. To stop one that sets itself in a fast \
-             loop, correct its code"
-                .to_owned(),
-        ));
-    }
-
-    print(&format!(
-        "cancelled: {}, which was due {}",
-        decode::show_message(&timer.value),
-        due(timer.due_ms, now_ms)
-    ));
-    Ok(Exit::Done)
-}
-
-/// Returns the name by which `timers cancel` selects a timer: its token, or else its storage key. The prefix
-/// `TYPE.` is removed from the token of a class's timer, which leaves the method with its key.
-fn name_of(timer: &TimerEntry) -> String {
-    let Some(token) = &timer.token else { return timer.key.clone() };
-    token.strip_prefix(&format!("{}.", timer.function_type)).unwrap_or(token).to_owned()
-}
-
-fn is_named(timer: &TimerEntry, which: &str) -> bool {
-    let name = name_of(timer);
-    name == which
-        || name.split_once(':').is_some_and(|(method, _)| method == which)
-        || timer.token.as_deref() == Some(which)
-        || timer.key == which
-}
-
-/// The most timers of one id that `cancel` searches.
-const OF_ID_MAX: u32 = 10_000;
 
 pub(super) struct TimerPage {
     now_ms: u64,

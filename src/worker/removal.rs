@@ -78,7 +78,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         Ok(count as u64)
     }
 
-    /// Cancels one timer of `sender`, whose key is in hexadecimal digits. Returns whether it was pending.
+    /// Cancels one timer of `sender`, and returns whether it was pending. `key` is the timer's key in
+    /// hexadecimal digits, or its token.
     pub(super) fn cancel_timer(
         &mut self,
         now: Instant,
@@ -86,7 +87,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         key: &str,
     ) -> Result<bool, TaskError> {
         let mut timers = self.timers.sent_by(self.storage.base(), sender)?;
-        timers.retain(|(found, _)| hex::encode(found.bytes()) == key);
+        timers.retain(|(found, timer)| {
+            timer.token.as_deref() == Some(key) || hex::encode(found.bytes()) == key
+        });
         if let Some(why) = timers.iter().find_map(|(_, timer)| why_not_cancelled(timer)) {
             return Err(TaskError::refused(why));
         }

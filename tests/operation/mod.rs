@@ -10,6 +10,7 @@ mod first_line;
 mod install;
 mod interrupted_commands;
 mod log_lines;
+mod looping_timer;
 pub(crate) mod page;
 mod refusals;
 mod released;

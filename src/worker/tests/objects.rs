@@ -126,6 +126,21 @@ fn an_operator_cancels_one_timer_once() {
 }
 
 #[test]
+fn a_timer_that_was_set_again_is_cancelled_by_its_token() {
+    let ear = Ear::default();
+    let mut bench = bench(&ear);
+    let listed = timers(&mut bench).into_iter().find(|timer| timer.id == "x").unwrap();
+    bench.send(&address("test/a", "x"), "set");
+    bench.live();
+
+    let cancel = |which| AdminRequest::timer_cancellation(&listed.caller, which).unwrap();
+    assert_eq!(bench.ask_all(cancel(&listed.key)), AdminReply::Done { count: 0 });
+    assert_eq!(bench.ask_all(cancel("t")), AdminReply::Done { count: 1 });
+    bench.restart(1);
+    assert_eq!(heard_when_due(&mut bench, &ear), ["y other", "y other"]);
+}
+
+#[test]
 fn a_message_that_is_reported_as_unanswered_is_never_delivered() {
     let mut bench = bench(&Ear::default());
     assert_eq!(bench.ask("x", removal()), None);
