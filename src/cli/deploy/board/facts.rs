@@ -33,6 +33,8 @@ pub(crate) struct BoardFacts {
     pub(crate) mounts: Vec<String>,
     /// The directories that the board's own settings exempt from the sandbox of FogFun's systemd unit.
     pub(crate) unprotected: Vec<String>,
+    /// The settings of that sandbox that the board's own settings turn off, such as `ProtectHome`.
+    pub(crate) lifted_settings: Vec<String>,
     /// The Debian package names of the software that is installed and works on the board.
     pub(crate) packages: Vec<String>,
     /// Whether the `docker` command is missing, and this system ships it in the separate package
@@ -199,6 +201,7 @@ impl BoardFacts {
             }
             "mount" => self.mounts.push(value.to_owned()),
             "unprotected" => self.unprotected.push(value.to_owned()),
+            "lifted" => self.lifted_settings.push(value.to_owned()),
             "has" => self.packages.push(value.to_owned()),
             "lacks-docker-cli" => self.lacks_docker_cli = true,
             "port" => self.ports.extend(value.parse::<u16>().ok()),

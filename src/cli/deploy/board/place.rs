@@ -97,10 +97,10 @@ impl SnapshotPathFacts {
 }
 
 fn hidden_directory(path: &Path, board: &BoardFacts) -> Option<HiddenDirectory> {
-    if board.unprotected.iter().any(|directory| path.starts_with(directory)) {
-        return None;
-    }
-    HIDDEN_DIRECTORIES.into_iter().find(|directory| path.starts_with(directory.path))
+    let hidden = HIDDEN_DIRECTORIES.into_iter().find(|directory| path.starts_with(directory.path))?;
+    let is_lifted = board.lifted_settings.iter().any(|setting| setting == hidden.setting);
+    let is_exempt = board.unprotected.iter().any(|directory| path.starts_with(directory));
+    if is_lifted || is_exempt { None } else { Some(hidden) }
 }
 
 /// Returns the directory that `--snapshots` has named, without the application's subdirectory.

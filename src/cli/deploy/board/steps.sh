@@ -107,17 +107,10 @@ make_writable() {
 }
 
 # closed_directory USER PLACE: prints the outermost directory above the place that the user may not enter.
-closed_directory() {
-    local directory closed=
-    directory=$(dirname "$(realpath -m "$2")")
-    until [ "$directory" = / ]; do
-        if [ -d "$directory" ] && ! as_user "$1" "$1" test -x "$directory"; then
-            closed=$directory
-        fi
-        directory=$(dirname "$directory")
-    done
-    echo "$closed"
-}
+closed_directory() { first_on_the_way "$(dirname "$(realpath -m "$2")")" is_closed_to "$1"; }
+
+# is_closed_to USER DIRECTORY
+is_closed_to() { [ -d "$2" ] && ! as_user "$1" "$1" test -x "$2"; }
 
 # prepare_place USER PLACE new|known
 prepare_place() {
@@ -137,7 +130,8 @@ prepare_place() {
 
     closed=$(closed_directory "$1" "$2")
     if [ "$closed" ]; then
-        remedy="That user may not enter $closed. Mount the disk below /mnt, or run \`sudo chmod o+x $closed\` there"
+        remedy="That user may not enter $closed."
+        remedy+=" Mount the disk below /mnt, or run \`sudo chmod o+x $(printf %q "$closed")\` there"
     elif make_writable "$1" "$2"; then
         return 0
     else

@@ -153,14 +153,15 @@ failure_of() {
 }
 
 # failed_mount PATH: prints the first mount point on the way to PATH that does not work, or nothing.
-failed_mount() { first_on_the_way is_failed_mount "$1"; }
+failed_mount() { first_on_the_way "$1" is_failed_mount; }
 
 is_failed_mount() { [[ $(content /proc/mounts) = *" ${1// /\\040} "* && $(failure_of "$1") ]]; }
 
-# first_on_the_way TEST PATH: prints the first directory on the way to PATH that passes the test, or nothing. It
-# follows the links itself, because `realpath` would wait for a share that hangs.
+# first_on_the_way PATH TEST...: prints the first directory on the way to PATH that passes the test, or nothing.
+# The test gets the directory as its last argument. This follows the links itself, because `realpath` would wait
+# for a share that hangs.
 first_on_the_way() {
-    local path='' rest=$2/ links=0 name target
+    local path='' rest=$1/ links=0 name target
     # Linux follows at most 40 links, too.
     while [ "$rest" ] && [ $links -le 40 ]; do
         name=${rest%%/*} rest=${rest#*/}
@@ -170,7 +171,7 @@ first_on_the_way() {
         esac
 
         path+=/$name
-        if "$1" "$path"; then
+        if "${@:2}" "$path"; then
             echo "$path"
             return
         fi

@@ -7,35 +7,39 @@ directory_of() { if [ "$1" = current ]; then installed; else echo "$home/$1"; fi
 # network share, this prints the directory that contains its mount point, unless that is the root.
 writable_path() {
     local share parent
-    share=$(first_on_the_way is_network_mount "$1")
+    share=$(first_on_the_way "$1" is_line_of "$(network_mounts)")
     parent=${share%/*}
     echo "${parent:-$1}"
 }
 
-# is_network_mount DIRECTORY: the share need not be mounted yet.
-is_network_mount() {
+# Prints the mount points of network shares, including those that are not mounted yet.
+network_mounts() {
     local target type
-    while read -r _ target type _; do
-        [[ ${target%/} != "$1" || ! $type =~ ^(nfs4?|cifs|smb3|fuse|fuse\..*)$ ]] || return 0
-    done < <(content /proc/mounts /etc/fstab | sed '/^\s*#/d')
-    return 1
+    content /proc/mounts /etc/fstab | sed '/^\s*#/d' | while read -r _ target type _; do
+        case $type in
+            nfs | nfs4 | cifs | smb3 | fuse | fuse.*) echo "${target%/}" ;;
+        esac
+    done
 }
+
+# is_line_of TEXT LINE
+is_line_of() { grep -qxF -- "$2" <<<"$1"; }
 
 # start_needs PLACE
 start_needs() { [ "$(writable_path "$1")" = "$1" ]; }
 
-# Prints the directories that the service sees although FogFun's unit has ProtectHome=yes and PrivateTmp=yes.
+# Prints how the board's own settings lift the ProtectHome=yes and PrivateTmp=yes of FogFun's unit.
 survey_sandbox() {
     local unit
     unit=$(systemctl show --property=LoadState,ProtectHome,PrivateTmp,BindPaths fogfun 2>/dev/null)
     # systemd reads no drop-in before the unit is installed.
     [[ $unit = *LoadState=loaded* ]] || unit=$(content $drop_ins/*.conf)
     case $(sed -n 's/^ProtectHome=//p' <<<"$unit" | tail -n 1) in
-        no | false | off | 0 | read-only) printf 'unprotected %s\n' /home /root /run/user ;;
+        no | false | off | 0 | read-only) fact lifted ProtectHome ;;
         tmpfs) sed -n 's/^BindPaths=//p' <<<"$unit" | tr ' ' '\n' | cut -d : -f 2 | sed -E 's/^-?/unprotected /' ;;
     esac
     case $(sed -n 's/^PrivateTmp=//p' <<<"$unit" | tail -n 1) in
-        no | false | off | 0) printf 'unprotected %s\n' /tmp /var/tmp ;;
+        no | false | off | 0) fact lifted PrivateTmp ;;
     esac
 }
 

@@ -119,6 +119,19 @@ fn a_service_does_not_need_a_network_share_that_its_directory_links_to() {
 }
 
 #[test]
+fn the_command_that_opens_a_closed_directory_can_be_pasted() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().canonicalize().unwrap();
+    fs::create_dir_all(root.join("my disks/stick/backup")).unwrap();
+    symlink("my disks/stick/backup", root.join("link")).unwrap();
+
+    let root = root.to_str().unwrap();
+    let code = format!("as_user() {{ [[ $5 != *disks* ]]; }}; prepare_place fogfun {root}/link/home new");
+    let message = on_board(BackendChoice::Service, &code);
+    assert!(message.contains(&format!("`sudo chmod o+x {root}/my\\ disks`")), "{message}");
+}
+
+#[test]
 fn a_swarm_cannot_give_up_a_share_for_which_docker_waits() {
     let boards = boards(&[USING, &format!("{USING};container 1")]);
     let swarm = settings(BackendChoice::Swarm, &boards);
