@@ -1,7 +1,7 @@
 //! The check of `doctor` on how much a running node writes to its storage.
 //!
-//! The write rate is the average since the node started, as on the live page, so the writes at startup raise
-//! it in the first minutes. It counts the pages of log and database, and not the journal of the file system.
+//! The write rate is the average of the last one to two hours, as on the live page. The writes at startup
+//! raise it in the first minutes. It counts the pages of log and database, and not the file system's journal.
 
 use fogfun_core::admin::status::HostStatus;
 use fogfun_module::Hardware;
@@ -16,12 +16,16 @@ const COUNTED_MS_MIN: u64 = 3_600_000;
 const CHECK: &str = "writes";
 const ADVICE: &str = "this rate wears out an SD card. `fogfun why` shows the latest calls: look for a timer \
     that sets itself in a loop, and correct its code. If the load is intended, move the data to an SSD. The \
-    rate is the average since the node started, so check it again after a restart";
+    rate is an average, so a correction shows fully after two hours, or after a restart";
 
 /// Reports how much the node writes per day. Returns `None` for an older node, which does not report the
 /// period that its counters cover.
 pub(super) fn check(node: &HostStatus, hardware: &Hardware) -> Option<CheckResult> {
-    let store = node.store.as_ref().filter(|store| store.counted_ms > 0)?;
+    let writes = node.store.as_ref()?.latest_writes();
+    if writes.counted_ms == 0 {
+        return None;
+    }
+
     let rate = match node.bytes_a_day() {
         Some(a_day) => {
             let hundredths = a_day.saturating_add(5_000_000) / 10_000_000;
@@ -29,14 +33,14 @@ pub(super) fn check(node: &HostStatus, hardware: &Hardware) -> Option<CheckResul
         }
         None => "the daily rate is shown after one minute".to_owned(),
     };
-    let written = bytes(store.bytes_written);
-    let syncs = count(store.syncs, "sync");
-    let text = format!("{rate} ({written} and {syncs} in {})", duration(store.counted_ms));
+    let written = bytes(writes.bytes_written);
+    let syncs = count(writes.syncs, "sync");
+    let text = format!("{rate} ({written} and {syncs} in {})", duration(writes.counted_ms));
 
     // Only a card gets a pause between commits.
     let is_on_card = hardware.epoch_pause_ms() > 0;
     let is_heavy = node.bytes_a_day().is_some_and(|a_day| a_day > CARD_BYTES_A_DAY_MAX);
-    if is_on_card && is_heavy && store.counted_ms >= COUNTED_MS_MIN {
+    if is_on_card && is_heavy && writes.counted_ms >= COUNTED_MS_MIN {
         return Some(CheckResult::warn(CHECK, text, ADVICE));
     }
     Some(CheckResult::ok(CHECK, text))
@@ -65,6 +69,25 @@ mod tests {
         assert_eq!(severity(10_000, 60, "mmcblk0"), Severity::Ok);
         assert_eq!(severity(14_600, 59, "mmcblk0"), Severity::Ok);
         assert_eq!(severity(14_600, 60, "sda"), Severity::Ok);
+    }
+
+    #[test]
+    fn the_recent_rate_is_judged_however_long_the_node_has_run() {
+        let check_after_a_month = |bytes_in_all: u64, bytes_in_an_hour: u64| {
+            let recent = json!({ "bytes_written": bytes_in_an_hour, "counted_ms": 3_600_000 });
+            let store =
+                json!({ "bytes_written": bytes_in_all, "counted_ms": 30 * 86_400_000_u64, "recent": recent });
+            let status = Status::from(json!({ "node": { "store": store } }));
+            let disks = vec![Disk { name: "mmcblk0".to_owned(), is_removable: false }];
+            check(&status.node, &Hardware { model: None, disks }).unwrap()
+        };
+
+        let new_loop = check_after_a_month(20_000_000_000, 600_000_000);
+        assert_eq!(new_loop.severity, Severity::Warn);
+        assert!(new_loop.text.starts_with("14.40 GB a day") && new_loop.text.ends_with("in 1 hour)"));
+
+        let ended_loop = check_after_a_month(430_000_000_000, 30_000_000);
+        assert_eq!(ended_loop.severity, Severity::Ok);
     }
 
     #[test]

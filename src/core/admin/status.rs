@@ -281,11 +281,11 @@ impl HostStatus {
             .or_else(|| self.cluster.as_ref()?.write_blocked.as_deref())
     }
 
-    /// The bytes that the store writes in a day at its average rate; `None` in its first minute.
+    /// The bytes that the store writes in a day at its recent rate; `None` in its first minute.
     pub fn bytes_a_day(&self) -> Option<u64> {
-        let store = self.store.as_ref()?;
-        let seconds = store.counted_ms / 1_000;
-        (seconds >= 60).then(|| (store.bytes_written / seconds).saturating_mul(24 * 3_600))
+        let writes = self.store.as_ref()?.latest_writes();
+        let seconds = writes.counted_ms / 1_000;
+        (seconds >= 60).then(|| (writes.bytes_written / seconds).saturating_mul(24 * 3_600))
     }
 
     /// Describes damage to this board's data that a copy from the other boards can repair. It is reported
@@ -306,6 +306,9 @@ pub struct StoreSummary {
     /// The time in which `bytes_written` and `syncs` were counted. It includes the time as a standby.
     pub counted_ms: u64,
     pub syncs: u64,
+    /// The writes of the last one to two hours, or of a longer time if the store was idle. Version 0.1.2 does
+    /// not report them.
+    pub recent: Option<WriteCount>,
     pub segments: usize,
     pub spares: usize,
     pub log_bytes: u64,
@@ -317,6 +320,23 @@ pub struct StoreSummary {
     /// On a member of a cluster: describes damage to its data that a copy from the other boards repairs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub needs_copy: Option<String>,
+}
+
+impl StoreSummary {
+    /// The recent writes, or all writes since the start if the node reports only those.
+    pub fn latest_writes(&self) -> WriteCount {
+        let Self { bytes_written, syncs, counted_ms, .. } = *self;
+        self.recent.unwrap_or(WriteCount { bytes_written, syncs, counted_ms })
+    }
+}
+
+/// What the store has written in the last `counted_ms`.
+#[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct WriteCount {
+    pub bytes_written: u64,
+    pub syncs: u64,
+    pub counted_ms: u64,
 }
 
 /// Describes a period in which MQTT clients cannot connect to the listener, as observed at its sockets.

@@ -10,6 +10,7 @@ pub mod operations;
 pub mod pause;
 pub(super) mod prober;
 mod readiness;
+mod recent_writes;
 mod recover;
 mod refresh;
 pub mod shell;

@@ -10,6 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use embassy_time::{Duration as Ticks, Instant};
+use fogfun_core::admin::status::WriteCount;
 use fogfun_core::admin::{AdminAnswer, AdminReply, AlarmKind, EventText};
 use fogfun_core::state::base::BaseError;
 use fogfun_core::value::key_group::Placement;
@@ -26,6 +27,7 @@ use fogfun_worker::Worker;
 use fogfun_worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
 
 use super::pause::{PauseForRepairFlag, RepairRequestReply};
+use super::recent_writes::{CounterReading, RecentWrites};
 use super::view::SnapshotView;
 use super::watchdog::WatchdogWaker;
 use crate::crash_markers::CrashMarkerWriter;
@@ -189,12 +191,29 @@ pub struct StoreHandle {
     /// damaged base.
     pub is_embedded: bool,
     pub opened: std::time::Instant,
+    pub(super) recent_writes: Arc<Mutex<RecentWrites>>,
 }
 
 impl Default for StoreHandle {
     fn default() -> Self {
         let opened = std::time::Instant::now();
-        Self { jobs: Arc::default(), summary: Arc::default(), pause: None, is_embedded: false, opened }
+        Self {
+            jobs: Arc::default(),
+            summary: Arc::default(),
+            pause: None,
+            is_embedded: false,
+            opened,
+            recent_writes: Arc::new(Mutex::new(RecentWrites::new(opened))),
+        }
+    }
+}
+
+impl StoreHandle {
+    /// Passes the store's current counters to [`RecentWrites`], and returns its count.
+    pub(super) fn count_writes(&self, status: &StoreStatus) -> WriteCount {
+        let at = std::time::Instant::now();
+        let now = CounterReading { at, bytes_written: status.bytes_written, syncs: status.syncs };
+        self.recent_writes.lock().unwrap_or_else(PoisonError::into_inner).count(now)
     }
 }
 
@@ -383,6 +402,9 @@ impl<D: LogDirectory, B: BaseWriter> StoreThread<D, B> {
             });
         }
         self.damaged.clone_from(&now.damaged);
+
+        // The period must also move on while no status is requested.
+        self.path.count_writes(&now);
         *self.path.summary.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
     }
 }

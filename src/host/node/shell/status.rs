@@ -17,7 +17,7 @@ use crate::cluster::member::MemberCommand;
 use crate::compute::ComputeHandle;
 use crate::event::ShellEvent;
 use crate::node::snapshot::SnapshotSource;
-use crate::node::threads::StoreJob;
+use crate::node::threads::{StoreHandle, StoreJob};
 use crate::operator::admin;
 
 impl Shell {
@@ -173,24 +173,24 @@ pub(crate) fn common_status(
     source: &SnapshotSource,
     compute: Option<&ComputeHandle>,
 ) -> HostStatus {
-    let counted_ms = u64::try_from(source.store.opened.elapsed().as_millis()).unwrap_or(u64::MAX);
     let store = source
         .store
         .summary
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .as_ref()
-        .map(|status| summary(status, counted_ms));
+        .map(|status| summary(status, &source.store));
     let degraded = store.as_ref().and_then(|store| store.degraded.clone());
     let compute = compute.map(ComputeHandle::status);
     HostStatus { store, degraded, compute, snapshots: source.kept.status(), ..about.clone() }
 }
 
-fn summary(status: &StoreStatus, counted_ms: u64) -> StoreSummary {
+fn summary(status: &StoreStatus, store: &StoreHandle) -> StoreSummary {
     StoreSummary {
         bytes_written: status.bytes_written,
-        counted_ms,
+        counted_ms: u64::try_from(store.opened.elapsed().as_millis()).unwrap_or(u64::MAX),
         syncs: status.syncs,
+        recent: Some(store.count_writes(status)),
         segments: status.segments,
         spares: status.spares,
         log_bytes: status.log_bytes,
