@@ -10,7 +10,7 @@
 //! | a crash between a tick and storing the progress | lost or doubled | both are in one commit |
 //! | a crash within `ids: all` | lost or doubled for some ids | each page's commit has the cursor |
 //! | a clock is set back, or behind after a failover | ticks repeat | only times after the last tick count |
-//! | the time zone changes | a daily tick comes again at once | the schedule begins again |
+//! | the zone moves west | a daily tick comes again at once | a repeated local time is never missed |
 //! | a board boots with yesterday's time | ticks at wrong times | times of day wait for a trusted clock |
 //! | a crash and a downtime before the first tick | that tick is lost | the beginning is committed first |
 //! | a downtime | ticks overtake records and each other | the worker holds them back, to keep the order |

@@ -1,8 +1,8 @@
 //! When the ticks of a schedule are due.
 
-use croner::Cron;
 use croner::errors::CronError;
 use croner::parser::{CronParser, FixedTimeRule};
+use croner::{Cron, JobType};
 use solar_positioning::{Horizon, Location, SolarEvents};
 
 use super::zone::Zone;
@@ -54,6 +54,11 @@ impl ScheduleRule {
     /// Whether the ticks mean a time of day, and so need a clock that is right.
     pub(super) fn is_time_of_day(&self) -> bool {
         matches!(self, Self::Cron(_) | Self::Sun(_))
+    }
+
+    /// Whether the rule names local times without `*` or `/`, as a daily report does.
+    pub(super) fn is_fixed_local_time(&self) -> bool {
+        matches!(self, Self::Cron(cron) if cron.determine_job_type() == JobType::FixedTime)
     }
 }
 

@@ -1,7 +1,8 @@
 //! The progress of one schedule: which tick is next, and which were missed.
 //!
 //! Invariant: each tick up to `last_ms` was either returned by [`poll`](TickGenerator::poll), or counted in
-//! the `missed` of a later one, or is counted in `skipped`.
+//! the `missed` of a later one, or is counted in `skipped`. After a change of zone, the tick of the same
+//! local time in the former zone stands for it.
 
 use fogfun_core::connector::io::TimerHold;
 use minicbor::{Decode, Encode};
@@ -32,7 +33,7 @@ pub(super) struct ScheduleProgress {
     pub(super) sending: Option<TickInProgress>,
     #[cbor(n(4), default, skip_if = "BusyIds::is_empty")]
     pub(super) busy_ids: BusyIds,
-    /// The UTC offset that the schedule's zone had at `last_ms`, if the ticks depend on the zone. Version
+    /// The UTC offset that the schedule's zone had at `last_ms`, if the rule is a fixed local time. Version
     /// 0.1.2 ignores this field, and stores none.
     #[n(5)]
     offset_seconds: Option<i32>,
@@ -41,15 +42,9 @@ pub(super) struct ScheduleProgress {
 impl ScheduleProgress {
     fn set_last(&mut self, last_ms: u64, rule: &ScheduleRule, zone: &Zone) {
         self.last_ms = last_ms;
-        if matches!(rule, ScheduleRule::Cron(_)) {
+        if rule.is_fixed_local_time() {
             self.offset_seconds = zone.offset_seconds(last_ms);
         }
-    }
-
-    /// Whether the zone has changed since this progress was stored. A time that has passed in the new zone
-    /// was never due, so it must not count as missed.
-    fn is_of_other_zone(&self, zone: &Zone) -> bool {
-        self.offset_seconds.is_some_and(|offset| Some(offset) != zone.offset_seconds(self.last_ms))
     }
 }
 
@@ -68,6 +63,8 @@ pub(super) struct TickGenerator {
     pub(super) is_dirty: bool,
     request: ExtraTick,
     has_begun: bool,
+    /// Whether the zone has been compared with that of the stored progress, which needs a trusted clock.
+    is_zone_compared: bool,
     next_ms: Option<u64>,
 }
 
@@ -101,10 +98,10 @@ impl TickCutoffs {
 
 impl TickGenerator {
     pub(super) fn new(schedule: &Schedule, zone: &Zone, stored: Option<ScheduleProgress>) -> Self {
-        let continued = stored.as_ref().filter(|progress| !progress.is_of_other_zone(zone));
         Self {
-            next_ms: continued.and_then(|progress| schedule.rule.next(progress.last_ms, zone)),
-            has_begun: continued.is_some(),
+            next_ms: stored.as_ref().and_then(|progress| schedule.rule.next(progress.last_ms, zone)),
+            has_begun: stored.is_some(),
+            is_zone_compared: stored.is_none(),
             progress: stored.unwrap_or_default(),
             is_dirty: false,
             request: if matches!(schedule.rule, ScheduleRule::Start) {
@@ -156,18 +153,21 @@ impl TickGenerator {
         if matches!(self.request, ExtraTick::New) {
             self.request = ExtraTick::At(now_ms);
         }
+        if clock.is_trusted && !self.is_zone_compared {
+            self.follow_zone(&schedule.rule, zone, now_ms);
+            self.is_zone_compared = true;
+        }
 
         let begin_ms = match schedule.rule {
             ScheduleRule::Start => return,
             ScheduleRule::Cron(_) | ScheduleRule::Sun(_) if self.has_begun || !clock.is_trusted => return,
-            ScheduleRule::Cron(_) | ScheduleRule::Sun(_) => now_ms.max(self.progress.last_ms),
             ScheduleRule::Every(_) if self.has_begun && !self.is_ahead_of(now_ms) => {
                 if !self.progress.began_by_guess || !clock.is_trusted {
                     return;
                 }
                 now_ms.max(self.progress.last_ms)
             }
-            ScheduleRule::Every(_) => now_ms,
+            _ => now_ms,
         };
 
         self.progress.set_last(begin_ms, &schedule.rule, zone);
@@ -175,6 +175,27 @@ impl TickGenerator {
         self.has_begun = true;
         self.is_dirty = true;
         self.next_ms = schedule.rule.next(begin_ms, zone);
+    }
+
+    /// Adapts the stored progress to the current zone. After a move west, the local times up to that of the
+    /// last tick occur again. Those that have already passed must not count as missed, or a daily tick would
+    /// come a second time at once.
+    fn follow_zone(&mut self, rule: &ScheduleRule, zone: &Zone, now_ms: u64) {
+        let ScheduleProgress { last_ms, offset_seconds: former_offset, .. } = self.progress;
+        let offset = zone.offset_seconds(last_ms);
+        if !rule.is_fixed_local_time() || former_offset == offset {
+            return;
+        }
+
+        let west_seconds = match (former_offset, offset) {
+            (Some(former), Some(current)) if former > current => u64::from(former.abs_diff(current)),
+            _ => 0,
+        };
+        let repeated_ms = (1_000 * west_seconds).min(now_ms.saturating_sub(last_ms));
+
+        self.progress.set_last(last_ms + repeated_ms, rule, zone);
+        self.is_dirty = true;
+        self.next_ms = rule.next(self.progress.last_ms, zone);
     }
 
     /// Takes the first tick that is due, unless it is held back while the node catches up after a downtime.

@@ -504,51 +504,75 @@ fn a_changed_schedule_begins_anew_and_reports_an_unfinished_tick() {
     assert_eq!((&bench.worker.events[..], bench.stored.len()), (&["tick-incomplete"][..], 1));
 }
 
-/// Returns a schedule for 07:00 in Berlin that has had one tick, and is about to restart in another zone.
-fn daily_moved_to(zone: &str) -> Bench {
-    let spec = berlin("at: '07:00'");
+/// Returns a schedule that has run in Berlin until noon on 11 January, and will restart in another zone.
+fn moved_to(zone: &str, schedule: &str) -> Bench {
+    let spec = berlin(schedule);
     let mut bench = Bench::at(&spec, NOON);
-    assert_eq!(bench.wait(DAY).short(), "11T07:00:00+0");
+    assert!(!bench.wait(DAY).ticks().is_empty());
 
     bench.config = parse(&spec.replace("Europe/Berlin", zone)).unwrap();
     bench
 }
 
 #[test]
-fn a_change_of_zone_sends_no_tick_for_an_earlier_time() {
-    let mut bench = daily_moved_to("America/New_York");
-    assert_eq!(bench.restart("2027-01-11T12:00:00-05:00", SYNCHRONISED).short(), "");
-    assert_eq!(bench.wait(DAY).ticks(), [("2027-01-12T07:00:00-05:00".to_owned(), 0)]);
+fn a_change_of_zone_neither_repeats_a_tick_at_once_nor_drops_a_missed_one() {
+    const DAILY: &str = "at: '07:00', missed: all";
+    const HOURLY: &str = "cron: 0 * * * *, missed: all";
+    for (zone, schedule, restart, at_once) in [
+        ("America/New_York", DAILY, "2027-01-11T12:00:00-05:00", ""),
+        ("America/New_York", DAILY, "2027-01-13T12:00:00-05:00", "12T07:00:00+0 13T07:00:00+0"),
+        ("America/New_York", "cron: '0 7,14 * * *'", "2027-01-11T15:00:00-05:00", "11T14:00:00+0"),
+        ("Asia/Tokyo", DAILY, "2027-01-11T21:00:00+09:00", ""),
+        ("Asia/Tokyo", DAILY, "2027-01-12T08:00:00+09:00", "12T07:00:00+0"),
+        ("Europe/Paris", DAILY, "2027-01-12T12:00:00+01:00", "12T07:00:00+0"),
+        ("Europe/London", HOURLY, "2027-01-11T12:30:00+00:00", "11T12:00:00+0"),
+    ] {
+        let mut bench = moved_to(zone, schedule);
+        assert_eq!(bench.restart(restart, SYNCHRONISED).short(), at_once, "{zone} {schedule} {restart}");
+        assert_eq!(bench.restart(restart, SYNCHRONISED).short(), "", "{zone} {schedule} {restart}");
+    }
 }
 
 #[test]
-fn a_downtime_after_a_change_of_zone_misses_its_tick() {
-    let mut bench = daily_moved_to("America/New_York");
-    bench.restart("2027-01-11T12:00:00-05:00", SYNCHRONISED);
-    assert_eq!(bench.restart("2027-01-12T12:00:00-05:00", SYNCHRONISED).short(), "12T07:00:00+0");
+fn a_time_that_is_still_ahead_in_the_new_zone_gets_its_tick() {
+    let mut bench = moved_to("America/New_York", "at: '07:00'");
+    assert_eq!(bench.restart("2027-01-11T06:30:00-05:00", SYNCHRONISED).short(), "");
+    assert_eq!(bench.wait(3_600).ticks(), [("2027-01-11T07:00:00-05:00".to_owned(), 0)]);
 }
 
 #[test]
-fn a_zone_with_the_same_time_continues_a_schedule() {
-    let mut bench = daily_moved_to("Europe/Paris");
-    assert_eq!(bench.restart("2027-01-12T12:00:00+01:00", SYNCHRONISED).short(), "12T07:00:00+0");
+fn a_change_of_zone_is_judged_by_a_trusted_clock() {
+    let mut bench = moved_to("America/New_York", "at: '07:00'");
+    bench.restart("2027-01-11T06:00:00-05:00", ClockSyncStatus::Guess);
+    assert_eq!(bench.set("2027-01-11T12:00:00-05:00", SYNCHRONISED).short(), "");
 }
 
 #[test]
-fn a_downtime_into_summer_time_is_not_a_change_of_zone() {
-    let mut bench = Bench::at(&berlin("at: '07:00'"), "2027-03-27T12:00:00+01:00");
-    assert_eq!(bench.restart("2027-03-28T12:00:00+02:00", SYNCHRONISED).short(), "28T07:00:00+0");
+fn one_start_in_a_wrong_zone_loses_no_missed_tick() {
+    let mut bench = moved_to("UTC", "at: '07:00'");
+    assert_eq!(bench.restart("2027-01-12T07:30:00+01:00", SYNCHRONISED).short(), "");
+
+    bench.config = parse(&berlin("at: '07:00'")).unwrap();
+    assert_eq!(bench.restart("2027-01-12T07:31:00+01:00", SYNCHRONISED).short(), "12T07:00:00+0");
 }
 
 #[test]
-fn progress_that_was_stored_without_a_zone_continues() {
+fn a_downtime_into_winter_time_is_not_a_change_of_zone() {
+    let mut bench = Bench::at(&berlin("at: '02:00'"), "2027-10-31T01:45:00+02:00");
+    assert_eq!(bench.restart("2027-10-31T12:00:00+01:00", SYNCHRONISED).short(), "31T02:00:00+0");
+}
+
+#[test]
+fn progress_that_was_stored_without_a_zone_gets_one_at_the_start() {
     let mut bench = Bench::at(&berlin("at: '13:00'"), NOON);
+    let with_zone = bench.stored.clone();
     let progress = bench.stored.values_mut().next().unwrap();
     assert_eq!(hex::encode(&progress), "a4001b000001a2ff414f80010002f405190e10");
 
     // Version 0.1.2 stores no field 5.
     *progress = hex::decode("a3001b000001a2ff414f80010002f4").unwrap();
-    assert_eq!(bench.restart("2027-01-10T15:00:00+01:00", SYNCHRONISED).short(), "10T13:00:00+0");
+    assert_eq!(bench.restart("2027-01-10T12:30:00+01:00", SYNCHRONISED).stored, with_zone);
+    assert_eq!(bench.wait(3_600).short(), "10T13:00:00+0");
 }
 
 #[test]
