@@ -35,7 +35,7 @@ pub(super) fn check(node: &HostStatus, hardware: &Hardware) -> Option<CheckResul
     };
     let written = bytes(writes.bytes_written);
     let syncs = count(writes.syncs, "sync");
-    let text = format!("{rate} ({written} and {syncs} in {})", duration(writes.counted_ms));
+    let text = format!("{rate} ({written} and {syncs} in {})", period(writes.counted_ms));
 
     // Only a card gets a pause between commits.
     let is_on_card = hardware.epoch_pause_ms() > 0;
@@ -44,6 +44,14 @@ pub(super) fn check(node: &HostStatus, hardware: &Hardware) -> Option<CheckResul
         return Some(CheckResult::warn(CHECK, text, ADVICE));
     }
     Some(CheckResult::ok(CHECK, text))
+}
+
+/// Formats the first hours in minutes, because whole hours would not match the rate and the bytes.
+fn period(ms: u64) -> String {
+    match ms / 60_000 {
+        minutes @ 60..180 => count(minutes, "minute"),
+        _ => duration(ms),
+    }
 }
 
 #[cfg(test)]
@@ -84,7 +92,7 @@ mod tests {
 
         let new_loop = check_after_a_month(20_000_000_000, 600_000_000);
         assert_eq!(new_loop.severity, Severity::Warn);
-        assert!(new_loop.text.starts_with("14.40 GB a day") && new_loop.text.ends_with("in 1 hour)"));
+        assert!(new_loop.text.starts_with("14.40 GB a day") && new_loop.text.ends_with("in 60 minutes)"));
 
         let ended_loop = check_after_a_month(430_000_000_000, 30_000_000);
         assert_eq!(ended_loop.severity, Severity::Ok);
