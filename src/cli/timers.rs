@@ -52,7 +52,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     }
 
     let mut lacks = ask::ReplyCaveats::default();
-    let TimerPage { now_ms, timers, next } =
+    let TimerPage { now_ms, timers, next, .. } =
         read(&data, function_type.as_deref(), id.as_deref(), after, max, &mut lacks)?;
     if timers.is_empty()
         && schedules.is_empty()
@@ -62,7 +62,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     }
 
     if json {
-        let mut line = to_line(&AdminReply::Timers { now_ms, timers, next });
+        let mut line = to_line(&AdminReply::Timers { now_ms, timers, next, is_firing: false });
         if !schedules.is_empty() {
             line.insert_str(line.len() - 1, &format!(",\"schedules\":{}", to_line(&schedules)));
         }
@@ -87,11 +87,14 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     ask::whole(&lacks, Exit::Done)
 }
 
+#[derive(Default)]
 pub(super) struct TimerPage {
     now_ms: u64,
     pub(super) timers: Vec<TimerEntry>,
     /// The key after which there may be more timers.
     pub(super) next: Option<String>,
+    /// Whether the id is still handling one of its own timers, which is therefore not listed.
+    is_firing: bool,
 }
 
 pub(super) fn read(
@@ -102,19 +105,22 @@ pub(super) fn read(
     max: u32,
     lacks: &mut ask::ReplyCaveats,
 ) -> Result<TimerPage, Failure> {
-    let mut timers = Vec::new();
+    let mut page = TimerPage::default();
     // The node scans a limited number of timers per request, and may find no match among them.
     loop {
-        let entries_max = max.saturating_sub(u32::try_from(timers.len()).unwrap_or(u32::MAX));
+        let entries_max = max.saturating_sub(u32::try_from(page.timers.len()).unwrap_or(u32::MAX));
         let function_type = function_type.map(str::to_owned);
         let id = id.map(str::to_owned);
         let question = AdminRequest::Timers { function_type, id, after, entries_max };
-        let AdminReply::Timers { now_ms, timers: more, next } = ask::part(data, &question, lacks)? else {
+        let AdminReply::Timers { now_ms, timers, next, is_firing } = ask::part(data, &question, lacks)?
+        else {
             return Err(ask::unexpected());
         };
-        timers.extend(more);
-        if next.is_none() || timers.len() >= max as usize {
-            return Ok(TimerPage { now_ms, timers, next });
+
+        page.timers.extend(timers);
+        page.is_firing |= is_firing;
+        if next.is_none() || page.timers.len() >= max as usize {
+            return Ok(TimerPage { now_ms, next, ..page });
         }
         after = next;
     }

@@ -90,7 +90,15 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 let after = TimerKey::from_bytes(cursor(after)?);
                 let target = [function_type.as_deref(), id.as_deref()];
                 let base = self.storage.base();
-                Ok(show::list_timers(now, &self.timers, base, target, &after, count(entries_max))?)
+                Ok(show::list_timers(
+                    now,
+                    &self.timers,
+                    &self.instances,
+                    base,
+                    target,
+                    &after,
+                    count(entries_max),
+                )?)
             }
             AdminRequest::StateGet { function_type, id, name } => {
                 self.search(now).read_state([&function_type, &id, &name], &self.account)

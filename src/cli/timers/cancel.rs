@@ -1,10 +1,10 @@
 //! The command `timers cancel`: finds one timer of an id, and cancels it.
 //!
-//! A timer that sets itself in a fast loop needs two precautions. It is absent while its function runs, so a
-//! request that finds nothing is repeated. And it has a new key each time, so it is also sought by its token.
+//! A timer that sets itself in a loop needs two precautions. It is not listed while its call runs, so the
+//! command waits for the end of that call. And it has a new key each time, so it is also sought by its token.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fogfun_core::admin::{AdminRequest, TimerEntry};
 use fogfun_host::operator::admin;
@@ -14,19 +14,20 @@ use crate::cli::{Exit, Failure, addresses, ask, decode, print};
 
 /// The most timers of one id that the command searches.
 const OF_ID_MAX: u32 = 10_000;
-/// How often a running node is asked for a timer that it does not have. Chosen: with the pause, this delays
-/// "not found" by a fifth of a second, in which a small board finishes many calls.
-const ATTEMPTS_MAX: u32 = 20;
-const ATTEMPT_PAUSE: Duration = Duration::from_millis(10);
+/// How long the command waits for a timer's call to end. Chosen: longer than most web requests of a method.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Cancels the one timer for this address that `which` names.
 pub(super) fn cancel(data: &Path, address: [&str; 2], which: Option<&str>) -> Result<Exit, Failure> {
-    let is_wanted = |timer: &&TimerEntry| which.is_none_or(|which| is_named(timer, which));
     let [function_type, id] = address;
     let mut lacks = ask::ReplyCaveats::default();
     let list = || read(data, Some(function_type), Some(id), None, OF_ID_MAX, &mut lacks);
-    let page = repeat_until(data, list, |page| page.timers.iter().any(|timer| is_wanted(&timer)))?;
+    let page = repeat_until(data, list, |page| is_conclusive(page, which))?;
 
+    if !is_conclusive(&page, which) {
+        return Err(still_firing(&page, address));
+    }
     if page.timers.is_empty() {
         addresses::warn_of_unknown_type(data, function_type);
         return Err(Failure(
@@ -34,11 +35,35 @@ pub(super) fn cancel(data: &Path, address: [&str; 2], which: Option<&str>) -> Re
             format!("not found: no timer is pending for {function_type}/{id}"),
         ));
     }
-    match page.timers.iter().filter(is_wanted).collect::<Vec<_>>()[..] {
-        [timer] => cancel_listed(data, timer, page.now_ms),
-        [] => Err(ask_for_name(&page, Exit::NotFound)),
-        _ => Err(ask_for_name(&page, Exit::Usage)),
+
+    let is_wanted = |timer: &&TimerEntry| which.is_none_or(|which| is_named(timer, which));
+    let exit = match page.timers.iter().filter(is_wanted).collect::<Vec<_>>()[..] {
+        [timer] => return cancel_listed(data, timer, page.now_ms),
+        [] => Exit::NotFound,
+        _ => Exit::Usage,
+    };
+    print_names(&page);
+    Err(Failure(exit, "add one of these timers after the id".to_owned()))
+}
+
+/// Whether the list is enough to select a timer. While one is firing, the user may mean that one, unless
+/// `which` names a listed timer.
+fn is_conclusive(page: &TimerPage, which: Option<&str>) -> bool {
+    let has_named = which.is_some_and(|which| page.timers.iter().any(|timer| is_named(timer, which)));
+    has_named || !page.is_firing
+}
+
+/// Prints the id's other timers, and returns the failure for an id that has not finished a timer's call.
+fn still_firing(page: &TimerPage, [function_type, id]: [&str; 2]) -> Failure {
+    let mut text = format!(
+        "not found: {function_type}/{id} has not finished the call of a timer that has fired. If that call \
+         sets the timer again, repeat this command while the node runs, or correct the code"
+    );
+    if !page.timers.is_empty() {
+        print_names(page);
+        text.push_str(". To cancel another timer, add one of these timers after the id");
     }
+    Failure(Exit::NotFound, text)
 }
 
 /// Cancels a timer that was listed at `now_ms`, or else the one that has replaced it.
@@ -68,31 +93,29 @@ fn cancel_listed(data: &Path, timer: &TimerEntry, now_ms: u64) -> Result<Exit, F
     ))
 }
 
-/// Repeats a request for a short time, until its reply is the expected one. Returns the last reply. A stopped
-/// node is asked once, because its timers do not change.
+/// Repeats a request for up to [`CALL_TIMEOUT`], until its reply is the expected one. Returns the last reply.
+/// A stopped node is asked once, because its timers do not change.
 fn repeat_until<T>(
     data: &Path,
     mut request: impl FnMut() -> Result<T, Failure>,
     is_expected: impl Fn(&T) -> bool,
 ) -> Result<T, Failure> {
-    for _ in 1..ATTEMPTS_MAX {
+    let begin = Instant::now();
+    loop {
         let reply = request()?;
-        if is_expected(&reply) || !admin::is_locked(data) {
+        if is_expected(&reply) || begin.elapsed() >= CALL_TIMEOUT || !admin::is_locked(data) {
             return Ok(reply);
         }
-        std::thread::sleep(ATTEMPT_PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
-    request()
 }
 
-/// Prints the id's timers with their names, and returns the failure that asks for one of them.
-fn ask_for_name(page: &TimerPage, exit: Exit) -> Failure {
+fn print_names(page: &TimerPage) {
     let row = |timer: &TimerEntry| {
         vec![name_of(timer), due(timer.due_ms, page.now_ms), decode::show_message(&timer.value)]
     };
     let rows: Vec<_> = page.timers.iter().map(row).collect();
     print(&ask::table(&["TIMER", "DUE", "MESSAGE"], &rows));
-    Failure(exit, "add one of these timers after the id".to_owned())
 }
 
 /// Returns the name by which `timers cancel` selects a timer: its token, or else its storage key. The prefix

@@ -285,6 +285,10 @@ pub enum AdminReply {
         #[serde(deserialize_with = "lenient::list")]
         timers: Vec<TimerEntry>,
         next: Option<String>,
+        /// Whether the requested id has an own timer that has fired and is not handled yet. That timer is not
+        /// listed, and its call may set it again.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_firing: bool,
     },
     DeadLetters {
         #[serde(deserialize_with = "lenient::list")]

@@ -271,7 +271,7 @@ mod tests {
             AdminReply::DeadLetters { letters: vec![letter], next: None },
             AdminReply::Ids { ids: vec![id_entry()], next: None },
             AdminReply::Why(Box::new(calls())),
-            AdminReply::Timers { now_ms: 7, timers: vec![timer()], next: Some(text("k")) },
+            AdminReply::Timers { now_ms: 7, timers: vec![timer()], next: Some(text("k")), is_firing: false },
             AdminReply::DeadLetterGroups { groups: vec![group()] },
             AdminReply::Migration { status: Some(Box::default()) },
             AdminReply::Migration { status: None },

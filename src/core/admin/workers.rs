@@ -152,8 +152,8 @@ fn joined(one: AdminReply, other: AdminReply, entries_max: usize) -> AdminReply 
             AdminReply::DeadLetters { letters, next }
         }
         (
-            AdminReply::Timers { now_ms, mut timers, next },
-            AdminReply::Timers { timers: more, next: then, .. },
+            AdminReply::Timers { now_ms, mut timers, next, is_firing },
+            AdminReply::Timers { timers: more, next: then, is_firing: is_other_firing, .. },
         ) => {
             // Merges the timers of two workers. Each list is complete only up to its cursor, so the merged
             // list must end at the earlier cursor.
@@ -164,7 +164,7 @@ fn joined(one: AdminReply, other: AdminReply, entries_max: usize) -> AdminReply 
             let is_cut = timers.len() > entries_max;
             timers.truncate(entries_max);
             let next = if is_cut { timers.last().map(|last| last.key.clone()) } else { end };
-            AdminReply::Timers { now_ms, timers, next }
+            AdminReply::Timers { now_ms, timers, next, is_firing: is_firing || is_other_firing }
         }
         (AdminReply::DeadLetterGroups { mut groups }, AdminReply::DeadLetterGroups { groups: more }) => {
             for group in more {
@@ -249,7 +249,7 @@ mod tests {
         };
         let timers: Vec<TimerEntry> = due_ms.iter().map(entry).collect();
         let next = if is_cut { timers.last().map(|last| last.key.clone()) } else { None };
-        AdminReply::Timers { now_ms: 0, timers, next }
+        AdminReply::Timers { now_ms: 0, timers, next, is_firing: false }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use fogfun_core::admin::{AdminReply, AdminValue, IdCalls, TimerEntry, WaitingEnt
 use fogfun_core::limits::Limit;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
+use fogfun_core::state::key::address_of;
 use fogfun_core::value::{Address, TypedValue};
 
 use crate::REPLAYED;
@@ -54,6 +55,7 @@ pub(super) fn why(
 pub(super) fn list_timers(
     now: Instant,
     pending: &Timers,
+    instances: &Instances,
     base: &impl BaseRead,
     [function_type, id]: [Option<&str>; 2],
     after: &TimerKey,
@@ -78,7 +80,11 @@ pub(super) fn list_timers(
         ControlFlow::Continue(())
     })?;
     let next = if is_cut { last.map(|last| hex::encode(last.bytes())) } else { None };
-    Ok(AdminReply::Timers { now_ms: now.as_millis(), timers, next })
+
+    let address = function_type.zip(id).and_then(|(function_type, id)| address_of(function_type, id));
+    let instance = address.and_then(|address| instances.get(&address));
+    let is_firing = instance.is_some_and(|instance| instance.mailbox.timer_marks().next().is_some());
+    Ok(AdminReply::Timers { now_ms: now.as_millis(), timers, next, is_firing })
 }
 
 /// The next timers to fire, for `status`. Uncommitted timers are left out, because the status is sent without

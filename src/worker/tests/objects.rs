@@ -22,6 +22,10 @@ fn bench(ear: &Ear) -> Bench {
                 context.send_after_with_token(DELAY, context.self_address().clone(), "own", "t")?;
                 context.send_after(DELAY, address("test/a", "y"), "other")
             }
+            "set failing" => {
+                context.send_after_with_token(DELAY, context.self_address().clone(), "fail", "t")
+            }
+            "fail" => Err(FunctionError::new("it fails")),
             "forget" => context.cancel(FORGET_TOKEN),
             _ => {
                 ear.hear(context, text);
@@ -138,6 +142,27 @@ fn a_timer_that_was_set_again_is_cancelled_by_its_token() {
     assert_eq!(bench.ask_all(cancel("t")), AdminReply::Done { count: 1 });
     bench.restart(1);
     assert_eq!(heard_when_due(&mut bench, &ear), ["y other", "y other"]);
+}
+
+#[test]
+fn the_list_of_an_id_says_that_its_own_timer_has_fired_and_is_not_handled_yet() {
+    let is_firing = |bench: &mut Bench, id: &str| {
+        let function_type = Some("test/a".to_owned());
+        let id = Some(id.to_owned());
+        match bench.ask_all(AdminRequest::Timers { function_type, id, after: None, entries_max: 9 }) {
+            AdminReply::Timers { is_firing, .. } => is_firing,
+            other => panic!("{other:?}"),
+        }
+    };
+    let mut bench = bench(&Ear::default());
+    bench.send(&address("test/a", "z"), "set failing");
+    bench.live();
+    assert!(!is_firing(&mut bench, "z"));
+
+    bench.pass_time(DELAY);
+    bench.live();
+    assert!(is_firing(&mut bench, "z"));
+    assert!(!is_firing(&mut bench, "x"));
 }
 
 #[test]

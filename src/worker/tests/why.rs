@@ -95,7 +95,7 @@ fn timers_of_all_workers_are_listed_in_the_order_in_which_they_fire() {
     let page = |bench: &mut Bench, id: Option<String>, after| {
         let question = AdminRequest::Timers { function_type: None, id, after, entries_max: 4 };
         match asked(bench, None, question) {
-            AdminReply::Timers { now_ms, timers, next } => {
+            AdminReply::Timers { now_ms, timers, next, .. } => {
                 assert_eq!(now_ms, bench.now.as_millis());
                 (timers, next)
             }
