@@ -88,7 +88,7 @@ fn cancel_listed(data: &Path, timer: &TimerEntry, now_ms: u64) -> Result<Exit, F
     Err(Failure(
         Exit::NotFound,
         "not found: the timer has just fired or been replaced. To stop one that sets itself in a fast loop, \
-         correct its code"
+         repeat this command, or correct its code"
             .to_owned(),
     ))
 }
