@@ -177,25 +177,25 @@ impl TickGenerator {
         self.next_ms = schedule.rule.next(begin_ms, zone);
     }
 
-    /// Adapts the stored progress to the current zone. After a move west, the local times up to that of the
-    /// last tick occur again. Those that have already passed must not count as missed, or a daily tick would
-    /// come a second time at once.
+    /// Chooses the next tick after a change of zone.
+    ///
+    /// After a move west, the local times up to that of the last tick occur again. Those that have already
+    /// passed must not count as missed, or a daily tick would come a second time at once. The progress stays
+    /// as it is, in case the zone is a mistake and changes back.
     fn follow_zone(&mut self, rule: &ScheduleRule, zone: &Zone, now_ms: u64) {
-        let ScheduleProgress { last_ms, offset_seconds: former_offset, .. } = self.progress;
-        let offset = zone.offset_seconds(last_ms);
-        if !rule.is_fixed_local_time() || former_offset == offset {
-            return;
+        let last_ms = self.progress.last_ms;
+        match (self.progress.offset_seconds, zone.offset_seconds(last_ms)) {
+            (Some(former), Some(current)) if former > current => {
+                let repeated_ms = 1_000 * u64::from(former.abs_diff(current));
+                self.next_ms = rule.next(now_ms.clamp(last_ms, last_ms + repeated_ms), zone);
+            }
+            // An earlier version has stored this progress.
+            (None, Some(current)) if rule.is_fixed_local_time() => {
+                self.progress.offset_seconds = Some(current);
+                self.is_dirty = true;
+            }
+            _ => {}
         }
-
-        let west_seconds = match (former_offset, offset) {
-            (Some(former), Some(current)) if former > current => u64::from(former.abs_diff(current)),
-            _ => 0,
-        };
-        let repeated_ms = (1_000 * west_seconds).min(now_ms.saturating_sub(last_ms));
-
-        self.progress.set_last(last_ms + repeated_ms, rule, zone);
-        self.is_dirty = true;
-        self.next_ms = rule.next(self.progress.last_ms, zone);
     }
 
     /// Takes the first tick that is due, unless it is held back while the node catches up after a downtime.

@@ -549,11 +549,15 @@ fn a_change_of_zone_is_judged_by_a_trusted_clock() {
 
 #[test]
 fn one_start_in_a_wrong_zone_loses_no_missed_tick() {
-    let mut bench = moved_to("UTC", "at: '07:00'");
-    assert_eq!(bench.restart("2027-01-12T07:30:00+01:00", SYNCHRONISED).short(), "");
+    const TWICE: &str = "cron: '0,30 12 * * *'";
+    for zone in ["UTC", "America/New_York", "Asia/Tokyo"] {
+        let mut bench = moved_to(zone, TWICE);
+        assert_eq!(bench.restart("2027-01-11T12:40:00+01:00", SYNCHRONISED).short(), "", "{zone}");
 
-    bench.config = parse(&berlin("at: '07:00'")).unwrap();
-    assert_eq!(bench.restart("2027-01-12T07:31:00+01:00", SYNCHRONISED).short(), "12T07:00:00+0");
+        bench.config = parse(&berlin(TWICE)).unwrap();
+        let at_once = bench.restart("2027-01-11T12:41:00+01:00", SYNCHRONISED).short();
+        assert_eq!(at_once, "11T12:30:00+0", "{zone}");
+    }
 }
 
 #[test]
