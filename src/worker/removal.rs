@@ -93,9 +93,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if let Some(why) = timers.iter().find_map(|(_, timer)| why_not_cancelled(timer)) {
             return Err(TaskError::refused(why));
         }
+        if timers.is_empty() {
+            return Ok(false);
+        }
+
         self.timers.cancel_found(now, &timers, &mut self.epochs);
         self.journal.outdate_baselines();
-        Ok(!timers.is_empty())
+        Ok(true)
     }
 }
 
