@@ -253,6 +253,14 @@ mod tests {
     }
 
     #[test]
+    fn an_id_is_firing_if_any_worker_says_so() {
+        let reply = |is_firing| AdminReply::Timers { now_ms: 0, timers: Vec::new(), next: None, is_firing };
+        assert_eq!(merge(vec![reply(true), reply(false)], 9), reply(true));
+        assert_eq!(merge(vec![reply(false), reply(true)], 9), reply(true));
+        assert_eq!(merge(vec![reply(false), reply(false)], 9), reply(false));
+    }
+
+    #[test]
     fn timers_of_all_workers_stand_in_order_of_time() {
         let merged = merge(vec![timers(&[1, 5, 7], true), timers(&[2, 3], false)], 3);
         assert_eq!(merged, timers(&[1, 2, 3], true));
