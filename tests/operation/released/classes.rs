@@ -18,8 +18,14 @@ use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
-const ARCHIVES: [&str; 5] =
-    ["ef6d19e-classes", "b7648e9-classes", "8ab88cc-classes", "0d7a165-classes", "da97ada-classes"];
+const ARCHIVES: [&str; 6] = [
+    "ef6d19e-classes",
+    "b7648e9-classes",
+    "8ab88cc-classes",
+    "0d7a165-classes",
+    "da97ada-classes",
+    "8a4b1a8-classes",
+];
 
 fn meter(archive: &str) -> Node {
     let node = Node::new(Path::new(FOGFUN), "", &["--page", "off"]);

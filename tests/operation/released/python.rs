@@ -24,7 +24,7 @@ use crate::support::wire::{Qos, Version};
 
 const NEW: &str = "35cf874/python/new";
 pub(super) const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/python");
-const TESTED_FOLDERS: [&str; 15] = [
+const TESTED_FOLDERS: [&str; 16] = [
     NEW,
     "35cf874/python",
     "638647f/python",
@@ -40,6 +40,7 @@ const TESTED_FOLDERS: [&str; 15] = [
     "0d7a165/python",
     "0d7a165/python/water",
     "da97ada/python",
+    "8a4b1a8/python",
 ];
 
 /// Returns a `PATH` whose `python3` has StateFun's SDK.
@@ -164,6 +165,7 @@ fn waiting_requests_and_an_open_window_are_whole() {
     assert_home_is_whole("8ab88cc-home", &python);
     assert_home_is_whole("0d7a165-home", &python);
     assert_home_is_whole("da97ada-home", &python);
+    assert_home_is_whole("8a4b1a8-home", &python);
 }
 
 /// The node gives the client a minute to reconnect, so only a thorough run waits for the will.
@@ -173,8 +175,11 @@ fn a_stored_will_is_published() {
         return;
     }
     let Some(python) = is_there("the python SDK", python_sdk()) else { return };
-    assert_will_is_published("0d7a165-home", &python);
-    assert_will_is_published("da97ada-home", &python);
+    std::thread::scope(|scope| {
+        for archive in ["0d7a165-home", "da97ada-home", "8a4b1a8-home"] {
+            scope.spawn(|| assert_will_is_published(archive, &python));
+        }
+    });
 }
 
 fn assert_will_is_published(archive: &str, python: &Path) {
