@@ -145,6 +145,25 @@ def try_back(bed: Bed, new: Version, old: Version) -> None:
     cluster.check_order_of_outputs()
 
 
+def try_last_release(bed: Bed, new: Version, old: Version) -> None:
+    """Both versions use the same sessions, so every result keeps its order in either direction."""
+    cluster = Cluster(bed, old)
+    for version, situation in [(new, "an upgrade from the last release"), (old, "the return to it")]:
+        cluster.relay.stall_only(OUTPUTS, FIELDS)
+        cluster.count()
+
+        first, second, last = cluster.standbys_first()
+        cluster.install(first, version)
+        cluster.install(second, version)
+        cluster.crash_leader()
+        cluster.hand_over(last)
+        cluster.install(last, version)
+
+        cluster.crash_while_sending()
+        cluster.check_results(situation)
+    cluster.check_order_of_outputs()
+
+
 class Cluster:
     """Three boards and their broker. After each change or fault, the meters count one more round."""
 
@@ -273,20 +292,21 @@ class Board(Node):
             Path(link).symlink_to(target)
 
 
-PARTS = {
+PARTS_FROM_0_1_2 = {
     "upgrade": try_upgrade,
     "mixed": try_mixed,
     "abandoned": try_abandoned,
     "separated": try_separated,
     "back": try_back,
 }
+PARTS = {**PARTS_FROM_0_1_2, "last": try_last_release}
 
 
 def main(arguments: list[str]) -> None:
     os.environ["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     new = Version(*arguments[:2])
     old = Version(*arguments[2:4])
-    for part in arguments[4:] or PARTS:
+    for part in arguments[4:] or PARTS_FROM_0_1_2:
         with Bed() as bed:
             PARTS[part](bed, new, old)
 
