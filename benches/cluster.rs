@@ -1,4 +1,5 @@
-//! Compares the cost of three boards with one.
+//! Compares the cost of three boards with one, and measures five slow boards. `-- three` or `five` runs one
+//! part.
 //!
 //! Boards, network and disks are those of `tests/boards/cuts.rs`, on this machine. The load is that of
 //! `end_to_end`, with QoS 2 both ways. Needs root.
@@ -10,6 +11,7 @@
     reason = "a benchmark that cannot go on says so"
 )]
 
+mod five_boards;
 #[path = "../tests/support/mod.rs"]
 mod rig;
 mod support;
@@ -17,6 +19,7 @@ mod support;
 use rig::boards::{Rack, serving, wait_for_equal_copies};
 use rig::node::Node;
 use rig::wire::Qos;
+use support::is_wanted;
 use support::load::Load;
 use support::relay::cpu_of;
 use support::storage::{Marks, sync_time};
@@ -29,6 +32,11 @@ const LATENCY: (u32, u32) = (500, 5_000);
 const STEADY: (u32, u32) = (800, 16_000);
 
 fn main() {
+    is_wanted("three").then(three_beside_one);
+    is_wanted("five").then(five_boards::compare_brokers);
+}
+
+fn three_beside_one() {
     // The single board ends before the three start.
     {
         let Some(mut alone) = Rack::build() else { return };

@@ -38,7 +38,7 @@ fn main() {
 
 /// Starts a cluster of three boards, or one board alone. `shares` may limit their CPU time.
 fn start(boards: usize, mode: &str, board_file: &str, shares: &[CpuShare]) -> Option<Rack> {
-    let mut rack = Rack::build_of("costly", "costly/count", Qos::AtLeastOnce)?;
+    let mut rack = Rack::build_of(3, "costly", "costly/count", Qos::AtLeastOnce)?;
     if boards == 1 {
         rack.keep_one_board();
     }

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use rustix::thread::{CpuSet, Pid, sched_setaffinity};
+
 /// A control group of version 1 or 2. Drop it after its processes have ended.
 pub struct CpuShare {
     directory: PathBuf,
@@ -46,6 +48,15 @@ impl CpuShare {
         let members = self.directory.join("cgroup.procs").display().to_string();
         ["sh", "-c", r#"echo $$ >"$0" && exec "$@""#, &members, "taskset", "-c", &self.core.to_string()]
             .map(str::to_owned)
+    }
+
+    /// Moves a running process with one thread into the group, and onto its core.
+    pub fn add(&self, pid: u32) {
+        std::fs::write(self.directory.join("cgroup.procs"), pid.to_string()).unwrap();
+
+        let mut cores = CpuSet::new();
+        cores.set(self.core);
+        sched_setaffinity(Pid::from_raw(pid.cast_signed()), &cores).unwrap();
     }
 }
 

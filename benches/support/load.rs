@@ -78,7 +78,8 @@ impl Load {
                 if wait.is_zero() && self.has_room() {
                     break;
                 }
-                self.turn(wait.min(SILENCE_MAX));
+                // An overdue record waits for an acknowledgement.
+                self.turn(if wait.is_zero() { SILENCE_MAX } else { wait.min(SILENCE_MAX) });
             }
             self.send();
         }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::flashmq::FlashMq;
 use super::relay::{cpu_of, of_process};
+use super::storage::slow_syncs;
 use crate::rig::connection::Connection;
 use crate::rig::mosquitto::{Mosquitto, Tuning, free_port};
 use crate::rig::node::{self, Node, WAIT_MAX};
@@ -32,16 +33,7 @@ impl Server {
         let (mut node, port) = counting("");
         node.set_arguments(&["--board", board]);
         if !delay.is_zero() {
-            // The node keeps its process id, and stops for no other call.
-            let inject = format!("--inject=fdatasync:delay_exit={}", delay.as_micros());
-            node.start_through(&[
-                "strace",
-                "-Df",
-                "--seccomp-bpf",
-                "--trace=fdatasync",
-                &inject,
-                "-o/dev/null",
-            ]);
+            node.start_through(&slow_syncs(delay).each_ref().map(String::as_str));
         }
         node.start();
         let serves = || Connection::session(port, Version::Mqtt5, "first", true, 1).is_ok();

@@ -60,6 +60,15 @@ pub fn sync_time(directory: &Path) -> Duration {
     times[times.len() / 2]
 }
 
+/// The command prefix that makes each sync of a program take `delay` longer. Its process id stays.
+pub fn slow_syncs(delay: Duration) -> [String; 6] {
+    // strace stops a new thread at every system call until its first traced one. glibc begins each thread
+    // with `set_robust_list`.
+    let trace = "--trace=fsync,fdatasync,set_robust_list";
+    let inject = format!("--inject=fsync,fdatasync:delay_exit={}", delay.as_micros());
+    ["strace", "-Df", "--seccomp-bpf", trace, &inject, "-o/dev/null"].map(str::to_owned)
+}
+
 /// The counters of the block device that a directory lies on, if it lies on one.
 fn counters_of_device(directory: &Path) -> Option<PathBuf> {
     let device = std::fs::metadata(directory).ok()?.dev();

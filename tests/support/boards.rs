@@ -12,7 +12,7 @@ use super::small_disk::SlowDisk;
 use super::wire::{Qos, Version};
 use super::{pause_after, wait_until};
 
-/// Three boards, each with its own network namespace and disk, and a broker on the same switch.
+/// Boards, each with its own network namespace and disk, and a broker on the same switch.
 pub struct Rack {
     pub broker: Mosquitto,
     pub network: Network,
@@ -23,16 +23,16 @@ pub struct Rack {
 }
 
 impl Rack {
-    /// Builds a rack with stopped boards, and moves this thread into its network. Reports a skip and returns
-    /// `None` if this machine does not permit that.
+    /// Builds a rack with three stopped boards, and moves this thread into its network. Reports a skip and
+    /// returns `None` if this machine does not permit that.
     pub fn build() -> Option<Self> {
-        Self::build_of("counting", "counting/count", Qos::ExactlyOnce)
+        Self::build_of(3, "counting", "counting/count", Qos::ExactlyOnce)
     }
 
-    /// Builds a rack that runs `example`, and sends every record to the function `target`.
-    pub fn build_of(example: &str, target: &'static str, qos: Qos) -> Option<Self> {
+    /// Builds a rack of `size` boards that run `example`, and send every record to the function `target`.
+    pub fn build_of(size: usize, example: &str, target: &'static str, qos: Qos) -> Option<Self> {
         let mut broker = Mosquitto::start(Tuning::Tuned)?;
-        let network = Network::enter()?;
+        let network = Network::enter(size)?;
         broker.stop();
         broker.configure(&format!("listener {} {}\n", broker.port, network::address(HERE)));
         broker.start_again();
@@ -40,8 +40,8 @@ impl Rack {
         let module =
             ModuleYaml { port: broker.port, version: Version::Mqtt5, qos, target, message_ids: false };
         let module = module.text().replace("127.0.0.1", &network::address(HERE));
-        let places = [1, 2, 3].map(|board| format!("{}:7077", network::address(board)));
-        let mut boards = new(example, &module, &places);
+        let places = Vec::from_iter((1..=size).map(|board| format!("{}:7077", network::address(board))));
+        let mut boards = of_size(size, &node::example(example), &module, &places);
         for (board, number) in boards.iter_mut().zip(1..) {
             let [program, argument] = network::on_board(number);
             board.start_through(&[&program, &argument]);
@@ -73,6 +73,10 @@ pub fn new(example: &str, module_yaml: &str, places: &[String]) -> Vec<Node> {
 }
 
 pub fn of_binary(binary: &Path, module_yaml: &str, places: &[String]) -> Vec<Node> {
+    of_size(3, binary, module_yaml, places)
+}
+
+fn of_size(size: usize, binary: &Path, module_yaml: &str, places: &[String]) -> Vec<Node> {
     let key = Command::new(binary).args(["cluster", "key"]).output().unwrap();
     let key = String::from_utf8(key.stdout).unwrap();
     let peers = places.join(",");
@@ -84,7 +88,7 @@ pub fn of_binary(binary: &Path, module_yaml: &str, places: &[String]) -> Vec<Nod
             "--peers",
             &peers,
             "--boards",
-            "3",
+            &size.to_string(),
             "--replace-after",
             "1",
             "--cluster-key",

@@ -1,11 +1,12 @@
-//! A virtual network for three boards: a switch, and links that can be cut in one direction or both.
+//! A virtual network for up to nine boards: a switch, and links that can be cut in one direction or both.
 //!
 //! The namespaces belong to the creating thread and its child processes, and disappear with them.
 
 use std::io::Write as _;
+use std::os::fd::AsFd as _;
 use std::process::{Command, Stdio};
 
-use rustix::thread::{UnshareFlags, unshare_unsafe};
+use rustix::thread::{UnshareFlags, move_into_link_name_space, unshare_unsafe};
 
 use super::skipped::skipped;
 
@@ -13,11 +14,13 @@ use super::skipped::skipped;
 pub const HERE: usize = 0;
 
 /// Proof that this thread has its own network and mount namespaces.
-pub struct Network(());
+pub struct Network {
+    boards: usize,
+}
 
 impl Network {
     /// Creates the network. Reports a skip and returns `None` if this machine does not permit it.
-    pub fn enter() -> Option<Self> {
+    pub fn enter(boards: usize) -> Option<Self> {
         #[expect(unsafe_code, reason = "a process would do, and the test would have to begin again in it")]
         // SAFETY: the flags do not include `FILES`, so the table of file descriptors stays shared.
         let entered = unsafe { unshare_unsafe(UnshareFlags::NEWNET | UnshareFlags::NEWNS) };
@@ -30,7 +33,7 @@ impl Network {
         let mut commands = "link set lo up\nlink add switch type bridge\n".to_owned();
         commands +=
             &format!("link set switch address {} up\naddr add {}/24 dev switch\n", card(HERE), address(HERE));
-        for board in 1..=3 {
+        for board in 1..=boards {
             let name = name(board);
             commands += &format!(
                 "netns add {name}\nlink add {name} type veth peer name eth0 address {} netns {name}\n",
@@ -39,13 +42,13 @@ impl Network {
             commands += &format!("link set {name} master switch up\n");
         }
         run("ip", &["-batch", "-"], &commands);
-        for board in 1..=3 {
+        for board in 1..=boards {
             let commands =
                 format!("link set lo up\naddr add {}/24 dev eth0\nlink set eth0 up\n", address(board));
             run("ip", &["-n", &name(board), "-batch", "-"], &commands);
         }
-        let network = Self(());
-        let all = || 0..=3;
+        let network = Self { boards };
+        let all = || 0..=boards;
         all().for_each(|from| all().filter(|to| *to != from).for_each(|to| network.heal(from, to)));
         Some(network)
     }
@@ -61,7 +64,7 @@ impl Network {
 
     /// Calls `each` for both directions between `board` and every other host.
     pub fn all_ways(&self, board: usize, each: fn(&Self, usize, usize)) {
-        for other in (HERE..=3).filter(|other| *other != board) {
+        for other in (HERE..=self.boards).filter(|other| *other != board) {
             each(self, board, other);
             each(self, other, board);
         }
@@ -94,7 +97,21 @@ pub fn address(board: usize) -> String {
 
 /// The command prefix that runs a program in this board's namespace.
 pub fn on_board(board: usize) -> [String; 2] {
-    ["nsenter".to_owned(), format!("--net=/run/netns/{}", name(board))]
+    ["nsenter".to_owned(), format!("--net={}", namespace_path(board))]
+}
+
+/// Runs `connect` in this board's namespace. Its sockets stay there, so they reach the board's loopback.
+pub fn connect_on_board<T: Send>(board: usize, connect: impl FnOnce() -> T + Send) -> T {
+    let namespace = std::fs::File::open(namespace_path(board)).unwrap();
+    let enter_and_connect = || {
+        move_into_link_name_space(namespace.as_fd(), None).unwrap();
+        connect()
+    };
+    std::thread::scope(|scope| scope.spawn(enter_and_connect).join().unwrap())
+}
+
+fn namespace_path(board: usize) -> String {
+    format!("/run/netns/{}", name(board))
 }
 
 fn name(board: usize) -> String {
