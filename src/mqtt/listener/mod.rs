@@ -77,6 +77,7 @@ use routing::connectors::{SubscribedConnectors, mark_key};
 use server::Server;
 use sessions::session::Session;
 pub use storage_format::CLIENT_ID_BYTES_MAX;
+pub use wire::address_check::is_address_check;
 
 impl ConnectorConfig for ListenerConfig {
     fn name(&self) -> &TypeName {

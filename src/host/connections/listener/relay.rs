@@ -22,14 +22,14 @@
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
 use fogfun_core::admin::AlarmKind;
-use fogfun_mqtt::listener::TlsConfig;
+use fogfun_mqtt::listener::{TlsConfig, is_address_check};
 use fogfun_process::clock;
 use fogfun_process::inbox::Inbox;
 use smol::channel::{Receiver, Sender};
@@ -280,6 +280,22 @@ async fn pass(
     if first.first() == PROXY.as_bytes().first() {
         return Err(io::Error::other("another board mistakes this standby for the active board"));
     }
+
+    match forward(&client, peer, transport, route, &first).await {
+        // keepalived's check meets every takeover, and does not count as a client.
+        Err(_) if is_address_check(&first) => Ok(()),
+        outcome => outcome,
+    }
+}
+
+/// Connects a client to the leader. `first` has the bytes that were already read from the client.
+async fn forward(
+    client: &Async<TcpStream>,
+    peer: SocketAddr,
+    transport: Transport,
+    route: RouteToLeader,
+    first: &[u8],
+) -> io::Result<()> {
     let leader = dial(route, DIAL_TIME_MAX).await;
     let leader = leader.map_err(|error| io::Error::other(format!("{}: {error}", route.to)))?;
     let reached_at = established_at(client.get_ref(), &clock::now);
@@ -288,7 +304,7 @@ async fn pass(
     line.extend(first);
     // Set no time limits here: the leader itself recognises a connection that its client has since replaced,
     // and disconnects clients that do not read.
-    carry(line, &client, &leader, RelayTimeouts::default()).await
+    carry(line, client, &leader, RelayTimeouts::default()).await
 }
 
 /// Builds the PROXY line that precedes a forwarded connection: version 1 of HAProxy's protocol, followed by

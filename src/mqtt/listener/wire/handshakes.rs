@@ -16,6 +16,7 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::ConnectionNumber;
 use smol_str::SmolStr;
 
+use super::address_check::is_address_check;
 use super::connect::{CONNECT_BYTES_MAX, Connect};
 use super::writer::turn_away;
 use crate::codec::cursor::{DisconnectReason, ProtocolVersion, code};
@@ -133,8 +134,11 @@ impl PendingConnects {
             Ok(None) => return,
             Ok(Some(read)) => read,
             Err(DisconnectReason { code, text }) => {
+                if !is_address_check(bytes) {
+                    context
+                        .event(AlarmKind::ClientRefused, &format!("a client at {} sent {text}", peer.ip()));
+                }
                 self.0.remove(&connection);
-                context.event(AlarmKind::ClientRefused, &format!("a client at {} sent {text}", peer.ip()));
                 return turn_away(connection, version, code, &mut context.state.wire);
             }
         };

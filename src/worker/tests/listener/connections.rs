@@ -35,6 +35,21 @@ fn a_device_of_mqtt_3_1_is_served() {
 }
 
 #[test]
+fn the_check_of_the_shared_address_is_refused_without_a_trace() {
+    let mut rig = Rig::new();
+    let before = rig.status();
+    for (id, is_reported) in [("fogfun-address-check", false), ("another-long-id", true)] {
+        let client = rig.open();
+        rig.send(
+            client,
+            [b"\x10\x8c\x02\0\x04MQTT\x04\x02\0\x05\x01\0", format!("{id:256}").as_bytes()].concat(),
+        );
+        assert_eq!(rig.heard(client), ["CONNACK 0x02", "closed"]);
+        assert_eq!(rig.status() != before, is_reported);
+    }
+}
+
+#[test]
 fn a_login_is_ignored_without_a_users_file() {
     let mut rig = Rig::new();
     let client = rig.begin(Hello { login: Some(("DVES_USER", "wrong")), ..clean("a") });
