@@ -59,7 +59,7 @@ use crate::sites::{self, SiteHealth};
 pub struct HealthReport {
     /// The overall verdict in one sentence, such as "All is well", without a full stop.
     pub headline: String,
-    /// The problems that need attention. Those that halt the node come first.
+    /// The problems that need attention. Those that halt the node come first, and then a missing broker.
     #[serde(rename = "needs")]
     pub problems: Vec<Problem>,
 }
@@ -209,8 +209,8 @@ pub fn judge(status: &Status, wall_ms: u64) -> HealthReport {
     }
 
     listener::mention_qos_0(status, &mut problems);
-    let (mut problems, others): (Vec<_>, Vec<_>) = problems.into_iter().partition(|problem| problem.halts);
-    problems.extend(others);
+    // Without its broker the node gets no message, which matters more than the missing board that had it.
+    problems.sort_by_key(|problem| (!problem.halts, problem.kind != AlarmKind::Disconnected));
     HealthReport { headline: headline(status, cluster, &problems, &clock), problems }
 }
 
@@ -633,6 +633,21 @@ mod tests {
             ["There is no connection to the broker attic:1883: Connection refused"]
         );
         assert_eq!(judgement.problems[0].since_ms, Some(WALL_MS - 60_000));
+    }
+
+    #[test]
+    fn a_missing_broker_comes_before_the_missing_board() {
+        let boards =
+            json!([{ "name": THIS_BOARD }, { "name": "cellar" }, { "name": "attic", "away_ms": 60_000 }]);
+        let cluster = json!({ "serves": THIS_BOARD, "majority": 2, "boards": boards, "away": ["attic"] });
+        let node = json!({ "serving": true, "runtime_ms": 1_000_000, "cluster": cluster });
+        let mut status = Status::from(json!({ "node": node }));
+        let connectors = vec![connector("a/in", "waiting", Some(940_000))];
+        status.workers.push(WorkerStatus { connectors, ..Default::default() });
+
+        let report = judge(&status, WALL_MS);
+        let kinds: Vec<_> = report.problems.iter().map(|problem| problem.kind).collect();
+        assert_eq!(kinds, [AlarmKind::Disconnected, AlarmKind::BoardAway]);
     }
 
     #[test]
