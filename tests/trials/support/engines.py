@@ -119,7 +119,9 @@ class Lan:
         self.group = self.directory.name
         (self.directory / "resolv.conf").write_text("nameserver 10.99.0.254\n", encoding="utf-8")
         self.switch = Host(self.directory, ["--net", "--pid", "--fork", "--kill-child"], f"exec {sys.executable} {__file__}")
-        for words in ("link set lo up", "link add lan type bridge", "address add 10.99.0.254/24 dev lan", "link set lan up"):
+        # A bridge without a hardware address of its own borrows that of a port, and changes it when the port goes.
+        bridge = "link add lan address 02:00:00:00:00:fe type bridge"
+        for words in ("link set lo up", bridge, "address add 10.99.0.254/24 dev lan", "link set lan up"):
             run(*self.switch.inside("ip", *words.split()))
         self.switch.begin()
         self.engines = [Engine(self, number) for number in range(1, count + 1)]
