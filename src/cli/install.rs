@@ -38,6 +38,8 @@ const PACKAGE_UNIT_PATH: &str = "lib/systemd/system/fogfun.service";
 const BINARY_PATH: &str = "usr/local/bin/fogfun";
 const UNIT_PATH: &str = "etc/systemd/system/fogfun.service";
 const HARDWARE_PATH: &str = "etc/systemd/system/fogfun.service.d/hardware.conf";
+/// The service of `deploy --address`. Its other files lie below [`VERSIONS_PATH`].
+const ADDRESS_UNIT_PATH: &str = "etc/systemd/system/fogfun-address.service";
 const ENVIRONMENT_PATH: &str = "etc/default/fogfun";
 const MODULE_EXAMPLE_PATH: &str = "etc/fogfun/module.yaml.example";
 const DATA_PATH: &str = "var/lib/fogfun";
@@ -301,9 +303,12 @@ impl InstallRoot {
     }
 
     fn uninstall(&self) -> Result<(), String> {
+        if self.path.join(ADDRESS_UNIT_PATH).exists() {
+            self.run("systemctl disable --now fogfun-address")?;
+        }
         // A failure is ignored: it happens if the service was never enabled, for example.
         let _not_needed = self.run("systemctl disable --now fogfun");
-        for name in [UNIT_PATH, DROP_IN_PATH, HARDWARE_PATH] {
+        for name in [UNIT_PATH, DROP_IN_PATH, HARDWARE_PATH, ADDRESS_UNIT_PATH] {
             self.remove(name)?;
         }
         self.run("systemctl daemon-reload")?;

@@ -58,6 +58,11 @@ impl ModuleFile {
         Ok(Self { objects, ..file })
     }
 
+    pub(crate) fn replace_text(&mut self, text: String) {
+        self.own_documents = UserDocumentFacts::of(&text);
+        self.text = text;
+    }
+
     /// Whether a Python application or objects in Rust add YAML documents to the module.
     pub(crate) fn has_wiring(&self) -> bool {
         self.app.is_some() || self.objects.is_some()

@@ -59,6 +59,37 @@ fn the_board_keeps_what_another_folder_lacks_until_it_is_unset() {
 }
 
 #[test]
+fn the_board_becomes_the_broker_and_keeps_the_devices_password_through_back() {
+    on_board(
+        r#"logs_in() { mosquitto_pub -h 127.0.0.1 -u devices -P "$1" -q 1 -t test -n; }
+        echo BROKER=nas >deploy.env
+        deploy 1 attic --listener
+        said '--unset BROKER'
+        rm deploy.env
+        deploy 0 attic --listener
+        first=$(<devices-password)
+        logs_in "$first"
+        ! logs_in wrong && test ! -e module.yaml || exit 1
+
+        starts=$(</run/starts)
+        printf 'second\r\n' >devices-password
+        deploy 0
+        logs_in second
+        mkdir ../clone && cp app.py ../clone && cd ../clone
+        deploy 0 attic
+        said 'keep    listener' && said already && grep -x second devices-password || exit 1
+        test "$starts" = "$(</run/starts)"
+
+        deploy 0 --unset listener
+        ! logs_in second || exit 1
+        deploy 0 --back
+        said 'add     listener'
+        logs_in second
+        ! logs_in "$first" || exit 1"#,
+    );
+}
+
+#[test]
 fn a_version_whose_calls_fail_is_named_and_can_be_taken_back() {
     on_board(
         r#"echo UNIT=Wh >deploy.env

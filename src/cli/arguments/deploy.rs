@@ -1,5 +1,7 @@
 //! The options of `deploy` and `logs`.
 
+use std::net::Ipv4Addr;
+
 use argh::FromArgs;
 
 /// Install this folder's application on boards over SSH, or update it there.
@@ -26,6 +28,13 @@ pub(in crate::cli) struct Deploy {
     /// in a Swarm, run the functions on every board instead of only the active one
     #[argh(switch)]
     pub(in crate::cli) replicas: bool,
+    /// make the boards the MQTT broker, in place of Mosquitto
+    #[argh(switch)]
+    pub(in crate::cli) listener: bool,
+    /// keep this unused IPv4 address on a board that serves, so that devices need only one; it implies
+    /// --listener
+    #[argh(option)]
+    pub(in crate::cli) address: Option<Ipv4Addr>,
     /// the folder with FogFun's `*.deb` or `fogfun-python-*.oci.tar` (default: target/dist and target/debian,
     /// if this FogFun is installed inside its clone)
     #[argh(option)]
@@ -34,8 +43,8 @@ pub(in crate::cli) struct Deploy {
     /// s3://BUCKET/PREFIX
     #[argh(option)]
     pub(in crate::cli) snapshots: Option<String>,
-    /// remove a variable, a secret file, `snapshots` or `replicas` from the boards; deleting it from this
-    /// folder is not enough
+    /// remove a variable, a secret file, `snapshots`, `replicas`, `listener` or `address` from the boards;
+    /// deleting it from this folder is not enough
     #[argh(option, arg_name = "name")]
     pub(in crate::cli) unset: Vec<String>,
     /// return to the last working version, with its variables

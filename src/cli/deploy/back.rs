@@ -14,7 +14,7 @@ use fogfun_core::admin::{Rename, Status};
 use fogfun_module::Specification;
 
 use super::application::values::StoredSettings;
-use super::application::{Application, VersionSource};
+use super::application::{Application, VersionSource, listener};
 use super::board::calls::ScriptCall;
 use super::board::facts::{BoardFacts, newest};
 use super::board::ssh::Ssh;
@@ -82,8 +82,8 @@ impl FetchedVersion {
         Ok(packed)
     }
 
-    /// Returns this version's application, with the `remembered` snapshot directory, broker and peers, which
-    /// are not rolled back.
+    /// Returns this version's application, with the `remembered` snapshot directory, peers, and addresses of
+    /// Mosquitto and the listener, which are not rolled back.
     pub(super) fn application(
         &self,
         settings: &DeploySettings,
@@ -96,6 +96,7 @@ impl FetchedVersion {
         let of_boards = newest(boards).and_then(|board| board.names.first());
         let name =
             if settings.name.is_empty() { of_boards.unwrap_or(&settings.name) } else { &settings.name };
+        let module = self.text("app/module.yaml");
         let mut application = Application {
             name: name.clone(),
             folder: self.path("app"),
@@ -104,6 +105,8 @@ impl FetchedVersion {
             variables: old.variables,
             membership: DeployedSiteInfo::parse(&(self.text("deployed") + &self.text("app/.deployed"))),
             snapshots: if settings.unsets_snapshots() { None } else { remembered.snapshots.clone() },
+            has_listener: listener::is_rewritten(&module),
+            shared_address: remembered.shared_address,
             ..Application::default()
         };
         // The boards keep the address of their Mosquitto. If they have none, the address from this version is
@@ -114,7 +117,8 @@ impl FetchedVersion {
         backend.unpack(self, &mut application, settings, &before, boards)?;
         backend.complete(&mut application, settings, remembered, boards);
         application.note_removed_broker(remembered);
-        application.share_variables(&self.text("app/module.yaml"), settings.mode, boards);
+        application.share_variables(&module, settings.mode, boards);
+        application.listener = listener::read(&module, &|name| application.variable(name, boards));
         Ok(application)
     }
 

@@ -1,7 +1,9 @@
 //! Lists every problem that prevents a deployment, each with its remedy. It is pure.
 
 use fogfun_core::admin::wording::shell_quoted;
+use fogfun_mqtt::listener::ListenerConfig;
 
+use super::address;
 use super::application::Application;
 use super::application::outline::ModuleSummary;
 use super::application::release::{ARCHITECTURES, ReleaseFiles};
@@ -11,7 +13,7 @@ use super::board::facts::{BoardFacts, ClusterRole};
 use super::board::ssh::pasteable;
 use super::settings::env_file::{VARIABLES_FILE, Variables};
 use super::settings::site::{SETTINGS_FILE, Site};
-use super::settings::{DeploySettings, SNAPSHOTS};
+use super::settings::{ADDRESS, DeploySettings, LISTENER, SNAPSHOTS};
 use crate::cli::arguments::SNAPSHOT_INTERVAL_VARIABLE;
 
 pub(super) const SET_ASIDE: &str =
@@ -33,6 +35,7 @@ pub(super) fn run(
     let mut checks =
         PreflightChecks { settings, application, files, boards, problems: Vec::new(), removals: Vec::new() };
     checks.addresses();
+    checks.problems.extend(address::checks::find_problems(settings, application, boards));
     for board in boards {
         checks.machine(board);
     }
@@ -76,7 +79,7 @@ pub(super) fn of_variables(
         if own.contains_key(name) {
             return Err(format!("--unset {name}: remove it from {VARIABLES_FILE} first."));
         }
-        if name != SNAPSHOTS && has_file(name) {
+        if ![SNAPSHOTS, LISTENER, ADDRESS].contains(&name.as_str()) && has_file(name) {
             return Err(format!("--unset {name}: remove that file from this folder first."));
         }
     }
@@ -153,17 +156,22 @@ impl<'c> PreflightChecks<'c> {
     }
 
     fn addresses(&mut self) {
+        let has_local_listener = self.application.listener.as_ref().is_some_and(ListenerConfig::is_loopback);
         if self.settings.boards.len() == 1 {
+            if has_local_listener && self.application.has_listener {
+                self.add_text("Devices could not reach the listener: give it `address: 0.0.0.0`.".to_owned());
+            }
             return;
         }
         if self.application.local_broker.is_some() {
             self.problems.push(
                 "The broker `localhost` would be a different one on each board. Use an address that all boards reach.\n\
-                 For app.py, or a module.yaml with `address: mqtt://${BROKER:-localhost}`:\n    echo BROKER=HOST >> deploy.env"
+                 For app.py, or a module.yaml with `address: mqtt://${BROKER:-localhost}`:\n    echo BROKER=HOST >> deploy.env\n\
+                 Or make the boards the broker, with --listener or --address."
                     .to_owned(),
             );
         }
-        if self.application.has_local_listener {
+        if has_local_listener {
             self.problems
                 .push("Other boards could not reach the listener: give it `address: 0.0.0.0`.".to_owned());
         }
@@ -187,8 +195,14 @@ impl<'c> PreflightChecks<'c> {
             self.application.mosquitto.as_ref().is_some_and(|address| board.has_address(address));
         let gets_broker = is_of_broker && !board.has_broker(&self.application.name);
         let is_new = board.node.role == ClusterRole::Stopped && !board.has_application();
+        let of_listener = self.application.listener.as_ref().map(ListenerConfig::ports).unwrap_or_default();
         for port in &board.ports {
-            if is_new && self.application.ports.contains(port) || gets_broker && *port == 1883 {
+            let blocks_listener =
+                self.application.has_listener && of_listener.contains(port) && board.has_foreign_port(*port);
+            if blocks_listener
+                || is_new && self.application.ports.contains(port)
+                || gets_broker && *port == 1883
+            {
                 let text = format!(
                     "has a program listening on port {port}, which the application needs. If that is \
                      Mosquitto:"
@@ -247,6 +261,9 @@ impl<'c> PreflightChecks<'c> {
             let gets_protobuf = self.application.sdk.is_some() || board.has("python3-venv");
             let has = |package: &str| board.has(package) || package == PROTOBUF && gets_protobuf;
             let mut lacks: Vec<&str> = required.iter().copied().filter(|package| !has(package)).collect();
+            if self.application.shared_address.is_some() && !board.has("keepalived") {
+                lacks.push("keepalived");
+            }
             if board.lacks_docker_cli {
                 lacks.push("docker-cli");
             }

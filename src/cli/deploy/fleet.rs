@@ -138,6 +138,8 @@ fn conflict(arguments: &Deploy) -> Option<&'static str> {
             "--swarm, --replicas, --snapshots, --restore, --without and --print-stack work for only one site \
              at a time",
         )
+    } else if arguments.address.is_some() {
+        Some("--address works for only one site at a time: name each site with its own address")
     } else if arguments.all && arguments.back {
         Some(
             "--back needs the names of the sites instead of --all, because the last update may not have \

@@ -12,6 +12,7 @@
 //! This file has the interface [`Backend`], with all that differs between systemd services and a Docker
 //! Swarm. The back ends are in `service/` and `swarm/`, each with the scripts for its steps on a board.
 
+mod address;
 mod application;
 mod back;
 mod board;

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use super::application::Application;
 use super::application::bundle::Bundle;
 use super::application::difference::{ChangeEffect, ChangeSubject, Difference};
+use super::application::listener::{self, DEVICES_USERS};
 use super::application::users::UserList;
 use super::application::values::{ACCESS_LIST, DEVICES_PASSWORD, StoredSettings};
 use super::back::FetchedVersion;
@@ -56,6 +57,9 @@ impl ApplicationSource {
         let mut application = Application::load(settings, own, &kept, &survey.boards)?;
         let is_of_broker = |name: &str| settings.mode.properties().offers_broker && name == ACCESS_LIST;
         kept.files.retain(|name, _| application.outline.is_secret(name) || is_of_broker(name));
+        if remembered.has_listener && application.devices_password.is_none() {
+            kept.files.remove(DEVICES_USERS);
+        }
         of_site.extend(missing.into_iter().filter(|name| kept.has(name)));
         application.membership = DeployedSiteInfo { site: Some(settings.site.clone()), own: of_site };
         Ok(Self { application, remembered, kept, packed: None })
@@ -71,6 +75,16 @@ impl ApplicationSource {
         for name in survey.names_of_user_lists(settings.mode) {
             let list = UserList::of_boards(&name, &survey.boards);
             application.user_lists.extend(list.map(|list| (name, list)));
+        }
+
+        if listener::is_added(&packed.text("app/module.yaml")) {
+            // The boards have no such list if their running version uses another broker.
+            let of_version = UserList::parse(packed.text(&format!("app/{DEVICES_USERS}")).as_bytes());
+            application.user_lists.entry(DEVICES_USERS.to_owned()).or_insert(of_version);
+            application
+                .add_devices(remembered.files.get(DEVICES_PASSWORD).map(Vec::as_slice), &survey.boards)?;
+        } else if remembered.has_listener && !packed.path("app").join(DEVICES_USERS).exists() {
+            application.user_lists.remove(DEVICES_USERS);
         }
         Ok(Self { application, remembered, kept: StoredSettings::default(), packed: Some(packed) })
     }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::wording::shell_quoted;
 
+use super::address;
 use super::application::VersionSource;
 use super::application::build;
 use super::application::bundle::Bundle;
@@ -16,6 +17,7 @@ use super::board::ssh::{self, Ssh};
 use super::checks;
 use super::console::Console;
 use super::restore::{self, SnapshotLocation};
+use super::rollout::devices;
 use super::rollout::observation;
 use super::rollout::plan::{self, PlanInputs, RolloutAction, RolloutGoal, RolloutStep};
 use super::rollout::report;
@@ -138,7 +140,11 @@ fn run_after(
     settings.write()?;
     update.bundle.save_password_of_devices(&settings.site)?;
 
-    let baseline = observation::baseline(ssh, &survey.boards, &update.steps)?;
+    let mut baseline = observation::baseline(ssh, &survey.boards, &update.steps)?;
+    if source.remembered.has_listener != source.application.has_listener {
+        // No call comes until the user has pointed the devices to the new broker.
+        baseline.is_busy = false;
+    }
     let rollout = update.rollout(&baseline);
     match rollout.run(&update.steps) {
         Ok(()) => {
@@ -147,9 +153,10 @@ fn run_after(
         }
         Err(HaltReason::Paused(why)) => Err(why.into()),
         Err(HaltReason::Failed(why)) => {
-            // The boards were rolled back to their old snapshot directory. The new one may have caused the
-            // failure, so it is not saved in `deploy.conf`.
-            DeploySettings { snapshots: written.snapshots, ..settings.clone() }.write()?;
+            // The boards were rolled back to their old snapshot directory and broker. The new ones may have
+            // caused the failure, so they are not saved in `deploy.conf`.
+            let DeploySettings { snapshots, has_listener, shared_address, .. } = written;
+            DeploySettings { snapshots, has_listener, shared_address, ..settings.clone() }.write()?;
             Err(why.into())
         }
     }
@@ -236,6 +243,11 @@ impl<'u> CheckedUpdate<'u> {
         let findings = checks::run(settings, application, &files, boards);
         let mut problems = [survey.problems.clone(), findings.problems].concat();
         problems.extend(checks::of_logins(settings, &survey.running, &application.outline));
+        if let Some(shared) = application.shared_address
+            && problems.is_empty()
+        {
+            problems.extend(address::checks::find_owner(ssh, settings, shared, boards)?);
+        }
         if !problems.is_empty() {
             // A warning may show the real cause, such as the wrong folder.
             return Err(refusal(&[application.warnings.clone(), problems].concat()));
@@ -313,6 +325,13 @@ impl<'u> CheckedUpdate<'u> {
     fn announce(&self, written: &DeploySettings) {
         let mut texts = report::of_differences(&self.source.differences(&self.bundle, self.survey));
         texts.extend(report::announcements(self.settings, &self.source.remembered, &self.bundle.values));
+        texts.extend(devices::announce(
+            self.settings,
+            &self.source.remembered,
+            &self.source.application,
+            &self.goal,
+            &self.survey.boards,
+        ));
         texts.extend(report::empty_start(written, self.settings, &self.survey.boards));
         if self.source.application.origin == VersionSource::Folder {
             texts.extend(report::unproven(&self.goal, &self.survey.boards));

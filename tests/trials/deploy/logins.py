@@ -37,8 +37,10 @@ class Booted(Engine):
                 echo $$ >$hierarchy/{self.lan.group}/{self.name}/cgroup.procs
             done
             mount --bind --make-shared {self.directory}/root {self.directory}/root
+            # keepalived changes the machine's own network.
+            export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
             systemd-nspawn --quiet --register=no --keep-unit --resolv-conf=off --machine={self.name} \
-                --directory={self.directory}/root --boot &
+                --capability=CAP_NET_ADMIN --directory={self.directory}/root --boot &
             wait"""
 
 

@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+from address import SHARED, holder, with_shared_address
 from engines import run, until
 from logins import LAPTOP, NAMES
 from nas import Nas
@@ -64,28 +65,36 @@ def fridge_on_five_boards(user: User) -> None:
     move_to_tokyo(user)
     run("git", "clone", CLONE, user.laptop.home / "fogfun")
     change_folder, deploy = commands("fridge.md", "Deploy", 1)
-    user.expect(f"cd fogfun; {deploy.line}", "FogFun's own sources", "examples/fridge/boards", code=1)
+    user.expect(
+        f"cd fogfun; {with_shared_address(deploy.line)}",
+        "FogFun's own sources",
+        "examples/fridge/boards",
+        code=1,
+    )
     # The laptop's commands run in the folder `home`.
     user.type(f"cd fogfun; {change_folder.line}; ln -s $PWD ~/home")
-    output = user.expect(deploy.line, "with cross", "Deployed.")
+    output = user.expect(with_shared_address(deploy.line), "with cross", "Deployed.")
     assert output.count("Compiling fogfun v") == 1 and "install FogFun" not in output, output
     assert not user.type("git status --short")
 
     [reading] = commands("fridge.md", "Send a reading", 1)
-    user.expect(reading.line.replace("attic", "10.99.0.1"), *reading.shown)
-    subscribe = f"mosquitto_sub {OF_STACK} -i fridge -c -q 2 -t fridge/kitchen/statistics"
+    user.expect(with_shared_address(reading.line), *reading.shown)
+    broker = OF_STACK.replace("10.99.0.1", SHARED)
+    subscribe = f"mosquitto_sub {broker} -i fridge -c -q 2 -t fridge/kitchen/statistics"
     user.type(f"{subscribe} -E")
 
     def counts(number: int) -> None:
-        user.type(f"mosquitto_pub {OF_STACK} -q 2 -t fridge/kitchen/temperature -m 4")
+        until(
+            "the address answers",
+            lambda: user.laptop.succeeds(f"timeout 5 mosquitto_pub {broker} -t test -n"),
+        )
+        user.type(f"mosquitto_pub {broker} -q 2 -t fridge/kitchen/temperature -m 4")
         user.expect(f"{subscribe} -C 1 -W {PATIENCE_SECONDS}", f'"count":{number},')
 
     until("a snapshot", nas.snapshots, seconds=PATIENCE_SECONDS)
-    claim("the Fridge runs on five boards beside Mosquitto, and one of them writes a snapshot")
+    claim("the Fridge runs on five boards at one address, and one of them writes a snapshot")
     assert_local_time(user)
 
-    # These boards are chroots, in which `systemctl` succeeds even for a service that does not exist.
-    user.type("ssh root@cellar ln -sf false /usr/bin/systemctl")
     user.type("ssh root@cellar mv /run/docker.sock /run/docker.away")
     user.expect("fogfun logs --on cellar | cat", "`fogfun status --on` says why")
     status = user.expect("fogfun status --on cellar", "docker.sock", code=1)
@@ -99,12 +108,11 @@ def fridge_on_five_boards(user: User) -> None:
     counts(2)
     claim("--back makes the first board with the earlier version active")
 
-    active = user.active()
-    beside_broker = user.site.lan.engines[1:]
-    for board in sorted(beside_broker, key=lambda board: board.name != active)[:2]:
+    needed = (user.active(), holder(user).name)
+    for board in sorted(user.site.lan.engines, key=lambda board: board.name not in needed)[:2]:
         board.pull_power()
     counts(3)
-    claim("the Fridge counts on without two of its boards")
+    claim("the Fridge counts on without two boards, including the active one and the holder of the address")
 
 
 def move_to_tokyo(user: User) -> None:

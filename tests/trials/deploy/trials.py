@@ -13,6 +13,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from address import WithStandIn, services_at_one_address, swarm_at_one_address, swarm_without_its_broker
 from engines import run, until
 from interrupted import interrupted_updates
 from logins import LAPTOP, NAMES, PASSWORD, Booted, Site, WithDocker, boards
@@ -246,6 +247,20 @@ def classes(site: Site, release: Release) -> None:
     with user.books("°C", "a Swarm of three new cards gets the snapshot"):
         assert user.follow("cluster.md", "Check them").count("standby, up to date") == 2
     assert_password_is_nowhere(user)
+
+
+def address_services(site: Site, release: Release) -> None:
+    user, guest = (User(site, name, release.environment) for name in ("laptop", "second"))
+    services_at_one_address(user, guest, release.files)
+
+
+def address_swarm(site: Site, release: Release) -> None:
+    user, guest = (User(site, name, release.environment) for name in ("laptop", "second"))
+    swarm_at_one_address(user, guest, release.files)
+
+
+def lost_broker(site: Site, release: Release) -> None:
+    swarm_without_its_broker(User(site, "laptop", release.environment), release.files)
 
 
 def replicas(site: Site, release: Release) -> None:
@@ -522,6 +537,9 @@ TRIALS = {
     "services": (services, Booted),
     "swarm": (swarm, WithDocker),
     "classes": (classes, WithDocker),
+    "address-services": (address_services, Booted),
+    "address-swarm": (address_swarm, WithStandIn),
+    "lost-broker": (lost_broker, WithStandIn),
     "replicas": (replicas, WithDocker),
     "interrupted": (interrupted, Booted),
     "sites": (sites, Booted),
@@ -529,7 +547,7 @@ TRIALS = {
     "upgraded-swarm": (upgraded_swarm, WithDocker),
     "rust-services": (rust_services, Booted),
     "rust-swarm": (rust_swarm, WithDocker),
-    "fridge": (fridge, WithDocker),
+    "fridge": (fridge, WithStandIn),
     "share-service": (share_service, Booted),
     "share-swarm": (share_swarm, WithDocker),
     "aarch64": (aarch64, Booted),

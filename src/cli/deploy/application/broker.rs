@@ -34,13 +34,18 @@ pub(crate) fn lacks_login(module: &Specification) -> bool {
     module.at_brokers.iter().any(|session| session.broker.host == OF_STACK && session.user.is_none())
 }
 
+/// Whether the text uses `${BROKER}` itself, and not only a variable such as `${BROKER_CLOUD}`.
+pub(crate) fn uses_variable(text: &str) -> bool {
+    text.contains("${BROKER}") || text.contains("${BROKER:-")
+}
+
 /// Inserts the broker login [`LOGIN`] into the module's YAML before each `address` key that uses `${BROKER}`.
 /// It handles both block and flow mappings.
 pub(crate) fn with_login(module: &str) -> String {
     let mut text = String::new();
     for line in module.lines() {
         match line.split_once("address:") {
-            Some((before, value)) if value.contains("${BROKER") => {
+            Some((before, value)) if uses_variable(value) => {
                 let gap = if before.trim().is_empty() { format!("\n{before}") } else { ", ".to_owned() };
                 text += &format!("{before}{}{gap}address:{value}\n", LOGIN.join(&gap));
             }

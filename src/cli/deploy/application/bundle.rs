@@ -75,6 +75,8 @@ impl Bundle {
             broker: application.mosquitto.clone(),
             peers: application.peers.clone(),
             has_replicas: application.has_replicas,
+            has_listener: application.has_listener,
+            shared_address: application.shared_address,
             time_zone: application.derived.get("TZ").cloned(),
             ..StoredSettings::default()
         };
@@ -91,6 +93,9 @@ impl Bundle {
 
         fs::create_dir_all(bundle.path("bin"))?;
         bundle.password_of_devices = bundle.add_folder(&settings.site, application, kept)?;
+        if let Some(module) = &application.module {
+            bundle.write("app/module.yaml", module)?;
+        }
         for program in boards.iter().filter_map(|board| files.program_for(board)) {
             fs::copy(&program.path, bundle.path("bin").join(program.architecture))?;
         }
@@ -100,6 +105,12 @@ impl Bundle {
         )?;
 
         settings.mode.backend().pack(&mut bundle, settings, application, files, boards)?;
+        // The password comes after the digest, because a new one makes no new version.
+        if let Some(password) = &application.devices_password {
+            let line = format!("{password}\n");
+            bundle.write(DEVICES_PASSWORD, &line)?;
+            bundle.values.files.insert(DEVICES_PASSWORD.to_owned(), line.into());
+        }
         bundle.folder.extend(bundle.files_of_folder().into_iter().map(|(name, _)| name));
         bundle.folder.extend(bundle.values.files.keys().cloned());
 
@@ -134,8 +145,7 @@ impl Bundle {
         self.directory.path.join("bundle.tar.gz")
     }
 
-    /// Saves the devices' password for the stack's Mosquitto in the folder, where the user can read or change
-    /// it.
+    /// Saves the devices' password in the folder, where the user can read or change it.
     pub(crate) fn save_password_of_devices(&self, site: &Site) -> io::Result<()> {
         match fs::read(self.path(DEVICES_PASSWORD)) {
             Ok(password) if !site.find(DEVICES_PASSWORD).exists() => OpenOptions::new()

@@ -5,6 +5,7 @@ pub(crate) mod build;
 pub(crate) mod bundle;
 mod cross;
 pub(crate) mod difference;
+pub(crate) mod listener;
 pub(crate) mod outline;
 pub(crate) mod release;
 pub(crate) mod sdk;
@@ -13,25 +14,29 @@ pub(crate) mod values;
 
 use std::fs;
 use std::io::ErrorKind;
+use std::net::Ipv4Addr;
 use std::path::{Component, Path, PathBuf};
 
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::TypeName;
 use fogfun_disk::files::read_small;
+use fogfun_host::users::random_password;
 use fogfun_module::Specification;
 use fogfun_module::users::PasswordFile;
+use fogfun_mqtt::listener::ListenerConfig;
 
 use self::broker::{OF_STACK, lacks_login, with_login};
 use self::difference::{ChangeEffect, Difference};
+use self::listener::DEVICES_USERS;
 use self::outline::{CREDENTIALS, ModuleSummary};
 use self::sdk::{PROTOBUF, SdkPackages};
 use self::users::{UserList, UserLists};
-use self::values::{REMOVED_BROKER, StoredSettings};
+use self::values::{ACCESS_LIST, DEVICES_PASSWORD, REMOVED_BROKER, StoredSettings};
 use super::BackendChoice;
 use super::board::facts::{BoardFacts, newest};
 use super::settings::env_file::{VARIABLES_FILE, Variables, is_portable};
 use super::settings::membership::DeployedSiteInfo;
-use super::settings::{DeploySettings, name_from};
+use super::settings::{DeploySettings, LISTENER, name_from};
 use crate::cli::load::is_this_machine;
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::{Failure, cargo};
@@ -73,14 +78,20 @@ pub(crate) struct Application {
     pub(crate) changes_of_users: Vec<Difference>,
     /// The port of a broker that the module expects on the node's own machine.
     pub(crate) local_broker: Option<u16>,
-    pub(crate) has_local_listener: bool,
+    /// Whether `--listener` makes the boards the broker.
+    pub(crate) has_listener: bool,
+    /// The module's own listener, or the one that `--listener` has added.
+    pub(crate) listener: Option<ListenerConfig>,
+    /// The password of the user `devices` at a listener that `--listener` has added.
+    pub(crate) devices_password: Option<String>,
+    pub(crate) shared_address: Option<Ipv4Addr>,
     /// The ports at which other machines reach the node.
     pub(crate) ports: Vec<u16>,
     /// The address of the stack's Mosquitto, if the application needs one.
     pub(crate) mosquitto: Option<String>,
     /// The logins that the module uses at the stack's Mosquitto, as `user:password`.
     pub(crate) logins: Vec<String>,
-    /// A rewritten `module.yaml` for the boards, if the login for the stack's Mosquitto had to be added.
+    /// A rewritten `module.yaml` for the boards, with the listener or the login for the stack's Mosquitto.
     pub(crate) module: Option<String>,
     /// The function types, ingresses and egresses that module.yaml names, including the old names in renames.
     pub(crate) names: Vec<String>,
@@ -109,6 +120,7 @@ impl Application {
         kept: &StoredSettings,
         boards: &[BoardFacts],
     ) -> Result<Self, Failure> {
+        let shared_address = settings.shared_address.or(kept.shared_address);
         let mut application = Self {
             folder: PathBuf::from("."),
             package: cargo::binary_name(Path::new("")),
@@ -116,15 +128,25 @@ impl Application {
             system_packages: system_packages(),
             variables: kept.variables.clone().into_iter().chain(own).collect(),
             has_replicas: settings.has_replicas || kept.has_replicas,
+            has_listener: settings.has_listener || kept.has_listener || shared_address.is_some(),
+            shared_address,
             ..Self::default()
         };
 
-        let source = ModuleFile::read(&cargo::built_in(Path::new(""))?, None)?;
+        let mut source = ModuleFile::read(&cargo::built_in(Path::new(""))?, None)?;
+        if application.has_listener {
+            application.check_choice_of_listener(settings, boards)?;
+            let has_access_list =
+                settings.site.find(ACCESS_LIST).exists() || kept.files.contains_key(ACCESS_LIST);
+            source.replace_text(listener::rewrite(&source.text, has_access_list.then_some(ACCESS_LIST)));
+            application.module = Some(source.text.clone());
+        }
         let review = application.import(&source, boards)?;
         let (file, text) = source.with(&review.wiring);
 
-        let may_bring_broker =
-            settings.mode.properties().offers_broker && application.variable("BROKER", boards).is_none();
+        let may_bring_broker = settings.mode.properties().offers_broker
+            && !application.has_listener
+            && application.variable("BROKER", boards).is_none();
         if may_bring_broker {
             application.derived.insert("BROKER".to_owned(), OF_STACK.to_owned());
         }
@@ -154,6 +176,12 @@ impl Application {
 
         application.outline = ModuleSummary::of(application.parse(&file, &text, boards)?);
         application.merge_users(settings, kept, boards)?;
+        if listener::is_added(&source.text) {
+            if module.at_listener.is_empty() && !application.outline.brokers.is_empty() {
+                return Err(FIXED_BROKER.into());
+            }
+            application.add_devices(read_devices_password(settings, kept)?.as_deref(), boards)?;
+        }
         application.read_files(module, settings, kept)?;
 
         application.derived.clear();
@@ -182,6 +210,58 @@ impl Application {
     pub(crate) fn use_mosquitto(&mut self, address: Option<String>) {
         self.derived.extend(address.clone().map(|address| ("BROKER".to_owned(), address)));
         self.mosquitto = address;
+    }
+
+    /// Gives the listener the user `devices`, with the `chosen` password, one that a board has, or a new one.
+    pub(crate) fn add_devices(
+        &mut self,
+        chosen: Option<&[u8]>,
+        boards: &[BoardFacts],
+    ) -> Result<(), Failure> {
+        let chosen = chosen.map(String::from_utf8_lossy);
+        let stored = boards.iter().find_map(|board| board.secret(DEVICES_PASSWORD));
+        let password = match chosen.as_deref().or(stored) {
+            Some(text) => text.trim_start_matches('\u{feff}').trim().to_owned(),
+            None => random_password()?,
+        };
+        if password.contains(char::is_control) {
+            return Err(format!("{DEVICES_PASSWORD}: write only the password, as one line in UTF-8.").into());
+        }
+
+        let list = self.user_lists.remove(DEVICES_USERS).unwrap_or_default();
+        let list =
+            list.with_password("devices", &password).map_err(|why| format!("{DEVICES_PASSWORD}: {why}"))?;
+        self.user_lists.insert(DEVICES_USERS.to_owned(), list);
+        self.devices_password = Some(password);
+        Ok(())
+    }
+
+    /// Refuses the settings that contradict `--listener` or `--address`.
+    fn check_choice_of_listener(
+        &self,
+        settings: &DeploySettings,
+        boards: &[BoardFacts],
+    ) -> Result<(), String> {
+        if settings.unsets(LISTENER) {
+            return Err(
+                "--unset listener: the shared address needs the listener. Add --unset address.".to_owned()
+            );
+        }
+        if self.variable("BROKER", boards).is_none() {
+            return Ok(());
+        }
+
+        let file = if self.variables.contains_key("BROKER") {
+            VARIABLES_FILE
+        } else {
+            "/etc/default/fogfun on the boards"
+        };
+        let unset_address = if self.shared_address.is_some() { " --unset address" } else { "" };
+        Err(format!(
+            "The boards cannot be the broker while BROKER names another one. Remove it from {file}, and add \
+             --unset BROKER.\n\
+             To use that broker instead, deploy with --unset listener{unset_address}."
+        ))
     }
 
     /// Sets `FOGFUN_REMOVED_BROKER` if the stack no longer has a Mosquitto. Without it, the node would keep
@@ -251,7 +331,7 @@ impl Application {
     fn note_addresses(&mut self, module: &Specification) {
         self.local_broker = module.brokers().iter().find(|it| is_this_machine(&it.host)).map(|it| it.port);
         if let Some(listener) = &module.listener {
-            self.has_local_listener = listener.is_loopback();
+            self.listener = Some(ListenerConfig::clone(listener));
             self.ports.extend(listener.ports());
         }
         let open = module.http_ports().into_iter().filter(|(_, address)| !address.ip().is_loopback());
@@ -300,6 +380,8 @@ impl Application {
             match (&of_boards, &of_folder) {
                 (None, None) => continue,
                 (None, Some(_)) => self.changes_of_users.push(ChangeEffect::Add.on_setting(&name)),
+                // `deploy` writes this list itself, so the folder does not lack it.
+                (Some(_), None) if name == DEVICES_USERS => {}
                 (Some(_), None) => self.changes_of_users.push(ChangeEffect::Keep.on_setting(&name)),
                 (Some(old), Some(own)) => self.changes_of_users.extend(old.differences(&name, own)),
             }
@@ -349,6 +431,24 @@ impl Application {
 
 const NO_PROGRAM: &str = "Replicas run Python classes or an endpoint's `program`, and this application has neither.\n\
                           Add `--unset replicas`. Functions in Rust use all boards without them.";
+
+const FIXED_BROKER: &str = "--listener replaces the addresses that use ${BROKER}, and module.yaml has only \
+                            fixed ones.\n\
+                            Write `address: mqtt://${BROKER:-localhost}` for the broker that the boards are \
+                            to replace.";
+
+/// Returns the folder's file with the devices' password, or else that of the boards.
+fn read_devices_password(
+    settings: &DeploySettings,
+    kept: &StoredSettings,
+) -> Result<Option<Vec<u8>>, String> {
+    let path = settings.site.find(DEVICES_PASSWORD);
+    match read_small(&path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(kept.files.get(DEVICES_PASSWORD).cloned()),
+        Err(error) => Err(format!("{}: {error}", path.display())),
+    }
+}
 
 fn read_users(path: &Path) -> Result<Option<UserList>, String> {
     let bytes = match fs::read(path) {

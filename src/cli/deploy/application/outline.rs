@@ -19,6 +19,8 @@ pub(crate) const CREDENTIALS: (&str, &str) = ("CREDENTIALS_DIRECTORY", "/run/cre
 pub(crate) struct ModuleSummary {
     /// The MQTT topic filters to which the module subscribes.
     pub(crate) topics: BTreeSet<String>,
+    /// The `host:port` of each MQTT broker that has no name.
+    pub(crate) brokers: BTreeSet<String>,
     /// The user name with which the module logs in at each named broker, keyed by the broker's name.
     pub(crate) logins: BTreeMap<String, String>,
     /// The paths of the passwords, keys, certificates and user or access lists that the module refers to.
@@ -31,6 +33,8 @@ impl ModuleSummary {
     pub(crate) fn of(module: Specification) -> Self {
         let subscriptions = module.mqtt().flat_map(|session| session.subscriptions());
         let topics = subscriptions.map(|subscription| subscription.pattern.filter.clone()).collect();
+        let unnamed = module.at_brokers.iter().filter(|session| session.broker_name().is_none());
+        let brokers = unnamed.map(|session| session.broker.place()).collect();
         let sessions = module.at_brokers.iter();
         let logins =
             sessions.filter_map(|it| Some((it.broker_name()?.to_owned(), it.user.clone()?))).collect();
@@ -41,7 +45,7 @@ impl ModuleSummary {
             files.borrow_mut().push(path.to_owned());
             Err(ErrorKind::NotFound.into())
         });
-        Self { topics, logins, files: files.into_inner(), users_file }
+        Self { topics, brokers, logins, files: files.into_inner(), users_file }
     }
 
     /// Returns the outline of the version that a board runs. It is empty if that module cannot be read here.

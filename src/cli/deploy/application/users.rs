@@ -1,4 +1,4 @@
-//! Merges password files, which are unversioned and may be changed from several checkouts. It is pure.
+//! Merges password files, which are unversioned and may be changed from several checkouts.
 //!
 //! ```text
 //! lamp:1:5e…:a1…
@@ -11,6 +11,8 @@
 
 use std::collections::BTreeMap;
 
+use fogfun_disk::files::random;
+use fogfun_module::users::{PasswordFile, PasswordStrength};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::difference::{ChangeEffect, ChangeSubject, Difference};
@@ -65,6 +67,19 @@ impl UserList {
         }
         merged.note_passwords();
         merged
+    }
+
+    /// Returns this list with a password for `name`. An unchanged password keeps its line, because a new line
+    /// would disconnect that user's clients.
+    pub(crate) fn with_password(self, name: &str, password: &str) -> Result<Self, String> {
+        if PasswordFile::read(self.text().as_bytes()).is_ok_and(|file| file.verified(name, password)) {
+            return Ok(self);
+        }
+
+        let salt = random().map_err(|error| format!("/dev/urandom: {error}"))?;
+        let mut file = PasswordFile::default();
+        file.set(name, password, PasswordStrength::Chosen, salt).map_err(|error| error.to_string())?;
+        Ok(self.with(&Self::parse(file.to_text().as_bytes())))
     }
 
     /// Returns the folder's list of users, updated to the list `boards` after `passwd` changed `changed_user`

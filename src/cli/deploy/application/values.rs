@@ -3,12 +3,14 @@
 //! A setting that is missing from the folder stays on the boards until the user removes it with `--unset`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
 use super::difference::{ChangeEffect, Difference};
+use super::listener;
 use crate::cli::deploy::BackendChoice;
 use crate::cli::deploy::board::facts::{BoardFacts, newest};
 use crate::cli::deploy::settings::env_file::{VARIABLES_FILE, Variables};
-use crate::cli::deploy::settings::{DeploySettings, REPLICAS, SNAPSHOTS};
+use crate::cli::deploy::settings::{ADDRESS, DeploySettings, LISTENER, REPLICAS, SNAPSHOTS};
 
 pub(crate) const DEVICES_PASSWORD: &str = "devices-password";
 pub(crate) const ACCESS_LIST: &str = "access.acl";
@@ -37,6 +39,9 @@ pub(crate) struct StoredSettings {
     pub(crate) peers: Option<String>,
     /// Whether the Swarm stack runs `fogfun replica` on every board.
     pub(crate) has_replicas: bool,
+    /// Whether `--listener` has made the boards the broker.
+    pub(crate) has_listener: bool,
+    pub(crate) shared_address: Option<Ipv4Addr>,
     /// The time zone that `deploy` has taken from the boards for their containers.
     pub(crate) time_zone: Option<String>,
 }
@@ -44,7 +49,9 @@ pub(crate) struct StoredSettings {
 impl StoredSettings {
     /// Returns the settings of the newest version on the boards.
     pub(crate) fn remembered(mode: BackendChoice, boards: &[BoardFacts]) -> Result<Self, String> {
-        let Some(board) = newest(boards) else { return Ok(Self::default()) };
+        let shared_address = boards.iter().find_map(|board| board.network.shared_address());
+        let Some(board) = newest(boards) else { return Ok(Self { shared_address, ..Self::default() }) };
+
         let deployed = &board.deployed;
         let text = deployed.variables.as_deref().unwrap_or_default();
         let mut values = Self::of_variables(text, mode, deployed.has_mosquitto, boards).map_err(|why| {
@@ -55,14 +62,18 @@ impl StoredSettings {
                 values.files.insert(name.clone(), content.clone());
             }
         }
-        if deployed.has_mosquitto
-            && let Some(password) = board.secret(DEVICES_PASSWORD)
-        {
+
+        let with_password =
+            if deployed.has_mosquitto { Some(board) } else { listener::board_with_newest_users(boards) };
+        if let Some(password) = with_password.and_then(|board| board.secret(DEVICES_PASSWORD)) {
             values.files.insert(DEVICES_PASSWORD.to_owned(), format!("{password}\n").into());
         }
+
         values.snapshots.clone_from(&deployed.snapshots);
         values.peers.clone_from(&deployed.peers);
         values.has_replicas = deployed.has_replicas;
+        values.has_listener = deployed.module.as_deref().is_some_and(listener::is_rewritten);
+        values.shared_address = shared_address;
         Ok(values)
     }
 
@@ -109,8 +120,14 @@ impl StoredSettings {
         if settings.sets_snapshots() {
             kept.snapshots = None;
         }
-        if settings.has_replicas || settings.unsets_replicas() {
+        if settings.has_replicas || settings.unsets(REPLICAS) {
             kept.has_replicas = false;
+        }
+        if settings.has_listener || settings.unsets(LISTENER) {
+            kept.has_listener = false;
+        }
+        if settings.shared_address.is_some() || settings.unsets(ADDRESS) {
+            kept.shared_address = None;
         }
         kept
     }
@@ -120,6 +137,8 @@ impl StoredSettings {
             || self.files.contains_key(name)
             || name == SNAPSHOTS && self.snapshots.is_some()
             || name == REPLICAS && self.has_replicas
+            || name == LISTENER && self.has_listener
+            || name == ADDRESS && self.shared_address.is_some()
     }
 
     /// Lists the settings that differ between `self` and `after`, and those that only the boards have
@@ -127,19 +146,13 @@ impl StoredSettings {
     pub(crate) fn changes(&self, after: &Self, kept: &Self) -> Vec<Difference> {
         let mut changes = changes_of(&self.variables, &after.variables, &kept.variables);
         changes.extend(changes_of(&self.files, &after.files, &kept.files));
-        let at = |place| format!("{SNAPSHOTS}: {place}");
-        changes.extend(match (&self.snapshots, &after.snapshots) {
-            (_, Some(place)) if kept.snapshots.is_some() => Some(ChangeEffect::Keep.on_setting(at(place))),
-            (None, Some(place)) => Some(ChangeEffect::Add.on_setting(at(place))),
-            (Some(place), None) => Some(ChangeEffect::Remove.on_setting(at(place))),
-            (old, new) => difference(SNAPSHOTS, old.as_deref(), new.as_deref()),
-        });
-        changes.extend(match (self.has_replicas, after.has_replicas) {
-            _ if kept.has_replicas => Some(ChangeEffect::Keep.on_setting(REPLICAS)),
-            (false, true) => Some(ChangeEffect::Add.on_setting(REPLICAS)),
-            (true, false) => Some(ChangeEffect::Remove.on_setting(REPLICAS)),
-            _ => None,
-        });
+
+        let all = [self, after, kept];
+        changes.extend(change_of_value(SNAPSHOTS, all.map(|it| it.snapshots.clone())));
+        changes.extend(change_of_switch(REPLICAS, all.map(|it| it.has_replicas)));
+        changes.extend(change_of_switch(LISTENER, all.map(|it| it.has_listener)));
+        changes.extend(change_of_value(ADDRESS, all.map(|it| Some(it.shared_address?.to_string()))));
+
         changes.extend(difference("boards", self.peers.as_deref(), after.peers.as_deref()));
         changes.extend(match (&self.broker, &after.broker) {
             (Some(address), None) => {
@@ -164,6 +177,25 @@ fn changes_of<V: PartialEq>(
     };
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
     names.into_iter().filter_map(|name| Some(effect_on(name)?.on_setting(name))).collect()
+}
+
+fn change_of_switch(name: &str, [before, after, is_kept]: [bool; 3]) -> Option<Difference> {
+    match (before, after) {
+        _ if is_kept => Some(ChangeEffect::Keep.on_setting(name)),
+        (false, true) => Some(ChangeEffect::Add.on_setting(name)),
+        (true, false) => Some(ChangeEffect::Remove.on_setting(name)),
+        _ => None,
+    }
+}
+
+fn change_of_value(name: &str, [before, after, kept]: [Option<String>; 3]) -> Option<Difference> {
+    let with = |value| format!("{name}: {value}");
+    match (before, after) {
+        (_, Some(value)) if kept.is_some() => Some(ChangeEffect::Keep.on_setting(with(value))),
+        (None, Some(value)) => Some(ChangeEffect::Add.on_setting(with(value))),
+        (Some(value), None) => Some(ChangeEffect::Remove.on_setting(with(value))),
+        (old, new) => difference(name, old.as_deref(), new.as_deref()),
+    }
 }
 
 fn difference(name: &str, before: Option<&str>, after: Option<&str>) -> Option<Difference> {

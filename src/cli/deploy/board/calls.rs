@@ -4,6 +4,9 @@
 //! a snapshot and replace a member. The scripts do the rest, because a board may have no FogFun or an old
 //! one.
 
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
 use fogfun_core::admin::wording::shell_quoted;
 
 use super::facts::RuntimeEnvironment;
@@ -13,6 +16,7 @@ use crate::cli::deploy::watch::Baseline;
 
 const SURVEY: &str = include_str!("survey.sh");
 const STEPS: &str = include_str!("steps.sh");
+const NETWORK: &str = include_str!("network.sh");
 const ON: &str = include_str!("on.sh");
 
 pub(crate) enum ScriptCall<'c> {
@@ -29,6 +33,8 @@ pub(crate) enum ScriptCall<'c> {
     Files {
         names: &'c [String],
     },
+    /// Prints the hardware address of the machine that answers at this address, if there is one.
+    Neighbour(Ipv4Addr),
     /// Prints the token with which a manager joins the Swarm.
     Token,
     PrintStack,
@@ -82,6 +88,8 @@ pub(crate) enum BoardChange<'c> {
     Upgrade,
     /// Overwrites the systemd service's password file of this name with the script's standard input.
     Users(&'c str),
+    /// Stores the script's standard input as the devices' password of a systemd service.
+    DevicesPassword,
     /// Creates this snapshot directory, and makes it writable for the node.
     CreatePlace(&'c str),
     /// Restarts the node's container if this snapshot directory is dead inside it.
@@ -103,6 +111,19 @@ pub(crate) enum BoardChange<'c> {
         path: Option<&'c str>,
     },
     Broker(VersionSlot),
+    /// Keeps all machines but these `boards` from the stack's Mosquitto, at most for `timeout`.
+    HoldDevices {
+        timeout: Duration,
+        boards: &'c [String],
+    },
+    AdmitDevices,
+    /// Writes these three files of the shared address, and starts its service.
+    ShareAddress {
+        settings: &'c str,
+        control: &'c str,
+        unit: &'c str,
+    },
+    UnshareAddress,
     /// Deploys the stack. The script reads the key for a new cluster from standard input.
     Stack {
         slot: VersionSlot,
@@ -132,6 +153,7 @@ impl ScriptCall<'_> {
             Self::Survey { hosts } => line_with(&["survey"], hosts),
             Self::Versions => line_of(&["survey_versions"]),
             Self::Files { names } => line_with(&["files"], names),
+            Self::Neighbour(address) => line_of(&["neighbour", &address.to_string()]),
             Self::Token => line_of(&["token"]),
             Self::PrintStack => line_of(&["print_stack"]),
             Self::Pack(slot) => line_of(&["pack", slot.name()]),
@@ -154,7 +176,7 @@ impl ScriptCall<'_> {
             }
         };
         let of_backend = mode.map_or("", |mode| mode.properties().script);
-        format!("login={}\n{ON}{SURVEY}{STEPS}{of_backend}{line}", line_of(&[login]))
+        format!("login={}\n{ON}{SURVEY}{STEPS}{NETWORK}{of_backend}{line}", line_of(&[login]))
     }
 }
 
@@ -166,6 +188,7 @@ impl BoardChange<'_> {
             Self::Join { address, manager } => line_of(&["join", address, manager]),
             Self::Upgrade => line_of(&["upgrade"]),
             Self::Users(name) => line_of(&["set_users", name]),
+            Self::DevicesPassword => line_of(&["set_devices_password"]),
             Self::CreatePlace(path) => line_of(&["create_place", path]),
             Self::DropMount(path) => line_of(&["drop_mount", path]),
             Self::Stage { snapshots, is_new_place, baseline, staging } => {
@@ -178,6 +201,14 @@ impl BoardChange<'_> {
             }
             Self::Restore { label, path } => line_of(&["restore", label, path.unwrap_or_default()]),
             Self::Broker(slot) => line_of(&["broker", slot.name()]),
+            Self::HoldDevices { timeout, boards } => {
+                line_with(&["hold_devices", &timeout.as_secs().to_string()], boards)
+            }
+            Self::AdmitDevices => line_of(&["admit_devices"]),
+            Self::ShareAddress { settings, control, unit } => {
+                line_of(&["share_address", settings, control, unit])
+            }
+            Self::UnshareAddress => line_of(&["unshare_address"]),
             Self::Stack { slot, may_return } => {
                 line_of(&["stack", slot.name(), if may_return { "rollback" } else { "pause" }])
             }

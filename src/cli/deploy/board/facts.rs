@@ -1,12 +1,14 @@
 //! What a board reports about itself. `survey.sh` prints one fact a line, as a key and its value.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_advice::probes::{NotReady, StatusOutcome, readiness};
 use fogfun_core::admin::{ConnectorStatus, ProgramState, Status};
 
 use super::mounts::name_in_folder;
+use super::network::NetworkFacts;
 use crate::cli::deploy::settings::membership::DeployedSiteInfo;
 use crate::cli::deploy::settings::{assignment, name_from};
 use crate::cli::deploy::versions::InstalledVersions;
@@ -42,6 +44,10 @@ pub(crate) struct BoardFacts {
     pub(crate) lacks_docker_cli: bool,
     /// The TCP ports at which any process listens, apart from the node of the Swarm stack.
     pub(crate) ports: Vec<u16>,
+    /// Those of `ports` that an update can take over: the ports of the service's node, or of the stack's
+    /// Mosquitto.
+    deployed_ports: Vec<u16>,
+    pub(crate) network: NetworkFacts,
     pub(crate) has_lossy_broker: bool,
     /// The board's time zone, and the variables of `/etc/default/fogfun`.
     pub(crate) variables: Vec<(String, String)>,
@@ -130,6 +136,10 @@ pub(crate) struct SwarmFacts {
     pub(crate) stack: Option<String>,
     volumes: Vec<String>,
     pub(crate) is_by_hand: bool,
+    /// The addresses of the Swarm's managers, including those that are down.
+    pub(crate) addresses: Vec<Ipv4Addr>,
+    /// Whether an interrupted run still keeps the devices from this board's Mosquitto.
+    pub(crate) holds_devices: bool,
 }
 
 pub(crate) struct SwarmMachine {
@@ -183,6 +193,7 @@ impl BoardFacts {
         for (key, value) in lines.filter(|(_, value)| !value.is_empty()) {
             self.note_machine(key, value);
             self.note_installation(key, value);
+            self.network.note(key, value);
             self.deployed.note(key, value);
             self.swarm.note(key, value);
         }
@@ -206,6 +217,7 @@ impl BoardFacts {
             "lacks-docker-cli" => self.lacks_docker_cli = true,
             "port" => self.ports.extend(value.parse::<u16>().ok()),
             "own-port" => self.ports.retain(|port| value.parse() != Ok(*port)),
+            "deployed-port" => self.deployed_ports.extend(value.parse::<u16>().ok()),
             "lossy-broker" => self.has_lossy_broker = true,
             "variable" => self.variables.extend(assignment(value)),
             "secret" => self.secrets.push(value.to_owned()),
@@ -245,6 +257,15 @@ impl BoardFacts {
 
     pub(crate) fn has_address(&self, address: &str) -> bool {
         self.address() == address || self.other_addresses.iter().any(|other| other == address)
+    }
+
+    pub(crate) fn ipv4_addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
+        self.address.iter().chain(&self.other_addresses).filter_map(|address| address.parse().ok())
+    }
+
+    /// Whether a program that `deploy` does not manage listens on this port.
+    pub(crate) fn has_foreign_port(&self, port: u16) -> bool {
+        self.ports.contains(&port) && !self.deployed_ports.contains(&port)
     }
 
     /// Whether a cluster or a Swarm may know this board as `name`.
@@ -319,6 +340,8 @@ impl SwarmFacts {
             }),
             ("stack", _) => self.stack = Some(value.to_owned()),
             ("volume", _) => self.volumes.push(value.to_owned()),
+            ("manager-address", _) => self.addresses.extend(value.parse::<Ipv4Addr>().ok()),
+            ("holds-devices", _) => self.holds_devices = true,
             ("by-hand", _) => self.is_by_hand = true,
             _ => {}
         }

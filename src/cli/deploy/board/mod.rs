@@ -4,6 +4,7 @@ pub(crate) mod calls;
 pub(crate) mod facts;
 pub(crate) mod frame;
 pub(crate) mod mounts;
+pub(crate) mod network;
 pub(crate) mod password;
 pub(crate) mod place;
 pub(crate) mod ssh;

@@ -3,6 +3,7 @@
 #   unproven   a file for each version that has not passed its watch, with what watch.rs compares it to
 #   passed     what the latest version that has passed its watch was compared to
 #   serial     a number that grows with each version, so that the newest settings can be told from older ones
+#   devices-password   for a service with `--listener`, so that another computer gets the same one
 #   restored   which snapshot the unfinished run has restored; it is called `restoring` until then
 
 # step FUNCTION ARGUMENT...: if the connection breaks, the second cat keeps reading, so the function finishes.
@@ -11,12 +12,13 @@ step() {
     return "${PIPESTATUS[0]}"
 }
 
-# write FILE: replaces the file by standard input, so that a power cut leaves the old or the new one.
+# write FILE [MODE]: replaces the file by standard input, so that a power cut leaves the old or the new one.
 write() {
     mkdir -p "${1%/*}"
     rm -f "$1.new"
     (umask 077; cat >"$1.new")
     [ ! -e "$1" ] || chmod --reference="$1" "$1.new"
+    [ $# = 1 ] || chmod "$2" "$1.new"
     sync "$1.new"
     mv "$1.new" "$1"
 }

@@ -27,9 +27,10 @@ version_in() {
 }
 is_rust() { [ -e "$1/app/Cargo.toml" ] && [ -e "$1/fogfun" ]; }
 
-# listening_ports DIRECTORY: prints the TCP ports in the network of this process of /proc, or of /proc itself.
+# listening_ports DIRECTORY [UID]: prints the TCP ports in the network of this process of /proc, or of /proc itself.
 listening_ports() {
-    content "$1"/net/tcp{,6} | while read -r _ local _ state _; do
+    content "$1"/net/tcp{,6} | while read -r _ local _ state _ _ _ user _; do
+        [ "$user" = "${2:-$user}" ] || continue
         [ "$state" != 0A ] || echo $((16#${local#*:}))
     done
 }
@@ -41,6 +42,7 @@ lock() {
 }
 
 probe() {
+    ! holds_shared_address || fact holds-shared yes
     container=$(container) program=$(service_word 1)
     if [ "$container" ]; then
         fact container "$container"
@@ -73,11 +75,7 @@ stack_error() {
 survey() {
     lock
     probe
-    read -r _ _ address _ <<<"$connection"
-    addresses=$(hostname -I 2>/dev/null)
-    case $address in '' | 127.* | *:*) read -r address _ <<<"$addresses" ;; esac
-    fact address "$address"
-    for other in $addresses; do fact other-address "$other"; done
+    survey_network
     fact hostname "$(uname -n)"
     fact architecture "$(dpkg --print-architecture 2>/dev/null)"
     LC_ALL=C df -Pk /opt /var/lib 2>/dev/null | sed -nE 's/.* ([0-9]+) +[0-9]+% .*/free-kib \1/p'

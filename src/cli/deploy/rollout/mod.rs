@@ -1,6 +1,8 @@
 //! Runs the steps of a plan on the boards, waits for each board, and rolls back after a failure.
 
+pub(crate) mod devices;
 pub(crate) mod observation;
+pub(crate) mod old_broker;
 pub(crate) mod plan;
 pub(crate) mod report;
 pub(crate) mod takeover;
@@ -9,9 +11,11 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use fogfun_core::admin::Status;
 use fogfun_core::admin::wording::duration;
 
 use self::plan::{RolloutAction, RolloutGoal, RolloutStep};
+use super::address::{CONTROL, UNIT};
 use super::application::bundle::Bundle;
 use super::application::release::ReleaseFiles;
 use super::application::{Application, VersionSource};
@@ -73,9 +77,15 @@ impl Rollout<'_> {
             match self.take(step) {
                 Ok(()) => {}
                 Err(HaltReason::Paused(why)) => return Err(HaltReason::Paused(format!("{why}\n{AGAIN}"))),
-                // A failed clean-up causes no rollback, because all boards run the same version by now.
+                // These steps cause no rollback, because all boards run the same version by now.
                 Err(HaltReason::Failed(why))
-                    if matches!(step.action, RolloutAction::Finish | RolloutAction::DropMount) =>
+                    if matches!(
+                        step.action,
+                        RolloutAction::Finish
+                            | RolloutAction::DropMount
+                            | RolloutAction::ShareAddress
+                            | RolloutAction::UnshareAddress
+                    ) =>
                 {
                     return Err(HaltReason::Paused(format!("{why}\n{AGAIN}")));
                 }
@@ -139,19 +149,20 @@ impl Rollout<'_> {
     fn act(&self, action: RolloutAction, at: usize) -> Result<(), HaltReason> {
         let board = &self.boards[at];
         self.ssh.console.say(&action.describe(board, self.files));
-        let _progress = show_progress(self.ssh.console.clone());
+        let _progress = show_progress(self.ssh.console.clone(), board.login.clone());
 
         let snapshots = self.goal.snapshots_of(board);
         match action {
             RolloutAction::Upgrade => self.upgrade(at),
-            RolloutAction::Users => self.goal.user_lists.iter().try_for_each(|(name, list)| {
-                self.send(board, BoardChange::Users(name), ScriptStdin::Text(&list.text()))
-            }),
+            RolloutAction::Users => self.update_users(board),
             RolloutAction::CreatePlace => {
                 self.change(board, BoardChange::CreatePlace(snapshots.unwrap_or_default()))
             }
             RolloutAction::Stage => self.stage(board, snapshots),
             RolloutAction::Restore => self.restore(board),
+            RolloutAction::ReadOldQueue => old_broker::await_read(self),
+            RolloutAction::ShareAddress => self.share_address(board),
+            RolloutAction::UnshareAddress => self.change(board, BoardChange::UnshareAddress),
             RolloutAction::Switch => {
                 let peers = self.goal.peers.as_deref();
                 self.restart(at, BoardChange::Switch { serial: self.goal.serial, snapshots, peers })?;
@@ -170,6 +181,23 @@ impl Rollout<'_> {
             RolloutAction::Revert => Ok(()),
             RolloutAction::OfBackend(action) => action.run(self, board),
         }
+    }
+
+    /// The password goes first, because only a differing list makes the next run repeat this step.
+    fn update_users(&self, board: &BoardFacts) -> Result<(), HaltReason> {
+        if let Some(password) = &self.application.devices_password {
+            self.send(board, BoardChange::DevicesPassword, ScriptStdin::Text(password))?;
+        }
+        for (name, list) in &self.goal.user_lists {
+            self.send(board, BoardChange::Users(name), ScriptStdin::Text(&list.text()))?;
+        }
+        Ok(())
+    }
+
+    fn share_address(&self, board: &BoardFacts) -> Result<(), HaltReason> {
+        let shared = self.goal.shared_address.as_ref();
+        let Some(settings) = shared.and_then(|shared| shared.settings_for(board)) else { return Ok(()) };
+        self.change(board, BoardChange::ShareAddress { settings: &settings, control: CONTROL, unit: UNIT })
     }
 
     fn stage(&self, board: &BoardFacts, snapshots: Option<&str>) -> Result<(), HaltReason> {
@@ -362,18 +390,22 @@ impl Rollout<'_> {
         Ok(self.ssh.step(&board.login, &ScriptCall::Change(change), input)?)
     }
 
+    pub(crate) fn active_status(&self) -> Result<Option<Box<Status>>, SshError> {
+        Ok(active(&self.probe_all()?).and_then(|board| board.node.status.clone()))
+    }
+
     pub(crate) fn probe_all(&self) -> Result<Vec<BoardFacts>, SshError> {
         self.boards.iter().map(|board| probe(self.ssh, &board.login)).collect()
     }
 }
 
 /// Prints the time that has passed, until the returned value is dropped.
-fn show_progress(console: Console) -> mpsc::Sender<()> {
+fn show_progress(console: Console, login: String) -> mpsc::Sender<()> {
     let (sender, receiver) = mpsc::channel();
     let begin = Instant::now();
     let _silent_without_thread = thread::Builder::new().spawn(move || {
         while receiver.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-            console.say(&format!("    … {} s", begin.elapsed().as_secs()));
+            console.say(&format!("    … {} s ({login})", begin.elapsed().as_secs()));
         }
     });
     sender

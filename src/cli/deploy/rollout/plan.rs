@@ -12,7 +12,10 @@
 //! losing the majority.
 
 use crate::cli::deploy::BackendAction;
+use crate::cli::deploy::address::SharedAddress;
 use crate::cli::deploy::application::Application;
+use crate::cli::deploy::application::listener::{self, DEVICES_USERS};
+use crate::cli::deploy::application::outline::ModuleSummary;
 use crate::cli::deploy::application::release::ReleaseFiles;
 use crate::cli::deploy::application::users::{UserList, UserLists};
 use crate::cli::deploy::board::facts::{BoardFacts, ClusterRole, NodeFacts, active, newest};
@@ -33,6 +36,11 @@ pub(crate) struct RolloutGoal {
     pub(crate) latest_serial: Option<u64>,
     /// The index of the board that runs the stack's Mosquitto; `None` if no board in this run does.
     pub(crate) broker: Option<usize>,
+    /// Whether the active node already connects to the address of the stack's Mosquitto.
+    pub(crate) keeps_broker: bool,
+    /// The `host:port` of each broker that the listener replaces in this run.
+    pub(crate) left_brokers: Vec<String>,
+    pub(crate) shared_address: Option<SharedAddress>,
     pub(crate) user_lists: UserLists,
 }
 
@@ -49,11 +57,14 @@ pub(crate) enum RolloutAction {
     CreatePlace,
     Stage,
     Restore,
+    ReadOldQueue,
     Switch,
     Replace,
     Await,
     Finish,
     DropMount,
+    ShareAddress,
+    UnshareAddress,
     Revert,
     OfBackend(&'static dyn BackendAction),
 }
@@ -67,6 +78,8 @@ pub(crate) enum PlanExtensionPoint {
     Newcomers,
     /// Before the members of the cluster switch to the new version.
     Members,
+    /// After all boards run the new version.
+    Last,
     /// Before the boards return to the old version after a failure.
     Rollback,
 }
@@ -83,6 +96,19 @@ impl RolloutGoal {
         let serial = newest.map(|board| board.deployed.serial);
         let keeps_places = settings.mode.properties().has_place_per_board && !settings.sets_snapshots();
         let broker = application.mosquitto.as_ref();
+
+        // After an interrupted run, the active board may still have the old version.
+        let serving = active(boards).or(newest);
+        let old_brokers =
+            serving.map(|board| ModuleSummary::running(settings.mode, board).brokers).unwrap_or_default();
+        let had_listener =
+            serving.and_then(|board| board.deployed.module.as_deref()).is_some_and(listener::is_rewritten);
+        let mut left_brokers = Vec::new();
+        if application.has_listener && !had_listener {
+            left_brokers.extend(old_brokers.difference(&application.outline.brokers).cloned());
+        }
+        let has_same_broker = broker.is_some_and(|address| old_brokers.contains(&format!("{address}:1883")));
+
         let mut goal = Self {
             version,
             stack,
@@ -91,6 +117,9 @@ impl RolloutGoal {
             snapshots: application.snapshots.clone(),
             latest_serial: if keeps_places { serial } else { None },
             broker: broker.and_then(|address| boards.iter().position(|board| board.has_address(address))),
+            keeps_broker: has_same_broker && active(boards).is_some(),
+            left_brokers,
+            shared_address: SharedAddress::new(settings, application, boards),
             user_lists: application.user_lists.clone(),
         };
         if newest.is_none_or(|board| !goal.is_on(board)) {
@@ -136,7 +165,13 @@ pub(crate) fn steps(
         steps.extend(plan.step(RolloutAction::Finish, |_, board| board.is_unfinished));
     }
     if properties.reloads_users {
-        let lacks_users = |_, board: &BoardFacts| !board.deployed.folder.is_empty() && !goal.has_users(board);
+        // The first list of `--listener` comes with its version, so that the old version does not keep it.
+        let is_first = |board: &BoardFacts| {
+            goal.user_lists.contains_key(DEVICES_USERS) && !board.deployed.files.contains_key(DEVICES_USERS)
+        };
+        let lacks_users = |_, board: &BoardFacts| {
+            !board.deployed.folder.is_empty() && !is_first(board) && !goal.has_users(board)
+        };
         steps.extend(plan.step(RolloutAction::Users, lacks_users));
     }
 
@@ -157,6 +192,8 @@ pub(crate) fn steps(
             settings.restore.is_some() && !boards.iter().any(|board| board.has_state(&settings.name));
         steps.extend(plan.step(RolloutAction::Stage, |at, _| !plan.is_new(at)));
         steps.extend(plan.step(RolloutAction::Restore, |at, _| restores && at == 0));
+        steps
+            .extend(plan.step(RolloutAction::ReadOldQueue, |at, _| !goal.left_brokers.is_empty() && at == 0));
         steps.extend(switches);
     }
 
@@ -164,7 +201,23 @@ pub(crate) fn steps(
         steps.extend(plan.step(RolloutAction::Await, |_, _| true));
         steps.extend(plan.step(RolloutAction::Finish, |_, _| true));
     }
+
+    steps.extend(backend.steps(PlanExtensionPoint::Last, &plan));
+    steps.extend(address_steps(&plan));
     steps
+}
+
+/// The boards that share the address already go first, so that they know a new board before it starts.
+fn address_steps(plan: &PlanInputs<'_>) -> Vec<RolloutStep> {
+    let has_address = |board: &BoardFacts| board.network.shared_settings.is_some();
+    let Some(shared) = &plan.goal.shared_address else {
+        return plan.step(RolloutAction::UnshareAddress, |_, board| has_address(board)).into_iter().collect();
+    };
+    let steps = [
+        plan.step(RolloutAction::ShareAddress, |_, board| has_address(board) && !shared.is_set_up_on(board)),
+        plan.step(RolloutAction::ShareAddress, |_, board| !has_address(board)),
+    ];
+    steps.into_iter().flatten().collect()
 }
 
 /// Adds the steps after which the nodes can write snapshots again. A restart for a dead mount comes last,
@@ -328,6 +381,9 @@ impl RolloutAction {
             Self::CreatePlace => "create the snapshot directory",
             Self::Stage => "prepare the application",
             Self::Restore => "restore the snapshot",
+            Self::ReadOldQueue => "wait until the old broker's queue is read",
+            Self::ShareAddress => "share the address",
+            Self::UnshareAddress => "remove the shared address",
             Self::Switch => "start the new version",
             Self::Replace => "replace the lost board",
             Self::Await => "wait until it is ready",

@@ -3,11 +3,12 @@
 use fogfun_core::admin::wording::shell_quoted;
 
 use super::Rollout;
+use super::devices;
 use super::observation;
 use super::plan::{self, RolloutStep};
 use crate::cli::deploy::application::VersionSource;
 use crate::cli::deploy::application::difference::{ChangeEffect, ChangeSubject, Difference};
-use crate::cli::deploy::application::values::{DEVICES_PASSWORD, StoredSettings};
+use crate::cli::deploy::application::values::StoredSettings;
 use crate::cli::deploy::back;
 use crate::cli::deploy::board::facts::{BoardFacts, newest};
 use crate::cli::deploy::board::ssh::pasteable;
@@ -126,6 +127,7 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[RolloutStep]) -> Result<E
     let application = rollout.application;
     let console = &rollout.ssh.console;
 
+    let address_problem = devices::await_one_holder(rollout, steps)?;
     let mut board = observation::await_connection(rollout)?;
     let has_restarted = steps.iter().any(RolloutStep::starts_version);
     let is_in_doubt = has_restarted || rollout.boards.iter().any(|board| board.deployed.unproven.is_some());
@@ -136,6 +138,9 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[RolloutStep]) -> Result<E
     }
 
     console.say(match verdict {
+        UpdateVerdict::Works if address_problem.is_some() => {
+            "\nThe boards run this version, but their address does not work."
+        }
         UpdateVerdict::Works if application.origin == VersionSource::Previous && !has_restarted => {
             "\nThe last working version runs already. Another --back returns to the version before it, if \
              the boards still have it."
@@ -182,6 +187,9 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[RolloutStep]) -> Result<E
             format!("\n{}\n{}", describe(&verdict, &board), remedies(rollout)),
         ));
     }
+    if let Some(problem) = address_problem {
+        return Err(Failure(Exit::Degraded, format!("\n{problem}")));
+    }
     Ok(if board.node.is_connected { exit } else { Exit::Degraded })
 }
 
@@ -217,7 +225,7 @@ fn describe_failures(failures: &[NewFailure], board: &BoardFacts) -> String {
 }
 
 fn remedies(rollout: &Rollout<'_>) -> String {
-    let deploy = rollout.settings.site.command();
+    let deploy = rollout.settings.command();
     let mut text =
         format!("Fix that, and run `{deploy}` again. If the new version is not the cause, add --accept.");
     let has_working_version = |board: &BoardFacts| {
@@ -233,11 +241,8 @@ fn remedies(rollout: &Rollout<'_>) -> String {
 fn advise(rollout: &Rollout<'_>) {
     let Rollout { application, boards, .. } = *rollout;
     let console = &rollout.ssh.console;
-    if let Some(address) = &application.mosquitto {
-        console.say(&format!(
-            "Devices connect to {address}:1883 as the user `devices`, with the password in the file {}.",
-            rollout.settings.site.find(DEVICES_PASSWORD).display()
-        ));
+    if let Some(advice) = devices::advise(rollout) {
+        console.say(&advice);
     }
     if let [board] = boards
         && board.has_lossy_broker

@@ -125,6 +125,7 @@ create_place() { prepare_place fogfun "$1" new; }
 stage() {
     receive "$3"
     ! is_rust $home/new || require_start $home/new/fogfun
+    [ ! -e $home/new/devices-password ] || set_devices_password <$home/new/devices-password
     adopt_variables
     mark_unproven "${@:5}"
     [ -e $settings ] || "$(program_of new)" install >/dev/null
@@ -154,6 +155,9 @@ set_users() {
     mv "$list.new" "$list"
     sync "${list%/*}"
 }
+
+# Takes the password from standard input.
+set_devices_password() { write $home/devices-password; }
 
 # with_snapshot WORD...: runs the command `snapshot`.
 with_snapshot() {

@@ -61,6 +61,8 @@ survey_backend() {
     fact peers "$(service_option peers)"
     key=$(service_option cluster-key)
     fact secret "cluster-key=$(content "${key:-/etc/fogfun/cluster.key}")"
+    fact secret "devices-password=$(content $home/devices-password)"
+    listening_ports /proc "$(id -u fogfun 2>/dev/null || echo none)" | sed 's/^/deployed-port /'
     survey_sandbox
     [ -x "$program" ] || return 0
 

@@ -5,6 +5,7 @@ pub(crate) mod membership;
 pub(crate) mod site;
 
 use std::fs;
+use std::net::Ipv4Addr;
 
 use fogfun_core::admin::wording::shell_quoted;
 
@@ -17,6 +18,10 @@ use crate::cli::arguments::Deploy;
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 /// The name of the setting that `--replicas` turns on, both in `deploy.conf` and after `--unset`.
 pub(crate) const REPLICAS: &str = "replicas";
+/// The name of the setting that `--listener` turns on, both in `deploy.conf` and after `--unset`.
+pub(crate) const LISTENER: &str = "listener";
+/// The name of the shared address, both in `deploy.conf` and after `--unset`.
+pub(crate) const ADDRESS: &str = "address";
 
 #[derive(Clone, Default)]
 pub(crate) struct DeploySettings {
@@ -33,6 +38,10 @@ pub(crate) struct DeploySettings {
     /// Whether `--replicas` or `deploy.conf` asks to run the functions on every board. If not, the boards
     /// keep their current setting.
     pub(crate) has_replicas: bool,
+    /// Whether the command or `deploy.conf` makes the boards the broker. If not, they keep their setting.
+    pub(crate) has_listener: bool,
+    /// The address that the boards are to share. Without one, they keep their setting.
+    pub(crate) shared_address: Option<Ipv4Addr>,
 
     /// Whether this command has `--snapshots`.
     pub(crate) names_snapshots: bool,
@@ -67,10 +76,14 @@ impl DeploySettings {
                 ("release", _) => settings.release = Some(value),
                 (SNAPSHOTS, _) => settings.snapshots = Some(value),
                 (REPLICAS, "true" | "false" | "") => settings.has_replicas = value == "true",
+                (LISTENER, "true" | "false" | "") => settings.has_listener = value == "true",
+                (ADDRESS, "") => {}
+                (ADDRESS, text) if let Ok(address) = text.parse() => settings.shared_address = Some(address),
                 _ => {
                     return Err(format!(
-                        "{}: cannot read `{key}`. The settings are name, boards, release, snapshots, and swarm and \
-                         replicas with true or false. Variables belong in deploy.env",
+                        "{}: cannot read `{key}`. The settings are name, boards, release, snapshots, address \
+                         with an IPv4 address, and swarm, replicas and listener with true or false. \
+                         Variables belong in deploy.env",
                         path.display()
                     ));
                 }
@@ -104,7 +117,16 @@ impl DeploySettings {
         if self.unsets_snapshots() {
             self.snapshots = None;
         }
-        self.has_replicas = (self.has_replicas || arguments.replicas) && !self.unsets_replicas();
+        self.has_replicas = (self.has_replicas || arguments.replicas) && !self.unsets(REPLICAS);
+        self.shared_address = arguments.address.or(self.shared_address);
+        self.has_listener |= arguments.listener || self.shared_address.is_some();
+        if self.unsets(ADDRESS) {
+            self.shared_address = None;
+        }
+        if self.unsets(LISTENER) {
+            self.has_listener = false;
+        }
+
         self.release = arguments.release.clone().or(self.release).filter(|folder| !folder.is_empty());
         self.snapshots = arguments.snapshots.clone().or(self.snapshots).filter(|place| !place.is_empty());
         self.restore.clone_from(&arguments.restore);
@@ -164,6 +186,12 @@ impl DeploySettings {
         if self.has_replicas {
             text += "replicas=true\n";
         }
+        if self.has_listener {
+            text += "listener=true\n";
+        }
+        if let Some(address) = self.shared_address {
+            text += &format!("address={address}\n");
+        }
         let path = self.site.path(SETTINGS_FILE);
         fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))
     }
@@ -184,17 +212,26 @@ impl DeploySettings {
     }
 
     pub(crate) fn unsets_snapshots(&self) -> bool {
-        self.unset.iter().any(|name| name == SNAPSHOTS)
+        self.unsets(SNAPSHOTS)
+    }
+
+    pub(crate) fn unsets(&self, setting: &str) -> bool {
+        self.unset.iter().any(|name| name == setting)
+    }
+
+    /// Returns the command that deploys to the same boards as this one.
+    pub(crate) fn command(&self) -> String {
+        let mut command = self.site.command();
+        for login in &self.absent {
+            command += &format!(" --without {}", shell_quoted(login));
+        }
+        command
     }
 
     /// Returns the command that deploys the same version as this one, and turns the snapshots off.
     pub(crate) fn command_without_snapshots(&self) -> String {
         let back = if self.goes_back { " --back" } else { "" };
-        format!("{} --unset {SNAPSHOTS}{back}", self.site.command())
-    }
-
-    pub(crate) fn unsets_replicas(&self) -> bool {
-        self.unset.iter().any(|name| name == REPLICAS)
+        format!("{} --unset {SNAPSHOTS}{back}", self.command())
     }
 
     /// Returns the snapshot directory or bucket. A directory gets a subdirectory for the application `name`.
@@ -210,6 +247,7 @@ impl DeploySettings {
 
 /// Returns why the options do not go together.
 fn conflict(arguments: &Deploy) -> Option<&'static str> {
+    let unsets = |setting: &str| arguments.unset.iter().any(|name| name == setting);
     let changes_more = arguments.snapshots.is_some()
         || arguments.release.is_some()
         || arguments.restore.is_some()
@@ -220,12 +258,18 @@ fn conflict(arguments: &Deploy) -> Option<&'static str> {
             "--back changes only the application: leave out --snapshots, --replicas, --release, --restore \
              and --unset, except --unset snapshots",
         )
+    } else if arguments.back && (arguments.listener || arguments.address.is_some()) {
+        Some("--back returns to that version's broker: leave out --listener and --address")
     } else if arguments.restore.is_some() && !arguments.without.is_empty() {
         Some("--restore needs all boards, because a missing one may still have the old state")
-    } else if arguments.snapshots.is_some() && arguments.unset.iter().any(|name| name == SNAPSHOTS) {
+    } else if arguments.snapshots.is_some() && unsets(SNAPSHOTS) {
         Some("give either --snapshots or --unset snapshots")
-    } else if arguments.replicas && arguments.unset.iter().any(|name| name == REPLICAS) {
+    } else if arguments.replicas && unsets(REPLICAS) {
         Some("give either --replicas or --unset replicas")
+    } else if arguments.listener && unsets(LISTENER) {
+        Some("give either --listener or --unset listener")
+    } else if arguments.address.is_some() && unsets(ADDRESS) {
+        Some("give either --address or --unset address")
     } else {
         None
     }

@@ -2,6 +2,7 @@
 
 use fogfun_host::cluster::key::ClusterKey;
 
+use super::admission;
 use super::machines::{lost_machines, manager};
 use crate::cli::deploy::BackendAction;
 use crate::cli::deploy::board::calls::{BoardChange, ScriptCall};
@@ -16,20 +17,31 @@ enum SwarmAction {
     RemoveMachines,
     Init,
     Join,
+    HoldDevices,
     Broker,
+    AdmitDevices,
     Stack,
     RevertStack,
 }
 
 pub(super) fn steps(phase: PlanExtensionPoint, plan: &PlanInputs<'_>) -> Vec<RolloutStep> {
-    let has_stack = plan.boards.iter().any(|board| board.swarm.stack == plan.goal.stack);
     match phase {
         PlanExtensionPoint::First => formation(plan),
         PlanExtensionPoint::Newcomers => missing_broker(plan, |at| plan.is_new(at)),
-        PlanExtensionPoint::Members if has_stack => missing_broker(plan, |at| !plan.is_new(at)),
-        PlanExtensionPoint::Members => whole_stack(plan, &SwarmAction::Stack),
+        PlanExtensionPoint::Members => {
+            let mut steps = missing_broker(plan, |at| !plan.is_new(at));
+            if !has_stack(plan) {
+                steps.extend(whole_stack(plan, &SwarmAction::Stack));
+            }
+            steps
+        }
+        PlanExtensionPoint::Last => late_admission(plan),
         PlanExtensionPoint::Rollback => whole_stack(plan, &SwarmAction::RevertStack),
     }
+}
+
+fn has_stack(plan: &PlanInputs<'_>) -> bool {
+    plan.boards.iter().any(|board| board.swarm.stack == plan.goal.stack)
 }
 
 /// Returns the steps that make the boards one Swarm.
@@ -48,18 +60,41 @@ fn formation(plan: &PlanInputs<'_>) -> Vec<RolloutStep> {
     steps.into_iter().flatten().collect()
 }
 
-/// Returns the step that starts Mosquitto, if the board chosen for it has no Mosquitto yet and `is_meant`
-/// accepts that board's index.
+/// Returns the steps that start Mosquitto, if `is_meant` accepts the index of the board chosen for it.
 fn missing_broker(plan: &PlanInputs<'_>, is_meant: impl Fn(usize) -> bool) -> Vec<RolloutStep> {
-    let lacks_broker = |at, board: &BoardFacts| {
-        is_meant(at) && plan.goal.broker == Some(at) && !board.has_broker(&plan.settings.name)
+    let Some(at) = plan.goal.broker.filter(|&at| is_meant(at)) else { return Vec::new() };
+    let comes_with_stack = !has_stack(plan) && !plan.is_new(at);
+    let is_missing = !comes_with_stack && !plan.boards[at].has_broker(&plan.settings.name);
+
+    let actions: &[SwarmAction] = match (admission::is_needed(plan), is_missing) {
+        (true, _) if plan.goal.keeps_broker => {
+            &[SwarmAction::HoldDevices, SwarmAction::Broker, SwarmAction::AdmitDevices]
+        }
+        (true, true) => &[SwarmAction::HoldDevices, SwarmAction::Broker],
+        (true, false) => &[SwarmAction::HoldDevices],
+        (false, true) => &[SwarmAction::Broker],
+        (false, false) => &[],
     };
-    plan.step(RolloutAction::OfBackend(&SwarmAction::Broker), lacks_broker).into_iter().collect()
+    actions
+        .iter()
+        .map(|action| RolloutStep { action: RolloutAction::OfBackend(action), boards: vec![at] })
+        .collect()
+}
+
+/// Returns the step that admits the devices after the nodes have restarted with the broker's address, or
+/// after an interrupted run.
+fn late_admission(plan: &PlanInputs<'_>) -> Vec<RolloutStep> {
+    let is_late = admission::is_needed(plan) && !plan.goal.keeps_broker;
+    let holds_devices =
+        |at, board: &BoardFacts| board.swarm.holds_devices || is_late && plan.goal.broker == Some(at);
+    plan.step(RolloutAction::OfBackend(&SwarmAction::AdmitDevices), holds_devices).into_iter().collect()
 }
 
 /// Returns the step that deploys the new or the old stack, which includes Mosquitto.
 fn whole_stack(plan: &PlanInputs<'_>, action: &'static SwarmAction) -> Vec<RolloutStep> {
-    let first = plan.goal.broker.unwrap_or(manager(plan.boards));
+    // If only the old stack has Mosquitto, it must return to the board with its data.
+    let with_data = plan.boards.iter().position(|board| board.has_broker(&plan.settings.name));
+    let first = plan.goal.broker.or(with_data).unwrap_or(manager(plan.boards));
     vec![RolloutStep { action: RolloutAction::OfBackend(action), boards: vec![first] }]
 }
 
@@ -69,6 +104,8 @@ impl BackendAction for SwarmAction {
             Self::RemoveMachines => "remove the lost board from the Swarm",
             Self::Init => "create the Swarm",
             Self::Join => "join the Swarm",
+            Self::HoldDevices => "keep the devices from the broker, which has no session of the node",
+            Self::AdmitDevices => "admit the devices once the node has subscribed",
             Self::Broker => "start the broker",
             Self::Stack => "deploy the stack",
             Self::RevertStack => "return to the old stack",
@@ -89,6 +126,8 @@ impl BackendAction for SwarmAction {
                 .change(board, BoardChange::RemoveMachines(&lost_machines(rollout.settings, rollout.boards))),
             Self::Init => rollout.change(board, BoardChange::InitSwarm { address: board.address() }),
             Self::Join => join(rollout, board),
+            Self::HoldDevices => admission::hold(rollout, board),
+            Self::AdmitDevices => admission::admit(rollout, board),
             Self::Broker => rollout.change(board, BoardChange::Broker(VersionSlot::New)),
             Self::Stack => {
                 await_spare_board(rollout)?;

@@ -98,9 +98,6 @@ fn move_secrets(bundle: &mut Bundle, application: &Application) -> io::Result<Ve
 }
 
 fn complete_context(bundle: &Bundle, application: &Application, base_of_rust: &str) -> io::Result<()> {
-    if let Some(module) = &application.module {
-        bundle.write("app/module.yaml", module)?;
-    }
     let dockerfile = match application.package {
         Some(_) => &format!("FROM {base_of_rust}\n{RUST_LAYERS}"),
         None if application.system_packages.contains(&"npm") => {

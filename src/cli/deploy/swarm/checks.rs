@@ -5,11 +5,14 @@ use std::path::Path;
 use fogfun_core::admin::wording::shell_quoted;
 
 use super::machines::manager;
+use super::options::NodeOptions;
 use super::stack;
 use crate::cli::deploy::application::VersionSource;
+use crate::cli::deploy::application::listener;
 use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::board::ssh::pasteable;
 use crate::cli::deploy::checks::{PreflightChecks, ReleaseBuildHint, SET_ASIDE};
+use crate::cli::deploy::rollout::plan::newcomers;
 
 /// The free disk space that a board needs. Chosen: the image with Python unpacks to about 130 MiB for each of
 /// three architectures.
@@ -26,7 +29,9 @@ pub(super) fn check(checks: &mut PreflightChecks<'_>) {
     image(checks);
     if checks.have_all_answered() {
         machines(checks);
+        replacement(checks);
     }
+    metrics(checks);
     restore(checks);
 }
 
@@ -81,6 +86,27 @@ fn machines(checks: &mut PreflightChecks<'_>) {
         let text =
             format!("is in a Swarm with {host}, and the stack runs on every machine. Name all of them.");
         checks.add(manager, &text, "");
+    }
+}
+
+/// A new board first starts in the running stack, which lacks the secret of a listener that this run adds.
+fn replacement(checks: &mut PreflightChecks<'_>) {
+    let boards = checks.boards;
+    if checks.application.devices_password.is_none() || listener::board_with_newest_users(boards).is_some() {
+        return;
+    }
+    if let Some(&new) = newcomers(checks.settings, boards).first() {
+        let text = "must replace the lost board before the boards can become the broker. Deploy without \
+                    --listener and --address first, and then repeat this command.";
+        checks.add(&boards[new], text, "");
+    }
+}
+
+fn metrics(checks: &mut PreflightChecks<'_>) {
+    let Some(port) = NodeOptions::from_variables(&checks.application.variables).metrics_port else { return };
+    for board in checks.boards.iter().filter(|board| board.has_foreign_port(port)) {
+        let text = format!("has a program on port {port}. Give --metrics another port in FOGFUN_OPTIONS.");
+        checks.add(board, &text, "");
     }
 }
 

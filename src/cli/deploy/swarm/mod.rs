@@ -4,9 +4,11 @@
 //! image itself.
 
 mod actions;
+pub(crate) mod admission;
 mod bundle;
 pub(crate) mod checks;
 pub(crate) mod machines;
+pub(crate) mod options;
 pub(crate) mod stack;
 
 use std::io;
@@ -15,6 +17,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
+use self::options::NodeOptions;
 use super::application::Application;
 use super::application::bundle::Bundle;
 use super::application::release::{Architecture, ReleaseFiles};
@@ -36,7 +39,11 @@ pub(super) struct SwarmBackend;
 impl Backend for SwarmBackend {
     fn properties(&self) -> &'static BackendProperties {
         &BackendProperties {
-            script: concat!(include_str!("survey.sh"), include_str!("steps.sh")),
+            script: concat!(
+                include_str!("survey.sh"),
+                include_str!("steps.sh"),
+                include_str!("admission.sh")
+            ),
             offers_broker: true,
             page_users: Some(PAGE_USERS),
             // The lists of users are Docker secrets, which cannot change while a container runs.
@@ -83,7 +90,22 @@ impl Backend for SwarmBackend {
     }
 
     /// The nodes find their peers by the Swarm's DNS, and their image has the SDK.
-    fn complete(&self, _: &mut Application, _: &DeploySettings, _: &StoredSettings, _: &[BoardFacts]) {}
+    fn complete(
+        &self,
+        application: &mut Application,
+        _: &DeploySettings,
+        _: &StoredSettings,
+        _: &[BoardFacts],
+    ) {
+        let options = NodeOptions::from_variables(&application.variables);
+        application.warnings.extend(options.warning());
+        // A version that comes from a board has this port already.
+        if let Some(port) = options.metrics_port
+            && !application.ports.contains(&port)
+        {
+            application.ports.push(port);
+        }
+    }
 
     fn unpack(
         &self,

@@ -9,6 +9,7 @@ use fogfun_document::error::{ErrorCollector, SourceFile};
 use fogfun_document::yaml::{self, Yaml};
 use serde_json::{Value, json};
 
+use super::options::NodeOptions;
 use crate::cli::deploy::application::Application;
 use crate::cli::deploy::board::mounts::PAGE_USERS_TARGET;
 use crate::cli::deploy::settings::DeploySettings;
@@ -136,6 +137,9 @@ impl Stack {
             options.push(["--replicas", "http://tasks.functions:8000"]);
             options.push(["--replica-secret", REPLICA_SECRET_TARGET]);
         }
+        let metrics_port = NodeOptions::from_variables(&application.variables).metrics_port;
+        let metrics = metrics_port.map(|port| format!("0.0.0.0:{port}"));
+        options.extend(metrics.as_deref().map(|address| ["--metrics", address]));
         options.push(["--compute", variable("FOGFUN_COMPUTE")]);
         ["run", "/etc/fogfun/module.yaml"]
             .iter()

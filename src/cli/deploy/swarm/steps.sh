@@ -270,6 +270,7 @@ switch() {
 }
 
 revert() {
+    admit_devices
     copy previous current
     content $home/previous/serial | write $home/serial
     start current

@@ -19,6 +19,9 @@ survey_backend() {
     fact has docker.io
     fact node "$(docker info --format '{{.Swarm.NodeID}}')"
     docker node ls --format 'machine {{.Status}} {{.ID}} {{.Hostname}}' 2>/dev/null
+    docker info --format '{{range .Swarm.RemoteManagers}}{{println .Addr}}{{end}}' |
+        sed -n 's/\(.*\):.*/manager-address \1/p'
+    [ ! -e $held ] || fact holds-devices yes
     fact build "$(content $home/build)"
     [ ! -e $home/build ] || [ -z "$(docker images --quiet fogfun-python:latest)" ] || fact has fogfun
     [ -e $home/restoring ] || docker volume ls --quiet | sed 's/^/volume /'
@@ -39,6 +42,8 @@ survey_backend() {
             grep ^version $home/current/deployed
     fi
     fact name "$name"
+    [ -z "$(docker ps --quiet --filter "label=com.docker.swarm.service.name=${name}_mosquitto")" ] ||
+        fact deployed-port 1883
     docker service inspect "${name}_fogfun" 2>/dev/null \
         --format $'stack {{index .Spec.Labels "fogfun.stack"}}\nboards {{index .Spec.Labels "fogfun.boards"}}'
     [ ! -d $home/current ] || survey_current $home/current

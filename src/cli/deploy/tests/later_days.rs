@@ -175,15 +175,15 @@ fn a_new_card_takes_its_place_before_another_board_stops() {
     let settings = settings(BackendChoice::Swarm, &boards);
     let steps = plan::steps(
         &settings,
-        &RolloutGoal { broker: Some(0), ..goal(BackendChoice::Swarm) },
+        &RolloutGoal { broker: Some(0), keeps_broker: true, ..goal(BackendChoice::Swarm) },
         &files(),
         &boards,
     );
     assert_eq!(
         outline(&steps, &boards),
-        "remove b, join a, install a, prepare a, start a, start a, replace a, wait acb, clean acb"
+        "remove b, join a, install a, prepare a, keep a, start a, admit a, start a, replace a, wait acb, clean acb"
     );
-    assert_eq!(steps[4].action.describe(&boards[0], &files()), "a: start the broker");
+    assert_eq!(steps[5].action.describe(&boards[0], &files()), "a: start the broker");
     assert_eq!(lost_machines(&settings, &boards), ["1"]);
 }
 

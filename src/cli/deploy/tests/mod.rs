@@ -1,5 +1,7 @@
 //! Tests the pure parts of `deploy`. `tests/trials/deploy` runs the command on real systems.
 
+mod address;
+mod brokers;
 mod later_days;
 mod shares;
 mod versions;

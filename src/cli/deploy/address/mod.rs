@@ -1,0 +1,86 @@
+//! The option `--address`: keepalived keeps one address on a board whose listener answers.
+//!
+//! keepalived runs on each board's host, also in a Swarm. The node cannot do its job: it has no rights over
+//! the network, and would keep the address while it is frozen. `control.sh` has the configuration.
+//!
+//! The address belongs to the boards, and not to a version. Its steps come after all others, so an update
+//! that fails leaves it as it was.
+//!
+//! | what happens | what follows |
+//! |---|---|
+//! | a run is interrupted after some boards | these share the address, and the next run adds the others |
+//! | a board is absent when the address is set | it runs no keepalived until the next full run |
+//! | a board is absent later | the others keep it as a peer, or it would become a second holder |
+//! | a board is new | it starts last, because it would take the address while the holder sends it nothing |
+
+pub(crate) mod checks;
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+use fogfun_core::admin::wording::shell_quoted;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::application::Application;
+use super::board::facts::BoardFacts;
+use super::settings::DeploySettings;
+
+pub(crate) const CONTROL: &str = include_str!("control.sh");
+pub(crate) const UNIT: &str = include_str!("fogfun-address.service");
+
+/// The address that the boards are to share.
+pub(crate) struct SharedAddress {
+    pub(crate) address: Ipv4Addr,
+    /// The listener's port without TLS.
+    port: u16,
+    /// The own address of each board that runs keepalived.
+    boards: BTreeSet<Ipv4Addr>,
+}
+
+impl SharedAddress {
+    pub(crate) fn new(
+        settings: &DeploySettings,
+        application: &Application,
+        boards: &[BoardFacts],
+    ) -> Option<Self> {
+        let address = application.shared_address?;
+        let mut sharing = BTreeSet::new();
+        for board in boards {
+            sharing.extend(board.network.interface_for(address).map(|interface| interface.address));
+            if !settings.absent.is_empty() {
+                sharing.extend(board.network.sharing_boards());
+            }
+        }
+        Some(Self { address, port: application.listener.as_ref()?.port, boards: sharing })
+    }
+
+    /// Returns the variables of `control.sh`. Their digest makes a later FogFun replace the files too.
+    pub(crate) fn settings_for(&self, board: &BoardFacts) -> Option<String> {
+        let interface = board.network.interface_for(self.address)?;
+        let boards: Vec<String> = self.boards.iter().map(ToString::to_string).collect();
+        Some(format!(
+            "address={} interface={} own={} boards={} port={} digest={:x}",
+            self.address,
+            shell_quoted(&interface.name),
+            interface.address,
+            boards.join(","),
+            self.port,
+            xxh3_64([CONTROL, UNIT].concat().as_bytes())
+        ))
+    }
+
+    pub(crate) fn is_set_up_on(&self, board: &BoardFacts) -> bool {
+        board.network.runs_keepalived && board.network.shared_settings == self.settings_for(board)
+    }
+
+    pub(crate) fn wireless_warning(&self, board: &BoardFacts) -> Option<String> {
+        let interface = board.network.interface_for(self.address)?;
+        interface.is_wireless.then(|| {
+            format!(
+                "warning: {} uses Wi-Fi, which loses keepalived's packets. The address may then move for no \
+                 reason, which disconnects the devices. Connect the board by cable.",
+                board.login
+            )
+        })
+    }
+}

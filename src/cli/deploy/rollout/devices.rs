@@ -1,0 +1,156 @@
+//! Tells the user where devices connect, and checks that the shared address has exactly one holder.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::plan::{RolloutAction, RolloutGoal, RolloutStep};
+use super::{POLL_INTERVAL, Rollout};
+use crate::cli::deploy::application::Application;
+use crate::cli::deploy::application::values::{DEVICES_PASSWORD, StoredSettings};
+use crate::cli::deploy::board::facts::BoardFacts;
+use crate::cli::deploy::board::ssh::{SshError, pasteable};
+use crate::cli::deploy::settings::DeploySettings;
+
+/// Chosen: ample for a takeover, and for keepalived's election after it.
+const HOLDER_TIMEOUT: Duration = Duration::from_secs(60);
+/// A keepalived that hears no holder takes the address about 4 s after its first check has passed.
+const ELECTION_TIME: Duration = Duration::from_secs(6);
+
+/// Returns the notes about a broker that changes or is missing, to print before the boards change.
+pub(crate) fn announce(
+    settings: &DeploySettings,
+    before: &StoredSettings,
+    application: &Application,
+    goal: &RolloutGoal,
+    boards: &[BoardFacts],
+) -> Vec<String> {
+    let mut texts = Vec::new();
+    let endpoint = endpoint(application, boards).unwrap_or_default();
+    if !goal.left_brokers.is_empty() {
+        texts.push(format!(
+            "The boards replace the broker {}. Its retained values and sessions do not move, and what it \
+             receives after the switch is not read. Devices must connect to {endpoint}, and subscribe again.",
+            goal.left_brokers.join(" and ")
+        ));
+    } else if before.has_listener && !application.has_listener {
+        let broker = application.mosquitto.clone().or_else(|| application.variable("BROKER", boards));
+        texts.push(format!(
+            "This version runs without --listener, so devices must connect to {}. The listener's retained \
+             values and sessions do not move there.",
+            broker.map_or("the broker of its module".to_owned(), |host| format!("the broker at {host}"))
+        ));
+        if settings.has_listener {
+            texts.push(
+                "The next `deploy` returns to the listener, unless you add --unset listener.".to_owned(),
+            );
+        }
+    } else if let Some(old) = before.shared_address
+        && application.shared_address != Some(old)
+    {
+        texts.push(format!("The boards give up {old}. Devices must connect to {endpoint}."));
+    }
+
+    texts.extend(warn_of_missing_broker(settings, application, goal));
+    if let Some(shared) = &goal.shared_address {
+        texts.extend(boards.iter().filter_map(|board| shared.wireless_warning(board)));
+        if before.shared_address != Some(shared.address) {
+            texts.push(format!(
+                "Make sure that {} is outside your router's DHCP range, which `deploy` cannot see.",
+                shared.address
+            ));
+        }
+    }
+    texts
+}
+
+/// Returns what to give the devices, if `deploy` has set up their broker.
+pub(super) fn advise(rollout: &Rollout<'_>) -> Option<String> {
+    let Rollout { settings, application, goal, boards, .. } = *rollout;
+    if let Some(warning) = warn_of_missing_broker(settings, application, goal) {
+        return Some(warning);
+    }
+
+    let endpoint = endpoint(application, boards)?;
+    let mut text = if application.mosquitto.is_some() || application.devices_password.is_some() {
+        format!(
+            "Devices connect to {endpoint} as the user `devices`, with the password in the file {}.",
+            settings.site.find(DEVICES_PASSWORD).display()
+        )
+    } else {
+        format!("Devices connect to {endpoint}, and log in as the module's listener requires.")
+    };
+    if application.shared_address.is_some() {
+        text += "\nGive them a keep-alive of 15 s: an idle device notices the loss of a board only by that.";
+    }
+    Some(text)
+}
+
+fn endpoint(application: &Application, boards: &[BoardFacts]) -> Option<String> {
+    if let Some(address) = &application.mosquitto {
+        return Some(format!("{address}:1883"));
+    }
+    let port = application.listener.as_ref()?.port;
+    if let Some(address) = application.shared_address {
+        return Some(format!("{address}:{port}"));
+    }
+    let each: Vec<String> = boards.iter().map(|board| format!("{}:{port}", board.address())).collect();
+    application.has_listener.then(|| each.join(" or "))
+}
+
+fn warn_of_missing_broker(
+    settings: &DeploySettings,
+    application: &Application,
+    goal: &RolloutGoal,
+) -> Option<String> {
+    let address = application.mosquitto.as_ref()?;
+    if goal.broker.is_some() {
+        return None;
+    }
+    Some(format!(
+        "warning: the broker is on the missing board {} ({address}), so no reading arrives while that board \
+         is down.\n\
+         Either give a new board its name and address, and run `{}`.\n\
+         Or make the other boards the broker at an unused address, and point the devices to it:\n    \
+         {} --address ADDRESS",
+        settings.absent.join(" or "),
+        settings.site.command(),
+        settings.command()
+    ))
+}
+
+/// Waits until exactly one board holds the shared address, if there is one. Returns the problem otherwise.
+pub(super) fn await_one_holder(
+    rollout: &Rollout<'_>,
+    steps: &[RolloutStep],
+) -> Result<Option<String>, SshError> {
+    let Some(address) = rollout.application.shared_address else { return Ok(None) };
+    if steps.iter().any(|step| matches!(step.action, RolloutAction::ShareAddress)) {
+        thread::sleep(ELECTION_TIME);
+    }
+
+    let begin = Instant::now();
+    let holders = loop {
+        let boards = rollout.probe_all()?.into_iter();
+        let holders: Vec<String> = boards.filter(|it| it.network.holds_shared).map(|it| it.login).collect();
+        if holders.len() == 1 || begin.elapsed() > HOLDER_TIMEOUT {
+            break holders;
+        }
+        thread::sleep(POLL_INTERVAL);
+    };
+
+    Ok(match &holders[..] {
+        [holder] => {
+            rollout.ssh.console.say(&format!("{holder}: holds the address {address}"));
+            None
+        }
+        [] => Some(format!(
+            "None of these boards holds {address}, so devices may be unable to connect. To see why:\n    {}",
+            pasteable(&rollout.boards[0].login, "sudo journalctl -u fogfun-address -n 30")
+        )),
+        _ => Some(format!(
+            "{} hold {address} at the same time, so devices keep losing their connections. Let the boards' \
+             firewalls pass VRRP (IP protocol 112) between them.",
+            holders.join(" and ")
+        )),
+    })
+}

@@ -1,0 +1,235 @@
+"""Three boards are one broker at one address, and a Swarm's Mosquitto loses its board.
+
+The devices of house.py know only one address, and check that each reading counts once.
+"""
+
+import contextlib
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from engines import Engine, run, until
+from logins import LAPTOP, NAMES, WithDocker
+from pages import commands
+from user import BOARDS, PATIENCE_SECONDS, User, claim
+
+HERE = Path(__file__).resolve().parent
+SHARED = "10.99.0.50"
+ATTIC = "10.99.0.1"
+
+
+class WithStandIn(WithDocker):
+    """A machine with Docker, on which a script runs the unit of the shared address."""
+
+    def script(self) -> str:
+        root = self.directory / "root"
+        boot = f"cp {HERE}/systemctl {root}/usr/local/bin/; chroot {root} /usr/local/bin/systemctl boot"
+        return super().script().replace("dockerd ", f"{boot}; dockerd ")
+
+
+class Devices:
+    def __init__(self, user: User, address: str, room: str) -> None:
+        self.process = user.laptop.start(f"exec python3 {HERE}/house.py {address} {room}")
+
+    def check(self, text: str) -> int:
+        """Returns how often the sensor has connected since the last check."""
+        assert self.process.stdin and self.process.stdout
+        print(file=self.process.stdin, flush=True)
+        line = self.process.stdout.readline()
+        assert line[:1].isdigit(), line + self.process.communicate()[0]
+        readings, gap, connections = line.split()
+        claim(f"{text}; {readings} readings count once, with a gap of {gap} s")
+        return int(connections)
+
+    def close(self) -> None:
+        self.process.communicate()
+
+
+def services_at_one_address(user: User, guest: User, release: Path) -> None:
+    user.create_with_classes(release)
+    user.follow("cluster.md", "Set up the boards")
+    with user.books("°C", "three services run behind a broker"):
+        user.expect(f"fogfun deploy --address {SHARED}", "--unset BROKER", code=1)
+    user.type("rm deploy.env")
+    for address, problem in ((ATTIC, "own address"), (LAPTOP, "Another machine"), ("10.99.0.255", "subnet")):
+        user.expect(f"fogfun deploy --unset BROKER --address {address}", problem, code=1)
+
+    command = guide_command("cluster.md")
+    user.expect(f"{command} --dry-run", "add     listener", f"add     address: {SHARED}", "queue is read")
+    user.expect(command, "retained values", "holds the address", f"connect to {SHARED}:1883")
+    with contextlib.closing(Devices(user, SHARED, "hall")) as devices:
+        devices.check("the boards have replaced the broker")
+        bad_days(user, devices)
+        second_laptop(user, guest, devices, "")
+
+        user.site.insert_new_cards("kitchen")
+        user.expect("fogfun deploy", "pi@kitchen: share the address")
+        lose_power(user, devices, user.site.lan.engines[2])
+
+    user.type("ssh root@kitchen fogfun uninstall")
+    assert_removed(user, "kitchen")
+    user.expect("fogfun deploy --unset address", f"give up {SHARED}")
+    assert_removed(user, *NAMES)
+    claim("uninstall and --unset address remove the address and its settings")
+
+
+def swarm_at_one_address(user: User, guest: User, release: Path) -> None:
+    user.create_with_classes(release)
+    user.type("echo FOGFUN_OPTIONS=--metrics 0.0.0.0:9464 >deploy.env")
+    (user.folder / "access.acl").write_text(
+        "user fogfun\ntopic #\ntopic $SYS/#\nuser devices\ntopic home/#\n"
+    )
+    user.follow("swarm.md", "Deploy")
+    for board in user.site.lan.engines:
+        user.expect(f"curl -s http://{board.address}:9464/metrics", "fogfun_")
+
+    password = (user.folder / "devices-password").read_text().strip()
+    user.expect(guide_command("swarm.md"), "queue is read", "holds the address")
+    user.expect(f"mosquitto_pub -h {SHARED} -u devices -P {password} -V 5 -q 1 -t other -n", "Not authorized")
+    with contextlib.closing(Devices(user, SHARED, "hall")) as devices:
+        devices.check("Mosquitto has given way, and its password and access list apply")
+        bad_days(user, devices)
+        second_laptop(user, guest, devices, "--swarm")
+
+    user.type("fogfun deploy --unset address")
+    assert_removed(user, *NAMES)
+    claim("--unset address removes the address and its settings")
+
+
+def swarm_without_its_broker(user: User, release: Path) -> None:
+    """Takes both ways out after the death of Mosquitto's board, and then returns to Mosquitto."""
+    user.create_with_classes(release)
+    user.follow("swarm.md", "Deploy")
+    for room, is_interrupted in (("hall", False), ("porch", True)):
+        with new_card_for_broker(user, room) as devices:
+            if is_interrupted:
+                deploy = user.laptop.open("fogfun deploy")
+                deploy.await_text("admit the devices")
+                deploy.press_ctrl_c()
+                deploy.finish()
+                devices.check("after an interrupted deploy, the board admits the devices by itself")
+            user.type("fogfun deploy")
+            devices.check("a new broker gets the readings that the devices have kept")
+
+    attic = user.site.lan.engines[0]
+    attic.pull_power()
+    await_swarm_without_attic(user)
+    without = "fogfun deploy --without pi@attic"
+    user.expect(without, "broker is on the missing board", f"{without} --address", code=4)
+    user.expect(f"{without} --address {ATTIC}", "own address of pi@attic", code=1)
+    user.expect(f"{without} --address {SHARED} || [ $? = 4 ]", "Deployed.", "holds the address")
+    with contextlib.closing(Devices(user, SHARED, "stairs")) as devices:
+        devices.check("two boards become the broker while Mosquitto's board is dead")
+        user.expect(f"{without} --unset address", "needs all boards", code=1)
+        user.site.power_on(attic)
+        until(
+            "attic is back", lambda: user.laptop.succeeds("fogfun deploy --dry-run"), seconds=PATIENCE_SECONDS
+        )
+        user.expect("fogfun deploy", "pi@attic: share the address")
+        devices.check("the next full deploy completes the address")
+
+    user.type("fogfun deploy --unset address")
+    user.expect("fogfun deploy --back", "without --listener", f"connect to {ATTIC}:1883")
+    with contextlib.closing(Devices(user, ATTIC, "roof")) as devices:
+        devices.check("--back returns to Mosquitto")
+
+
+@contextlib.contextmanager
+def new_card_for_broker(user: User, room: str) -> Iterator[Devices]:
+    user.site.insert_new_cards("attic")
+    with contextlib.closing(Devices(user, ATTIC, room)) as devices:
+        await_swarm_without_attic(user)
+        # By now the node pauses for long between two attempts, so the devices would come first.
+        time.sleep(60)
+        yield devices
+
+
+def await_swarm_without_attic(user: User) -> None:
+    def is_settled() -> bool:
+        machines = user.type("ssh root@cellar docker node ls --format {{.Hostname}},{{.Status}} || true")
+        return set(machines.split()) == {"attic,Down", "cellar,Ready", "kitchen,Ready"}
+
+    until("the Swarm misses attic", is_settled, seconds=PATIENCE_SECONDS, pause=1)
+
+
+def bad_days(user: User, devices: Devices) -> None:
+    user.expect("fogfun deploy --back", "--unset address", code=1)
+    user.expect("fogfun deploy --unset listener", "--unset address", code=1)
+    user.expect(f"fogfun deploy pi@{SHARED} pi@cellar pi@kitchen", "is the shared address", code=1)
+    user.type(f"fogfun status --on pi@{SHARED}")
+    for name in NAMES:
+        traces = user.type(
+            f"fogfun status --json --on root@{name}; fogfun logs -n 1000 --on root@{name} | cat"
+        )
+        assert "client-refused" not in traces and "255 bytes" not in traces, traces
+
+    for board in user.site.lan.engines:
+        lose_power(user, devices, board)
+
+    board = holder(user)
+    board.cable("down")
+    devices.check(f"the cable of {board.name} is cut while it holds the address")
+    board.cable("up")
+    await_cluster(user)
+    devices.check("its cable is plugged in again")
+
+    user.edit("°C", "degrees")
+    user.type("fogfun deploy")
+    devices.check("the application is updated")
+
+
+def lose_power(user: User, devices: Devices, board: Engine) -> None:
+    """Moves the address to the board first, because only then do the devices depend on it."""
+    others = [name for name in NAMES if name != board.name]
+    for name in others:
+        user.type(f"ssh root@{name} systemctl stop fogfun-address")
+    assert holder(user) is board
+    for name in others:
+        user.type(f"ssh root@{name} systemctl enable --now fogfun-address")
+    role = "is active" if user.active() == board.name else "is a standby"
+    devices.check(f"the address moves to {board.name}")
+
+    board.pull_power()
+    devices.check(f"{board.name} loses its power while it holds the address and {role}")
+    user.site.power_on(board)
+    await_cluster(user)
+
+
+def second_laptop(user: User, guest: User, devices: Devices, options: str) -> None:
+    guest.type(f"cp -r {user.folder} home; cd home; rm -f deploy.* devices-password access.acl")
+    guest.expect(f"fogfun deploy {options} {BOARDS}", "keep    listener", "keep    address", "already")
+    guest.type(f"cmp devices-password {user.folder}/devices-password")
+    assert devices.check("a second laptop keeps the address and the password") == 0
+
+
+def holder(user: User) -> Engine:
+    def only_holder() -> Engine | None:
+        show = ("ip", "address", "show", "dev", "eth0", "to", SHARED)
+        holders = [board for board in user.site.lan.engines if run(*board.host.inside(*show))]
+        return holders[0] if len(holders) == 1 else None
+
+    return until("exactly one board holds the address", only_holder)
+
+
+def await_cluster(user: User) -> None:
+    def is_whole() -> bool:
+        return all(user.laptop.succeeds(f"fogfun status --ready --on root@{name}") for name in NAMES)
+
+    until("all boards are ready", is_whole, seconds=PATIENCE_SECONDS, pause=1)
+    holder(user)
+
+
+def assert_removed(user: User, *names: str) -> None:
+    for name in names:
+        assert SHARED not in user.type(f"ssh root@{name} ip address")
+        assert user.type(f"ssh root@{name} cat /proc/sys/net/ipv4/conf/all/arp_ignore").strip() == "0"
+        assert not user.type(f"ssh root@{name} \"find /etc/systemd /opt -path '*fogfun?address*'\"")
+        assert not user.laptop.succeeds(f"ssh root@{name} pgrep keepalived")
+
+
+def guide_command(page: str) -> str:
+    return with_shared_address(commands(page, "Give the boards one address", 1)[0].line)
+
+
+def with_shared_address(line: str) -> str:
+    return line.replace("192.168.1.60", SHARED)
