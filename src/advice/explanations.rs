@@ -209,6 +209,15 @@ explain! {
              proxy in front of it refuses a call.";
     }
 
+    "Keep less in a state":
+    "Keep only the newest entries, or spread the data over more ids. At [the \
+     limit](../../boards/README.md#limits-on-sizes), each call that adds to the state fails." {
+        StateLarge =>
+            "A state, or the total of an id's states, has passed three quarters of its limit. The log says \
+             so at most once an hour for each field. `fogfun doctor` lists the largest of those that were \
+             written since the start.";
+    }
+
     "Raise the limits on sizes":
     "Raise the setting given in the alarm, and restart the node. In a cluster, do that on every board. Or \
      delete the state, or drop the message. [Sizes](../../boards/README.md#limits-on-sizes) has the limits." {
@@ -313,7 +322,8 @@ explain! {
         QuestionsFailing =>
             "[Questions](../guide/questions.md#when-there-is-no-answer) failed in the last hour: a service \
              is overloaded, has not answered or does not know the path, an asked function keeps failing, or \
-             an answer has the wrong type or is too large to store in the asking object's state.";
+             an answer has the wrong type or is too large to store in the asking object's state. Or an \
+             object's answers keep arriving after their timeouts.";
         BacklogFilling =>
             "Waiting results fill an egress's storage, and the node stops accepting messages when it is \
              full. `fogfun messages drop EGRESS` deletes them.";

@@ -141,6 +141,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
 
     let boards = boards(status).into_iter().chain(compared(status).map(|words| ("Compared", words)));
     let boards = boards.chain(lower_limits(status).map(|words| ("Sizes", words)));
+    let boards = boards.chain(fewer_features(status).map(|words| ("Features", words)));
     let own = copies(node).into_iter().find(|copy| copy.is_here).and_then(|copy| copy.computes);
     let own = own.or_else(|| node.compute.as_ref().map(computes));
     let boards = boards.chain(own.map(|words| ("Computes", words)));
@@ -273,6 +274,12 @@ fn waiting(status: &Status) -> String {
 fn lower_limits(status: &Status) -> Option<String> {
     let boards = status.node.cluster.as_ref()?.lower_limits.join(", ");
     (!boards.is_empty()).then(|| format!("limited by less memory or an older FogFun on {boards}"))
+}
+
+/// Lists the boards that keep the cluster from storing newer kinds of data.
+fn fewer_features(status: &Status) -> Option<String> {
+    let boards = status.node.cluster.as_ref()?.fewer_features.join(", ");
+    (!boards.is_empty()).then(|| format!("limited by an older FogFun on {boards}"))
 }
 
 /// Summarises how current the boards' copies of the state are; `None` outside a cluster.
@@ -471,5 +478,11 @@ mod tests {
         let row = "the last 100 records of `lamp`, `plug` for `m` of a/f, for example on lamp: why";
         assert_eq!(describe_skips(&status), [row]);
         assert_eq!(judge(&status, 0).headline, "All is well");
+    }
+
+    #[test]
+    fn the_boards_with_fewer_features_are_named() {
+        let status = serde_json::json!({ "node": { "cluster": { "fewer_features": ["attic"] } } }).into();
+        assert_eq!(fewer_features(&status).unwrap(), "limited by an older FogFun on attic");
     }
 }

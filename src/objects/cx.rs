@@ -150,9 +150,7 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
     /// # }
     /// ```
     pub fn cancel<R>(&mut self, call: Call<R>) {
-        let context = &mut *self.effects.context;
-        let cancelled =
-            call.into_message().and_then(|message| context.cancel(&message.token(context.self_address())));
+        let cancelled = call.into_message().and_then(|message| self.effects.cancel_timer(&message));
         self.effects.note(cancelled);
     }
 
@@ -294,7 +292,15 @@ impl UntypedContext<'_, '_> {
 
         let token = message.token(self.context.self_address());
         let call = self.encode(&message.call)?;
-        self.context.send_after_with_token(delay, message.to, call, &token)
+        self.context.send_after_with_token(delay, message.to, call, &token)?;
+        self.context.drop_repeated_timer_change();
+        Ok(())
+    }
+
+    fn cancel_timer(&mut self, message: &CallMessage) -> Result {
+        self.context.cancel(&message.token(self.context.self_address()))?;
+        self.context.drop_repeated_timer_change();
+        Ok(())
     }
 
     fn encode(&mut self, call: &StoredCall) -> Result<TypedValue> {

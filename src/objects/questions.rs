@@ -18,11 +18,12 @@
 
 mod answers;
 mod asking;
+mod carried;
 mod open_questions;
 mod tasks;
 mod types;
 
-pub(crate) use answers::{on_answer, on_outcome, on_timeout};
+pub(crate) use answers::{on_answer, on_carried_timeout, on_outcome, on_timeout};
 pub(crate) use asking::{Question, ask};
 pub(crate) use open_questions::{QUESTIONS_STATE, ReplyTo, StoredQuestion};
 pub(crate) use tasks::{TASK_TYPENAME, TASKS_STATE, TaskCall};

@@ -293,6 +293,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 .catch_up()
                 .is_some_and(|it| it.holds_any(now, &self.timers, &self.connectors)),
             messages_unbound: unbound.into_iter().collect(),
+            late_answers: self.late_answers.status(now),
+            large_states: self.large_states.status(now),
             too_large: self.too_large.status(&self.instances),
             dead_letters: self.dead_letters.count(),
             dead_letter_piles: self.dead_letters.status(&self.storage),
@@ -364,7 +366,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.epochs.add_dirty(deletes.bytes);
         states.delete(&address, deletes);
         if is_complete {
-            states.apply(&address, Mutation { name: name.into(), change }, self.account.limit());
+            let mutation = Mutation { name: name.into(), change };
+            let bytes_max = self.config.limits.sizes.value_bytes;
+            self.large_states.note_change(now, &address, &mutation, bytes_max, &mut self.outputs);
+            self.large_states.note_total(now, &address, None, &mut self.outputs);
+            states.apply(&address, mutation, self.account.limit());
         }
         self.instances.touch(index);
         self.epochs.mark_dirty(now);

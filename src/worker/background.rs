@@ -223,7 +223,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             is_offline: self.lifecycle.is_offline(),
             has_spare_memory,
         };
-        act(&mut self.passes.migrator, &mut parts)
+        let outcome = act(&mut self.passes.migrator, &mut parts);
+
+        // A migration renames or deletes states without a call.
+        self.large_states.forget(|function_type| self.instances.is_paused(function_type));
+        outcome
     }
 
     /// Prepares for [`Broadcast::Downtime`](super::io::Broadcast::Downtime). Call it right after the start.

@@ -63,6 +63,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         // If the function failed at the batch's first message, the reply has no effects to apply.
         if handled.messages > 0 {
             self.apply(now, index, handled.messages, effects)?;
+            let address = &self.instances.at(index).address;
+            self.large_states.note_total(now, address, handled.large_total.take(), &mut self.outputs);
+        }
+        for asked in handled.late_answers.iter().flatten() {
+            self.late_answers.note(now, asked);
         }
         self.keep_skipped_records(now, index, &mut handled);
         Ok(handled)
@@ -156,6 +161,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 break;
             }
             if offload.read_step(context, function, step, effects)? {
+                self.note_if_late(now, index, effects);
                 match self.apply(now, index, 1, effects) {
                     Ok(()) => {}
                     Err(ApplyError::Failed(error)) => return Err(error),
@@ -211,6 +217,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             now,
             index,
             config,
+            features: self.connectors.features(),
             account,
             instances,
             storage,

@@ -143,7 +143,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             ResolvedFunction::Nowhere => return InvocationOutcome::Unbound,
         };
 
-        let invocation = Invocation::new(now, address, *hash, envelope, function_index, is_timed);
+        let features = self.connectors.features();
+        let invocation = Invocation::new(now, address, *hash, envelope, function_index, is_timed, features);
         if invocation.is_poisoned(&config.suspects) {
             return InvocationOutcome::Poisoned;
         }
@@ -169,6 +170,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
         if let Some(remark) = remark {
             invocation.report(remark, journal, &mut self.connectors, &mut self.outputs);
+            self.note_if_late(now, index, effects);
         }
         InvocationOutcome::Succeeded
     }
@@ -231,7 +233,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             catch_up.on_call(self.instances.at(index), envelopes as usize, &mut self.channels);
         }
 
-        self.apply_state(index, deletes, effects);
+        self.apply_state(now, index, deletes, effects);
         self.timers.cancel_found(now, &own_timers, &mut self.epochs);
         if !cancellations.is_empty() {
             self.epochs.mark_dirty(now);
@@ -336,13 +338,21 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     /// Applies the state changes and removes them from `effects`.
-    fn apply_state(&mut self, at: InstanceIndex, deletes: EntriesToDelete, effects: &mut Effects) {
+    fn apply_state(
+        &mut self,
+        now: Instant,
+        at: InstanceIndex,
+        deletes: EntriesToDelete,
+        effects: &mut Effects,
+    ) {
         let Instance { address, states, .. } = self.instances.at(at);
+        let bytes_max = self.config.limits.sizes.value_bytes;
         states.delete(address, deletes);
         for mutation in effects.mutations.drain(..) {
             if let Some(downtime) = &mut self.downtime {
                 downtime.note_written(address, &mutation);
             }
+            self.large_states.note_change(now, address, &mutation, bytes_max, &mut self.outputs);
             states.apply(address, mutation, self.account.limit());
         }
         if states.is_dirty() {

@@ -63,6 +63,8 @@ mod invocation_outcome;
 mod invoke;
 pub mod io;
 mod journal_buffer;
+mod large_states;
+mod late_answers;
 mod lateness;
 mod lifecycle;
 mod mailbox;
@@ -126,6 +128,8 @@ use functions::FunctionTable;
 use instances::{Instance, InstanceIndex, Instances};
 use io::{Broadcast, ShellRequest, WorkerActivity, WorkerInput, WorkerOutput};
 use journal_buffer::JournalBuffer;
+use large_states::LargeStates;
+use late_answers::LateAnswerWatch;
 use lateness::LatenessTracker;
 use lifecycle::Lifecycle;
 use memory::MemoryAccount;
@@ -273,6 +277,8 @@ pub struct Worker<B, N> {
     /// waits for it. Each is removed when its reply is applied.
     quick_calls: HashSet<InstanceIndex, FixedState>,
     too_large: OversizedIds,
+    large_states: LargeStates,
+    late_answers: LateAnswerWatch,
     offload: OffloadedCalls,
     journal: JournalBuffer,
     expiry: ExpirySweeper,
@@ -338,6 +344,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             remote: RemoteCalls::new(config.limits.calls_bytes),
             quick_calls: HashSet::default(),
             too_large: OversizedIds::default(),
+            large_states: LargeStates::default(),
+            late_answers: LateAnswerWatch::default(),
             offload: OffloadedCalls::default(),
             journal: JournalBuffer::new(config.placement.worker_count()),
             expiry: ExpirySweeper::default(),

@@ -323,4 +323,4 @@ const NOT_WITHDRAWN: &str = "the object did not answer, and your request was dro
 
 // In the tests, this module stands in for `fogfun::objects`: see the end of `lib.rs`.
 #[cfg(test)]
-pub(crate) use fogfun_objects::{Call, Cx, Object, State, generated};
+pub(crate) use fogfun_objects::{Call, Cx, Object, State, Then, generated};

@@ -22,6 +22,7 @@ mod kafka;
 mod kinds;
 mod linked;
 mod listener;
+mod lookups;
 mod memory;
 mod migration;
 mod objects;

@@ -88,6 +88,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let sizes = sizes.within(self.account.limit());
         if sizes != self.config.limits.sizes {
             self.config.limits.sizes = sizes;
+            self.large_states.forget(|_| true);
             let remote = self.remote.calls().iter().map(|(index, _)| index);
             let calling: Vec<_> = remote.chain(self.offload.calls().iter().map(|(index, _)| index)).collect();
             for index in calling {

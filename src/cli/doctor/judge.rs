@@ -4,7 +4,7 @@ use std::path::Path;
 
 use fogfun_advice::judgement;
 use fogfun_advice::metrics::{HostSensors, THROTTLED_FLAGS};
-use fogfun_core::admin::{AlarmKind, Platform, Status};
+use fogfun_core::admin::{AlarmKind, LargeState, Platform, Status};
 use fogfun_host::connections::broker_probe::BrokerFacts;
 use fogfun_host::connections::mqtt_client::ClientError;
 use fogfun_host::ram;
@@ -146,6 +146,9 @@ pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<Check
             _ => CheckResult::warn(check, problem.text, advice),
         }
     }));
+    for large in status.workers.iter().flat_map(|worker| &worker.large_states) {
+        found.push(CheckResult::warn(AlarmKind::StateLarge.as_str(), large.text(), LargeState::ADVICE));
+    }
     if node.is_surveying_states {
         found.push(CheckResult::ok("states", "the node is still looking for states that no function uses"));
     }
@@ -593,5 +596,16 @@ mod tests {
                 spacing: Duration::ZERO,
             }),
         }
+    }
+
+    #[test]
+    fn a_large_state_is_only_a_warning_and_no_problem_of_the_status() {
+        let large = serde_json::json!([{ "function_type": "a/b", "id": "x", "name": "parts" }]);
+        let status =
+            serde_json::json!({ "node": { "serving": true }, "workers": [{ "large_states": large }] }).into();
+        let found = node(&status, "", Path::new("data"));
+        assert_eq!((found[1].check.as_str(), found[1].severity), ("state-large", Warn));
+        assert!(found[1].text.contains(r#"`parts` of a/b "x""#));
+        assert!(judgement::judge(&status, 0).problems.is_empty());
     }
 }

@@ -83,6 +83,7 @@ catalogue! {
         DeadLettersDropped = "dead-letters-dropped",
         DeadLettersFull = "dead-letters-full",
         ClientLettersDropped = "client-letters-dropped",
+        StateLarge = "state-large",
         ValueTooLarge = "value-too-large",
         MessagesUnbound = "messages_unbound",
         StatesUnused = "states-unused",

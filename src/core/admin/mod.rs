@@ -22,7 +22,7 @@ pub use migration::{
     Action, MIGRATION_ID, Migration, MigrationCounts, MigrationStatus, NameCheck, Rename, RenameStatus,
 };
 pub use platform::Platform;
-pub use questions::FailedQuestions;
+pub use questions::{FailedQuestions, LateAnswers};
 pub use queues::{QueueKind, QueueStatus, RefusalStatus};
 pub use read::LineError;
 pub use replicas::ReplicaStatus;
@@ -33,8 +33,8 @@ pub use states::{ClockState, ConnectionStatus, FlinkStep, FullGroup, IntakeLimit
 pub use status::Status;
 pub use status_parts::{
     ConnectorProblem, ConnectorStatus, DeadLetterSummary, EndpointStatus, FIELDS_OUTBOX, FailingFunction,
-    FlowStatus, FunctionStatus, IdsTooLarge, IntakeClosed, LISTENER_NAME, LostSession, NewestDeadLetter,
-    NodeStatus, OUTPUTS_OUTBOX, Stopped, WorkerStatus,
+    FlowStatus, FunctionStatus, IdsTooLarge, IntakeClosed, LISTENER_NAME, LargeState, LostSession,
+    NewestDeadLetter, NodeStatus, OUTPUTS_OUTBOX, Stopped, WorkerStatus,
 };
 pub use usage::{StoredStates, UnusedStates};
 pub use value::{AdminValue, InvalidValue};

@@ -13,6 +13,16 @@ pub const TIMEOUT_TYPENAME: &str = "fogfun.types/timeout";
 pub const CONTINUATION_TYPENAME: &str = "fogfun.types/continuation";
 /// The prefix of the cancellation tokens of the timers that time out questions.
 pub const TOKEN_PREFIX: &str = "fogfun.question:";
+/// The entry of the open questions that stands for all those that carry their continuation.
+pub const CARRIED_ENTRY: &str = "carried";
+
+/// The answers of one function type that keep arriving after their questions have ended.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct LateAnswers {
+    pub asked: String,
+    pub count: u64,
+}
 
 /// The recently failed questions (requests that await an answer) to one egress or function type.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
@@ -107,7 +117,11 @@ fn timeout(timeout: &Value) -> Option<String> {
 }
 
 fn continuation(question: &Value) -> Option<String> {
-    Some(format!("continues with {}", text_of_call(&question["then"])?))
+    let then = text_of_call(&question["then"])?;
+    Some(match question.get("ticket") {
+        Some(_) => format!("the timeout of a question, then {then}"),
+        None => format!("continues with {then}"),
+    })
 }
 
 fn tasks(tasks: &Value) -> Option<String> {
@@ -118,7 +132,12 @@ fn tasks(tasks: &Value) -> Option<String> {
 
 fn state(state: &Value) -> Option<String> {
     let mut all = Vec::new();
-    for question in state.as_object()?.values() {
+    for (ticket, question) in state.as_object()? {
+        if ticket == CARRIED_ENTRY {
+            all.push("further questions, which `fogfun timers` lists".to_owned());
+            continue;
+        }
+
         let answers = question["answers"].as_array()?;
         let missing = match answers.iter().filter(|answer| answer.is_null()).count() {
             1 => "an answer".to_owned(),

@@ -538,6 +538,9 @@ pub struct ClusterStatus {
     /// release.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lower_limits: Vec<String>,
+    /// Members whose release does not understand all kinds of data that this board can store.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fewer_features: Vec<String>,
     /// Connected boards whose vote in elections is restricted, because their log has lost entries.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub damaged_logs: Vec<String>,

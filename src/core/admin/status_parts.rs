@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::reasons::FailedCall;
 use super::{
     AlarmKeyword, AlarmKind, ClockState, ConnectionStatus, FailedQuestions, FlinkStatus, FullGroup,
-    Histogram, IntakeLimit, ListenerStatus, MethodStatus, MigrationStatus, QueueStatus, RefusalStatus,
-    RenameStatus, ScheduleStatus, TimerEntry, UnusedAttribute,
+    Histogram, IntakeLimit, LateAnswers, ListenerStatus, MethodStatus, MigrationStatus, QueueStatus,
+    RefusalStatus, RenameStatus, ScheduleStatus, TimerEntry, UnusedAttribute,
 };
 
 /// The node's control plane and store. Counts are since the start.
@@ -35,6 +35,30 @@ pub struct NodeStatus {
     pub commit_latency: Histogram,
     /// When the epoch that is waiting for its commit ended, in milliseconds of runtime time.
     pub committing_since_ms: Option<u64>,
+}
+
+/// A state that has passed three quarters of its size limit.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct LargeState {
+    pub function_type: String,
+    pub id: String,
+    pub name: String,
+    pub bytes: usize,
+    pub bytes_max: usize,
+    /// Whether the sizes concern all states of the id together. `name` is then the largest of them.
+    pub is_total: bool,
+}
+
+impl LargeState {
+    pub const ADVICE: &str = "Keep less, for example only the newest entries, or spread the data over \
+        more ids. At the limit, each call that adds to it fails";
+
+    pub fn text(&self) -> String {
+        let Self { function_type, id, name, bytes, bytes_max, is_total } = self;
+        let verb = if *is_total { "and its other states total" } else { "has" };
+        format!("the state `{name}` of {function_type} {id:?} {verb} {bytes} of at most {bytes_max} bytes")
+    }
 }
 
 /// The ids of one function type that are blocked, because a state, a message or a reply exceeds a size limit.
@@ -74,6 +98,9 @@ pub struct WorkerStatus {
     pub messages_unbound: Vec<(String, u64)>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub too_large: Vec<IdsTooLarge>,
+    /// The largest of the nearly full states that were written since the start.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub large_states: Vec<LargeState>,
     /// Records for a broker whose egress has no session: the node is stopped, or the module omits the egress.
     #[serde(skip_serializing_if = "is_zero")]
     pub records_without_session: u64,
@@ -90,6 +117,8 @@ pub struct WorkerStatus {
     pub gaps: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failed_questions: Vec<FailedQuestions>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub late_answers: Vec<LateAnswers>,
     pub queues: Vec<QueueStatus>,
     pub refusals: Vec<RefusalStatus>,
     pub dead_letters: u64,

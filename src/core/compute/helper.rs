@@ -18,6 +18,7 @@ use crate::function::{CallClock, Context, Directory, FunctionError, StatefulFunc
 use crate::limits::{SizeLimits, TABLE_KEY_BYTES_MAX};
 use crate::state::base::BaseError;
 use crate::state::value::{Envelope, decode_envelope, decode_state, encode};
+use crate::support::DataFeatures;
 use crate::value::payload::Payload;
 use crate::value::{Address, TypeName};
 
@@ -127,10 +128,11 @@ impl HelperFunctions {
         let now_ms = state.now_ms;
         let wall_ms = state.wall_ms;
         let sizes = state.sizes;
+        let features = state.features;
         let zone = from.zone_rules();
         let clock = CallClock { unix_ms: &|| wall_ms, zone };
         let context = Context::new(address, caller, headers, now_ms, &mut self.effects, state, from);
-        let mut context = context.with_clock(clock).with_sizes(sizes);
+        let mut context = context.with_clock(clock).with_sizes(sizes).with_features(features);
         let begun_us = clock_us();
         let result = catch_unwind(AssertUnwindSafe(|| function.invoke(&mut context, argument)));
         let took_us = clock_us().saturating_sub(begun_us);
@@ -149,6 +151,7 @@ fn unpack(request: HelperRequest) -> Option<(Address, Vec<Envelope>, PrefetchedS
         is_whole: false,
         wall_ms: request.wall_ms,
         sizes: request.sizes,
+        features: request.features.map_or(DataFeatures::NONE, DataFeatures),
         ..PrefetchedState::whole(request.now_ms)
     };
     for fact in request.facts {
@@ -179,6 +182,7 @@ pub struct PrefetchedState {
     /// The wall-clock time that the call's invocations see, in Unix milliseconds.
     pub wall_ms: u64,
     sizes: SizeLimits,
+    features: DataFeatures,
     /// Whether the copy contains all states of the address.
     is_whole: bool,
     states: BTreeMap<SmolStr, KnownEntries>,
@@ -203,6 +207,7 @@ impl PrefetchedState {
             now_ms,
             wall_ms: now_ms,
             sizes: SizeLimits::DEFAULT,
+            features: DataFeatures::NONE,
             is_whole: true,
             states: BTreeMap::new(),
             missed: None,

@@ -12,6 +12,7 @@
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::time::Duration;
 
 use jiff::tz::TimeZone;
@@ -24,6 +25,7 @@ use crate::function::effects::{
 use crate::function::kinds::{StateKind, StateKinds};
 use crate::function::{Expiration, FunctionError, StatefulFunction};
 use crate::limits::{DELAY_MS_MAX, SizeLimits, TABLE_KEY_BYTES_MAX, TOKEN_BYTES_MAX, TooLarge};
+use crate::support::{DataFeature, DataFeatures};
 use crate::value::message::{EgressRecord, Headers, Message};
 use crate::value::payload::Payload;
 use crate::value::question::Question;
@@ -33,6 +35,9 @@ use crate::value::{TypedValue, UnknownFields};
 /// A state write replaces an earlier change of the same entry only if that is among this many latest changes.
 /// So a state that is written in a loop becomes one change, and filling a table takes linear time.
 const REPLACE_LOOKBACK: usize = 8;
+/// The lookback for a state that is not a table or buffer. Chosen: a loop may add to a window for each of a
+/// logger's channels.
+const VALUE_REPLACE_LOOKBACK: usize = 128;
 
 /// The functions, egresses and operations that the application binds.
 #[doc(hidden)]
@@ -77,6 +82,7 @@ pub struct Context<'a> {
     effects: &'a mut Effects,
     effects_bytes: usize,
     sizes: SizeLimits,
+    features: DataFeatures,
     state: &'a mut dyn StateAccess,
     directory: &'a dyn Directory,
     /// Which kind of state (value, table or buffer) the function has used each name for. The function object
@@ -122,6 +128,7 @@ impl<'a> Context<'a> {
             effects,
             effects_bytes: 0,
             sizes: SizeLimits::DEFAULT,
+            features: DataFeatures::NONE,
             state,
             directory,
             kinds: None,
@@ -160,6 +167,34 @@ impl<'a> Context<'a> {
     #[doc(hidden)]
     pub fn value_bytes_max(&self) -> usize {
         self.sizes.value_bytes
+    }
+
+    /// Sets the kinds of stored data that every board understands.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_features(self, features: DataFeatures) -> Self {
+        Self { features, ..self }
+    }
+
+    #[must_use]
+    #[doc(hidden)]
+    pub fn has_feature(&self, feature: DataFeature) -> bool {
+        self.features.has(feature)
+    }
+
+    /// Drops the timer or cancellation that the latest one repeats, so that a loop does not multiply it. The
+    /// token must belong to this function type alone, because a dropped cancellation frees no token.
+    #[doc(hidden)]
+    pub fn drop_repeated_timer_change(&mut self) {
+        let Some((latest, earlier)) = self.effects.delayed.split_last() else { return };
+        let is_repeated =
+            |it: &DelayedEffect| discriminant(it) == discriminant(latest) && it.token() == latest.token();
+        let Some(position) = earlier.iter().rposition(is_repeated) else { return };
+
+        self.effects_bytes -= size_of::<DelayedEffect>();
+        if let DelayedEffect::Send { message, .. } = self.effects.delayed.remove(position) {
+            self.effects_bytes -= message.argument.heap_bytes();
+        }
     }
 
     /// Replaces the default limits by those of the node.
@@ -572,7 +607,9 @@ impl Context<'_> {
     ) -> Result<(), FunctionError> {
         let bytes = value.typename.len() + value.value.len() + value.unknown_fields.bytes().len();
         if let Err(size) = self.sizes.check_value(bytes) {
-            return Err(FunctionError::terminal(format!("a value of state `{name}` has {size}")));
+            return Err(FunctionError::terminal(format!(
+                "keep less in this state if you can: a value of state `{name}` has {size}"
+            )));
         }
         self.stage(name, Change::Put { subkey, value })
     }
@@ -638,10 +675,11 @@ fn recent_of_same_entry<'e>(
     name: &SmolStr,
     change: &Change,
 ) -> Option<&'e mut Mutation> {
+    let is_value = subkey_of(change).is_some_and(|subkey| subkey.is_empty());
     mutations
         .iter_mut()
         .rev()
-        .take(REPLACE_LOOKBACK)
+        .take(if is_value { VALUE_REPLACE_LOOKBACK } else { REPLACE_LOOKBACK })
         .filter(|mutation| mutation.name == *name)
         .take_while(|mutation| mutation.change != Change::Clear)
         .find(|mutation| subkey_of(&mutation.change) == subkey_of(change))

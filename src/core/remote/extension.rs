@@ -4,6 +4,7 @@
 //! InvocationBatchRequest   1000 extension: Extension
 //! Extension                1 takes_partial_reply · 2 zone_name · 3 zone_rules
 //!                          · 4 value_bytes · 5 states_bytes · 6 takes_window_stop · 7 removes_rejection
+//!                          · 8 takes_queued_removals · 9 takes_carried_continuations
 //! FromFunction             1000 stop: Stop · 1001 skipped · 1002 elapsed_us · 1003 skip: Skip, …
 //!                          · 1004 unused_attribute: UnusedAttribute, … · 1005 unread: UndecodedAnswer, …
 //! Stop                     1 handled · 2 error · 3 is_rejection · 4 is_for_window
@@ -20,6 +21,7 @@
 use smol_str::SmolStr;
 
 use super::outcome::printable;
+use crate::support::{DataFeature, DataFeatures};
 use crate::value::protobuf::{Reader, WireError, put_bool, put_bytes, put_number};
 
 /// The time zone that a module names, in a form that needs no zone files where the function runs.
@@ -37,7 +39,7 @@ pub struct NamedZone {
 pub struct RequestExtension {
     /// The encoded protobuf fields that are the same in every request.
     fields: Vec<u8>,
-    limits: Option<StateLimits>,
+    limits: Option<(StateLimits, DataFeatures)>,
     encoded: Vec<u8>,
 }
 
@@ -76,16 +78,18 @@ impl RequestExtension {
         Self { fields, limits: None, encoded }
     }
 
-    /// Adds the current size limits for states to the requests that a program gets from a worker. They
+    /// Adds the cluster's size limits and features to the requests that a program gets from a worker. They
     /// also ask it to stop at a closed window, which only a worker delivers before the rest of the batch.
-    pub fn set_limits(&mut self, limits: StateLimits) {
-        if self.limits.replace(limits) == Some(limits) {
+    pub fn set_limits(&mut self, limits: StateLimits, features: DataFeatures) {
+        if self.limits.replace((limits, features)) == Some((limits, features)) {
             return;
         }
         let mut fields = self.fields.clone();
         put_number(VALUE_BYTES, limits.value_bytes as u64, &mut fields);
         put_number(STATES_BYTES, limits.states_bytes as u64, &mut fields);
         put_bool(TAKES_WINDOW_STOP, true, &mut fields);
+        put_bool(TAKES_QUEUED_REMOVALS, features.has(DataFeature::QueuedRemovals), &mut fields);
+        put_bool(TAKES_CARRIED_CONTINUATIONS, features.has(DataFeature::CarriedContinuations), &mut fields);
         self.encoded.clear();
         put_bytes(EXTENSION, &fields, &mut self.encoded);
     }
@@ -263,6 +267,8 @@ const STATES_BYTES: u32 = 5;
 const TAKES_WINDOW_STOP: u32 = 6;
 /// Says that the worker removes the key `rejection` from the dead letter of a continuation.
 const REMOVES_REJECTION: u32 = 7;
+const TAKES_QUEUED_REMOVALS: u32 = 8;
+const TAKES_CARRIED_CONTINUATIONS: u32 = 9;
 // Fields of FromFunction.
 const STOP: u32 = 1_000;
 const SKIPS: u32 = 1_001;

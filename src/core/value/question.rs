@@ -22,6 +22,11 @@ pub const ANSWER_TYPENAME: &str = "fogfun.types/answer";
 /// The size limit for the body of a web service's answer. Chosen: escaping it in JSON may double its size,
 /// and it must still fit into a message on the smallest board.
 pub const BODY_BYTES_MAX: usize = 120 * 1024;
+/// The largest continuation that the ticket of a question to an object carries. Chosen: room for a record's
+/// fields, but little of a message.
+pub const CARRIED_BYTES_MAX: usize = 4096;
+/// The longest ticket of a question to an object, whose continuation is in Base64.
+const CALL_TICKET_BYTES_MAX: usize = TOKEN_BYTES_MAX + 4 * CARRIED_BYTES_MAX.div_ceil(3);
 /// An answer quotes at most this many bytes of the question that it answers.
 const QUOTE_BYTES_MAX: usize = 120;
 const FAILURE_BYTES_MAX: usize = 1_000;
@@ -89,7 +94,9 @@ impl Question {
         if value.typename != QUESTION_TYPENAME {
             return None;
         }
-        Self::parse(value.bytes()).filter(|question| question.ticket.len() <= TOKEN_BYTES_MAX)
+        let question = Self::parse(value.bytes())?;
+        let bytes_max = if question.call.is_some() { CALL_TICKET_BYTES_MAX } else { TOKEN_BYTES_MAX };
+        (question.ticket.len() <= bytes_max).then_some(question)
     }
 
     /// Parses a question's JSON. If the HTTP request in it is malformed, that request is left empty.

@@ -7,12 +7,12 @@ use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Address, Context, FunctionError, TypedValue};
 use serde_json::Value;
 
-use super::open_questions::OpenQuestions;
+use super::carried;
+use super::open_questions::{OpenQuestions, StoredQuestion, TIMED_OUT};
 use super::tasks::{self, TaskCall};
 use super::types::too_large;
 use crate::Result;
 
-const TIMED_OUT: &str = "the timeout has passed";
 const NOT_BEGUN: &str = "an earlier task of this object is still running";
 const INTERRUPTED: &str = "the node stopped before the task's result was stored";
 
@@ -62,15 +62,34 @@ pub(crate) fn on_timeout(context: &mut Context<'_>, message: &TypedValue) -> Res
     open.send_continuation(context)
 }
 
+/// Sends the continuation in the timer of a carried question, unless that question is closed.
+pub(crate) fn on_carried_timeout(context: &mut Context<'_>, ticket: &str, failed: &StoredQuestion) -> Result {
+    let mut questions = OpenQuestions::load(context)?;
+    if !carried::close(&mut questions, ticket)? {
+        return Ok(());
+    }
+    questions.store(context)?;
+    failed.send_continuation(context)
+}
+
 /// Stores one answer in its open question, or skips it if it is late. `asked` names the egress, function type
 /// or task that answered.
 fn take(context: &mut Context<'_>, asked: &str, mut answer: RawAnswer) -> Result {
     let whole_ticket = std::mem::take(&mut answer.ticket);
     let quote = std::mem::take(&mut answer.question);
-    let (ticket, number) = whole_ticket.rsplit_once('.').unwrap_or_default();
+    let (ticket, mut suffix) = whole_ticket.rsplit_once('.').unwrap_or_default();
     let bytes = answer.to_value().bytes().len();
     let mut questions = OpenQuestions::load(context)?;
-    let Some(slot @ None) = slot_of(&mut questions, ticket, number) else {
+
+    // From here on, a carried question is handled as a stored one, which its only answer closes.
+    if let Some(open) = carried::decode(suffix)
+        && carried::close(&mut questions, ticket)?
+    {
+        questions.0.insert(ticket.to_owned(), open);
+        suffix = "0";
+    }
+
+    let Some(slot @ None) = slot_of(&mut questions, ticket, suffix) else {
         let question = if quote.is_empty() { "a question" } else { &quote };
         context.note_skipped(format!(
             "the answer of {asked} to {question} arrived after its timeout, or after its object was removed"
@@ -79,7 +98,7 @@ fn take(context: &mut Context<'_>, asked: &str, mut answer: RawAnswer) -> Result
     };
     *slot = Some(answer);
     if questions.excess(context)? > 0
-        && let Some(slot) = slot_of(&mut questions, ticket, number)
+        && let Some(slot) = slot_of(&mut questions, ticket, suffix)
     {
         *slot = Some(RawAnswer { bytes: Some(bytes), ..RawAnswer::default().unknown("too large") });
         context.note_unread(asked, &too_large(bytes));

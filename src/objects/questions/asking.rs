@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
-use fogfun_core::admin::questions::{TIMEOUT_TYPENAME, TOKEN_PREFIX};
+use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME, TOKEN_PREFIX};
+use fogfun_core::support::DataFeature;
 use fogfun_core::value::HttpRequest;
 use fogfun_core::value::call::call_text;
-use fogfun_core::value::question::QUESTION_TYPENAME;
-use fogfun_core::{Context, FunctionError};
+use fogfun_core::value::question::{QUESTION_TYPENAME, RawAnswer};
+use fogfun_core::{Context, FunctionError, TypedValue};
 use serde::Serialize;
 use serde_json::json;
 
-use super::open_questions::{OpenQuestions, ReplyTo, StoredQuestion};
+use super::carried;
+use super::open_questions::{OpenQuestions, ReplyTo, StoredQuestion, TIMED_OUT};
 use super::tasks::{self, TaskCall};
 use super::types::{Part, PartKind};
 use crate::Result;
@@ -22,6 +24,11 @@ use crate::outputs::QuestionTarget;
 /// The most answers that one object may wait for. Chosen: that many open questions with small arguments fit a
 /// state.
 const AWAITED_MAX: usize = 1000;
+/// From this many stored answers on, a question to one object carries its continuation. Chosen: most of the
+/// state stays free for the questions that cannot.
+const CROWDED_ANSWERS: usize = 100;
+/// From this size of the state on, a question to one object carries its continuation too.
+const CROWDED_BYTES: usize = 64 * 1024;
 /// An egress normally times out its own questions: it reports the reason in the commit that stops their
 /// retries. The asker's timer is only a fallback, so it fires this much later.
 const EGRESS_GRACE: Duration = Duration::from_secs(2);
@@ -42,7 +49,7 @@ struct QuestionToObject<'a> {
 }
 
 pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Question) -> Result {
-    let Question { parts, is_list, timeout, then, reply } = question;
+    let Question { mut parts, is_list, timeout, then, reply } = question;
     if timeout.is_zero() {
         return Err(FunctionError::terminal("the timeout of a question must be above zero"));
     }
@@ -52,13 +59,52 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
     }
 
     let answers = parts.iter().map(|_| None).collect();
-    let open = StoredQuestion { then, answers, is_list, reply };
+    let open = StoredQuestion { then, answers, is_list, reply, ticket: None };
     if parts.is_empty() {
         return open.send_continuation(context);
     }
 
     let mut questions = OpenQuestions::load(context)?;
     let ticket = new_ticket(context, &questions, &open)?;
+    let is_to_one_object = !is_list && matches!(parts[..], [Part(PartKind::Object(_))]);
+    if is_to_one_object
+        && may_carry(context, &questions)?
+        && let Some(suffix) = carried::encode(&open)?
+    {
+        let ticket = carried::open(&mut questions, ticket)?;
+        send(context, egresses, parts.remove(0), &format!("{ticket}.{suffix}"), timeout)?;
+        set_timer(context, timeout, carried_timer(open, &ticket)?, &ticket)?;
+    } else {
+        send_stored(context, egresses, parts, &ticket, timeout, &open.then)?;
+        questions.0.insert(ticket, open);
+    }
+
+    check_limits(context, &questions)?;
+    questions.store(context)
+}
+
+fn may_carry(context: &mut Context<'_>, questions: &OpenQuestions) -> Result<bool> {
+    let awaited = questions.awaited();
+    let is_crowded = awaited >= CROWDED_ANSWERS || OpenQuestions::stored_bytes(context)? >= CROWDED_BYTES;
+    Ok(is_crowded && awaited < AWAITED_MAX && context.has_feature(DataFeature::CarriedContinuations))
+}
+
+/// The timer is a continuation, so that an earlier version, which drops the answer, still runs it.
+fn carried_timer(mut open: StoredQuestion, ticket: &str) -> Result<TypedValue> {
+    open.answers = vec![Some(RawAnswer::default().unknown(TIMED_OUT))];
+    open.ticket = Some(ticket.to_owned());
+    Ok(json_value(CONTINUATION_TYPENAME, &serde_json::to_vec(&open)?))
+}
+
+/// Sends a question whose continuation is stored, and sets its timer.
+fn send_stored(
+    context: &mut Context<'_>,
+    egresses: &Egresses,
+    parts: Vec<Part>,
+    ticket: &str,
+    timeout: Duration,
+    then: &StoredCall,
+) -> Result {
     let is_of_service =
         |part: &Part| matches!(part.0, PartKind::Outside { asked: QuestionTarget::Service(_), .. });
     let delay = if parts.iter().any(is_of_service) { timeout.saturating_add(EGRESS_GRACE) } else { timeout };
@@ -68,18 +114,13 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
         texts.push(send(context, egresses, part, &format!("{ticket}.{number}"), timeout)?);
     }
 
-    let timer = json!({"ticket": ticket, "waits_for": waits_for(&texts, &text_of(&open.then)?)});
-    let timer = json_value(TIMEOUT_TYPENAME, timer.to_string().as_bytes());
-    context.send_after_with_token(
-        delay,
-        context.self_address().clone(),
-        timer,
-        &format!("{TOKEN_PREFIX}{ticket}"),
-    )?;
+    let timer = json!({"ticket": ticket, "waits_for": waits_for(&texts, &text_of(then)?)});
+    set_timer(context, delay, json_value(TIMEOUT_TYPENAME, timer.to_string().as_bytes()), ticket)
+}
 
-    questions.0.insert(ticket, open);
-    check_limits(context, &questions)?;
-    questions.store(context)
+fn set_timer(context: &mut Context<'_>, delay: Duration, timer: TypedValue, ticket: &str) -> Result {
+    let token = format!("{TOKEN_PREFIX}{ticket}");
+    context.send_after_with_token(delay, context.self_address().clone(), timer, &token)
 }
 
 /// Derives a question's id, its ticket, from the time and a checksum, so that it needs no stored counter and
@@ -134,7 +175,7 @@ fn check_limits(context: &Context<'_>, questions: &OpenQuestions) -> Result {
     if awaited > AWAITED_MAX {
         return Err(FunctionError::terminal(format!(
             "this id would wait for {awaited} answers; the limit is {AWAITED_MAX}. Ask fewer at a time, shorten \
-             the timeout, or spread the work over more ids"
+             the timeout, or spread the work over more ids. Two plain messages have no limit"
         )));
     }
     match questions.excess(context)? {

@@ -20,6 +20,7 @@ use crate::call::StoredCall;
 use crate::encoding::{json_value, pack};
 
 pub(crate) const QUESTIONS_STATE: &str = "_questions";
+pub(super) const TIMED_OUT: &str = "the timeout has passed";
 const STATE: SmolStr = SmolStr::new_static(QUESTIONS_STATE);
 /// The bytes reserved for each pending answer: enough to replace `null` by the longest failure that the
 /// asking object itself stores, such as a timeout.
@@ -27,7 +28,7 @@ const FAILURE_BYTES: usize = 100;
 
 pub(super) struct OpenQuestions(pub(super) BTreeMap<String, StoredQuestion>);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Default)]
 pub(crate) struct StoredQuestion {
     /// The continuation, without its first argument.
     pub(crate) then: StoredCall,
@@ -37,6 +38,9 @@ pub(crate) struct StoredQuestion {
     pub(super) is_list: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reply: Option<ReplyTo>,
+    /// Set only in the timer of a [carried](super::carried) question.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ticket: Option<String>,
 }
 
 /// The object, the HTTP client or the operator that waits for what a method returns.
@@ -59,6 +63,10 @@ impl OpenQuestions {
 
     pub(super) fn awaited(&self) -> usize {
         self.0.values().flat_map(|open| &open.answers).filter(|answer| answer.is_none()).count()
+    }
+
+    pub(super) fn stored_bytes(context: &mut Context<'_>) -> Result<usize> {
+        Ok(context.stored(&STATE, |stored| stored.value.len())?.unwrap_or(0))
     }
 
     /// The bytes by which the open questions, with room for their missing answers, exceed the size limit on a

@@ -14,6 +14,7 @@ use fogfun_core::remote::size::AdaptiveBatchSize;
 use fogfun_core::remote::specs::StateSpecs;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
+use fogfun_core::value::Address;
 use fogfun_core::value::question::ANSWER_TYPENAME;
 use smol_str::SmolStr;
 
@@ -23,6 +24,7 @@ use super::{RemoteCalls, RemoteType, SLOW_AFTER};
 use crate::call_context::{ApplyError, CallContext, NextAction};
 use crate::instances::{InstanceIndex, Instances};
 use crate::journal_buffer::NextCallDetails;
+use crate::large_states::StateSize;
 
 /// The messages that a reply has handled. Their statistics are counted only once the reply's effects are
 /// applied.
@@ -33,8 +35,10 @@ pub(crate) struct HandledMessages {
     /// Set if the function handled only a part of the batch.
     stop: Option<BatchStop>,
     skipped: u32,
-    /// How many of the skipped messages are answers to the function's own requests that came too late.
-    late_answers: u32,
+    /// The senders of the skipped messages that are late answers to the function's own requests.
+    pub(crate) late_answers: Vec<Option<Address>>,
+    /// The total of the id's states, if it is near its limit.
+    pub(crate) large_total: Option<StateSize>,
     /// The records that the function skipped, as far as their method and reason are known.
     skipped_records: Vec<SkippedRecord>,
 }
@@ -89,7 +93,7 @@ impl RemoteCalls {
                 let handled = stop.as_ref().map_or(envelopes, |stop| stop.handled);
                 let batch = self.calls.batch(context.index);
                 let RemoteType { config, specs, .. } = &self.types[function.0];
-                batch.sizes.check_states(context, config, specs, effects)?;
+                let large_total = batch.sizes.check_states(context, config, specs, effects)?;
 
                 let skipped = skipped(body, handled);
                 let skips = if skipped > 0 { skips(body, handled) } else { Vec::new() };
@@ -120,6 +124,7 @@ impl RemoteCalls {
                     stop,
                     skipped,
                     late_answers,
+                    large_total,
                     skipped_records,
                 }))
             }
@@ -261,10 +266,10 @@ impl RemoteCalls {
         let HandledMessages { messages: envelopes, took, skipped, late_answers, skipped_records, .. } =
             handled;
         let function = self.calls.batch(context.index).function;
-        for _ in 0..late_answers {
+        for _ in &late_answers {
             context.outputs.count(Counter::AnswersLate);
         }
-        for _ in late_answers..skipped {
+        for _ in late_answers.len()..skipped as usize {
             context.outputs.count(Counter::RecordsSkipped);
         }
         let remote = &mut self.types[function.0];
@@ -318,13 +323,18 @@ impl RemoteCalls {
     }
 }
 
-/// Counts the skipped messages that are answers to the function's own requests.
-fn late_answers(context: &mut CallContext<'_, impl BaseRead>, skips: &[Option<SkipReason>]) -> u32 {
-    let mut count = 0;
+/// Returns the senders of the skipped messages that are answers to the function's own requests.
+fn late_answers(
+    context: &mut CallContext<'_, impl BaseRead>,
+    skips: &[Option<SkipReason>],
+) -> Vec<Option<Address>> {
+    let mut senders = Vec::new();
     for (skip, waiting) in skips.iter().zip(context.instance().mailbox.in_memory()) {
-        count += u32::from(skip.is_some() && waiting.envelope.value.typename == ANSWER_TYPENAME);
+        if skip.is_some() && waiting.envelope.value.typename == ANSWER_TYPENAME {
+            senders.push(waiting.envelope.caller.clone());
+        }
     }
-    count
+    senders
 }
 
 fn failure_of(error: &ReplyError) -> FunctionError {

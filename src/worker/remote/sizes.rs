@@ -13,6 +13,7 @@ use fogfun_core::state::base::BaseRead;
 
 use crate::call_context::CallContext;
 use crate::instances::Instance;
+use crate::large_states::{StateSize, is_near_limit};
 
 /// What an address's call knows about its sizes.
 #[derive(Clone, Copy, Default, Debug)]
@@ -85,35 +86,47 @@ impl CallSizes {
         is_narrow
     }
 
-    /// Refuses effects that make the address's states grow beyond the endpoint's limit.
+    /// Refuses effects that make the address's states grow beyond the endpoint's limit. Returns their total
+    /// if it is near that limit.
     pub(super) fn check_states(
         &self,
         context: &mut CallContext<'_, impl BaseRead>,
         config: &EndpointConfig,
         specs: &StateSpecs,
         effects: &Effects,
-    ) -> Result<(), FunctionError> {
+    ) -> Result<Option<StateSize>, FunctionError> {
         let sizes = context.config.limits.sizes;
         let limit = config.body_bytes_max(&sizes);
         let written = effects.mutations.iter().map(|mutation| written_bytes(&mutation.change));
-        if self.states_bytes + written.sum::<usize>() <= limit {
-            return Ok(());
+        if !is_near_limit(self.states_bytes + written.sum::<usize>(), limit) {
+            return Ok(None);
         }
+
         let Instance { address, states, .. } = context.instances.at(context.index);
         let mut view = context.storage.view(address, states, context.now.as_millis(), sizes);
         let mut bytes = 0;
+        let mut largest = (0, "");
         for spec in specs.current() {
-            bytes += match effects.mutations.iter().rfind(|mutation| mutation.name == spec.name) {
+            let own_bytes = match effects.mutations.iter().rfind(|mutation| mutation.name == spec.name) {
                 Some(mutation) => written_bytes(&mutation.change),
                 None => view.entry(&spec.name, &[])?.map_or(0, state_bytes),
             };
+            bytes += own_bytes;
+            largest = largest.max((own_bytes, spec.name.as_str()));
         }
+
+        let (_, name) = largest;
         if bytes <= limit.max(self.states_bytes) {
-            return Ok(());
+            return Ok(is_near_limit(bytes, limit).then(|| StateSize {
+                name: name.into(),
+                bytes,
+                bytes_max: limit,
+            }));
         }
         let remedy = config.body_remedy(&sizes);
         Err(FunctionError::terminal(format!(
-            "the states of the id would total {bytes} bytes; the limit is {limit}. {remedy}"
+            "keep less in `{name}` if you can: the states of the id would total {bytes} bytes; the \
+             limit is {limit}. {remedy}"
         )))
     }
 }

@@ -14,6 +14,7 @@ use fogfun_core::remote::outcome::judge;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::Envelope;
+use fogfun_core::support::DataFeatures;
 use fogfun_core::value::Address;
 
 use super::recorded_state::{self, RecordedTimer, States};
@@ -35,6 +36,7 @@ impl<B: BaseRead, N: InvocationMonitor> Sandbox<B, N> {
     pub(super) fn new(mut worker: Box<Worker<B, N>>) -> Self {
         worker.epochs = EpochTracker::after(Epoch(0), worker.config.limits.epoch_bytes);
         worker.journal.start();
+        worker.connectors.set_features(DataFeatures::ALL);
         Self { worker, now: Instant::MIN }
     }
 

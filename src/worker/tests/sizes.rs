@@ -14,6 +14,8 @@ const LARGE_BYTES: usize = 1_000_000;
 fn function(context: &mut Context<'_>, text: &str) -> Result<(), FunctionError> {
     match text {
         "fill" => TEXT.set(context, "x".repeat(LARGE_BYTES)),
+        "grow" => TEXT.set(context, "x".repeat(200_000)),
+        "shrink" => TEXT.set(context, "x".repeat(190_000)),
         // It ignores the error of a read, and would overwrite the state as if it were empty.
         "append" => {
             let stored = TEXT.get(context).ok().flatten().unwrap_or_default();
@@ -46,6 +48,27 @@ fn a_value_above_the_limit_is_a_dead_letter_at_once_that_names_the_setting() {
     send(&mut bench, "x", "fill");
     let [letter] = bench.events_of("dead-letter")[..] else { panic!() };
     assert!(letter.contains("has 1000028 bytes; the limit is 262144. Raise `memory_bytes`"), "{letter}");
+    assert!(letter.contains("keep less in this state if you can: a value"), "{letter}");
+}
+
+#[test]
+fn a_state_near_its_limit_is_listed_while_it_is_large_and_its_field_is_logged_once() {
+    let mut bench = on_server();
+    change_sizes(&mut bench, SizeLimits::DEFAULT);
+    for (text, listed) in [("shrink", 0), ("grow", 1), ("append", 1), ("shrink", 0), ("grow", 1)] {
+        send(&mut bench, "x", text);
+        assert_eq!(bench.status(0).large_states.len(), listed);
+    }
+    for id in 0..20 {
+        send(&mut bench, &id.to_string(), "grow");
+    }
+
+    assert_eq!(bench.status(0).large_states.len(), 16);
+    let [warning] = bench.events_of("state-large")[..] else { panic!() };
+    assert!(
+        warning.starts_with(r#"the state `text` of test/a "x" has 200028 of at most 262144"#),
+        "{warning}"
+    );
 }
 
 #[test]

@@ -272,7 +272,7 @@ fn a_timer_that_waited_behind_readings_closes_nothing() {
     room.add(NOON);
     room.stay_down(HOUR + 2 * MINUTE);
     room.add(NOON + MINUTE);
-    let outdated = HOURS.message(None, Some((NOON + HOUR + 2 * MINUTE) * 1_000));
+    let outdated = message::<Summary>(HOURS.name, None, Some((NOON + HOUR + 2 * MINUTE) * 1_000));
     assert!(room.harness.invoke(&attic(), outdated).unwrap().is_empty());
 }
 
@@ -759,4 +759,22 @@ fn each_reading_counts_once_or_is_handed_back_whatever_its_time() {
         case.check();
     }
     assert!(late > 100 && unusable > 100);
+}
+
+#[test]
+fn a_loop_over_many_windows_changes_each_state_and_timer_once() {
+    fn upload(context: &mut Context<'_>, rows: i64) -> Result<(), FunctionError> {
+        for row in 0..rows {
+            let time = Timestamp::from_second(context.now().timestamp().as_second() - 60 * (rows - row))?;
+            for name in ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"] {
+                Windows::tumbling(name, Duration::from_secs(3600)).add_at(context, time, 1.0)?;
+            }
+        }
+        Ok(())
+    }
+
+    let logger = Address::new(TypeName::from_static("test/logger"), "x").unwrap();
+    let mut harness = Harness::of(Handlers::new().on(upload));
+    let effects = harness.invoke(&logger, 30_i64).unwrap();
+    assert_eq!((effects.mutations.len(), effects.delayed.len()), (10, 10));
 }

@@ -13,7 +13,7 @@ use fogfun_core::admin::backups::BackupStatus;
 use fogfun_core::admin::reasons::Exclusion;
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, Comparison, FaultStatus, TwinStatus};
 use fogfun_core::admin::wording::is_or_are;
-use fogfun_core::support::DataFeature;
+use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_process::clock::wall_ms;
 
 use super::BoardNames;
@@ -155,6 +155,7 @@ impl<'m> StatusView<'m> {
             wanted: self.membership.boards(),
             other_module: self.of_other_module(),
             lower_limits: self.with_lower_limits(&now.members),
+            fewer_features: self.with_fewer_features(&now.members),
             majority: now.members.majority(),
             boards: now.members.voters.iter().map(|board| self.of_board(*board, now)).collect(),
             term: now.term,
@@ -440,6 +441,14 @@ impl<'m> StatusView<'m> {
         let is_lower =
             |board: &BoardId| self.table.of(*board).is_some_and(|row| value_bytes(row) < own_bytes);
         members.all().filter(is_lower).map(|board| self.name_of(board)).collect()
+    }
+
+    /// The members that are known to understand fewer kinds of stored data than this board.
+    fn with_fewer_features(&self, members: &Members) -> Vec<String> {
+        let is_older = |board: &BoardId| {
+            self.table.of(*board).is_some_and(|row| row.support().features < DataFeatures::ALL)
+        };
+        members.all().filter(is_older).map(|board| self.name_of(board)).collect()
     }
 
     /// Names the parts of the application's code that differ between the connected `board` and this board.

@@ -84,6 +84,17 @@ fn a_write_beyond_the_total_of_the_states_is_a_dead_letter_at_once_and_the_id_go
 }
 
 #[test]
+fn a_total_near_its_limit_is_listed_with_its_largest_state() {
+    let mut rig = Rig::new(roomy());
+    for (text, listed) in [("a 20000", 0), ("b 30000", 1), ("c 10", 1), ("a 10", 0)] {
+        rig.send("x", text);
+        assert_eq!(rig.bench.status(0).large_states.len(), listed);
+    }
+    let [warning] = rig.bench.events_of("state-large")[..] else { panic!() };
+    assert!(warning.starts_with("the state `b`") && warning.contains("other states total"), "{warning}");
+}
+
+#[test]
 fn states_that_already_exceed_the_total_are_delivered_and_may_only_shrink() {
     let mut rig = Rig::new(roomy());
     rig.store("x", &["a", "b", "c"], 30_000);

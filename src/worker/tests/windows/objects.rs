@@ -4,6 +4,7 @@
 use embassy_time::Instant;
 use fogfun_core::function::testing::FIRST_UNIX_MS;
 use fogfun_core::state::key::Key;
+use fogfun_core::support::DataFeatures;
 use fogfun_module::Module;
 use fogfun_mqtt::fake_broker::BrokerSettings;
 use fogfun_objects::prelude::*;
@@ -41,7 +42,14 @@ impl Charger {
                 "forget" => cx.forget(),
                 "expire" => cx.after(MINUTE * number.unsigned_abs(), removal),
                 "expire-with-key" => cx.after(MINUTE * number.unsigned_abs(), removal.key("k")),
-                "stay" => cx.cancel(removal.key("k")),
+                "forward" => cx.send(Charger::of("total").record(format!("hours {number}"))),
+                "upload" => {
+                    for minute in 0..number {
+                        Self::SLIDES.add_at(cx, time - MINUTE * (2 * number - minute).unsigned_abs(), 1.0)?;
+                        cx.cancel(cx.me().record(String::new()));
+                        cx.after(MINUTE, cx.me().record("bill".to_owned()));
+                    }
+                }
                 _ => return reject(format!("rejected at {}", self.kwh)),
             }
         }
@@ -85,10 +93,14 @@ impl ChargerNode {
     fn after_downtime(record: &str) -> Self {
         let mut node = Self::new();
         node.handle(&[record]);
-        node.0.bench.now += embassy_time::Duration::from_secs(5 * 3600);
-        node.0.restart(1);
-        node.0.wait(Duration::from_secs(1));
+        node.restart_after_five_hours();
         node
+    }
+
+    fn restart_after_five_hours(&mut self) {
+        self.0.bench.now += embassy_time::Duration::from_secs(5 * 3600);
+        self.0.restart(1);
+        self.0.wait(Duration::from_secs(1));
     }
 
     /// Handles the records as one backlog, and returns the new results.
@@ -174,20 +186,44 @@ fn overdue_windows_without_times_close_at_once() {
 }
 
 #[test]
-fn a_timed_removal_waits_for_overdue_windows_with_times() {
-    let mut node = ChargerNode::after_downtime("slides 0, expire 180");
-    assert!(node.wait(1).is_empty());
-    node.handle(&["slides 0"]);
-    assert_eq!(node.wait(63), ["slide 2", "slide 2"]);
-    assert!(node.stored().is_empty());
+fn a_timed_removal_closes_the_overdue_windows_with_times() {
+    for features in [DataFeatures::ALL, DataFeatures::NONE] {
+        let mut node = ChargerNode::new();
+        node.handle(&["hours 0, slides 0, expire 180"]);
+        node.0.bench.features = features;
+        node.restart_after_five_hours();
+        assert_eq!(node.wait(0), ["hour 1", "slide 1", "slide 1"]);
+        assert!(node.stored().is_empty());
+    }
 }
 
 #[test]
-fn a_removal_that_waits_can_be_cancelled() {
+fn a_timed_removal_leaves_the_next_session_alone() {
     let mut node = ChargerNode::after_downtime("hours 0, expire-with-key 180");
-    node.handle(&["stay"]);
-    assert_eq!(node.wait(3), ["hour 1"]);
-    assert_eq!(node.handle(&["bill"]), ["bill 1"]);
+    assert_eq!(node.handle(&["hours 1, hours 60"]), ["hour 1", "hour 2"]);
+    node.wait(3);
+    assert_eq!(node.handle(&["bill"]), ["bill 2"]);
+}
+
+#[test]
+fn a_timed_removal_follows_a_window_that_fails() {
+    let stored = ChargerNode::after_downtime("hours 6, expire 180").stored();
+    assert!(matches!(&stored[..], [letter] if letter.starts_with("dead letter")), "{stored:?}");
+}
+
+#[test]
+fn a_timed_removal_overtakes_the_next_session_through_a_crash() {
+    for calls in 0..6 {
+        let mut node = ChargerNode::after_downtime("hours 0");
+        node.handle(&["expire-with-key 1"]);
+        node.0.wait(MINUTE / 2);
+        node.0.bench.pass_time(MINUTE / 2);
+        node.0.bench.send(&address("test/charger", "x"), "hours 1, hours 60");
+        node.0.bench.run(0, calls);
+        node.0.bench.commit();
+        node.0.restart(1);
+        assert_eq!(node.handle(&["bill"]), ["hour 1", "hour 2", "bill 2"], "{calls} calls");
+    }
 }
 
 #[test]
@@ -197,4 +233,17 @@ fn neither_an_earlier_nor_a_direct_removal_waits() {
     let mut node = ChargerNode::after_downtime("hours 0");
     node.handle(&["forget"]);
     assert!(node.stored().is_empty());
+}
+
+#[test]
+fn a_long_upload_sets_each_timer_once() {
+    let mut node = ChargerNode::new();
+    assert_eq!(node.handle(&["upload 4320"]).len(), 71);
+    assert_eq!(node.wait(2), ["bill 0"]);
+}
+
+#[test]
+fn a_late_reading_from_another_object_names_the_recipe() {
+    let error = Harness::new(app()).unwrap().publish("in/x", "forward -10, forward -200").unwrap_err();
+    assert!(error.to_string().contains("A total over several devices"), "{error}");
 }

@@ -1,0 +1,216 @@
+//! An object asks another for each record of a backlog. The C numbers are those of protocols/questions.md.
+
+use fogfun_core::limits::WorkerLimits;
+use fogfun_core::state::key::Key;
+use fogfun_core::support::DataFeatures;
+use fogfun_module::Module;
+use fogfun_mqtt::fake_broker::BrokerSettings;
+use fogfun_objects::prelude::*;
+
+use super::bench::{Bench, address, limits, with_effects};
+use super::linked::{Linked, application, numbers, problems};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Default, State)]
+struct Article {}
+
+#[function("test/article")]
+impl Article {
+    fn target(&self, number: usize) -> usize {
+        number
+    }
+
+    #[on("stall/{id}")]
+    fn stall(&self, text: String) -> Result {
+        Err(text.into())
+    }
+
+    fn refuse(&self) -> Result<usize> {
+        reject("unknown")
+    }
+
+    fn relay(&self, cx: &mut Cx<Self>, number: usize) -> Reply<usize> {
+        cx.ask_and_reply(Article::of("other").target(number), TIMEOUT, cx.me().relayed())
+    }
+
+    #[then]
+    fn relayed(&self, target: Answer<usize>) -> Result<usize> {
+        Ok(target?)
+    }
+}
+
+#[derive(Default, State)]
+struct Scale {}
+
+#[function("test/scale")]
+impl Scale {
+    const OUT: Output<String> = Output::new("out/{id}");
+
+    #[on("in/{id}")]
+    fn weighed(&self, cx: &mut Cx<Self>, record: String) -> Result {
+        let (verb, number) = record.split_once(' ').unwrap();
+        let number = number.parse()?;
+        let then = cx.me().judge(number);
+        match verb {
+            "ask" => cx.ask(Article::of("tea").target(number), TIMEOUT, then),
+            "relay" => cx.ask(Article::of("tea").relay(number), TIMEOUT, then),
+            "refuse" => cx.ask(Article::of("tea").refuse(), TIMEOUT, then),
+            "miss" => cx.ask(Call::<usize>::to("test/article", "tea", "missing"), TIMEOUT, then),
+            "forward" => cx.send(Scale::of(format!("behind-{}", cx.id())).weighed(format!("ask {number}"))),
+            _ => cx.forget(),
+        }
+        Ok(())
+    }
+
+    #[then]
+    fn judge(&self, cx: &mut Cx<Self>, target: Answer<usize>, number: usize) {
+        let result = match target {
+            Ok(target) if target == number => number.to_string(),
+            Ok(target) => format!("{number}:{target}"),
+            Err(failed) if failed.is_rejected => format!("{number}:rejected"),
+            Err(_) => format!("{number}:unknown"),
+        };
+        cx.publish(Self::OUT, result);
+    }
+}
+
+fn bench() -> Bench {
+    let module = Module::from(App::new("test").with::<Article>().with::<Scale>());
+    let yaml = module.with_wiring("kind: fogfun.mqtt.v1/broker\nspec: {address: 'mqtt://broker'}\n");
+    let limits = WorkerLimits { memory_bytes: 64 << 20, sizes: with_effects(1 << 20), ..limits() };
+    Bench::of(1, limits, application(&yaml, module))
+}
+
+fn node_with_backlog(bench: Bench, verb: &str, records: usize) -> Linked {
+    let mut node = Linked::at(BrokerSettings::default(), bench);
+    for number in 0..records {
+        node.bench.send(&address("test/scale", "x"), format!("{verb} {number}"));
+    }
+    node
+}
+
+/// Returns the results of the scale, and checks that its questions have left nothing behind.
+fn finish(node: &mut Linked) -> Vec<String> {
+    node.live();
+    node.bench.fold();
+    let is_left =
+        |key: &Key<'_>| matches!(key, Key::State { .. } | Key::Delayed { .. } | Key::DeadLetter { .. });
+    assert_eq!(node.bench.stored(is_left), 0);
+    node.heard_on("out/x")
+}
+
+#[test]
+fn c1_each_record_is_continued_once_and_in_order_through_crashes() {
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut node = node_with_backlog(bench(), "ask", 1_200);
+    for _ in 0..12 {
+        node.bench.run(0, random.usize(..700));
+        node.bench.commit();
+        if random.bool() {
+            node.bench.fold();
+        }
+        node.bench.run(0, random.usize(..20));
+        node.restart(1);
+    }
+    node.restart(2);
+    assert_eq!(finish(&mut node), numbers(0..1_200));
+}
+
+#[test]
+fn a_helper_process_carries_continuations_too() {
+    let mut node = node_with_backlog(bench().with_helpers(), "ask", 1_010);
+    assert_eq!(finish(&mut node), numbers(0..1_010));
+}
+
+#[test]
+fn c2_a_timeout_continues_once_and_status_reports_the_late_answers_for_a_while() {
+    for mut bench in [bench(), bench().with_helpers()] {
+        // The article waits for the retry of a message until the questions have timed out.
+        bench.limits.attempts_max = 2;
+        bench.limits.backoff_min = 4 * TIMEOUT;
+        bench.limits.backoff_max = 4 * TIMEOUT;
+        bench.restart(1);
+        bench.send(&address("test/article", "tea"), "stall");
+
+        let mut node = node_with_backlog(bench, "ask", 110);
+        node.live();
+        pass_minutes(&mut node, 7);
+        let expected: Vec<_> = (0..110).map(|number| format!("{number}:unknown")).collect();
+        assert_eq!(node.heard_on("out/x"), expected);
+
+        let late = "questions-failing 110 answers from test/article came too late";
+        assert!(problems(&mut node).concat().contains(late), "{:?}", problems(&mut node));
+        pass_minutes(&mut node, 10);
+        assert!(!problems(&mut node).concat().contains(late));
+    }
+}
+
+fn pass_minutes(node: &mut Linked, minutes: u32) {
+    for _ in 0..12 * minutes {
+        node.bench.pass_time(Duration::from_secs(5));
+        node.live();
+    }
+}
+
+#[test]
+fn c3_a_rejection_by_the_method_or_the_node_reaches_its_continuation() {
+    for verb in ["refuse", "miss"] {
+        let expected: Vec<_> = (0..110).map(|number| format!("{number}:rejected")).collect();
+        assert_eq!(finish(&mut node_with_backlog(bench(), verb, 110)), expected);
+    }
+}
+
+#[test]
+fn c4_a_removal_ends_the_carried_questions() {
+    let mut node = node_with_backlog(bench(), "ask", 110);
+    node.bench.send(&address("test/scale", "x"), "forget 0");
+    for number in 200..310 {
+        node.bench.send(&address("test/scale", "x"), format!("ask {number}"));
+    }
+    assert_eq!(finish(&mut node), numbers(200..310));
+}
+
+#[test]
+fn c5_an_asked_method_can_reply_later() {
+    assert_eq!(finish(&mut node_with_backlog(bench(), "relay", 250)), numbers(0..250));
+}
+
+#[test]
+fn c6_beside_an_older_board_all_continuations_are_stored() {
+    let mut node = node_with_backlog(bench(), "ask", 110);
+    node.bench.tell_features(0, DataFeatures::NONE);
+    while node.bench.status(0).messages_delayed < 110 {
+        node.bench.run(0, 1);
+    }
+    node.bench.commit();
+    node.bench.fold();
+    let is_carried = |value: &[u8]| value.escape_ascii().to_string().contains("carried");
+    assert!(!node.bench.base.values().iter().any(|(_, value)| is_carried(value)));
+
+    node.bench.tell_features(0, DataFeatures::ALL);
+    assert_eq!(finish(&mut node), numbers(0..110));
+}
+
+#[test]
+fn objects_that_forward_and_ask_have_the_same_results_in_a_backlog_as_live() {
+    for seed in 0..2 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut live = node_with_backlog(bench(), "ask", 0);
+        let mut late = node_with_backlog(bench(), "ask", 0);
+        late.restart(random.usize(1..4));
+        for number in 0..300 {
+            let scale = address("test/scale", random.choice(["x", "x", "y"]).unwrap());
+            let record = format!("{} {number}", random.choice(["ask", "ask", "refuse", "forward"]).unwrap());
+            late.bench.send(&scale, record.as_str());
+            live.bench.send(&scale, record);
+            live.live();
+        }
+
+        finish(&mut late);
+        assert_eq!(late.heard.len(), 300);
+        for topic in ["out/x", "out/y", "out/behind-x", "out/behind-y"] {
+            assert_eq!(late.heard_on(topic), live.heard_on(topic), "seed {seed}");
+        }
+    }
+}
