@@ -6,6 +6,7 @@
     a call with the header `operator`             the one that `fogfun.call` names, or none: see `built_in`
     a call from a function or a timer             the one that its value names
     a question, an answer or a timeout            the asked one, or the continuation: see `_questions`
+    a removal that follows closed windows         `forget`
     a record from Kafka or an earlier module      each whose topic matches
     a timer that the SDK has set                  the one with `@stored(token=…)`
     any other                                     the one with `@on_message`
@@ -33,8 +34,8 @@ from .._questions.asking import ASKING, QUESTION
 from .._questions.continuations import may_continue
 from .._questions.open_questions import QUESTIONS
 from .._values.json import read_json
-from .._values.typed import CONTENT, TYPENAME
-from .._windows import Windows, removal_delay
+from .._values.typed import CONTENT, QUEUED_REMOVAL, TYPENAME, WINDOWS_MESSAGE, LazyMessage, Value
+from .._windows import Windows, check_sender, close_overdue
 from .built_in import OPERATOR, BuiltInCall, announce_controls, exists, is_new
 from .operator_call import OPERATOR_CALL, run_call
 
@@ -152,6 +153,10 @@ class Dispatcher:
         typename = context.argument[TYPENAME]
         if not headers and typename == CALL.typename and is_from_function(context):
             return self._pass_call(instance, context.argument[CONTENT])
+        if typename == WINDOWS_MESSAGE:
+            check_sender(context)
+            rounds = read_json(context.argument[CONTENT])["removal"]["rounds"]
+            return self._remove_after_windows(instance, rounds)
         caller = context.caller
         if caller and caller.typename != CLIENT and typename in TYPES:
             return _OF_QUESTION
@@ -187,12 +192,29 @@ class Dispatcher:
         return method.function(instance, *args, **kwargs)
 
     def _pass_removal(self, instance: Any, call: dict[str, Any]) -> Any:
-        """A timer for `forget` sets itself again while a window is open that a downtime has delayed."""
         context = instance.context
         is_timer = "key" in call or context.caller == context.address
-        if is_timer and (delay := removal_delay(context, self.members.windows)):
-            return instance.after(delay, key=call.get("key", "")).forget()
-        return instance.forget()
+        return self._remove_after_windows(instance, 0) if is_timer else instance.forget()
+
+    def _remove_after_windows(self, instance: Any, rounds: int) -> Any:
+        """Closes windows that a downtime has delayed, and follows them as a message, until none is left.
+
+        The method of one window may close another. So the message goes one round for each `Windows`, of
+        which `rounds` are left.
+        """
+        context = instance.context
+        own = context.address
+        if close_overdue(context, self.members.windows.values()):
+            rounds = len(self.members.windows)
+        if rounds == 0:
+            return instance.forget()
+
+        if context.node_takes_queued_removals:
+            removal = Value(WINDOWS_MESSAGE, True, QUEUED_REMOVAL + b"%d}}" % (rounds - 1))
+            context.has_closed_window = True
+        else:
+            removal = self.members.methods["forget"].bare_call
+        return context.send(LazyMessage(own.typename, own.id, removal))
 
     def _matching(self, headers: bytes) -> list[tuple[Method, dict[str, str]]]:
         topic = find_header(headers, "topic")

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Callable, ClassVar, Iterable, TypeVar, ca
 
 from statefun import Context
 
-from .._calls.context import FORGET, RUNNING, SERVED, TIMER_CHANGE, lost
+from .._calls.context import FORGET, RUNNING, SERVED, lost
 from .._calls.headers import is_from_function
 from .._calls.records import Record, now, record
 from .._classes.declarations import CLASS_PLACES, Place
@@ -112,7 +112,7 @@ class Function:
             cancellation = self._cancellations.get(method.__func__)
             if cancellation:
                 context: Any = self.context
-                context.add_effect(TIMER_CHANGE, cancellation)
+                context.change_timer(cancellation, cancellation)
                 return
         cancel_timer(self.context, method, key)
 

@@ -39,11 +39,11 @@ FORGET = "fogfun.forget"
 It is also the token whose cancellation ends all own timers.
 """
 
-# Descriptions for `add_effect`.
+# A description for `add_effect`.
 RECORD = "a record for an egress"
-TIMER_CHANGE = "a change of a timer"
 
 _set_slot = object.__setattr__
+_join = b"".join
 
 
 class Limits(NamedTuple):
@@ -61,6 +61,8 @@ class Extension(NamedTuple):
     limits: Limits | None
     takes_window_stop: bool
     removes_rejection: bool
+    takes_queued_removals: bool
+    takes_carried_continuations: bool
 
 
 class CallContext(UserFacingContext):
@@ -73,6 +75,7 @@ class CallContext(UserFacingContext):
         "_extension",
         "_function",
         "_target",
+        "_timer_changes",
         "argument",
         "has_closed_window",
         "has_ended",
@@ -105,6 +108,7 @@ class CallContext(UserFacingContext):
         self.states_before = states
         self.written: States = {}
         self.sent: list[Effect] = []
+        self._timer_changes: dict[str | bytes, list[bytes]] = {}
         self.unix_seconds = seconds
         self._extension = extension
         self.has_ended = False
@@ -143,6 +147,16 @@ class CallContext(UserFacingContext):
         return self._extension.removes_rejection
 
     @property
+    def node_takes_queued_removals(self) -> bool:
+        """Whether every board knows the removal that follows an object's closed windows."""
+        return self._extension.takes_queued_removals
+
+    @property
+    def node_takes_carried_continuations(self) -> bool:
+        """Whether every board knows the questions that carry their continuation."""
+        return self._extension.takes_carried_continuations
+
+    @property
     def state_names(self) -> frozenset[str]:
         """The declared states. `states_before` may also have those of an earlier version."""
         names: frozenset[str] = self._function.storage_spec.names
@@ -176,6 +190,26 @@ class CallContext(UserFacingContext):
             raise TypeError("these bytes name no egress: write `fogfun.send_egress(context, egress, value)`")
         self.add_effect(RECORD, (encode_record, message))
 
+    def set_timer(self, delay_ms: int, message: Message, token: str) -> None:
+        """Sets a timer whose token this package has made."""
+        self.change_timer(token, encode_timer(DelayedMessage(False, delay_ms, message, token)))
+
+    def change_timer(self, key: str | bytes, encoded: bytes) -> None:
+        """Drops this call's earlier change with the same key, so that a loop does not multiply it.
+
+        The key of a timer is its token, and that of a cancellation is its encoding.
+        """
+        if key in self._timer_changes:
+            self._timer_changes[key].clear()
+        self._timer_changes[key] = change = [encoded]
+        self.add_effect("a change of a timer", (_join, change))
+
+    def reserve_message(self) -> Callable[[Message], None]:
+        """Keeps a place among this call's messages, and returns the function that fills it."""
+        place: list[bytes] = []
+        self.add_effect("a message", (_join, place))
+        return lambda message: place.append(encode_message(message))
+
     def add_effect(self, description: str, effect: Effect) -> None:
         """`description` names the effect in the error if it comes too late."""
         self.sent.append(effect)
@@ -189,6 +223,8 @@ class CallContext(UserFacingContext):
         """
         written = dict(self.written)
         sent_count = len(self.sent)
+        # A change that may be undone must not drop an earlier one.
+        self._timer_changes.clear()
 
         def undo() -> None:
             del self.sent[sent_count:]

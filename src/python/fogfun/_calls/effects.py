@@ -80,7 +80,8 @@ class Effects:
             return b"".join(self._results)
         parts = [self._mutations[spec.name] for spec in specs if spec.name in self._mutations]
         # Protobuf writes its fields by their number, which is in the first byte. The sort is stable.
-        parts += sorted(self._sent, key=_FIRST_BYTE)
+        # A timer that its own call has replaced is empty.
+        parts += sorted(filter(None, self._sent), key=_FIRST_BYTE)
         return field(_RESULT, b"".join(parts)) if parts else b""
 
 

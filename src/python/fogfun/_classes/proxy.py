@@ -10,7 +10,7 @@ from typing import Any, Callable, ClassVar, NoReturn
 
 from statefun.request_reply_v3 import DelayedMessage
 
-from .._calls.context import SERVED, TIMER_CHANGE
+from .._calls.context import SERVED
 from .._calls.effects import encode_timer
 from .._calls.records import now
 from .._values.sent import AwaitableSent, Sent
@@ -71,7 +71,12 @@ def cancel_timer(context: Any, bound: Any, key: str | int) -> None:
             "`cancel` takes the timer's method without parentheses: `self.cancel(self.check)`"
         ) from None
     token = _claim_token(context, members.typename, target.id, method, key)
-    context.add_effect(TIMER_CHANGE, _cancellation(token))
+    _cancel(context, token)
+
+
+def _cancel(context: Any, token: str) -> None:
+    cancellation = _cancellation(token)
+    context.change_timer(cancellation, cancellation)
 
 
 def own_cancellations(members: Members) -> dict[Any, bytes]:
@@ -114,10 +119,10 @@ def _stand_in(members: Members, method: Method) -> Callable[..., Sent]:
             context.send(message)
             return result
         if is_removal and (key != "" or (typename, id) != (context.address.typename, context.address.id)):
-            # The timer may have to set itself again. An own timer without a key is known by its sender.
+            # The key tells a timer from a message. An own timer without a key is known by its sender.
             message = LazyMessage(typename, id, to_value(CALL, {"method": method.name, "key": f"{key}"}))
         token = _claim_token(context, typename, id, method, key)
-        context.add_effect(TIMER_CHANGE, (encode_timer, DelayedMessage(False, delay_ms, message, token)))
+        context.set_timer(delay_ms, message, token)
         return result
 
     return send
@@ -131,9 +136,9 @@ def _claim_token(context: Any, typename: str, id: str, method: Method, key: str 
     else:
         token, former = tokens(typename, "", method.name, key)
         if method.former_token:
-            context.cancel_delayed_message(method.former_token)
+            _cancel(context, method.former_token)
     if former:
-        context.cancel_delayed_message(former)
+        _cancel(context, former)
     return token
 
 

@@ -30,19 +30,18 @@ from .._values.json import read_json
 from .._values.plain import message_json, state_json
 from .._values.sent import Continued, question_of
 from .._values.typed import CONTENT, TYPENAME, LazyMessage, Value
-from .asking import QUESTION, TIMEOUT, TOKEN_PREFIX, call_text
+from .asking import CONTINUATION, QUESTION, TIMED_OUT, TIMEOUT, TOKEN_PREFIX, call_text
+from .carried import close_carried, decode_carried
 from .continuations import Answer, answer_of, continuation_of
 from .failed import Failed
 from .open_questions import OpenQuestions, reason_of, too_large
 
 ANSWER = "fogfun.types/answer"
-CONTINUATION = "fogfun.types/continuation"
 TYPES = frozenset({QUESTION, ANSWER, TIMEOUT, CONTINUATION})
 CLIENT = "fogfun/http"
 """The function type of an HTTP client that waits."""
 EGRESS = "fogfun/session"
 """The function type of the caller if an egress answers. The id is that of the egress."""
-TIMED_OUT = "the timeout has passed"
 
 # The HTTP ingress answers this with the status 500.
 _REQUEST_FAILED = Value("fogfun.types/request-failed", True, b"")
@@ -63,7 +62,7 @@ class Answers:
         content = read_json(context.argument[CONTENT])
         if typename == QUESTION:
             return self._on_question(context, content)
-        if typename == CONTINUATION:
+        if typename == CONTINUATION and "ticket" not in content:
             return self._on_continuation(context, content)
         if not self._members.has_questions:
             raise Reject(
@@ -72,6 +71,8 @@ class Answers:
             )
         if typename == ANSWER:
             return self._on_answer(context, content)
+        if typename == CONTINUATION:
+            return self._on_carried_timeout(context, content)
         return self._on_timeout(context, content["ticket"])
 
     def _on_question(self, context: Any, question: dict[str, Any]) -> Any:
@@ -104,22 +105,28 @@ class Answers:
         return self._attempt(context, body, reply, on_error, undoes_all=True)
 
     def _on_answer(self, context: Any, answer: Answer) -> Any:
-        ticket, _, number = answer.pop("ticket").rpartition(".")
+        ticket, _, suffix = answer.pop("ticket").rpartition(".")
         quote = answer.pop("question", "") or "a question"
         questions = OpenQuestions(context)
-        question = questions.take(ticket)
-        if question is None or question["answers"][int(number)] is not None:
+        if suffix.isdigit():
+            number = int(suffix)
+            question = questions.take(ticket)
+        else:
+            number = 0
+            question = decode_carried(suffix) if close_carried(questions, ticket) else None
+
+        if question is None or question["answers"][number] is not None:
             which = f"the answer of {_name(context.caller)} to {quote}"
             return Skipped(f"{which} arrived after its timeout, or after its object was removed")
         if context.caller.typename == EGRESS:
             answer["egress"] = context.caller.id
-        question["answers"][int(number)] = answer
+        question["answers"][number] = answer
         if None not in question["answers"]:
             context.cancel_delayed_message(TOKEN_PREFIX + ticket)
             return self._close(context, questions, question)
         questions.add(ticket, question)
         if questions.excess() > 0:
-            failure = question["answers"][int(number)] = too_large(answer)
+            failure = question["answers"][number] = too_large(answer)
             context.unread += ((answer.get("egress", context.caller.typename), reason_of(failure)),)
             questions.take(ticket)
             questions.add(ticket, question)
@@ -133,6 +140,12 @@ class Answers:
             return None
         answers = question["answers"]
         answers[:] = [{"failure": TIMED_OUT} if answer is None else answer for answer in answers]
+        return self._close(context, questions, question)
+
+    def _on_carried_timeout(self, context: Any, question: dict[str, Any]) -> Any:
+        questions = OpenQuestions(context)
+        if not close_carried(questions, question.pop("ticket")):
+            return None
         return self._close(context, questions, question)
 
     def _on_continuation(self, context: Any, question: dict[str, Any]) -> Any:

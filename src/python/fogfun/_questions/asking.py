@@ -7,15 +7,15 @@ Invariant: one call sends a question, sets its timer, and stores its ticket.
 
 from __future__ import annotations
 
+import copy
 import zlib
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Callable, Generic, Iterable, NamedTuple, NoReturn, TypeVar
 
-from statefun.request_reply_v3 import DelayedMessage
+from statefun import Message
 
-from .._calls.context import SERVED, TIMER_CHANGE
-from .._calls.effects import encode_timer
+from .._calls.context import SERVED
 from .._calls.errors import Reject
 from .._classes.declarations import Place, to_timedelta
 from .._classes.members import Members
@@ -26,6 +26,7 @@ from .._classes.proxy import is_timer
 from .._values.plain import message_json, state_json
 from .._values.sent import Continued, Sent
 from .._values.typed import LazyEgressMessage, LazyMessage, Value
+from .carried import CARRIED_BYTES_MAX, encode_carried, open_carried
 from .continuations import continuation_of
 from .open_questions import OpenQuestions
 
@@ -41,12 +42,18 @@ A = TypeVar("A")
 
 QUESTION = "fogfun.types/question"
 TIMEOUT = "fogfun.types/timeout"
+CONTINUATION = "fogfun.types/continuation"
+TIMED_OUT = "the timeout has passed"
 TOKEN_PREFIX = "fogfun.question:"
 ASKING = "questions of this call"
 """The key of the `Asking` in the `__dict__` of an object. No attribute can have it."""
 
 # The answers that one id may wait for. Chosen: that many open questions with small arguments fit a state.
 _AWAITED_MAX = 1000
+# From this many stored answers or bytes on, a question to one object carries its continuation. Chosen: most
+# of the state stays free for the questions that cannot.
+_CROWDED_ANSWERS = 100
+_CROWDED_BYTES = 64 * 1024
 # An egress ends its own questions, with the reason and in the commit that ends their retries. The timer is
 # for an egress that cannot, so it leaves the egress this much time.
 _EGRESS_GRACE_MS = 2000
@@ -120,10 +127,32 @@ class Question(Generic[A]):
         if self._is_list:
             question["is_list"] = True
         self._asking.unfinished.remove(self)
-        self._send(question)
+        if self._asking.may_carry and not self._is_list and self._parts[0].id is not None:
+            # The continuation is complete only when the method has returned, which may add a `reply`.
+            self._parts = copy.deepcopy(self._parts)
+            send = instance.context.reserve_message()
+            self._asking.deferred.append(partial(self._send_carried, question, send))
+        else:
+            self._send_stored(question, instance.context.send)
         return Continued(found, question)
 
-    def _send(self, question: dict[str, Any]) -> None:
+    def _send_carried(self, question: dict[str, Any], send: Callable[[Message], None]) -> None:
+        if len(state_json(question)) > CARRIED_BYTES_MAX:
+            self._send_stored(question, send)
+            return
+
+        context = self._instance.context
+        [part] = self._parts
+        ticket = self._asking.add_carried(context, state_json([part, question]))
+        content = state_json({"ticket": f"{ticket}.{encode_carried(question)}", **part.content})
+        send(LazyMessage(part.to, str(part.id), Value(QUESTION, True, content)))
+
+        # The timer is a continuation, so that an earlier version, which drops the answer, still runs it.
+        failed = state_json({**question, "answers": [{"failure": TIMED_OUT}], "ticket": ticket})
+        timer = LazyMessage(context.address.typename, context.address.id, Value(CONTINUATION, True, failed))
+        context.set_timer(self._timeout_ms, timer, TOKEN_PREFIX + ticket)
+
+    def _send_stored(self, question: dict[str, Any], send: Callable[[Message], None]) -> None:
         context = self._instance.context
         address = context.address
         asked = [(part.to, part.id, part.content) for part in self._parts]
@@ -137,12 +166,11 @@ class Question(Generic[A]):
                 context.send_egress(LazyEgressMessage(to, Value(QUESTION, True, message_json(content))))
                 timer_ms = self._timeout_ms + _EGRESS_GRACE_MS
             else:
-                context.send(LazyMessage(to, id, Value(QUESTION, True, state_json(content))))
+                send(LazyMessage(to, id, Value(QUESTION, True, state_json(content))))
         timeout = state_json({"ticket": ticket, "waits_for": self._text(question["then"])})
         timer = LazyMessage(address.typename, address.id, Value(TIMEOUT, True, timeout))
         if self._parts:
-            delayed = DelayedMessage(False, timer_ms, timer, TOKEN_PREFIX + ticket)
-            context.add_effect(TIMER_CHANGE, (encode_timer, delayed))
+            context.set_timer(timer_ms, timer, TOKEN_PREFIX + ticket)
         else:
             context.send(timer)
 
@@ -167,6 +195,12 @@ class Asking:
         self._awaited = self._open.awaited()
         self._new: dict[str, dict[str, Any]] = {}
         self.unfinished: list[Question[Any]] = []
+        self.deferred: list[Callable[[], None]] = []
+
+        # Only earlier calls count, because a carried question takes more of the limit on a call's reply.
+        is_crowded = self._awaited >= _CROWDED_ANSWERS or self._open.size() >= _CROWDED_BYTES
+        is_full = self._awaited >= _AWAITED_MAX
+        self.may_carry = is_crowded and not is_full and context.node_takes_carried_continuations
 
     @classmethod
     def of(cls, instance: Any) -> Asking:
@@ -185,15 +219,22 @@ class Asking:
         if awaited > _AWAITED_MAX:
             raise Reject(
                 f"this id would wait for {awaited} answers; the limit is {_AWAITED_MAX}. Ask fewer at a time,"
-                " shorten the timeout, or spread the work over more ids"
+                " shorten the timeout, or spread the work over more ids. Two plain messages have no limit"
             )
+        ticket = self._new_ticket(context, content)
+        self._new[ticket] = question
+        self._awaited = awaited
+        return ticket
+
+    def add_carried(self, context: Any, content: bytes) -> str:
+        return open_carried(self._open, self._new_ticket(context, content))
+
+    def _new_ticket(self, context: Any, content: bytes) -> str:
         # The function types of an id share their tokens.
         checksum = zlib.crc32(context.address.typename.encode() + content)
         time = f"{round(context.unix_seconds * 1e6):x}"
         while (ticket := f"{time}-{checksum:x}") in self._new or ticket in self._open:
             checksum += 1
-        self._new[ticket] = question
-        self._awaited = awaited
         return ticket
 
     def finish(self) -> None:
@@ -201,6 +242,8 @@ class Asking:
             raise TypeError(
                 f"{self.unfinished[0]._place}: a question needs a continuation: add `.then(self.method)`"
             )
+        for send in self.deferred:
+            send()
         for ticket, question in self._new.items():
             self._open.add(ticket, question)
         if (excess := self._open.excess()) > 0:

@@ -9,6 +9,8 @@
 The state is JSON with one question in each line, and a tab for each answer that the question waits for. JSON
 has neither character elsewhere. So a call reads and writes only its own question, however many are open.
 
+One entry stands for all the questions of `carried`.
+
 Invariants:
 - An id without open questions has no such state.
 - The state keeps room for a short failure in place of each answer that has yet to come.
@@ -46,6 +48,9 @@ class OpenQuestions:
 
     def awaited(self) -> int:
         return self._lines.count(b"\t")
+
+    def size(self) -> int:
+        return len(self._lines)
 
     def take(self, ticket: str) -> dict[str, Any] | None:
         """Removes a question and returns it, if it is open."""

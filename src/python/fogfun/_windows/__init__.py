@@ -16,9 +16,9 @@ Invariants:
 - While a window is open, a timer waits for the earliest one. Any other timer is outdated, and does nothing.
 - A reading counts in all of its windows, or `add` raises an error and changes nothing.
 
-A closed window travels as a message, so that a failure of `on_close` holds up no reading and no other window.
-The node delivers it before the waiting records, so the call that closes it ends its batch.
-All times here are Unix milliseconds.
+A closed window travels as a message, so that a failure of `on_close` undoes no reading and no other window.
+The node delivers it before the waiting records, so the call that closes it ends its batch. While `on_close`
+is retried, those records wait. All times here are Unix milliseconds.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ import inspect
 import json
 import math
 import zlib
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Callable, Iterable
@@ -40,7 +41,7 @@ from .._calls.headers import is_from_function
 from .._values.plain import state_json, to_plain
 from .._values.states import check_keys
 from .._values.time_text import parse_time
-from .._values.typed import CONTENT, TYPENAME, WINDOWS_MESSAGE, LazyMessage, to_value
+from .._values.typed import WINDOWS_MESSAGE, LazyMessage, to_value
 from .._values.zones import Zone, local_time, occurrences, with_fixed_offset
 from .calendar import DAY, SECOND, is_step, windows_at
 from .weights import complete_weight, insert_reading, weighted_mean
@@ -64,14 +65,16 @@ _GRACE = 120 * SECOND
 _TIMER_SLACK = SECOND
 # If the node's clock is set back by at most this much, no reading at the call's time is late.
 _SET_BACK_MAX = 60 * SECOND
-# How long after a window's timer a postponed removal follows. It is far above the rounding of delays.
-_REMOVAL_MARGIN = SECOND
 
 _AFTER_SILENCE = (
     "A timer has closed it. Set `silence` above the longest pause or outage, and skip repeated readings"
 )
 _AFTER_READING = (
     "If uploads overlap, skip the readings that you have seen. Else raise `lateness` or catch `fogfun.Late`"
+)
+_AFTER_FORWARDING = (
+    "Another object has forwarded it, and in a backlog one sender can close the windows before the others"
+    ' arrive. Use the recipe "A total over several devices" in docs/guide/windows.md'
 )
 
 
@@ -204,7 +207,7 @@ class Windows(ValueSpec):
             raise Late(
                 f"the reading of {_text(at, zone)} is late, and no retry can count it: "
                 f"`{self.name}` has closed the window that ends at {_text(windows[0][1], zone)}. "
-                + (_AFTER_SILENCE if time is not None and self._has_run_on(state) else _AFTER_READING)
+                + self._remedy_for_late(context, state, time)
             )
         self._count(state, windows, reading, at)
         if self._is_weighted:
@@ -212,6 +215,11 @@ class Windows(ValueSpec):
         clock = self._believed_time(state, min(at, now), now)
         # A backlog without times counts in later windows, so waiting for it would gain nothing.
         self._advance(context, state, clock, grace=0 if time is None else self._silence)
+
+    def _remedy_for_late(self, context: CallContext, state: _State, time: Any) -> str:
+        remedy = _AFTER_SILENCE if time is not None and self._has_run_on(state) else _AFTER_READING
+        is_forwarded = is_from_function(context) and context.caller != context.address
+        return f"{remedy}. {_AFTER_FORWARDING}" if is_forwarded else remedy
 
     def _has_run_on(self, state: _State) -> bool:
         """Whether the timer has moved the clock last. A reading would have opened a window at its time."""
@@ -351,11 +359,9 @@ class Windows(ValueSpec):
         return {"clock": clock, "due": due}
 
     def _send_timer(self, context: CallContext, timer: dict[str, int]) -> None:
-        # The SDK cuts a float off at whole milliseconds. Half a one more keeps that from losing one.
-        delay = timedelta(milliseconds=timer["due"] - _now(context) + 0.5)
         # All function types share the tokens of an id, and a type's name may be too long for a token.
         token = f"windows-{self.name}-{zlib.crc32(context.address.typename.encode()):08x}"
-        context.send_after(delay, self._message(context, {"due": timer["due"]}), token)
+        context.set_timer(timer["due"] - _now(context), self._message(context, {"due": timer["due"]}), token)
 
     def _message(self, context: CallContext, content: dict[str, Any]) -> Message:
         said = to_value(_MESSAGE, {"windows": self.name, **content})
@@ -400,8 +406,7 @@ class Windows(ValueSpec):
 
 def handle_windows_message(specs: list[Any], context: CallContext, message: Message) -> Any:
     """Passes a timer or a closed window to its `Windows`, and returns what `on_close` returns."""
-    if not is_from_function(context):
-        raise Reject(f"a record from outside must not have the type {WINDOWS_MESSAGE}")
+    check_sender(context)
     said = message.as_type(_MESSAGE)
     for spec in specs:
         if isinstance(spec, Windows) and spec.name == said["windows"]:
@@ -411,16 +416,29 @@ def handle_windows_message(specs: list[Any], context: CallContext, message: Mess
     )
 
 
-def removal_delay(context: CallContext, names: Iterable[str]) -> timedelta:
-    """Returns how long a timed removal must wait for those of these windows that a downtime has delayed."""
-    delay = 0
-    for stored in map(context.stored, names):
-        if stored and stored[TYPENAME] == _STATE.typename and stored[CONTENT]:
-            timer = json.loads(stored[CONTENT])["timer"]
-            if timer and "overdue_until" in timer:
-                # A timer whose time has passed was cancelled by the operator, or has become a dead letter.
-                delay = max(delay, timer["due"] + _REMOVAL_MARGIN - _now(context))
-    return timedelta(milliseconds=delay)
+def check_sender(context: CallContext) -> None:
+    if not is_from_function(context):
+        raise Reject(f"a record from outside must not have the type {WINDOWS_MESSAGE}")
+
+
+def close_overdue(context: CallContext, declared: Iterable[Windows]) -> bool:
+    """Closes the windows that a downtime has delayed, for a removal. Returns whether it has found any.
+
+    It takes only the `Windows` whose timer is next, because their method may still add to the others.
+    """
+    overdue = []
+    for windows in declared:
+        # An unreadable state must not prevent its own removal.
+        with suppress(TypeError, ValueError):
+            state = windows._load(context)
+            if state.timer and "overdue_until" in state.timer:
+                overdue.append((state.timer, windows, state))
+    if not overdue:
+        return False
+
+    timer, windows, state = min(overdue, key=lambda it: it[0]["due"])
+    windows._advance(context, state, timer["overdue_until"], grace=0)
+    return True
 
 
 def _takes_two_arguments(function: Any) -> bool:

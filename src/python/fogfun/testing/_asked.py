@@ -10,7 +10,8 @@ from typing import Any
 from statefun import Message
 
 from .._codecs.outside import OutsideCodecs
-from .._questions.answers import ANSWER, EGRESS, TIMED_OUT
+from .._questions.answers import ANSWER, EGRESS
+from .._questions.asking import TIMED_OUT
 from .._questions.failed import Failed
 from .._values.plain import message_json
 from .._values.typed import LazyMessage, Value

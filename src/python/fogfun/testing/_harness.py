@@ -26,8 +26,8 @@ from .._checks.review import warn_of_unserved
 from .._classes.fields import ANNOUNCE
 from .._classes.methods import CALL
 from .._classes.parameters import REQUEST
-from .._questions.answers import CLIENT, CONTINUATION
-from .._questions.asking import QUESTION
+from .._questions.answers import CLIENT
+from .._questions.asking import CONTINUATION, QUESTION
 from .._serving.batch import Handler, bound_functions
 from .._values.states import JSON_TYPE, check_keys
 from .._values.typed import CONTENT, KAFKA_RECORD, NOTHING_AT, RECORD_TYPE, WINDOWS_MESSAGE, LazyMessage, read_state, to_state, value_parts
@@ -316,12 +316,15 @@ class Harness:
         return total
 
     @contextmanager
-    def downtime(self, time: Union[timedelta, float, datetime]) -> Iterator[Effects]:
+    def downtime(self, time: Union[timedelta, float, datetime], *, by_sender: bool = False) -> Iterator[Effects]:
         """Lets time pass as if the node were down. Use it in a `with` block, and send the queued records there.
 
         As on a node, the messages that these records cause wait behind all of them. When the block ends, they
         are delivered and the overdue timers fire. The value of the block then has what the functions have sent
         for those, and for closed windows, which do not wait. Missed ticks are not sent; `tick` sends one.
+
+        The messages arrive in the order of their records. With `by_sender`, all messages of one object arrive
+        before those of the next, as they may on a node.
         """
         end_ms = self._end_ms(time)
         if end_ms < self._unix_ms():
@@ -336,9 +339,20 @@ class Harness:
             yield total
         finally:
             self._is_catching_up = False
+        if by_sender:
+            self._group_by_sender()
         if self._window_errors:
             raise self._window_errors[0]
         extend(total, self.advance(0))
+
+    def _group_by_sender(self) -> None:
+        senders = dict.fromkeys(sender for _, sender in self._waiting)
+        # The methods of a sender's last windows may send further messages.
+        for sender in senders:
+            self._deliver_windows(sender)
+
+        places = {sender: place for place, sender in enumerate(senders)}
+        self._waiting.sort(key=lambda waiting: places[waiting[1]])
 
     def _end_ms(self, time: Union[timedelta, float, datetime]) -> int:
         if self._is_catching_up:
@@ -569,6 +583,8 @@ def _extension(zone: Optional[Zone], states_bytes_max: int) -> bytes:
     """The harness offers to take no partial reply, so that an exception reaches the test."""
     fields = wire_field(b"\x12", zone.name.encode()) + wire_field(b"\x1a", zone.rules) if zone else b""
     fields += b"\x20" + varint(_rules.VALUE_BYTES_MAX) + b"\x28" + varint(states_bytes_max)
+    # As a node does, it takes queued removals and carried continuations.
+    fields += b"\x40\x01\x48\x01"
     return wire_field(b"\xc2\x3e", fields)
 
 

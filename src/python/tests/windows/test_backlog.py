@@ -50,6 +50,7 @@ class Charger(Function, app=app):
             if verb == "expire-with-key": self.after(60 * minutes, key="k").forget()
             if verb == "expire-by-desk": Desk.of(self.id).expire(minutes)
             if verb == "stay": self.cancel(self.forget, key="k")
+            if verb == "forward": Charger.of("total").run(steps=f"hours {minutes}")
             if verb == "reject": raise Reject(f"rejected at {self.kwh}")
 
     @on_window(3600)
@@ -79,8 +80,28 @@ class Desk(Function, app=app):
             Charger.of(self.id).run(steps=record)
 
     @on_request
+    def weigh(self, *, packs: list[tuple[str, str, int]]):
+        for scale, verb, grams in packs:
+            Scale.of(f"{self.id}-{scale}").weighed(verb, grams)
+
+    @on_request
     def read(self) -> list[str]:
         return self.results
+
+class Article(Function, app=app):
+    def target(self, grams: int) -> int:
+        if grams % 7 == 0:
+            raise Reject("unknown")
+        return 2 * grams
+
+class Scale(Function, app=app):
+    def weighed(self, verb: str, grams: int):
+        if verb == "ask": self.ask(Article.of("tea").target, grams, timeout=600).then(self.judge, grams)
+        if verb == "forward": Scale.of(f"{self.id}2").weighed("ask", grams)
+
+    def judge(self, target: int | Failed, grams: int):
+        desk, _, scale = self.id.partition("-")
+        Desk.of(desk).note(f"{scale} {grams} {target}")
 """
 STILL_CLOCK = """
 import fogfun._windows
@@ -183,10 +204,29 @@ class BacklogTest(unittest.TestCase):
                     harness.deliver()
             self.assertEqual(results(harness), live["results"], f"seed {seed}")
 
+    def judged(self, id, backlogs):
+        """Returns the results scale by scale, because different senders have no mutual order."""
+        count = 0
+        for packs in backlogs:
+            self.post(f"desk/{id}/weigh", packs=packs)
+            count += len(packs)
+            deadline = time.monotonic() + 120
+            while len(found := self.post(f"desk/{id}/read")) < count:
+                self.assertLess(time.monotonic(), deadline)
+                time.sleep(0.01)
+        return sorted(found, key=lambda result: result.split()[0])
+
+    def test_objects_that_forward_and_ask_have_the_same_results_in_a_backlog_as_live(self):
+        for seed in range(quick_or_thorough(1, 10)):
+            draw = random.Random(seed)
+            packs = [(draw.choice("aaab"), draw.choice(["ask", "ask", "forward"]), it) for it in range(250)]
+            live = self.judged(f"live{seed}", [[pack] for pack in packs])
+            self.assertEqual(self.judged(f"late{seed}", [packs]), live, f"seed {seed}")
+
 
 class DowntimeTest(unittest.TestCase):
-    def after_downtime(self, steps):
-        harness = Harness(load(CHARGER), start=START)
+    def after_downtime(self, steps, *edits):
+        harness = Harness(load(CHARGER, *edits), start=START)
         run(harness, steps)
         with harness.downtime(5 * HOUR):
             pass
@@ -216,21 +256,65 @@ class DowntimeTest(unittest.TestCase):
         self.assertEqual(results(harness), ["slide 1", "slide 1"])
         self.assert_removed(harness)
 
-    def test_a_timed_removal_waits_for_overdue_windows_with_times(self):
+    def test_a_timed_removal_closes_the_overdue_windows_with_times(self):
         for verb in ("expire", "expire-with-key", "expire-by-desk"):
-            harness = self.after_downtime(f"slides 0, {verb} 180")
-            harness.advance(60)
-            run(harness, "slides 0")
-            harness.advance(63 * 60)
-            self.assertEqual(results(harness), ["slide 2", "slide 2"])
+            harness = self.after_downtime(f"hours 0, slides 0, {verb} 180")
+            self.assertEqual(results(harness), ["hour 1", "slide 1", "slide 1"])
             self.assert_removed(harness)
 
-    def test_a_removal_that_waits_can_be_cancelled(self):
-        harness = self.after_downtime("hours 0, expire-with-key 180")
-        run(harness, "stay")
+    def test_a_timed_removal_leaves_the_next_session_alone(self):
+        harness = self.after_downtime("hours 0, expire-by-desk 180")
+        run(harness, "hours 1, hours 60")
         harness.advance(180)
         run(harness, "bill")
-        self.assertEqual(results(harness), ["hour 1", "bill 1"])
+        self.assertEqual(results(harness), ["hour 1", "hour 2", "bill 2"])
+
+    def test_a_timed_removal_overtakes_the_next_session(self):
+        harness = self.after_downtime("hours 0")
+        with harness.downtime(0):
+            harness.call("home/charger", "x", "forget")
+            run(harness, "hours 1, hours 60")
+        run(harness, "bill")
+        self.assertEqual(results(harness), ["hour 1", "hour 2", "bill 2"])
+
+    def test_a_timed_removal_follows_a_window_that_fails(self):
+        harness = self.after_downtime("hours 6")
+        run(harness, "expire 1")
+        with self.assertRaisesRegex(Reject, "too much"):
+            harness.advance(60)
+        harness.deliver()
+        self.assert_removed(harness)
+
+    def test_a_timed_removal_lets_one_window_add_to_another(self):
+        edit = ("self.kwh += hour.sum", "self.slides.add(1, hour.start)")
+        harness = self.after_downtime("hours 0, slides 0, expire 180", edit)
+        self.assertEqual(results(harness), ["hour 0", "slide 2", "slide 2"])
+
+    def test_a_timed_removal_follows_a_window_that_the_method_of_another_closes(self):
+        closes = ("self.kwh += hour.sum", "self.kwh = 5; self.slides.add(1, START + 5 * 3600)")
+        reads = ("slide {slide.count}", "slide {self.kwh:g}")
+        harness = self.after_downtime("hours 0, slides 0, expire 180", closes, reads)
+        self.assertEqual(results(harness), ["hour 5", "slide 5", "slide 5"])
+
+    def test_a_loop_sets_and_cancels_each_timer_once(self):
+        for last_step, is_removed in [("", True), ("stay", False)]:
+            harness = Harness(load(CHARGER), start=START)
+            steps = [f"slides {minute}, stay, expire-with-key 1" for minute in range(-4320, 0)]
+            effects = run(harness, ", ".join([*steps, last_step]))
+            self.assertEqual((len(effects.delayed), len(effects.cancelled)), (2, 1))
+            harness.advance(60)
+            self.assertEqual(harness.state("home/charger", "x", "slides") is None, is_removed)
+
+    def test_by_sender_shows_that_forwarded_readings_are_late_and_the_error_names_the_recipe(self):
+        def forward(**order):
+            harness = Harness(load(CHARGER), start=START)
+            with harness.downtime(5 * HOUR, **order):
+                for id, minute in [("a", 0), ("b", 0), ("a", 60), ("b", 60)]:
+                    harness.call("home/charger", id, "run", steps=f"forward {minute}")
+
+        forward()
+        with self.assertRaisesRegex(Reject, "has forwarded it.*A total over several devices"):
+            forward(by_sender=True)
 
     def test_neither_an_earlier_nor_a_direct_removal_waits(self):
         self.assert_removed(self.after_downtime("hours 0, expire 30"))

@@ -1,0 +1,88 @@
+"""Questions that carry their continuation in their ticket, so that each needs only one bit of state.
+
+In a backlog, the answers wait behind the records of the id that asks, so its open questions would fill its
+state. Every answer repeats its question's ticket, so the asked object needs no knowledge of this.
+
+    ticket      SERIES-NUMBER.CONTINUATION, the last as JSON in Base64
+    series      its `name`, the `count` of its questions, and in `open` one bit for each, as hexadecimal bytes
+
+The series are the arguments of the open question `carried`, which earlier versions keep unchanged.
+
+Invariants:
+- Only the call that clears a question's bit continues it.
+- Closing a question never enlarges the state. A series ends with its last open question.
+"""
+
+from __future__ import annotations
+
+import base64
+from typing import Any
+
+from .._values.json import read_json
+from .._values.plain import state_json
+from .open_questions import OpenQuestions
+
+CARRIED_BYTES_MAX = 4096
+"""The largest continuation in a ticket. The node's limit on a ticket has room for it."""
+
+_ENTRY = "carried"
+# Chosen: a series takes about 190 bytes, so a small board has room for half a million questions.
+_SERIES_QUESTIONS = 512
+
+
+def open_carried(questions: OpenQuestions, new_name: str) -> str:
+    """Returns `SERIES-NUMBER` for a new question. If it begins a series, that is named after `new_name`."""
+    all_series = _take(questions)
+    if not all_series or all_series[-1]["count"] == _SERIES_QUESTIONS:
+        while any(series["name"] == new_name for series in all_series):
+            new_name += "0"
+        all_series.append({"name": new_name, "count": 0, "open": _hex(0)})
+
+    series = all_series[-1]
+    number = series["count"]
+    series["count"] += 1
+    series["open"] = _hex(_bits(series) | 1 << number)
+    _put(questions, all_series)
+    return f"{series['name']}-{number}"
+
+
+def close_carried(questions: OpenQuestions, ticket: str) -> bool:
+    """Closes the question `SERIES-NUMBER`, and returns whether it was open."""
+    name, _, number = ticket.rpartition("-")
+    bit = 1 << int(number)
+    all_series = _take(questions)
+    series = next((it for it in all_series if it["name"] == name and _bits(it) & bit), None)
+    if series:
+        series["open"] = _hex(_bits(series) ^ bit)
+        if not _bits(series):
+            all_series.remove(series)
+
+    _put(questions, all_series)
+    return series is not None
+
+
+def encode_carried(question: dict[str, Any]) -> str:
+    return base64.b64encode(state_json(question)).decode()
+
+
+def decode_carried(text: str) -> dict[str, Any]:
+    question: dict[str, Any] = read_json(base64.b64decode(text))
+    return question
+
+
+def _take(questions: OpenQuestions) -> list[dict[str, Any]]:
+    entry = questions.take(_ENTRY)
+    return entry["then"]["args"] if entry else []
+
+
+def _put(questions: OpenQuestions, all_series: list[dict[str, Any]]) -> None:
+    if all_series:
+        questions.add(_ENTRY, {"then": {"method": _ENTRY, "args": all_series}, "answers": []})
+
+
+def _bits(series: dict[str, Any]) -> int:
+    return int.from_bytes(bytes.fromhex(series["open"]), "little")
+
+
+def _hex(bits: int) -> str:
+    return bits.to_bytes(_SERIES_QUESTIONS // 8, "little").hex()
