@@ -1,5 +1,4 @@
-//! Promise: the recipes of docs/guide/recipes.md run on a real node as the page has them, and through
-//! SIGKILL.
+//! Promise: the recipes of the guide run on a real node as their pages have them, and through SIGKILL.
 //!
 //! Only their times are changed. Python's `test_recipes.py` checks their logic with the real times.
 
@@ -15,13 +14,17 @@ use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
 const PAGE: &str = include_str!("../../docs/guide/recipes.md");
+const WINDOWS_PAGE: &str = include_str!("../../docs/guide/windows.md");
+const QUESTIONS_PAGE: &str = include_str!("../../docs/guide/questions.md");
 
 const PYTHON_MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/python");
 /// The tests' `Node` always has a module.yaml.
 const MODULE: &str = "kind: fogfun.python.v1/app\nspec: {file: app.py}\n";
 
 fn code(title: &str) -> &'static str {
-    let (_, recipe) = PAGE.split_once(&format!("\n## {title}\n")).unwrap();
+    let heading = format!("# {title}\n");
+    let (_, recipe) =
+        [PAGE, WINDOWS_PAGE, QUESTIONS_PAGE].iter().find_map(|page| page.split_once(&heading)).unwrap();
     recipe.split_once("```python\n").unwrap().1.split_once("```").unwrap().0
 }
 
@@ -66,8 +69,9 @@ impl Recipe {
         wait_until("the node has subscribed", WAIT_MAX, || self.broker.log().contains(filter));
     }
 
-    fn send(&self, topic: &str, payload: &'static str) {
-        let record = ToPublish { topic: topic.to_owned(), payload: payload.into(), properties: Vec::new() };
+    fn send(&self, topic: &str, payload: &str) {
+        let record =
+            ToPublish { topic: topic.to_owned(), payload: payload.to_owned().into(), properties: Vec::new() };
         publish(Pace::new(self.broker.port, 100), vec![record]).join().unwrap();
     }
 
@@ -191,4 +195,94 @@ fn the_total_goes_on_after_a_plug_is_replaced_although_the_node_was_killed() {
     recipe.start(FILTER);
     recipe.send("zigbee2mqtt/0xb2/plug", r#"{"energy": 0.75}"#);
     recipe.expect("home/fridge/total", &["0", "2", "2.5"]);
+}
+
+#[test]
+fn a_late_row_costs_an_upload_no_other_row_although_the_node_was_killed() {
+    const FILTER: &str = "log/+";
+    let Some(mut recipe) = Recipe::new("Devices that upload in batches") else { return };
+    recipe.edit("timedelta(hours=13)", "1");
+    recipe.start(FILTER);
+    recipe.send("log/a", r#"[["2025-06-01T10:59:58", 1]]"#);
+    recipe.expect("use/a", &["1"]);
+    recipe.node.kill();
+    recipe.send("log/a", r#"[["2025-06-01T10:59:59", 2], ["2025-06-01T11:30", 4], ["2025-06-01T12:00", 8]]"#);
+    recipe.start(FILTER);
+    recipe.expect("use/a", &["1", "4"]);
+}
+
+#[test]
+fn the_total_of_all_machines_is_exact_although_the_node_was_killed() {
+    const FILTER: &str = "machine/+";
+    let Some(mut recipe) = Recipe::new("A total over several devices") else { return };
+    let upload = |recipe: &Recipe, id: &str, times: &[&str]| {
+        for time in times {
+            recipe
+                .send(&format!("machine/{id}"), &format!(r#"{{"parts": 5, "time": "2025-06-01T{time}Z"}}"#));
+        }
+    };
+    recipe.start(FILTER);
+    upload(&recipe, "a", &["10:00", "10:30", "11:00"]);
+    recipe.expect("total/2025-06-01T10:00Z", &["10"]);
+    recipe.node.kill();
+    upload(&recipe, "a", &["11:30", "12:00"]);
+    upload(&recipe, "b", &["10:00", "10:30", "11:00", "11:30", "12:00"]);
+    recipe.start(FILTER);
+    recipe.expect("total/2025-06-01T10:00Z", &["10", "20"]);
+    recipe.expect("total/2025-06-01T11:00Z", &["10", "20"]);
+}
+
+#[test]
+fn each_shift_has_its_running_time_although_the_node_was_killed() {
+    const FILTER: &str = "machine/+";
+    /// Keeps the test from meeting the real end of a shift.
+    const NEVER: &str = r#"cron="0 0 0 1 1 * 2099""#;
+    let Some(mut recipe) = Recipe::new("Running time for each shift") else { return };
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs().cast_signed();
+    let day = jiff::Timestamp::from_second(now - 72 * 3600).unwrap().strftime("%F").to_string();
+    let change = |running: bool, time: &str| format!(r#"{{"running": {running}, "time": "{day}T{time}"}}"#);
+    recipe.edit(r#"cron="0 6,14,22 * * *""#, NEVER);
+    recipe.edit(r#""end": end, "#, "");
+    let shifts = [60, 420, 30, 0].map(|minutes| format!(r#"{{"minutes": {minutes}}}"#));
+    let shifts = shifts.each_ref().map(String::as_str);
+
+    recipe.start(FILTER);
+    recipe.send("machine/a", &change(true, "05:00"));
+    recipe.send("machine/a", &change(false, "07:00"));
+    recipe.expect("shift/a", &shifts[..1]);
+    recipe.node.kill();
+    recipe.send("machine/a", &change(true, "08:00"));
+    recipe.send("machine/a", &change(false, "14:30"));
+    recipe.edit(NEVER, r#"at="start""#);
+    recipe.start(FILTER);
+    recipe.expect("shift/a", &shifts);
+}
+
+#[test]
+fn an_order_that_fails_returns_its_stock_although_the_node_was_killed() {
+    const FILTER: &str = "order/+/place";
+    let Some(mut recipe) = Recipe::new("Asking, and going on with the answer") else { return };
+    let reports = |recipe: &Recipe| {
+        recipe.subscriber.records().iter().filter(|it| it.topic.ends_with("/report")).count()
+    };
+    // Most reservations time out, and the bank never answers.
+    let bank = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    recipe.edit("127.0.0.1:8001", &bank.local_addr().unwrap().to_string());
+    recipe.edit("self.left -= count", "self.left -= count; __import__('time').sleep(0.3)");
+    recipe.edit("timeout=5", "timeout=0.1");
+    recipe.edit("timeout=60", "timeout=1");
+    recipe.start(FILTER);
+    recipe.send("order/a/place", r#"{"article": "tea", "count": 1}"#);
+    wait_until("the first order has ended", WAIT_MAX, || reports(&recipe) == 1);
+    recipe.node.kill();
+    recipe.send("order/b/place", r#"{"article": "tea", "count": 1}"#);
+    recipe.send("order/c/place", r#"{"article": "tea", "count": 1}"#);
+    recipe.start(FILTER);
+    wait_until("all orders have ended", WAIT_MAX, || reports(&recipe) == 3);
+
+    recipe.node.kill();
+    recipe.edit("timeout=0.1", "timeout=600");
+    recipe.start(FILTER);
+    recipe.send("order/d/place", r#"{"article": "tea", "count": 4}"#);
+    recipe.expect("order/d/report", &["no tea: only 3 are left"]);
 }
