@@ -109,6 +109,28 @@ fn status_names_a_passed_client_by_its_own_address_and_a_board_with_other_users(
 }
 
 #[test]
+fn the_listener_starts_for_the_first_time_while_a_known_board_is_dead() {
+    let without_listener = "kind: io.statefun.endpoints.v2/http\n\
+                            spec: {functions: unused/*, urlPathTemplate: 'http://127.0.0.1:1/'}";
+    let mut cluster = Cluster::start_with(without_listener);
+    wait_until("each board has stored what all support", WAIT_MAX, || {
+        let stored = |board: &Node| std::fs::read_to_string(board.data().join("older-board")).ok();
+        cluster.boards.iter().all(|board| stored(board).is_some_and(|it| !["", "0"].contains(&it.trim())))
+    });
+    wait_for_equal_copies(&cluster.boards);
+
+    for board in &mut cluster.boards {
+        board.kill();
+    }
+    cluster.boards.pop();
+    for board in &mut cluster.boards {
+        board.set_module(MODULE);
+        board.start();
+    }
+    cluster.client_at(|(leader, _)| leader);
+}
+
+#[test]
 fn a_spare_passes_its_clients_on() {
     let mut cluster = Cluster::start();
     wait_for_equal_copies(&cluster.boards);
@@ -240,8 +262,12 @@ struct Cluster {
 
 impl Cluster {
     fn start() -> Self {
+        Self::start_with(MODULE)
+    }
+
+    fn start_with(module: &str) -> Self {
         let places = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
-        let mut boards = boards::new("counting", MODULE, &places);
+        let mut boards = boards::new("counting", module, &places);
         let ports = [(); 3].map(|()| free_port());
         for (board, port) in boards.iter_mut().zip(ports) {
             // A spare stays one only until it replaces the lost board.
