@@ -15,6 +15,7 @@ use crate::suggest;
 use crate::yaml::Yaml;
 
 pub(crate) const KIND: &str = "fogfun.time.v1/settings";
+const UTC_RULE: &[u8] = b"UTC0";
 
 /// The module's settings of time, with defaults for what it leaves out.
 #[derive(Clone, Debug)]
@@ -23,6 +24,8 @@ pub struct TimeSettings {
     pub zone: Zone,
     /// Whether the module names `zone`.
     pub(super) has_own_zone: bool,
+    /// Whether the C library cannot find the zone that `TZ` names, so that other processes fall back to UTC.
+    is_unknown_to_system: bool,
     /// How long due timers and ticks may wait after a start for the records queued while the node was down.
     pub(crate) catch_up: Duration,
     /// The position of the time settings document in module.yaml, if the module has one.
@@ -31,7 +34,13 @@ pub struct TimeSettings {
 
 impl Default for TimeSettings {
     fn default() -> Self {
-        Self { zone: Zone::utc(), has_own_zone: false, catch_up: CATCH_UP, place: None }
+        Self {
+            zone: Zone::utc(),
+            has_own_zone: false,
+            is_unknown_to_system: false,
+            catch_up: CATCH_UP,
+            place: None,
+        }
     }
 }
 
@@ -39,7 +48,12 @@ impl TimeSettings {
     /// The settings of a module without a time settings document. As in the C library, an invalid `TZ` means
     /// UTC.
     pub(crate) fn of_system(variable: Option<&str>) -> Self {
-        Self { zone: Zone::of_system(variable).unwrap_or_else(Zone::utc), ..Self::default() }
+        let zone = Zone::of_system(variable).unwrap_or_else(Zone::utc);
+
+        // Unlike the node, the C library does not ignore the case of a name.
+        let is_unknown_to_system =
+            variable.zip(zone.name()).is_some_and(|(text, name)| !text.ends_with(name));
+        Self { zone, is_unknown_to_system, ..Self::default() }
     }
 }
 
@@ -49,18 +63,27 @@ impl Specification {
         if self.time.has_own_zone { self.time.zone.name() } else { None }
     }
 
-    /// The module's time zone with its built-in rules, to pass to functions in other processes.
+    /// The time zone with its built-in rules, to pass to functions in other processes. `None` if they get the
+    /// same zone from the system.
     pub fn named_zone(&self) -> Option<NamedZone> {
-        self.time_zone().and_then(Zone::built_in)
+        if let Some(name) = self.time_zone() {
+            return Zone::built_in(name);
+        }
+        if !self.time.is_unknown_to_system {
+            return None;
+        }
+        Zone::built_in(self.time.zone.name()?).filter(|zone| zone.rules != UTC_RULE)
     }
 
     /// Reads the system's rules for the zone in which functions see the time. Without that file, a named
     /// zone keeps its built-in rules, and the system's zone is UTC.
     #[must_use]
     pub fn with_zone_file(mut self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) -> Self {
-        if let Some(content) = self.time.zone.file.as_deref().and_then(|path| read(path).ok()) {
-            self.time.zone.load(&content);
-        }
+        let is_loaded = match self.time.zone.file.as_deref().map(read) {
+            Some(Ok(content)) => self.time.zone.load(&content),
+            Some(Err(_)) | None => false,
+        };
+        self.time.is_unknown_to_system |= !is_loaded;
         self
     }
 }
