@@ -83,7 +83,7 @@ fn a_bool_is_the_state_of_every_component_that_is_on_or_off() {
     };
     let has = |template: &Value, words: &str| template.as_str().unwrap().contains(words);
     for component in ["fan", "humidifier", "light", "siren"] {
-        let plain = entity(component, "");
+        let plain = entity(component, if component == "humidifier" { "hum_cmd_t: b" } else { "" });
         assert!(has(&plain["state_value_template"], r#""off":"OFF","on":"ON","true":"ON"}"#), "{plain}");
         assert!(plain["payload_on"].is_null() && plain["value_template"].is_null(), "{plain}");
     }
@@ -209,6 +209,13 @@ fn settings_that_home_assistant_would_drop_get_a_warning() {
         ("senser", "did you mean `sensor`?"),
         ("switch", "without `command_topic`"),
         ("event", "without `event_types`"),
+        ("humidifier, discovery: {command_topic: a}", "without `target_humidity_command_topic`"),
+        ("humidifier, deviceClass: humidity", "the device class `humidity`"),
+        ("cover, deviceClass: garage_door", "the device class `garage_door`"),
+        ("valve, deviceClass: heat", "the device class `heat`"),
+        ("button, deviceClass: reboot", "the device class `reboot`"),
+        ("event, deviceClass: door", "the device class `door`"),
+        ("update, deviceClass: software", "the device class `software`"),
         ("sensor, deviceClass: current, unit: \u{b5}A", "or `\u{3bc}A`"),
         ("sensor, stateClass: measurement_angle", "add `unit: °`"),
         ("sensor, discovery: {icon: fan}", "`mdi:fan`"),
@@ -233,6 +240,13 @@ fn settings_that_home_assistant_would_drop_get_a_warning() {
         "aqi, discovery: {object_id: hall, default_entity_id: sensor.hall}",
     ] {
         assert_eq!(warnings(&egress("a", &format!("{{component: sensor, deviceClass: {settings}}}"))), "");
+    }
+}
+
+#[test]
+fn a_cover_and_a_valve_have_device_classes_of_their_own() {
+    for entity in ["{component: cover, deviceClass: garage}", "{component: valve, deviceClass: water}"] {
+        assert_eq!(warnings(&egress("a", entity)), "");
     }
 }
 

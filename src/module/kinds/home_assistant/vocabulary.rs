@@ -3,7 +3,8 @@
 //! Home Assistant reports a refused announcement only in its own log. A later version may accept more than
 //! these lists, so a mismatch is a warning.
 //!
-//! Source: the integrations `mqtt`, `sensor` and `binary_sensor` of Home Assistant 2026.12.
+//! Source: the integrations `mqtt`, `sensor` and `binary_sensor` of Home Assistant 2026.12. The other
+//! device classes are from the integrations of their components.
 
 use fogfun_mqtt::config::DiscoveryEntity;
 
@@ -43,6 +44,7 @@ pub(super) fn check(entity: &DiscoveryEntity, warn: &mut WarnFn<'_>) {
         (COMMANDED, "command_topic", "cmd_t", "home/heating/set"),
         ("select", "options", "ops", "[eco, comfort]"),
         ("event", "event_types", "evt_typ", "[press, hold]"),
+        ("humidifier", "target_humidity_command_topic", "hum_cmd_t", "home/humidity/set"),
     ] {
         let is_given = entity.discovery.contains_key(key) || entity.discovery.contains_key(abbreviation);
         if has(components, component) && !is_given {
@@ -116,7 +118,13 @@ fn device_classes(component: &str) -> Option<Vec<&'static str>> {
             Some(SENSOR_UNITS.iter().flat_map(|(classes, _)| words(classes)).chain(["monetary"]).collect())
         }
         "binary_sensor" => Some(words(BINARY_CLASSES)),
+        "button" => Some(words("identify restart update")),
+        "cover" => Some(words("awning blind curtain damper door garage gate shade shutter window")),
+        "event" => Some(words("button doorbell motion")),
+        "humidifier" => Some(words("dehumidifier humidifier")),
         "switch" => Some(words("outlet switch")),
+        "update" => Some(words("firmware")),
+        "valve" => Some(words("gas water")),
         _ => None,
     }
 }
