@@ -200,6 +200,7 @@ fn every_key_means_what_it_says() {
             format: PayloadFormat::Text,
             home_assistant: Vec::new(),
             give_up_after: None,
+            source_topic: None,
             spacing: Duration::ZERO
         })
     );

@@ -320,6 +320,8 @@ pub enum RetainedPolicy {
 pub struct EgressConfig {
     /// The topic for values that do not name one. If `None`, every record must name its topic.
     pub topic: Option<TopicTemplate>,
+    /// The topic of an output that fills its own placeholders, such as `lamp/{room}`. It is only shown.
+    pub source_topic: Option<String>,
     pub qos: Qos,
     pub retain: bool,
     pub format: PayloadFormat,
@@ -332,6 +334,13 @@ pub struct EgressConfig {
     pub give_up_after: Option<Duration>,
     /// The least time between two records to a broker; zero without `rate`.
     pub spacing: Duration,
+}
+
+impl EgressConfig {
+    /// The topic with its placeholders, whether the egress or its output fills them.
+    pub fn shown_topic(&self) -> Option<&str> {
+        self.topic.as_ref().map(|topic| topic.text.as_str()).or(self.source_topic.as_deref())
+    }
 }
 
 /// A Home Assistant entity that is announced for each topic of an egress.

@@ -79,7 +79,7 @@ impl ConnectorConfig for SessionConfig {
 
     fn detail(&self) -> Option<String> {
         match &self.role {
-            Role::Egress(egress) => egress.topic.as_ref().map(|topic| topic.text.clone()),
+            Role::Egress(egress) => egress.shown_topic().map(str::to_owned),
             Role::Ingress { subscriptions } => match subscriptions.split_first()? {
                 (only, []) => Some(only.pattern.text.clone()),
                 (first, more) => Some(format!("{} and {} more", first.pattern.text, more.len())),

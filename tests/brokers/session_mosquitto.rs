@@ -301,6 +301,7 @@ fn relay(protocol: Protocol) {
         format: PayloadFormat::Raw,
         home_assistant: Vec::new(),
         give_up_after: None,
+        source_topic: None,
         spacing: Duration::ZERO,
     });
     let mut relay = Relay {

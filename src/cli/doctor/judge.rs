@@ -593,6 +593,7 @@ mod tests {
                 format: PayloadFormat::Raw,
                 home_assistant: Vec::new(),
                 give_up_after: None,
+                source_topic: None,
                 spacing: Duration::ZERO,
             }),
         }

@@ -56,10 +56,10 @@ pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredS
         home_assistant,
         give_up_after: fields.duration("giveUpAfter", AGE_MIN, AGE_MAX, report),
         spacing: keys::spacing(&mut fields, "records", report),
+        source_topic: result_sources::read(&mut fields, report),
     });
 
     let session = mqtt::session(&mut fields, role, report);
-    result_sources::check(&mut fields, report);
     reject_url_arguments(&mut fields, report);
     fields.finish(report);
     session.map(|(config, files)| DeclaredSettings::new(config, spec, files))

@@ -220,6 +220,7 @@ fn egress(topic: Option<&str>, format: PayloadFormat) -> EgressConfig {
         format,
         home_assistant: Vec::new(),
         give_up_after: None,
+        source_topic: None,
         spacing: std::time::Duration::ZERO,
     }
 }

@@ -224,6 +224,7 @@ impl Bench {
             format: PayloadFormat::Text,
             home_assistant: entities,
             give_up_after: None,
+            source_topic: None,
             spacing: Duration::ZERO,
         });
         self.restart(workers);

@@ -77,6 +77,7 @@ pub(super) fn egress(protocol: Protocol, qos: Qos) -> SessionConfig {
         format: PayloadFormat::Raw,
         home_assistant: Vec::new(),
         give_up_after: None,
+        source_topic: None,
         spacing: std::time::Duration::ZERO,
     });
     config("test/out", protocol, role)
