@@ -188,7 +188,8 @@ impl Outbound {
         {
             let reason = format!(
                 "this record was sent {STRIKES_MAX} times with no other record in flight, and each time the \
-                 broker closed the connection"
+                 broker closed the connection. For a forbidden topic at RabbitMQ, set \
+                 `mqtt.disconnect_on_unauthorized = false`"
             );
             self.refuse(number, reason, RefusalScope::Record, wire);
         }

@@ -109,6 +109,10 @@ fn o14_a_result_that_ends_connection_and_session_becomes_a_dead_letter() {
 
     assert_eq!(heard(&plant), Vec::from_iter((0..12).filter(|number| *number != 9)));
     assert_eq!(plant.dead_letters().len(), 1);
+
+    let problems = judge(&status(&mut plant), 0).problems;
+    let setting = "`mqtt.disconnect_on_unauthorized = false`";
+    assert!(problems.iter().any(|problem| problem.text.contains(setting)), "{problems:?}");
 }
 
 #[test]
