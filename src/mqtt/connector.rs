@@ -400,6 +400,10 @@ impl Connector for MqttConnector {
         results::topic_of(&self.config, value)
     }
 
+    fn published_topic_of(&self, value: &Envelope) -> Option<SmolStr> {
+        results::published_topic_of(&self.config, value)
+    }
+
     fn handle_outgoing(
         &mut self,
         now: Instant,

@@ -51,6 +51,7 @@ mod listings;
 mod order;
 mod orphans;
 mod outflow;
+mod paced_results;
 mod per_connector;
 mod questions;
 mod records;

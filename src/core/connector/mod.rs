@@ -382,6 +382,12 @@ pub trait Connector {
         None
     }
 
+    /// Returns the topic on which an outgoing value replaces the earlier ones, with any QoS. `None` if the
+    /// value itself is not published.
+    fn published_topic_of(&self, value: &Envelope) -> Option<SmolStr> {
+        None
+    }
+
     /// Formats a function's value, and adds it to the outbox in the working epoch.
     fn handle_outgoing(
         &mut self,

@@ -152,6 +152,18 @@ pub(super) fn topic_of(config: &SessionConfig, value: &Envelope) -> Option<SmolS
     (record.qos != Qos::AtMostOnce).then_some(record.topic)
 }
 
+/// Returns `None` for a value that cannot be published, or that only causes announcements.
+pub(super) fn published_topic_of(config: &SessionConfig, envelope: &Envelope) -> Option<SmolStr> {
+    let Role::Egress(egress) = &config.role else { return None };
+    if Record::of_message(envelope).is_some() {
+        return None;
+    }
+
+    let value = OutgoingValue { envelope, message_id: MessageId::NONE, has_room: true };
+    let record = record_of(egress, &value).ok()?;
+    is_published(envelope, &record).then_some(record.topic)
+}
+
 /// Returns how many more results fit into an outbox that holds `unsent` results. A `rate` keeps the outbox
 /// short, because a result there cannot expire, and delays the other egresses of a shared session. The outbox
 /// is refilled when it is half empty, since each refill costs a commit.

@@ -285,6 +285,10 @@ impl StoredBacklog {
         self.in_main_queue > 0
     }
 
+    pub(super) fn main_queue_records(&self) -> u64 {
+        self.in_main_queue
+    }
+
     pub(super) fn records(&self) -> u64 {
         self.records + self.refused.records()
     }

@@ -44,7 +44,7 @@ impl Connectors {
         now < deadline && load.next_turn(now) > deadline.max(now + QUEUED_TIME_MIN)
     }
 
-    fn outbox_load(&self, egress: &ConnectorSlot) -> Option<OutboxLoad> {
+    pub(super) fn outbox_load(&self, egress: &ConnectorSlot) -> Option<OutboxLoad> {
         let owner = match egress.outbox_owner {
             Some(owner) if !egress.is_separate() => &self.slots[owner],
             _ => egress,

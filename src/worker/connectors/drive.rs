@@ -445,7 +445,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let is_bounded = slot.shares_outbox() && !slot.is_separate() || slot.overflows_to_backlog();
         let must_wait = must_wait
             || self.connectors.order_group(index).is_some_and(|group| group.has_main_queue())
-            || self.connectors.would_leave_late(now, index, &envelope);
+            || self.connectors.would_leave_late(now, index, &envelope)
+            || self.connectors.awaits_turn(now, index, &envelope);
         let has_room = !must_wait && (!is_bounded || self.connectors.has_outbox_room(index, outboxes_bytes));
         if has_room && let Some(topic) = slot.held_topic(&envelope) {
             self.hold(now, index, topic, arrival, envelope);

@@ -93,7 +93,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             && self.connectors.has_outbox_room(index, outboxes_bytes)
             && self.connectors.held_due(index, outboxes_bytes).is_none()
             && !self.connectors.first_would_leave_late(now, index, u64::MAX, &self.storage);
-        if is_main_queue_due {
+        if is_main_queue_due && self.connectors.pace_of(index).is_some() {
+            self.refill_paced(now, index)?;
+        } else if is_main_queue_due {
             self.refill_from_main_queue(now, index)?;
         } else if held_due.is_none() {
             return Ok(());

@@ -18,6 +18,7 @@ use super::linked::*;
 use crate::io::{Broadcast, WorkerInput};
 
 mod moves;
+mod set_points;
 mod slow_broker;
 
 const MINUTE: Duration = Duration::from_secs(60);

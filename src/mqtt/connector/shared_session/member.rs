@@ -36,7 +36,7 @@ use crate::client::session::RecoveredSession;
 use crate::config::SessionConfig;
 use crate::connector::former_sessions::CurrentSessions;
 use crate::connector::post::{SessionMessage, bytes_of};
-use crate::connector::results::{ResultPreparer, room, topic_of};
+use crate::connector::results::{ResultPreparer, published_topic_of, room, topic_of};
 use crate::connector::{MqttConnector, records};
 use crate::publish::OutboxRecord;
 
@@ -343,6 +343,10 @@ impl Connector for Member {
 
     fn topic_of(&self, value: &Envelope) -> Option<SmolStr> {
         topic_of(&self.config, value)
+    }
+
+    fn published_topic_of(&self, value: &Envelope) -> Option<SmolStr> {
+        published_topic_of(&self.config, value)
     }
 
     fn handle_outgoing(

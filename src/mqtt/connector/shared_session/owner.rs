@@ -40,6 +40,8 @@ pub(in crate::connector) struct Members {
     /// For each result in the shared outbox: its egress's index in `members`, and its size in bytes. The
     /// index is `None` if that egress is no longer in the module.
     outbox: VecDeque<(Option<usize>, u64)>,
+    /// The egress's index and the size of each result with QoS 0 that waits in the session for its `rate`.
+    paced_qos_0: VecDeque<(usize, u64)>,
     /// The egresses that may still be sending through their former sessions. A broker's only session waits
     /// for them.
     awaited: Vec<ConnectorIndex>,
@@ -99,6 +101,7 @@ impl Members {
             told: SessionView::default(),
             changed: Vec::new(),
             outbox: VecDeque::new(),
+            paced_qos_0: VecDeque::new(),
             awaited,
             is_held_back: false,
             passed: [0; 3],
@@ -195,6 +198,11 @@ impl Members {
         }
         if record.qos != Qos::AtMostOnce {
             self.enter(position, record);
+        } else if let Some(position) = position
+            && self.members[position].config.is_paced()
+        {
+            self.paced_qos_0.push_back((position, bytes_of(record)));
+            self.change_view(position).unsent.add(bytes_of(record));
         }
     }
 
@@ -260,6 +268,12 @@ impl Members {
             view.unsent.remove(bytes);
             view.finished += 1;
         }
+        while self.paced_qos_0.len() > session.outbox_entries() - session.stored_entries()
+            && let Some((position, bytes)) = self.paced_qos_0.pop_front()
+        {
+            self.change_view(position).unsent.remove(bytes);
+        }
+
         let connection = SessionView {
             is_reached: session.reaches_broker(),
             is_ready: session.is_ready(),
