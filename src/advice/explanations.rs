@@ -220,7 +220,8 @@ explain! {
 
     "Raise the limits on sizes":
     "Raise the setting given in the alarm, and restart the node. In a cluster, do that on every board. Or \
-     delete the state, or drop the message. [Sizes](../../boards/README.md#limits-on-sizes) has the limits." {
+     delete the state, or drop the message, which loses that data. \
+     [Sizes](../../boards/README.md#limits-on-sizes) has the limits." {
         ValueTooLarge =>
             "An id has a state or a message that was stored under a higher limit, or its call exceeds a \
              limit under `onFailure: block`. Only such ids wait, and nothing is lost.";

@@ -680,6 +680,26 @@ mod tests {
     }
 
     #[test]
+    fn an_egress_is_not_told_to_set_the_expiry_that_it_has() {
+        for has_expiry in [false, true] {
+            let egress = json!({
+                "name": "a/out", "peer": "attic:80", "connection": "waiting", "away_since_ms": 1,
+                "is_on_demand": true, "has_expiry": has_expiry, "backlog_percent": 50,
+                "problems": [{ "kind": "http-held" }, { "kind": "http-failing" }],
+            });
+            let worker = serde_json::from_value(json!({ "sessions": [egress] })).unwrap();
+            let problems = judged(NodeStatus::default(), vec![worker]).problems;
+
+            let sets_it = |it: &&Problem| it.advice.contains("`giveUpAfter`") && !it.advice.contains("lower");
+            assert_eq!(
+                problems.iter().filter(sets_it).count(),
+                if has_expiry { 0 } else { 4 },
+                "{problems:?}"
+            );
+        }
+    }
+
+    #[test]
     fn a_broker_that_is_connected_and_silent_is_not_well() {
         let silent = |since| {
             let connector =

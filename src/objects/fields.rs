@@ -184,8 +184,9 @@ impl StoredField {
     fn unreadable(&self, error: &serde_json::Error) -> FunctionError {
         let Field { name, state, .. } = self.declared;
         FunctionError::terminal(format!(
-            "the stored value of `{name}` does not fit its type: {error}. Correct the type, or correct the state \
-             `{state}` with `fogfun state set`. Then run `fogfun dlq retry`"
+            "the stored value of `{name}` does not fit its type: {error}. Correct the type (a new field needs \
+             `#[serde(default)]`), or overwrite the state `{state}` with `fogfun state set`. Then run \
+             `fogfun dlq retry`"
         ))
     }
 

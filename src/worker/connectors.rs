@@ -663,6 +663,7 @@ impl ConnectorSlot {
         }
         let mut status = connector.status(general)?;
         status.outbox_entries += self.backlog.records();
+        status.has_expiry |= self.has_expiring_backlog;
         let grace_until_ms = status.unmoved_since_ms.unwrap_or(0);
         status.unmoved_since_ms =
             self.outflow.unmoved_since().map(|since| since.as_millis().max(grace_until_ms));

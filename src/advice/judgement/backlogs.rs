@@ -31,14 +31,15 @@ pub(super) fn of_backlogs(worker: &WorkerStatus) -> Option<Problem> {
         ),
     };
 
-    let advice = if egress.is_on_demand {
-        "Bring the server back, drop the results, set the egress's `giveUpAfter` (`give_up_after` in Python \
-         and Rust), or raise `base_bytes` in the board file."
-    } else if egress.peer.is_none() {
-        "Bring the broker back, drop the results, set or lower the egress's `giveUpAfter` (`give_up_after` \
-         in Python and Rust), or raise `base_bytes` in the board file."
+    let advice = if egress.has_expiry {
+        "To keep the results, bring their receiver back, or raise `base_bytes` in the board file. You lose \
+         results if you drop them, or lower the egress's `giveUpAfter` (`give_up_after` in Python and Rust)."
+    } else if egress.is_on_demand || egress.peer.is_none() {
+        "To keep the results, bring their receiver back, or raise `base_bytes` in the board file. You lose \
+         results if you drop them, or set the egress's `giveUpAfter` (`give_up_after` in Python and Rust)."
     } else {
-        "Bring the broker back, drop the results, or raise `base_bytes` in the board file."
+        "To keep the results, bring the broker back, or raise `base_bytes` in the board file. You lose them \
+         if you drop them."
     };
     Some(
         Problem::new(AlarmKind::BacklogFilling, text, advice)

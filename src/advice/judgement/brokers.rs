@@ -60,7 +60,7 @@ fn of_disconnected(connector: &ConnectorStatus) -> Problem {
             add `oneSession: true` to the broker's document in module.yaml.";
         Problem::new(AlarmKind::TakenOver, text, advice)
     } else if connector.peer.is_some() {
-        let advice = if connector.is_on_demand {
+        let advice = if connector.is_on_demand && !connector.has_expiry {
             "Check that the server is running, and that its address and login are right. The node \
              retries automatically. To limit the wait, set `giveUpAfter` (`give_up_after` in Python and \
              Rust)."
@@ -204,7 +204,7 @@ fn advice_for(kind: AlarmKind, connector: &ConnectorStatus, age_ms: u64) -> Opti
         }
         AlarmKind::OtherKind => {
             "Give this egress another `id` (`name` in Python), and put the earlier egress back until \
-             its results are sent. Or drop them with `fogfun messages drop`."
+             its results are sent. Or drop them with `fogfun messages drop`, which loses them."
         }
         AlarmKind::ResultsRefused => {
             "Correct the cause, such as the access list at the receiver, and then retry the dead \
@@ -217,10 +217,19 @@ fn advice_for(kind: AlarmKind, connector: &ConnectorStatus, age_ms: u64) -> Opti
              question waits until its timeout."
         }
         _ if age_ms < GRACE_MS => return None,
+        AlarmKind::HttpHeld if connector.has_expiry => {
+            "Correct the egress's URL, its login or the server; a changed egress needs a restart. \
+             The node retries each result until it expires and becomes a dead letter."
+        }
         AlarmKind::HttpHeld => {
             "Correct the egress's URL, its login or the server; a changed egress needs a restart. \
              The node retries automatically, and nothing is lost. To limit the wait, set \
              `giveUpAfter` (`give_up_after` in Python and Rust)."
+        }
+        AlarmKind::HttpFailing if connector.has_expiry => {
+            "Look for the cause in the server's log. The node retries until the result expires. If the \
+             server will never accept this result, `fogfun dlq add` with the name above makes it a \
+             dead letter now. To automate that, set `refused`."
         }
         AlarmKind::HttpFailing => {
             "Look for the cause in the server's log. The node retries, and nothing is lost. If the \

@@ -142,7 +142,8 @@ pub(super) fn of_unbound(status: &Status) -> Vec<Problem> {
     let problem = |(function_type, count): (&str, u64)| {
         let messages = if count == 1 { "message waits" } else { "messages wait" };
         let text = format!("{count} {messages} for {function_type}, and the module has no such function");
-        let advice = "Add the function to the module again, and they are delivered. Or drop them.";
+        let advice =
+            "Add the function to the module again, and they are delivered. Or drop them, which loses them.";
         Problem::new(AlarmKind::MessagesUnbound, text, advice).with_command(&drop_command(function_type))
     };
     waiting.into_iter().map(problem).collect()
@@ -164,8 +165,9 @@ pub(super) fn of_too_large(status: &Status) -> Vec<Problem> {
         if !smaller.is_empty() {
             text += &format!(". These boards have less memory or an older FogFun: {}", smaller.join(", "));
         }
-        let advice = "Other ids keep running, and nothing is lost. `state delete` or `messages drop` also unblocks an \
-             id.";
+        let advice = "Other ids keep running, and nothing is lost. Raise the limit, and restart. \
+             `state delete` or `messages drop` also unblocks an \
+             id, but loses that data.";
         Problem::new(AlarmKind::ValueTooLarge, text, advice)
     };
     by_type.into_values().map(problem).collect()

@@ -59,13 +59,15 @@ fn of_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Problem
         }
 
         let advice = if egress.shares.is_some() {
-            "Set `max_inflight_messages 1000` in mosquitto.conf, and restart Mosquitto. That helps only with \
+            "Raise the broker's limit of messages in flight. If the broker is Mosquitto, set \
+             `max_inflight_messages 1000` in mosquitto.conf, and restart it. That helps only with \
              MQTT 5, the default. If you cannot change the broker, write `oneSession: false` in the broker's \
              document in module.yaml, and restart the node. Each output and field then has its own \
              connection, and keeps only its own order. That helps only if several of them are busy."
         } else {
-            "Send less, or set `max_inflight_messages 1000` in mosquitto.conf and restart Mosquitto. That \
-             setting helps only with MQTT 5, the default."
+            "Send less, or raise the broker's limit of messages in flight. If the broker is Mosquitto, set \
+             `max_inflight_messages 1000` in mosquitto.conf, and restart it. That helps only with MQTT 5, \
+             the default."
         };
         let symptom = of_late(queue).text;
         let text =

@@ -266,6 +266,16 @@ pub(super) fn broker(
         return vec![refused_login(&name, &place, session, ack.reason)];
     }
 
+    // A broker that hides its `$SYS` may be any, so it gets no keys of Mosquitto either.
+    let is_mosquitto = broker.version.as_ref().is_some_and(|version| version.starts_with("mosquitto"));
+    let remedy = |for_mosquitto: &str, for_others: &str| {
+        if is_mosquitto {
+            for_mosquitto.to_owned()
+        } else {
+            format!("{for_others} (docs/reference/brokers.md)")
+        }
+    };
+
     let mut found = Vec::new();
     if ack.session_present {
         let text = format!("{place} replaces the client id by the user name; its $SYS was not read");
@@ -275,7 +285,11 @@ pub(super) fn broker(
 
     if roles.iter().any(|role| qos_wanted(role) > ack.qos_max) {
         let text = format!("{place} allows at most QoS {}", ack.qos_max as u8);
-        let advice = "exactly once needs QoS 2: raise `max_qos`, or lower the QoS in module.yaml";
+        let advice = format!(
+            "exactly once needs QoS 2: {}. Or lower the `qos` of each input, output and published field, in \
+             the code or in module.yaml",
+            remedy("raise `max_qos`", "use a broker that has it")
+        );
         found.push(CheckResult::fail(&name, text, advice));
     }
 
@@ -285,13 +299,17 @@ pub(super) fn broker(
             "{place} cannot state its limit of messages in flight with MQTT 3.1.1, so the node assumes \
              {receive_maximum}"
         );
-        let advice = "use MQTT 5 if the broker has it: with a lower `max_inflight_messages`, Mosquitto silently \
-            drops results";
+        let advice = remedy(
+            "use MQTT 5: with a lower `max_inflight_messages`, Mosquitto silently drops results",
+            "use MQTT 5 if the broker has it: with a lower limit, a broker may silently drop results",
+        );
         found.push(CheckResult::warn(&name, text, advice));
     } else if receive_maximum < judgement::AMPLE_WINDOW {
         let text = format!("{place} allows only {receive_maximum} messages in flight");
-        let advice =
-            "set `max_inflight_messages 1000` in mosquitto.conf: a low value limits the messages per commit";
+        let advice = remedy(
+            "set `max_inflight_messages 1000` in mosquitto.conf: a low value limits the messages per commit",
+            "raise that limit at the broker: a low value limits the messages per commit",
+        );
         found.push(CheckResult::warn(&name, text, advice));
     }
 
@@ -299,26 +317,37 @@ pub(super) fn broker(
     let granted = ack.session_expiry_seconds;
     if let Some(granted) = granted.map(u64::from).filter(|granted| *granted < wanted) {
         let text = format!("{place} expires the session after {granted} s, not {wanted} s");
-        let advice = "raise `persistent_client_expiration`: records for a node that is off longer are lost";
+        let advice = remedy(
+            "raise `persistent_client_expiration`: records for a node that is off longer are lost",
+            "let the broker keep sessions longer: records for a node that is off longer are lost",
+        );
         found.push(CheckResult::fail(&name, text, advice));
     }
 
     let retains = roles.iter().any(|role| matches!(role, Role::Egress(egress) if egress.retain));
     if retains && !ack.retain_available {
         let text = format!("{place} keeps no retained records");
-        found.push(CheckResult::warn(&name, text, "set `retain_available true` in mosquitto.conf"));
+        let advice = remedy("set `retain_available true` in mosquitto.conf", "enable them at the broker");
+        found.push(CheckResult::warn(&name, text, advice));
     }
 
     if broker.keeps_qos_0 == Some(false) {
         let text = format!("{place} drops what devices publish with QoS 0 while the node is disconnected");
-        let advice = "set `queue_qos0_messages true` in mosquitto.conf: Tasmota publishes only with QoS 0 \
-            (docs/reference/mosquitto.md)";
+        let advice = remedy(
+            "set `queue_qos0_messages true` in mosquitto.conf: Tasmota publishes only with QoS 0 \
+             (docs/reference/mosquitto.md)",
+            "let the broker queue QoS 0 too, or the devices publish with QoS 1",
+        );
         found.push(CheckResult::warn(&name, text, advice));
     }
 
     if let Some(dropped) = broker.dropped.filter(|dropped| *dropped > 0) {
         let text = format!("{place} has dropped {dropped} records since its start");
-        let advice = "raise `max_queued_messages`: messages that the broker drops are lost (docs/reference/mosquitto.md)";
+        let advice = remedy(
+            "raise `max_queued_messages`: messages that the broker drops are lost \
+             (docs/reference/mosquitto.md)",
+            "enlarge the broker's queues: messages that it drops are lost",
+        );
         found.push(CheckResult::warn(&name, text, advice));
     }
 
@@ -531,6 +560,21 @@ mod tests {
         older.broker.protocol = Protocol::V311;
         let assumed = super::broker(&older, &roles, &Ok(with(|ack| ack.receive_maximum = Some(20))));
         assert!(assumed[0].text.ends_with("the node assumes 20"), "{}", assumed[0].text);
+
+        let weak = with(|ack| {
+            ack.qos_max = Qos::AtLeastOnce;
+            ack.receive_maximum = Some(20);
+            ack.session_expiry_seconds = Some(60);
+        });
+        let keys =
+            ["max_qos", "max_inflight_messages", "persistent_client_expiration", "queue_qos0_messages"];
+        for version in [good.version.clone(), None] {
+            let is_mosquitto = version.is_some();
+            let broker = BrokerFacts { version, keeps_qos_0: Some(false), ..weak.clone() };
+            let found = super::broker(&session, &roles, &Ok(broker));
+            let advice: String = found.into_iter().filter_map(|result| result.advice).collect();
+            assert_eq!(keys.map(|key| advice.contains(key)), [is_mosquitto; 4], "{advice}");
+        }
     }
 
     #[test]

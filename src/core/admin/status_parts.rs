@@ -369,6 +369,9 @@ pub struct ConnectorStatus {
     /// `problems`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_on_demand: bool,
+    /// Whether the egress has `giveUpAfter`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_expiry: bool,
     /// For a schedule ingress: why it trusts the wall clock, or a note that it does not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock: Option<String>,

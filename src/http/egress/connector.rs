@@ -567,6 +567,7 @@ impl Connector for Egress {
             SenderKey::Caller(_) => 1,
         });
         let mut status = ConnectorStatus { outbox_in_flight: in_flight.sum(), is_on_demand: true, ..general };
+        status.has_expiry = self.config.give_up_after.is_some();
         status.published = status.published.saturating_sub(self.undelivered);
         if self.lanes.unreachable().is_none() && self.lanes.failure_streaks().next().is_none() {
             status.unmoved_since_ms = Some(self.waits_until().as_millis());
