@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use fogfun_core::remote::method::CALL_TYPENAME;
-use fogfun_core::{Context, FunctionError, TypedValue};
+use fogfun_core::{Context, FunctionError, Headers, TypedValue};
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -57,6 +57,13 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
     #[must_use]
     pub fn payload(&self) -> &'a [u8] {
         self.effects.message.bytes()
+    }
+
+    /// Whether the record waited outside the node during a downtime, as at the broker, and so may be old.
+    /// It is false for a message, a timer or a tick.
+    #[must_use]
+    pub fn is_queued(&self) -> bool {
+        self.effects.context.headers().is_some_and(Headers::is_queued)
     }
 
     /// Sends a message, and drops what its method returns. Messages to one object keep their order.

@@ -108,7 +108,10 @@ impl ModuleYamlBuilder {
     /// on that topic, if there is one.
     fn add_setter(&mut self, class: &Class, field: &StoredField, of_method: Value) {
         if let (Some(setter), Some((topic, keys))) = (&field.setter, &field.declared.topic) {
-            let keys = merged(json!({"retained": "ignored", "broker": keys["broker"]}), of_method);
+            // Released programs publish a field with QoS 0, and rely on the broker to queue its commands.
+            let qos = if keys["qos"] == 0 { &Value::Null } else { &keys["qos"] };
+            let keys =
+                merged(json!({"retained": "ignored", "broker": keys["broker"], "qos": qos}), of_method);
             self.add_topic(
                 class,
                 &format!("{topic}/set"),

@@ -421,6 +421,25 @@ fn an_egress_uses_the_storage_that_the_others_do_not_need_and_their_sum_is_bound
 }
 
 #[test]
+fn a_field_that_gets_a_qos_keeps_its_waiting_results() {
+    for of_broker in [DEFAULT, ONE, SEPARATE] {
+        let mut plant = start(&yaml(of_broker));
+        send(&mut plant, 0..5, |_| "level");
+        plant.cut();
+        send(&mut plant, 5..100, |_| "level");
+
+        change(&mut plant, &yaml(of_broker).replace("source: field", "source: field, qos: 1"));
+        plant.uncut();
+        plant.wait(MINUTE);
+
+        // A broker keeps the order only within one QoS.
+        let mut heard = plant.heard_on("level");
+        heard.sort_by_key(|number| number.parse::<usize>().unwrap());
+        assert_eq!(heard, numbers(0..100), "{of_broker}");
+    }
+}
+
+#[test]
 fn a_shared_outbox_keeps_qos_2_although_its_first_output_has_qos_1() {
     let mut plant = start(&yaml(DEFAULT).replace("out/valve", "out/valve, qos: 1"));
     plant.ignores_qos_2 = true;

@@ -177,6 +177,30 @@ fn each_control_of_a_bool_sends_true_and_false() {
 }
 
 #[test]
+fn the_qos_of_a_settable_field_also_applies_to_its_commands_unless_it_is_0() {
+    #[derive(Default, State)]
+    struct Boiler {
+        #[publish("boiler/{id}/target", settable, qos = 1)]
+        target: u8,
+        #[publish("boiler/{id}/boost", settable, qos = 0)]
+        boost: bool,
+    }
+    #[function("home/boiler")]
+    impl Boiler {
+        #[on("tap/{id}")]
+        fn opened(&mut self, cx: &mut Cx<Self>) {
+            self.boost = !cx.is_queued();
+        }
+    }
+
+    let wiring = Module::from(App::new("home").with::<Boiler>()).with_wiring("");
+    let entry = |topic| wiring.lines().find(|line| line.contains(topic)).unwrap();
+    assert_says(&wiring, "  qos: 1\n");
+    assert_says(entry("target/set"), r#""qos":1"#);
+    assert!(!entry("boost/set").contains("qos"));
+}
+
+#[test]
 fn an_empty_text_creates_an_object_only_if_its_method_does_something() -> Result {
     let mut harness = Harness::new(App::new("home").with::<Gate>()).unwrap();
     assert!(harness.publish("key/a", "")?.published.is_empty());
