@@ -15,6 +15,8 @@ from . import forks
 
 _STOPPING = threading.Lock()
 _FORKING_THREAD = threading.local()
+# Half of the time that the node leaves a program for its stop.
+_MULTIPROCESSING_SECONDS_MAX = 1
 
 
 def handle_sigterm() -> None:
@@ -40,12 +42,29 @@ def _stop(*_: object) -> None:
     try:
         # Once a handler has closed a device, a call could fail until it becomes a dead letter.
         forks.shut_down_sockets()
-        atexit._run_exitfuncs()
+        _run_handlers()
         sys.stdout.flush()
         sys.stderr.flush()
     finally:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         signal.raise_signal(signal.SIGTERM)
+
+
+def _run_handlers() -> None:
+    """Runs the handler of `multiprocessing` last, and only for a limited time.
+
+    The signal also kills the workers of a `Pool`. An idle one holds a lock, for which that handler then waits
+    for ever.
+    """
+    end_children = getattr(sys.modules.get("multiprocessing.util"), "_exit_function", None)
+    if end_children:
+        atexit.unregister(end_children)
+    atexit._run_exitfuncs()
+
+    if end_children:
+        thread = threading.Thread(target=end_children, daemon=True)
+        thread.start()
+        thread.join(_MULTIPROCESSING_SECONDS_MAX)
 
 
 def _block_signal() -> None:

@@ -1,5 +1,6 @@
 """Tests how a program starts and stops if it has devices to open and to release."""
 
+import contextlib
 import os
 import signal
 import socket
@@ -47,6 +48,15 @@ for _ in range(10):
     os.kill(child, signal.SIGTERM)
     assert os.waitpid(child, 0)[1] == signal.SIGTERM
 assert signal.SIGTERM not in signal.pthread_sigmask(signal.SIG_BLOCK, [])
+"""
+# The worker of an idle pool holds the lock of its queue.
+IDLE_POOL = """
+import multiprocessing, time
+os.setpgid(0, 0)
+sys.pool = multiprocessing.get_context("fork").Pool(1)
+while sys.pool._inqueue._rlock.acquire(False):
+    sys.pool._inqueue._rlock.release()
+    time.sleep(0.01)
 """
 
 
@@ -102,6 +112,21 @@ class Stop(unittest.TestCase):
         self.start()
         self.call(FORK)
         self.assert_stops("released\nfinished")
+
+    def test_the_handlers_run_although_the_signal_has_killed_the_worker_of_a_pool(self) -> None:
+        self.start()
+        self.call(IDLE_POOL)
+        assert self.program.stdin
+        self.program.stdin.close()
+
+        os.killpg(self.program.pid, signal.SIGTERM)
+        code = self.program.wait()
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self.program.pid, signal.SIGKILL)
+
+        with self.program:
+            self.expect("released")
+        self.assertEqual(code, -signal.SIGTERM)
 
     def test_the_application_keeps_its_own_signal_handler(self) -> None:
         self.start(f"signal.signal(signal.SIGTERM, lambda *_: os._exit(7))\n{SERVE}")
