@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 
 # This import must come before those of the SDK.
 from . import _sdk as _sdk
-from ._calls.errors import Reject
+from ._calls.errors import Refuse, Reject
 from ._calls.records import Record, Tick, now, record, tick, value
 from ._calls.sending import send, send_after, send_at, send_egress
 from ._serving.server import RequestReplyHandler, serve
@@ -71,6 +71,7 @@ __all__ = [
     "Output",
     "Record",
     "ReducedWindow",
+    "Refuse",
     "Reject",
     "RequestReplyHandler",
     "Tick",

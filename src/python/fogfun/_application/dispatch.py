@@ -20,16 +20,18 @@ import inspect
 from functools import partial
 from typing import Any, Awaitable, Callable
 
+from .._calls.clients import CLIENT
 from .._calls.context import FORGET, RUNNING, SERVED, CallContext
 from .._calls.errors import Reject, Skipped
 from .._calls.headers import encode_headers, find_header, is_from_function
 from .._calls.records import tick
+from .._classes.fields import EXPIRED
 from .._classes.inputs import Kind
 from .._classes.members import Members
 from .._classes.methods import CALL, Method
 from .._classes.topics import match_topic
 from .._codecs.packing import unpack
-from .._questions.answers import CLIENT, TYPES, Answers, reply_with
+from .._questions.answers import TYPES, Answers, reply_with
 from .._questions.asking import ASKING, QUESTION
 from .._questions.continuations import may_continue
 from .._questions.open_questions import QUESTIONS
@@ -43,6 +45,8 @@ from .operator_call import OPERATOR_CALL, run_call
 _OF_QUESTION = object()
 # What it returns for an operator's message, after which no default is stored or published.
 _OF_OPERATOR = object()
+# What it returns for the timer of an expiring field, which must not publish the defaults of other fields.
+_OF_EXPIRY = object()
 # Each message would bind these methods anew.
 _new_object = object.__new__
 _set_running = RUNNING.set
@@ -93,6 +97,8 @@ class Dispatcher:
                 return self._answers.handle(context)
             if result is _OF_OPERATOR:
                 return self._handle_operator(instance, context)
+            if result is _OF_EXPIRY:
+                return None
             if inspect.isawaitable(result):
                 return self._finish_later(instance, result)
         if self._needs_finish:
@@ -187,6 +193,9 @@ class Dispatcher:
         if method is self.members.removal:
             return self._pass_removal(instance, call)
         args, kwargs = method.decode_call(call)
+        if method.name == EXPIRED:
+            method.function(instance, *args, **kwargs)
+            return _OF_EXPIRY
         if not args and not kwargs:
             self._by_bare_call[method.bare_call.value] = method
         return method.function(instance, *args, **kwargs)

@@ -116,7 +116,7 @@ class CallContext(UserFacingContext):
         self.unawaited: CodeType | None = None
         # For each answer that a class could not read: who was asked, and the reason.
         self.unread: tuple[tuple[str, str], ...] = ()
-        # The `Reject` of a continuation whose message this call has sent.
+        # The `Reject` of a continuation whose message this call has sent, or the `Refuse` for its client.
         self.rejection: Exception | None = None
 
     @property

@@ -8,7 +8,7 @@ import traceback
 from typing import Any, Iterable
 
 FAILED_TICK = "_fogfun_schedule"
-"""The attribute of a function's exception that names the schedule, if the message was a tick."""
+"""The attribute of a function's exception that has a note for its summary, if the message was a tick."""
 
 _CAUSE_CHARACTERS_MAX = 400
 PACKAGE_FOLDERS = {"site-packages", "dist-packages"}
@@ -26,6 +26,15 @@ class Reject(Exception):
     """Makes the message a dead letter at once, without further attempts: `raise fogfun.Reject("why")`.
 
     As with any exception, nothing that the call has stored or sent takes effect.
+    """
+
+    __module__ = "fogfun"
+
+
+class Refuse(Reject):
+    """Undoes the call, and answers a waiting HTTP client with the status 422 and the reason.
+
+    That leaves no dead letter. Without such a client, it is a plain `Reject`.
     """
 
     __module__ = "fogfun"
@@ -93,8 +102,7 @@ def explain(error: BaseException) -> tuple[str, str]:
     summary = " ".join(whole.split())
     if len(summary) > _CAUSE_CHARACTERS_MAX:
         summary = summary[:_CAUSE_CHARACTERS_MAX] + "…"
-    if schedule := vars(error).get(FAILED_TICK):
-        summary += f"; the message was the tick of the schedule `{schedule}`, see `fogfun.tick`"
+    summary += vars(error).get(FAILED_TICK, "")
     listed = "".join(traceback.format_list(frames))
     return summary + _place(frames), f"Traceback (most recent call last):\n{listed}{whole}"
 

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import marshal
 from datetime import timedelta
-from typing import Any, NamedTuple, Sequence, TypeVar, cast
+from typing import Any, Literal, NamedTuple, Sequence, TypeVar, cast
 
 from statefun import ValueSpec, simple_type
 
 from .._calls.context import SERVED, lost
 from .._calls.errors import report_unused
-from .._codecs.codec import Codec, Mismatch, convert
+from .._codecs.codec import Codec, Mismatch, Missing, convert
 from .._codecs.outside import OutsideCodecs
 from .._codecs.packing import Packer, unpack
 from .._codecs.stored import StoredCodecs
@@ -55,13 +55,14 @@ def Field(
     name: str | None = None,
     broker: str | None = None,
     settable: bool = False,
+    qos: Literal[0, 1, 2] | None = None,
 ) -> T:
     """Gives a field options: `celsius: float | None = Field(None, expires=300)`.
 
     The field returns to its default `expires` after its last assignment. Each change is published, retained,
     to the topic `publish`, which `home_assistant` makes an entity. `name` is the name of its state, and
     `broker` that of a broker in module.yaml. With `settable`, a record on that topic with `/set` behind it
-    assigns the field, and the entity is a control.
+    assigns the field, and the entity is a control. `qos` applies to both topics.
     """
     if home_assistant is not None and not publish:
         raise TypeError('an entity needs a topic: add `publish="…"` to the field')
@@ -69,9 +70,11 @@ def Field(
         raise TypeError('a `broker` needs a topic: add `publish="…"` to the field')
     if settable and not publish:
         raise TypeError('`settable` needs a topic: add `publish="…"` to the field')
+    if qos is not None and not publish:
+        raise TypeError('a `qos` needs a topic: add `publish="…"` to the field')
     output = None
     if publish:
-        output = Output(publish, object, retain=True, home_assistant=home_assistant, broker=broker)
+        output = Output(publish, object, retain=True, qos=qos, home_assistant=home_assistant, broker=broker)
     duration = None if expires is None else to_timedelta(expires)
     return cast(T, FieldOptions(default, duration, output, name, settable))
 
@@ -146,9 +149,13 @@ class StoredField:
         try:
             return convert(self._load, plain, self._attribute)
         except Mismatch as mismatch:
+            remedy = "let the field accept that type too"
+            if isinstance(mismatch, Missing):
+                remedy = f"give `{mismatch.key}` a default"
+            # The remedy that keeps the data comes first, because `status` shortens a long error.
             raise TypeError(
-                f"the stored value has an old type: give the field a new name, or delete the state"
-                f" `{self._state}` with `fogfun state delete`. {mismatch}"
+                f"the stored value has an old type. To keep it, {remedy}. You lose it if you rename the"
+                f" field, or delete the state `{self._state}` with `fogfun state delete`. {mismatch}"
             ) from None
 
     def _load_with_unused(self, instance: Any, stored: ValueParts | None) -> Any:
@@ -261,13 +268,14 @@ class StoredField:
         return _content(stored or self._default) != _content(before or noted)
 
     def publish_expiry(self, instance: Any) -> None:
-        """Leaves a default other than `None` to `publish_change`, which follows each call."""
         stored = self.stored(instance)
         if not self._is_default(stored) and self._expires:
             # The timer is early, as it can be on Flink, or an assignment has overtaken it.
             self._set_timer(instance, self._expires / 10)
         elif not stored and self.none_clears and self._publish:
             self._publish(instance, None)
+        elif self._publish:
+            self.publish_change(instance)
 
     def _set_timer(self, instance: Any, delay: timedelta) -> None:
         getattr(instance.after(delay, key=self._state), EXPIRED)(self._state)

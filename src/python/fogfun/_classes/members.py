@@ -16,7 +16,7 @@ from .declarations import CLASS_PLACES, Place
 from .fields import EXPIRED, FieldOptions, FieldTypes, StoredField
 from .inputs import Mark, WindowMethod, marks_of
 from .methods import Method
-from .outputs import Egress, Output, as_control, bind, broker_of, command_topic
+from .outputs import Egress, Output, as_control, bind, command_keys
 
 _CONSTANT = re.compile(r"(\w+\.)?(ClassVar|Final)\b")
 _RESERVED = {"id", "now", "record", "context", "of", "after", "at", "cancel"}
@@ -151,8 +151,7 @@ class Members:
 
         setter.__annotations__ = {"value": annotation}
         name = f"_set_{attribute}"
-        keys = {"topic": command_topic(options.output), "id": None, "qos": None, "retained": "ignored"}
-        mark = Mark("topic", {**keys, "broker": broker_of(options.output)}, self.place_of(attribute))
+        mark = Mark("topic", command_keys(options.output), self.place_of(attribute))
         self.methods[name] = Method(self.cls.__name__, name, setter, [mark])
 
     def _body(self, base: Any) -> Any:

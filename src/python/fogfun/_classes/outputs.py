@@ -122,9 +122,12 @@ def command_topic(output: Any) -> str:
     return f"{output._egress.to}/set"
 
 
-def broker_of(output: Any) -> str | None:
+def command_keys(output: Any) -> dict[str, Any]:
+    """Returns the keys of the subscription to the `command_topic`."""
     egress: Egress = output._egress
-    return egress.broker
+    topic = command_topic(output)
+    qos = egress._keys["qos"]
+    return {"topic": topic, "id": None, "qos": qos, "retained": "ignored", "broker": egress.broker}
 
 
 def as_control(output: Any, shape: Shape) -> Output[Any, Any]:

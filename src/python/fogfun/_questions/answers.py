@@ -22,7 +22,8 @@ import inspect
 from functools import partial
 from typing import Any, Awaitable, Callable, Sequence
 
-from .._calls.errors import EarlierReject, Reject, Skipped, report
+from .._calls.clients import CLIENT, send_refusal
+from .._calls.errors import EarlierReject, Refuse, Reject, Skipped, report
 from .._calls.sending import send
 from .._classes.members import Members
 from .._classes.methods import Arguments, Method
@@ -38,8 +39,6 @@ from .open_questions import OpenQuestions, reason_of, too_large
 
 ANSWER = "fogfun.types/answer"
 TYPES = frozenset({QUESTION, ANSWER, TIMEOUT, CONTINUATION})
-CLIENT = "fogfun/http"
-"""The function type of an HTTP client that waits."""
 EGRESS = "fogfun/session"
 """The function type of the caller if an egress answers. The id is that of the egress."""
 
@@ -195,6 +194,8 @@ class Answers:
             undo()
             if isinstance(error, Reject) and reply and not _is_client(reply):
                 _send_answer(context, reply, {"failure": str(error), "rejected": undoes_all})
+            elif isinstance(error, Refuse) and reply:
+                send_refusal(context, reply["to"][1], error)
             else:
                 on_error(error.args[0] if isinstance(error, _NotRun) else error)
 

@@ -34,9 +34,10 @@ from statefun import SdkAddress, StatefulFunctions
 from statefun.request_reply_v3 import collect_failure
 from statefun.statefun_builder import StatefulFunction
 
+from .._calls.clients import CLIENT, send_refusal
 from .._calls.context import AddressParts, CallContext, Extension, Limits, MessageParts, States, sdk_address
 from .._calls.effects import Effects
-from .._calls.errors import FAILED_TICK, UNUSED, Reject, Skipped, report, show_skipped
+from .._calls.errors import FAILED_TICK, UNUSED, Refuse, Reject, Skipped, report, show_skipped
 from .._calls.headers import schedule_of
 from .._calls.unawaited import never_awaited, watch_coroutines
 from .._values.typed import CONTENT, QUEUED_REMOVAL, TYPENAME, WINDOWS_MESSAGE, OtherType, value_parts
@@ -157,6 +158,14 @@ class Handler:
                             skipped.append((handled, result))
                 except OtherType as error:
                     raise _name_state(error, context.address) from None
+                except Refuse as refusal:
+                    client = context.caller
+                    if not client or client.typename != CLIENT:
+                        raise
+                    # A new context has none of the call's effects.
+                    context.has_ended = True
+                    context = CallContext(function, target, message, states, now, extension)
+                    send_refusal(context, client.id, refusal)
                 finally:
                     context.has_ended = True
                 if forks.is_child:
@@ -172,7 +181,7 @@ class Handler:
                 if forks.is_child:
                     forks.end_child(error)
                 # Written past `__setattr__`, which an exception may forbid.
-                vars(error)[FAILED_TICK] = schedule_of(context.headers)
+                vars(error)[FAILED_TICK] = _tick_note(function, context.headers)
                 says_more_than_failure = handled > 0 or isinstance(error, Reject)
                 if extension.takes_partial_reply and says_more_than_failure:
                     times = _times(elapsed_us) if by_message else b""
@@ -222,13 +231,23 @@ def _missing(specs: list[Any], stored: dict[str, Any]) -> bytes:
     return bytes(collect_failure([spec for spec in specs if spec.name not in stored]).SerializeToString())
 
 
+def _tick_note(function: Any, headers: bytes) -> str:
+    schedule = schedule_of(headers)
+    if not schedule:
+        return ""
+
+    # Only a function of the SDK must tell ticks from its other messages.
+    hint = "" if type(function) is BoundClass else ", see `fogfun.tick`"
+    return f"; the message was the tick of the schedule `{schedule}`{hint}"
+
+
 def _name_state(error: OtherType, address: SdkAddress) -> TypeError:
     spec = error.spec
     command = shlex.join(["fogfun", "state", "delete", address.typename, address.id, spec.name])
     # The remedy comes first, because `status` quotes only the beginning.
     return TypeError(
-        f"the state `{spec.name}` has an old type: rename it, or run `{command}`. It is declared as"
-        f" {spec.type.typename}, but holds a value of type {error.typename}"
+        f"the state `{spec.name}` has an old type: restore that type, or lose the value with `{command}`."
+        f" It is declared as {spec.type.typename}, but holds a value of type {error.typename}"
     ).with_traceback(error.__traceback__)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from .._questions.answers import CLIENT
+from .._calls.clients import CLIENT
 from ._routing import Published
 
 

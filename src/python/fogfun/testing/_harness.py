@@ -17,6 +17,7 @@ from statefun.request_reply_pb2 import FromFunction, ToFunction, TypedValue
 
 from .._application.app import App, classes_of
 from .._application.function import Function
+from .._calls.clients import CLIENT, REFUSAL
 from .._calls.context import SERVED
 from .._calls.headers import encode_headers
 from .._calls.records import value_or_bytes
@@ -26,7 +27,6 @@ from .._checks.review import warn_of_unserved
 from .._classes.fields import ANNOUNCE
 from .._classes.methods import CALL
 from .._classes.parameters import REQUEST
-from .._questions.answers import CLIENT
 from .._questions.asking import CONTINUATION, QUESTION
 from .._serving.batch import Handler, bound_functions
 from .._values.states import JSON_TYPE, check_keys
@@ -154,7 +154,10 @@ class Harness:
         return total
 
     def request(self, path: str, body: Any = None) -> Effects:
-        """Posts to `/APP/CLASS/ID/METHOD` as a client that waits, and delivers the messages that follow."""
+        """Posts to `/APP/CLASS/ID/METHOD` as a client that waits, and delivers the messages that follow.
+
+        Raises the `Refuse` for which that client would get the status 422.
+        """
         for function, members in self._classes.items():
             for method in members.methods.values():
                 found = re.fullmatch(f"/{re.escape(function)}/(.+)/{re.escape(method.name)}", path)
@@ -499,6 +502,8 @@ class Harness:
                 self._handler.function(target)
         self._clock.apply(address, specs, result)
         _store(result.state_mutations, states)
+        if self._caught and any(message.value_typename() == REFUSAL for message in messages):
+            raise self._caught[0]
         self._enqueue(messages, address)
         continuations = (message for message in messages if message.value_typename() == CONTINUATION)
         self._rejections.update(zip(continuations, self._caught))

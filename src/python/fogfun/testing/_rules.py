@@ -15,8 +15,8 @@ from typing import Any
 from statefun import Message
 from statefun.kafka_egress_pb2 import KafkaProducerRecord
 
+from .._calls.clients import CLIENT
 from .._classes.parameters import REQUEST
-from .._questions.answers import CLIENT
 from .._values.typed import KAFKA_RECORD, NOTHING_AT
 from ._module import Module
 from ._routing import default_topic

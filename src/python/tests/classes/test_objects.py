@@ -6,8 +6,10 @@ import unittest
 from typing import Any, Callable
 
 from fogfun._application.wiring import wiring
+from fogfun._calls.errors import explain
 from fogfun.testing import Harness
 
+from tests.classes.test_operator_texts import operate
 from tests.support import load
 
 METER = """from __future__ import annotations
@@ -67,6 +69,43 @@ class Forget(unittest.TestCase):
         home = Harness(meter("def forget(self): self.total = -1"))
         home.publish("up/m1", 5)
         self.assertEqual(home.publish("retire/m1", "").published, [("bill/m1", 5), ("water/m1/total", -1)])
+
+
+class Imported(unittest.TestCase):
+    def test_an_expiry_publishes_only_its_field_and_the_first_tick_the_defaults(self) -> None:
+        for default in (None, 0):
+            field = f'flow: int | None = Field({default}, expires=60, publish="flow/{{id}}"); site: int = 0'
+            city = Harness(load(METER, ("MORE", field), ('"home"', '"city"'), ("Meter", "Card")))
+            operate(city, "fogfun.import", values={"flow": "5", "site": "1"})
+
+            self.assertEqual(city.advance(61).published, [("flow/a", default)])
+            self.assertEqual(city.tick("send_bill").published, [("bill/a", 0), ("water/a/total", 0)])
+
+
+class Ticks(unittest.TestCase):
+    def test_a_class_gets_no_hint_for_the_sdk(self) -> None:
+        home = Harness(meter("@on_schedule(every=60, id='a')\n    def check(self): 1 / 0"))
+        with self.assertRaises(ZeroDivisionError) as raised:
+            home.tick("check")
+
+        summary, _ = explain(raised.exception)
+        self.assertIn("the tick of the schedule `check`", summary)
+        self.assertNotIn("fogfun.tick", summary)
+
+
+class Qos(unittest.TestCase):
+    def test_it_applies_to_both_topics_of_a_field_and_changes_nothing_else(self) -> None:
+        field = 'limit: int = Field(0, publish="limit/{id}", settable=True%s)'
+        before = wiring(meter(field % ""), "app.py", has_sources=True)
+        after = wiring(meter(field % ", qos=1"), "app.py", has_sources=True)
+
+        self.assertRegex(after, r"limit/{id}/set.* qos: 1,")
+        self.assertRegex(after, r"id: home/limit.id\n.*\n  qos: 1\n")
+        self.assertEqual(after.replace("  qos: 1\n", "").replace(" qos: 1,", ""), before)
+
+    def test_it_needs_a_topic(self) -> None:
+        with self.assertRaisesRegex(TypeError, "a `qos` needs a topic"):
+            meter("limit: int = Field(0, qos=0)")
 
 
 class Deleting(unittest.TestCase):

@@ -222,6 +222,13 @@ class Types(Meters):
         self.edit(("other: int = 0", "other: Optional[datetime] = None"))
         self.assertEqual(self.field("other"), repr(datetime(1970, 1, 2, tzinfo=timezone.utc)))
 
+    def test_the_first_advice_for_a_new_attribute_is_a_default(self) -> None:
+        self.start()
+        self.do("self.days.append(Totals())")
+        self.edit(("kwh: float = 0", "size: str\n    kwh: float = 0"), ("= Totals()", "= Totals('M')"))
+        with self.assertRaisesRegex(TypeError, "To keep it, give `size` a default. You lose it if"):
+            self.do("self.days")
+
     def test_an_attribute_of_an_old_type_is_named(self) -> None:
         self.start()
         self.do("self.totals.kwh = 7")

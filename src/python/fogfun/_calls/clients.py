@@ -1,0 +1,19 @@
+"""The HTTP client that waits for a call, and how it learns of a refusal."""
+
+from __future__ import annotations
+
+from .._values.typed import LazyMessage, Value
+from .context import CallContext
+from .errors import Refuse
+
+CLIENT = "fogfun/http"
+"""The function type of an HTTP client that waits."""
+REFUSAL = "fogfun.types/request-refused"
+"""The type of a text that the HTTP ingress sends with the status 422."""
+
+
+def send_refusal(context: CallContext, client_id: str, error: Refuse) -> None:
+    """The caller must have undone the effects of the method that has refused."""
+    reason = str(error).encode(errors="backslashreplace")
+    context.send(LazyMessage(CLIENT, client_id, Value(REFUSAL, True, reason)))
+    context.rejection = error
