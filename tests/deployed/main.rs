@@ -71,10 +71,14 @@ fn the_board_becomes_the_broker_and_keeps_the_devices_password_through_back() {
         logs_in "$first"
         ! logs_in wrong && test ! -e module.yaml || exit 1
 
+        ! "$FOGFUN" passwd --random --file devices-users devices --on attic || exit 1
+        "$FOGFUN" passwd --random --file devices-users lamp --on attic
         starts=$(</run/starts)
         printf 'second\r\n' >devices-password
         deploy 0
         logs_in second
+        deploy 0
+        ! said devices-users || exit 1
         mkdir ../clone && cp app.py ../clone && cd ../clone
         deploy 0 attic
         said 'keep    listener' && said already && grep -x second devices-password || exit 1

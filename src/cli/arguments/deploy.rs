@@ -33,7 +33,7 @@ pub(in crate::cli) struct Deploy {
     pub(in crate::cli) listener: bool,
     /// keep this unused IPv4 address on a board that serves, so that devices need only one; it implies
     /// --listener
-    #[argh(option)]
+    #[argh(option, from_str_fn(parse_address))]
     pub(in crate::cli) address: Option<Ipv4Addr>,
     /// the folder with FogFun's `*.deb` or `fogfun-python-*.oci.tar` (default: target/dist and target/debian,
     /// if this FogFun is installed inside its clone)
@@ -68,6 +68,11 @@ pub(in crate::cli) struct Deploy {
     /// only print the stack file that the Swarm runs, as JSON
     #[argh(switch)]
     pub(in crate::cli) print_stack: bool,
+}
+
+fn parse_address(text: &str) -> Result<Ipv4Addr, String> {
+    text.parse()
+        .map_err(|_| "expected an IPv4 address such as 192.168.1.60, without a port or a mask".to_owned())
 }
 
 /// Show the log of the service or its container. On a terminal, follow it until Ctrl-C.

@@ -11,11 +11,12 @@ use std::{fs, io};
 use fogfun_disk::files::replace_file;
 
 use super::BackendChoice;
+use super::application::listener::{self, DEVICES_USER, DEVICES_USERS};
 use super::application::outline::name_of;
 use super::application::users::UserList;
 use super::back::FetchedVersion;
 use super::board::calls::{BoardChange, ScriptCall};
-use super::board::facts::BoardFacts;
+use super::board::facts::{BoardFacts, newest};
 use super::board::ssh::{ScriptStdin, Ssh};
 use super::console::Console;
 use super::on::address::{self, BoardSelection};
@@ -36,6 +37,14 @@ pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exi
 
     let deploy = settings.site.command();
     let name = name_of(file);
+    let module = newest(&survey.boards).and_then(|board| board.deployed.module.as_deref());
+    if name == DEVICES_USERS && arguments.name == DEVICES_USER && module.is_some_and(listener::is_added) {
+        return Err(refusal(&[format!(
+            "`deploy` sets the password of `devices`. Write the new one into the file devices-password, and \
+             run `{deploy}`."
+        )]));
+    }
+
     let before = find_list(&name, settings.mode, &survey)?.with(&UserList::default());
     let directory = TemporaryDirectory::guarded()?;
     let copy = directory.path.join("users");

@@ -96,7 +96,9 @@ impl ApplicationSource {
         let mut before = self.remembered.clone();
         let mut after = bundle.values.clone();
         for values in [&mut before, &mut after] {
-            values.files.retain(|name, _| !application.user_lists.contains_key(name));
+            values
+                .files
+                .retain(|name, _| !application.user_lists.contains_key(name) && name != DEVICES_USERS);
         }
         // The module of a version fetched from a board is not parsed again, so the secret files that it names
         // are not recognised as secret.

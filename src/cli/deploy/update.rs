@@ -12,6 +12,7 @@ use super::application::bundle::Bundle;
 use super::application::release::{self, BuiltBinary, ReleaseFiles};
 use super::back::{self, FetchedVersion};
 use super::board::calls::ScriptCall;
+use super::board::facts::active;
 use super::board::password::SudoPasswords;
 use super::board::ssh::{self, Ssh};
 use super::checks;
@@ -34,6 +35,9 @@ use crate::cli::{Exit, Failure};
 /// After a build that takes longer (chosen), the boards are queried again, because their roles may have
 /// changed.
 const SURVEY_AGE_MAX: Duration = Duration::from_secs(10);
+
+const UNREAD_QUEUE: &str = "No board is active, so the messages that the old broker has queued would be \
+                            lost. Start the nodes, or deploy without --listener and --address first.";
 
 /// The result of a `deploy` that did not fail. The [`Exit`] is the exit code of the boards' `status`.
 pub(super) enum DeployOutcome {
@@ -256,6 +260,9 @@ impl<'u> CheckedUpdate<'u> {
         let bundle = Bundle::pack(settings, application, &source.kept, &files, boards)?;
         let goal =
             RolloutGoal::new(bundle.version.clone(), bundle.stack.clone(), settings, application, boards);
+        if !goal.left_brokers.is_empty() && active(boards).is_none() && snapshot.is_none() {
+            return Err(refusal(&[UNREAD_QUEUE.to_owned()]));
+        }
         let steps = plan::steps(settings, &goal, &files, boards);
 
         let places = boards.iter().filter_map(|board| Some((board, goal.snapshots_of(board)?)));

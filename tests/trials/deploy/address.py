@@ -66,6 +66,12 @@ def services_at_one_address(user: User, guest: User, release: Path) -> None:
         user.expect("fogfun deploy", "pi@kitchen: share the address")
         lose_power(user, devices, user.site.lan.engines[2])
 
+    for name in NAMES:
+        user.type(f"ssh root@{name} systemctl stop fogfun-address")
+    user.expect("fogfun status --on attic", "devices cannot connect", code=4)
+    user.expect("fogfun deploy", "holds the address")
+    claim("status reports an address that no board holds, and deploy repairs it")
+
     user.type("ssh root@kitchen fogfun uninstall")
     assert_removed(user, "kitchen")
     user.expect("fogfun deploy --unset address", f"give up {SHARED}")
@@ -83,6 +89,8 @@ def swarm_at_one_address(user: User, guest: User, release: Path) -> None:
     for board in user.site.lan.engines:
         user.expect(f"curl -s http://{board.address}:9464/metrics", "fogfun_")
 
+    failed_switch(user)
+
     password = (user.folder / "devices-password").read_text().strip()
     user.expect(guide_command("swarm.md"), "queue is read", "holds the address")
     user.expect(f"mosquitto_pub -h {SHARED} -u devices -P {password} -V 5 -q 1 -t other -n", "Not authorized")
@@ -94,6 +102,18 @@ def swarm_at_one_address(user: User, guest: User, release: Path) -> None:
     user.type("fogfun deploy --unset address")
     assert_removed(user, *NAMES)
     claim("--unset address removes the address and its settings")
+
+
+def failed_switch(user: User) -> None:
+    """The new version passes its check, and fails only in a node's container."""
+    mistake = 'assert b"--peers" not in open("/proc/1/cmdline", "rb").read()\napp = '
+    user.edit("app = ", mistake)
+    deploy = user.laptop.open(guide_command("swarm.md"))
+    deploy.await_text("keep the devices from the broker")
+    with contextlib.closing(Devices(user, ATTIC, "porch")) as devices:
+        assert deploy.finish() == 1 and "run the old application" in deploy.output, deploy.output
+        devices.check("after a failed switch, Mosquitto returns and gets the kept readings")
+    user.edit(mistake, "app = ")
 
 
 def swarm_without_its_broker(user: User, release: Path) -> None:
@@ -157,6 +177,7 @@ def bad_days(user: User, devices: Devices) -> None:
     user.expect("fogfun deploy --unset listener", "--unset address", code=1)
     user.expect(f"fogfun deploy pi@{SHARED} pi@cellar pi@kitchen", "is the shared address", code=1)
     user.type(f"fogfun status --on pi@{SHARED}")
+    user.expect("fogfun status --on attic", f"{SHARED} is on pi@{holder(user).name}")
     for name in NAMES:
         traces = user.type(
             f"fogfun status --json --on root@{name}; fogfun logs -n 1000 --on root@{name} | cat"

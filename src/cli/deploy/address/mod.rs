@@ -23,6 +23,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::application::Application;
 use super::board::facts::BoardFacts;
+use super::board::ssh::pasteable;
 use super::settings::DeploySettings;
 
 pub(crate) const CONTROL: &str = include_str!("control.sh");
@@ -82,5 +83,24 @@ impl SharedAddress {
                 board.login
             )
         })
+    }
+}
+
+/// Returns the login of the only one of these boards that holds the address, or else the problem.
+pub(crate) fn find_holder<'b>(address: Ipv4Addr, boards: &[&'b BoardFacts]) -> Result<&'b str, String> {
+    let holders: Vec<&str> =
+        boards.iter().filter(|it| it.network.holds_shared).map(|it| it.login.as_str()).collect();
+    match holders[..] {
+        [holder] => Ok(holder),
+        [] => Err(format!(
+            "No board that answers holds {address}, so devices cannot connect. `fogfun deploy` sets the \
+             address up again. If that does not help, see:\n    {}",
+            pasteable(&boards[0].login, "sudo journalctl -u fogfun-address -n 30")
+        )),
+        _ => Err(format!(
+            "Several boards hold {address} ({}), so devices keep losing their connections. Let the boards' \
+             firewalls pass VRRP (IP protocol 112) between them.",
+            holders.join(", ")
+        )),
     }
 }

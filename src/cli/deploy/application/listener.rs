@@ -17,6 +17,7 @@ use crate::cli::deploy::board::facts::BoardFacts;
 
 /// The `usersFile` of the listener that `deploy` adds.
 pub(crate) const DEVICES_USERS: &str = "devices-users";
+pub(crate) const DEVICES_USER: &str = "devices";
 const MARK: &str = "\n# `fogfun deploy --listener` has made the boards the broker.\n";
 const LISTENER_KIND: &str = "fogfun.mqtt.v1/listener";
 /// The kinds of documents whose `address` is that of an MQTT broker.
@@ -66,6 +67,14 @@ pub(crate) fn read(module: &str, variable: &dyn Fn(&str) -> Option<String>) -> O
 pub(crate) fn board_with_newest_users(boards: &[BoardFacts]) -> Option<&BoardFacts> {
     let newest = UserList::of_boards(DEVICES_USERS, boards)?;
     boards.iter().find(|board| UserList::of_board(DEVICES_USERS, board).as_ref() == Some(&newest))
+}
+
+/// Whether an access list has a rule that can apply to the user `devices`.
+pub(crate) fn mentions_devices(access_list: &str) -> bool {
+    access_list.trim_start_matches('\u{feff}').lines().any(|line| {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        matches!(words[..], ["user", DEVICES_USER] | ["pattern", ..])
+    })
 }
 
 /// Returns the document's address if that uses `${BROKER}`, and is not a named broker's.

@@ -27,7 +27,7 @@ use fogfun_mqtt::listener::ListenerConfig;
 
 use self::broker::{OF_STACK, lacks_login, with_login};
 use self::difference::{ChangeEffect, Difference};
-use self::listener::DEVICES_USERS;
+use self::listener::{DEVICES_USER, DEVICES_USERS};
 use self::outline::{CREDENTIALS, ModuleSummary};
 use self::sdk::{PROTOBUF, SdkPackages};
 use self::users::{UserList, UserLists};
@@ -181,6 +181,11 @@ impl Application {
                 return Err(FIXED_BROKER.into());
             }
             application.add_devices(read_devices_password(settings, kept)?.as_deref(), boards)?;
+            if fs::read_to_string(settings.site.find(ACCESS_LIST))
+                .is_ok_and(|it| !listener::mentions_devices(&it))
+            {
+                application.warnings.push(NO_RULE_FOR_DEVICES.to_owned());
+            }
         }
         application.read_files(module, settings, kept)?;
 
@@ -229,8 +234,9 @@ impl Application {
         }
 
         let list = self.user_lists.remove(DEVICES_USERS).unwrap_or_default();
-        let list =
-            list.with_password("devices", &password).map_err(|why| format!("{DEVICES_PASSWORD}: {why}"))?;
+        let list = list
+            .with_password(DEVICES_USER, &password)
+            .map_err(|why| format!("{DEVICES_PASSWORD}: {why}"))?;
         self.user_lists.insert(DEVICES_USERS.to_owned(), list);
         self.devices_password = Some(password);
         Ok(())
@@ -258,8 +264,8 @@ impl Application {
         };
         let unset_address = if self.shared_address.is_some() { " --unset address" } else { "" };
         Err(format!(
-            "The boards cannot be the broker while BROKER names another one. Remove it from {file}, and add \
-             --unset BROKER.\n\
+            "The boards cannot be the broker while BROKER names another one. Add --unset BROKER, and make \
+             sure that it is not set in {file}.\n\
              To use that broker instead, deploy with --unset listener{unset_address}."
         ))
     }
@@ -380,8 +386,12 @@ impl Application {
             match (&of_boards, &of_folder) {
                 (None, None) => continue,
                 (None, Some(_)) => self.changes_of_users.push(ChangeEffect::Add.on_setting(&name)),
-                // `deploy` writes this list itself, so the folder does not lack it.
+                // `deploy` writes this list and its user `devices` itself, so the folder lacks neither.
                 (Some(_), None) if name == DEVICES_USERS => {}
+                (Some(old), Some(own)) if name == DEVICES_USERS => {
+                    let further = old.without(DEVICES_USER).differences(&name, &own.without(DEVICES_USER));
+                    self.changes_of_users.extend(further);
+                }
                 (Some(_), None) => self.changes_of_users.push(ChangeEffect::Keep.on_setting(&name)),
                 (Some(old), Some(own)) => self.changes_of_users.extend(old.differences(&name, own)),
             }
@@ -431,6 +441,9 @@ impl Application {
 
 const NO_PROGRAM: &str = "Replicas run Python classes or an endpoint's `program`, and this application has neither.\n\
                           Add `--unset replicas`. Functions in Rust use all boards without them.";
+
+const NO_RULE_FOR_DEVICES: &str = "warning: access.acl has no line `user devices` and no `pattern`, so the \
+                                   boards drop all messages of that user.";
 
 const FIXED_BROKER: &str = "--listener replaces the addresses that use ${BROKER}, and module.yaml has only \
                             fixed ones.\n\

@@ -69,6 +69,10 @@ impl UserList {
         merged
     }
 
+    pub(crate) fn without(&self, name: &str) -> Self {
+        Self { lines: self.lines.iter().filter(|line| name_in(line) != Some(name)).cloned().collect() }
+    }
+
     /// Returns this list with a password for `name`. An unchanged password keeps its line, because a new line
     /// would disconnect that user's clients.
     pub(crate) fn with_password(self, name: &str, password: &str) -> Result<Self, String> {

@@ -140,6 +140,8 @@ pub(crate) struct SwarmFacts {
     pub(crate) addresses: Vec<Ipv4Addr>,
     /// Whether an interrupted run still keeps the devices from this board's Mosquitto.
     pub(crate) holds_devices: bool,
+    /// Whether the Swarm has no service for Mosquitto, whatever version the board has recorded.
+    pub(crate) lacks_mosquitto: bool,
 }
 
 pub(crate) struct SwarmMachine {
@@ -341,6 +343,7 @@ impl SwarmFacts {
             ("stack", _) => self.stack = Some(value.to_owned()),
             ("volume", _) => self.volumes.push(value.to_owned()),
             ("manager-address", _) => self.addresses.extend(value.parse::<Ipv4Addr>().ok()),
+            ("lacks-mosquitto", _) => self.lacks_mosquitto = true,
             ("holds-devices", _) => self.holds_devices = true,
             ("by-hand", _) => self.is_by_hand = true,
             _ => {}

@@ -4,6 +4,7 @@ pub(crate) mod address;
 pub(crate) mod logs;
 
 use std::io::{self, ErrorKind, IsTerminal, Read, Write};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use fogfun_advice::judgement::THIS_BOARD;
@@ -11,6 +12,7 @@ use fogfun_core::admin::wording::shell_quoted;
 use fogfun_process::clock::wall_ms;
 
 use self::address::BoardSelection;
+use super::address::find_holder;
 use super::board::calls::ScriptCall;
 use super::board::facts::{BoardFacts, ClusterRole};
 use super::board::place::SnapshotPathFacts;
@@ -63,13 +65,7 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
             session.run(&board, &with(&words, &[place]), ScriptStdin::None)
         }
         CommandRouting::Advice => session.advise(&board, &words),
-        CommandRouting::Status => {
-            let exit = session.advise(&board, &words)?;
-            // Only the active board knows of failing messages, so its status is shown too.
-            let Ok(Some(active)) = session.active_beside(&board) else { return Ok(exit) };
-            let of_active = show_status(&session.ssh, &active)?;
-            Ok(if exit == Exit::Done { of_active } else { exit })
-        }
+        CommandRouting::Status => session.status(&board, &words),
         CommandRouting::Active => run(&session.active_or(board)?),
         CommandRouting::LatestCalls => session.find_latest_calls(&session.active_or(board)?, &words),
         CommandRouting::Journals => session.search_journals(&board, &words),
@@ -187,6 +183,7 @@ fn input_of(command: &Command) -> ScriptStdin<'_> {
 pub(crate) struct BoardConnections {
     ssh: Ssh,
     known: Vec<String>,
+    shared_address: Option<Ipv4Addr>,
 }
 
 impl BoardConnections {
@@ -201,7 +198,10 @@ impl BoardConnections {
             }
         }
         let known = if is_known { settings.boards } else { Vec::new() };
-        Ok((Self { ssh, known }, answer.map_err(SshError::into_failure)?))
+        Ok((
+            Self { ssh, known, shared_address: settings.shared_address },
+            answer.map_err(SshError::into_failure)?,
+        ))
     }
 
     pub(crate) fn show(
@@ -228,6 +228,37 @@ impl BoardConnections {
             ));
         }
         Ok(exit)
+    }
+
+    fn status(&self, board: &BoardFacts, words: &[&str]) -> Result<Exit, Failure> {
+        // The nodes do not know the shared address, and may say that all is well. So its problem comes first.
+        let address = self.check_address(board);
+        if let Err(problem) = &address {
+            print(&format!("{problem}\n"));
+        }
+
+        let mut exit = self.advise(board, words)?;
+        // Only the active board knows of failing messages, so its status is shown too.
+        if let Ok(Some(active)) = self.active_beside(board) {
+            let of_active = show_status(&self.ssh, &active)?;
+            if exit == Exit::Done {
+                exit = of_active;
+            }
+        }
+
+        if let Ok(Some(row)) = &address {
+            print(row);
+        }
+        Ok(if exit == Exit::Done && address.is_err() { Exit::Degraded } else { exit })
+    }
+
+    /// Returns the row of `status` that names the holder, if `deploy.conf` has a shared address.
+    fn check_address(&self, board: &BoardFacts) -> Result<Option<String>, String> {
+        let Some(address) = self.shared_address else { return Ok(None) };
+        let others: Vec<BoardFacts> =
+            self.others(board).filter_map(|login| probe(&self.ssh, login).ok()).collect();
+        let all: Vec<&BoardFacts> = std::iter::once(board).chain(&others).collect();
+        Ok(Some(format!("Address    {address} is on {}", find_holder(address, &all)?)))
     }
 
     /// Runs `fogfun why` on the active board, and on the others if it finds no call there. After an update or

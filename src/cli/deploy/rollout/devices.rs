@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use super::plan::{RolloutAction, RolloutGoal, RolloutStep};
 use super::{POLL_INTERVAL, Rollout};
+use crate::cli::deploy::address::find_holder;
 use crate::cli::deploy::application::Application;
 use crate::cli::deploy::application::values::{DEVICES_PASSWORD, StoredSettings};
 use crate::cli::deploy::board::facts::BoardFacts;
-use crate::cli::deploy::board::ssh::{SshError, pasteable};
+use crate::cli::deploy::board::ssh::SshError;
 use crate::cli::deploy::settings::DeploySettings;
 
 /// Chosen: ample for a takeover, and for keepalived's election after it.
@@ -32,16 +33,19 @@ pub(crate) fn announce(
              receives after the switch is not read. Devices must connect to {endpoint}, and subscribe again.",
             goal.left_brokers.join(" and ")
         ));
+        if before.broker.is_some() {
+            texts.push("The devices have no broker until all boards have restarted.".to_owned());
+        }
     } else if before.has_listener && !application.has_listener {
         let broker = application.mosquitto.clone().or_else(|| application.variable("BROKER", boards));
         texts.push(format!(
             "This version runs without --listener, so devices must connect to {}. The listener's retained \
-             values and sessions do not move there.",
+             values and sessions do not move there, and that broker may still retain older values.",
             broker.map_or("the broker of its module".to_owned(), |host| format!("the broker at {host}"))
         ));
         if settings.has_listener {
             texts.push(
-                "The next `deploy` returns to the listener, unless you add --unset listener.".to_owned(),
+                "deploy.conf still asks for the listener. To keep this broker, add --unset listener next time.".to_owned(),
             );
         }
     } else if let Some(old) = before.shared_address
@@ -50,6 +54,11 @@ pub(crate) fn announce(
         texts.push(format!("The boards give up {old}. Devices must connect to {endpoint}."));
     }
 
+    if application.has_listener && !before.has_listener {
+        for broker in &application.outline.brokers {
+            texts.push(format!("The application still uses {broker} too, whose address has no ${{BROKER}}."));
+        }
+    }
     texts.extend(warn_of_missing_broker(settings, application, goal));
     if let Some(shared) = &goal.shared_address {
         texts.extend(boards.iter().filter_map(|board| shared.wireless_warning(board)));
@@ -129,28 +138,15 @@ pub(super) fn await_one_holder(
     }
 
     let begin = Instant::now();
-    let holders = loop {
-        let boards = rollout.probe_all()?.into_iter();
-        let holders: Vec<String> = boards.filter(|it| it.network.holds_shared).map(|it| it.login).collect();
-        if holders.len() == 1 || begin.elapsed() > HOLDER_TIMEOUT {
-            break holders;
+    loop {
+        let boards = rollout.probe_all()?;
+        match find_holder(address, &Vec::from_iter(&boards)) {
+            Ok(holder) => {
+                rollout.ssh.console.say(&format!("{holder}: holds the address {address}"));
+                return Ok(None);
+            }
+            Err(problem) if begin.elapsed() > HOLDER_TIMEOUT => return Ok(Some(problem)),
+            Err(_) => thread::sleep(POLL_INTERVAL),
         }
-        thread::sleep(POLL_INTERVAL);
-    };
-
-    Ok(match &holders[..] {
-        [holder] => {
-            rollout.ssh.console.say(&format!("{holder}: holds the address {address}"));
-            None
-        }
-        [] => Some(format!(
-            "None of these boards holds {address}, so devices may be unable to connect. To see why:\n    {}",
-            pasteable(&rollout.boards[0].login, "sudo journalctl -u fogfun-address -n 30")
-        )),
-        _ => Some(format!(
-            "{} hold {address} at the same time, so devices keep losing their connections. Let the boards' \
-             firewalls pass VRRP (IP protocol 112) between them.",
-            holders.join(" and ")
-        )),
-    })
+    }
 }

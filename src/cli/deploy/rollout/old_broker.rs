@@ -30,7 +30,7 @@ pub(super) fn await_read(rollout: &Rollout<'_>) -> Result<(), HaltReason> {
 
     while begin.elapsed() < READ_TIMEOUT {
         match watch.handle_poll(rollout.active_status()?.as_deref(), brokers) {
-            QueueProgress::Reading => thread::sleep(POLL_INTERVAL),
+            QueueProgress::Reading => {}
             QueueProgress::Read => return Ok(()),
             QueueProgress::Unreachable => {
                 let text =
@@ -39,6 +39,13 @@ pub(super) fn await_read(rollout: &Rollout<'_>) -> Result<(), HaltReason> {
                 return Ok(());
             }
         }
+
+        if watch.disconnected_polls == 1 {
+            rollout.ssh.console.say(&format!(
+                "    The node cannot reach {names}. If messages wait there, press Ctrl-C and start that broker."
+            ));
+        }
+        thread::sleep(POLL_INTERVAL);
     }
 
     Err(HaltReason::Paused(format!(

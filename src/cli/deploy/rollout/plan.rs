@@ -107,7 +107,8 @@ impl RolloutGoal {
         if application.has_listener && !had_listener {
             left_brokers.extend(old_brokers.difference(&application.outline.brokers).cloned());
         }
-        let has_same_broker = broker.is_some_and(|address| old_brokers.contains(&format!("{address}:1883")));
+        let has_same_broker = broker.is_some_and(|address| old_brokers.contains(&format!("{address}:1883")))
+            && !boards.iter().any(|board| board.swarm.lacks_mosquitto);
 
         let mut goal = Self {
             version,

@@ -253,7 +253,9 @@ fn conflict(arguments: &Deploy) -> Option<&'static str> {
         || arguments.restore.is_some()
         || arguments.replicas
         || arguments.unset.iter().any(|name| name != SNAPSHOTS);
-    if arguments.back && changes_more {
+    if arguments.back && unsets(ADDRESS) {
+        Some("run two commands: first with --unset address, and then with --back")
+    } else if arguments.back && changes_more {
         Some(
             "--back changes only the application: leave out --snapshots, --replicas, --release, --restore \
              and --unset, except --unset snapshots",

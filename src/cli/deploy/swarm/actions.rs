@@ -6,7 +6,7 @@ use super::admission;
 use super::machines::{lost_machines, manager};
 use crate::cli::deploy::BackendAction;
 use crate::cli::deploy::board::calls::{BoardChange, ScriptCall};
-use crate::cli::deploy::board::facts::{BoardFacts, ClusterRole};
+use crate::cli::deploy::board::facts::{BoardFacts, ClusterRole, newest};
 use crate::cli::deploy::board::place::{PathState, SnapshotPathFacts};
 use crate::cli::deploy::board::ssh::ScriptStdin;
 use crate::cli::deploy::rollout::plan::{PlanExtensionPoint, PlanInputs, RolloutAction, RolloutStep};
@@ -36,7 +36,7 @@ pub(super) fn steps(phase: PlanExtensionPoint, plan: &PlanInputs<'_>) -> Vec<Rol
             steps
         }
         PlanExtensionPoint::Last => late_admission(plan),
-        PlanExtensionPoint::Rollback => whole_stack(plan, &SwarmAction::RevertStack),
+        PlanExtensionPoint::Rollback => rollback(plan),
     }
 }
 
@@ -90,6 +90,22 @@ fn late_admission(plan: &PlanInputs<'_>) -> Vec<RolloutStep> {
     plan.step(RolloutAction::OfBackend(&SwarmAction::AdmitDevices), holds_devices).into_iter().collect()
 }
 
+/// If the listener has displaced Mosquitto, that broker returns before the node has connected to it again.
+fn rollback(plan: &PlanInputs<'_>) -> Vec<RolloutStep> {
+    let had_mosquitto = newest(plan.boards).is_some_and(|board| board.deployed.has_mosquitto);
+    let was_displaced = had_mosquitto && !plan.goal.left_brokers.is_empty();
+    let at_broker = |action: &'static SwarmAction| {
+        plan.step(RolloutAction::OfBackend(action), |_, board| {
+            was_displaced && board.has_broker(&plan.settings.name)
+        })
+    };
+
+    let mut steps = Vec::from_iter(at_broker(&SwarmAction::HoldDevices));
+    steps.extend(whole_stack(plan, &SwarmAction::RevertStack));
+    steps.extend(at_broker(&SwarmAction::AdmitDevices));
+    steps
+}
+
 /// Returns the step that deploys the new or the old stack, which includes Mosquitto.
 fn whole_stack(plan: &PlanInputs<'_>, action: &'static SwarmAction) -> Vec<RolloutStep> {
     // If only the old stack has Mosquitto, it must return to the board with its data.
@@ -104,7 +120,7 @@ impl BackendAction for SwarmAction {
             Self::RemoveMachines => "remove the lost board from the Swarm",
             Self::Init => "create the Swarm",
             Self::Join => "join the Swarm",
-            Self::HoldDevices => "keep the devices from the broker, which has no session of the node",
+            Self::HoldDevices => "keep the devices from the broker until the node has a session there",
             Self::AdmitDevices => "admit the devices once the node has subscribed",
             Self::Broker => "start the broker",
             Self::Stack => "deploy the stack",

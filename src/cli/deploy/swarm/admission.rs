@@ -10,7 +10,7 @@ use fogfun_core::admin::Status;
 
 use super::stack::PORT_OF_MOSQUITTO;
 use crate::cli::deploy::board::calls::BoardChange;
-use crate::cli::deploy::board::facts::{BoardFacts, newest};
+use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::rollout::plan::PlanInputs;
 use crate::cli::deploy::rollout::{HaltReason, POLL_INTERVAL, Rollout};
 
@@ -26,7 +26,7 @@ pub(super) fn is_needed(plan: &PlanInputs<'_>) -> bool {
     let Some(at) = plan.goal.broker else { return false };
     let name = &plan.settings.name;
     let has_run = plan.settings.restore.is_some() || plan.boards.iter().any(|board| board.has_state(name));
-    let was_unused = newest(plan.boards).is_some_and(|board| !board.deployed.has_mosquitto);
+    let was_unused = plan.boards.iter().any(|board| board.swarm.lacks_mosquitto);
     has_run && (was_unused || !plan.boards[at].has_broker(name))
 }
 
@@ -40,6 +40,8 @@ pub(super) fn hold(rollout: &Rollout<'_>, board: &BoardFacts) -> Result<(), Halt
 pub(super) fn admit(rollout: &Rollout<'_>, board: &BoardFacts) -> Result<(), HaltReason> {
     if let Some(host) = &rollout.application.mosquitto {
         await_subscription(rollout, &format!("{host}:{PORT_OF_MOSQUITTO}"))?;
+    } else if let Some(restored) = rollout.goal.left_brokers.first() {
+        await_subscription(rollout, restored)?;
     }
     rollout.change(board, BoardChange::AdmitDevices)
 }

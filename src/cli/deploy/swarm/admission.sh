@@ -12,7 +12,7 @@ jump_to_hold=(PREROUTING --protocol tcp --dport 1883 --match addrtype --dst-type
 hold_devices() {
     enter new
     # The download must not use up the time.
-    docker image inspect "$mosquitto" >/dev/null 2>&1 || quietly docker pull "$mosquitto"
+    [ -z "$mosquitto" ] || docker image inspect "$mosquitto" >/dev/null 2>&1 || quietly docker pull "$mosquitto"
     admit_devices
 
     local token=$BASHPID

@@ -46,6 +46,9 @@ survey_backend() {
         fact deployed-port 1883
     docker service inspect "${name}_fogfun" 2>/dev/null \
         --format $'stack {{index .Spec.Labels "fogfun.stack"}}\nboards {{index .Spec.Labels "fogfun.boards"}}'
+    if services=$(docker service ls --format '{{.Name}}' 2>/dev/null); then
+        grep -qxF "${name}_mosquitto" <<<"$services" || fact lacks-mosquitto yes
+    fi
     [ ! -d $home/current ] || survey_current $home/current
 }
 

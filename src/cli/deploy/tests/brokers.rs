@@ -124,11 +124,26 @@ fn devices_are_held_only_at_a_broker_without_the_nodes_session() {
     assert_eq!(plan(true, &with_broker("volume home_broker;holds-devices yes")), "admit a");
     assert!(!plan(false, &boards(&[""; 3])).contains("keep"));
 
-    let with_listener = cluster(["node 1;volume home_broker", "node 2", "node 3"]);
+    let with_listener = cluster(["node 1;volume home_broker;lacks-mosquitto yes", "node 2", "node 3"]);
     assert_eq!(
         plan(false, &with_listener),
         "prepare bca, keep a, deploy a, start bca, wait bca, clean bca, admit a"
     );
+}
+
+#[test]
+fn a_failed_switch_returns_mosquitto_to_its_board_and_holds_the_devices() {
+    let boards = cluster(["mosquitto yes", "mosquitto yes;volume home_broker", "mosquitto yes"]);
+    let goal = RolloutGoal { left_brokers: vec!["b:1883".to_owned()], ..goal(BackendChoice::Swarm) };
+    let steps =
+        plan::way_back(RolloutAction::Switch, &settings(BackendChoice::Swarm, &boards), &goal, &boards);
+    assert_eq!(outline(&steps, &boards), "keep b, return b, admit b, return abc");
+}
+
+#[test]
+fn an_access_list_without_a_rule_for_the_devices_is_noticed() {
+    let lists = ["user devices\r\ntopic #", "pattern %c/#", "user device\ntopic #", "topic #"];
+    assert_eq!(lists.map(listener::mentions_devices), [true, true, false, false]);
 }
 
 #[test]
