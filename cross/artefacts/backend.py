@@ -1,6 +1,7 @@
 """The build backend (PEP 517) through which pip, pipx and uv install FogFun from its sources.
 
 It compiles the binary for this machine, and packs it like the wheel of a release. Needs Python 3.9.
+An editable wheel (PEP 660) has the unoptimised binary of `cargo run`, and uses the clone's Python module.
 """
 
 from __future__ import annotations
@@ -13,7 +14,6 @@ import subprocess
 import sys
 from datetime import datetime, timezone
 from pathlib import Path
-from typing import NoReturn
 
 from packaging.tags import platform_tags
 from packaging.version import Version
@@ -21,6 +21,9 @@ from packaging.version import Version
 from . import memory, wheel
 from .files import gzipped, tar
 from .project import CRATE, ROOT, STOCK_FEATURES, VERSION, run
+
+# This folder is not in `target`, so that an editable installation survives `cargo clean`.
+EDITABLE = ROOT / "cross/.editable"
 
 
 def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: object = None) -> str:
@@ -31,25 +34,40 @@ def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: o
     return info.name
 
 
+prepare_metadata_for_build_editable = prepare_metadata_for_build_wheel
+
+
 def build_wheel(
     wheel_directory: str, config_settings: object = None, metadata_directory: str | None = None
 ) -> str:
-    if sys.platform != "linux":
-        sys.exit("FogFun builds only on Linux: use WSL, or the container of .devcontainer/Dockerfile.")
+    platform = _platform()
     memory.warn_if_small()
     _find_compilers()
-    platform = next(tag for tag in platform_tags() if tag.startswith("linux_"))
-    # A 32-bit system on a 64-bit kernel, whose own name Debian 12's pip does not know.
-    platform = platform.replace("armv8l", "armv7l")
+
+    # The stock binary has no embedded functions, so it has no panics to catch.
+    os.environ["CARGO_PROFILE_SHIPPED_PANIC"] = "abort"
+    binary = _compile("--profile=shipped", *STOCK_FEATURES)
     triple = run("rustc", "-vV").partition("host: ")[2].split()[0]
-    time = datetime.now(timezone.utc)
-    return wheel.pack(_compile().read_bytes(), triple, platform, time, Path(wheel_directory)).name
+    return wheel.pack(binary, triple, platform, datetime.now(timezone.utc), Path(wheel_directory)).name
 
 
 def build_editable(
     wheel_directory: str, config_settings: object = None, metadata_directory: str | None = None
-) -> NoReturn:
-    sys.exit("FogFun is compiled, and cannot be installed editable: use `pip install .`")
+) -> str:
+    platform = _platform()
+    _find_compilers()
+
+    # Any package, feature or profile that `cargo run -- demo` does not select would compile FogFun again.
+    binary = _compile()
+
+    # With `src/python` itself on Python's path, its package `tests` would hide a user's folder of that name.
+    EDITABLE.mkdir(exist_ok=True)
+    link = EDITABLE / "fogfun"
+    if not link.is_symlink():
+        link.symlink_to("../../src/python/fogfun")
+
+    time = datetime.now(timezone.utc)
+    return wheel.pack_editable(binary, EDITABLE, platform, time, Path(wheel_directory)).name
 
 
 def build_sdist(sdist_directory: str, config_settings: object = None) -> str:
@@ -62,6 +80,14 @@ def build_sdist(sdist_directory: str, config_settings: object = None) -> str:
     path = Path(sdist_directory, f"{top}.tar.gz")
     path.write_bytes(gzipped(tar(files, datetime.now(timezone.utc))))
     return path.name
+
+
+def _platform() -> str:
+    if sys.platform != "linux":
+        sys.exit("FogFun builds only on Linux: use WSL, or the container of .devcontainer/Dockerfile.")
+    platform = next(tag for tag in platform_tags() if tag.startswith("linux_"))
+    # A 32-bit system on a 64-bit kernel, whose own name Debian 12's pip does not know.
+    return platform.replace("armv8l", "armv7l")
 
 
 def _find_compilers() -> None:
@@ -86,10 +112,8 @@ def _has_rust() -> bool:
     return version is not None and Version(CRATE["rust-version"]) <= Version(version[1])
 
 
-def _compile() -> Path:
+def _compile(*selection: str) -> bytes:
     """Asks cargo for the binary's path, which depends on the user's configuration of cargo."""
-    # The stock binary has no embedded functions, so it has no panics to catch.
-    os.environ["CARGO_PROFILE_SHIPPED_PANIC"] = "abort"
-    options = ("--profile=shipped", "--locked", "--bin=fogfun", "--message-format=json-render-diagnostics")
-    messages = map(json.loads, run("cargo", "build", *options, *STOCK_FEATURES).splitlines())
-    return next(Path(message["executable"]) for message in messages if message.get("executable"))
+    options = ("--locked", "--bin=fogfun", "--message-format=json-render-diagnostics")
+    messages = map(json.loads, run("cargo", "build", *options, *selection).splitlines())
+    return next(Path(message["executable"]) for message in messages if message.get("executable")).read_bytes()

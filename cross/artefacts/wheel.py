@@ -22,10 +22,23 @@ def write(binary: Binary, directory: Path) -> Path:
 
 
 def pack(binary: bytes, triple: str, platforms: str, time: datetime, directory: Path) -> Path:
+    files = python_module("fogfun") | _sdk_and_command(binary) | sbom.licences(triple, f"{INFO}/licenses")
+    return _archive(files, platforms, time, directory, zipfile.ZIP_DEFLATED)
+
+
+def pack_editable(binary: bytes, modules: Path, platforms: str, time: datetime, directory: Path) -> Path:
+    """Puts the folder `modules` on Python's path. pip unpacks this wheel at once, so it is not compressed."""
+    files = {"fogfun.pth": bytes(modules) + b"\n"} | _sdk_and_command(binary)
+    return _archive(files, platforms, time, directory, zipfile.ZIP_STORED)
+
+
+def _sdk_and_command(binary: bytes) -> Files:
+    """The command is always a copy, because it looks for its Python beside its own real path."""
+    return sdk.files("statefun", f"{INFO}/licenses") | {f"fogfun-{VERSION}.data/scripts/fogfun": binary}
+
+
+def _archive(files: Files, platforms: str, time: datetime, directory: Path, compression: int) -> Path:
     tags = "".join(f"Tag: py3-none-{platform}\n" for platform in platforms.split("."))
-    files = python_module("fogfun") | sdk.files("statefun", f"{INFO}/licenses")
-    files[f"fogfun-{VERSION}.data/scripts/fogfun"] = binary
-    files |= sbom.licences(triple, f"{INFO}/licenses")
     files[f"{INFO}/METADATA"] = metadata()
     files[f"{INFO}/WHEEL"] = f"Wheel-Version: 1.0\nGenerator: fogfun\nRoot-Is-Purelib: false\n{tags}".encode()
     files[f"{INFO}/RECORD"] = _record(files)
@@ -35,7 +48,7 @@ def pack(binary: bytes, triple: str, platforms: str, time: datetime, directory: 
         for name, content in files.items():
             entry = zipfile.ZipInfo(name, time.timetuple()[:6])
             entry.external_attr = (stat.S_IFREG | mode(content)) << 16
-            archive.writestr(entry, content, zipfile.ZIP_DEFLATED, compresslevel=9)
+            archive.writestr(entry, content, compression, compresslevel=9)
     return path
 
 

@@ -69,6 +69,9 @@ The application is installed, and starts with the board. After a change, run thi
 const NOT_OF_PACKAGE: &str = "
 warning: the Debian package is installed, but the service gets a copy of this FogFun, which apt does not upgrade.
 To use the package's FogFun instead: sudo /usr/bin/fogfun install FOLDER";
+const NOT_OPTIMISED: &str = "
+warning: this FogFun is not optimised, so the service is slower and needs more memory than it should.
+Install it without pip's option -e, or build it with cargo's --release, and run this command again.";
 
 pub(super) fn install(arguments: &Install, built_in: &EmbeddedModuleYaml) -> Result<Exit, Failure> {
     let root = InstallRoot::of(arguments.root.as_deref(), arguments.dry_run)?;
@@ -106,6 +109,9 @@ pub(super) fn install(arguments: &Install, built_in: &EmbeddedModuleYaml) -> Res
 
     if has_package && is_foreign {
         print(NOT_OF_PACKAGE);
+    }
+    if cfg!(debug_assertions) && !is_step_of_deploy() {
+        print(NOT_OPTIMISED);
     }
     if let Some(warning) = ram::warning(&root.path.join(DATA_PATH)) {
         print(&format!("\nwarning: {warning}"));

@@ -26,7 +26,10 @@ fn an_installed_application_needs_nothing_of_its_folder() {
         sed -i 's/^import fogfun/import fogfun, shared.words/' functions.py
         sed -i 's|python3|.venv/bin/python|' module.yaml
         (umask 077 && echo secret >password)
-        echo fogfun==0.1.0 >>requirements.txt")
+        echo fogfun==0.1.0 >>requirements.txt
+        echo '-e git+file:///nowhere@1234#egg=fogfun' >>requirements.txt
+        echo '# Editable Git install with no remote (fogfun==0.1.4)' >>requirements.txt
+        echo '-e /nowhere' >>requirements.txt")
     .unwrap();
     assert!(!run(INSTALL).unwrap().contains("pip install"));
     run("cmp 'mein Büro/module.yaml' root/opt/fogfun/1/app/module.yaml && rm -r 'mein Büro' shared venv")
@@ -90,6 +93,13 @@ fn a_binary_beside_the_package_warns_and_replaces_its_older_copy() {
         "$FOGFUN" install app --root root
         test -s root/usr/local/bin/fogfun"#;
     assert!(run(home.path(), script).unwrap().contains("sudo /usr/bin/fogfun install FOLDER"));
+}
+
+#[test]
+fn only_an_unoptimised_binary_warns_of_its_speed() {
+    let home = scratch("install");
+    let output = run(home.path(), "\"$FOGFUN\" install --dry-run --root root").unwrap();
+    assert_eq!(output.contains("this FogFun is not optimised"), cfg!(debug_assertions), "{output}");
 }
 
 #[test]

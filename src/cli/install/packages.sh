@@ -66,8 +66,10 @@ create() {
 
 if [ -e requirements.txt ] || [ -n "$(find . -name '*.py')" ]; then
     need python3
-    # `pip freeze` lists FogFun itself, which must match the binary instead.
-    [ ! -e requirements.txt ] || sed -i -E 's/^fogfun([[:space:]=<>~!@;].*)?$//I' requirements.txt
+    # `pip freeze` lists FogFun itself, which must match the binary instead. An editable FogFun is listed
+    # by its URL, or by its path below a comment.
+    [ ! -e requirements.txt ] || sed -i -E -e 's/^fogfun([[:space:]=<>~!@;].*)?$//I' \
+        -e 's/^-e .*#egg=fogfun[[:space:]]*$//' -e '/^# Editable .*\(fogfun==/{n;s/^-e .*//}' requirements.txt
     recipe | sha256sum >../recipe
     for environment; do
         if cmp -s ../recipe "$environment/../recipe" && "$environment/bin/python3" -I -c 'import statefun' 2>/dev/null; then
