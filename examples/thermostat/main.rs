@@ -7,11 +7,12 @@
 use std::time::Duration;
 
 use fogfun::{
-    Context, Expiration, FunctionError, Handlers, Module, PersistedTable, PersistedValue, TypeName,
-    json_value,
+    Address, Context, Downstream, ErrorContext, Expiration, FunctionError, Handlers, IngressRecord, Module,
+    PersistedTable, PersistedValue, TypeName, json_value,
 };
 use serde::{Deserialize, Serialize};
 
+const THERMOMETERS: TypeName = TypeName::from_static("home/thermometers");
 const THERMOSTAT: TypeName = TypeName::from_static("home/thermostat");
 const AVERAGE: TypeName = TypeName::from_static("home/average");
 const SILENT: TypeName = TypeName::from_static("home/silent");
@@ -34,7 +35,9 @@ fn main() -> std::process::ExitCode {
 }
 
 fn module() -> Module {
-    Module::new().bind(THERMOSTAT, Handlers::new().on(on_json).on(on_reading).on(on_look))
+    Module::new()
+        .bind_router(THERMOMETERS, route)
+        .bind(THERMOSTAT, Handlers::new().on(on_json).on(on_reading).on(on_look))
 }
 
 /// What Zigbee2MQTT or Tasmota says: JSON with a temperature somewhere in it, or without one.
@@ -71,10 +74,19 @@ impl Reading {
     }
 }
 
+/// The router sends each reading to the function of its device. Lamps and switches report on the same topics,
+/// so it drops the records without a temperature, which then cost no invocation.
+fn route(record: &IngressRecord, downstream: &mut Downstream<'_>) -> Result<(), FunctionError> {
+    if record.value.is::<Reading>() && record.value.get::<Reading>()?.celsius().is_none() {
+        return Ok(());
+    }
+    let device = record.headers.text("capture.id").context("the topic names no device")?;
+    downstream.forward(Address::new(THERMOSTAT, device)?, record.value.clone())
+}
+
 fn on_json(context: &mut Context<'_>, reading: Reading) -> Result<(), FunctionError> {
     match reading.celsius() {
         Some(celsius) => on_reading(context, celsius),
-        // A switch or a motion sensor has no temperature, and Zigbee2MQTT tells of it on the same topics.
         None => Ok(()),
     }
 }

@@ -1,5 +1,6 @@
 # Rooms and their thermometers, over a Mosquitto on this machine or at BROKER (host or host:port).
 # What the devices send is in docs/reference/devices.md.
+# The topics have no `targets`, because the router in main.rs chooses the address of each record.
 kind: fogfun.mqtt.v1/ingress
 spec:
   id: home/thermometers
@@ -8,14 +9,11 @@ spec:
     - topic: zigbee2mqtt/{id}                    # Zigbee2MQTT
       format: json
       valueType: home/reading
-      targets: [home/thermostat]
     - topic: tele/{id}/SENSOR                    # Tasmota
       format: json
       valueType: home/reading
-      targets: [home/thermostat]
     - topic: "{id}/sensor/temperature/state"     # ESPHome
       format: number
-      targets: [home/thermostat]
 ---
 kind: fogfun.mqtt.v1/egress
 spec:
