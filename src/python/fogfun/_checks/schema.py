@@ -25,7 +25,9 @@ from .._application.operator_call import callable_methods
 from .._classes.fields import StoredField
 from .._classes.members import Members
 from .._classes.methods import Method
-from .._codecs.codec import ANY, Shape
+from .._classes.readers import annotation_of
+from .._codecs.codec import ANY, Codec, Shape
+from .._codecs.stored import StoredCodecs
 from .._questions.continuations import may_continue
 from .._serving.batch import bound_functions
 from .._values.typed import CONTENT
@@ -84,6 +86,19 @@ def _has_entity(field: StoredField) -> bool:
     return bool(field.output and field.output.entities())
 
 
+def _codecs_of(method: Method) -> dict[str, Codec]:
+    """The answer of a continuation may be a Pydantic model. Its further arguments are still stored."""
+    try:
+        return method.codecs
+    except TypeError:
+        if not may_continue(method):
+            raise
+
+    answer, *further = method.parameters
+    codecs = StoredCodecs(method.globals)
+    return {answer.name: codecs.of(Any), **{it.name: codecs.of(annotation_of(it)) for it in further}}
+
+
 class _Writer:
     def __init__(self, app: App) -> None:
         self.dataclasses: Declared = {}
@@ -133,7 +148,7 @@ class _Writer:
             "parameters": [],
         }
         try:
-            codecs = method.codecs
+            codecs = _codecs_of(method)
         except TypeError:
             # No call of such a method can be stored.
             return declared

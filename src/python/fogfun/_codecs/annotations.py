@@ -10,6 +10,7 @@ from abc import ABC, abstractmethod
 from collections import abc
 from typing import Any, Dict, Final, Literal, NamedTuple, TypeVar, Union, get_args, get_origin
 
+from .._values.plain import is_model
 from .codec import ANY, BASE64, Codec, Shape, choice, collection, fixed_tuple, mapping, optional
 from .hints import evaluate, own_annotations
 
@@ -147,6 +148,8 @@ class Codecs(ABC):
             return self._of_choice({it.value: it for it in members})._replace(shape=("enum", *meanings))
         if codec := self._of_scalar(cls):
             return codec
+        if is_model(cls):
+            return self._of_model(cls)
         if cls is type(None):
             raise TypeError(
                 "a field hides a type of the same name, as in `date: Optional[date] = None`: rename the"
@@ -154,6 +157,11 @@ class Codecs(ABC):
             )
         name = getattr(cls, "__name__", cls)
         raise TypeError(f"a `{name}` cannot be stored or sent: use a dataclass, a list or a dictionary")
+
+    def _of_model(self, cls: Any) -> Codec:
+        raise TypeError(
+            f"the Pydantic model `{cls.__name__}` cannot be stored in a field or a message: use a dataclass"
+        )
 
     def _of_choice(self, values: dict[Any, Any]) -> Codec:
         return choice(values)
@@ -202,4 +210,4 @@ def _identity(named: Any, bound: Bound) -> tuple[Any, ...]:
 def _hashable(shape: Shape) -> Any:
     if shape[0] == "dataclass":
         return id(shape[2])
-    return shape if shape[0] in ("choice", "enum") else (shape[0], *map(_hashable, shape[1:]))
+    return shape if shape[0] in ("choice", "enum", "model") else (shape[0], *map(_hashable, shape[1:]))

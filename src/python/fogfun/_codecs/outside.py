@@ -35,7 +35,8 @@ from .codec import (
     union,
 )
 from .keys import NOT_NUMBERS, KeyReader
-from .stored import Constructor, StoredCodecs
+from .models import Invalid, StrictCodecs, model_codec
+from .stored import Constructor
 
 _PLAIN = {str, float, int, bool, type(None)}
 _UNIX_SECONDS_MAX = 253_402_300_799
@@ -49,7 +50,7 @@ class OutsideCodecs(Codecs):
         super().__init__(names)
         self._respells = respells
         self._localise = localise
-        self._strict = StoredCodecs(names)
+        self._strict = StrictCodecs(names)
         self._writers: dict[type, list[tuple[str, str, Convert]]] = {}
 
     def _of_any(self) -> Codec:
@@ -74,6 +75,9 @@ class OutsideCodecs(Codecs):
             return self._respelled(_lenient(SCALARS[bool]), _without_fraction)
         scalar = SCALARS.get(cls)
         return _lenient(scalar) if scalar and cls is not bytes else scalar
+
+    def _of_model(self, cls: Any) -> Codec:
+        return model_codec(cls)
 
     def _of_optional(self, codec: Codec) -> Codec:
         return self._respelled(super()._of_optional(codec), lambda it: None if it in NOT_NUMBERS else it)
@@ -195,7 +199,7 @@ class OutsideCodecs(Codecs):
 
 
 def _has_base64(shape: Shape) -> bool:
-    parts = () if shape[0] in ("choice", "enum", "dataclass") else shape[1:]
+    parts = () if shape[0] in ("choice", "enum", "dataclass", "model") else shape[1:]
     return shape == BASE64.shape or any(map(_has_base64, parts))
 
 
@@ -262,13 +266,18 @@ def _first_fitting(description: str, strict: list[Convert], lenient: list[Conver
             except Mismatch:
                 continue
         missing = None
+        refusals: dict[str, str] = {}
         for function in lenient:
             try:
                 return function(value)
             except Missing as error:
                 missing = missing or error
+            except Invalid as error:
+                refusals[error.expected] = error.remedy
             except Mismatch:
                 continue
+        if refusals:
+            raise Invalid(description, value, "; ".join(refusals.values()))
         raise missing or Mismatch(description, value)
 
     return first

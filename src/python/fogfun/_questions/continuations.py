@@ -24,8 +24,8 @@ from .._classes.readers import localise
 from .._codecs.annotations import UNIONS
 from .._codecs.codec import ANY, Codec, Mismatch, convert, from_text
 from .._codecs.hints import evaluate, signature
+from .._codecs.models import StrictCodecs
 from .._codecs.outside import OutsideCodecs
-from .._codecs.stored import StoredCodecs
 from .failed import Failed
 from .open_questions import reason_of
 
@@ -57,7 +57,7 @@ class Continuation(Method):
                 f" or after `ask_all` `{first.name}: list[… | Failed]`"
             )
         self._hint = _without_failed(options)
-        self._codec = StoredCodecs(self.globals).of(self._hint)
+        self._codec = StrictCodecs(self.globals).of(self._hint)
 
     @cached_property
     def parameters(self) -> list[Parameter]:
@@ -130,7 +130,7 @@ def _result_codec(method: Method) -> Codec:
     """Without an annotation, the type of the value takes its place."""
     annotation = signature(method.function).return_annotation
     hint = Any if annotation is Parameter.empty else _without_failed(_options(annotation, method.globals))
-    codec = StoredCodecs(method.globals).of(hint)
+    codec = StrictCodecs(method.globals).of(hint)
     return OutsideCodecs(method.globals).of(Any) if codec.shape == ANY else codec
 
 

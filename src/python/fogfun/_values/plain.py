@@ -13,7 +13,7 @@ import math
 import sys
 from typing import Any
 
-from .json import json_writer, tree_writer
+from .json import json_writer, read_json, tree_writer
 from .sent import refuse_sent
 
 _BASIC = (dict, str, float, int, list, bytes, bytearray, tuple, type(None))
@@ -35,7 +35,15 @@ def to_plain(value: Any) -> Any:
         return str(value)
     if _is_of(value, "numpy", "ndarray"):
         return list(value) if value.ndim else to_plain(value[()])
+    if is_model(type(value)):
+        return read_json(value.model_dump_json(by_alias=True).encode())
     return to_builtin_scalar(value)
+
+
+def is_model(cls: Any) -> bool:
+    """Whether a class is a model of Pydantic 2. A program that has one has imported Pydantic itself."""
+    base = getattr(sys.modules.get("pydantic.main"), "BaseModel", None)
+    return hasattr(base, "model_validate_json") and base in getattr(cls, "__mro__", ())
 
 
 def to_builtin_scalar(value: Any) -> Any:
@@ -70,6 +78,8 @@ def refusal_by_state(value: Any) -> TypeError | None:
         remedy = "store `str(value)`, and read it with `Decimal(stored)`"
     elif _is_dataclass(value):
         remedy = f"store `dataclasses.asdict(value)`, and read it with `{kind}(**stored)`"
+    elif is_model(type(value)):
+        remedy = f'store `value.model_dump(mode="json")`, and read it with `{kind}.model_validate(stored)`'
     elif _is_of(value, "numpy", "ndarray"):
         remedy = "store `value.tolist()`, and read it with `numpy.array(stored)`"
     else:

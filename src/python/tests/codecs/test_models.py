@@ -1,0 +1,127 @@
+"""Pydantic's models as payloads, replies, answers and results. `.ci/nightly pydantic` installs Pydantic."""
+
+from __future__ import annotations
+
+import json
+import unittest
+from importlib.util import find_spec
+from typing import Any
+
+from fogfun import Reject
+from fogfun._checks.schema import declarations
+from fogfun.testing import Effects, Harness
+
+from tests.support import DOOR, load, run_in
+
+APP = """from datetime import date
+from typing import List, Optional, Union
+import pydantic
+from fogfun import *
+app = App("home")
+class Air(pydantic.BaseModel, strict=True):
+    dust: int = pydantic.Field(alias="PM2.5", ge=0)
+    day: date
+    @pydantic.field_validator("dust")
+    def capped(cls, dust):
+        return min(dust, 500)
+class Battery(pydantic.BaseModel):
+    percent: int
+class Room(Function, app=app):
+    result = Output("result", Air)
+    anything = Output("anything", dict)
+    service = Output("http://a/", Air, answer=Air)
+    @on("air/{id}")
+    def measured(self, air: Air):
+        self.result(air)
+    @on_request
+    def echo(self, air: Air):
+        return air
+    def latest(self) -> Air:
+        return Air(**{"PM2.5": 500, "day": date(2027, 1, 2)})
+    def ask_service(self):
+        self.ask(self.service, self.latest(), timeout=5).then(self.answered, 1)
+    def ask_object(self):
+        self.ask(Room.of("b").latest, timeout=5).then(self.answered, 1)
+    def answered(self, answer: Union[Air, Failed], attempt: int):
+        self.anything({"got": answer.reason if isinstance(answer, Failed) else answer})
+"""
+SENT = {"PM2.5": 900, "day": "2027-01-02"}
+VALIDATED = {"PM2.5": 500, "day": "2027-01-02"}
+NEGATIVE = {"PM2.5": -1, "day": "2027-01-02"}
+
+
+def harness(*edits: tuple[str, str]) -> Harness:
+    return Harness(load(APP, *edits, postponed=False))
+
+
+def taking(parameter: str) -> Harness:
+    return harness(("air: Air", parameter), ("self.result(air)", "self.anything({'got': air})"))
+
+
+def published(effects: Effects) -> Any:
+    [(_, payload)] = effects.published
+    return json.loads(payload) if isinstance(payload, str) else payload
+
+
+@unittest.skipUnless(find_spec("pydantic"), "Pydantic is not installed")
+class Models(unittest.TestCase):
+    def test_aliases_and_validators_apply_from_a_payload_to_a_result(self) -> None:
+        self.assertEqual(published(harness().publish("air/a", SENT)), VALIDATED)
+
+    def test_a_model_can_be_part_of_another_type(self) -> None:
+        for parameter, payload, expected in [
+            ("air: List[Air]", [SENT], [VALIDATED]),
+            ("air: Optional[Air]", SENT, VALIDATED),
+            ("air: Union[Battery, Air]", SENT, VALIDATED),
+            ("air: pydantic.RootModel[List[Air]]", [SENT], [VALIDATED]),
+            ("*, air: Air", {"air": SENT}, VALIDATED),
+        ]:
+            with self.subTest(parameter):
+                self.assertEqual(published(taking(parameter).publish("air/a", payload)), {"got": expected})
+
+    def test_a_refusal_names_the_field(self) -> None:
+        for parameter, payload, expected in [
+            ("air: Air", NEGATIVE, "`air` is not a valid `Air`: `PM2.5`: Input should be greater"),
+            ("air: Air", {"PM2.5": 1}, "`day`: Field required"),
+            ("air: List[Air]", [SENT, NEGATIVE], r"`air\[1\]` .* `PM2.5`"),
+            ("air: Union[Battery, Air]", NEGATIVE, "`percent`: .*; `PM2.5`"),
+        ]:
+            with self.subTest(expected), self.assertRaisesRegex(Reject, expected):
+                taking(parameter).publish("air/a", payload)
+
+    def test_a_model_is_a_reply(self) -> None:
+        self.assertEqual(harness().request("/home/room/a/echo", SENT).reply, VALIDATED)
+
+    def test_a_service_gets_a_model_and_answers_with_one(self) -> None:
+        room = harness()
+        [asked] = room.call("home/room", "a", "ask_service").asked
+        self.assertEqual(asked.value, VALIDATED)
+        self.assertEqual(published(room.answer("service", SENT)), {"got": VALIDATED})
+
+    def test_an_invalid_answer_is_a_failure_that_names_the_field(self) -> None:
+        room = harness()
+        room.call("home/room", "a", "ask_service")
+        self.assertIn("`PM2.5`", published(room.answer("service", NEGATIVE))["got"])
+
+    def test_an_object_answers_with_a_model(self) -> None:
+        self.assertEqual(published(harness().call("home/room", "a", "ask_object")), {"got": VALIDATED})
+
+    def test_an_answer_of_an_object_cannot_lose_a_value(self) -> None:
+        with self.assertRaisesRegex(TypeError, "reads its own JSON back"):
+            harness(("(alias=", "(0, validation_alias=")).call("home/room", "a", "ask_object")
+
+    def test_the_stored_arguments_of_a_continuation_are_declared(self) -> None:
+        methods = declarations(load(APP, postponed=False))["classes"]["home/room"]["methods"]
+        self.assertEqual([it["type"] for it in methods["answered"]["parameters"]], [["Any"], ["int"]])
+
+    def test_a_field_is_refused_with_advice(self) -> None:
+        for field in ["last: Optional[Air] = None", "all: List[Air] = []"]:
+            with self.subTest(field), self.assertRaisesRegex(Exception, "`Air` cannot be .* use a dataclass"):
+                harness(("    result =", f"    {field}\n    result ="))
+
+
+class OtherApplications(unittest.TestCase):
+    def test_pydantic_is_not_imported(self) -> None:
+        files = {"app.py": DOOR, "pydantic.py": "print('imported')"}
+        code = "import app, fogfun.testing as it; it.Harness(app.app).publish('door/a', 'open')"
+        self.assertEqual(run_in(files, code), "")
