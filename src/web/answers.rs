@@ -14,6 +14,7 @@ use hyper::StatusCode;
 use serde_json::{Value, json};
 
 use super::columns::{self, UnitsByTopic};
+use super::headline;
 use super::{CurrentTime, cells};
 
 pub fn answer(request: &AdminRequest, reply: AdminReply, clock: CurrentTime) -> Result<Value, ErrorResponse> {
@@ -224,6 +225,7 @@ fn call(call: &CallEntry) -> Value {
         "took_us": call.took_us,
         "attempt": call.attempt,
         "failed": call.failed,
+        "headline": call.failed.as_deref().map(|failed| headline::split(failed).0),
         "refused": call.refused,
         "skipped": call.skipped,
         "unread": call.unread,
@@ -274,9 +276,13 @@ fn letter(letter: &DeadLetterEntry, clock: CurrentTime) -> Value {
 }
 
 fn group(group: &DeadLetterGroup, clock: CurrentTime) -> Value {
+    let reason = cause_first(&group.reason);
+    let (headline, detail) = headline::split(&reason);
     json!({
         "key": group.key,
-        "reason": cause_first(&group.reason),
+        "reason": reason,
+        "headline": headline,
+        "detail": detail,
         "kind": group.kind,
         "type": group.function_type,
         "id": group.id,

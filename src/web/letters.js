@@ -49,12 +49,13 @@ export default {
 const isFunction = (type) => type !== "fogfun/session";
 
 function show(group, page) {
-    const { key, reason, type, id, topic, count, first_ms: first, hint, newest, last_ms: last } = group;
+    const { key, headline, detail, type, id, topic, count, first_ms: first, hint, newest, last_ms: last } = group;
     const letters = open.get(key);
     const target = isFunction(type) && (id == null ? [" to ", typeName(type)] : [" to ", h("a", { href: way("why", type, id) }, nameOf(group))]);
     return h("div.group", { key },
         h("div",
-            h("h2", say(sentence(reason))),
+            h("h2", say(sentence(headline))),
+            detail && h("p.small.soft", say(detail)),
             h("p.soft", h("span.need", many(count, "message")), ` since ${clock(first)}`, target, topic != null && [" on ", h("code", topic)]),
             h("p", hint ? say(hint) : "Fix its state or the function, then send them again. Drop bad or late ones."),
             page.mayChange && (dropping === key ? sure(group, page) : actions(group, page))),
@@ -123,5 +124,5 @@ async function act(what, selection, group, page) {
 function outcome(count, key, since) {
     const group = groups.find((group) => group.key === key);
     const isBack = group && since < group.last_ms;
-    return isBack ? ["Failed again: ", saySentence(group.reason)] : `${many(count, "message")} sent again, with no new failure so far.`;
+    return isBack ? ["Failed again: ", saySentence(group.headline)] : `${many(count, "message")} sent again, with no new failure so far.`;
 }

@@ -18,6 +18,7 @@ pub mod cells;
 pub mod columns;
 pub mod files;
 pub mod flow;
+mod headline;
 pub mod now;
 pub mod routes;
 pub mod sorted_ids;

@@ -39,9 +39,10 @@ export default {
 
 const LINKS = { why: "See why", ids: "Open its state", letters: "See the messages", boards: "See the boards", sites: "See the sites" };
 
-const need = ({ text, advice, since_ms: since, link, command }) => h("li",
-    h("div", h("strong", saySentence(text)), " ",
-        h("span", since && `Since ${clock(since)}. `, advice && say(advice), !link && command && [" ", h("code", command)])),
+const need = ({ headline, detail, advice, since_ms: since, link, command }) => h("li",
+    h("div", h("strong", saySentence(headline)), " ",
+        h("span", since && `Since ${clock(since)}. `, advice && say(advice), !link && command && [" ", h("code", command)]),
+        detail && h("p.small.soft", say(detail))),
     link && h("a", { href: `#${link}` }, LINKS[link.split("/")[0]] ?? "See it"));
 
 const first = (command) => h("div.first",

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::path::Path;
 
-use fogfun_advice::judgement::{HealthReport, judge};
+use fogfun_advice::judgement::{HealthReport, Problem, judge};
 use fogfun_advice::processes::servers;
 use fogfun_advice::sites;
 use fogfun_core::admin::BUCKET_BOUNDS_US;
@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use super::CurrentTime;
 use super::answers::timer;
 use super::flow::{FlowBox, IdCounts, MessageCounts, flow, flows};
+use super::headline;
 
 /// The sampling interval, in milliseconds.
 pub const SAMPLE_MS: u64 = 5_000;
@@ -116,7 +117,7 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         "time_ms": clock.wall_ms,
         "started_ms": clock.wall_ms.saturating_sub(*uptime_ms),
         "headline": headline,
-        "needs": problems,
+        "needs": problems.iter().map(with_headline).collect::<Vec<_>>(),
         "try": if is_untouched { *first_message } else { None },
         "rates": { "step_ms": SAMPLE_MS, "in": history.rates(0), "out": history.rates(1) },
         "flow": flow(places, id_counts, status, &all_flows, history.flows.front()),
@@ -141,6 +142,14 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         "commit": commit(&latency),
         "processes": servers(&status.node),
     })
+}
+
+fn with_headline(problem: &Problem) -> Value {
+    let (headline, detail) = headline::split(&problem.text);
+    let mut shown = json!(problem);
+    shown["headline"] = json!(headline);
+    shown["detail"] = json!(detail);
+    shown
 }
 
 /// Removes the sites (remote nodes that connect to this one) from the MQTT listener's status. There may be

@@ -116,7 +116,7 @@ function answer(page, calls) {
     const letters = h("a", { href: "#letters" }, "See the messages");
     if (newest.failed != null) {
         return h("div.answer.bad",
-            h("p", h("strong.need", "The last call failed: ", saySentence(newest.failed)), " ",
+            h("p", h("strong.need", "The last call failed: ", saySentence(newest.headline)), " ",
                 "Fix its state or the function, then send its messages again."),
             h("div.row", state, letters));
     }

@@ -152,7 +152,7 @@ class Board {
         if (what === "why") return this.why(namespace ? type : null, id, Object.fromEntries(query));
         if (what === "state" && state != null) return this.one(type, id, state);
         if (what === "state") return this.whole(type, id);
-        if (what === "dead-letters" && namespace == null) return { groups: this.groups, dropped: 0 };
+        if (what === "dead-letters" && namespace == null) return { groups: this.groups.map((group) => ({ headline: group.reason, ...group })), dropped: 0 };
         if (what === "dead-letters") {
             const group = this.groups.find(({ key }) => key === namespace);
             if (!group) throw refusal(404, "no such group");
@@ -276,7 +276,7 @@ class Board {
     calls(type, id) {
         if (this.day === "first") return [];
         const now = Date.now();
-        const call = (fields) => ({ times: 1, first_ms: fields.at_ms, order: fields.at_ms, from: { topic: `home/${fields.id}/temperature` }, causes: [], changes: [], sent: [], took_us: 310, attempt: 1, failed: null, ...fields });
+        const call = (fields) => ({ times: 1, first_ms: fields.at_ms, order: fields.at_ms, from: { topic: `home/${fields.id}/temperature` }, causes: [], changes: [], sent: [], took_us: 310, attempt: 1, failed: null, headline: fields.failed ?? null, ...fields });
         if (this.journal) return this.journal.map(call);
         const reading = (one, at) => {
             const state = one.states.get("statistics") ?? one.states.get("hour") ?? of({ watts: 1284 });
@@ -314,7 +314,7 @@ class Board {
             isBroken && { kind: "function-fails", halts: false, text: "The bill function fails: no price for `off-peak`", advice: "Fix that, then send its messages again.", since_ms: bill?.first_ms ?? now, link: "why/home/bill/house", command: "fogfun dlq list --type home/bill" },
             !isBroken && bill && { kind: "dead-letter", halts: false, text: "The bill function works again", advice: `${bill.count} messages from before still wait.`, since_ms: null, link: "letters", command: "fogfun dlq list" },
             attic && { kind: "dead-letter", halts: false, text: "home/attic/temperature sends `unavailable`, not a number", advice: "Is the device on?", since_ms: attic.first_ms, link: "letters", command: "fogfun dlq list" },
-        ].filter(Boolean);
+        ].filter(Boolean).map((need) => ({ ...need, headline: need.text, detail: null }));
         const chance = (t) => Math.abs(Math.sin(t) * 1e4) % 1;
         const moving = (a, b, t) => a + (a / 6) * Math.sin(t / 5e4) * Math.sin(t / 17e4) + b * chance(t);
         const step = this.step ?? 5000;
