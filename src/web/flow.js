@@ -6,10 +6,11 @@
 
 import { h, svg } from "./dom.js";
 import { FUNCTION_COLUMNS_MAX, isClear, layout } from "./layout.js";
+import { byTopics, countsDeadLetters } from "./topics.js";
 import { number, typeName, way } from "./words.js";
 
 /** The most places of each kind. Beyond that, the diagram keeps the failing and the busiest ones. */
-const ROWS_MAX = 10;
+const ROWS_MAX = 20;
 // Sizes of the column layout, in pixels.
 const WIDTH_MIN = 680;
 const COLUMN_MIN = 100;
@@ -25,7 +26,8 @@ let drawn = { of: "", spots: new Map(), fits: false };
 /** Each wire's total at the last redraw. A dot runs along a wire whose total has grown. */
 let totals = new Map();
 
-export function flow({ places: all, wires: everywhere }, page) {
+export function flow(ofNode, page) {
+    const { places: all, wires: everywhere } = byTopics(ofNode);
     const places = busiest(all, everywhere).map((place) => describe(place, everywhere));
     const byKey = new Map(places.map((place) => [place.key, place]));
     const wires = everywhere
@@ -67,12 +69,11 @@ function busiest(places, wires) {
     });
 }
 
-function describe({ key, name, detail, trouble }, wires) {
+function describe({ key, name, label, detail, trouble }, wires) {
     const itself = wires.find(({ from, to }) => from === key && to === key)?.a_minute;
     const details = [detail, itself && `${short(itself)} to itself`].filter(Boolean);
-    // A trouble that begins with a number counts dead letters, which are past failures.
-    const fails = Boolean(trouble) && !/^\d/.test(trouble);
-    return { key, name: typeName(name), detail: details.join(", "), trouble, fails };
+    const fails = Boolean(trouble) && !countsDeadLetters(trouble);
+    return { key, name: label ?? typeName(name), detail: details.join(", "), trouble, fails };
 }
 
 /** The class of an arrow. It is broken only if nothing flows while its sender is failing. */
@@ -141,7 +142,9 @@ function picture(places, wires, { width, columns }, page) {
             const { x, y, name, column } = at.get(place.key);
             const sub = fit(place.detail, SUB, widths[column] - troubleWidth(place.trouble));
             const trouble = place.trouble && svg("tspan.bad", fit(place.trouble, SUB, widths[column]));
+            const isShortened = name !== place.name || sub !== place.detail;
             const text = [
+                isShortened && svg("title", `${place.name}\n${place.detail}`),
                 svg(place.fails ? "text.name.bad" : "text.name", { x, y: y + 5 }, name),
                 svg("text.sub", { x, y: y + 21 }, sub, sub && trouble && " · ", trouble),
             ];

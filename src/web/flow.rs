@@ -8,7 +8,7 @@ use fogfun_core::connector::ConnectorConfig as _;
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::key::Direction;
 use fogfun_module::Application;
-use fogfun_mqtt::config::{PayloadFormat, Protocol, Role, SessionConfig};
+use fogfun_mqtt::config::{PayloadFormat, Protocol, Role, SessionConfig, Subscription};
 use serde_json::{Value, json};
 
 /// A box in the diagram: an ingress, function or egress of module.yaml.
@@ -17,15 +17,29 @@ pub struct FlowBox {
     key: String,
     name: String,
     detail: Option<String>,
+    topics: Option<MqttTopics>,
+}
+
+impl FlowBox {
+    fn from_function_type(name: &str) -> Self {
+        Self { key: format!("{FUNCTION_PREFIX}{name}"), name: name.to_owned(), detail: None, topics: None }
+    }
+}
+
+/// The topics with which the page labels an MQTT ingress or egress.
+#[derive(Clone, Debug)]
+enum MqttTopics {
+    /// The topics of an ingress, by the key of the function that they go to.
+    Subscribed(BTreeMap<String, Vec<String>>),
+    Published(String),
 }
 
 /// Returns the boxes of the flow diagram: ingresses, functions, then egresses. Functions that are bound only
 /// by their namespace are not included; they are added once they are called.
 pub fn places(application: &Application) -> Vec<FlowBox> {
-    let function =
-        |name| FlowBox { key: format!("{FUNCTION_PREFIX}{name}"), name: format!("{name}"), detail: None };
     let mut places = boxes(application, Direction::In);
-    places.extend(application.function_types().map(function).chain(boxes(application, Direction::Out)));
+    places.extend(application.function_types().map(|name| FlowBox::from_function_type(name.as_str())));
+    places.extend(boxes(application, Direction::Out));
     places
 }
 
@@ -42,10 +56,30 @@ fn boxes(application: &Application, direction: Direction) -> Vec<FlowBox> {
             detail.extend(own.map(|own| format!(", {own}")));
         } else {
             let name = if flow == config.name().as_str() { flow.to_owned() } else { flow.to_uppercase() };
-            boxes.push(FlowBox { key, name, detail: own });
+            let mut sessions = application.mqtt().filter(|session| session.flow_name() == flow);
+            let topics = sessions.find_map(|session| match (&session.role, direction) {
+                (Role::Ingress { subscriptions }, Direction::In) => Some(subscribed_topics(subscriptions)),
+                (Role::Egress(_), Direction::Out) => own.clone().map(MqttTopics::Published),
+                _ => None,
+            });
+            boxes.push(FlowBox { key, name, detail: own, topics });
         }
     }
     boxes
+}
+
+fn subscribed_topics(subscriptions: &[Subscription]) -> MqttTopics {
+    let mut by_function = BTreeMap::<String, Vec<String>>::new();
+    for subscription in subscriptions {
+        for target in &subscription.targets {
+            let topics = by_function.entry(format!("{FUNCTION_PREFIX}{target}")).or_default();
+            // Several methods of a class may subscribe to one topic.
+            if !topics.contains(&subscription.pattern.text) {
+                topics.push(subscription.pattern.text.clone());
+            }
+        }
+    }
+    MqttTopics::Subscribed(by_function)
 }
 
 /// Returns an example `mosquitto_pub` command for the page; `None` if every ingress needs TLS, WebSocket or a
@@ -170,9 +204,7 @@ pub(crate) fn flow(
             if let Some(name) = key.strip_prefix(FUNCTION_PREFIX)
                 && places.iter().all(|place| place.key != *key)
             {
-                let key = key.clone();
-                let name = name.to_owned();
-                places.insert(behind, FlowBox { key, name, detail: None });
+                places.insert(behind, FlowBox::from_function_type(name));
             }
         }
     }
@@ -181,7 +213,13 @@ pub(crate) fn flow(
             Some(function_type) => (ids.label(function_type), of_function(status, function_type)),
             None => (with_lag(status, place), of_session(status, &place.name)),
         };
-        json!({ "key": place.key, "name": place.name, "detail": detail, "trouble": trouble })
+        let mut shown = json!({ "key": place.key, "name": place.name, "detail": detail, "trouble": trouble });
+        match &place.topics {
+            Some(MqttTopics::Subscribed(by_function)) => shown["topics"] = json!(by_function),
+            Some(MqttTopics::Published(topic)) => shown["topic"] = json!(topic),
+            None => {}
+        }
+        shown
     });
     let wires = now.iter().map(|((from, to), total)| {
         let earlier = before.and_then(|before| before.get(&(from.clone(), to.clone()))).copied();
@@ -254,6 +292,35 @@ spec: {id: a/clock, schedules: [{every: 30 s, targets: [a/f], ids: all}]}
             declared_flows(&application),
             MessageCounts::from([route("in:a/clock"), route("in:a/in")])
         );
+    }
+
+    #[test]
+    fn an_ingress_has_the_topics_of_each_function_and_an_egress_its_own() {
+        let yaml = "
+kind: fogfun.mqtt.v1/ingress
+spec:
+  id: a/in
+  address: listener
+  topics:
+    - {topic: 'one/{id}', format: number, targets: [a/f]}
+    - {topic: 'both/{id}', format: number, targets: [a/f, a/g]}
+---
+kind: fogfun.mqtt.v1/egress
+spec: {id: a/out, address: listener, topic: 'out/{caller.id}', format: number}
+";
+        let specification = Specification::parse("module.yaml", yaml, &|_| None).unwrap();
+        let module = Module::new()
+            .bind(TypeName::from_static("a/f"), ignore)
+            .bind(TypeName::from_static("a/g"), ignore);
+        let places = places(&Application::link(module, specification).unwrap());
+
+        let shown = flow(&places, &IdCounts::default(), &json!({}).into(), &MessageCounts::new(), None);
+        let place =
+            |key: &str| shown["places"].as_array().unwrap().iter().find(|it| it["key"] == key).unwrap();
+        let topics = json!({ "fn:a/f": ["one/{id}", "both/{id}"], "fn:a/g": ["both/{id}"] });
+        assert_eq!(place("in:a/in")["topics"], topics);
+        assert_eq!(place("in:a/in")["detail"], "one/{id} and 1 more");
+        assert_eq!(place("out:a/out")["topic"], "out/{id}");
     }
 
     #[test]

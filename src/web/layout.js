@@ -77,8 +77,14 @@ function columnsOf(places, wires, functionColumnsMax) {
     const columns = new Map(places.filter(({ key }) => kind(key) === "in").map(({ key }) => [key, 0]));
     const functions = places.map(({ key }) => key).filter((key) => kind(key) === "fn");
     const forward = forwardWires([...columns.keys(), ...functions], wires);
-    const depth = (key) => 1 + Math.max(0, ...forward.filter(({ to }) => to === key).map(({ from }) => depth(from)));
-    for (const key of functions) columns.set(key, Math.min(depth(key), functionColumnsMax));
+    const columnOf = (key) => {
+        if (!columns.has(key)) {
+            const senders = forward.filter(({ to }) => to === key).map(({ from }) => columnOf(from));
+            columns.set(key, Math.min(1 + Math.max(0, ...senders), functionColumnsMax));
+        }
+        return columns.get(key);
+    };
+    for (const key of functions) columnOf(key);
     const last = 1 + Math.max(0, ...columns.values());
     for (const { key } of places) if (!columns.has(key)) columns.set(key, last);
     return columns;

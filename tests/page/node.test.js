@@ -4,11 +4,11 @@
 const assert = require("assert/strict");
 const { execFileSync, spawn } = require("child_process");
 const fs = require("fs");
-const net = require("net");
 const os = require("os");
 const path = require("path");
 const { after, before, test } = require("node:test");
 const { chromium } = require("playwright-core");
+const { freePort } = require("./ports");
 
 const SECONDS = 1000;
 
@@ -27,14 +27,6 @@ after(async () => {
     }
     fs.rmSync(directory, { recursive: true });
 });
-
-async function freePort() {
-    const server = net.createServer().listen(0, "127.0.0.1");
-    await new Promise((resolve) => server.once("listening", resolve));
-    const { port } = server.address();
-    await new Promise((resolve) => server.close(resolve));
-    return port;
-}
 
 function start(program, args, environment) {
     const one = spawn(program, args, { env: { ...process.env, ...environment }, stdio: ["ignore", "ignore", "pipe"] });

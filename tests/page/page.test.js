@@ -548,6 +548,49 @@ for (const day of ["trouble", "tangled"]) {
     });
 }
 
+promise("each of 15 classes has its own topics, and one row for its outputs", { day: "quiet" }, async ({ board, page, open }) => {
+    const ingress = { key: "in:a/mqtt", name: "a/mqtt", trouble: "2 set aside", topics: {} };
+    const flow = { places: [ingress], wires: [] };
+    const names = Array.from({ length: 15 }, (_, i) => `f${i}`);
+    for (const name of names) {
+        const key = `fn:a/${name}`;
+        ingress.topics[key] = [`tele/${name}`, `set/${name}`];
+        flow.places.push({ key, name: `a/${name}` });
+        flow.wires.push({ from: ingress.key, to: key, a_minute: 1, total: 1 });
+        for (const level of "abcdefgh") {
+            const topic = `${name}/${level}`;
+            flow.places.push({ key: `out:${topic}`, name: `a/${name}.${level}`, topic, trouble: topic === "f3/c" ? "1 set aside" : null });
+            flow.wires.push({ from: key, to: `out:${topic}`, a_minute: 2, total: 2 });
+        }
+    }
+    const now = { ...board.now(), flow };
+    board.now = () => now;
+
+    await open();
+    const expected = ["mqtt", "f3/c", ...names.flatMap((name) => [`tele/${name}`, name, `${name}/…`])].sort();
+    for (const width of [1280, 390]) {
+        await page.setViewportSize({ width, height: 800 });
+        await page.evaluate(() => dispatchEvent(new Event("resize")));
+        assert.deepEqual((await page.locator(".flow :is(.name, strong)").allTextContents()).sort(), expected);
+        assert.equal(await page.locator(".flow").getByText("16", { exact: true }).count(), 14);
+        await sees(page, "and set/f14");
+        await sees(page, "a, b, d, e, f, g, h");
+    }
+});
+
+promise("the detail of a failure stands below its headline", { day: "trouble" }, async ({ board, page, open }) => {
+    const parts = { headline: "Too hot", detail: "(app.py, line 9)" };
+    const now = board.now();
+    board.now = () => now;
+    Object.assign(now.needs[0], parts);
+    Object.assign(board.groups[0], parts);
+    for (const [way, headline] of [["", ".needs strong"], ["#letters", ".group h2"]]) {
+        await open(way);
+        assert.match(await page.locator(headline).first().textContent(), /^Too hot\.?$/);
+        await sees(page, parts.detail);
+    }
+});
+
 /** Runs in the page: the names and details of places through which an arrow passes. */
 function crossedTexts() {
     const points = [...document.querySelectorAll(".flow .wire")].flatMap((path) =>

@@ -1,0 +1,53 @@
+// Runs the classes of home/app.py on a real node, for pictures. Needs pip's `fogfun` and `mosquitto_pub` in PATH.
+"use strict";
+
+const { execFileSync, spawn } = require("child_process");
+const { once } = require("events");
+const fs = require("fs");
+const os = require("os");
+const path = require("path");
+const { setTimeout: sleep } = require("timers/promises");
+const { freePort } = require("./ports");
+
+const ROOMS = ["kitchen", "hall", "bath", "study", "attic"];
+const DOORS = ["front", "back", "garage"];
+
+/** Sends readings for `seconds`, and then calls `look` with the page's address and a function that publishes. */
+async function withHome({ machines, seconds }, look) {
+    const data = fs.mkdtempSync(path.join(os.tmpdir(), "fogfun-home-"));
+    const port = await freePort();
+    const page = await freePort();
+    const node = spawn("fogfun", ["run", "--data", data, "--page", page], {
+        cwd: path.join(__dirname, "home"),
+        env: { ...process.env, PORT: port, MACHINES: machines.join(" ") },
+        stdio: "inherit",
+    });
+    const exited = once(node, "exit");
+    const address = `http://127.0.0.1:${page}/`;
+    const publish = (topic, text) => execFileSync("mosquitto_pub", ["-h", "127.0.0.1", "-p", port, "-q", "1", "-t", topic, "-m", text]);
+
+    try {
+        while (node.exitCode === null && !await isListening(address)) await sleep(500);
+        for (const machine of machines) publish(`tele/${machine}/main`, "800");
+        await sendReadings(publish, seconds);
+        await look(address, publish);
+    } finally {
+        node.kill();
+        await exited;
+        fs.rmSync(data, { recursive: true });
+    }
+}
+
+const isListening = (address) => fetch(`${address}v1/now`).then((answer) => answer.json()).then(({ listener }) => listener, () => false);
+
+async function sendReadings(publish, seconds) {
+    const anyOf = (choices) => choices[Math.floor(Math.random() * choices.length)];
+    const end = Date.now() + 1000 * seconds;
+    while (Date.now() < end) {
+        publish(`zigbee2mqtt/${anyOf(ROOMS)}`, JSON.stringify({ temperature: anyOf([19.5, 20, 20, 20, 20, 20, 20.5]) }));
+        if (Math.random() < 0.3) publish(`door/${anyOf(DOORS)}`, anyOf(["open", "closed"]));
+        await sleep(500);
+    }
+}
+
+module.exports = { withHome };
