@@ -7,11 +7,12 @@ from inspect import Parameter
 from typing import Any, Sequence
 
 from .._calls.context import RUNNING, CallContext
-from .._calls.errors import Reject, Skipped
+from .._calls.errors import Refuse, Reject, Skipped
 from .._calls.headers import find_header
 from .._codecs.annotations import Attribute, Attributes, add_attribute
 from .._codecs.codec import Codec, Mismatch, Missing, convert, from_text
 from .._codecs.keys import KeyReader, explain, warn
+from .._codecs.models import Invalid
 from .._codecs.outside import OutsideCodecs
 from .._codecs.packing import payload_format, unpack
 from .._values.typed import CONTENT, HAS_VALUE
@@ -126,7 +127,9 @@ class RecordReader:
             return self._skip(context, f"needs `{mismatch.path}`, but the payload has no value")
         means_field = is_payload and f'"{mismatch.path}"' in str(context.argument[CONTENT])
         remedy = ". For a JSON field, write `*` before the parameter" if means_field else ""
-        raise Reject(f"{self._title}: {mismatch}{remedy}") from None
+        # For other types, released applications rely on the dead letter of a request that does not fit.
+        error = Refuse if self._is_request and isinstance(mismatch, Invalid) else Reject
+        raise error(f"{self._title}: {mismatch}{remedy}") from None
 
     def _skip(self, context: CallContext, cause: str) -> Skipped:
         reason = f"{self._title} {cause}"

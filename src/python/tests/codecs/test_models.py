@@ -7,7 +7,7 @@ import unittest
 from importlib.util import find_spec
 from typing import Any
 
-from fogfun import Reject
+from fogfun import Refuse, Reject
 from fogfun._checks.schema import declarations
 from fogfun.testing import Effects, Harness
 
@@ -91,6 +91,10 @@ class Models(unittest.TestCase):
 
     def test_a_model_is_a_reply(self) -> None:
         self.assertEqual(harness().request("/home/room/a/echo", SENT).reply, VALIDATED)
+
+    def test_a_client_learns_which_field_is_invalid(self) -> None:
+        with self.assertRaisesRegex(Refuse, "`PM2.5`"):
+            harness().request("/home/room/a/echo", NEGATIVE)
 
     def test_a_service_gets_a_model_and_answers_with_one(self) -> None:
         room = harness()
