@@ -58,6 +58,7 @@ impl ModuleFile {
         Ok(Self { objects, ..file })
     }
 
+    #[cfg(feature = "tools")]
     pub(crate) fn replace_text(&mut self, text: String) {
         self.own_documents = UserDocumentFacts::of(&text);
         self.text = text;
