@@ -77,6 +77,25 @@ class Recipes(unittest.TestCase):
                 published += harness.tick("shift_ends").published
             self.assertEqual([shift["minutes"] for _, shift in published], [90, 480, 540, 30, 0, 0])
 
+    def test_a_repeated_old_change_does_not_start_a_machine(self) -> None:
+        changes = [(0, 0, True), (60, 60, False), (120, 0, True)]
+        records = [(sent, "machine/a", {"running": on, "time": at(made)}) for sent, made, on in changes]
+        published = live(harness_of("recipes.md", "Running time for each shift"), records, 17 * 60)
+        self.assertEqual([shift["minutes"] for _, shift in published], [60, 0])
+
+    def test_a_session_is_removed_after_its_last_continuation(self) -> None:
+        records: Records = [(0, "cart/a/add", "tea")] * 120
+        for run in (live, backlog):
+            harness = harness_of("questions.md", "Remove an object that asks")
+            published = run(harness, [*records, (0, "cart/a/end", "now")], 1)
+            self.assertEqual(published, [("cart/a/bill", 120 * 990)])
+            self.assertEqual(harness.state("shop/cart", "a", "cents"), 0)
+
+    def test_plain_messages_look_up_more_rows_than_a_call_may_ask_for(self) -> None:
+        harness = harness_of("questions.md", "Many lookups in one call")
+        published = harness.publish("list/a", ["tea"] * 1200).published
+        self.assertEqual(published, [("priced/a", f"row {row}: 990") for row in range(1200)])
+
 
 class Shop(unittest.TestCase):
     def setUp(self) -> None:
@@ -102,3 +121,15 @@ class Shop(unittest.TestCase):
             effects = self.harness._pass_on(timer.message, timer.sender)
         self.assertEqual(effects.published, [("order/a/report", "no tea: the timeout has passed")])
         self.assertEqual(self.stock(), [3, {}])
+
+    def test_a_repeated_order_cannot_release_the_first_reservation(self) -> None:
+        self.harness.publish(*self.orders[0][1:])
+        with self.harness.downtime(0):
+            self.harness.publish(*self.orders[0][1:])
+            for timer in self.harness._clock.set_by("shop/order")[1:]:
+                self.harness._pass_on(timer.message, timer.sender)
+        self.harness.answer("bank", "receipt 7")
+        self.assertEqual(self.stock(), [2, {}])
+
+        self.harness.publish(*self.orders[0][1:])
+        self.assertEqual(self.stock(), [1, {"a": 1}])
