@@ -324,7 +324,7 @@ explain! {
             "[Questions](../guide/questions.md#when-there-is-no-answer) failed in the last hour: a service \
              is overloaded, has not answered or does not know the path, an asked function keeps failing, or \
              an answer has the wrong type or is too large to store in the asking object's state. Or an \
-             object's answers keep arriving after their timeouts.";
+             object's answers keep arriving after their timeouts, or after their callers were removed.";
         BacklogFilling =>
             "Waiting results fill an egress's storage, and the node stops accepting messages when it is \
              full. `fogfun messages drop EGRESS` deletes them.";

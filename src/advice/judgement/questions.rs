@@ -69,9 +69,9 @@ const OF_CROWDED: &str = "The server answered other requests, so it may handle o
 const OF_OVERLOAD: &str = "The questions were not sent, and their callers were told so. Ask less often, or \
     with a longer timeout. If the service can handle more requests from different ids, raise the egress's \
     `rate` or `requestsMax` (`requests_max` in Python and Rust). This notice clears after an hour.";
-const OF_LATE: &str = "The questions ran, although their callers had timed out or were removed. Raise the \
-    timeout, or let the caller undo its question after a timeout. This notice clears ten minutes after the \
-    last late answer.";
+const OF_LATE: &str = "The questions ran, but their callers had timed out or were removed. After timeouts, \
+    raise the timeout, or let the caller undo its question. If a caller uses `forget()`, let it wait for its \
+    last continuation. This notice clears ten minutes after the last late answer.";
 const OF_UNREAD: &str = "The callers got a failure instead, and `fogfun why` shows each answer. Correct the \
     type of the answer, or ask for less data. This notice clears after an hour, or with a restart.";
 const OF_UNREAD_ON_FLINK: &str = "The callers got a failure instead. Correct the type of the answer, or ask \

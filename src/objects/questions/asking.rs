@@ -32,6 +32,8 @@ const CROWDED_BYTES: usize = 64 * 1024;
 /// An egress normally times out its own questions: it reports the reason in the commit that stops their
 /// retries. The asker's timer is only a fallback, so it fires this much later.
 const EGRESS_GRACE: Duration = Duration::from_secs(2);
+/// Added to the error about too many answers if no question can carry its continuation.
+const WITHOUT_CARRYING: &str = ". Each question counts on Flink, and until all boards have version 0.1.4";
 const TEXT_CHARACTERS_MAX: usize = 200;
 
 pub(crate) struct Question {
@@ -173,9 +175,11 @@ fn send(
 fn check_limits(context: &Context<'_>, questions: &OpenQuestions) -> Result {
     let awaited = questions.awaited();
     if awaited > AWAITED_MAX {
+        let can_carry = context.has_feature(DataFeature::CarriedContinuations);
+        let cause = if can_carry { "" } else { WITHOUT_CARRYING };
         return Err(FunctionError::terminal(format!(
-            "this id would wait for {awaited} answers; the limit is {AWAITED_MAX}. Ask fewer at a time, shorten \
-             the timeout, or spread the work over more ids. Two plain messages have no limit"
+            "this id would wait for {awaited} answers; the limit is {AWAITED_MAX}. Ask fewer at a time, use more \
+             ids, or send two plain messages as in docs/guide/questions.md{cause}"
         )));
     }
     match questions.excess(context)? {

@@ -59,6 +59,9 @@ _CROWDED_BYTES = 64 * 1024
 _EGRESS_GRACE_MS = 2000
 _TEXT_CHARACTERS_MAX = 200
 
+_IN_ONE_CALL = "The questions of one call count, as do `ask_all` and services"
+_WITHOUT_CARRYING = "Each question counts on Flink, behind a URL, and until all boards have version 0.1.4"
+
 
 class _Part(NamedTuple):
     """The question to one object or service."""
@@ -217,9 +220,10 @@ class Asking:
         """Returns the ticket. It needs no stored counter, and a replay gives the same one."""
         awaited = self._awaited + len(question["answers"])
         if awaited > _AWAITED_MAX:
+            cause = _IN_ONE_CALL if context.node_takes_carried_continuations else _WITHOUT_CARRYING
             raise Reject(
                 f"this id would wait for {awaited} answers; the limit is {_AWAITED_MAX}. Ask fewer at a time,"
-                " shorten the timeout, or spread the work over more ids. Two plain messages have no limit"
+                f" use more ids, or send two plain messages as in docs/guide/questions.md. {cause}"
             )
         ticket = self._new_ticket(context, content)
         self._new[ticket] = question
