@@ -50,8 +50,6 @@ pub enum DataFeature {
     CrossingFields,
     /// The ticks that a schedule for all ids keeps for the ids that are busy.
     WaitingTicks,
-    /// The message that removes an object right after its closed windows.
-    QueuedRemovals,
     /// Questions to objects whose ticket contains their continuation.
     CarriedContinuations,
     /// A new feature goes before this variant.

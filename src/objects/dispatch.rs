@@ -10,7 +10,6 @@
 //! | a question, or a continuation | the asked one, or the one that the question has named |
 //! | an answer, a timeout, or the outcome of a task | none: see `questions` |
 //! | a message of windows | the one with `#[on_window]` |
-//! | a removal that follows closed windows | `forget` |
 //! | any other | the one with `#[on_message]` |
 //!
 //! Only the node writes the headers `method` and `operator`, and the caller. So a record's payload never
@@ -22,11 +21,9 @@ use fogfun_core::admin::objects::{
     ArgumentTexts, OPERATOR_HEADER, ObjectAnswer, ObjectRequest, OperatorCall,
 };
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME};
-use fogfun_core::admin::windows::{queued_removal, removal_rounds};
 use fogfun_core::connector::REPLY_TYPE;
-use fogfun_core::function::{OperationResult, WINDOWS_TYPENAME, close_overdue, windows_of};
+use fogfun_core::function::{OperationResult, WINDOWS_TYPENAME, windows_of};
 use fogfun_core::remote::method::CALL_TYPENAME;
-use fogfun_core::support::DataFeature;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::message::METHOD;
 use fogfun_core::value::question::{ANSWER_TYPENAME, QUESTION_TYPENAME, Question, RawAnswer};
@@ -40,18 +37,19 @@ use crate::call::StoredCall;
 use crate::class::{InputKind, Method};
 use crate::cx::{Cx, UntypedContext};
 use crate::egress::Egresses;
-use crate::encoding::json_value;
 use crate::fields::{FieldAccessMode, FieldsSnapshot, State};
 use crate::lenient::{JsonNormaliser, json_of_payload};
 use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
 use crate::rejection::is_rejection;
 use crate::served_class::ServedClass;
+use crate::timed_removals::{self, WindowedTypes};
 
 /// The function that routes messages to the methods of one type of object. Each worker has its own.
 pub(crate) struct MethodDispatcher {
     served: Arc<ServedClass>,
     egresses: Arc<Egresses>,
+    windowed: Arc<WindowedTypes>,
     run: RunFn,
     snapshot: FieldsSnapshot,
     buffer: Vec<u8>,
@@ -59,8 +57,6 @@ pub(crate) struct MethodDispatcher {
 
 /// [`run`] for one type of object. It is the only code that is compiled separately for each type.
 pub(crate) type RunFn = fn(MethodCall<'_, '_>) -> HandlerResult;
-
-const FORGET_CALL: &[u8] = br#"{"method":"forget"}"#;
 
 type HandlerResult = Result<(), NoResultReason>;
 
@@ -162,8 +158,13 @@ impl StatefulFunction for MethodDispatcher {
 }
 
 impl MethodDispatcher {
-    pub(crate) fn new(served: Arc<ServedClass>, egresses: Arc<Egresses>, run: RunFn) -> Self {
-        Self { served, egresses, run, snapshot: FieldsSnapshot::default(), buffer: Vec::new() }
+    pub(crate) fn new(
+        served: Arc<ServedClass>,
+        egresses: Arc<Egresses>,
+        windowed: Arc<WindowedTypes>,
+        run: RunFn,
+    ) -> Self {
+        Self { served, egresses, windowed, run, snapshot: FieldsSnapshot::default(), buffer: Vec::new() }
     }
 
     fn route(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
@@ -264,10 +265,7 @@ impl MethodDispatcher {
             QUESTION_TYPENAME => self.on_question(context, caller, message),
             TIMEOUT_TYPENAME => Ok(questions::on_timeout(context, message)?),
             CONTINUATION_TYPENAME => self.on_continuation(context, message),
-            WINDOWS_TYPENAME => match removal_rounds(message.bytes()) {
-                Some(rounds) => self.remove_after_windows(context, rounds),
-                None => self.on_windows(context, message),
-            },
+            WINDOWS_TYPENAME => self.on_windows(context, message),
             _ => match message.get::<OperationResult>() {
                 Ok(result) if result.request.typename == TASK_TYPENAME => {
                     Ok(questions::on_outcome(context, result)?)
@@ -279,39 +277,15 @@ impl MethodDispatcher {
 
     fn on_call(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         let call: StoredCall = parse(message)?;
-        if call.is_removal() && (call.key.is_some() || context.caller() == Some(context.self_address())) {
-            return self.remove_after_windows(context, 0);
-        }
-        self.run_call(context, message, &call)
-    }
-
-    /// Closes windows that a downtime has delayed, and follows them as a message, until none is left.
-    ///
-    /// The method of one window may close another. So the message goes one round for each `Windows`, of which
-    /// `rounds` are left.
-    fn remove_after_windows(&mut self, context: &mut Context<'_>, mut rounds: usize) -> HandlerResult {
-        let windows = || self.served.class.methods.iter().filter_map(Method::windows);
-        if close_overdue(context, windows())? {
-            rounds = windows().count();
+        if call.is_removal()
+            && (call.key.is_some() || context.caller() == Some(context.self_address()))
+            && let Some(delay) = self.served.removal_delay(context)?
+        {
+            return Ok(timed_removals::postpone(context, &call.key.unwrap_or_default(), delay)?);
         }
 
-        let forget = json_value(CALL_TYPENAME, FORGET_CALL);
-        if rounds == 0 {
-            return self.run_call(context, &forget, &parse(&forget)?);
-        }
-        let may_queue = context.has_feature(DataFeature::QueuedRemovals);
-        let removal = if may_queue { queued_removal(rounds - 1) } else { forget };
-        Ok(context.send(context.self_address().clone(), removal)?)
-    }
-
-    fn run_call(
-        &mut self,
-        context: &mut Context<'_>,
-        message: &TypedValue,
-        call: &StoredCall,
-    ) -> HandlerResult {
         match (self.named(&call.method), call.method.as_str()) {
-            (Ok(index), _) => self.call(context, index, message, ArgumentSource::Call(call, None), None),
+            (Ok(index), _) => self.call(context, index, message, ArgumentSource::Call(&call, None), None),
             // Every Python class has the methods `forget` and `_expired`, so accept calls to them in Rust
             // too.
             (Err(_), "forget") => Ok(self.served.forget(context)?),
@@ -479,7 +453,7 @@ impl MethodDispatcher {
         source: ArgumentSource<'_>,
         reply: Option<ReplyTo>,
     ) -> HandlerResult {
-        let Self { served, egresses, run, snapshot, buffer } = self;
+        let Self { served, egresses, windowed, run, snapshot, buffer } = self;
         let method = &served.class.methods[index];
         if let ArgumentSource::Call(call, answers) = &source
             && call.args.len() + usize::from(answers.is_some()) > method.parameters.len()
@@ -487,8 +461,16 @@ impl MethodDispatcher {
             return Err(too_many_arguments(served.class.title, method).into());
         }
         let arguments = Arguments::new(served, method, source, reply.is_some());
-        let effects =
-            UntypedContext { context, egresses, message, buffer, reply, fault: None, is_forgotten: false };
+        let effects = UntypedContext {
+            context,
+            egresses,
+            windowed,
+            message,
+            buffer,
+            reply,
+            fault: None,
+            is_forgotten: false,
+        };
         run(MethodCall { served, index, snapshot, arguments, effects })
     }
 

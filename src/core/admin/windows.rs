@@ -9,18 +9,6 @@ pub const STATE_TYPENAME: &str = "fogfun.types/windows";
 pub const MESSAGE_TYPENAME: &str = "fogfun.types/windows-message";
 /// The prefix of the cancellation tokens of the timers that close time windows.
 pub const TOKEN_PREFIX: &str = "windows-";
-const REMOVAL_HEAD: &str = r#"{"windows":"","removal":{"rounds":"#;
-
-/// The message that removes its object after this many further rounds. It ends as a closed window does, so it
-/// overtakes too.
-pub fn queued_removal(rounds: usize) -> TypedValue {
-    TypedValue::new(MESSAGE_TYPENAME, [REMOVAL_HEAD, &rounds.to_string(), "}}"].concat().into_bytes())
-}
-
-/// If a message of windows is a [`queued_removal`], returns its rounds.
-pub fn removal_rounds(bytes: &[u8]) -> Option<usize> {
-    std::str::from_utf8(bytes).ok()?.strip_prefix(REMOVAL_HEAD)?.strip_suffix("}}")?.parse().ok()
-}
 
 /// Whether a message is a closed window. Its last member is then an object, where the timer has a number.
 #[inline]
@@ -36,9 +24,6 @@ pub fn text(typename: &str, bytes: &[u8], time: &dyn Fn(u64) -> String) -> Optio
     match typename {
         STATE_TYPENAME => {
             Some(json().and_then(|it| state(&it, time)).unwrap_or_else(|| "open windows".into()))
-        }
-        MESSAGE_TYPENAME if removal_rounds(bytes).is_some() => {
-            Some("forget(), after the overdue windows".into())
         }
         MESSAGE_TYPENAME => {
             Some(json().and_then(|it| message(&it, time)).unwrap_or_else(|| "a window".into()))
@@ -58,6 +43,7 @@ fn message(message: &Value, time: &dyn Fn(u64) -> String) -> Option<String> {
     let name = message["windows"].as_str()?;
     Some(match message.get("closed") {
         Some(closed) => format!("window {name} {}", window(closed, time)?),
+        None if message.get("cancels").is_some() => "cancel a postponed forget()".to_owned(),
         None => format!("close the due windows of {name}"),
     })
 }

@@ -38,6 +38,9 @@ const REPLACE_LOOKBACK: usize = 8;
 /// The lookback for a state that is not a table or buffer. Chosen: a loop may add to a window for each of a
 /// logger's channels.
 const VALUE_REPLACE_LOOKBACK: usize = 128;
+/// A call keeps repeated changes of a timer until it has made this many changes, because the tests of
+/// applications compare their list. Chosen: that many are far below the limit on a call's effects.
+const UNMERGED_TIMER_CHANGES_MAX: usize = 256;
 
 /// The functions, egresses and operations that the application binds.
 #[doc(hidden)]
@@ -81,6 +84,7 @@ pub struct Context<'a> {
     wall_time: OnceCell<Timestamp>,
     effects: &'a mut Effects,
     effects_bytes: usize,
+    timer_changes: usize,
     sizes: SizeLimits,
     features: DataFeatures,
     state: &'a mut dyn StateAccess,
@@ -127,6 +131,7 @@ impl<'a> Context<'a> {
             wall_time: OnceCell::new(),
             effects,
             effects_bytes: 0,
+            timer_changes: 0,
             sizes: SizeLimits::DEFAULT,
             features: DataFeatures::NONE,
             state,
@@ -182,19 +187,26 @@ impl<'a> Context<'a> {
         self.features.has(feature)
     }
 
-    /// Drops the timer or cancellation that the latest one repeats, so that a loop does not multiply it. The
-    /// token must belong to this function type alone, because a dropped cancellation frees no token.
+    /// In a long loop, drops the timers or cancellations that the latest one repeats. The token must belong
+    /// to this function type alone, because a dropped cancellation frees no token.
     #[doc(hidden)]
-    pub fn drop_repeated_timer_change(&mut self) {
-        let Some((latest, earlier)) = self.effects.delayed.split_last() else { return };
-        let is_repeated =
-            |it: &DelayedEffect| discriminant(it) == discriminant(latest) && it.token() == latest.token();
-        let Some(position) = earlier.iter().rposition(is_repeated) else { return };
-
-        self.effects_bytes -= size_of::<DelayedEffect>();
-        if let DelayedEffect::Send { message, .. } = self.effects.delayed.remove(position) {
-            self.effects_bytes -= message.argument.heap_bytes();
+    pub fn drop_repeated_timer_changes(&mut self) {
+        self.timer_changes += 1;
+        if self.timer_changes <= UNMERGED_TIMER_CHANGES_MAX {
+            return;
         }
+
+        let Some(latest) = self.effects.delayed.pop() else { return };
+        let is_repeated = |it: &mut DelayedEffect| {
+            discriminant(it) == discriminant(&latest) && it.token() == latest.token()
+        };
+        for dropped in self.effects.delayed.extract_if(.., is_repeated) {
+            self.effects_bytes -= size_of::<DelayedEffect>();
+            if let DelayedEffect::Send { message, .. } = dropped {
+                self.effects_bytes -= message.argument.heap_bytes();
+            }
+        }
+        self.effects.delayed.push(latest);
     }
 
     /// Replaces the default limits by those of the node.
@@ -608,7 +620,7 @@ impl Context<'_> {
         let bytes = value.typename.len() + value.value.len() + value.unknown_fields.bytes().len();
         if let Err(size) = self.sizes.check_value(bytes) {
             return Err(FunctionError::terminal(format!(
-                "keep less in this state if you can: a value of state `{name}` has {size}"
+                "keep less if you can: a value of state `{name}` has {size}"
             )));
         }
         self.stage(name, Change::Put { subkey, value })

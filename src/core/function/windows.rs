@@ -35,7 +35,6 @@ use jiff::{Timestamp, ZonedDateTime};
 use open_window::{Open, Weight};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use smol_str::SmolStr;
 use state::{AHEAD_MS_MAX, GRACE_MS, STEPS_MAX, State, Timer};
 pub use summary::Summary;
@@ -55,6 +54,9 @@ const DURATION_MS_MAX: i64 = 366 * DAY_MS;
 /// The earliest valid time of a reading: the beginning of 2001. A clock that was never set shows 1970 or
 /// 2000.
 const TIME_MS_MIN: i64 = 978_307_200_000;
+
+/// How long after a window's timer a postponed removal follows. Chosen: far above the rounding of delays.
+const REMOVAL_MARGIN_MS: i64 = 1_000;
 
 /// Added to the error about a late reading that has come from another address.
 const AFTER_FORWARDING: &str = ". Another object has forwarded it, and in a backlog one sender can close the \
@@ -143,6 +145,9 @@ struct Message<A> {
     closed: Option<Open<A>>,
     #[serde(rename = "due", skip_serializing_if = "Option::is_none")]
     due_ms: Option<i64>,
+    /// The token of a postponed removal, which its setter has cancelled or replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cancels: Option<String>,
 }
 
 impl<A> Windows<A> {
@@ -347,7 +352,7 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         // at its arrival, so it could not enter an earlier window anyway.
         let grace_ms = if time.is_some() { self.silence_ms } else { 0 };
         let closed = state.advance(clock_ms, self.lateness_ms, now_ms + grace_ms);
-        Ok(apply(self.name, context, state, closed, waiting)?)
+        Ok(self.apply(context, state, closed, waiting)?)
     }
 
     fn check_time(&self, time_ms: i64, now_ms: i64, zone: &TimeZone) -> Result<(), WindowError> {
@@ -373,6 +378,11 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         message: &TypedValue,
     ) -> Result<Option<Window<A>>, FunctionError> {
         let message: Message<A> = serde_json::from_slice(message.bytes())?;
+        if let Some(token) = &message.cancels {
+            context.cancel(token)?;
+            return Ok(None);
+        }
+
         let now = context.now();
         if let Some(Open { start_ms, end_ms, value, weight }) = message.closed {
             let start = Timestamp::from_millisecond(start_ms)?.to_zoned_datetime(now.time_zone().clone());
@@ -383,9 +393,41 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         if let Some(timer) = state.timer().filter(|timer| Some(timer.due_ms) == message.due_ms) {
             let closed =
                 state.on_timer(timer, self.lateness_ms, self.silence_ms, now.timestamp().as_millisecond());
-            apply(self.name, context, state, closed, None)?;
+            self.apply(context, state, closed, None)?;
         }
         Ok(None)
+    }
+
+    /// Stores the state, and sends each closed window to this address as a message. Sets the timer for the
+    /// next window, unless the `waiting` timer is still right.
+    fn apply(
+        &self,
+        context: &mut Context<'_>,
+        state: State<A>,
+        closed: Vec<Open<A>>,
+        waiting: Option<Timer>,
+    ) -> Result<(), FunctionError> {
+        let new_timer = state.timer().filter(|timer| Some(*timer) != waiting);
+        self.state().set(context, state)?;
+        let address = context.self_address();
+        for window in closed {
+            context.send(address.clone(), self.message(Some(window), None))?;
+        }
+        if let Some(Timer { due_ms, .. }) = new_timer {
+            // The timer's token must identify the function type, because all function types with one id share
+            // their tokens. It contains a hash of the type, whose name may be too long.
+            let function = crc32c::crc32c(address.function_type().as_str().as_bytes());
+            let token = format!("windows-{}-{function:08x}", self.name);
+            let due = Timestamp::from_millisecond(due_ms)?;
+            context.send_at_with_token(due, address.clone(), self.message(None, Some(due_ms)), &token)?;
+            context.drop_repeated_timer_changes();
+        }
+        Ok(())
+    }
+
+    fn message(&self, closed: Option<Open<A>>, due_ms: Option<i64>) -> TypedValue {
+        let message = Message { windows: self.name.to_owned(), closed, due_ms, cancels: None };
+        TypedValue::new(MESSAGE_TYPENAME, json::encode(MESSAGE_TYPENAME, &message))
     }
 
     fn state(&self) -> PersistedValue<State<A>> {
@@ -426,62 +468,26 @@ pub fn sender_of(message: &TypedValue) -> Result<String, FunctionError> {
     Ok(serde_json::from_slice::<Message<serde::de::IgnoredAny>>(message.bytes())?.windows)
 }
 
-/// Closes the windows that a downtime has delayed, for a removal. Returns whether it has found any. Of the
-/// states `names`, it takes only the one whose timer is next, because its handler may add to the others.
-pub fn close_overdue(
-    context: &mut Context<'_>,
-    names: impl Iterator<Item = &'static str>,
-) -> Result<bool, FunctionError> {
-    let mut overdue = Vec::new();
-    for name in names {
-        let stored = context.stored(&SmolStr::new_static(name), |stored| {
-            serde_json::from_slice::<State<Box<RawValue>>>(&stored.value)
-        })?;
-        // An unreadable state must not prevent its own removal.
-        if let Some(Ok(state)) = stored
-            && let Some(due_ms) = state.overdue_timer_ms()
-        {
-            overdue.push((due_ms, name, state));
-        }
-    }
-    let Some((_, name, mut state)) = overdue.into_iter().min_by_key(|(due_ms, ..)| *due_ms) else {
-        return Ok(false);
+/// If a downtime has delayed a window in the state `name`, returns how long a timed removal must wait for it.
+pub fn removal_delay(context: &mut Context<'_>, name: &SmolStr) -> Result<Option<Duration>, FunctionError> {
+    // An unreadable state must not prevent its own removal.
+    let timer = context.stored(name, |stored| {
+        serde_json::from_slice::<State<serde::de::IgnoredAny>>(&stored.value).ok()?.timer()
+    })?;
+    let Some(timer) = timer.flatten().filter(|timer| timer.overdue_until_ms.is_some()) else {
+        return Ok(None);
     };
 
-    let closed = state.close_overdue(context.now().timestamp().as_millisecond());
-    apply(name, context, state, closed, None)?;
-    Ok(true)
+    // A timer whose time has passed was cancelled by the operator, or has become a dead letter.
+    let delay_ms = timer.due_ms + REMOVAL_MARGIN_MS - context.now().timestamp().as_millisecond();
+    Ok((delay_ms > 0).then(|| Duration::from_millis(delay_ms.unsigned_abs())))
 }
 
-/// Stores the state, and sends each closed window to this address as a message. Sets the timer for the
-/// next window, unless the `waiting` timer is still right.
-fn apply<A: Serialize + DeserializeOwned>(
-    name: &'static str,
-    context: &mut Context<'_>,
-    state: State<A>,
-    closed: Vec<Open<A>>,
-    waiting: Option<Timer>,
-) -> Result<(), FunctionError> {
-    let new_timer = state.timer().filter(|timer| Some(*timer) != waiting);
-    PersistedValue::<State<A>>::new(name).set(context, state)?;
-    let address = context.self_address();
-    for window in closed {
-        context.send(address.clone(), message(name, Some(window), None))?;
-    }
-    if let Some(Timer { due_ms, .. }) = new_timer {
-        // The timer's token must identify the function type, because all function types with one id share
-        // their tokens. It contains a hash of the type, whose name may be too long.
-        let function = crc32c::crc32c(address.function_type().as_str().as_bytes());
-        let token = format!("windows-{name}-{function:08x}");
-        let due = Timestamp::from_millisecond(due_ms)?;
-        context.send_at_with_token(due, address.clone(), message::<A>(name, None, Some(due_ms)), &token)?;
-        context.drop_repeated_timer_change();
-    }
-    Ok(())
-}
-
-fn message<A: Serialize>(name: &str, closed: Option<Open<A>>, due_ms: Option<i64>) -> TypedValue {
-    let message = Message { windows: name.to_owned(), closed, due_ms };
+/// Returns the message that makes an object with the windows `name` cancel its postponed removal. Version
+/// 0.1.3 takes it for an outdated timer, and ignores it.
+pub fn removal_cancellation(name: &str, token: &str) -> TypedValue {
+    let cancels = Some(token.to_owned());
+    let message = Message::<()> { windows: name.to_owned(), closed: None, due_ms: Some(0), cancels };
     TypedValue::new(MESSAGE_TYPENAME, json::encode(MESSAGE_TYPENAME, &message))
 }
 

@@ -4,7 +4,7 @@
 //! InvocationBatchRequest   1000 extension: Extension
 //! Extension                1 takes_partial_reply · 2 zone_name · 3 zone_rules
 //!                          · 4 value_bytes · 5 states_bytes · 6 takes_window_stop · 7 removes_rejection
-//!                          · 8 takes_queued_removals · 9 takes_carried_continuations
+//!                          · 8 takes_carried_continuations
 //! FromFunction             1000 stop: Stop · 1001 skipped · 1002 elapsed_us · 1003 skip: Skip, …
 //!                          · 1004 unused_attribute: UnusedAttribute, … · 1005 unread: UndecodedAnswer, …
 //! Stop                     1 handled · 2 error · 3 is_rejection · 4 is_for_window
@@ -88,7 +88,6 @@ impl RequestExtension {
         put_number(VALUE_BYTES, limits.value_bytes as u64, &mut fields);
         put_number(STATES_BYTES, limits.states_bytes as u64, &mut fields);
         put_bool(TAKES_WINDOW_STOP, true, &mut fields);
-        put_bool(TAKES_QUEUED_REMOVALS, features.has(DataFeature::QueuedRemovals), &mut fields);
         put_bool(TAKES_CARRIED_CONTINUATIONS, features.has(DataFeature::CarriedContinuations), &mut fields);
         self.encoded.clear();
         put_bytes(EXTENSION, &fields, &mut self.encoded);
@@ -267,8 +266,7 @@ const STATES_BYTES: u32 = 5;
 const TAKES_WINDOW_STOP: u32 = 6;
 /// Says that the worker removes the key `rejection` from the dead letter of a continuation.
 const REMOVES_REJECTION: u32 = 7;
-const TAKES_QUEUED_REMOVALS: u32 = 8;
-const TAKES_CARRIED_CONTINUATIONS: u32 = 9;
+const TAKES_CARRIED_CONTINUATIONS: u32 = 8;
 // Fields of FromFunction.
 const STOP: u32 = 1_000;
 const SKIPS: u32 = 1_001;

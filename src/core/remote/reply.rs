@@ -267,7 +267,7 @@ fn mutate(message: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -> Resu
         }
         _ => return Err(ReplyError::UnknownMutation { name, kind }),
     };
-    staged.map_err(|source| ReplyError::State { name, source })
+    staged.map_err(|source| ReplyError::Mutation { source })
 }
 
 /// Passes the fields of a protobuf message to `take`. An error includes the message's name.
@@ -313,8 +313,10 @@ pub enum ReplyError {
     StateType { name: SmolStr, declared: SmolStr, found: String },
     #[error("state `{name}` has the unknown mutation type {kind}")]
     UnknownMutation { name: SmolStr, kind: u64 },
-    /// A state cannot be read from storage, or cannot be written: its value is too large, or there are too
-    /// many effects.
+    /// A state cannot be written: its value is too large, or there are too many effects.
+    #[error("{source}")]
+    Mutation { source: FunctionError },
+    /// A state cannot be read from storage, or its expiry cannot be renewed.
     #[error("state `{name}`: {source}")]
     State { name: SmolStr, source: FunctionError },
     #[error(transparent)]
@@ -328,6 +330,7 @@ impl ReplyError {
             Self::Message { source, .. }
             | Self::Cancellation { source }
             | Self::Egress { source, .. }
+            | Self::Mutation { source }
             | Self::State { source, .. } => source.is_terminal(),
             _ => false,
         }

@@ -48,7 +48,7 @@ fn a_value_above_the_limit_is_a_dead_letter_at_once_that_names_the_setting() {
     send(&mut bench, "x", "fill");
     let [letter] = bench.events_of("dead-letter")[..] else { panic!() };
     assert!(letter.contains("has 1000028 bytes; the limit is 262144. Raise `memory_bytes`"), "{letter}");
-    assert!(letter.contains("keep less in this state if you can: a value"), "{letter}");
+    assert!(letter.contains("keep less if you can: a value of state `text` has"), "{letter}");
 }
 
 #[test]

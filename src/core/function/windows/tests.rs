@@ -272,7 +272,7 @@ fn a_timer_that_waited_behind_readings_closes_nothing() {
     room.add(NOON);
     room.stay_down(HOUR + 2 * MINUTE);
     room.add(NOON + MINUTE);
-    let outdated = message::<Summary>(HOURS.name, None, Some((NOON + HOUR + 2 * MINUTE) * 1_000));
+    let outdated = HOURS.message(None, Some((NOON + HOUR + 2 * MINUTE) * 1_000));
     assert!(room.harness.invoke(&attic(), outdated).unwrap().is_empty());
 }
 
@@ -777,4 +777,8 @@ fn a_loop_over_many_windows_changes_each_state_and_timer_once() {
     let mut harness = Harness::of(Handlers::new().on(upload));
     let effects = harness.invoke(&logger, 30_i64).unwrap();
     assert_eq!((effects.mutations.len(), effects.delayed.len()), (10, 10));
+
+    let mut harness = Harness::of(Handlers::new().on(upload));
+    let short = harness.invoke(&logger, 3_i64).unwrap();
+    assert_eq!(short.delayed.len(), 30, "the tests of applications rely on the whole list");
 }

@@ -6,7 +6,6 @@
     a call with the header `operator`             the one that `fogfun.call` names, or none: see `built_in`
     a call from a function or a timer             the one that its value names
     a question, an answer or a timeout            the asked one, or the continuation: see `_questions`
-    a removal that follows closed windows         `forget`
     a record from Kafka or an earlier module      each whose topic matches
     a timer that the SDK has set                  the one with `@stored(token=…)`
     any other                                     the one with `@on_message`
@@ -29,6 +28,7 @@ from .._classes.fields import EXPIRED
 from .._classes.inputs import Kind
 from .._classes.members import Members
 from .._classes.methods import CALL, Method
+from .._classes.tokens import postponed_key
 from .._classes.topics import match_topic
 from .._codecs.packing import unpack
 from .._questions.answers import TYPES, Answers, reply_with
@@ -36,8 +36,8 @@ from .._questions.asking import ASKING, QUESTION
 from .._questions.continuations import may_continue
 from .._questions.open_questions import QUESTIONS
 from .._values.json import read_json
-from .._values.typed import CONTENT, QUEUED_REMOVAL, TYPENAME, WINDOWS_MESSAGE, LazyMessage, Value
-from .._windows import Windows, check_sender, close_overdue
+from .._values.typed import CONTENT, TYPENAME
+from .._windows import Windows, removal_delay
 from .built_in import OPERATOR, BuiltInCall, announce_controls, exists, is_new
 from .operator_call import OPERATOR_CALL, run_call
 
@@ -159,10 +159,6 @@ class Dispatcher:
         typename = context.argument[TYPENAME]
         if not headers and typename == CALL.typename and is_from_function(context):
             return self._pass_call(instance, context.argument[CONTENT])
-        if typename == WINDOWS_MESSAGE:
-            check_sender(context)
-            rounds = read_json(context.argument[CONTENT])["removal"]["rounds"]
-            return self._remove_after_windows(instance, rounds)
         caller = context.caller
         if caller and caller.typename != CLIENT and typename in TYPES:
             return _OF_QUESTION
@@ -201,29 +197,14 @@ class Dispatcher:
         return method.function(instance, *args, **kwargs)
 
     def _pass_removal(self, instance: Any, call: dict[str, Any]) -> Any:
+        """A timer for `forget` sets itself again while a window is open that a downtime has delayed."""
         context = instance.context
-        is_timer = "key" in call or context.caller == context.address
-        return self._remove_after_windows(instance, 0) if is_timer else instance.forget()
-
-    def _remove_after_windows(self, instance: Any, rounds: int) -> Any:
-        """Closes windows that a downtime has delayed, and follows them as a message, until none is left.
-
-        The method of one window may close another. So the message goes one round for each `Windows`, of
-        which `rounds` are left.
-        """
-        context = instance.context
-        own = context.address
-        if close_overdue(context, self.members.windows.values()):
-            rounds = len(self.members.windows)
-        if rounds == 0:
-            return instance.forget()
-
-        if context.node_takes_queued_removals:
-            removal = Value(WINDOWS_MESSAGE, True, QUEUED_REMOVAL + b"%d}}" % (rounds - 1))
-            context.has_closed_window = True
-        else:
-            removal = self.members.methods["forget"].bare_call
-        return context.send(LazyMessage(own.typename, own.id, removal))
+        is_own = context.caller == context.address
+        is_timer = is_own or "key" in call
+        if is_timer and (delay := removal_delay(context, self.members.windows)):
+            key = call.get("key", "") if is_own else postponed_key(context.caller, call["key"])
+            return instance.after(delay, key=key).forget()
+        return instance.forget()
 
     def _matching(self, headers: bytes) -> list[tuple[Method, dict[str, str]]]:
         topic = find_header(headers, "topic")

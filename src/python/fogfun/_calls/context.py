@@ -42,6 +42,10 @@ It is also the token whose cancellation ends all own timers.
 # A description for `add_effect`.
 RECORD = "a record for an egress"
 
+# A call keeps repeated changes of a timer until it has this many effects, because the tests of applications
+# compare their list. Chosen: that many are far below the limit on a reply.
+_UNMERGED_EFFECTS_MAX = 256
+
 _set_slot = object.__setattr__
 _join = b"".join
 
@@ -61,7 +65,6 @@ class Extension(NamedTuple):
     limits: Limits | None
     takes_window_stop: bool
     removes_rejection: bool
-    takes_queued_removals: bool
     takes_carried_continuations: bool
 
 
@@ -108,7 +111,7 @@ class CallContext(UserFacingContext):
         self.states_before = states
         self.written: States = {}
         self.sent: list[Effect] = []
-        self._timer_changes: dict[str | bytes, list[bytes]] = {}
+        self._timer_changes: dict[str | bytes, list[list[bytes]]] = {}
         self.unix_seconds = seconds
         self._extension = extension
         self.has_ended = False
@@ -145,11 +148,6 @@ class CallContext(UserFacingContext):
     def node_removes_rejection(self) -> bool:
         """Whether the node stores the dead letter of a continuation without its key `rejection`."""
         return self._extension.removes_rejection
-
-    @property
-    def node_takes_queued_removals(self) -> bool:
-        """Whether every board knows the removal that follows an object's closed windows."""
-        return self._extension.takes_queued_removals
 
     @property
     def node_takes_carried_continuations(self) -> bool:
@@ -195,14 +193,24 @@ class CallContext(UserFacingContext):
         self.change_timer(token, encode_timer(DelayedMessage(False, delay_ms, message, token)))
 
     def change_timer(self, key: str | bytes, encoded: bytes) -> None:
-        """Drops this call's earlier change with the same key, so that a loop does not multiply it.
+        """In a long loop, drops this call's earlier changes with the same key.
 
         The key of a timer is its token, and that of a cancellation is its encoding.
         """
-        if key in self._timer_changes:
-            self._timer_changes[key].clear()
-        self._timer_changes[key] = change = [encoded]
+        changes = self._timer_changes.setdefault(key, [])
+        if len(self.sent) >= _UNMERGED_EFFECTS_MAX:
+            while changes:
+                changes.pop().clear()
+
+        change = [encoded]
+        changes.append(change)
         self.add_effect("a change of a timer", (_join, change))
+
+    def send_once(self, message: Message) -> None:
+        """Sends a message, unless this call has already sent it in this way."""
+        encoded = encode_message(message)
+        if encoded not in self.sent:
+            self.add_effect("a message", encoded)
 
     def reserve_message(self) -> Callable[[Message], None]:
         """Keeps a place among this call's messages, and returns the function that fills it."""

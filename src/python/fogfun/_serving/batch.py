@@ -5,7 +5,7 @@
                          4 and 5 the limits on one state and on all states of an id,
                          6 the node takes a stop at a closed window,
                          7 the node removes `rejection` from the dead letter of a continuation,
-                         8 and 9 every board knows queued removals, and carried continuations
+                         8 every board knows carried continuations
     invocation           1 caller, 2 argument, 1000 the headers of a record
     FromFunction         100 result, see `_calls.effects`
                          1000 stop: 1 messages handled, 2 the next one's error, 3 it is a rejection,
@@ -40,7 +40,7 @@ from .._calls.effects import Effects
 from .._calls.errors import FAILED_TICK, UNUSED, Refuse, Reject, Skipped, report, show_skipped
 from .._calls.headers import schedule_of
 from .._calls.unawaited import never_awaited, watch_coroutines
-from .._values.typed import CONTENT, QUEUED_REMOVAL, TYPENAME, WINDOWS_MESSAGE, OtherType, value_parts
+from .._values.typed import TYPENAME, WINDOWS_MESSAGE, OtherType, value_parts
 from .._values.wire import field, fields, varint
 from .._values.zones import Zone
 from . import forks
@@ -143,7 +143,7 @@ class Handler:
             context = CallContext(function, target, message, states, now, extension)
             try:
                 try:
-                    if context.argument[TYPENAME] == WINDOWS_MESSAGE and not _is_removal(context):
+                    if context.argument[TYPENAME] == WINDOWS_MESSAGE:
                         from .._windows import handle_windows_message
 
                         result = handle_windows_message(specs, context, context.new_message())
@@ -221,10 +221,6 @@ async def wait_on_thread(awaitable: Awaitable[Any]) -> Any:
 
 def wait_in_task(awaitable: Awaitable[Any]) -> Awaitable[Any]:
     return awaitable
-
-
-def _is_removal(context: CallContext) -> bool:
-    return bool(context.argument[CONTENT].startswith(QUEUED_REMOVAL))
 
 
 def _missing(specs: list[Any], stored: dict[str, Any]) -> bytes:
@@ -338,8 +334,7 @@ def _read_extension(encoded: bytes) -> Extension:
         limits=limits,
         takes_window_stop=bool(parts.get(6)),
         removes_rejection=bool(parts.get(7)),
-        takes_queued_removals=bool(parts.get(8)),
-        takes_carried_continuations=bool(parts.get(9)),
+        takes_carried_continuations=bool(parts.get(8)),
     )
 
 

@@ -39,8 +39,6 @@ RECORD_TYPE = "fogfun.types/record"
 BUILT_IN = {it.typename: it for it in (BoolType, IntType, LongType, FloatType, DoubleType, StringType, BYTES)}
 NOTHING_AT = "fogfun.types/nothing-at"
 WINDOWS_MESSAGE = "fogfun.types/windows-message"
-QUEUED_REMOVAL = b'{"windows":"","removal":{"rounds":'
-"""Begins the `WINDOWS_MESSAGE` that removes its object. That ends as a closed window, so it overtakes too."""
 KAFKA_RECORD = "type.googleapis.com/io.statefun.sdk.egress.KafkaProducerRecord"
 
 # A built-in number is a tag and a fixed number of bytes, and zero has no bytes. The keys are

@@ -28,7 +28,6 @@ import inspect
 import json
 import math
 import zlib
-from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Callable, Iterable
@@ -41,7 +40,7 @@ from .._calls.headers import is_from_function
 from .._values.plain import state_json, to_plain
 from .._values.states import check_keys
 from .._values.time_text import parse_time
-from .._values.typed import WINDOWS_MESSAGE, LazyMessage, to_value
+from .._values.typed import CONTENT, TYPENAME, WINDOWS_MESSAGE, LazyMessage, to_value
 from .._values.zones import Zone, local_time, occurrences, with_fixed_offset
 from .calendar import DAY, SECOND, is_step, windows_at
 from .weights import complete_weight, insert_reading, weighted_mean
@@ -65,6 +64,8 @@ _GRACE = 120 * SECOND
 _TIMER_SLACK = SECOND
 # If the node's clock is set back by at most this much, no reading at the call's time is late.
 _SET_BACK_MAX = 60 * SECOND
+# How long after a window's timer a postponed removal follows. It is far above the rounding of delays.
+_REMOVAL_MARGIN = SECOND
 
 _AFTER_SILENCE = (
     "A timer has closed it. Set `silence` above the longest pause or outage, and skip repeated readings"
@@ -406,8 +407,12 @@ class Windows(ValueSpec):
 
 def handle_windows_message(specs: list[Any], context: CallContext, message: Message) -> Any:
     """Passes a timer or a closed window to its `Windows`, and returns what `on_close` returns."""
-    check_sender(context)
+    if not is_from_function(context):
+        raise Reject(f"a record from outside must not have the type {WINDOWS_MESSAGE}")
     said = message.as_type(_MESSAGE)
+    if "cancels" in said:
+        return context.cancel_delayed_message(said["cancels"])
+
     for spec in specs:
         if isinstance(spec, Windows) and spec.name == said["windows"]:
             return spec._handle(context, said)
@@ -416,29 +421,25 @@ def handle_windows_message(specs: list[Any], context: CallContext, message: Mess
     )
 
 
-def check_sender(context: CallContext) -> None:
-    if not is_from_function(context):
-        raise Reject(f"a record from outside must not have the type {WINDOWS_MESSAGE}")
+def removal_delay(context: CallContext, names: Iterable[str]) -> timedelta:
+    """Returns how long a timed removal must wait for those of these windows that a downtime has delayed."""
+    delay = 0
+    for stored in map(context.stored, names):
+        if stored and stored[TYPENAME] == _STATE.typename and stored[CONTENT]:
+            timer = json.loads(stored[CONTENT])["timer"]
+            if timer and "overdue_until" in timer:
+                # A timer whose time has passed was cancelled by the operator, or has become a dead letter.
+                delay = max(delay, timer["due"] + _REMOVAL_MARGIN - _now(context))
+    return timedelta(milliseconds=delay)
 
 
-def close_overdue(context: CallContext, declared: Iterable[Windows]) -> bool:
-    """Closes the windows that a downtime has delayed, for a removal. Returns whether it has found any.
+def removal_cancellation(typename: str, id: str, windows: str, token: str) -> Message:
+    """Makes an object cancel its postponed removal. Version 0.1.3 ignores this, as an outdated timer."""
+    return LazyMessage(typename, id, to_value(_MESSAGE, {"windows": windows, "due": 0, "cancels": token}))
 
-    It takes only the `Windows` whose timer is next, because their method may still add to the others.
-    """
-    overdue = []
-    for windows in declared:
-        # An unreadable state must not prevent its own removal.
-        with suppress(TypeError, ValueError):
-            state = windows._load(context)
-            if state.timer and "overdue_until" in state.timer:
-                overdue.append((state.timer, windows, state))
-    if not overdue:
-        return False
 
-    timer, windows, state = min(overdue, key=lambda it: it[0]["due"])
-    windows._advance(context, state, timer["overdue_until"], grace=0)
-    return True
+def is_removal_cancellation(value: Any) -> bool:
+    return value.typename == WINDOWS_MESSAGE and "cancels" in json.loads(value.value)
 
 
 def _takes_two_arguments(function: Any) -> bool:

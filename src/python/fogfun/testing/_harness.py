@@ -33,6 +33,7 @@ from .._values.states import JSON_TYPE, check_keys
 from .._values.typed import CONTENT, KAFKA_RECORD, NOTHING_AT, RECORD_TYPE, WINDOWS_MESSAGE, LazyMessage, read_state, to_state, value_parts
 from .._values.wire import field as wire_field, varint
 from .._values.zones import Zone, in_zone, local_time
+from .._windows import is_removal_cancellation
 from . import _rules
 from ._asked import answer_question, take_question
 from ._clock import Address, Clock
@@ -548,7 +549,7 @@ class Harness:
             reply = asyncio.run(self._handler.handle(request, lambda: False))
         else:
             reply = self._handler.handle_sync(request, lambda: False)
-        _rules.check_size("for `payload_max_bytes`, the reply", reply, reply_bytes_max)
+        _rules.check_reply(reply, reply_bytes_max)
         return FromFunction.FromString(reply).invocation_result
 
 
@@ -588,8 +589,8 @@ def _extension(zone: Optional[Zone], states_bytes_max: int) -> bytes:
     """The harness offers to take no partial reply, so that an exception reaches the test."""
     fields = wire_field(b"\x12", zone.name.encode()) + wire_field(b"\x1a", zone.rules) if zone else b""
     fields += b"\x20" + varint(_rules.VALUE_BYTES_MAX) + b"\x28" + varint(states_bytes_max)
-    # As a node does, it takes queued removals and carried continuations.
-    fields += b"\x40\x01\x48\x01"
+    # As a node does, it takes carried continuations.
+    fields += b"\x40\x01"
     return wire_field(b"\xc2\x3e", fields)
 
 
@@ -604,7 +605,8 @@ def _store(mutations: Any, states: Dict[str, TypedValue]) -> None:
 def _effects(result: Any) -> Effects:
     effects = Effects()
     for sent in result.outgoing_messages:
-        effects.messages.append(_sent(sent))
+        if not is_removal_cancellation(sent.argument):
+            effects.messages.append(_sent(sent))
     for sent in result.delayed_invocations:
         if sent.is_cancellation_request:
             effects.cancelled.append(sent.cancellation_token)

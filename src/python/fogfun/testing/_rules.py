@@ -43,6 +43,14 @@ def check_size(what: str, content: str | bytes, bytes_max: int) -> None:
     _check_count(what, len(content.encode() if isinstance(content, str) else content), bytes_max)
 
 
+def check_reply(reply: bytes, bytes_max: int) -> None:
+    if len(reply) > bytes_max:
+        raise ValueError(
+            f"for `payload_max_bytes`, the reply has {len(reply)} bytes; the limit is {bytes_max}. Split the"
+            " work over several calls, so that each sends, stores and closes less, or raise that limit"
+        )
+
+
 def check_input(message: Message) -> None:
     _check_address(message.target_typename, message.target_id)
     check_size("a value", message.raw_value() or b"", VALUE_BYTES_MAX)

@@ -50,8 +50,14 @@ class Charger(Function, app=app):
             if verb == "expire-with-key": self.after(60 * minutes, key="k").forget()
             if verb == "expire-by-desk": Desk.of(self.id).expire(minutes)
             if verb == "stay": self.cancel(self.forget, key="k")
+            if verb == "stay-by-desk": Desk.of(self.id).keep()
+            if verb == "ask": self.ask(Article.of("tea").target, 15, timeout=60).then(self.priced)
+            if verb == "tell": Charger.of(self.id).run(steps="bill")
             if verb == "forward": Charger.of("total").run(steps=f"hours {minutes}")
             if verb == "reject": raise Reject(f"rejected at {self.kwh}")
+
+    def priced(self, price: int | Failed):
+        Desk.of(self.id).note(f"cost {self.kwh * price:g}")
 
     @on_window(3600)
     def hours(self, hour: Window):
@@ -73,6 +79,9 @@ class Desk(Function, app=app):
 
     def expire(self, minutes: int):
         Charger.of(self.id).after(60 * minutes).forget()
+
+    def keep(self):
+        self.cancel(Charger.of(self.id).forget)
 
     @on_request
     def feed(self, *, records: list[str]):
@@ -256,45 +265,91 @@ class DowntimeTest(unittest.TestCase):
         self.assertEqual(results(harness), ["slide 1", "slide 1"])
         self.assert_removed(harness)
 
-    def test_a_timed_removal_closes_the_overdue_windows_with_times(self):
+    def test_a_timed_removal_waits_for_overdue_windows_with_times(self):
         for verb in ("expire", "expire-with-key", "expire-by-desk"):
-            harness = self.after_downtime(f"hours 0, slides 0, {verb} 180")
-            self.assertEqual(results(harness), ["hour 1", "slide 1", "slide 1"])
+            harness = self.after_downtime(f"slides 0, {verb} 180")
+            harness.advance(60)
+            run(harness, "slides 0")
+            harness.advance(63 * 60)
+            self.assertEqual(results(harness), ["slide 2", "slide 2"])
             self.assert_removed(harness)
 
-    def test_a_timed_removal_leaves_the_next_session_alone(self):
-        harness = self.after_downtime("hours 0, expire-by-desk 180")
-        run(harness, "hours 1, hours 60")
+    def test_a_removal_that_waits_can_be_cancelled(self):
+        harness = self.after_downtime("hours 0, expire-with-key 180")
+        run(harness, "stay")
         harness.advance(180)
         run(harness, "bill")
-        self.assertEqual(results(harness), ["hour 1", "hour 2", "bill 2"])
+        self.assertEqual(results(harness), ["hour 1", "bill 1"])
 
-    def test_a_timed_removal_overtakes_the_next_session(self):
-        harness = self.after_downtime("hours 0")
-        with harness.downtime(0):
-            harness.call("home/charger", "x", "forget")
-            run(harness, "hours 1, hours 60")
-        run(harness, "bill")
-        self.assertEqual(results(harness), ["hour 1", "hour 2", "bill 2"])
+    def test_what_an_overdue_window_starts_has_its_live_outcome(self):
+        for removal, step, expected in [
+            ("expire", "ask", "hour 1, cost 30, bill 0"),
+            ("expire", "tell", "hour 1, bill 1, bill 0"),
+            ("expire", "expire 1440", "hour 1, bill 1"),
+            ("expire-with-key", "stay", "hour 1, bill 1"),
+            ("expire-by-desk", "ask", "hour 1, cost 30, bill 0"),
+            ("expire-by-desk", "tell", "hour 1, bill 1, bill 0"),
+            ("expire-by-desk", "expire 1440", "hour 1, bill 0"),
+            ("expire-by-desk", "stay-by-desk", "hour 1, bill 1"),
+        ]:
+            edit = ("self.kwh += hour.sum", f"self.kwh += hour.sum; self.run(steps={step!r})")
+            for downtime in (0, 5 * HOUR):
+                harness = Harness(load(CHARGER, edit), start=START)
+                run(harness, f"hours 0, {removal} 180")
+                with harness.downtime(downtime):
+                    pass
+                harness.advance(4 * HOUR)
+                run(harness, "bill")
+                self.assertEqual(", ".join(results(harness)), expected, (removal, step, downtime))
+
+    def test_another_setter_keeps_the_next_session(self):
+        for step in ("stay-by-desk", "expire-by-desk 180"):
+            # After ten minutes, the removal has been postponed a second time.
+            for seconds in (0, 600):
+                harness = self.after_downtime("hours 0, slides 0, expire-by-desk 180")
+                harness.advance(seconds)
+                run(harness, step)
+                harness.advance(2 * HOUR)
+                run(harness, "bill")
+                self.assertEqual(results(harness), ["hour 1", "slide 1", "slide 1", "bill 1"])
+
+    def test_another_setter_neither_cancels_an_own_removal_nor_revives_the_object(self):
+        edit = ("kwh: float = 0", 'kwh: float = Field(0, publish="kwh/{id}")')
+        harness = self.after_downtime("hours 0, expire 180", edit)
+        run(harness, "stay-by-desk")
+        harness.advance(180)
+        effects = harness.call("home/desk", "x", "keep")
+        self.assertEqual((effects.messages, effects.published), ([], []))
+        self.assert_removed(harness)
 
     def test_a_timed_removal_follows_a_window_that_fails(self):
         harness = self.after_downtime("hours 6")
         run(harness, "expire 1")
         with self.assertRaisesRegex(Reject, "too much"):
-            harness.advance(60)
-        harness.deliver()
+            harness.advance(180)
+        harness.advance(1)
         self.assert_removed(harness)
 
     def test_a_timed_removal_lets_one_window_add_to_another(self):
         edit = ("self.kwh += hour.sum", "self.slides.add(1, hour.start)")
         harness = self.after_downtime("hours 0, slides 0, expire 180", edit)
+        harness.advance(2 * HOUR)
         self.assertEqual(results(harness), ["hour 0", "slide 2", "slide 2"])
 
     def test_a_timed_removal_follows_a_window_that_the_method_of_another_closes(self):
         closes = ("self.kwh += hour.sum", "self.kwh = 5; self.slides.add(1, START + 5 * 3600)")
         reads = ("slide {slide.count}", "slide {self.kwh:g}")
         harness = self.after_downtime("hours 0, slides 0, expire 180", closes, reads)
+        harness.advance(180)
         self.assertEqual(results(harness), ["hour 5", "slide 5", "slide 5"])
+
+    def test_a_short_call_lists_each_change_of_a_timer(self):
+        effects = run(Harness(load(CHARGER), start=START), "expire 1, stay, expire 2, stay")
+        self.assertEqual((len(effects.delayed), len(effects.cancelled)), (2, 2))
+
+    def test_the_error_about_a_large_reply_names_a_remedy(self):
+        with self.assertRaisesRegex(ValueError, "the reply has .* Split the work"):
+            run(Harness(load(CHARGER), start=START), ", ".join(["bill"] * 9000))
 
     def test_a_loop_sets_and_cancels_each_timer_once(self):
         for last_step, is_removed in [("", True), ("stay", False)]:

@@ -4,12 +4,11 @@
 use embassy_time::Instant;
 use fogfun_core::function::testing::FIRST_UNIX_MS;
 use fogfun_core::state::key::Key;
-use fogfun_core::support::DataFeatures;
 use fogfun_module::Module;
 use fogfun_mqtt::fake_broker::BrokerSettings;
 use fogfun_objects::prelude::*;
 
-use crate::tests::bench::{Bench, address, limits};
+use crate::tests::bench::{Bench, address, limits, with_effects};
 use crate::tests::linked::{Linked, application};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -17,6 +16,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 #[derive(Default, State)]
 struct Charger {
     kwh: f64,
+    /// The step that the method of a closed hour takes.
+    at_hour: Option<String>,
 }
 
 #[function("test/charger")]
@@ -29,11 +30,16 @@ impl Charger {
     #[on("in/{id}")]
     fn record(&mut self, cx: &mut Cx<Self>, steps: String) -> Result {
         for step in steps.split(", ") {
+            if let Some(later) = step.strip_prefix("at-hour ") {
+                self.at_hour = Some(later.to_owned());
+                continue;
+            }
+
             let (verb, number) = step.split_once(' ').unwrap_or((step, "0"));
             let number: i32 = number.parse()?;
             let seconds = (FIRST_UNIX_MS / 1000).cast_signed() + 60 * i64::from(number);
             let time = Self::HOURS.parse_time(cx, &seconds.to_string())?;
-            let removal = Call::<()>::to("test/charger", cx.id(), "forget");
+            let removal = Call::<()>::to("test/charger", "x", "forget");
             match verb {
                 "untimed" => Self::SLIDES.add(cx, 1.0)?,
                 "hours" => Self::HOURS.add_at(cx, time, (1 + number.rem_euclid(7)).into())?,
@@ -42,6 +48,13 @@ impl Charger {
                 "forget" => cx.forget(),
                 "expire" => cx.after(MINUTE * number.unsigned_abs(), removal),
                 "expire-with-key" => cx.after(MINUTE * number.unsigned_abs(), removal.key("k")),
+                "stay" => cx.cancel(removal.key("k")),
+                "expire-by-desk" => cx.send(Charger::of("desk").record(format!("expire-x {number}"))),
+                "stay-by-desk" => cx.send(Charger::of("desk").record("keep-x".to_owned())),
+                "expire-x" => cx.after(MINUTE * number.unsigned_abs(), removal),
+                "keep-x" => cx.cancel(removal),
+                "ask" => cx.ask(Charger::of("tariff").price(), MINUTE, cx.me().priced()),
+                "tell" => cx.send(cx.me().record("bill".to_owned())),
                 "forward" => cx.send(Charger::of("total").record(format!("hours {number}"))),
                 "upload" => {
                     for minute in 0..number {
@@ -64,7 +77,16 @@ impl Charger {
         self.kwh += hour.value.sum;
         cx.publish(Self::OUT, format!("hour {}", self.kwh));
         cx.after(600 * MINUTE, cx.me().record("bill".to_owned()).key(self.kwh));
-        Ok(())
+        self.at_hour.take().map_or(Ok(()), |step| self.record(cx, step))
+    }
+
+    fn price(&self) -> f64 {
+        self.kwh + 30.0
+    }
+
+    #[then]
+    fn priced(&self, cx: &mut Cx<Self>, price: Answer<f64>) {
+        cx.publish(Self::OUT, format!("cost {}", self.kwh * price.unwrap()));
     }
 
     #[on_window(Self::SLIDES)]
@@ -83,7 +105,10 @@ impl ChargerNode {
     fn new() -> Self {
         let module = Module::from(app());
         let yaml = module.with_wiring("kind: fogfun.mqtt.v1/broker\nspec: {address: 'mqtt://broker'}\n");
-        let mut bench = Bench::of(1, limits(), application(&yaml, module));
+        let mut limits = limits();
+        // A call keeps its first changes of timers unmerged, which need this room.
+        limits.sizes = with_effects(128 * 1024);
+        let mut bench = Bench::of(1, limits, application(&yaml, module));
         bench.now = Instant::from_millis(FIRST_UNIX_MS);
         bench.restart(1);
         Self(Linked::at(BrokerSettings::default(), bench))
@@ -93,14 +118,10 @@ impl ChargerNode {
     fn after_downtime(record: &str) -> Self {
         let mut node = Self::new();
         node.handle(&[record]);
-        node.restart_after_five_hours();
+        node.0.bench.now += embassy_time::Duration::from_secs(5 * 3600);
+        node.0.restart(1);
+        node.0.wait(Duration::from_secs(1));
         node
-    }
-
-    fn restart_after_five_hours(&mut self) {
-        self.0.bench.now += embassy_time::Duration::from_secs(5 * 3600);
-        self.0.restart(1);
-        self.0.wait(Duration::from_secs(1));
     }
 
     /// Handles the records as one backlog, and returns the new results.
@@ -186,44 +207,77 @@ fn overdue_windows_without_times_close_at_once() {
 }
 
 #[test]
-fn a_timed_removal_closes_the_overdue_windows_with_times() {
-    for features in [DataFeatures::ALL, DataFeatures::NONE] {
-        let mut node = ChargerNode::new();
-        node.handle(&["hours 0, slides 0, expire 180"]);
-        node.0.bench.features = features;
-        node.restart_after_five_hours();
-        assert_eq!(node.wait(0), ["hour 1", "slide 1", "slide 1"]);
-        assert!(node.stored().is_empty());
+fn a_timed_removal_waits_for_overdue_windows_with_times() {
+    let mut node = ChargerNode::after_downtime("slides 0, expire 180");
+    assert!(node.wait(1).is_empty());
+    node.handle(&["slides 0"]);
+    assert_eq!(node.wait(63), ["slide 2", "slide 2"]);
+    assert!(node.stored().is_empty());
+}
+
+#[test]
+fn a_removal_that_waits_can_be_cancelled() {
+    let mut node = ChargerNode::after_downtime("hours 0, expire-with-key 180");
+    node.handle(&["stay"]);
+    assert_eq!(node.wait(3), ["hour 1"]);
+    assert_eq!(node.handle(&["bill"]), ["bill 1"]);
+}
+
+#[test]
+fn what_an_overdue_window_starts_has_its_live_outcome() {
+    for (removal, step, expected) in [
+        ("expire", "ask", "hour 1, cost 30, bill 0"),
+        ("expire", "tell", "hour 1, bill 1, bill 0"),
+        ("expire", "expire 1440", "hour 1, bill 1"),
+        ("expire-with-key", "stay", "hour 1, bill 1"),
+        ("expire-by-desk", "ask", "hour 1, cost 30, bill 0"),
+        ("expire-by-desk", "tell", "hour 1, bill 1, bill 0"),
+        ("expire-by-desk", "expire 1440", "hour 1, bill 0"),
+        ("expire-by-desk", "stay-by-desk", "hour 1, bill 1"),
+    ] {
+        let record = format!("hours 0, at-hour {step}, {removal} 180");
+        let mut node = ChargerNode::after_downtime(&record);
+        node.0.wait(3 * MINUTE);
+        let results = node.handle(&["bill"]);
+        assert_eq!(results.join(", "), expected, "{record}");
     }
 }
 
 #[test]
-fn a_timed_removal_leaves_the_next_session_alone() {
-    let mut node = ChargerNode::after_downtime("hours 0, expire-with-key 180");
-    assert_eq!(node.handle(&["hours 1, hours 60"]), ["hour 1", "hour 2"]);
+fn another_setter_keeps_the_next_session_through_a_crash() {
+    for step in ["stay-by-desk", "expire-by-desk 180"] {
+        for calls in 0..4 {
+            let mut node = ChargerNode::after_downtime("hours 0, expire-by-desk 180");
+            node.0.bench.send(&address("test/charger", "x"), step);
+            node.0.bench.run(0, calls);
+            node.0.bench.commit();
+            node.0.restart(1);
+            assert_eq!(node.wait(3), ["hour 1"]);
+            assert_eq!(node.handle(&["bill"]), ["bill 1"], "{step}, {calls} calls");
+        }
+    }
+}
+
+#[test]
+fn another_setter_neither_cancels_an_own_removal_nor_revives_the_object() {
+    let mut node = ChargerNode::after_downtime("hours 0, expire 180");
+    node.handle(&["stay-by-desk"]);
     node.wait(3);
-    assert_eq!(node.handle(&["bill"]), ["bill 2"]);
+    assert_eq!(node.0.bench.status(0).dead_letters, 0);
+    let of_desk = node.stored();
+
+    node.0.bench.send(&address("test/charger", "desk"), "keep-x");
+    node.wait(0);
+    assert_eq!(node.stored(), of_desk);
+    assert_eq!(node.handle(&["bill"]), ["bill 0"]);
 }
 
 #[test]
 fn a_timed_removal_follows_a_window_that_fails() {
-    let stored = ChargerNode::after_downtime("hours 6, expire 180").stored();
+    let mut node = ChargerNode::after_downtime("hours 6, expire 180");
+    node.wait(3);
+    let stored = node.stored();
     assert!(matches!(&stored[..], [letter] if letter.starts_with("dead letter")), "{stored:?}");
-}
-
-#[test]
-fn a_timed_removal_overtakes_the_next_session_through_a_crash() {
-    for calls in 0..6 {
-        let mut node = ChargerNode::after_downtime("hours 0");
-        node.handle(&["expire-with-key 1"]);
-        node.0.wait(MINUTE / 2);
-        node.0.bench.pass_time(MINUTE / 2);
-        node.0.bench.send(&address("test/charger", "x"), "hours 1, hours 60");
-        node.0.bench.run(0, calls);
-        node.0.bench.commit();
-        node.0.restart(1);
-        assert_eq!(node.handle(&["bill"]), ["hour 1", "hour 2", "bill 2"], "{calls} calls");
-    }
 }
 
 #[test]
