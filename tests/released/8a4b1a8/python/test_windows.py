@@ -98,6 +98,13 @@ class DowntimeTest(unittest.TestCase):
         self.assertEqual(results(harness), ["slide 1", "slide 1"])
         self.assert_removed(harness)
 
+    def test_a_removal_that_waits_can_be_cancelled(self):
+        harness = self.after_downtime("hours 0, expire-with-key 180")
+        run(harness, "stay")
+        harness.advance(180)
+        run(harness, "bill")
+        self.assertEqual(results(harness), ["hour 1", "bill 1"])
+
     def test_neither_an_earlier_nor_a_direct_removal_waits(self):
         self.assert_removed(self.after_downtime("hours 0, expire 30"))
 
