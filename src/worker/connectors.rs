@@ -51,6 +51,7 @@ mod listings;
 mod order;
 mod orphans;
 mod outflow;
+mod overload;
 mod paced_results;
 mod per_connector;
 mod questions;
@@ -74,6 +75,7 @@ use listings::IdListings;
 use order::OrderGroup;
 use orphans::OrphanedConnector;
 use outflow::{EgressCounts, OutflowMonitor};
+use overload::RateOverload;
 use per_connector::PerConnector;
 use questions::QuestionFailures;
 pub(super) use questions::follow_rename;
@@ -155,6 +157,7 @@ struct ConnectorSlot {
     records: u64,
     away_since: Option<Instant>,
     outflow: OutflowMonitor,
+    overload: RateOverload,
     outcomes: RecentOutcomes,
 }
 
@@ -558,6 +561,7 @@ impl ConnectorSlot {
             records: 0,
             away_since: None,
             outflow: OutflowMonitor::with_rate(config.rate_interval()),
+            overload: RateOverload::default(),
             outcomes: RecentOutcomes::default(),
         }
     }

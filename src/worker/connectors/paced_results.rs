@@ -2,7 +2,7 @@
 //!
 //! If the oldest results took all turns, the newest would expire, and a device would keep an outdated set
 //! point. So a result stays in the backlog until just before its turn. It then *yields*, and becomes a dead
-//! letter, if a newer result needs the time.
+//! letter, if an [overload](super::overload) requires that.
 //!
 //! Invariants:
 //! - Only the first result of the backlog is removed, so the results that leave keep their order.
@@ -15,9 +15,10 @@ use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::connector::DeadLetterReason;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::Envelope;
-use smol_str::SmolStr;
 
 use super::backlog::BacklogRecord;
+use super::overload::{ComingTurns, WaitingResult};
+use super::refused_results::TopicHash;
 use super::{ConnectorSlot, Connectors};
 use crate::io::ConnectorIndex;
 use crate::{InvocationMonitor, Worker};
@@ -40,11 +41,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     fn take_turns(&mut self, now: Instant, index: ConnectorIndex) -> Result<(), BaseError> {
+        let Some(pace) = self.connectors.pace_of(index) else { return Ok(()) };
         let slot = &mut self.connectors.slots[index];
         let address = slot.home().address.clone();
         let mut room = slot.room();
         let mut page = slot.backlog.read_main_queue(&self.storage, &address, self.account.page_bytes())?;
         let waiting = slot.waiting_results(&page);
+        slot.overload.observe(now, &waiting, pace.coming_turns(now));
 
         // The results at the end of a page may have newer ones beyond it, so they wait for the next read.
         let has_more = (page.len() as u64) < slot.backlog.main_queue_records();
@@ -60,8 +63,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             }
 
             let has_expired = result.deadline <= now;
-            if !has_expired && result.must_yield(now, &waiting[position + 1..], &pace) {
-                self.connectors.slots[index].backlog.remove(&record);
+            let later = &waiting[position + 1..];
+            let slot = &mut self.connectors.slots[index];
+            if !has_expired && slot.overload.must_yield(now, result, later, pace.coming_turns(now)) {
+                slot.overload.on_yielded(now, result);
+                slot.backlog.remove(&record);
                 record.delete(now, &address, &mut self.storage, &mut self.epochs);
                 if let Some(envelope) = record.envelope {
                     let reason = DeadLetterReason::new(DeadLetterKind::Expired, YIELDED);
@@ -75,6 +81,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             }
             self.move_to_outbox(now, index, &address, record);
             if !has_expired {
+                let free_turn = pace.next_turn(now) + pace.spacing;
+                self.connectors.slots[index].overload.on_turn_taken(result, free_turn);
                 room -= 1;
             }
         }
@@ -121,13 +129,18 @@ impl ConnectorSlot {
         let mut later_topics = BTreeSet::new();
         let mut results = Vec::with_capacity(page.len());
         for record in page.iter().rev() {
-            let mut result = WaitingResult { topic: None, deadline: Instant::MAX, is_newest: true };
+            let mut result = WaitingResult {
+                arrival: record.arrival,
+                topic: None,
+                deadline: Instant::MAX,
+                is_newest: true,
+            };
             if let (Some(egress), Some(envelope)) = (&self.connector, &record.envelope) {
-                result.topic = egress.published_topic_of(envelope);
+                result.topic = egress.published_topic_of(envelope).map(|topic| TopicHash::of(&topic));
                 result.deadline = egress.deadline_of(envelope).unwrap_or(Instant::MAX);
             }
-            if let Some(topic) = &result.topic {
-                result.is_newest = later_topics.insert(topic.clone());
+            if let Some(topic) = result.topic {
+                result.is_newest = later_topics.insert(topic);
             }
             results.push(result);
         }
@@ -151,6 +164,11 @@ impl OutboxPace {
         now.max(self.paused_until) + self.own_queue + self.other_queue
     }
 
+    fn coming_turns(&self, now: Instant) -> ComingTurns {
+        // Turns come a little later than planned, and other egresses may queue as much again meanwhile.
+        ComingTurns { first: self.next_turn(now) + LEAD_MIN + self.other_queue, spacing: self.spacing }
+    }
+
     /// Whether a result may enter the outbox, which it does `lead` before its turn.
     fn admits(&self, now: Instant, deadline: Instant, lead: Duration) -> bool {
         // Other egresses may never let a shared outbox run empty, so their results do not count.
@@ -162,33 +180,6 @@ impl OutboxPace {
         // An egress with ample time queues as the others do, and so keeps its share of the rate.
         let time_left = deadline.saturating_duration_since(now);
         self.other_queue > Duration::MIN && wait < time_left / AMPLE_WAITS
-    }
-}
-
-struct WaitingResult {
-    /// `None` if the record publishes no value.
-    topic: Option<SmolStr>,
-    deadline: Instant,
-    /// Whether the page has no later result for the same topic.
-    is_newest: bool,
-}
-
-impl WaitingResult {
-    /// Whether sending this result would let a later one of its topic expire, or the newest of another topic.
-    fn must_yield(&self, now: Instant, later: &[Self], pace: &OutboxPace) -> bool {
-        if self.is_newest {
-            return false;
-        }
-
-        // Turns come a little later than planned, and other egresses may queue as much again meanwhile.
-        let mut turn = pace.next_turn(now) + LEAD_MIN + pace.other_queue;
-        for result in later.iter().filter(|result| result.is_newest || result.topic == self.topic) {
-            turn += pace.spacing;
-            if turn > result.deadline {
-                return true;
-            }
-        }
-        false
     }
 }
 

@@ -37,8 +37,8 @@ fn o15_the_last_set_point_leaves_in_time_with_any_qos() {
             send(&mut plant, 0..10, |_| "valve");
             run_for(&mut plant, 3_000);
 
-            assert_eq!(heard(&plant), [0, 8, 9], "{of_broker}, {workers} workers, QoS {qos}");
-            assert_eq!(plant.dead_letters(), ["expired"; 7]);
+            assert_eq!(heard(&plant), [0, 9], "{of_broker}, {workers} workers, QoS {qos}");
+            assert_eq!(plant.dead_letters(), ["expired"; 8]);
         }
     }
 }
@@ -46,12 +46,13 @@ fn o15_the_last_set_point_leaves_in_time_with_any_qos() {
 #[test]
 fn o15_only_a_result_with_a_newer_one_on_its_topic_yields() {
     for (ids, expected) in [
-        ("aaaa", [0, 1, 2, 3]),
-        ("abcdef", [0, 1, 2, 3]),
-        ("abaaaaaa", [0, 1, 6, 7]),
-        ("abbaaaaa", [0, 1, 2, 7]),
-        ("aaaabbbb", [0, 2, 3, 7]),
-        ("abcabcabc", [0, 6, 7, 8]),
+        ("aaaa", vec![0, 1, 2, 3]),
+        ("abcdef", vec![0, 1, 2, 3]),
+        ("abaaaaaa", vec![0, 1, 7]),
+        ("abbaaaaa", vec![0, 2, 7]),
+        ("aaaabbbb", vec![0, 3, 7]),
+        ("aaaabb", vec![0, 3, 5]),
+        ("abcabcabc", vec![0, 6, 7, 8]),
     ] {
         let mut plant = start_paced(DEFAULT, "rate: 1/s, giveUpAfter: 3500 ms", 1);
         send_from(&mut plant, ids);
@@ -59,6 +60,43 @@ fn o15_only_a_result_with_a_newer_one_on_its_topic_yields() {
 
         assert_eq!(heard(&plant), expected, "{ids}");
         assert_eq!(plant.dead_letters().len(), ids.len() - expected.len(), "{ids}");
+    }
+}
+
+#[test]
+fn o15_an_overload_skips_to_the_newest_result_and_spares_the_next_burst() {
+    let mut plant = start_paced(DEFAULT, "rate: 1/s, giveUpAfter: 10 s", 1);
+    send(&mut plant, 0..20, |_| "valve");
+    run_for(&mut plant, 2_500);
+    assert_eq!(heard(&plant), [0, 19]);
+
+    send(&mut plant, 20..30, |_| "valve");
+    run_for(&mut plant, 10_000);
+    assert_eq!(heard(&plant)[2..], Vec::from_iter(20..30));
+}
+
+#[test]
+fn o15_a_steady_overload_serves_every_topic_and_ends_at_the_newest_results() {
+    for (ids, period, gap_max) in [("xyz", 1, 8), ("stuvwxyz", 4, 28)] {
+        let mut plant = start_paced(DEFAULT, "rate: 1/s, giveUpAfter: 10 s", 1);
+        for second in (0..=60).step_by(period) {
+            for id in ids.chars() {
+                plant.bench.send(&address("test/a", &id.to_string()), format!("valve {second}"));
+                plant.bench.live();
+            }
+            run_for(&mut plant, period as u64 * 1_000);
+        }
+        run_for(&mut plant, 10_000);
+
+        for id in ids.chars() {
+            let heard = plant.heard_on(&format!("out/{id}"));
+            let mut last = 0;
+            for second in heard.iter().map(|it| it.trim().parse::<usize>().unwrap()) {
+                assert!(second - last <= gap_max, "{id} of {ids}: {heard:?}");
+                last = second;
+            }
+            assert_eq!(last, 60, "{id} of {ids}: {heard:?}");
+        }
     }
 }
 
