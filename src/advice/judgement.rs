@@ -419,6 +419,7 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixTimeCon
         }
     };
 
+    let has_expired = kind == DeadLetterKind::Expired.as_str();
     let halts = group.full == Some(FullGroup::Waits);
     let (which, link) = if is_function {
         let id = percent_encoded(newest.map_or("", |newest| &newest.id));
@@ -431,6 +432,15 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixTimeCon
         halts,
         text: followed_by(summary, &reason),
         advice: match (halts, is_function) {
+            (true, _) if has_expired => {
+                "The node is not accepting messages until there are fewer dead letters. Drop each result \
+                 that a newer one has replaced, because a retry would send the outdated value last. Retry \
+                 only what is still wanted."
+            }
+            (false, _) if has_expired => {
+                "Drop each result that a newer one has replaced, because a retry would send the outdated \
+                 value last. Fix the cause, and retry only what is still wanted."
+            }
             (true, _) => {
                 "The node is not accepting messages until there are fewer dead letters. Fix the cause, then \
                  retry or drop them."
@@ -777,6 +787,16 @@ mod tests {
         let judgement = judged(NodeStatus::default(), vec![worker]);
         assert_eq!(texts(&judgement), ["1 message of a/in is set aside: home/attic: why"]);
         assert_eq!(judgement.problems[0].advice, "Fix the cause, then retry or drop it.");
+    }
+
+    #[test]
+    fn the_advice_for_replaced_results_is_to_drop_them() {
+        for full in [None, Some(FullGroup::Waits)] {
+            let expired = DeadLetterSummary { full, ..group("a/out", "expired", 7, "why", 5_000) };
+            let worker = WorkerStatus { dead_letter_piles: vec![expired], ..Default::default() };
+            let advice = judged(NodeStatus::default(), vec![worker]).problems[0].advice;
+            assert!(advice.contains("Drop each result that a newer one has replaced"), "{advice}");
+        }
     }
 
     #[test]
