@@ -6,6 +6,7 @@ use fogfun_core::admin::objects::FORGET_TOKEN;
 use fogfun_core::admin::{
     AdminValue, CallEntry, ChangeEntry, ExpiryEntry, GapEntry, IdCalls, questions, windows,
 };
+use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME};
 use fogfun_core::jiff::Timestamp;
 use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_process::clock::wall_ms;
@@ -102,12 +103,12 @@ impl EntryFormatter {
             let to =
                 if sent.to == address_of(call) { "itself" } else { sent.topic.as_ref().unwrap_or(&sent.to) };
             let when = sent.delay_ms.map_or_else(String::new, |delay| format!(" in {}", duration(delay)));
-            lines.push(
-                self.line(
-                    &format!("to {to}{when}"),
-                    &self.shown(sent.payload.as_ref().unwrap_or(&sent.value)),
-                ),
-            );
+            let text = match sent.value.typename.as_str() {
+                REFUSAL_TYPENAME => format!("refuses the request: {}", self.shown(&sent.value)),
+                FAILURE_TYPENAME => "the request failed".to_owned(),
+                _ => self.shown(sent.payload.as_ref().unwrap_or(&sent.value)),
+            };
+            lines.push(self.line(&format!("to {to}{when}"), &text));
         }
 
         let is_internal = |token: &str| {
@@ -307,6 +308,19 @@ mod tests {
         assert!(caused[4].ends_with("  in/x → a/f/x: 3"), "{caused:?}");
         let failed = screen.call(&CallEntry { failed: Some("x".repeat(99)), ..call });
         assert!(failed.iter().all(|line| line.chars().count() <= 60), "{failed:?}");
+    }
+
+    #[test]
+    fn a_refusal_and_a_failure_do_not_look_like_replies() {
+        for (typename, expected) in
+            [(REFUSAL_TYPENAME, "refuses the request: no"), (FAILURE_TYPENAME, "the request failed")]
+        {
+            let value =
+                AdminValue { typename: typename.into(), bytes: BASE64_STANDARD.encode("no"), ..number(0) };
+            let sent = vec![SentEntry { to: "fogfun/http/1".to_owned(), value, ..SentEntry::default() }];
+            let lines = SCREEN.call(&CallEntry { sent, ..CallEntry::default() });
+            assert_eq!(lines[1].trim(), format!("to fogfun/http/1: {expected}"));
+        }
     }
 
     /// The lines without their times of day.

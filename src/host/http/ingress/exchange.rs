@@ -159,7 +159,9 @@ async fn take(
         Answer::Replied(value) if value.typename == FAILURE_TYPENAME => {
             counters.replied += 1;
             // Do not send the reason: it quotes the program's code, and this port has no authentication.
-            let text = "the request failed, and is kept as a dead letter: `fogfun dlq list` shows why";
+            // A method that replies with the failure of its question leaves no dead letter.
+            let text = "the request failed: `fogfun why` shows the reason, and so does `fogfun dlq list` if \
+                the request is kept as a dead letter";
             Ok(answer::text(StatusCode::INTERNAL_SERVER_ERROR, text))
         }
         Answer::Replied(value) if value.typename == REFUSAL_TYPENAME => {
