@@ -208,7 +208,10 @@ fn settings_that_home_assistant_would_drop_get_a_warning() {
         ("binary_sensor, unit: W", "ignores the unit"),
         ("senser", "did you mean `sensor`?"),
         ("switch", "without `command_topic`"),
-        ("event", "without `event_types`"),
+        ("event", "an `event` without `event_types`"),
+        ("alarm_control_panel", "an `alarm_control_panel` without"),
+        ("humidifier, deviceClass: Dehumidifier", "the device class `Dehumidifier`"),
+        ("sensor, deviceClass: Power, unit: V", "refuses the unit `V`"),
         ("humidifier, discovery: {command_topic: a}", "without `target_humidity_command_topic`"),
         ("humidifier, deviceClass: humidity", "the device class `humidity`"),
         ("cover, deviceClass: garage_door", "the device class `garage_door`"),
@@ -248,6 +251,11 @@ fn a_cover_and_a_valve_have_device_classes_of_their_own() {
     for entity in ["{component: cover, deviceClass: garage}", "{component: valve, deviceClass: water}"] {
         assert_eq!(warnings(&egress("a", entity)), "");
     }
+}
+
+#[test]
+fn a_device_class_may_have_capital_letters() {
+    assert_eq!(warnings(&egress("a", "{component: cover, deviceClass: Damper}")), "");
 }
 
 #[test]

@@ -21,12 +21,17 @@ pub(super) fn check(entity: &DiscoveryEntity, warn: &mut WarnFn<'_>) {
     }
 
     let text = |key: &str| entity.discovery.get(key).and_then(|value| value.as_str());
-    if let (Some(class), Some(classes)) = (text("device_class"), device_classes(component)) {
+    let device_class = device_class_of(entity);
+    if let (Some(class), Some(classes)) = (&device_class, device_classes(component)) {
         check_word("device_class", class, &classes, warn);
     }
     for (key, components) in [("state_class", "sensor"), ("unit_of_measurement", "sensor number")] {
         if text(key).is_some() && !has(components, component) {
-            let message = format!("Home Assistant ignores the {} of a `{component}`", key.replace('_', " "));
+            let message = format!(
+                "Home Assistant ignores the {} of {}",
+                key.replace('_', " "),
+                with_article(component)
+            );
             warn(key, message, "leave it out, or use `component: sensor`".to_owned());
         }
     }
@@ -34,7 +39,7 @@ pub(super) fn check(entity: &DiscoveryEntity, warn: &mut WarnFn<'_>) {
         if let Some(class) = text("state_class") {
             check_word("state_class", class, &words(STATE_CLASSES), warn);
         }
-        if let (Some(class), Some(unit)) = (text("device_class"), text("unit_of_measurement")) {
+        if let (Some(class), Some(unit)) = (&device_class, text("unit_of_measurement")) {
             check_unit(class, unit, warn);
         }
     }
@@ -48,7 +53,8 @@ pub(super) fn check(entity: &DiscoveryEntity, warn: &mut WarnFn<'_>) {
     ] {
         let is_given = entity.discovery.contains_key(key) || entity.discovery.contains_key(abbreviation);
         if has(components, component) && !is_given {
-            let message = format!("Home Assistant does not create a `{component}` without `{key}`");
+            let message =
+                format!("Home Assistant does not create {} without `{key}`", with_article(component));
             warn("component", message, format!("for example `discovery: {{{key}: {example}}}`"));
         }
     }
@@ -58,7 +64,7 @@ pub(super) fn check(entity: &DiscoveryEntity, warn: &mut WarnFn<'_>) {
 fn check_combinations(entity: &DiscoveryEntity, warn: &mut WarnFn<'_>) {
     let text = |key: &str| entity.discovery.get(key).and_then(|value| value.as_str()).unwrap_or_default();
     let is = |components| has(components, &entity.component);
-    let class = text("device_class");
+    let class = device_class_of(entity).unwrap_or_default();
     let unit = text("unit_of_measurement");
     for (key, is_refused, help) in [
         ("icon", !text("icon").contains(':'), "write it with its prefix, for example `mdi:fan`"),
@@ -69,13 +75,12 @@ fn check_combinations(entity: &DiscoveryEntity, warn: &mut WarnFn<'_>) {
         ),
         ("options", is("sensor") && class != "enum", "add `deviceClass: enum`"),
         ("state_class", text("state_class") == "measurement_angle" && unit != "°", "add `unit: °`"),
-        ("device_class", is("number") && has(NOT_NUMERIC, class), "use `component: sensor`"),
+        ("device_class", is("number") && has(NOT_NUMERIC, &class), "use `component: sensor`"),
     ] {
         if is_refused && entity.discovery.contains_key(key) {
             let message = format!(
-                "Home Assistant does not create a `{}` with this \
-                `{key}`",
-                entity.component
+                "Home Assistant does not create {} with this `{key}`",
+                with_article(&entity.component)
             );
             warn(key, message, help.to_owned());
         }
@@ -84,6 +89,17 @@ fn check_combinations(entity: &DiscoveryEntity, warn: &mut WarnFn<'_>) {
         let help = format!("add `default_entity_id: {}.{}`", entity.component, text("object_id"));
         warn("object_id", "Home Assistant 2026.12 ignores `object_id`".to_owned(), help);
     }
+}
+
+/// Returns the device class as Home Assistant reads it: in lower case, except for a humidifier.
+fn device_class_of(entity: &DiscoveryEntity) -> Option<String> {
+    let class = entity.discovery.get("device_class")?.as_str()?;
+    Some(if entity.component == "humidifier" { class.to_owned() } else { class.to_lowercase() })
+}
+
+fn with_article(component: &str) -> String {
+    let article = if component.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
+    format!("{article} `{component}`")
 }
 
 fn check_word(key: &str, word: &str, known: &[&str], warn: &mut WarnFn<'_>) {
