@@ -16,7 +16,6 @@ use crate::object::Object;
 use crate::questions::TaskCall;
 use crate::served_class::ServedClass;
 use crate::shape::ShapeTracer;
-use crate::timed_removals::WindowedTypes;
 use crate::warnings;
 use crate::wiring::{AppSettings, ModuleYamlBuilder};
 
@@ -101,7 +100,6 @@ impl From<App> for Module {
         let mut module = Self::new().with_objects(app.describe());
         let egresses = app.objects.iter().flat_map(|(served, _)| served.class.egresses.clone());
         let egresses = Arc::new(Egresses(egresses.collect()));
-        let windowed = Arc::new(WindowedTypes::new(app.objects.iter().map(|(served, _)| served)));
         for (mut served, run) in app.objects {
             for (name, work) in std::mem::take(&mut served.class.tasks) {
                 module = module.operation(name, move |request: &TypedValue| run_task(&work, request));
@@ -110,9 +108,8 @@ impl From<App> for Module {
             let function_type = served.class.function_type.clone();
             let served = Arc::new(served);
             let egresses = Arc::clone(&egresses);
-            let windowed = Arc::clone(&windowed);
             module = module.bind(function_type, move || {
-                MethodDispatcher::new(Arc::clone(&served), Arc::clone(&egresses), Arc::clone(&windowed), run)
+                MethodDispatcher::new(Arc::clone(&served), Arc::clone(&egresses), run)
             });
         }
         module

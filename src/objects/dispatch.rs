@@ -33,7 +33,7 @@ use serde::Deserialize;
 
 use crate::arguments::{ArgumentSource, Arguments, Called, NoResultReason};
 use crate::built_in;
-use crate::call::StoredCall;
+use crate::call::{CallMessage, StoredCall};
 use crate::class::{InputKind, Method};
 use crate::cx::{Cx, UntypedContext};
 use crate::egress::Egresses;
@@ -43,13 +43,11 @@ use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
 use crate::rejection::is_rejection;
 use crate::served_class::ServedClass;
-use crate::timed_removals::{self, WindowedTypes};
 
 /// The function that routes messages to the methods of one type of object. Each worker has its own.
 pub(crate) struct MethodDispatcher {
     served: Arc<ServedClass>,
     egresses: Arc<Egresses>,
-    windowed: Arc<WindowedTypes>,
     run: RunFn,
     snapshot: FieldsSnapshot,
     buffer: Vec<u8>,
@@ -158,13 +156,8 @@ impl StatefulFunction for MethodDispatcher {
 }
 
 impl MethodDispatcher {
-    pub(crate) fn new(
-        served: Arc<ServedClass>,
-        egresses: Arc<Egresses>,
-        windowed: Arc<WindowedTypes>,
-        run: RunFn,
-    ) -> Self {
-        Self { served, egresses, windowed, run, snapshot: FieldsSnapshot::default(), buffer: Vec::new() }
+    pub(crate) fn new(served: Arc<ServedClass>, egresses: Arc<Egresses>, run: RunFn) -> Self {
+        Self { served, egresses, run, snapshot: FieldsSnapshot::default(), buffer: Vec::new() }
     }
 
     fn route(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
@@ -281,7 +274,10 @@ impl MethodDispatcher {
             && (call.key.is_some() || context.caller() == Some(context.self_address()))
             && let Some(delay) = self.served.removal_delay(context)?
         {
-            return Ok(timed_removals::postpone(context, &call.key.unwrap_or_default(), delay)?);
+            let own = context.self_address();
+            let token =
+                CallMessage { to: own.clone(), key: call.key.clone().unwrap_or_default(), call }.token(own);
+            return Ok(context.send_after_with_token(delay, own.clone(), message.clone(), &token)?);
         }
 
         match (self.named(&call.method), call.method.as_str()) {
@@ -382,12 +378,7 @@ impl MethodDispatcher {
     /// it becomes a dead letter. A waiting object is told of a failure, never of a rejection, which would
     /// mean that nothing has happened.
     fn on_continuation(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
-        let mut question: StoredQuestion = parse(message)?;
-        if let Some(ticket) = question.ticket.take() {
-            return Ok(questions::on_carried_timeout(context, &ticket, &question)?);
-        }
-
-        let StoredQuestion { then, answers, reply, .. } = question;
+        let StoredQuestion { then, answers, reply, .. } = parse(message)?;
         let source = ArgumentSource::Call(&then, Some(answers.into_iter().flatten().collect()));
         match (self.call(context, self.named(&then.method)?, message, source, reply.clone()), reply) {
             (Err(NoResultReason::Error(error)), None) if is_rejection(&error) => {
@@ -453,7 +444,7 @@ impl MethodDispatcher {
         source: ArgumentSource<'_>,
         reply: Option<ReplyTo>,
     ) -> HandlerResult {
-        let Self { served, egresses, windowed, run, snapshot, buffer } = self;
+        let Self { served, egresses, run, snapshot, buffer } = self;
         let method = &served.class.methods[index];
         if let ArgumentSource::Call(call, answers) = &source
             && call.args.len() + usize::from(answers.is_some()) > method.parameters.len()
@@ -461,16 +452,8 @@ impl MethodDispatcher {
             return Err(too_many_arguments(served.class.title, method).into());
         }
         let arguments = Arguments::new(served, method, source, reply.is_some());
-        let effects = UntypedContext {
-            context,
-            egresses,
-            windowed,
-            message,
-            buffer,
-            reply,
-            fault: None,
-            is_forgotten: false,
-        };
+        let effects =
+            UntypedContext { context, egresses, message, buffer, reply, fault: None, is_forgotten: false };
         run(MethodCall { served, index, snapshot, arguments, effects })
     }
 

@@ -51,7 +51,6 @@ pub mod refresh;
 mod rejection;
 mod served_class;
 mod shape;
-mod timed_removals;
 mod warnings;
 mod wiring;
 

@@ -43,7 +43,6 @@ fn message(message: &Value, time: &dyn Fn(u64) -> String) -> Option<String> {
     let name = message["windows"].as_str()?;
     Some(match message.get("closed") {
         Some(closed) => format!("window {name} {}", window(closed, time)?),
-        None if message.get("cancels").is_some() => "cancel a postponed forget()".to_owned(),
         None => format!("close the due windows of {name}"),
     })
 }

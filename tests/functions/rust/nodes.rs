@@ -243,7 +243,7 @@ fn a_client_gets_the_reason_of_a_rejection_and_status_names_a_failed_task() {
     assert_eq!(run(&node, "state export hotel/desk").1.trim_end(), "id,guests\na,2");
     assert_eq!(node.ask(&["dlq", "list"])["letters"], serde_json::json!([]));
 
-    assert_says(&post("a/receipt", "{}"), "500 the request failed: `fogfun why` shows the reason");
+    assert_says(&post("a/receipt", "{}"), "500 the request failed, and is kept as a dead letter");
     assert_says(&run(&node, "status").1, "A question to hotel/printer failed: out of paper");
     assert_says(&run(&node, "why hotel/desk/a").1, "runs hotel/printer null");
 }

@@ -160,8 +160,8 @@ async fn take(
             counters.replied += 1;
             // Do not send the reason: it quotes the program's code, and this port has no authentication.
             // A method that replies with the failure of its question leaves no dead letter.
-            let text = "the request failed: `fogfun why` shows the reason, and so does `fogfun dlq list` if \
-                the request is kept as a dead letter";
+            let text = "the request failed, and is kept as a dead letter: `fogfun dlq list` shows why. If only \
+                a question of it has failed, there may be none, and `fogfun why` shows the reason";
             Ok(answer::text(StatusCode::INTERNAL_SERVER_ERROR, text))
         }
         Answer::Replied(value) if value.typename == REFUSAL_TYPENAME => {

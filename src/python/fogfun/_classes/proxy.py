@@ -16,11 +16,10 @@ from .._calls.records import now
 from .._values.sent import AwaitableSent, Sent
 from .._values.typed import LazyMessage, to_value
 from .._values.zones import timer_delay
-from .._windows import removal_cancellation
 from .declarations import to_timedelta
 from .members import Members
 from .methods import CALL, Method
-from .tokens import postponed_key, tokens
+from .tokens import tokens
 
 
 class Proxy:
@@ -71,7 +70,7 @@ def cancel_timer(context: Any, bound: Any, key: str | int) -> None:
         raise TypeError(
             "`cancel` takes the timer's method without parentheses: `self.cancel(self.check)`"
         ) from None
-    token = _claim_token(context, members, target.id, method, key)
+    token = _claim_token(context, members.typename, target.id, method, key)
     _cancel(context, token)
 
 
@@ -122,21 +121,18 @@ def _stand_in(members: Members, method: Method) -> Callable[..., Sent]:
         if is_removal and (key != "" or (typename, id) != (context.address.typename, context.address.id)):
             # The key tells a timer from a message. An own timer without a key is known by its sender.
             message = LazyMessage(typename, id, to_value(CALL, {"method": method.name, "key": f"{key}"}))
-        token = _claim_token(context, members, id, method, key)
+        token = _claim_token(context, typename, id, method, key)
         context.set_timer(delay_ms, message, token)
         return result
 
     return send
 
 
-def _claim_token(context: Any, members: Members, id: str, method: Method, key: str | int) -> str:
-    """Returns a timer's token, and cancels the timers that may stand in its place under other tokens."""
-    typename = members.typename
+def _claim_token(context: Any, typename: str, id: str, method: Method, key: str | int) -> str:
+    """Returns a timer's token, and cancels the timers that older code may have set in its place."""
     sender = context.address
     if sender.id != id or sender.typename != typename:
         token, former = tokens(f"{sender.typename}>{typename}", f"({json.dumps(id)})", method.name, key)
-        if method is members.removal and members.windows:
-            _cancel_postponed_removal(context, members, id, key)
     else:
         token, former = tokens(typename, "", method.name, key)
         if method.former_token:
@@ -144,13 +140,6 @@ def _claim_token(context: Any, members: Members, id: str, method: Method, key: s
     if former:
         _cancel(context, former)
     return token
-
-
-def _cancel_postponed_removal(context: Any, members: Members, id: str, key: str | int) -> None:
-    """A removal that waits for overdue windows is a timer of its object, so only a message can reach it."""
-    token, _ = tokens(members.typename, "", "forget", postponed_key(context.address, key))
-    windows = next(iter(members.windows))
-    context.send_once(removal_cancellation(members.typename, id, windows, token))
 
 
 def _refuse_field(*_: object) -> None:

@@ -13,8 +13,6 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from statefun import SdkAddress
-
 _TOKEN_BYTES_MAX = 128
 # What follows the types may take half of a token, so that a rename cannot make it too long.
 _REST_BYTES_MAX = 64
@@ -29,11 +27,6 @@ def tokens(types: str, id: str, method: str, key: str | int) -> tuple[str, str |
     if len(rest.encode()) <= _REST_BYTES_MAX:
         return former, None
     return _bounded(f"{types}.#{_digest(rest)[:_DIGEST_CHARACTERS]}"), former
-
-
-def postponed_key(setter: SdkAddress, key: str | int) -> str:
-    """Returns the key under which an object postpones the removal that another object has set."""
-    return f"{setter.typename}/{setter.id}:{key}"
 
 
 def _bounded(token: str) -> str:
