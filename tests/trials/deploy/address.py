@@ -133,7 +133,7 @@ def swarm_without_its_broker(user: User, release: Path) -> None:
 
     attic = user.site.lan.engines[0]
     attic.pull_power()
-    await_swarm_without_attic(user)
+    await_swarm(user, asked="cellar", state_of_attic="Down")
     without = "fogfun deploy --without pi@attic"
     user.expect(without, "broker is on the missing board", f"{without} --address", code=4)
     user.expect(f"{without} --address {ATTIC}", "own address of pi@attic", code=1)
@@ -142,9 +142,8 @@ def swarm_without_its_broker(user: User, release: Path) -> None:
         devices.check("two boards become the broker while Mosquitto's board is dead")
         user.expect(f"{without} --unset address", "needs all boards", code=1)
         user.site.power_on(attic)
-        until(
-            "attic is back", lambda: user.laptop.succeeds("fogfun deploy --dry-run"), seconds=PATIENCE_SECONDS
-        )
+        # The returning manager may cause an election, after which all machines are unknown for a moment.
+        await_swarm(user, asked="attic", state_of_attic="Ready")
         user.expect("fogfun deploy", "pi@attic: share the address")
         devices.check("the next full deploy completes the address")
 
@@ -158,18 +157,20 @@ def swarm_without_its_broker(user: User, release: Path) -> None:
 def new_card_for_broker(user: User, room: str) -> Iterator[Devices]:
     user.site.insert_new_cards("attic")
     with contextlib.closing(Devices(user, ATTIC, room)) as devices:
-        await_swarm_without_attic(user)
+        await_swarm(user, asked="cellar", state_of_attic="Down")
         # By now the node pauses for long between two attempts, so the devices would come first.
         time.sleep(60)
         yield devices
 
 
-def await_swarm_without_attic(user: User) -> None:
+def await_swarm(user: User, *, asked: str, state_of_attic: str) -> None:
     def is_settled() -> bool:
-        machines = user.type("ssh root@cellar docker node ls --format {{.Hostname}},{{.Status}} || true")
-        return set(machines.split()) == {"attic,Down", "cellar,Ready", "kitchen,Ready"}
+        machines = user.type(
+            f"ssh root@{asked} " + "docker node ls --format {{.Hostname}},{{.Status}} || true"
+        )
+        return set(machines.split()) == {f"attic,{state_of_attic}", "cellar,Ready", "kitchen,Ready"}
 
-    until("the Swarm misses attic", is_settled, seconds=PATIENCE_SECONDS, pause=1)
+    until(f"attic is {state_of_attic}", is_settled, seconds=PATIENCE_SECONDS, pause=1)
 
 
 def bad_days(user: User, devices: Devices) -> None:
