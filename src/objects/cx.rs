@@ -15,7 +15,6 @@ use crate::egress::Egresses;
 use crate::encoding::json_value;
 use crate::outputs::FilledOutput;
 use crate::questions::{self, Ask, Part, Question, ReplyTo};
-use crate::timed_removals::WindowedTypes;
 
 /// The context of a method of the object `F`.
 ///
@@ -33,7 +32,6 @@ pub struct Cx<'a, 'c, F> {
 pub(crate) struct UntypedContext<'a, 'c> {
     pub(crate) context: &'a mut Context<'c>,
     pub(crate) egresses: &'a Egresses,
-    pub(crate) windowed: &'a WindowedTypes,
     pub(crate) message: &'a TypedValue,
     /// Holds the JSON of one value at a time.
     pub(crate) buffer: &'a mut Vec<u8>,
@@ -299,7 +297,6 @@ impl UntypedContext<'_, '_> {
             message.call.key = Some(message.key.clone());
         }
 
-        self.windowed.cancel_postponed(self.context, &message)?;
         let token = message.token(self.context.self_address());
         let call = self.encode(&message.call)?;
         self.context.send_after_with_token(delay, message.to, call, &token)?;
@@ -308,7 +305,6 @@ impl UntypedContext<'_, '_> {
     }
 
     fn cancel_timer(&mut self, message: &CallMessage) -> Result {
-        self.windowed.cancel_postponed(self.context, message)?;
         self.context.cancel(&message.token(self.context.self_address()))?;
         self.context.drop_repeated_timer_changes();
         Ok(())

@@ -378,7 +378,12 @@ impl MethodDispatcher {
     /// it becomes a dead letter. A waiting object is told of a failure, never of a rejection, which would
     /// mean that nothing has happened.
     fn on_continuation(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
-        let StoredQuestion { then, answers, reply, .. } = parse(message)?;
+        let mut question: StoredQuestion = parse(message)?;
+        if let Some(ticket) = question.ticket.take() {
+            return Ok(questions::on_carried_timeout(context, &ticket, &question)?);
+        }
+
+        let StoredQuestion { then, answers, reply, .. } = question;
         let source = ArgumentSource::Call(&then, Some(answers.into_iter().flatten().collect()));
         match (self.call(context, self.named(&then.method)?, message, source, reply.clone()), reply) {
             (Err(NoResultReason::Error(error)), None) if is_rejection(&error) => {

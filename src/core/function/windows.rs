@@ -145,9 +145,6 @@ struct Message<A> {
     closed: Option<Open<A>>,
     #[serde(rename = "due", skip_serializing_if = "Option::is_none")]
     due_ms: Option<i64>,
-    /// The token of a postponed removal, which its setter has cancelled or replaced.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cancels: Option<String>,
 }
 
 impl<A> Windows<A> {
@@ -378,11 +375,6 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         message: &TypedValue,
     ) -> Result<Option<Window<A>>, FunctionError> {
         let message: Message<A> = serde_json::from_slice(message.bytes())?;
-        if let Some(token) = &message.cancels {
-            context.cancel(token)?;
-            return Ok(None);
-        }
-
         let now = context.now();
         if let Some(Open { start_ms, end_ms, value, weight }) = message.closed {
             let start = Timestamp::from_millisecond(start_ms)?.to_zoned_datetime(now.time_zone().clone());
@@ -426,7 +418,7 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
     }
 
     fn message(&self, closed: Option<Open<A>>, due_ms: Option<i64>) -> TypedValue {
-        let message = Message { windows: self.name.to_owned(), closed, due_ms, cancels: None };
+        let message = Message { windows: self.name.to_owned(), closed, due_ms };
         TypedValue::new(MESSAGE_TYPENAME, json::encode(MESSAGE_TYPENAME, &message))
     }
 
@@ -481,14 +473,6 @@ pub fn removal_delay(context: &mut Context<'_>, name: &SmolStr) -> Result<Option
     // A timer whose time has passed was cancelled by the operator, or has become a dead letter.
     let delay_ms = timer.due_ms + REMOVAL_MARGIN_MS - context.now().timestamp().as_millisecond();
     Ok((delay_ms > 0).then(|| Duration::from_millis(delay_ms.unsigned_abs())))
-}
-
-/// Returns the message that makes an object with the windows `name` cancel its postponed removal. Version
-/// 0.1.3 takes it for an outdated timer, and ignores it.
-pub fn removal_cancellation(name: &str, token: &str) -> TypedValue {
-    let cancels = Some(token.to_owned());
-    let message = Message::<()> { windows: name.to_owned(), closed: None, due_ms: Some(0), cancels };
-    TypedValue::new(MESSAGE_TYPENAME, json::encode(MESSAGE_TYPENAME, &message))
 }
 
 /// Whether another object has sent the message. An HTTP client has the namespace of the connectors.

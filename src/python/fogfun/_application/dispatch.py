@@ -28,7 +28,6 @@ from .._classes.fields import EXPIRED
 from .._classes.inputs import Kind
 from .._classes.members import Members
 from .._classes.methods import CALL, Method
-from .._classes.tokens import postponed_key
 from .._classes.topics import match_topic
 from .._codecs.packing import unpack
 from .._questions.answers import TYPES, Answers, reply_with
@@ -199,11 +198,9 @@ class Dispatcher:
     def _pass_removal(self, instance: Any, call: dict[str, Any]) -> Any:
         """A timer for `forget` sets itself again while a window is open that a downtime has delayed."""
         context = instance.context
-        is_own = context.caller == context.address
-        is_timer = is_own or "key" in call
+        is_timer = "key" in call or context.caller == context.address
         if is_timer and (delay := removal_delay(context, self.members.windows)):
-            key = call.get("key", "") if is_own else postponed_key(context.caller, call["key"])
-            return instance.after(delay, key=key).forget()
+            return instance.after(delay, key=call.get("key", "")).forget()
         return instance.forget()
 
     def _matching(self, headers: bytes) -> list[tuple[Method, dict[str, str]]]:

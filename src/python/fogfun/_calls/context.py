@@ -206,12 +206,6 @@ class CallContext(UserFacingContext):
         changes.append(change)
         self.add_effect("a change of a timer", (_join, change))
 
-    def send_once(self, message: Message) -> None:
-        """Sends a message, unless this call has already sent it in this way."""
-        encoded = encode_message(message)
-        if encoded not in self.sent:
-            self.add_effect("a message", encoded)
-
     def reserve_message(self) -> Callable[[Message], None]:
         """Keeps a place among this call's messages, and returns the function that fills it."""
         place: list[bytes] = []

@@ -410,9 +410,6 @@ def handle_windows_message(specs: list[Any], context: CallContext, message: Mess
     if not is_from_function(context):
         raise Reject(f"a record from outside must not have the type {WINDOWS_MESSAGE}")
     said = message.as_type(_MESSAGE)
-    if "cancels" in said:
-        return context.cancel_delayed_message(said["cancels"])
-
     for spec in specs:
         if isinstance(spec, Windows) and spec.name == said["windows"]:
             return spec._handle(context, said)
@@ -431,15 +428,6 @@ def removal_delay(context: CallContext, names: Iterable[str]) -> timedelta:
                 # A timer whose time has passed was cancelled by the operator, or has become a dead letter.
                 delay = max(delay, timer["due"] + _REMOVAL_MARGIN - _now(context))
     return timedelta(milliseconds=delay)
-
-
-def removal_cancellation(typename: str, id: str, windows: str, token: str) -> Message:
-    """Makes an object cancel its postponed removal. Version 0.1.3 ignores this, as an outdated timer."""
-    return LazyMessage(typename, id, to_value(_MESSAGE, {"windows": windows, "due": 0, "cancels": token}))
-
-
-def is_removal_cancellation(value: Any) -> bool:
-    return value.typename == WINDOWS_MESSAGE and "cancels" in json.loads(value.value)
 
 
 def _takes_two_arguments(function: Any) -> bool:

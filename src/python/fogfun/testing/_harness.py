@@ -33,7 +33,6 @@ from .._values.states import JSON_TYPE, check_keys
 from .._values.typed import CONTENT, KAFKA_RECORD, NOTHING_AT, RECORD_TYPE, WINDOWS_MESSAGE, LazyMessage, read_state, to_state, value_parts
 from .._values.wire import field as wire_field, varint
 from .._values.zones import Zone, in_zone, local_time
-from .._windows import is_removal_cancellation
 from . import _rules
 from ._asked import answer_question, take_question
 from ._clock import Address, Clock
@@ -605,8 +604,7 @@ def _store(mutations: Any, states: Dict[str, TypedValue]) -> None:
 def _effects(result: Any) -> Effects:
     effects = Effects()
     for sent in result.outgoing_messages:
-        if not is_removal_cancellation(sent.argument):
-            effects.messages.append(_sent(sent))
+        effects.messages.append(_sent(sent))
     for sent in result.delayed_invocations:
         if sent.is_cancellation_request:
             effects.cancelled.append(sent.cancellation_token)

@@ -50,7 +50,6 @@ class Charger(Function, app=app):
             if verb == "expire-with-key": self.after(60 * minutes, key="k").forget()
             if verb == "expire-by-desk": Desk.of(self.id).expire(minutes)
             if verb == "stay": self.cancel(self.forget, key="k")
-            if verb == "stay-by-desk": Desk.of(self.id).keep()
             if verb == "ask": self.ask(Article.of("tea").target, 15, timeout=60).then(self.priced)
             if verb == "tell": Charger.of(self.id).run(steps="bill")
             if verb == "forward": Charger.of("total").run(steps=f"hours {minutes}")
@@ -79,9 +78,6 @@ class Desk(Function, app=app):
 
     def expire(self, minutes: int):
         Charger.of(self.id).after(60 * minutes).forget()
-
-    def keep(self):
-        self.cancel(Charger.of(self.id).forget)
 
     @on_request
     def feed(self, *, records: list[str]):
@@ -289,8 +285,6 @@ class DowntimeTest(unittest.TestCase):
             ("expire-with-key", "stay", "hour 1, bill 1"),
             ("expire-by-desk", "ask", "hour 1, cost 30, bill 0"),
             ("expire-by-desk", "tell", "hour 1, bill 1, bill 0"),
-            ("expire-by-desk", "expire 1440", "hour 1, bill 0"),
-            ("expire-by-desk", "stay-by-desk", "hour 1, bill 1"),
         ]:
             edit = ("self.kwh += hour.sum", f"self.kwh += hour.sum; self.run(steps={step!r})")
             for downtime in (0, 5 * HOUR):
@@ -301,26 +295,6 @@ class DowntimeTest(unittest.TestCase):
                 harness.advance(4 * HOUR)
                 run(harness, "bill")
                 self.assertEqual(", ".join(results(harness)), expected, (removal, step, downtime))
-
-    def test_another_setter_keeps_the_next_session(self):
-        for step in ("stay-by-desk", "expire-by-desk 180"):
-            # After ten minutes, the removal has been postponed a second time.
-            for seconds in (0, 600):
-                harness = self.after_downtime("hours 0, slides 0, expire-by-desk 180")
-                harness.advance(seconds)
-                run(harness, step)
-                harness.advance(2 * HOUR)
-                run(harness, "bill")
-                self.assertEqual(results(harness), ["hour 1", "slide 1", "slide 1", "bill 1"])
-
-    def test_another_setter_neither_cancels_an_own_removal_nor_revives_the_object(self):
-        edit = ("kwh: float = 0", 'kwh: float = Field(0, publish="kwh/{id}")')
-        harness = self.after_downtime("hours 0, expire 180", edit)
-        run(harness, "stay-by-desk")
-        harness.advance(180)
-        effects = harness.call("home/desk", "x", "keep")
-        self.assertEqual((effects.messages, effects.published), ([], []))
-        self.assert_removed(harness)
 
     def test_a_timed_removal_follows_a_window_that_fails(self):
         harness = self.after_downtime("hours 6")

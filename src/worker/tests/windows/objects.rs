@@ -50,9 +50,7 @@ impl Charger {
                 "expire-with-key" => cx.after(MINUTE * number.unsigned_abs(), removal.key("k")),
                 "stay" => cx.cancel(removal.key("k")),
                 "expire-by-desk" => cx.send(Charger::of("desk").record(format!("expire-x {number}"))),
-                "stay-by-desk" => cx.send(Charger::of("desk").record("keep-x".to_owned())),
                 "expire-x" => cx.after(MINUTE * number.unsigned_abs(), removal),
-                "keep-x" => cx.cancel(removal),
                 "ask" => cx.ask(Charger::of("tariff").price(), MINUTE, cx.me().priced()),
                 "tell" => cx.send(cx.me().record("bill".to_owned())),
                 "forward" => cx.send(Charger::of("total").record(format!("hours {number}"))),
@@ -232,8 +230,6 @@ fn what_an_overdue_window_starts_has_its_live_outcome() {
         ("expire-with-key", "stay", "hour 1, bill 1"),
         ("expire-by-desk", "ask", "hour 1, cost 30, bill 0"),
         ("expire-by-desk", "tell", "hour 1, bill 1, bill 0"),
-        ("expire-by-desk", "expire 1440", "hour 1, bill 0"),
-        ("expire-by-desk", "stay-by-desk", "hour 1, bill 1"),
     ] {
         let record = format!("hours 0, at-hour {step}, {removal} 180");
         let mut node = ChargerNode::after_downtime(&record);
@@ -241,35 +237,6 @@ fn what_an_overdue_window_starts_has_its_live_outcome() {
         let results = node.handle(&["bill"]);
         assert_eq!(results.join(", "), expected, "{record}");
     }
-}
-
-#[test]
-fn another_setter_keeps_the_next_session_through_a_crash() {
-    for step in ["stay-by-desk", "expire-by-desk 180"] {
-        for calls in 0..4 {
-            let mut node = ChargerNode::after_downtime("hours 0, expire-by-desk 180");
-            node.0.bench.send(&address("test/charger", "x"), step);
-            node.0.bench.run(0, calls);
-            node.0.bench.commit();
-            node.0.restart(1);
-            assert_eq!(node.wait(3), ["hour 1"]);
-            assert_eq!(node.handle(&["bill"]), ["bill 1"], "{step}, {calls} calls");
-        }
-    }
-}
-
-#[test]
-fn another_setter_neither_cancels_an_own_removal_nor_revives_the_object() {
-    let mut node = ChargerNode::after_downtime("hours 0, expire 180");
-    node.handle(&["stay-by-desk"]);
-    node.wait(3);
-    assert_eq!(node.0.bench.status(0).dead_letters, 0);
-    let of_desk = node.stored();
-
-    node.0.bench.send(&address("test/charger", "desk"), "keep-x");
-    node.wait(0);
-    assert_eq!(node.stored(), of_desk);
-    assert_eq!(node.handle(&["bill"]), ["bill 0"]);
 }
 
 #[test]
