@@ -73,7 +73,7 @@ function describe({ key, name, label, detail, trouble }, wires) {
     const itself = wires.find(({ from, to }) => from === key && to === key)?.a_minute;
     const details = [detail, itself && `${short(itself)} to itself`].filter(Boolean);
     const fails = Boolean(trouble) && !countsDeadLetters(trouble);
-    return { key, name: label ?? typeName(name), detail: details.join(", "), trouble, fails };
+    return { key, name: label ?? typeName(name), isTopic: Boolean(label), detail: details.join(", "), trouble, fails };
 }
 
 /** The class of an arrow. It is broken only if nothing flows while its sender is failing. */
@@ -92,19 +92,22 @@ function tree(places, wires, page) {
         if (isFirst) listed.add(key);
         const place = places.get(key);
         const href = linkOf(place, page);
-        const name = h(place.fails ? "strong.need" : "strong", place.name);
+        const name = h(place.fails ? "strong.need" : "strong", breakable(place.name));
         const sent = isFirst ? wires.filter(({ from }) => from === key) : [];
         return h("li",
             h("div.place",
                 wire && elbow(lookOf([wire])),
                 h("p", href ? h("a", { href }, name) : name, " ",
-                    isFirst && [h("small.soft", place.detail), " ", h("small.need", place.trouble)]),
+                    isFirst && [h("small.soft", breakable(place.detail)), " ", h("small.need", place.trouble)]),
                 wire && h(wire.a_minute ? "span" : "span.soft", short(wire.a_minute))),
             sent.length > 0 && h("ul", sent.map((next) => row(next.to, next))));
     };
     const keys = [...places.keys()].sort((a, b) => columnOf(a) - columnOf(b));
     return h("ul.tree", keys.map((key) => !listed.has(key) && row(key)));
 }
+
+/** Lets the browser break a text after each slash. */
+const breakable = (text) => text.split("/").map((level, index) => (index === 0 ? level : ["/", h("wbr"), level]));
 
 const elbow = (look) => svg("svg", { width: 24, height: 20, role: "img", "aria-label": "to" },
     svg(`path.wire${look}`, { d: "M5 0V9q0 6 6 6H16", "stroke-width": 2 }),
@@ -125,7 +128,7 @@ function picture(places, wires, { width, columns }, page) {
 
     const at = new Map(places.map((place) => {
         const { column, row } = drawn.spots.get(place.key);
-        const name = fit(place.name, NAME, widths[column]);
+        const name = place.isTopic ? fitTopic(place.name, places, widths[column]) : fit(place.name, NAME, widths[column]);
         const x = left[column];
         return [place.key, { x, y: 20 + row * ROW_HEIGHT, column, name, end: x + measure(name, NAME) }];
     }));
@@ -167,6 +170,19 @@ function fit(text, font, room) {
     let end = text.length;
     while (0 < end && room < measure(`${text.slice(0, end)}…`, font)) end -= 1;
     return end ? `${text.slice(0, end)}…` : "";
+}
+
+/** Shortens a topic at its start, which topics often share, unless the start distinguishes it better than the end. */
+function fitTopic(topic, places, room) {
+    const head = fit(topic, NAME, room);
+    if (head === topic) return topic;
+
+    let tail = topic;
+    while (tail && measure(`…${tail}`, NAME) > room) tail = tail.slice(1);
+
+    const sameHead = places.filter(({ name }) => name.startsWith(head.slice(0, -1)));
+    const sameTail = places.filter(({ name }) => name.endsWith(tail));
+    return sameHead.length < sameTail.length ? head : `…${tail}`;
 }
 
 /** Returns the column widths: narrow columns get what they need, and wide ones share the rest equally. */

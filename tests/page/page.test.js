@@ -578,6 +578,28 @@ promise("each of 15 classes has its own topics, and one row for its outputs", { 
     }
 });
 
+promise("long topics keep distinct labels, and break after a slash on a phone", { day: "quiet" }, async ({ board, page, open }) => {
+    const shared = Array(12).fill("groundfloor").join("/");
+    const topics = ["door", "room"].flatMap((name) => [`${shared}/${name}`, `${name}/${shared}`]);
+    const places = [{ key: "fn:a/f", name: "a/f" }, ...topics.map((topic) => ({ key: `out:${topic}`, name: "a/out", topic }))];
+    const wires = topics.map((topic) => ({ from: "fn:a/f", to: `out:${topic}`, a_minute: 1, total: 1 }));
+    const now = { ...board.now(), flow: { places, wires } };
+    board.now = () => now;
+
+    await open();
+    const labels = await page.locator(".flow .name", { hasText: "…" }).allTextContents();
+    assert.equal(new Set(labels).size, topics.length);
+
+    await page.setViewportSize({ width: 390, height: 800 });
+    await page.evaluate(() => dispatchEvent(new Event("resize")));
+    const linesOfLevels = await page.locator(".flow strong").last().evaluate((name) => [...name.childNodes].map((level) => {
+        const range = document.createRange();
+        range.selectNodeContents(level);
+        return range.getClientRects().length;
+    }));
+    assert.equal(Math.max(...linesOfLevels), 1);
+});
+
 promise("the detail of a failure stands below its headline", { day: "trouble" }, async ({ board, page, open }) => {
     const parts = { headline: "Too hot", detail: "(app.py, line 9)" };
     const now = board.now();
