@@ -12,6 +12,7 @@ from typing import Any
 
 from .._application.app import App, classes_of, settings_of
 from .._classes.declarations import lacking_unit
+from .constraints import ignored_constraints
 from .lost_inputs import lost_inputs
 from .mistakes import mistakes
 from .schema import declarations
@@ -27,7 +28,7 @@ def review(app: App) -> str:
         findings["topics"] = [(output.id, output.to) for output in outputs if output.has_keywords_in_topic()]
         # The node shows each text under this key as a warning.
         unused = filter(None, (it.unused_value() for it in outputs))
-        findings["unused_values"] = [*dict.fromkeys(unused), *lacking_units(app)]
+        findings["unused_values"] = [*dict.fromkeys(unused), *lacking_units(app), *ignored_constraints(app)]
         findings["declarations"] = json.dumps(declarations(app)) + "\n"
     except Exception as error:
         # Code that defies the review must not keep the application from starting.

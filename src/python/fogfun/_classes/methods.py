@@ -87,7 +87,6 @@ class Method:
 
     def encode_reply(self, result: Any) -> Any:
         """Returns the plain form of what the method has returned. Bytes stay as they are."""
-        result = self.own_result(result)
         return result if isinstance(result, (bytes, bytearray)) else self._results.dump_any(result)
 
     @staticmethod

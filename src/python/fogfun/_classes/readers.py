@@ -125,7 +125,7 @@ class RecordReader:
         is_payload = mismatch.value is payload
         if is_payload and payload in ("", None) and context.argument[HAS_VALUE]:
             return self._skip(context, f"needs `{mismatch.path}`, but the payload has no value")
-        means_field = is_payload and f'"{mismatch.path}"' in str(context.argument[CONTENT])
+        means_field = is_payload and _may_mean_field(mismatch, context.argument[CONTENT])
         remedy = ". For a JSON field, write `*` before the parameter" if means_field else ""
         # For other types, released applications rely on the dead letter of a request that does not fit.
         error = Refuse if self._is_request and isinstance(mismatch, Invalid) else Reject
@@ -138,6 +138,13 @@ class RecordReader:
             # Unlike a device's report, a request or a message was meant for this very method.
             raise Reject(reason) from None
         return Skipped(f"{topic}: {reason}", self._name)
+
+
+def _may_mean_field(mismatch: Mismatch, content: bytes) -> bool:
+    """Whether a payload that does not fit its parameter seems to have a JSON field for that parameter."""
+    if isinstance(mismatch, Invalid):
+        return isinstance(mismatch.value, dict) and isinstance(mismatch.value.get(mismatch.path), dict)
+    return f'"{mismatch.path}"' in str(content)
 
 
 def _load_payload(codec: Codec, payload: Any, name: str) -> Any:

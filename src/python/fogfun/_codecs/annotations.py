@@ -6,6 +6,7 @@ import dataclasses
 import enum
 import sys
 import types
+import typing
 from abc import ABC, abstractmethod
 from collections import abc
 from typing import Any, Dict, Final, Literal, NamedTuple, TypeVar, Union, get_args, get_origin
@@ -47,6 +48,13 @@ Attributes = Dict[str, Attribute]
 """By their keys."""
 
 
+class ModelType(NamedTuple):
+    """A type that Pydantic reads as a whole: a model or a union of models, perhaps `Annotated`."""
+
+    hint: Any
+    classes: tuple[Any, ...]
+
+
 class Codecs(ABC):
     """Builds the codecs for the annotations of one file, whose globals are `names`."""
 
@@ -55,12 +63,16 @@ class Codecs(ABC):
         # A dataclass or an alias may contain itself, so its codec is known here before its parts.
         self._named: dict[Any, Codec] = {}
         self.has_dataclass = False
+        self.has_model = False
 
     def of(self, annotation: Any, bound: Bound | None = None) -> Codec:
         bound = bound or {}
         hint = evaluate(annotation, self._names)
         kind = get_origin(hint) or hint
         arguments = get_args(hint)
+        if isinstance(hint, ModelType):
+            self.has_model = True
+            return self._of_model(hint)
         if (isinstance(hint, TypeVar) or hint is bytes) and hint in bound:
             return bound[hint]
         if hint is Any or hint is object or isinstance(hint, TypeVar):
@@ -74,7 +86,8 @@ class Codecs(ABC):
             return self._of_alias(kind, self._bind(kind.__type_params__, arguments, bound))
         if kind in UNIONS:
             hints = [option for option in arguments if option is not type(None)]
-            either = self.of(hints[0], bound) if len(hints) == 1 else self._of_union(hints, bound)
+            joined = self._join_models(hints, bound)
+            either = self.of(joined[0], bound) if len(joined) == 1 else self._of_union(joined, bound)
             return self._of_optional(either) if len(hints) < len(arguments) else either
         if kind is Literal:
             return self._of_choice({value: value for value in arguments})
@@ -94,10 +107,33 @@ class Codecs(ABC):
         codecs = {variable: self.of(argument, bound) for variable, argument in zip(variables, arguments)}
         return {**bound, **codecs}
 
+    def _join_models(self, hints: list[Any], bound: Bound) -> list[Any]:
+        """Makes one option of all models in a union, so that Pydantic chooses among them."""
+        if len(hints) == 1 or "pydantic" not in sys.modules:
+            return hints
+
+        codecs = [self.of(hint, bound) for hint in hints]
+        models = {index: it.shape[1] for index, it in enumerate(codecs) if it.shape[0] == "model"}
+        # The joined option would lose the `Key` of a single model.
+        if len(models) < 2 or any(codecs[index].key for index in models):
+            return hints
+
+        options = tuple(model.hint for model in models.values())
+        classes = tuple(cls for model in models.values() for cls in model.classes)
+        joined = [hint for index, hint in enumerate(hints) if index not in models]
+        joined.insert(min(models), ModelType(Union[options], classes))
+        return joined
+
     def _of_annotated(self, hint: Any, metadata: tuple[Any, ...], bound: Bound) -> Codec:
         keys = [it for it in metadata if isinstance(it, Key)]
         has_base64 = any(key.base64 for key in keys)
         codec = self.of(hint, {**bound, bytes: BASE64} if has_base64 else bound)
+
+        # The metadata of a model, such as a discriminator, is for Pydantic.
+        if model := model_type_of(codec):
+            annotated = self._of_model(model._replace(hint=typing.Annotated[(model.hint, *metadata)]))
+            codec = self._of_optional(annotated) if codec.is_optional else annotated
+
         names = [key.name for key in keys if key.name is not None]
         return codec._replace(key=names[-1]) if names else codec
 
@@ -149,7 +185,7 @@ class Codecs(ABC):
         if codec := self._of_scalar(cls):
             return codec
         if is_model(cls):
-            return self._of_model(cls)
+            return self.of(ModelType(cls, (cls,)))
         if cls is type(None):
             raise TypeError(
                 "a field hides a type of the same name, as in `date: Optional[date] = None`: rename the"
@@ -158,9 +194,10 @@ class Codecs(ABC):
         name = getattr(cls, "__name__", cls)
         raise TypeError(f"a `{name}` cannot be stored or sent: use a dataclass, a list or a dictionary")
 
-    def _of_model(self, cls: Any) -> Codec:
+    def _of_model(self, model: ModelType) -> Codec:
+        name = model.classes[0].__name__
         raise TypeError(
-            f"the Pydantic model `{cls.__name__}` cannot be stored in a field or a message: use a dataclass"
+            f"the Pydantic model `{name}` cannot be stored in a field or a message: use a dataclass"
         )
 
     def _of_choice(self, values: dict[Any, Any]) -> Codec:
@@ -196,6 +233,12 @@ def add_attribute(attributes: Attributes, name: str, codec: Codec, *, is_require
     if key in attributes:
         raise TypeError(f"`{attributes[key].name}` and `{name}` both have the key `{key}`: change one")
     attributes[key] = Attribute(name, key, codec, is_required)
+
+
+def model_type_of(codec: Codec) -> ModelType | None:
+    """Returns the type that Pydantic reads for a codec, which may be optional."""
+    shape = codec.shape[1] if codec.shape[0] == "optional" else codec.shape
+    return shape[1] if shape[0] == "model" else None
 
 
 def is_decimal(cls: Any) -> bool:

@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import json
 import sys
+from functools import cached_property
 from typing import Any
 
-from .._values.plain import to_plain
+from .._values.json import read_json
+from .annotations import ModelType
 from .codec import Codec, Mismatch
 from .stored import StoredCodecs
 
@@ -24,27 +26,60 @@ class Invalid(Mismatch):
         return f"`{self.path}` is not {self.expected}: {self.remedy}"
 
 
-def model_codec(cls: Any) -> Codec:
-    description = f"a valid `{cls.__name__}`"
-    validation_error = sys.modules["pydantic_core"].ValidationError
+def model_codec(model: ModelType) -> Codec:
+    converter = _ModelConverter(model)
+    return Codec(converter.description, ("model", model), object, converter.load, converter.dump)
 
-    def load(plain: Any) -> Any:
+
+class _ModelConverter:
+    """Builds Pydantic's adapters at their first use, because a model may refer to a later class."""
+
+    def __init__(self, model: ModelType) -> None:
+        self.description = " or ".join(f"a valid `{cls.__name__}`" for cls in model.classes)
+        self._model = model
+        self._pydantic = sys.modules["pydantic"]
+
+    def load(self, plain: Any) -> Any:
         try:
             # A strict model takes a text as a date only from JSON.
-            return cls.model_validate_json(json.dumps(plain, default=refuse))
-        except validation_error as error:
-            reasons = "; ".join(map(_reason, error.errors()[:_ERRORS_MAX]))
-            raise Invalid(description, plain, reasons) from None
+            return self._reader.validate_json(json.dumps(plain, default=self._refuse))
+        except self._pydantic.ValidationError as error:
+            raise self._invalid(plain, error) from None
 
-    def dump(value: Any) -> Any:
-        if not isinstance(value, cls):
-            refuse(value)
-        return to_plain(value)
+    def dump(self, value: Any) -> Any:
+        """Writes only the fields of a declared model. A value of another type is validated first."""
+        if not isinstance(value, self._model.classes):
+            try:
+                value = self._reader.validate_python(value, from_attributes=True)
+            except self._pydantic.ValidationError as error:
+                raise self._invalid(value, error) from None
 
-    def refuse(value: Any) -> None:
-        raise Mismatch(description, value)
+        # The adapter of a whole union may write all fields of a subclass.
+        for cls in type(value).__mro__:
+            if cls in self._writers:
+                return read_json(self._writers[cls].dump_json(value, by_alias=True))
+        raise Mismatch(self.description, value)
 
-    return Codec(description, ("model", cls), object, load, dump)
+    @cached_property
+    def _reader(self) -> Any:
+        return self._adapter(self._model.hint)
+
+    @cached_property
+    def _writers(self) -> dict[type, Any]:
+        return {cls: self._adapter(cls) for cls in self._model.classes}
+
+    def _adapter(self, hint: Any) -> Any:
+        # An adapter of Pydantic 2.0 does not resolve a model's reference to a later class.
+        for cls in self._model.classes:
+            cls.model_rebuild()
+        return self._pydantic.TypeAdapter(hint)
+
+    def _invalid(self, value: Any, error: Any) -> Invalid:
+        reasons = "; ".join(map(_reason, error.errors()[:_ERRORS_MAX]))
+        return Invalid(self.description, value, reasons)
+
+    def _refuse(self, value: Any) -> None:
+        raise Mismatch(self.description, value)
 
 
 def _reason(error: dict[str, Any]) -> str:
@@ -56,10 +91,13 @@ def _reason(error: dict[str, Any]) -> str:
 class StrictCodecs(StoredCodecs):
     """The rules of stored values, but with models: for answers, and to choose an option of a union."""
 
-    def _of_model(self, cls: Any) -> Codec:
-        codec = model_codec(cls)
+    def _of_model(self, model: ModelType) -> Codec:
+        codec = model_codec(model)
 
         def dump(value: Any) -> Any:
+            if type(value) not in model.classes:
+                raise Mismatch(codec.description, value, "an answer must have exactly the declared class")
+
             plain = codec.dump(value)
             if codec.load(plain) != value:
                 raise Mismatch("a model that reads its own JSON back unchanged", value, "use a dataclass")

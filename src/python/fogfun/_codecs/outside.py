@@ -15,7 +15,7 @@ from functools import cached_property
 from typing import Any, Callable
 
 from .._values.plain import to_plain
-from .annotations import Attributes, Bound, Codecs, is_decimal
+from .annotations import Attributes, Bound, Codecs, ModelType, is_decimal
 from .codec import (
     ANY,
     BASE64,
@@ -76,8 +76,8 @@ class OutsideCodecs(Codecs):
         scalar = SCALARS.get(cls)
         return _lenient(scalar) if scalar and cls is not bytes else scalar
 
-    def _of_model(self, cls: Any) -> Codec:
-        return model_codec(cls)
+    def _of_model(self, model: ModelType) -> Codec:
+        return model_codec(model)
 
     def _of_optional(self, codec: Codec) -> Codec:
         return self._respelled(super()._of_optional(codec), lambda it: None if it in NOT_NUMBERS else it)

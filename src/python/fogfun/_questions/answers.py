@@ -33,7 +33,7 @@ from .._values.sent import Continued, question_of
 from .._values.typed import CONTENT, TYPENAME, LazyMessage, Value
 from .asking import CONTINUATION, QUESTION, TIMED_OUT, TIMEOUT, TOKEN_PREFIX, call_text
 from .carried import close_carried, decode_carried
-from .continuations import Answer, answer_of, continuation_of
+from .continuations import Answer, answer_of, continuation_of, reply_of
 from .failed import Failed
 from .open_questions import OpenQuestions, reason_of, too_large
 
@@ -230,7 +230,7 @@ def reply_with(
         # Its reason and body may be those of a service, which the client is not meant to read.
         context.send(LazyMessage(CLIENT, reply["to"][1], _REQUEST_FAILED))
     elif _is_client(reply):
-        send(context, CLIENT, reply["to"][1], method.encode_reply(result))
+        send(context, CLIENT, reply["to"][1], reply_of(method, result))
     else:
         _send_answer(context, reply, answer_of(method, result))
     return None

@@ -125,13 +125,38 @@ def answer_of(method: Method, result: Any) -> Answer:
     return {"value": convert(_result_codec(method).dump, method.own_result(result), "return")}
 
 
+def reply_of(method: Method, result: Any) -> Any:
+    """Encodes what a method, or its continuation, has returned for an HTTP client."""
+    result = method.own_result(result)
+    codec = _reply_codec(method)
+    # A released program may declare a model, but return nothing, or JSON that it has written itself.
+    if codec is None or result is None or isinstance(result, (str, bytes, bytearray)):
+        return method.encode_reply(result)
+    return convert(codec.dump, result, "return")
+
+
+@lru_cache(maxsize=1024)
+def _reply_codec(method: Method) -> Codec | None:
+    """A return annotation applies to a reply only if it contains a Pydantic model."""
+    codecs = OutsideCodecs(method.globals)
+    try:
+        codec = codecs.of(_result_hint(method))
+    except Exception:
+        # A released program may have any annotation here.
+        return None
+    return codec if codecs.has_model else None
+
+
 @lru_cache(maxsize=1024)
 def _result_codec(method: Method) -> Codec:
     """Without an annotation, the type of the value takes its place."""
-    annotation = signature(method.function).return_annotation
-    hint = Any if annotation is Parameter.empty else _without_failed(_options(annotation, method.globals))
-    codec = StrictCodecs(method.globals).of(hint)
+    codec = StrictCodecs(method.globals).of(_result_hint(method))
     return OutsideCodecs(method.globals).of(Any) if codec.shape == ANY else codec
+
+
+def _result_hint(method: Method) -> Any:
+    annotation = signature(method.function).return_annotation
+    return Any if annotation is Parameter.empty else _without_failed(_options(annotation, method.globals))
 
 
 def _answer_parameter(parameters: list[Parameter]) -> Parameter | None:

@@ -8,15 +8,17 @@ from importlib.util import find_spec
 from typing import Any
 
 from fogfun import Refuse, Reject
+from fogfun._checks.review import review
 from fogfun._checks.schema import declarations
 from fogfun.testing import Effects, Harness
 
 from tests.support import DOOR, load, run_in
 
 APP = """from datetime import date
-from typing import List, Optional, Union
+from typing import Annotated, List, Literal, Optional, Union
 import pydantic
 from fogfun import *
+__name__ = "home"  # Pydantic reads no attributes from a class of the module `builtins`.
 app = App("home")
 class Air(pydantic.BaseModel, strict=True):
     dust: int = pydantic.Field(alias="PM2.5", ge=0)
@@ -26,6 +28,14 @@ class Air(pydantic.BaseModel, strict=True):
         return min(dust, 500)
 class Battery(pydantic.BaseModel):
     percent: int
+class Secret(Battery):
+    key: str = "secret"
+class Cat(pydantic.BaseModel):
+    kind: Literal["cat"]
+class Dog(pydantic.BaseModel):
+    kind: Literal["dog"]
+    age: int
+BY_KIND = pydantic.Field(discriminator="kind")
 class Room(Function, app=app):
     result = Output("result", Air)
     anything = Output("anything", dict)
@@ -58,6 +68,16 @@ def taking(parameter: str) -> Harness:
     return harness(("air: Air", parameter), ("self.result(air)", "self.anything({'got': air})"))
 
 
+def reply(annotation: str, value: str) -> Any:
+    edit = ("air: Air):\n        return air", f") -> {annotation}:\n        return {value}")
+    return harness(edit).request("/home/room/a/echo", {}).reply
+
+
+def findings(parameter: str) -> Any:
+    app = load(APP, ("echo(self, air: Air", f"echo(self, {parameter}"), postponed=False)
+    return json.loads(review(app).removeprefix("# review: "))
+
+
 def published(effects: Effects) -> Any:
     [(_, payload)] = effects.published
     return json.loads(payload) if isinstance(payload, str) else payload
@@ -79,18 +99,88 @@ class Models(unittest.TestCase):
             with self.subTest(parameter):
                 self.assertEqual(published(taking(parameter).publish("air/a", payload)), {"got": expected})
 
+    def test_a_model_can_refer_to_a_later_class(self) -> None:
+        source = APP.replace('__name__ = "home"', "").replace("day: date", "day: 'Day'") + "Day = date"
+        code = f"import app, fogfun.testing as it; it.Harness(app.app).publish('air/a', {SENT})"
+        self.assertEqual(run_in({"app.py": source}, code), "")
+
     def test_a_refusal_names_the_field(self) -> None:
         for parameter, payload, expected in [
             ("air: Air", NEGATIVE, "`air` is not a valid `Air`: `PM2.5`: Input should be greater"),
             ("air: Air", {"PM2.5": 1}, "`day`: Field required"),
             ("air: List[Air]", [SENT, NEGATIVE], r"`air\[1\]` .* `PM2.5`"),
-            ("air: Union[Battery, Air]", NEGATIVE, "`percent`: .*; `PM2.5`"),
+            ("air: Union[Battery, Air]", NEGATIVE, "`Battery.percent`: .*; `Air.PM2.5`"),
+            ("air: Annotated[Union[Cat, Dog], BY_KIND]", {"kind": "dog"}, "`Dog`: `dog.age`: [^;]*$"),
+            ("air: Annotated[Union[Cat, Dog, None], BY_KIND]", {"kind": "dog"}, "`Dog`: `dog.age`"),
         ]:
             with self.subTest(expected), self.assertRaisesRegex(Reject, expected):
                 taking(parameter).publish("air/a", payload)
 
     def test_a_model_is_a_reply(self) -> None:
         self.assertEqual(harness().request("/home/room/a/echo", SENT).reply, VALIDATED)
+
+    def test_pydantic_chooses_among_the_models_of_a_union(self) -> None:
+        payload = {"percent": 1, "key": "a"}
+        choice = f"pydantic.TypeAdapter(Union[Battery, Secret]).validate_python({payload})"
+        expected = {"got": reply("object", choice)}
+        for parameter in ["air: Union[Battery, Secret]", "air: Union[Battery, int, 'Secret', None]"]:
+            with self.subTest(parameter):
+                self.assertEqual(published(taking(parameter).publish("air/a", payload)), expected)
+
+    def test_a_reply_has_only_the_declared_fields(self) -> None:
+        for annotation, value, expected in [
+            ("Battery", "Secret(percent=1)", {"percent": 1}),
+            ("Battery", "{'percent': '1', 'key': 'a'}", {"percent": 1}),
+            ("Secret", "Battery(percent=1)", {"percent": 1, "key": "secret"}),
+            ("List[Battery]", "[Secret(percent=1)]", [{"percent": 1}]),
+            ("Union[Air, Battery, Failed, None]", "Secret(percent=1)", {"percent": 1}),
+            ("Union[dict, Battery]", "Secret(percent=1)", {"percent": 1}),
+            ("Union[Battery, Secret]", "Secret(percent=1)", {"percent": 1, "key": "secret"}),
+            ("Union[Battery, dict]", "{'percent': 1, 'key': 'a'}", {"percent": 1, "key": "a"}),
+        ]:
+            with self.subTest(annotation=annotation, value=value):
+                self.assertEqual(reply(annotation, value), expected)
+
+    def test_an_invalid_reply_fails_the_call(self) -> None:
+        with self.assertRaisesRegex(TypeError, "`return` is not a valid `Battery`: `percent`"):
+            reply("Battery", "{'percent': 'full'}")
+
+    def test_other_replies_ignore_their_annotation(self) -> None:
+        self.assertEqual(reply("int", "[1]"), [1])
+        self.assertEqual(reply("'Unknown'", "[1]"), [1])
+        self.assertEqual(reply("Battery", "'text'"), "text")
+
+    def test_a_result_has_only_the_declared_fields(self) -> None:
+        for value in ["Secret(percent=1)", "{'percent': 1, 'key': 'a'}"]:
+            with self.subTest(value):
+                room = harness(('"result", Air', '"result", Battery'), ("result(air)", f"result({value})"))
+                self.assertEqual(published(room.publish("air/a", SENT)), {"percent": 1})
+
+    def test_check_warns_of_constraints_outside_a_model(self) -> None:
+        for parameter in [
+            "*, air: Annotated[int, pydantic.Field(ge=0)]",
+            "*, air: int = pydantic.Field(1, ge=0)",
+            "air: 'Optional[List[pydantic.PositiveInt]]'",
+        ]:
+            with self.subTest(parameter):
+                found = findings(parameter)
+                [warning] = found["unused_values"]
+                self.assertRegex(warning, "Room.echo ignores .* `air`.* `BaseModel`")
+                self.assertNotIn(warning, found["unserved"])
+
+    def test_check_accepts_other_metadata(self) -> None:
+        for parameter in [
+            "air: Annotated[Air, pydantic.AfterValidator(lambda air: air)]",
+            "air: Annotated[Literal['on'], Key('a'), pydantic.Field(description='b')]",
+        ]:
+            with self.subTest(parameter):
+                self.assertEqual(findings(parameter)["unused_values"], [])
+
+    def test_only_a_nested_object_gets_the_advice_about_fields(self) -> None:
+        with self.assertRaisesRegex(Reject, r"write `\*`"):
+            harness().publish("air/a", {"air": SENT})
+        with self.assertRaisesRegex(Reject, "Field required$"):
+            harness().publish("air/a", {"air": "air"})
 
     def test_a_client_learns_which_field_is_invalid(self) -> None:
         with self.assertRaisesRegex(Refuse, "`PM2.5`"):
