@@ -2,10 +2,12 @@
 
     python3 tests/guide/heaters.py [MODBUS_PORT OPC_UA_PORT]
 
-Each heater starts at 21.5 °C, and reaches a new set point at once.
+Each heater starts at 21.5 °C, and reaches a new set point at once. SIGUSR1 breaks the oven's sensor.
 """
 
 import asyncio
+import math
+import signal
 import sys
 
 from asyncua import Server, ua
@@ -32,9 +34,12 @@ async def serve_oven(port: int) -> None:
     set_point = await server.nodes.objects.add_variable("ns=2;s=SetPoint", "2:SetPoint", 21.5)
     await set_point.set_writable()
 
+    broken = asyncio.Event()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, broken.set)
+
     async with server:
         while True:
-            await temperature.write_value(await set_point.read_value())
+            await temperature.write_value(math.nan if broken.is_set() else await set_point.read_value())
             await asyncio.sleep(0.5)
 
 

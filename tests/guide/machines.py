@@ -88,6 +88,14 @@ def trial(plant: Plant) -> None:
     plant.await_readings(boiler=70, oven=180)
     claim("after a minute's outage and a kill of the node, both machines get their newest set points")
 
+    plant.machines.send_signal(signal.SIGUSR1)
+    broken = {"celsius": None, "fault": "the sensor has no reading"}
+    until("the oven shows its broken sensor", lambda: broken in plant.shown(), pause=1)
+    claim("a temperature of NaN is a fault")
+
+    assert "session timeout" not in plant.node.log()
+    claim("the server accepts the session's timeout")
+
     assert [worker["dead_letters"] for worker in plant.node.status()["workers"]] == [0]
     assert "Traceback" not in plant.node.log()
     claim("the outages leave no dead letter and no traceback")
