@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import base64
 import json
+import dataclasses
 from collections import abc
 from functools import cached_property, lru_cache
 from inspect import Parameter
@@ -26,6 +27,7 @@ from .._codecs.codec import ANY, Codec, Mismatch, convert, from_text
 from .._codecs.hints import evaluate, signature
 from .._codecs.models import StrictCodecs
 from .._codecs.outside import OutsideCodecs
+from .._values.plain import is_model
 from .failed import Failed
 from .open_questions import reason_of
 
@@ -129,10 +131,20 @@ def reply_of(method: Method, result: Any) -> Any:
     """Encodes what a method, or its continuation, has returned for an HTTP client."""
     result = method.own_result(result)
     codec = _reply_codec(method)
-    # A released program may declare a model, but return nothing, or JSON that it has written itself.
-    if codec is None or result is None or isinstance(result, (str, bytes, bytearray)):
+    # A released program may declare a model, but return plain values that it has made itself.
+    if codec is None or not _contains_model(result):
         return method.encode_reply(result)
     return convert(codec.dump, result, "return")
+
+
+def _contains_model(value: Any) -> bool:
+    if dataclasses.is_dataclass(value):
+        return any(_contains_model(getattr(value, field.name)) for field in dataclasses.fields(value))
+    if isinstance(value, abc.Mapping):
+        return any(map(_contains_model, value.values()))
+    if isinstance(value, (list, tuple, set, frozenset)):
+        return any(map(_contains_model, value))
+    return is_model(type(value))
 
 
 @lru_cache(maxsize=1024)

@@ -130,7 +130,6 @@ class Models(unittest.TestCase):
     def test_a_reply_has_only_the_declared_fields(self) -> None:
         for annotation, value, expected in [
             ("Battery", "Secret(percent=1)", {"percent": 1}),
-            ("Battery", "{'percent': '1', 'key': 'a'}", {"percent": 1}),
             ("Secret", "Battery(percent=1)", {"percent": 1, "key": "secret"}),
             ("List[Battery]", "[Secret(percent=1)]", [{"percent": 1}]),
             ("Union[Air, Battery, Failed, None]", "Secret(percent=1)", {"percent": 1}),
@@ -143,12 +142,13 @@ class Models(unittest.TestCase):
 
     def test_an_invalid_reply_fails_the_call(self) -> None:
         with self.assertRaisesRegex(TypeError, "`return` is not a valid `Battery`: `percent`"):
-            reply("Battery", "{'percent': 'full'}")
+            reply("Battery", "Cat(kind='cat')")
 
     def test_other_replies_ignore_their_annotation(self) -> None:
         self.assertEqual(reply("int", "[1]"), [1])
         self.assertEqual(reply("'Unknown'", "[1]"), [1])
         self.assertEqual(reply("Battery", "'text'"), "text")
+        self.assertEqual(reply("Battery", "{'percent': 'full'}"), {"percent": "full"})
 
     def test_a_result_has_only_the_declared_fields(self) -> None:
         for value in ["Secret(percent=1)", "{'percent': 1, 'key': 'a'}"]:
