@@ -64,7 +64,7 @@ pub(crate) struct StoredCall {
     pub(crate) args: Vec<Box<RawValue>>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) kwargs: BTreeMap<String, Box<RawValue>>,
-    /// The key of a timer for `forget`, which may have to set itself again. An object's own timer without a
+    /// The key of a timer for `forget`, which tells it from a message. An object's own timer without a
     /// key omits it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) key: Option<SmolStr>,

@@ -10,6 +10,7 @@
 //! | a question, or a continuation | the asked one, or the one that the question has named |
 //! | an answer, a timeout, or the outcome of a task | none: see `questions` |
 //! | a message of windows | the one with `#[on_window]` |
+//! | a removal that follows closed windows | `forget`: see `timed_removals` |
 //! | any other | the one with `#[on_message]` |
 //!
 //! Only the node writes the headers `method` and `operator`, and the caller. So a record's payload never
@@ -22,6 +23,7 @@ use fogfun_core::admin::objects::{
 };
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME};
 use fogfun_core::connector::REPLY_TYPE;
+use fogfun_core::function::removals::removal_rounds;
 use fogfun_core::function::{OperationResult, WINDOWS_TYPENAME, windows_of};
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::value::json::JSON_TYPENAME;
@@ -33,7 +35,7 @@ use serde::Deserialize;
 
 use crate::arguments::{ArgumentSource, Arguments, Called, NoResultReason};
 use crate::built_in;
-use crate::call::{CallMessage, StoredCall};
+use crate::call::StoredCall;
 use crate::class::{InputKind, Method};
 use crate::cx::{Cx, UntypedContext};
 use crate::egress::Egresses;
@@ -43,6 +45,7 @@ use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
 use crate::rejection::is_rejection;
 use crate::served_class::ServedClass;
+use crate::timed_removals::{RemovalTime, follow_windows, forget_message, handle_removal};
 
 /// The function that routes messages to the methods of one type of object. Each worker has its own.
 pub(crate) struct MethodDispatcher {
@@ -271,17 +274,21 @@ impl MethodDispatcher {
     fn on_call(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         let call: StoredCall = parse(message)?;
         if call.is_removal()
-            && (call.key.is_some() || context.caller() == Some(context.self_address()))
-            && let Some(delay) = self.served.removal_delay(context)?
+            && handle_removal(context, &self.served, call.key.as_deref())? == RemovalTime::Later
         {
-            let own = context.self_address();
-            let token =
-                CallMessage { to: own.clone(), key: call.key.clone().unwrap_or_default(), call }.token(own);
-            return Ok(context.send_after_with_token(delay, own.clone(), message.clone(), &token)?);
+            return Ok(());
         }
+        self.run_call(context, message, &call)
+    }
 
+    fn run_call(
+        &mut self,
+        context: &mut Context<'_>,
+        message: &TypedValue,
+        call: &StoredCall,
+    ) -> HandlerResult {
         match (self.named(&call.method), call.method.as_str()) {
-            (Ok(index), _) => self.call(context, index, message, ArgumentSource::Call(&call, None), None),
+            (Ok(index), _) => self.call(context, index, message, ArgumentSource::Call(call, None), None),
             // Every Python class has the methods `forget` and `_expired`, so accept calls to them in Rust
             // too.
             (Err(_), "forget") => Ok(self.served.forget(context)?),
@@ -408,6 +415,14 @@ impl MethodDispatcher {
     }
 
     fn on_windows(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
+        if let Some(rounds) = removal_rounds(message) {
+            if follow_windows(context, &self.served, rounds)? == RemovalTime::Later {
+                return Ok(());
+            }
+            let forget = forget_message("")?;
+            return self.run_call(context, &forget, &parse(&forget)?);
+        }
+
         let state = windows_of(message)?;
         let index = self.position(|method| method.windows() == Some(&state)).ok_or_else(|| {
             FunctionError::terminal(format!(

@@ -51,6 +51,7 @@ pub mod refresh;
 mod rejection;
 mod served_class;
 mod shape;
+mod timed_removals;
 mod warnings;
 mod wiring;
 

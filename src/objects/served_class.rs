@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use fogfun_core::admin::objects::{FORGET_TOKEN, FORGET_TYPENAME};
-use fogfun_core::function::removal_delay;
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
 use fogfun_core::{Context, TypedValue};
 use serde_json::Value;
@@ -173,15 +171,6 @@ impl ServedClass {
             }
         }
         Ok(false)
-    }
-
-    /// How long a timer for `forget` must wait for the windows that a downtime has delayed, if there are any.
-    pub(crate) fn removal_delay(&self, context: &mut Context<'_>) -> Result<Option<Duration>> {
-        let mut longest = None;
-        for state in self.class.methods.iter().filter_map(Method::windows) {
-            longest = longest.max(removal_delay(context, &SmolStr::new_static(state))?);
-        }
-        Ok(longest)
     }
 
     /// Removes the object, after all else that its call has done. docs/internals/protocols/objects.md has

@@ -43,6 +43,7 @@ fn message(message: &Value, time: &dyn Fn(u64) -> String) -> Option<String> {
     let name = message["windows"].as_str()?;
     Some(match message.get("closed") {
         Some(closed) => format!("window {name} {}", window(closed, time)?),
+        None if message.get("removal").is_some() => "forget(), after the overdue windows".to_owned(),
         None => format!("close the due windows of {name}"),
     })
 }

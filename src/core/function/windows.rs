@@ -21,6 +21,7 @@
 
 mod calendar;
 mod open_window;
+pub mod removals;
 mod state;
 mod summary;
 mod weights;
@@ -35,7 +36,6 @@ use jiff::{Timestamp, ZonedDateTime};
 use open_window::{Open, Weight};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use smol_str::SmolStr;
 use state::{AHEAD_MS_MAX, GRACE_MS, STEPS_MAX, State, Timer};
 pub use summary::Summary;
 
@@ -54,9 +54,6 @@ const DURATION_MS_MAX: i64 = 366 * DAY_MS;
 /// The earliest valid time of a reading: the beginning of 2001. A clock that was never set shows 1970 or
 /// 2000.
 const TIME_MS_MIN: i64 = 978_307_200_000;
-
-/// How long after a window's timer a postponed removal follows. Chosen: far above the rounding of delays.
-const REMOVAL_MARGIN_MS: i64 = 1_000;
 
 /// Added to the error about a late reading that has come from another address.
 const AFTER_FORWARDING: &str = ". Another object has forwarded it, and in a backlog one sender can close the \
@@ -349,7 +346,7 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         // at its arrival, so it could not enter an earlier window anyway.
         let grace_ms = if time.is_some() { self.silence_ms } else { 0 };
         let closed = state.advance(clock_ms, self.lateness_ms, now_ms + grace_ms);
-        Ok(self.apply(context, state, closed, waiting)?)
+        Ok(apply(self.name, context, state, closed, waiting)?)
     }
 
     fn check_time(&self, time_ms: i64, now_ms: i64, zone: &TimeZone) -> Result<(), WindowError> {
@@ -385,41 +382,9 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         if let Some(timer) = state.timer().filter(|timer| Some(timer.due_ms) == message.due_ms) {
             let closed =
                 state.on_timer(timer, self.lateness_ms, self.silence_ms, now.timestamp().as_millisecond());
-            self.apply(context, state, closed, None)?;
+            apply(self.name, context, state, closed, None)?;
         }
         Ok(None)
-    }
-
-    /// Stores the state, and sends each closed window to this address as a message. Sets the timer for the
-    /// next window, unless the `waiting` timer is still right.
-    fn apply(
-        &self,
-        context: &mut Context<'_>,
-        state: State<A>,
-        closed: Vec<Open<A>>,
-        waiting: Option<Timer>,
-    ) -> Result<(), FunctionError> {
-        let new_timer = state.timer().filter(|timer| Some(*timer) != waiting);
-        self.state().set(context, state)?;
-        let address = context.self_address();
-        for window in closed {
-            context.send(address.clone(), self.message(Some(window), None))?;
-        }
-        if let Some(Timer { due_ms, .. }) = new_timer {
-            // The timer's token must identify the function type, because all function types with one id share
-            // their tokens. It contains a hash of the type, whose name may be too long.
-            let function = crc32c::crc32c(address.function_type().as_str().as_bytes());
-            let token = format!("windows-{}-{function:08x}", self.name);
-            let due = Timestamp::from_millisecond(due_ms)?;
-            context.send_at_with_token(due, address.clone(), self.message(None, Some(due_ms)), &token)?;
-            context.drop_repeated_timer_changes();
-        }
-        Ok(())
-    }
-
-    fn message(&self, closed: Option<Open<A>>, due_ms: Option<i64>) -> TypedValue {
-        let message = Message { windows: self.name.to_owned(), closed, due_ms };
-        TypedValue::new(MESSAGE_TYPENAME, json::encode(MESSAGE_TYPENAME, &message))
     }
 
     fn state(&self) -> PersistedValue<State<A>> {
@@ -460,19 +425,38 @@ pub fn sender_of(message: &TypedValue) -> Result<String, FunctionError> {
     Ok(serde_json::from_slice::<Message<serde::de::IgnoredAny>>(message.bytes())?.windows)
 }
 
-/// If a downtime has delayed a window in the state `name`, returns how long a timed removal must wait for it.
-pub fn removal_delay(context: &mut Context<'_>, name: &SmolStr) -> Result<Option<Duration>, FunctionError> {
-    // An unreadable state must not prevent its own removal.
-    let timer = context.stored(name, |stored| {
-        serde_json::from_slice::<State<serde::de::IgnoredAny>>(&stored.value).ok()?.timer()
-    })?;
-    let Some(timer) = timer.flatten().filter(|timer| timer.overdue_until_ms.is_some()) else {
-        return Ok(None);
-    };
+/// Stores the state, and sends each closed window to this address as a message. Sets the timer for the
+/// next window, unless the `waiting` timer is still right.
+fn apply<A: Serialize + DeserializeOwned>(
+    name: &'static str,
+    context: &mut Context<'_>,
+    state: State<A>,
+    closed: Vec<Open<A>>,
+    waiting: Option<Timer>,
+) -> Result<(), FunctionError> {
+    let new_timer = state.timer().filter(|timer| Some(*timer) != waiting);
+    PersistedValue::<State<A>>::new(name).set(context, state)?;
 
-    // A timer whose time has passed was cancelled by the operator, or has become a dead letter.
-    let delay_ms = timer.due_ms + REMOVAL_MARGIN_MS - context.now().timestamp().as_millisecond();
-    Ok((delay_ms > 0).then(|| Duration::from_millis(delay_ms.unsigned_abs())))
+    let address = context.self_address();
+    for window in closed {
+        context.send(address.clone(), message(name, Some(window), None))?;
+    }
+
+    if let Some(Timer { due_ms, .. }) = new_timer {
+        // The timer's token must identify the function type, because all function types with one id share
+        // their tokens. It contains a hash of the type, whose name may be too long.
+        let function = crc32c::crc32c(address.function_type().as_str().as_bytes());
+        let token = format!("windows-{name}-{function:08x}");
+        let due = Timestamp::from_millisecond(due_ms)?;
+        context.send_at_with_token(due, address.clone(), message::<A>(name, None, Some(due_ms)), &token)?;
+        context.drop_repeated_timer_changes();
+    }
+    Ok(())
+}
+
+fn message<A: Serialize>(name: &str, closed: Option<Open<A>>, due_ms: Option<i64>) -> TypedValue {
+    let message = Message { windows: name.to_owned(), closed, due_ms };
+    TypedValue::new(MESSAGE_TYPENAME, json::encode(MESSAGE_TYPENAME, &message))
 }
 
 /// Whether another object has sent the message. An HTTP client has the namespace of the connectors.

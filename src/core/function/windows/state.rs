@@ -70,7 +70,7 @@ pub(super) struct Timer {
     /// The event time that the id's clock would have reached by the end of a downtime. It is set only while
     /// the timer stands for a window that would have closed by then.
     #[serde(rename = "overdue_until", default, skip_serializing_if = "Option::is_none")]
-    pub(super) overdue_until_ms: Option<i64>,
+    overdue_until_ms: Option<i64>,
 }
 
 impl<A> State<A> {
@@ -171,6 +171,18 @@ impl<A> State<A> {
         let overdue_until_ms = Some(timer.overdue_until_ms.unwrap_or(timer.clock_ms) + delay_ms);
         self.timer = Some(Timer { due_ms, overdue_until_ms, ..timer });
         Vec::new()
+    }
+
+    /// When the timer is due, if it stands for a window that a downtime has delayed.
+    pub(super) fn overdue_timer_ms(&self) -> Option<i64> {
+        self.timer.filter(|timer| timer.overdue_until_ms.is_some()).map(|timer| timer.due_ms)
+    }
+
+    /// Closes and returns the windows that a downtime has delayed. Afterwards no timer is overdue.
+    pub(super) fn close_overdue(&mut self, now_ms: i64) -> Vec<Open<A>> {
+        let Some(timer) = self.timer.take() else { return Vec::new() };
+        let lateness_ms = self.open.first().map_or(0, |earliest| timer.clock_ms - earliest.end_ms);
+        self.advance(timer.overdue_until_ms.unwrap_or(self.clock_ms), lateness_ms, now_ms)
     }
 
     /// Whether the latest reading had no timestamp. A timestamp would have added the silence to the timer.

@@ -272,7 +272,7 @@ fn a_timer_that_waited_behind_readings_closes_nothing() {
     room.add(NOON);
     room.stay_down(HOUR + 2 * MINUTE);
     room.add(NOON + MINUTE);
-    let outdated = HOURS.message(None, Some((NOON + HOUR + 2 * MINUTE) * 1_000));
+    let outdated = message::<Summary>(HOURS.name, None, Some((NOON + HOUR + 2 * MINUTE) * 1_000));
     assert!(room.harness.invoke(&attic(), outdated).unwrap().is_empty());
 }
 

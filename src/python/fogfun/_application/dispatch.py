@@ -6,6 +6,7 @@
     a call with the header `operator`             the one that `fogfun.call` names, or none: see `built_in`
     a call from a function or a timer             the one that its value names
     a question, an answer or a timeout            the asked one, or the continuation: see `_questions`
+    a removal that follows closed windows         `forget`: see `timed_removals`
     a record from Kafka or an earlier module      each whose topic matches
     a timer that the SDK has set                  the one with `@stored(token=…)`
     any other                                     the one with `@on_message`
@@ -35,10 +36,11 @@ from .._questions.asking import ASKING, QUESTION
 from .._questions.continuations import may_continue
 from .._questions.open_questions import QUESTIONS
 from .._values.json import read_json
-from .._values.typed import CONTENT, TYPENAME
-from .._windows import Windows, removal_delay
+from .._values.typed import CONTENT, TYPENAME, WINDOWS_MESSAGE
+from .._windows import Windows
 from .built_in import OPERATOR, BuiltInCall, announce_controls, exists, is_new
 from .operator_call import OPERATOR_CALL, run_call
+from .timed_removals import follow_windows, handle_removal
 
 # What `_route` returns for a message that `Answers` handles. No other message pays for that check.
 _OF_QUESTION = object()
@@ -158,6 +160,8 @@ class Dispatcher:
         typename = context.argument[TYPENAME]
         if not headers and typename == CALL.typename and is_from_function(context):
             return self._pass_call(instance, context.argument[CONTENT])
+        if typename == WINDOWS_MESSAGE:
+            return follow_windows(self.members, instance)
         caller = context.caller
         if caller and caller.typename != CLIENT and typename in TYPES:
             return _OF_QUESTION
@@ -186,7 +190,7 @@ class Dispatcher:
         call = read_json(encoded)
         method = self._named(call["method"])
         if method is self.members.removal:
-            return self._pass_removal(instance, call)
+            return handle_removal(self.members, instance, call)
         args, kwargs = method.decode_call(call)
         if method.name == EXPIRED:
             method.function(instance, *args, **kwargs)
@@ -194,14 +198,6 @@ class Dispatcher:
         if not args and not kwargs:
             self._by_bare_call[method.bare_call.value] = method
         return method.function(instance, *args, **kwargs)
-
-    def _pass_removal(self, instance: Any, call: dict[str, Any]) -> Any:
-        """A timer for `forget` sets itself again while a window is open that a downtime has delayed."""
-        context = instance.context
-        is_timer = "key" in call or context.caller == context.address
-        if is_timer and (delay := removal_delay(context, self.members.windows)):
-            return instance.after(delay, key=call.get("key", "")).forget()
-        return instance.forget()
 
     def _matching(self, headers: bytes) -> list[tuple[Method, dict[str, str]]]:
         topic = find_header(headers, "topic")

@@ -119,7 +119,7 @@ def _stand_in(members: Members, method: Method) -> Callable[..., Sent]:
             context.send(message)
             return result
         if is_removal and (key != "" or (typename, id) != (context.address.typename, context.address.id)):
-            # The timer may have to set itself again. An own timer without a key is known by its sender.
+            # The key tells a timer from a message. An own timer without a key is known by its sender.
             message = LazyMessage(typename, id, to_value(CALL, {"method": method.name, "key": f"{key}"}))
         token = _claim_token(context, typename, id, method, key)
         context.set_timer(delay_ms, message, token)

@@ -146,7 +146,8 @@ class Handler:
                     if context.argument[TYPENAME] == WINDOWS_MESSAGE:
                         from .._windows import handle_windows_message
 
-                        result = handle_windows_message(specs, context, context.new_message())
+                        on_removal = function.fun if type(function) is BoundClass else None
+                        result = handle_windows_message(specs, context, context.new_message(), on_removal)
                     elif type(function) is BoundClass:
                         result = function.fun(context)
                     else:

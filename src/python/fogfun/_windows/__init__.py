@@ -28,6 +28,7 @@ import inspect
 import json
 import math
 import zlib
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Callable, Iterable
@@ -64,8 +65,8 @@ _GRACE = 120 * SECOND
 _TIMER_SLACK = SECOND
 # If the node's clock is set back by at most this much, no reading at the call's time is late.
 _SET_BACK_MAX = 60 * SECOND
-# How long after a window's timer a postponed removal follows. It is far above the rounding of delays.
-_REMOVAL_MARGIN = SECOND
+# How long after a window a removal's timer follows. It is far above the rounding of delays.
+REMOVAL_MARGIN = timedelta(seconds=1)
 
 _AFTER_SILENCE = (
     "A timer has closed it. Set `silence` above the longest pause or outage, and skip repeated readings"
@@ -405,11 +406,19 @@ class Windows(ValueSpec):
         setattr(context.storage, self.name, stored)
 
 
-def handle_windows_message(specs: list[Any], context: CallContext, message: Message) -> Any:
-    """Passes a timer or a closed window to its `Windows`, and returns what `on_close` returns."""
+def handle_windows_message(
+    specs: list[Any], context: CallContext, message: Message, on_removal: Callable[[CallContext], Any] | None
+) -> Any:
+    """Passes a timer or a closed window to its `Windows`, and returns what `on_close` returns.
+
+    Only a class has `on_removal`, which gets the messages of `send_removal`.
+    """
     if not is_from_function(context):
         raise Reject(f"a record from outside must not have the type {WINDOWS_MESSAGE}")
     said = message.as_type(_MESSAGE)
+    if on_removal and "removal" in said:
+        return on_removal(context)
+
     for spec in specs:
         if isinstance(spec, Windows) and spec.name == said["windows"]:
             return spec._handle(context, said)
@@ -420,14 +429,44 @@ def handle_windows_message(specs: list[Any], context: CallContext, message: Mess
 
 def removal_delay(context: CallContext, names: Iterable[str]) -> timedelta:
     """Returns how long a timed removal must wait for those of these windows that a downtime has delayed."""
-    delay = 0
+    delay = timedelta()
     for stored in map(context.stored, names):
         if stored and stored[TYPENAME] == _STATE.typename and stored[CONTENT]:
             timer = json.loads(stored[CONTENT])["timer"]
             if timer and "overdue_until" in timer:
                 # A timer whose time has passed was cancelled by the operator, or has become a dead letter.
-                delay = max(delay, timer["due"] + _REMOVAL_MARGIN - _now(context))
-    return timedelta(milliseconds=delay)
+                delay = max(delay, timedelta(milliseconds=timer["due"] - _now(context)) + REMOVAL_MARGIN)
+    return delay
+
+
+def close_overdue(context: CallContext, declared: Iterable[Windows]) -> bool:
+    """Closes the windows that a downtime has delayed, for a removal. Returns whether it has found any.
+
+    It takes only the `Windows` whose timer is next, because their method may still add to the others.
+    """
+    overdue = []
+    for windows in declared:
+        # An unreadable state must not prevent its own removal.
+        with suppress(TypeError, ValueError):
+            state = windows._load(context)
+            if state.timer and "overdue_until" in state.timer:
+                overdue.append((state.timer, windows, state))
+    if not overdue:
+        return False
+
+    timer, windows, state = min(overdue, key=lambda it: it[0]["due"])
+    windows._advance(context, state, timer["overdue_until"], grace=0)
+    return True
+
+
+def send_removal(context: CallContext, declared: Iterable[Windows], rounds: int) -> None:
+    """Sends the message that removes this object after that many further rounds.
+
+    It ends as a closed window does, so it overtakes too. Version 0.1.3 takes it for an outdated timer.
+    """
+    windows = next(iter(declared))
+    context.send(windows._message(context, {"due": 0, "removal": {"rounds": rounds}}))
+    context.has_closed_window = True
 
 
 def _takes_two_arguments(function: Any) -> bool:

@@ -262,7 +262,7 @@ class DowntimeTest(unittest.TestCase):
         self.assert_removed(harness)
 
     def test_a_timed_removal_waits_for_overdue_windows_with_times(self):
-        for verb in ("expire", "expire-with-key", "expire-by-desk"):
+        for verb in ("expire", "expire-with-key"):
             harness = self.after_downtime(f"slides 0, {verb} 180")
             harness.advance(60)
             run(harness, "slides 0")
@@ -277,6 +277,18 @@ class DowntimeTest(unittest.TestCase):
         run(harness, "bill")
         self.assertEqual(results(harness), ["hour 1", "bill 1"])
 
+    def test_a_removal_by_another_object_closes_the_overdue_windows(self):
+        harness = self.after_downtime("hours 0, slides 0, expire-by-desk 180")
+        self.assertEqual(results(harness), ["hour 1", "slide 1", "slide 1"])
+        self.assert_removed(harness)
+
+    def test_a_removal_by_another_object_leaves_the_next_session_alone(self):
+        harness = self.after_downtime("hours 0, expire-by-desk 180")
+        run(harness, "hours 1, hours 60")
+        harness.advance(180)
+        run(harness, "bill")
+        self.assertEqual(results(harness), ["hour 1", "hour 2", "bill 2"])
+
     def test_what_an_overdue_window_starts_has_its_live_outcome(self):
         for removal, step, expected in [
             ("expire", "ask", "hour 1, cost 30, bill 0"),
@@ -284,7 +296,7 @@ class DowntimeTest(unittest.TestCase):
             ("expire", "expire 1440", "hour 1, bill 1"),
             ("expire-with-key", "stay", "hour 1, bill 1"),
             ("expire-by-desk", "ask", "hour 1, cost 30, bill 0"),
-            ("expire-by-desk", "tell", "hour 1, bill 1, bill 0"),
+            ("expire-by-desk", "expire 1440", "hour 1, bill 0"),
         ]:
             edit = ("self.kwh += hour.sum", f"self.kwh += hour.sum; self.run(steps={step!r})")
             for downtime in (0, 5 * HOUR):
@@ -304,18 +316,28 @@ class DowntimeTest(unittest.TestCase):
         harness.advance(1)
         self.assert_removed(harness)
 
+    def test_a_removal_by_another_object_follows_a_window_that_fails(self):
+        harness = self.after_downtime("hours 6")
+        run(harness, "expire-by-desk 1")
+        with self.assertRaisesRegex(Reject, "too much"):
+            harness.advance(60)
+        harness.deliver()
+        self.assert_removed(harness)
+
     def test_a_timed_removal_lets_one_window_add_to_another(self):
         edit = ("self.kwh += hour.sum", "self.slides.add(1, hour.start)")
-        harness = self.after_downtime("hours 0, slides 0, expire 180", edit)
-        harness.advance(2 * HOUR)
-        self.assertEqual(results(harness), ["hour 0", "slide 2", "slide 2"])
+        for verb in ("expire", "expire-by-desk"):
+            harness = self.after_downtime(f"hours 0, slides 0, {verb} 180", edit)
+            harness.advance(2 * HOUR)
+            self.assertEqual(results(harness), ["hour 0", "slide 2", "slide 2"])
 
     def test_a_timed_removal_follows_a_window_that_the_method_of_another_closes(self):
         closes = ("self.kwh += hour.sum", "self.kwh = 5; self.slides.add(1, START + 5 * 3600)")
         reads = ("slide {slide.count}", "slide {self.kwh:g}")
-        harness = self.after_downtime("hours 0, slides 0, expire 180", closes, reads)
-        harness.advance(180)
-        self.assertEqual(results(harness), ["hour 5", "slide 5", "slide 5"])
+        for verb in ("expire", "expire-by-desk"):
+            harness = self.after_downtime(f"hours 0, slides 0, {verb} 180", closes, reads)
+            harness.advance(180)
+            self.assertEqual(results(harness), ["hour 5", "slide 5", "slide 5"])
 
     def test_a_short_call_lists_each_change_of_a_timer(self):
         effects = run(Harness(load(CHARGER), start=START), "expire 1, stay, expire 2, stay")

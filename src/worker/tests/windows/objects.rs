@@ -139,13 +139,14 @@ impl ChargerNode {
         self.handle(&[""; 0])
     }
 
-    /// The states, timers and dead letters.
+    /// The timers, the dead letters, and the states of all objects but the desk.
     fn stored(&mut self) -> Vec<String> {
         self.0.bench.fold();
         let mut stored = Vec::new();
         for (key, value) in self.0.bench.base.values().iter() {
             let value = value.escape_ascii();
             match Key::decode(key).unwrap() {
+                Key::State { id: "desk", .. } => {}
                 Key::State { name, .. } => stored.push(format!("state {name} {value}")),
                 Key::Delayed { due_ms, .. } => stored.push(format!("timer {due_ms} {value}")),
                 Key::DeadLetter { .. } => stored.push(format!("dead letter {value}")),
@@ -222,6 +223,30 @@ fn a_removal_that_waits_can_be_cancelled() {
 }
 
 #[test]
+fn a_removal_by_another_object_closes_the_overdue_windows() {
+    let mut node = ChargerNode::after_downtime("hours 0, slides 0, expire-by-desk 180");
+    assert_eq!(node.wait(0), ["hour 1", "slide 1", "slide 1"]);
+    assert!(node.stored().is_empty());
+}
+
+#[test]
+fn a_removal_by_another_object_overtakes_the_next_session_through_a_crash() {
+    for calls in 0..6 {
+        let mut node = ChargerNode::after_downtime("hours 0");
+        node.handle(&["expire-by-desk 1"]);
+        node.0.wait(MINUTE / 2);
+        node.0.bench.pass_time(MINUTE / 2);
+        node.0.bench.send(&address("test/charger", "x"), "hours 1, hours 60");
+        node.0.bench.run(0, calls);
+        node.0.bench.commit();
+        node.0.restart(1);
+
+        assert_eq!(node.wait(1), ["hour 1", "hour 2"], "{calls} calls");
+        assert_eq!(node.handle(&["bill"]), ["bill 2"], "{calls} calls");
+    }
+}
+
+#[test]
 fn what_an_overdue_window_starts_has_its_live_outcome() {
     for (removal, step, expected) in [
         ("expire", "ask", "hour 1, cost 30, bill 0"),
@@ -229,7 +254,7 @@ fn what_an_overdue_window_starts_has_its_live_outcome() {
         ("expire", "expire 1440", "hour 1, bill 1"),
         ("expire-with-key", "stay", "hour 1, bill 1"),
         ("expire-by-desk", "ask", "hour 1, cost 30, bill 0"),
-        ("expire-by-desk", "tell", "hour 1, bill 1, bill 0"),
+        ("expire-by-desk", "expire 1440", "hour 1, bill 0"),
     ] {
         let record = format!("hours 0, at-hour {step}, {removal} 180");
         let mut node = ChargerNode::after_downtime(&record);
@@ -241,10 +266,12 @@ fn what_an_overdue_window_starts_has_its_live_outcome() {
 
 #[test]
 fn a_timed_removal_follows_a_window_that_fails() {
-    let mut node = ChargerNode::after_downtime("hours 6, expire 180");
-    node.wait(3);
-    let stored = node.stored();
-    assert!(matches!(&stored[..], [letter] if letter.starts_with("dead letter")), "{stored:?}");
+    for (removal, minutes) in [("expire", 3), ("expire-by-desk", 0)] {
+        let mut node = ChargerNode::after_downtime(&format!("hours 6, {removal} 180"));
+        node.wait(minutes);
+        let stored = node.stored();
+        assert!(matches!(&stored[..], [letter] if letter.starts_with("dead letter")), "{stored:?}");
+    }
 }
 
 #[test]
