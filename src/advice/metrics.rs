@@ -295,6 +295,9 @@ impl MetricWriter<'_> {
             self.rows(NETWORK, &[(Vec::new(), node)]);
             let help = "Time from the end of an epoch (a batch of work) until its changes are committed.";
             self.histogram("fogfun_commit_seconds", help, vec![(Vec::new(), &control.commit_latency)]);
+            let help = "Time from the first change in an epoch until that change is committed.";
+            let latency = vec![(Vec::new(), &control.effect_to_commit_latency)];
+            self.histogram("fogfun_effect_to_commit_seconds", help, latency);
         }
         if let Some(store) = &node.store {
             self.rows(STORE, &[(Vec::new(), store)]);

@@ -27,6 +27,7 @@
 
 pub mod io;
 mod pace;
+mod timeline;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -39,6 +40,8 @@ use fogfun_worker::io::{Broadcast, ConnectorIndex, QUICK_CALL, WorkerActivity, W
 pub use io::{CoordinatorInput, CoordinatorOutput};
 pub use pace::Pacing;
 use pace::{CutPacer, DeferrableEpochLimiter};
+use timeline::TimelineRecorder;
+pub use timeline::{CommitTimeline, CutWait};
 
 use super::time::downtime_ms;
 
@@ -82,6 +85,7 @@ pub struct EpochCoordinator {
     records: BTreeMap<Vec<u8>, PendingSessionEntry>,
     pace: CutPacer,
     late_cuts: DeferrableEpochLimiter,
+    timeline: TimelineRecorder,
     last_cut: Option<Instant>,
     last_sync: Option<Instant>,
     last_stamp: Instant,
@@ -155,6 +159,7 @@ impl EpochCoordinator {
             records: BTreeMap::new(),
             pace: CutPacer::new(config.pacing, config.pause),
             late_cuts: DeferrableEpochLimiter::new(config.late),
+            timeline: TimelineRecorder::default(),
             last_cut: None,
             last_sync: None,
             last_stamp: now,
@@ -212,7 +217,7 @@ impl EpochCoordinator {
             StorePhase::Appending { .. } | StorePhase::Folding | StorePhase::Rewriting { .. } => None,
         };
         let cut = match self.phase {
-            CommitPhase::None => self.cut_due(),
+            CommitPhase::None => self.cut_due().map(|(due, _)| due),
             CommitPhase::Gathering { .. } | CommitPhase::Gathered(_) | CommitPhase::Storing => None,
         };
         [store, cut].into_iter().flatten().min()
@@ -226,6 +231,11 @@ impl EpochCoordinator {
     /// reply.
     pub fn appending_since(&self) -> Option<Instant> {
         if let StorePhase::Appending { since } = self.store { Some(since) } else { None }
+    }
+
+    /// How long the epoch that was committed last has waited at each step, if it had effects.
+    pub fn last_timeline(&self) -> Option<&CommitTimeline> {
+        self.timeline.committed()
     }
 
     /// Whether shutdown is complete: after [`CoordinatorInput::Stop`], all workers have stopped and the store
@@ -265,45 +275,69 @@ impl EpochCoordinator {
     }
 
     fn advance(&mut self, now: Instant) {
-        if matches!(self.phase, CommitPhase::None) && self.cut_due().is_some_and(|due| due <= now) {
-            self.begin_cut(now);
+        if matches!(self.phase, CommitPhase::None)
+            && let Some((due, cut_wait)) = self.cut_due()
+        {
+            if due <= now {
+                self.begin_cut(now);
+            } else {
+                self.timeline.on_wait(cut_wait);
+            }
         }
         self.feed_store(now);
     }
 
-    /// When to end the current epoch; `None` if there is nothing to commit.
-    fn cut_due(&self) -> Option<Instant> {
-        let first_effect = self.activities.iter().filter_map(|activity| activity.first_effect).min();
-        let Some(first_effect) = first_effect else {
-            if self.is_stamp_wanted {
-                return Some(self.last_stamp);
-            }
-            let waits = self.activities.iter().any(|activity| activity.delayed);
-            return waits.then_some(self.last_stamp + STAMP_EVERY);
+    /// When to end the current epoch, and what it waits for until then; `None` if there is nothing to commit.
+    fn cut_due(&self) -> Option<(Instant, CutWait)> {
+        let Some(first_effect) = self.first_effect() else {
+            return self.stamp_due().map(|due| (due, CutWait::default()));
         };
         if self.stopped.is_some() || self.activities.iter().any(|activity| activity.urgent) {
-            return Some(first_effect);
+            return Some((first_effect, CutWait::default()));
         }
+
         let rested = self.last_cut.map_or(first_effect, |last_cut| self.pace.next_cut(last_cut));
-        let awaited = self.activities.iter().filter(|activity| !activity.is_deferrable);
-        let due = match awaited.filter_map(|activity| activity.first_effect).min() {
+        let due = match self.first_awaited_effect() {
             Some(first_awaited) => self.ripe_at(first_awaited),
             None if self.is_stamp_wanted => self.ripe_at(first_effect),
-            None => self.ripe_at(first_effect).max(self.late_cuts.next_cut()),
+            None => later(self.ripe_at(first_effect), (self.late_cuts.next_cut(), CutWait::Deferred)),
         };
-        Some(rested.max(due))
+        Some(later(due, (rested, CutWait::Pause)))
+    }
+
+    /// When to write an epoch without effects, in order to store the time.
+    fn stamp_due(&self) -> Option<Instant> {
+        if self.is_stamp_wanted {
+            return Some(self.last_stamp);
+        }
+        let waits = self.activities.iter().any(|activity| activity.delayed);
+        waits.then_some(self.last_stamp + STAMP_EVERY)
+    }
+
+    fn first_effect(&self) -> Option<Instant> {
+        self.activities.iter().filter_map(|activity| activity.first_effect).min()
+    }
+
+    fn first_awaited_effect(&self) -> Option<Instant> {
+        let awaited = self.activities.iter().filter(|activity| !activity.is_deferrable);
+        awaited.filter_map(|activity| activity.first_effect).min()
     }
 
     /// The earliest time to end an epoch whose first change happened at `first_effect`. It stays open for
     /// busy workers and for quick remote calls, so that the work caused by a change joins the same epoch.
-    fn ripe_at(&self, first_effect: Instant) -> Instant {
+    fn ripe_at(&self, first_effect: Instant) -> (Instant, CutWait) {
         let ripe = if self.are_workers_idle() { first_effect } else { first_effect + self.config.epoch_age };
+        let ripe = (ripe, CutWait::BusyWorkers);
         let waits_for_reply = self.activities.iter().any(|activity| activity.expects_reply)
             && !self.activities.iter().any(|activity| activity.has_result);
         // While a remote function works through queued messages, the workers are idle between its replies.
         // Keep the epoch open, or every few replies would cost a commit.
         let has_backlog = self.activities.iter().any(|activity| activity.has_backlog);
-        if waits_for_reply || has_backlog { ripe.max(first_effect + QUICK_CALL) } else { ripe }
+        if waits_for_reply || has_backlog {
+            later(ripe, (first_effect + QUICK_CALL, CutWait::RemoteCalls))
+        } else {
+            ripe
+        }
     }
 
     /// Whether the workers' last reports show nothing runnable and no message in transit.
@@ -317,6 +351,7 @@ impl EpochCoordinator {
         let must_stamp = std::mem::take(&mut self.is_stamp_wanted) || now >= self.last_stamp + STAMP_EVERY;
         self.phase = CommitPhase::Gathering { must_stamp, sections: vec![None; self.config.workers] };
         self.last_cut = Some(now);
+        self.timeline.on_cut(self.working, self.first_awaited_effect().or_else(|| self.first_effect()));
         // The workers have not reported on the new epoch yet.
         for activity in &mut self.activities {
             activity.first_effect = None;
@@ -340,10 +375,11 @@ impl EpochCoordinator {
         let sections: Vec<Vec<u8>> =
             sections.iter_mut().filter_map(Option::take).filter(|section| !section.is_empty()).collect();
         self.working = epoch.next();
+        self.timeline.on_gathered(now);
         if sections.is_empty() && !must_stamp {
             // An empty epoch commits without a write.
             self.phase = CommitPhase::None;
-            self.commit(epoch);
+            self.commit(now, epoch);
             return;
         }
         self.status.frames += 1;
@@ -424,6 +460,7 @@ impl EpochCoordinator {
         }
         if let Some(LogEntry::Frame { time, .. }) = &frame {
             self.last_stamp = Instant::from_millis(time.runtime_ms);
+            self.timeline.on_append(now);
         }
         entries.extend(frame);
         self.entry += entries.len() as u64;
@@ -513,12 +550,17 @@ impl EpochCoordinator {
                 if let Some(cut) = self.last_cut {
                     self.status.commit_latency.observe((now - cut).as_micros());
                 }
-                self.commit(Epoch(self.working.0 - 1));
+                self.commit(now, Epoch(self.working.0 - 1));
             }
         }
     }
 
-    fn commit(&mut self, epoch: Epoch) {
+    fn commit(&mut self, now: Instant, epoch: Epoch) {
+        self.timeline.on_commit(now);
+        if let Some(timeline) = self.timeline.committed() {
+            self.status.effect_to_commit_latency.observe(timeline.total().as_micros());
+        }
+
         self.committed = epoch;
         self.outputs.push_back(CoordinatorOutput::Broadcast(Broadcast::Committed(epoch)));
     }
@@ -534,6 +576,11 @@ impl EpochCoordinator {
             self.outputs.push_back(CoordinatorOutput::Broadcast(Broadcast::Downtime(downtime)));
         }
     }
+}
+
+/// Returns the wait that ends later.
+fn later(one: (Instant, CutWait), other: (Instant, CutWait)) -> (Instant, CutWait) {
+    if other.0 > one.0 { other } else { one }
 }
 
 /// How often the node's clock is persisted while a delayed message waits, so that a crash loses little of the

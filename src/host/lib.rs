@@ -28,6 +28,7 @@ pub mod cluster;
 pub mod compute;
 pub mod connections;
 pub mod crash_markers;
+mod debug_log;
 pub mod dev;
 pub mod drivers;
 pub mod dry_run;

@@ -2,7 +2,7 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{
-    AdminReply, AdminRequest, AlarmKind, EventText, Migration, MigrationCounts, NameCheck,
+    AdminReply, AdminRequest, AlarmKind, EventText, IntakeLimit, Migration, MigrationCounts, NameCheck,
 };
 use fogfun_core::compute::message::HelperOutcome;
 use fogfun_core::connector::flink_move::{MoveQuery, MoveReport};
@@ -152,11 +152,39 @@ pub enum ShellRequest {
     },
     /// Committed [entries](fogfun_core::journal) to add to the journal.
     Journal(JournalEntries),
+    /// A cause of delays, for the debug log.
+    Note(WorkerNote),
     /// An event to count under `kind`, a short kebab-case name, and possibly to log.
     Event {
         kind: AlarmKind,
         text: EventText,
     },
+}
+
+/// A decision or an observation of a worker that explains a delay. The shell only logs it.
+#[derive(Debug)]
+pub enum WorkerNote {
+    /// A call to a remote function has taken longer than [`QUICK_CALL`].
+    SlowCall {
+        function_type: TypeName,
+        messages: u32,
+        took: Duration,
+        waiting_ids: usize,
+    },
+    FoldWanted(MemoryLevel),
+    IntakeClosed {
+        why: IntakeLimit,
+        memory: MemoryLevel,
+    },
+    IntakeOpened {
+        closed_for: Duration,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct MemoryLevel {
+    pub used_bytes: usize,
+    pub limit_bytes: usize,
 }
 
 #[derive(Default, Debug)]

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use fogfun_core::admin::{AlarmKind, Counter, EventText};
 use fogfun_core::state::epoch::Epoch;
 
-use super::io::{ShellRequest, WorkerOutput};
+use super::io::{ShellRequest, WorkerNote, WorkerOutput};
 
 #[derive(Default)]
 pub(super) struct OutputQueue {
@@ -30,6 +30,10 @@ impl OutputQueue {
 
     pub(super) fn request(&mut self, request: ShellRequest) {
         self.push(WorkerOutput::ShellRequest(request));
+    }
+
+    pub(super) fn note(&mut self, note: WorkerNote) {
+        self.request(ShellRequest::Note(note));
     }
 
     /// Emits a request to the shell once the epoch `awaited` is committed, or at once if `awaited` is `None`.

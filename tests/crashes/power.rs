@@ -24,6 +24,7 @@ use disk::{Disk, Lie, Loss};
 use trace::Event;
 
 use crate::support;
+use crate::support::can_trace;
 use crate::support::effort::quick_or_thorough;
 use crate::support::module_yaml::ModuleYaml;
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
@@ -363,11 +364,6 @@ fn traced(directory: &Path) -> PathBuf {
     );
     crate::support::write_script(&path, &script);
     path
-}
-
-fn can_trace() -> bool {
-    let traced = std::process::Command::new("strace").args(["-D", "-f", "-o", "/dev/null", "true"]).output();
-    traced.is_ok_and(|output| output.status.success())
 }
 
 /// Whether the trace ends with the exit of the process.

@@ -5,6 +5,7 @@ mod calls;
 mod classes;
 mod clocks;
 mod cores;
+mod debug_log;
 mod demo;
 mod dev;
 mod endpoints;

@@ -98,6 +98,12 @@ pub fn write_script(path: &Path, text: &str) {
     assert!(Command::new("sh").args(["-c", write]).arg(path).arg(text).status().unwrap().success());
 }
 
+/// Whether strace is installed, and may trace a process here.
+pub fn can_trace() -> bool {
+    let traced = std::process::Command::new("strace").args(["-D", "-f", "-o", "/dev/null", "true"]).output();
+    traced.is_ok_and(|output| output.status.success())
+}
+
 /// The program's path if it is installed where Debian puts it or on `PATH`.
 pub fn program(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();

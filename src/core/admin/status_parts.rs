@@ -33,6 +33,8 @@ pub struct NodeStatus {
     pub late_downtime_ms: u64,
     /// The time from the end of an epoch to its commit, for epochs that wrote data.
     pub commit_latency: Histogram,
+    /// The time from an epoch's first effect to its commit, which includes the wait for the epoch's end.
+    pub effect_to_commit_latency: Histogram,
     /// When the epoch that is waiting for its commit ended, in milliseconds of runtime time.
     pub committing_since_ms: Option<u64>,
 }

@@ -36,9 +36,11 @@ use super::copy::{CopierInput, CopyOutput};
 use super::links::{LinkEvent, PeerLinks};
 use super::reexec::{keep_failure, keep_served, keep_takeovers};
 use super::routes::BoardAddresses;
+use crate::debug_log;
 
 mod admission;
 mod boards;
+mod elections;
 mod names;
 pub mod rescue;
 mod support;
@@ -131,6 +133,8 @@ pub struct MemberThread {
     /// changed since.
     routes: BoardAddresses,
     are_routes_stale: bool,
+    /// The term and the leader that the debug log has named last.
+    logged_leadership: Option<(u64, Option<BoardId>)>,
 }
 
 impl MemberThread {
@@ -144,6 +148,7 @@ impl MemberThread {
             summary_due: None,
             routes: BoardAddresses::default(),
             are_routes_stale: false,
+            logged_leadership: None,
         }
     }
 
@@ -246,6 +251,7 @@ impl MemberThread {
                 self.remember_names();
             }
             LinkEvent::Closed { board } => {
+                log::debug!("election: the link to {} has closed", self.view().name_of(BoardId(board)));
                 self.summarise_soon();
                 self.emit(MemberReport::Compute(ComputeInput::Closed { board: BoardId(board) }));
                 self.handle(RaftInput::Closed { board: BoardId(board) });
@@ -320,9 +326,18 @@ impl MemberThread {
     }
 
     fn drain(&mut self) {
+        if debug_log::is_on() {
+            self.log_leader();
+        }
+
         while let Some(output) = self.member.poll_output() {
             match output {
-                MemberOutput::Send { to, frame } => self.send(Some(to), &frame),
+                MemberOutput::Send { to, frame } => {
+                    if debug_log::is_on() {
+                        self.log_vote(to, &frame);
+                    }
+                    self.send(Some(to), &frame);
+                }
                 MemberOutput::Broadcast(frame) => {
                     if let Frame::MemberList(list) = &frame
                         && list.is_founded

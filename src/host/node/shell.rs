@@ -60,6 +60,7 @@ use crate::connections::session_cleanup::SessionCleanup;
 use crate::connections::timeout::ReusedTimer;
 use crate::connections::tls::expiry::CertificateWatch;
 use crate::crash_markers::CrashMarkerWriter;
+use crate::debug_log;
 use crate::dev::DevModeUsage;
 use crate::drivers::DRIVERS;
 use crate::event::{Inboxes, ShellEvent};
@@ -443,7 +444,12 @@ impl Shell {
 
     fn invoke(&mut self, now: Instant) -> bool {
         let _busy = self.watchdog.busy(0);
-        invoke_for_a_turn(|invocations| self.engine.run(now, invocations), now, || self.clock.now())
+        invoke_for_a_turn(
+            WorkerIndex(0),
+            |invocations| self.engine.run(now, invocations),
+            now,
+            || self.clock.now(),
+        )
     }
 
     fn on_timeouts(&mut self, now: Instant) {
@@ -593,8 +599,12 @@ impl Shell {
         if let Some(attempt) = self.attempts.as_mut().and_then(|attempts| attempts.get_mut(connector.0)) {
             attempt.on_input(now, &input);
         }
-        if let ConnectorInput::Disconnected { connection, .. } = input {
-            self.network.forget(connector, connection);
+        if let ConnectorInput::Disconnected { connection, cause } = &input {
+            log::debug!(
+                "session: {} has no connection: {cause}",
+                self.config.application.connectors()[connector.0].name()
+            );
+            self.network.forget(connector, *connection);
         }
         let Some(&worker) = self.config.connector_workers.get(connector.0) else {
             unreachable!("every session has a worker")
@@ -624,6 +634,12 @@ impl Shell {
         match delivery {
             RoutedInput::Worker(to, input) => self.inboxes.inbox_of(to).push(input),
             RoutedInput::EveryWorker(broadcast) => {
+                if debug_log::is_on()
+                    && let Broadcast::Committed(_) = broadcast
+                    && let Some(timeline) = self.engine.coordinator.last_timeline()
+                {
+                    debug_log::on_commit(timeline);
+                }
                 let _pending_or_no_page = self.page_commits.try_send(());
                 self.inboxes.workers.iter().for_each(|inbox| inbox.push(WorkerInput::Broadcast(broadcast)));
             }
@@ -671,11 +687,17 @@ impl Shell {
             }
             ShellRequest::Admin { request, reply } => self.on_answer(worker, request, reply),
             ShellRequest::Journal(entries) => self.config.journal.append(&entries),
+            ShellRequest::Note(note) if debug_log::is_on() => debug_log::on_worker_note(worker, &note),
+            ShellRequest::Note(_) => {}
             ShellRequest::Event { kind, text } => self.on_counted(now, kind, &text),
         }
     }
 
     fn run_socket_request(&mut self, now: Instant, connector: ConnectorIndex, request: SocketRequest) {
+        if debug_log::is_on() {
+            debug_log::on_socket_request(self.config.application.connectors()[connector.0].name(), &request);
+        }
+
         match request {
             SocketRequest::Connect { connection } if self.config.data.is_some() => {
                 self.confirm(now, None, DeferredLeaderAction::Connect { connector, connection });

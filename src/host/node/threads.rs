@@ -31,6 +31,7 @@ use super::recent_writes::{CounterReading, RecentWrites};
 use super::view::SnapshotView;
 use super::watchdog::WatchdogWaker;
 use crate::crash_markers::CrashMarkerWriter;
+use crate::debug_log::{self, StoreTimer};
 use crate::event::{Inboxes, ShellEvent};
 
 /// The maximum number of invocations between two polls of the inbox. More starves the sockets; fewer wastes
@@ -123,7 +124,12 @@ impl WorkerThread {
 
     fn invoke(&mut self, now: Instant) -> bool {
         let _busy = self.watchdog.busy(self.index.0);
-        invoke_for_a_turn(|invocations| self.worker.run(now, invocations), now, || self.clock.now())
+        invoke_for_a_turn(
+            self.index,
+            |invocations| self.worker.run(now, invocations),
+            now,
+            || self.clock.now(),
+        )
     }
 
     fn wait_max(&self) -> Option<Duration> {
@@ -159,6 +165,7 @@ impl WorkerThread {
 
 /// Invokes until nothing is runnable or the inbox must be polled. Returns whether more is runnable.
 pub(crate) fn invoke_for_a_turn(
+    worker: WorkerIndex,
     mut run: impl FnMut(usize) -> bool,
     begin: Instant,
     clock: impl Fn() -> Instant,
@@ -169,6 +176,9 @@ pub(crate) fn invoke_for_a_turn(
         let more = run(slice);
         invoked += slice;
         if !more || invoked >= INVOCATIONS_PER_TURN || clock() >= begin + TURN_MIN {
+            if debug_log::is_on() {
+                debug_log::on_turn(worker, clock() - begin);
+            }
             return more;
         }
         // Make the next batch three times as large as all earlier ones together. If invocations take similar
@@ -262,7 +272,15 @@ pub fn spawn_store<D: LogDirectory<File: Send> + Send + 'static, B: BaseWriter +
     answer: impl Fn(StoreEvent) + Send + 'static,
 ) -> std::io::Result<JoinHandle<()>> {
     let damaged = store.status().damaged;
-    let mut thread = StoreThread { store, path, main, holds: VecDeque::new(), damaged, was_blocked: false };
+    let mut thread = StoreThread {
+        store,
+        path,
+        main,
+        holds: VecDeque::new(),
+        timer: StoreTimer::default(),
+        damaged,
+        was_blocked: false,
+    };
     thread.publish_status();
     let scrubber_jobs = Arc::clone(&thread.path.jobs);
     let scrubber = audited
@@ -283,6 +301,7 @@ struct StoreThread<D: LogDirectory, B: BaseWriter> {
     path: StoreHandle,
     main: Arc<Inbox<ShellEvent>>,
     holds: Holds,
+    timer: StoreTimer,
     /// The description of the base's damage in the last published status. An alarm is raised when it changes.
     damaged: Option<String>,
     /// Whether the last published status said that the store cannot write to its disk.
@@ -324,7 +343,7 @@ impl<D: LogDirectory, B: BaseWriter> StoreThread<D, B> {
     }
 
     fn run_command(&mut self, command: StoreCommand, report: &impl Fn(StoreEvent)) {
-        let event = self.store.handle(command);
+        let event = self.timer.time(command, |command| self.store.handle(command));
         self.publish_status();
         let is_fold_over = matches!(event, StoreEvent::Folded { complete: true, .. });
         report(event);
@@ -496,7 +515,7 @@ mod tests {
             time_us.set(time_us.get() + invocation_us * invocations_max as u64);
             true
         };
-        assert!(invoke_for_a_turn(run, now(), now));
+        assert!(invoke_for_a_turn(WorkerIndex(0), run, now(), now));
         (invocations, runs, time_us.get())
     }
 

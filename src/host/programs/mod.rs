@@ -339,6 +339,7 @@ impl ProgramRunner {
                 // Close the idle HTTP connections first, because a program may wait for its open connections
                 // before it exits.
                 self.client.close_idle();
+                log::debug!("program: stopping `{}`", self.children[number.0].process);
                 self.children[number.0].end();
             }
             SupervisorOutput::Send(number, place, call) => self.send(number, place, call),
@@ -374,10 +375,12 @@ impl ProgramRunner {
 
     fn start_child(self: &Rc<Self>, number: ProcessNumber) {
         let programs = Rc::clone(self);
+        log::debug!("program: starting `{}`", self.children[number.0].process);
         let pair = self.children[number.0].prepare();
         self.detach(async move {
             let on_listening = || programs.report(SupervisorInput::Listens(number));
             let why = programs.children[number.0].run(pair, &on_listening).await;
+            log::debug!("program: `{}` has exited", programs.children[number.0].process);
             programs.report(SupervisorInput::Ended(number, why));
         });
     }

@@ -178,6 +178,7 @@ impl Simulation {
                     (None, None) => self.answer_post(&parcel),
                 }
             }
+            ShellRequest::Note(_) => {}
             ShellRequest::Journal(entries) => {
                 if let Some(journals) = &mut self.journals {
                     journals[board.0].extend(entries.bytes);

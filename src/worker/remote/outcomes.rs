@@ -10,6 +10,7 @@ use super::breaker::UrlHealthSignal;
 use super::{RemoteCalls, SLOW_AFTER};
 use crate::call_context::{CallContext, NextAction};
 use crate::instances::InstanceIndex;
+use crate::io::{QUICK_CALL, WorkerNote};
 use crate::permits::CallRiskClass;
 
 impl RemoteCalls {
@@ -30,6 +31,15 @@ impl RemoteCalls {
         batch.history.note_call(batch.began, call.failure);
         self.budget.end(function.breaker, batch.sizes.budget_bytes());
         call.measure(context);
+        if call.took > QUICK_CALL && call.has_messages() {
+            context.outputs.note(WorkerNote::SlowCall {
+                function_type: function.name.clone(),
+                messages: batch.envelopes,
+                took: call.took,
+                waiting_ids: function.permits.waiting(),
+            });
+        }
+
         let breaker = self.update_breaker(context, &call);
         self.update_permits(context, &call);
         self.release(context.now, breaker, context.instances);

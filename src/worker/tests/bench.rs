@@ -385,6 +385,7 @@ impl Bench {
         match shell_request {
             ShellRequest::Admin { reply, .. } => self.answers.push(reply),
             ShellRequest::Event { kind, text } => self.events.push((kind.as_str(), text.to_string())),
+            ShellRequest::Note(_) => {}
             ShellRequest::Journal(entries) => self.journal.extend(entries.bytes),
             ShellRequest::Socket { connector, request } => self.sockets.push((connector, request)),
             ShellRequest::Call(call) => self.calls.push((worker, call)),

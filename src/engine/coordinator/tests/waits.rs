@@ -84,3 +84,59 @@ fn a_session_entry_waits_for_seconds_only_where_storage_wears() {
         assert_eq!(bench.coordinator.poll_timeout(), Some(after(due_ms)));
     }
 }
+
+#[test]
+fn the_timeline_of_an_epoch_has_each_of_its_waits() {
+    let mut bench = Bench::new(1);
+    bench.effect(0);
+    bench.section(0, 8, b"x");
+    bench.tell(CoordinatorInput::FoldWanted { worker: WorkerIndex(0) });
+
+    bench.pass_until(after(10));
+    bench.effect(0);
+    bench.pass_until(after(40));
+    assert_eq!(names(&bench.appended()), ["committed 8", "fold"]);
+    assert_eq!(timed(&bench.pass_until(after(100))), [(100, "cut 9".to_owned())]);
+    bench.section(0, 9, b"x");
+    bench.pass_until(after(107));
+    bench.folded(true, LogFill::Room);
+    bench.pass_until(after(307));
+    bench.appended();
+
+    let ms = Duration::from_millis;
+    let expected = CommitTimeline {
+        epoch: Epoch(9),
+        for_previous: ms(30),
+        for_cut: ms(60),
+        cut_wait: CutWait::Pause,
+        for_store: ms(7),
+        for_sync: ms(200),
+    };
+    assert_eq!(bench.coordinator.last_timeline(), Some(&expected));
+    let status = bench.coordinator.status();
+    assert_eq!((status.commit_latency.sum_us, status.effect_to_commit_latency.sum_us), (247_000, 337_000));
+}
+
+#[test]
+fn the_timeline_names_what_the_cut_has_waited_for() {
+    let now = awaited(START);
+    for (activity, expected) in [
+        (WorkerActivity { runnable: true, ..now }, CutWait::BusyWorkers),
+        (WorkerActivity { expects_reply: true, ..now }, CutWait::RemoteCalls),
+        (WorkerActivity { has_backlog: true, ..now }, CutWait::RemoteCalls),
+    ] {
+        let mut bench = Bench::new(1);
+        bench.activity(0, activity);
+        bench.pass_until(after(4));
+        bench.activity(0, now);
+        bench.section(0, 8, b"x");
+        bench.appended();
+
+        let timeline = bench.coordinator.last_timeline().unwrap();
+        assert_eq!((timeline.cut_wait, timeline.total().as_millis()), (expected, 4));
+    }
+
+    let mut bench = Bench::new(2);
+    bench.commit_deferrable(40);
+    assert_eq!(bench.coordinator.last_timeline().unwrap().cut_wait, CutWait::Deferred);
+}
