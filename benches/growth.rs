@@ -36,6 +36,9 @@ const SEED: &str = "seed";
 const IDS_PER_SEED: u64 = 1_000;
 /// Records of a burst, and how many of them are in flight.
 const BURST: (u64, u64) = (10_000, 250);
+/// The folds whose writes are counted, and the records between two looks at the node's count of folds.
+const FOLDS: u64 = 3;
+const RECORDS_PER_LOOK: u64 = 1_000;
 /// Records per second and their number while a request is repeated. At a higher rate, a record
 /// would wait for the epoch pause after the handshakes of the previous one.
 const PROBES: (u32, u32) = (5, 20);
@@ -138,18 +141,27 @@ impl Bench {
         self.load.id_of = Box::new(move |number| format!("id-{}", number * 7_919 % ids));
     }
 
+    /// The bytes of the log and of the node's own folds, from the end of one fold to the end of a later one.
     fn bytes_per_record(&mut self) -> u64 {
-        let before = self.written_after_fold();
-        self.load.closed_loop(BURST.0, BURST.1);
-        (self.written_after_fold() - before) / BURST.0
+        let (_, before) = self.send_until_folded(1);
+        let (records, after) = self.send_until_folded(FOLDS);
+        (after - before) / records
     }
 
-    /// Forces a fold by taking a snapshot, and returns the bytes that the store has written.
-    fn written_after_fold(&self) -> u64 {
-        let directory = rig::scratch("snapshot");
-        let output = self.node.command(&["snapshot", "create", directory.path().to_str().unwrap()]);
-        assert!(output.status.success(), "{output:?}");
-        self.node.status().0["node"]["store"]["bytes_written"].as_u64().unwrap()
+    /// Returns the number of records that it has sent, and all bytes that the store has written.
+    fn send_until_folded(&mut self, folds: u64) -> (u64, u64) {
+        let number = |status: &serde_json::Value, path| status.pointer(path).unwrap().as_u64().unwrap();
+        let goal = number(&self.node.status().0, "/node/control/folds") + folds;
+        let mut records = 0;
+        loop {
+            self.load.closed_loop(RECORDS_PER_LOOK, BURST.1);
+            records += RECORDS_PER_LOOK;
+
+            let status = self.node.status().0;
+            if number(&status, "/node/control/folds") >= goal {
+                return (records, number(&status, "/node/store/bytes_written"));
+            }
+        }
     }
 
     /// The median and the longest delay of records while a client repeats a request without a pause.

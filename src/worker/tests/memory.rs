@@ -335,6 +335,31 @@ fn states_read_by_many_addresses_stay_within_the_account() {
 }
 
 #[test]
+fn folded_objects_leave_memory_before_the_worker_asks_for_another_fold() {
+    const COUNT: PersistedValue<i64> = PersistedValue::new("count");
+    let limits = WorkerLimits { memory_bytes: 512 * 1024, ..limits() };
+    let mut bench = Bench::new(1, limits, module(|context, _| COUNT.set(context, 1)));
+
+    let mut ids = 0..;
+    let mut objects_per_fold = Vec::new();
+    for _ in 0..4 {
+        let mut objects = 0;
+        while !bench.fold_wanted {
+            bench.send(&address("test/a", &format!("{:05}", ids.next().unwrap())), "count");
+            bench.settle();
+            bench.commit();
+            objects += 1;
+        }
+        bench.fold();
+        objects_per_fold.push(objects);
+    }
+
+    // Before the first fold, no folded object takes any room.
+    let first = objects_per_fold[0];
+    assert!(objects_per_fold.iter().all(|objects| 10 * objects >= 9 * first), "{objects_per_fold:?}");
+}
+
+#[test]
 fn the_intake_closes_and_opens_with_a_gap_between() {
     let mut limits = limits();
     limits.messages_max = 10;
