@@ -46,6 +46,7 @@ pub fn ask(port: u16, bodies: &[Bytes], warm_up: u64, calls: u64, mut told: impl
         url: Arc::clone(&url),
         body: bodies.next().unwrap().clone(),
         kind: CallKind::Ordinary,
+        is_extra: false,
     };
     let mut made = 0;
     let mut ended = 0;

@@ -85,6 +85,7 @@ def main() -> None:
     parser.add_argument("fogfun", type=os.path.abspath, help="the binary")
     parser.add_argument("counting", type=os.path.abspath, nargs="?", help="the example `counting`")
     add_other_version(parser)
+    parser.add_argument("--board", default="generic", help="the profile of the nodes")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=4, help="of each measurement")
     parser.add_argument("--peers", nargs="+", choices=PEERS, default=list(PEERS))
@@ -117,13 +118,13 @@ def measure(peer: str, arguments: argparse.Namespace) -> Figures:
         if peer in ("script", "sqlite"):
             sides = start_script(bed, port, ["counts.db"] if peer == "sqlite" else [])
         elif peer == "class":
-            sides = start_class(bed, port, arguments.fogfun, os.environ["PYTHONPATH"])
+            sides = start_class(bed, port, arguments.fogfun, os.environ["PYTHONPATH"], arguments.board)
         elif peer == "other":
-            sides = start_class(bed, port, *arguments.other)
+            sides = start_class(bed, port, arguments.other[0], arguments.other[1], arguments.board)
         elif peer == "python":
-            sides = start_node(bed, arguments.fogfun, MODULE % port + ENDPOINT)
+            sides = start_node(bed, arguments.fogfun, MODULE % port + ENDPOINT, arguments.board)
         else:
-            sides = start_node(bed, arguments.counting, MODULE % port)
+            sides = start_node(bed, arguments.counting, MODULE % port, arguments.board)
         load = Load(port)
         load.flood(0.2)
         delay = load.median_delay(arguments.seconds, DELAY_RATE)
@@ -157,15 +158,19 @@ def start_broker(bed: Bed, port: int, more_settings: str = "") -> int:
     return int(broker.pid)
 
 
-def start_class(bed: Bed, port: int, binary: str, python_path: str) -> tuple[list[int], list[int]]:
+def start_class(
+    bed: Bed, port: int, binary: str, python_path: str, board: str = "generic"
+) -> tuple[list[int], list[int]]:
     shutil.copy(HERE / "app.py", bed.directory)
-    return start_node(bed, binary, LISTENER % port + APP, PYTHONPATH=python_path)
+    return start_node(bed, binary, LISTENER % port + APP, board, PYTHONPATH=python_path)
 
 
-def start_node(bed: Bed, binary: str, module: str, **variables: str) -> tuple[list[int], list[int]]:
+def start_node(
+    bed: Bed, binary: str, module: str, board: str = "generic", **variables: str
+) -> tuple[list[int], list[int]]:
     """Returns the node with its shim, and the process of Python."""
     bed.write("module.yaml", module)
-    command = [binary, "run", "module.yaml", "--data", "data", "--board", "generic", "--page", "off"]
+    command = [binary, "run", "module.yaml", "--data", "data", "--board", board, "--page", "off"]
     node = bed.start("node", *command, env=os.environ | variables)
     await_line(bed, "node", "ready")
     if ENDPOINT in module or APP in module:

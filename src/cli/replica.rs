@@ -100,8 +100,15 @@ impl Replica {
             program: Arc::clone(program),
             index: ProcessIndex(0),
         }));
-        let call =
-            CallAttempt { number: CallNumber(0), endpoint, url, body: held.bytes(), kind, reply_bytes_max };
+        let call = CallAttempt {
+            number: CallNumber(0),
+            endpoint,
+            url,
+            body: held.bytes(),
+            kind,
+            reply_bytes_max,
+            is_extra: false,
+        };
         self.check_code()?;
         let outcome = self.programs.perform(&call).await;
         // Checks again, because the program may have restarted with changed code and run the call with it.

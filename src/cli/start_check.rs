@@ -107,6 +107,7 @@ async fn probe_targets(application: &Application, programs: &ProgramRunner) -> R
             body,
             kind: CallKind::Probe,
             reply_bytes_max: None,
+            is_extra: false,
         };
         let outcome = programs.perform(&call).await;
 

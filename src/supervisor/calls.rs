@@ -222,6 +222,8 @@ impl CallQueue {
     /// Queues a call again as a suspect, because it may have caused a crash or hang. A probe runs no
     /// function, so it is queued as an ordinary call.
     pub(crate) fn repeat_as_suspect(&mut self, now: Instant, mut pending: PendingCall) {
+        // A suspect runs alone. If it were declined, it would return among other calls and crash them too.
+        pending.call.is_extra = false;
         if pending.is_suspect {
             return self.repeat(now, pending);
         }

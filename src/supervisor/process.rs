@@ -31,6 +31,9 @@ pub(crate) struct SupervisedProcess {
     is_late: bool,
     /// How often the process was replaced because it hung, since it last answered a call.
     hangs_in_a_row: u32,
+    /// Whether the current process has asked for extra calls on its present connection. Another would run
+    /// them all at once.
+    knows_extra_calls: bool,
 }
 
 impl SupervisedProcess {
@@ -46,6 +49,7 @@ impl SupervisedProcess {
             was_ended_by_suspect: false,
             is_late: false,
             hangs_in_a_row: 0,
+            knows_extra_calls: false,
         }
     }
 
@@ -64,6 +68,10 @@ impl SupervisedProcess {
             }
         } else if self.life.is_serving() && self.resumes_at.is_none() {
             while let Some(pending) = self.calls.next(now) {
+                if pending.call.is_extra && !self.knows_extra_calls {
+                    pending.end(CallOutcome::DECLINED, outputs);
+                    continue;
+                }
                 if pending.has_messages() {
                     self.life.restarts.on_messages();
                 }
@@ -79,6 +87,7 @@ impl SupervisedProcess {
         let Some(start_time) = self.life.on_listening(now) else { return };
         self.refused = None;
         self.has_abandoned = false;
+        self.knows_extra_calls = false;
         if std::mem::take(&mut self.was_ended_by_suspect) {
             self.calls.reserve(now, start_time);
         }
@@ -106,6 +115,7 @@ impl SupervisedProcess {
                 self.answered = Some(now);
                 self.refused = None;
                 self.hangs_in_a_row = 0;
+                self.knows_extra_calls |= outcome.takes_extra_calls();
                 if attempt.pending.has_messages() {
                     self.life.restarts.on_answer();
                 }
@@ -118,6 +128,7 @@ impl SupervisedProcess {
     /// exited may follow, and gives a better reason.
     pub(crate) fn on_break(&mut self, now: Instant, number: AttemptNumber, why: String) {
         if let Some(attempt) = self.calls.get_mut(number) {
+            self.knows_extra_calls = false;
             attempt.broken = Some(why);
             attempt.deadline = now + END_REPORT_TIME_MAX;
         }

@@ -68,20 +68,29 @@ impl Bench {
     }
 
     fn call(&mut self, number: u64, kind: CallKind) {
+        self.tell(SupervisorInput::Call(Caller::Shell, self.attempt(number, kind)));
+    }
+
+    fn extra_call(&mut self, number: u64) {
+        let call = CallAttempt { is_extra: true, ..self.attempt(number, CallKind::Ordinary) };
+        self.tell(SupervisorInput::Call(Caller::Shell, call));
+    }
+
+    fn attempt(&self, number: u64, kind: CallKind) -> CallAttempt {
         let url = Arc::new(Url::of_process(ProgramProcess {
             program: Arc::clone(&self.program),
             index: ProcessIndex(0),
         }));
         let endpoint = EndpointIndex(0);
-        let call = CallAttempt {
+        CallAttempt {
             number: CallNumber(number),
             endpoint,
             url,
             body: Bytes::new(),
             kind,
             reply_bytes_max: None,
-        };
-        self.tell(SupervisorInput::Call(Caller::Shell, call));
+            is_extra: false,
+        }
     }
 
     fn calls(&mut self, numbers: &[u64]) {
@@ -180,7 +189,13 @@ fn endpoint(program: &Arc<Program>) -> EndpointConfig {
 
 fn reply(body: &'static [u8]) -> CallOutcome {
     let content_type = Some(CONTENT_TYPE.to_owned());
-    CallOutcome::Answered { status: 200, content_type, body: Bytes::from_static(body), unix_us: None }
+    CallOutcome::Answered {
+        status: 200,
+        content_type,
+        body: Bytes::from_static(body),
+        unix_us: None,
+        takes_extra_calls: false,
+    }
 }
 
 fn failed(failure: AttemptFailureKind, text: &str) -> CallOutcome {

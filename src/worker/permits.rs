@@ -8,6 +8,8 @@
 //! ```
 //! Addresses are served in order, except that a quick one overtakes those that wait for a slow permit. Of the
 //! calls that may hang a program, one has a permit at a time, and none while its [`HangQuarantine`] holds it.
+//!
+//! While a program takes [extra calls](super::remote), all three numbers are larger.
 
 use std::collections::VecDeque;
 
@@ -18,6 +20,9 @@ use super::quarantine::HangQuarantine;
 /// The permits of one function. `T` identifies an address, which holds at most one permit.
 #[derive(Clone, Debug)]
 pub(crate) struct CallPermits<T> {
+    /// The most permits for calls that may all run at once.
+    concurrent_max: usize,
+    /// The most permits at present, including those for extra calls.
     most: usize,
     taken: usize,
     /// The permits held by addresses that are not known to be quick.
@@ -57,6 +62,7 @@ impl<T: Copy> CallPermits<T> {
     /// that its URL allows.
     pub(crate) fn new(of_url: usize) -> Self {
         Self {
+            concurrent_max: most_of(of_url),
             most: most_of(of_url),
             taken: 0,
             taken_unproven: 0,
@@ -86,10 +92,27 @@ impl<T: Copy> CallPermits<T> {
         self.has_suspect &= !pace.may_hang();
     }
 
+    /// Gives back the permit of a declined call, and lets `who` have the next one.
+    pub(crate) fn queue_first(&mut self, who: T, pace: CallRiskClass) {
+        self.leave(pace);
+        self.waiting.push_front((who, pace));
+    }
+
+    /// Sets how many calls the URL allows, including extra ones. Drain [`released`](Self::released) afterwards.
+    pub(crate) fn resize(&mut self, of_url: usize) {
+        self.most = most_of(of_url);
+    }
+
+    /// Whether a call that has a permit of this class exceeds the calls that may run at once.
+    pub(crate) fn is_extra(&self, pace: CallRiskClass) -> bool {
+        self.taken > self.concurrent_max
+            || pace == CallRiskClass::Unproven && self.taken_unproven > most_of(self.concurrent_max)
+    }
+
     /// Gives a permit to the first waiting address that may have one.
     #[must_use]
     pub(crate) fn released(&mut self, now: Instant) -> Option<(T, CallRiskClass)> {
-        if self.taken == self.most {
+        if self.taken >= self.most {
             return None;
         }
         let at = self.waiting.iter().position(|&(_, pace)| self.has_room(now, pace))?;

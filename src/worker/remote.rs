@@ -5,6 +5,7 @@
 //! queued ─→ held (states unknown, no permit, breaker open) ─→ calling ─→ result:
 //!   reply           queued again, then applied; the messages are consumed
 //!   partial reply   as a reply for the first messages; the next one has failed, or is rejected
+//!   declined        an extra call has not run; it is the next to get a permit
 //!   missing states  learned; the call is repeated
 //!   another type    the states are learned again, once; the call is repeated
 //!   down            backoff, then the identical request if memory allows
@@ -34,6 +35,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::reasons::FailedCall;
+use fogfun_core::limits::SizeLimits;
 use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind, CallAttempt, CallNumber, EndpointIndex};
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::RequestExtension;
@@ -51,6 +53,7 @@ use fogfun_core::wiring::Wiring;
 use self::batch::{CallPhase, CallProgress, ProbePurpose, ReceivedReply, RequestValidity};
 use self::breaker::{CircuitBreaker, UrlHealthSignal};
 use self::budget::CallBudget;
+use self::extra_calls::{EXTRA_FACTOR, permits_with_extra};
 use self::history::CrashSuspicion;
 use self::methods::MethodStatsTable;
 pub(super) use self::replies::HandledMessages;
@@ -68,6 +71,7 @@ mod batch;
 mod breaker;
 mod budget;
 mod delays;
+mod extra_calls;
 mod failures;
 mod history;
 mod methods;
@@ -130,7 +134,9 @@ enum StateDiscovery {
 struct UrlBreaker {
     url: Arc<Url>,
     breaker: CircuitBreaker<InstanceIndex>,
+    /// How many calls may run at once.
     permits: usize,
+    permits_with_extra: usize,
     down_since: Option<Instant>,
     /// When a request other than a probe was last answered.
     answered: Option<Instant>,
@@ -204,6 +210,7 @@ impl RemoteCalls {
             url,
             breaker,
             permits,
+            permits_with_extra: permits_with_extra(permits, workers),
             down_since: None,
             answered: None,
             last_error: None,
@@ -323,10 +330,8 @@ impl RemoteCalls {
             return NextAction::Nothing;
         }
 
-        let bounds = ReplyBounds {
-            usual_bytes: function.reply_growth.room_bytes().max(context.config.limits.usual_reply_bytes),
-            body_bytes_max: function.config.body_bytes_max(&context.config.limits.sizes),
-        };
+        let usual_bytes = context.config.limits.usual_reply_bytes;
+        let bounds = function.reply_bounds(usual_bytes, &context.config.limits.sizes);
         // Reserves room for the reply. One call is always allowed, because only replies free memory.
         let reply_bytes = batch.sizes.needed_bytes(bounds, 0).min(context.account.share(MemoryShare::Call));
         if self.calls.in_flight() > 0 && room < reply_bytes {
@@ -352,6 +357,11 @@ impl RemoteCalls {
         if failures % 2 == 1 {
             batch.probe.get_or_insert(ProbePurpose::Availability);
         }
+
+        let extra_bounds = function.reply_bounds(usual_bytes / EXTRA_FACTOR, &context.config.limits.sizes);
+        let is_extra = self.is_extra(context.index);
+        let bounds = if is_extra { extra_bounds } else { bounds };
+        self.calls.batch(context.index).is_extra = is_extra;
 
         match self.request(context) {
             Ok(body) => {
@@ -417,6 +427,7 @@ impl RemoteCalls {
         let endpoint = function.endpoint;
         let url = Arc::clone(&self.breakers[function.breaker].url);
         let kind = batch.call_kind();
+        let is_extra = batch.is_extra;
         self.budget.begin(function.breaker, batch.sizes.budget_bytes());
         let reply_bytes_max = Some(batch.sizes.room_bytes);
         // Capped at the share reserved for a call, so that the account stays within its bound.
@@ -428,6 +439,7 @@ impl RemoteCalls {
             url,
             body,
             kind,
+            is_extra,
             reply_bytes_max,
         }));
         NextAction::Nothing
@@ -500,6 +512,13 @@ impl RemoteCalls {
 impl RemoteType {
     fn is_program(&self) -> bool {
         self.config.is_program()
+    }
+
+    fn reply_bounds(&self, usual_bytes: usize, sizes: &SizeLimits) -> ReplyBounds {
+        ReplyBounds {
+            usual_bytes: self.reply_growth.room_bytes().max(usual_bytes),
+            body_bytes_max: self.config.body_bytes_max(sizes),
+        }
     }
 
     /// The deadline of the addresses that wait for this function to declare its states.

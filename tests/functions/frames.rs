@@ -116,3 +116,49 @@ fn a_reply_that_is_too_long_or_no_reply_at_all_harms_no_other_message() {
     assert!(letters.len() == 1 && letters[0].reason.contains("the answer is too long"), "{letters:?}");
     assert_eq!(stage.program()["starts"], 1);
 }
+
+/// Each probe first makes many quick calls. Then all of them block, and note how many calls run at once.
+const QUICK_THEN_BLOCKING: &str = r#"
+import threading, time
+from pathlib import Path
+from fogfun import App, Function, on_request
+
+app = App("home")
+lock = threading.Lock()
+running = finished = most = 0
+
+class Probe(Function, app=app):
+    rounds: int = 0
+
+    def work(self):
+        global running, finished, most
+        self.rounds += 1
+        if self.rounds < 10:
+            return Probe.of(self.id).work()
+        with lock:
+            running += 1
+            most = max(most, running)
+        time.sleep(0.1)
+        with lock:
+            running -= 1
+            finished += 1
+            if finished == 200:
+                Path("most").write_text(str(most))
+
+class Starter(Function, app=app):
+    @on_request
+    def start(self):
+        for id in range(200):
+            Probe.of(str(id)).work()
+"#;
+
+#[test]
+fn methods_that_begin_to_block_get_no_more_threads_than_the_pool_allows() {
+    let Some(mut stage) = Stage::with_app(QUICK_THEN_BLOCKING) else { return };
+    stage.start(&[FRAMES]);
+    stage.send("starter/x/start", "");
+
+    wait_until("all probes have finished", WAIT_MAX, || !stage.read("most").is_empty());
+    let most: usize = stage.read("most").parse().unwrap();
+    assert!((2..=24).contains(&most), "{most} calls ran at once");
+}

@@ -209,6 +209,7 @@ pub fn answered(status: u16, content_type: Option<&str>, body: Vec<u8>) -> CallO
         content_type: content_type.map(str::to_owned),
         body: body.into(),
         unix_us: None,
+        takes_extra_calls: false,
     }
 }
 

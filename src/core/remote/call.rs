@@ -25,6 +25,9 @@ pub struct CallAttempt {
     /// A `ToFunction` message.
     pub body: Bytes,
     pub kind: CallKind,
+    /// Whether the call exceeds the endpoint's limit on concurrent calls. It only keeps a program busy, which
+    /// must [decline](AttemptFailureKind::Declined) it rather than run it beside another call.
+    pub is_extra: bool,
     /// This call's size limit for the response body, if it overrides the transport's `payload_bytes_max`.
     pub reply_bytes_max: Option<usize>,
 }
@@ -66,12 +69,22 @@ pub enum CallOutcome {
         body: Bytes,
         /// The wall clock time that was passed to the function, if the transport passes one.
         unix_us: Option<u64>,
+        /// Whether the program runs its calls in turn at present, and takes [extra](CallAttempt::is_extra) ones.
+        takes_extra_calls: bool,
     },
     Failed {
         failure: AttemptFailureKind,
         /// The cause, for the operator. It contains neither the URL nor the function.
         text: String,
     },
+}
+
+impl CallOutcome {
+    pub const DECLINED: Self = Self::Failed { failure: AttemptFailureKind::Declined, text: String::new() };
+
+    pub fn takes_extra_calls(&self) -> bool {
+        matches!(self, Self::Answered { takes_extra_calls: true, .. })
+    }
 }
 
 /// How an attempt has failed. A transport reports only failures without a valid response, and
@@ -94,6 +107,8 @@ pub enum AttemptFailureKind {
     TooLarge,
     /// The response is not valid HTTP, reports an error, or has a reply that cannot be applied.
     BadResponse,
+    /// The program has not run an [extra](CallAttempt::is_extra) call. Neither it nor a message is at fault.
+    Declined,
 }
 
 impl AttemptFailureKind {

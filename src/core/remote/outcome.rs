@@ -29,7 +29,7 @@ pub struct EncodedReply {
 
 pub fn judge(outcome: &CallOutcome, retry: &RetryPolicy) -> AttemptResult {
     match outcome {
-        CallOutcome::Answered { status, content_type, body, unix_us } => {
+        CallOutcome::Answered { status, content_type, body, unix_us, .. } => {
             check_response(*status, content_type.as_deref(), body, retry)?;
             Ok(EncodedReply { body: body.clone(), unix_us: *unix_us })
         }
@@ -41,6 +41,7 @@ pub fn judge(outcome: &CallOutcome, retry: &RetryPolicy) -> AttemptResult {
 fn describe(failure: AttemptFailureKind, cause: &str) -> String {
     match failure {
         AttemptFailureKind::Unreachable => format!("no connection: {cause}"),
+        AttemptFailureKind::Declined => "the program is busy".to_owned(),
         AttemptFailureKind::Refused => cause.to_owned(),
         AttemptFailureKind::TimedOut => format!("no answer in time: {cause}"),
         AttemptFailureKind::Hung => format!("the program hung, and was replaced: {cause}"),
@@ -135,6 +136,7 @@ mod tests {
             content_type: content_type.map(str::to_owned),
             body: Bytes::copy_from_slice(body),
             unix_us: None,
+            takes_extra_calls: false,
         };
         judge(&outcome, &retry())
     }

@@ -222,6 +222,7 @@ impl RemoteExchange {
                 body,
                 kind,
                 reply_bytes_max: None,
+                is_extra: false,
             }),
             None => batch.refuse_all("its name is not valid in its endpoint's URL"),
         }
@@ -247,6 +248,7 @@ impl RemoteExchange {
             body,
             kind: CallKind::Probe,
             reply_bytes_max: None,
+            is_extra: false,
         }))
     }
 

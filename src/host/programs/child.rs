@@ -282,6 +282,7 @@ fn spawn(program: &Program, socket: &Path, of_shim: UnixStream) -> io::Result<(S
     command.envs(fogfun_process::cores::threads_variable(program.processes));
     if std::env::var_os(frames::VARIABLE).is_none_or(|value| value != "off") {
         command.env(frames::VARIABLE, frames::VERSION);
+        command.env(frames::EXTRA_CALLS_VARIABLE, frames::VERSION);
     }
     // With a fixed seed, a Python `set` has the same order after a restart, on each board and in a replay.
     for (name, value) in [("PYTHONUNBUFFERED", "1"), ("PYTHONHASHSEED", "0")] {

@@ -40,6 +40,7 @@ pub(crate) fn declaration_call(
         body,
         kind: CallKind::Probe,
         reply_bytes_max: None,
+        is_extra: false,
     })
 }
 

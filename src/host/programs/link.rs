@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes};
-use fogfun_core::remote::call::{AttemptFailureKind, CallOutcome};
+use fogfun_core::remote::call::{AttemptFailureKind, CallAttempt, CallOutcome};
 use fogfun_core::remote::frames::{FrameWriter, ReplyReader};
 use fogfun_supervisor::{AttemptNumber, SupervisorInput};
 use smol::Async;
@@ -38,6 +38,7 @@ struct UnansweredCall {
     number: u64,
     request: Bytes,
     reply_bytes_max: usize,
+    is_extra: bool,
     /// The wall time that was sent with the call, in Unix microseconds. `None` until the call is put into a
     /// frame.
     unix_us: Option<u64>,
@@ -58,10 +59,11 @@ impl FrameConnection {
     pub(super) fn push(
         &mut self,
         AttemptNumber(number): AttemptNumber,
-        request: Bytes,
+        call: CallAttempt,
         reply_bytes_max: usize,
     ) {
-        self.calls.push_back(UnansweredCall { number, request, reply_bytes_max, unix_us: None });
+        let CallAttempt { body: request, is_extra, .. } = call;
+        self.calls.push_back(UnansweredCall { number, request, reply_bytes_max, is_extra, unix_us: None });
     }
 
     pub(super) fn abandon(&mut self, AttemptNumber(number): AttemptNumber) {
@@ -141,6 +143,9 @@ impl FrameConnection {
             && let Some(call) = unsent.next()
         {
             frame.call(call.number, unix_seconds, &call.request);
+            if call.is_extra {
+                frame.mark_extra(call.number);
+            }
             call.unix_us = Some(unix_us);
         }
         Some(frame.finish(&std::mem::take(&mut self.abandoned)).into())

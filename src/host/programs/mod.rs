@@ -393,7 +393,7 @@ impl ProgramRunner {
             && let Some(link) = &mut *self.children[process.0].link.borrow_mut()
         {
             let reply_bytes_max = self.client.reply_bytes_max(&call);
-            return link.push(number, call.body, reply_bytes_max);
+            return link.push(number, call, reply_bytes_max);
         }
         let Some(executor) = self.executor.upgrade() else { return };
         let request = executor.spawn(Rc::clone(self).request(number, place, call));

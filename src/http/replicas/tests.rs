@@ -14,12 +14,24 @@ use crate::server::answer;
 
 fn reply(body: &'static [u8]) -> CallOutcome {
     let content_type = Some(CONTENT_TYPE.to_owned());
-    CallOutcome::Answered { status: 200, content_type, body: Bytes::from_static(body), unix_us: Some(7) }
+    CallOutcome::Answered {
+        status: 200,
+        content_type,
+        body: Bytes::from_static(body),
+        unix_us: Some(7),
+        takes_extra_calls: false,
+    }
 }
 
 fn error(text: &'static str) -> CallOutcome {
     let content_type = Some("text/plain".to_owned());
-    CallOutcome::Answered { status: 500, content_type, body: text.into(), unix_us: None }
+    CallOutcome::Answered {
+        status: 500,
+        content_type,
+        body: text.into(),
+        unix_us: None,
+        takes_extra_calls: false,
+    }
 }
 
 fn credentials(version: u64, secret: Option<&str>) -> Credentials {
@@ -41,8 +53,15 @@ fn a_call_and_each_outcome_cross_the_wire_unchanged() {
         let endpoint = EndpointIndex(2);
         let reply_bytes_max = Some(9);
         let url = Arc::new(url());
-        let call =
-            CallAttempt { number: CallNumber(0), endpoint, url, body: Bytes::new(), kind, reply_bytes_max };
+        let call = CallAttempt {
+            number: CallNumber(0),
+            endpoint,
+            url,
+            body: Bytes::new(),
+            kind,
+            reply_bytes_max,
+            is_extra: false,
+        };
         let request = wire::request(&own, &call.url, Some(&call)).unwrap();
         assert_eq!(
             wire::read_request(&own, &request).unwrap(),

@@ -107,7 +107,7 @@ pub fn probe_response() -> Response<FullBody> {
 
 pub fn response(outcome: CallOutcome) -> Response<FullBody> {
     match outcome {
-        CallOutcome::Answered { status, content_type, body, unix_us } => {
+        CallOutcome::Answered { status, content_type, body, unix_us, .. } => {
             let mut response = Response::new(FullBody(Some(body)));
             let headers = response.headers_mut();
             headers.insert(OUTCOME, status.into());
@@ -134,7 +134,13 @@ pub fn read_response(response: &Response<Bytes>) -> CallOutcome {
     if let Some(status) = number(headers, OUTCOME) {
         let content_type = text(headers, CONTENT_TYPE).map(str::to_owned);
         let unix_us = number(headers, TIME);
-        return CallOutcome::Answered { status, content_type, body: body.clone(), unix_us };
+        return CallOutcome::Answered {
+            status,
+            content_type,
+            body: body.clone(),
+            unix_us,
+            takes_extra_calls: false,
+        };
     }
     let status = response.status();
     let refusal = || format!("status {}: {}", status.as_u16(), printable(body));
@@ -176,7 +182,7 @@ pub(super) const CALL_KINDS: [(&str, CallKind); 5] = [
     ("suspect", CallKind::Suspect),
     ("ordinary", CallKind::Unrepeatable),
 ];
-pub(super) const FAILURES: [(&str, AttemptFailureKind); 7] = [
+pub(super) const FAILURES: [(&str, AttemptFailureKind); 8] = [
     ("unreachable", AttemptFailureKind::Unreachable),
     ("refused", AttemptFailureKind::Refused),
     ("timed-out", AttemptFailureKind::TimedOut),
@@ -184,6 +190,7 @@ pub(super) const FAILURES: [(&str, AttemptFailureKind); 7] = [
     ("broken", AttemptFailureKind::Broken),
     ("too-large", AttemptFailureKind::TooLarge),
     ("malformed", AttemptFailureKind::BadResponse),
+    ("declined", AttemptFailureKind::Declined),
 ];
 
 const VERSION: &str = "fogfun-version";

@@ -2,6 +2,7 @@
 //!
 //! Some messages end a process or hang it. A sick process also does so by itself, or starts slowly or not at
 //! all. Sickness never strikes at a suspect's call, because no rule could tell that from a bad message.
+//! A process mostly asks for extra calls, and declines a third of them.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::remote::call::{AttemptFailureKind, CallAttempt, CallKind, CallOutcome, EndpointIndex};
@@ -217,6 +218,10 @@ impl Simulation {
         if self.process(host, number).is_blocked {
             return;
         }
+        if call.is_extra && call.number.0.is_multiple_of(3) {
+            self.process(host, number).attempts.retain(|other| *other != attempt);
+            return self.supervise(host, SupervisorInput::Attempted(attempt, CallOutcome::DECLINED));
+        }
         if self.plan.faults.programs_sicken
             && call.kind == CallKind::Ordinary
             && self.next_sickness <= self.now
@@ -235,7 +240,13 @@ impl Simulation {
                 self.kill_replica(replica, until);
             }
             (CallOutcome::Failed { .. }, _) => self.end_process(host, number),
-            (answer, _) => {
+            (mut answer, _) => {
+                // A replica's response does not pass this on.
+                if let (CallOutcome::Answered { takes_extra_calls, .. }, SupervisorHost::Board(_)) =
+                    (&mut answer, host)
+                {
+                    *takes_extra_calls = !call.number.0.is_multiple_of(8);
+                }
                 self.process(host, number).attempts.retain(|other| *other != attempt);
                 self.supervise(host, SupervisorInput::Attempted(attempt, answer));
             }

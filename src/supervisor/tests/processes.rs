@@ -1,10 +1,10 @@
 //! The schedules of a process.
 
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::remote::call::AttemptFailureKind::{Broken, Hung, TimedOut, Unreachable};
-use fogfun_core::remote::call::{CallKind, CallNumber};
+use fogfun_core::remote::call::AttemptFailureKind::{Broken, Declined, Hung, TimedOut, Unreachable};
+use fogfun_core::remote::call::{CallKind, CallNumber, CallOutcome};
 
-use super::{Bench, CONNECT_MS, HEAD_START_MS, TIMEOUT_MS, failed};
+use super::{Bench, CONNECT_MS, HEAD_START_MS, TIMEOUT_MS, failed, reply};
 use crate::{CallTarget, ProcessNumber, SupervisorInput, SupervisorRole};
 
 const FIRST: ProcessNumber = ProcessNumber(0);
@@ -370,4 +370,28 @@ fn an_interrupted_call_of_an_operator_fails_and_only_the_other_call_is_repeated(
         assert_eq!(bench.failures(), [(1, Broken)]);
         assert_eq!(bench.under_way(), [2]);
     }
+}
+
+#[test]
+fn only_a_process_that_has_asked_gets_extra_calls_but_a_crash_makes_them_suspects() {
+    let mut bench = serving(SupervisorRole::Node);
+    bench.extra_call(1);
+    assert_eq!(bench.failures(), [(1, Declined)]);
+
+    let mut asking = reply(b"");
+    let CallOutcome::Answered { takes_extra_calls, .. } = &mut asking else { panic!("{asking:?}") };
+    *takes_extra_calls = true;
+    bench.calls(&[2]);
+    bench.finish(2, asking);
+    bench.extra_call(3);
+    bench.extra_call(4);
+    assert_eq!(bench.under_way(), [3, 4]);
+
+    bench.await_start();
+    bench.extra_call(5);
+    bench.tell(SupervisorInput::Listens(FIRST));
+    assert_eq!(bench.under_way(), [3]);
+    bench.answer(3);
+    assert_eq!(bench.under_way(), [4]);
+    assert_eq!(bench.failures(), [(1, Declined), (5, Declined)]);
 }

@@ -71,7 +71,13 @@ fn silence() -> ProbeResult {
 
 fn error(text: &'static str) -> CallOutcome {
     let content_type = Some("text/plain".to_owned());
-    CallOutcome::Answered { status: 500, content_type, body: text.into(), unix_us: None }
+    CallOutcome::Answered {
+        status: 500,
+        content_type,
+        body: text.into(),
+        unix_us: None,
+        takes_extra_calls: false,
+    }
 }
 
 fn first_is_sick(replica: u16) -> CallOutcome {

@@ -80,6 +80,16 @@ impl<T> CircuitBreaker<T> {
         }
     }
 
+    /// Sets how many calls a closed breaker admits. Drain [`released`](Self::released) afterwards.
+    pub(crate) fn resize(&mut self, window: usize) {
+        assert!(window > 0, "the window must admit a call");
+        self.window = window;
+    }
+
+    pub(crate) fn admitted(&self) -> usize {
+        self.in_flight
+    }
+
     /// Limits further calls to what the memory allows, which is at least one at a time.
     pub(crate) fn afford(&mut self, calls: usize) {
         assert!(calls > 0, "a waiting caller must be released");

@@ -31,6 +31,7 @@ impl RemoteCalls {
         let batch = self.calls.batch(context.index);
         match failure.kind {
             AttemptFailureKind::Unreachable => self.retry_while_down(context, &failure.text),
+            AttemptFailureKind::Declined => unreachable!("a declined call is no failure"),
             AttemptFailureKind::Refused => self.wait_for_proxy(context, &failure.text),
             AttemptFailureKind::TimedOut if context.instance().mailbox.begins_with_operator_call() => {
                 self.fail(context, failure)

@@ -24,12 +24,17 @@ impl RemoteCalls {
         context: &mut CallContext<'_, impl BaseRead>,
         outcome: &CallOutcome,
     ) -> NextAction {
+        self.resize_permits(context.index, outcome);
         let batch = self.calls.batch(context.index);
         let function = &self.types[batch.function.0];
+        self.budget.end(function.breaker, batch.sizes.budget_bytes());
+        if let CallOutcome::Failed { failure: AttemptFailureKind::Declined, .. } = outcome {
+            return self.handle_declined(context);
+        }
+
         let result = judge(outcome, &function.config.retry);
         let call = EndedCall::of(context.now, batch, &result);
         batch.history.note_call(batch.began, call.failure);
-        self.budget.end(function.breaker, batch.sizes.budget_bytes());
         call.measure(context);
         if call.took > QUICK_CALL && call.has_messages() {
             context.outputs.note(WorkerNote::SlowCall {

@@ -20,7 +20,7 @@ use crate::large_states::{StateSize, is_near_limit};
 pub(super) struct CallSizes {
     /// The total of the states in the request.
     pub(super) states_bytes: usize,
-    request_bytes: usize,
+    pub(super) request_bytes: usize,
     /// The longest reply that the latest call accepts.
     pub(super) room_bytes: usize,
     /// Whether an earlier reply did not fit, so that the call needs the endpoint's full limit.

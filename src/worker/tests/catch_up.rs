@@ -347,6 +347,7 @@ fn a_failing_remote_function_holds_no_timer() {
             content_type: None,
             body: "a bug".into(),
             unix_us: None,
+            takes_extra_calls: false,
         });
         rig.bench.live();
     }

@@ -17,6 +17,7 @@ use crate::io::{Broadcast, ShellRequest, WorkerActivity, WorkerInput, WorkerOutp
 
 mod bursts;
 mod endpoints;
+mod extra_calls;
 mod listings;
 mod methods;
 mod partial;
@@ -89,9 +90,13 @@ fn says(body: &Bytes, text: &str) -> bool {
 }
 
 fn count(bench: &mut Bench, id: &str) -> Option<String> {
+    count_at(bench, "remote/a", id)
+}
+
+fn count_at(bench: &mut Bench, function_type: &str, id: &str) -> Option<String> {
     use fogfun_core::admin::{AdminReply, AdminRequest};
     bench.live();
-    let function_type = "remote/a".to_owned();
+    let function_type = function_type.to_owned();
     let id = id.to_owned();
     let name = "count".to_owned();
     match bench.ask(&id.clone(), AdminRequest::StateGet { function_type, id, name }) {

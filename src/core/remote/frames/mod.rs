@@ -18,6 +18,9 @@ pub use self::writer::FrameWriter;
 /// the transport's [`VERSION`].
 pub const VARIABLE: &str = "FOGFUN_FRAMES";
 pub const VERSION: &str = "1";
+/// The environment variable by which a node says that it can send
+/// [extra calls](super::call::CallAttempt::is_extra). It holds [`VERSION`] too.
+pub const EXTRA_CALLS_VARIABLE: &str = "FOGFUN_EXTRA_CALLS";
 /// A program accepts the offered binary transport by listening on a second socket, whose path has this file
 /// extension.
 pub const SOCKET_EXTENSION: &str = "fast";

@@ -3,6 +3,7 @@
 //! | bytes | content |
 //! |---|---|
 //! | 1 | `R` if the body is a `FromFunction`, or `E` if it is the text of an exception |
+//! | | `Q` is an `R` from a program that takes extra calls, and `D` declines such a call |
 //! | 4 | the length of the body |
 //! | 8 | the number of the call |
 //! | | the body |
@@ -30,6 +31,7 @@ struct ReplyFrame {
     number: u64,
     status: u16,
     content_type: &'static str,
+    takes_extra_calls: bool,
     body: Vec<u8>,
 }
 
@@ -55,13 +57,14 @@ impl ReplyReader {
             if self.missing > 0 {
                 return Ok(None);
             }
-            if let Some(ReplyFrame { number, status, content_type, body }) = self.reply.take() {
+            if let Some(ReplyFrame { number, status, content_type, takes_extra_calls, body }) =
+                self.reply.take()
+            {
                 let content_type = Some(content_type.to_owned());
                 let body = body.into();
-                return Ok(Some((
-                    number,
-                    CallOutcome::Answered { status, content_type, body, unix_us: None },
-                )));
+                let outcome =
+                    CallOutcome::Answered { status, content_type, body, unix_us: None, takes_extra_calls };
+                return Ok(Some((number, outcome)));
             }
             self.head.extend_from_slice(take(input, HEAD_BYTES - self.head.len()));
             let Ok(head) = self.head[..].try_into() else { return Ok(None) };
@@ -72,8 +75,8 @@ impl ReplyReader {
         }
     }
 
-    /// Parses a reply's header, and prepares to read its body. Returns the call's failure if the body is too
-    /// long.
+    /// Parses a reply's header, and prepares to read its body. Returns the call's failure if it is declined,
+    /// or if the body is too long.
     fn begin(
         &mut self,
         head: [u8; HEAD_BYTES],
@@ -81,19 +84,23 @@ impl ReplyReader {
     ) -> Result<Option<Answer>, UnknownFrameKind> {
         let [kind, a, b, c, d, number @ ..] = head;
         let (status, content_type) = match kind {
-            b'R' => (200, CONTENT_TYPE),
+            b'R' | b'Q' | b'D' => (200, CONTENT_TYPE),
             b'E' => (500, "text/plain"),
             _ => return Err(UnknownFrameKind(kind)),
         };
         let number = u64::from_le_bytes(number);
         self.missing = u32::from_le_bytes([a, b, c, d]) as usize;
         let Some(bound) = bytes_max(number) else { return Ok(None) };
+        if kind == b'D' {
+            return Ok(Some((number, CallOutcome::DECLINED)));
+        }
         if self.missing > bound {
             let text = format!("it has {} bytes; the limit is {bound}", self.missing);
             return Ok(Some((number, CallOutcome::Failed { failure: AttemptFailureKind::TooLarge, text })));
         }
-        self.reply =
-            Some(ReplyFrame { number, status, content_type, body: Vec::with_capacity(self.missing) });
+
+        let body = Vec::with_capacity(self.missing);
+        self.reply = Some(ReplyFrame { number, status, content_type, takes_extra_calls: kind == b'Q', body });
         Ok(None)
     }
 }

@@ -1,7 +1,7 @@
 //! Turns requests into a frame: a pickle of protocol 4 that holds only plain values, and names no class.
 //!
 //! ```text
-//! frame     ({number: call, …}, (number of an abandoned call, …))
+//! frame     ({number: call, …}, (number of an abandoned call, …)), and the numbers of any extra calls
 //! call      (Unix seconds, address, {name: value or None, …}, (message, …), encoded extension)
 //! message   (the caller's address or None, value, encoded headers)
 //! address   (namespace, name, id)
@@ -19,6 +19,7 @@ pub struct FrameWriter<'a> {
     out: Vec<u8>,
     /// The opcode and the content of each object in the pickle's memo.
     memo: Vec<(u8, &'a [u8])>,
+    extra: Vec<u64>,
 }
 
 impl Default for FrameWriter<'_> {
@@ -27,7 +28,7 @@ impl Default for FrameWriter<'_> {
         out.extend_from_slice(&[PROTO, 4, FRAME]);
         out.resize(HEAD_BYTES, 0);
         out.push(MARK);
-        Self { out, memo: Vec::new() }
+        Self { out, memo: Vec::new(), extra: Vec::new() }
     }
 }
 
@@ -53,6 +54,12 @@ impl<'a> FrameWriter<'a> {
         self.out.push(TUPLE);
     }
 
+    /// Marks a call as [extra](crate::remote::call::CallAttempt::is_extra). Only a program that has asked for
+    /// such calls can read the frame then.
+    pub fn mark_extra(&mut self, number: u64) {
+        self.extra.push(number);
+    }
+
     /// Whether this frame has reached its size limit, so that further calls belong in the next frame.
     pub fn is_full(&self) -> bool {
         self.out.len() >= FRAME_BYTES_FULL
@@ -60,14 +67,27 @@ impl<'a> FrameWriter<'a> {
 
     /// Completes the frame, and appends the numbers of the earlier calls for which the node no longer waits.
     pub fn finish(mut self, abandoned: &[u64]) -> Vec<u8> {
-        self.out.extend_from_slice(&[DICT, MARK]);
-        for &number in abandoned {
-            self.number(number);
+        self.out.push(DICT);
+        self.numbers(abandoned);
+        if self.extra.is_empty() {
+            self.out.extend_from_slice(&[TUPLE2, STOP]);
+        } else {
+            let extra = std::mem::take(&mut self.extra);
+            self.numbers(&extra);
+            self.out.extend_from_slice(&[TUPLE3, STOP]);
         }
-        self.out.extend_from_slice(&[TUPLE, TUPLE2, STOP]);
+
         let length = ((self.out.len() - HEAD_BYTES) as u64).to_le_bytes();
         self.out[HEAD_BYTES - length.len()..HEAD_BYTES].copy_from_slice(&length);
         self.out
+    }
+
+    fn numbers(&mut self, numbers: &[u64]) {
+        self.out.push(MARK);
+        for &number in numbers {
+            self.number(number);
+        }
+        self.out.push(TUPLE);
     }
 
     fn state(&mut self, encoded: &'a [u8]) {

@@ -234,6 +234,7 @@ impl<'a> Exchange<'a> {
             content_type: content_type.map(str::to_owned),
             body,
             unix_us: None,
+            takes_extra_calls: false,
         };
         let retry = &self.shared.endpoints[call.endpoint.0].config.retry;
         if !self.route.renews_connections || judge(&outcome, retry).is_ok() {

@@ -83,6 +83,7 @@ impl Client {
                 body: body.clone(),
                 kind: CallKind::Ordinary,
                 reply_bytes_max: None,
+                is_extra: false,
             };
             self.http.call(WorkerIndex(3), call);
             self.calls += 1;
@@ -133,7 +134,13 @@ impl Client {
 
 fn answered(status: u16, content_type: &str, body: &[u8]) -> CallOutcome {
     let content_type = Some(content_type.to_owned()).filter(|it| !it.is_empty());
-    CallOutcome::Answered { status, content_type, body: Bytes::copy_from_slice(body), unix_us: None }
+    CallOutcome::Answered {
+        status,
+        content_type,
+        body: Bytes::copy_from_slice(body),
+        unix_us: None,
+        takes_extra_calls: false,
+    }
 }
 
 const OCTETS: &str = "application/octet-stream";

@@ -2,6 +2,9 @@
 
 A frame is a pickle of plain values: the new calls by their numbers, and the numbers of the calls that the
 node has given up. A reply has a kind, a length, its call's number, and a `FromFunction` or an error's text.
+
+A node may send *extra* calls beyond its limit on concurrent calls, while the replies say that no call blocks.
+A frame then has their numbers too. The program declines such a call unless it can run it alone.
 """
 
 from __future__ import annotations
@@ -19,11 +22,14 @@ from .._calls.errors import report
 from .batch import Abandoned, Call, Handler, Wait
 
 OFFER_VARIABLE = "FOGFUN_FRAMES"
+_EXTRA_CALLS_VARIABLE = "FOGFUN_EXTRA_CALLS"
 _VERSION = "1"
 _READ_BYTES = 64 * 1024
 # Half of the calls that a function has in flight by default. The node applies these replies and sends the
 # next calls while the other half runs. With whole frames, node and program would take turns.
 _REPLIES_HELD_MAX = 12
+# That half while the node sends extra calls.
+_EXTRA_REPLIES_HELD_MAX = 48
 _FRAME_HEAD = struct.Struct("<3xQ")
 _REPLY_HEAD = struct.Struct("<cIQ")
 
@@ -44,6 +50,9 @@ class Link:
         self._handler = handler
         self._awaited: set[int] = set()
         self._is_awaited = self._awaited.__contains__
+        self._unblocked_kind = b"Q" if os.environ.get(_EXTRA_CALLS_VARIABLE) == _VERSION else b"R"
+        self.extra: set[int] = set()
+        """The numbers of the extra calls that have not begun."""
         self._replies: deque[bytes] = deque()
         self._sending = threading.Lock()
 
@@ -57,18 +66,27 @@ class Link:
             length = _FRAME_HEAD.size + _FRAME_HEAD.unpack_from(received)[0]
             while len(received) < length:
                 received += self._read()
-            new, abandoned = _PlainUnpickler(io.BytesIO(received[:length])).load()
+            new, abandoned, *extra = _PlainUnpickler(io.BytesIO(received[:length])).load()
             del received[:length]
             calls.update(new)
+            self.extra.update(*extra)
             self._awaited.update(new)
             self._awaited.difference_update(abandoned)
         return calls
 
-    async def answer(self, number: int, call: Call, wait: Wait) -> None:
-        """Runs a call. Its reply leaves with the next `flush` at the latest."""
+    async def answer(self, number: int, call: Call, wait: Wait, is_alone: bool = False) -> None:
+        """Runs a call. Its reply leaves with the next `flush` at the latest.
+
+        `is_alone` says that no other call is running, so that the reply asks for extra calls.
+        """
+        held_max = _REPLIES_HELD_MAX
+        if number in self.extra:
+            self.extra.remove(number)
+            held_max = _EXTRA_REPLIES_HELD_MAX
+
         try:
             body = await self._handler.run(call, number, self._is_awaited, wait)
-            kind = b"R"
+            kind = self._unblocked_kind if is_alone else b"R"
         except Abandoned:
             return
         except BaseException as error:
@@ -77,8 +95,14 @@ class Link:
             kind = b"E"
         self._awaited.discard(number)
         self._replies.append(_REPLY_HEAD.pack(kind, len(body), number) + body)
-        if len(self._replies) >= _REPLIES_HELD_MAX:
+        if len(self._replies) >= held_max:
             self.flush()
+
+    def decline(self, number: int) -> None:
+        """Returns an extra call to the node, with the next `flush`."""
+        self.extra.remove(number)
+        self._awaited.discard(number)
+        self._replies.append(_REPLY_HEAD.pack(b"D", 0, number))
 
     def flush(self) -> None:
         if not self._replies:

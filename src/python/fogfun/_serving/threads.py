@@ -8,7 +8,8 @@ quick call wakes no thread. But a function may block:
   finishes its batch.
 - A function type whose recent calls were slow gets a thread for each call at once.
 
-The node bounds the calls in flight, and so the threads.
+The node bounds the calls in flight, and so the threads. An extra call beyond that bound gets no thread: the
+reader runs it if no other call is running, and otherwise declines it.
 """
 
 from __future__ import annotations
@@ -41,6 +42,8 @@ class OnThreads:
         self._waiting: deque[tuple[int, Call]] = deque()
         # The reader's current call. The thread that removes it owns `_waiting`, and decides who reads on.
         self._running: dict[int, Call] = {}
+        # The calls that run on other threads than the reader's.
+        self._blocking: set[int] = set()
         self._has_calls = threading.Event()
         self._scores: dict[tuple[str, str], int] = {}
 
@@ -64,24 +67,36 @@ class OnThreads:
         """Returns whether this thread is still the reader."""
         while self._waiting:
             number, call = self._waiting.popleft()
-            if self._scores and self._scores.get(_type_of(call), 0) > _SLOW_SCORE:
-                self._start(self._run_alone(number, call))
+            is_slow = self._scores and self._scores.get(_type_of(call), 0) > _SLOW_SCORE
+            if is_slow or (self._blocking and number in self._link.extra):
+                self._move_to_thread(number, call)
                 continue
+
             self._running[number] = call
             if not self._has_calls.is_set():
                 self._has_calls.set()
             began = time.monotonic()
-            await self._link.answer(number, call, wait_on_thread)
+            await self._link.answer(number, call, wait_on_thread, not self._blocking)
             if self._scores or time.monotonic() - began > _SLOW_SECONDS:
                 self._score(call, began)
             if self._running.pop(number, None) is None:
+                self._blocking.discard(number)
                 self._link.flush()
                 return False
         return True
 
-    async def _run_alone(self, number: int, call: Call) -> None:
+    def _move_to_thread(self, number: int, call: Call) -> None:
+        """Declines an extra call instead."""
+        if number in self._link.extra:
+            self._link.decline(number)
+        else:
+            self._blocking.add(number)
+            self._start(self._run_on_thread(number, call))
+
+    async def _run_on_thread(self, number: int, call: Call) -> None:
         began = time.monotonic()
         await self._link.answer(number, call, wait_on_thread)
+        self._blocking.discard(number)
         self._score(call, began)
         self._link.flush()
 
@@ -107,13 +122,20 @@ class OnThreads:
             seen = list(self._running)
             time.sleep(_TICK_SECONDS)
             self._link.flush()
-            if seen and (call := self._running.pop(seen[0], None)):
-                self._replace_reader(call)
+            if seen and seen[0] in self._running:
+                self._replace_reader(seen[0])
 
-    def _replace_reader(self, blocked: Call) -> None:
+    def _replace_reader(self, number: int) -> None:
+        # The reader removes this number only if it finds its call gone, so add it first.
+        self._blocking.add(number)
+        blocked = self._running.pop(number, None)
+        if blocked is None:
+            self._blocking.discard(number)
+            return
+
         self._add_to_score(blocked, _SLOW_SCORE)
         while self._waiting:
-            self._start(self._run_alone(*self._waiting.popleft()))
+            self._move_to_thread(*self._waiting.popleft())
         self._start(self._read())
 
 

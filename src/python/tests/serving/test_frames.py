@@ -6,7 +6,9 @@ import asyncio
 import contextlib
 import functools
 import io
+import os
 import pickle
+import re
 import socket
 import struct
 import sys
@@ -32,8 +34,8 @@ def call(*texts: bytes) -> Any:
     return SECONDS, ("a", "f", "x"), {"last": None}, messages, b"\x08\x01"
 
 
-def frame(calls: dict[int, Any], *abandoned: int) -> bytes:
-    content = pickle.dumps((calls, abandoned), protocol=3)[2:]
+def frame(calls: dict[int, Any], *abandoned: int, extra: tuple[int, ...] = ()) -> bytes:
+    content = pickle.dumps((calls, abandoned, extra) if extra else (calls, abandoned), protocol=3)[2:]
     return b"\x80\x04\x95" + struct.pack("<Q", len(content)) + content
 
 
@@ -127,6 +129,34 @@ class OnThreads(OnTheLoop):
         self.assertEqual(self.ask(frame({3: call(b"wait"), 4: call(b"a")}), 1).keys(), {4})
 
 
+class ExtraCalls(OnThreads):
+    """The node of these tests offers extra calls. The inherited tests hold for it too."""
+
+    def setUp(self) -> None:
+        with mock.patch.dict(os.environ, FOGFUN_EXTRA_CALLS="1"):
+            super().setUp()
+
+    def ask(self, sent: bytes, replies: int) -> dict[int, bytes]:
+        found = super().ask(sent, replies)
+        self.kinds = {number: reply[:1] for number, reply in found.items()}
+        return {number: re.sub(b"^Q", b"R", reply) for number, reply in found.items()}
+
+    def test_extra_calls_are_declined_while_another_call_blocks(self) -> None:
+        self.ask(frame({1: call(b"wait"), 2: call(b"behind"), 3: call(b"usual")}, extra=(1, 2)), 2)
+        self.assertEqual(self.kinds, {2: b"D", 3: b"R"})
+        self.ask(frame({4: call(b"later"), 5: call(b"usual")}, extra=(4,)), 2)
+        self.assertEqual(self.kinds, {4: b"D", 5: b"R"})
+        self.assertEqual(self.threads.keys(), {b"usual"})
+
+        self.may_go_on.set()
+        self.assertEqual(self.ask(b"", 1).keys(), {1})
+        for number in range(6, 1000):
+            self.ask(frame({number: call(b"usual")}), 1)
+            if self.kinds[number] == b"Q":
+                return
+        self.fail("the program asks for no extra calls again")
+
+
 class Sending(unittest.TestCase):
     def test_half_of_a_full_frame_is_answered_before_the_other_half_runs(self) -> None:
         functions = StatefulFunctions()
@@ -137,6 +167,12 @@ class Sending(unittest.TestCase):
         for number in range(24):
             asyncio.run(link.answer(number, call(b"a"), wait_in_task))
         self.assertEqual(writes, [0] * 12 + [1] * 12)
+
+        writes.clear()
+        link.extra.update(range(96))
+        for number in range(96):
+            asyncio.run(link.answer(number, call(b"a"), wait_in_task))
+        self.assertEqual(writes, [2] * 48 + [3] * 48)
 
 
 class Receiving(unittest.TestCase):
