@@ -27,7 +27,7 @@ use rig::mosquitto::{Mosquitto, Tuning};
 use rig::node::{Node, WAIT_MAX};
 use rig::wire::{Qos, Version};
 use support::load::Load;
-use support::relay::of_process;
+use support::relay::read_process_figure;
 
 const SIZES: [u64; 3] = [5_000, 50_000, 500_000];
 const IDS_PER_TIMER: u64 = 25;
@@ -124,7 +124,7 @@ impl Bench {
         for (name, path) in REQUESTS {
             add(&format!("delay during {name}"), self.delay(Some(path)));
         }
-        let memory = 1024 * of_process(self.node.pid().unwrap(), "status", "RssAnon");
+        let memory = 1024 * read_process_figure(self.node.pid().unwrap(), "status", "RssAnon");
         add("the process's own memory", megabytes(memory));
         add("base / log on disk", ["base", "log"].map(|name| megabytes(self.disk_bytes(name))).join(" / "));
         add("start to first result", format!("{} ms", self.restart().as_millis()));

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant as WallInstant;
 
-use bed::{Bed, Plan, application, of_process, publish};
+use bed::{Bed, Plan, application, publish, read_process_figure};
 use bytes::BytesMut;
 use embassy_time::Duration;
 use fogfun::function::effects::StateValue;
@@ -88,7 +88,7 @@ fn throughput(name: &str, workers: usize, epochs: u64) -> f64 {
     let mut bed = Bed::start(directory.path(), application(module(), &yaml(name)), &plan);
     bed.settle();
     let mut feed = Feed::new();
-    let idle = of_process("smaps_rollup", "Anonymous");
+    let idle = read_process_figure("smaps_rollup", "Anonymous");
     match name {
         "m" => {}
         "a" | "b" => feed.send(&mut bed, "in/0"),
@@ -113,7 +113,7 @@ fn throughput(name: &str, workers: usize, epochs: u64) -> f64 {
                     done - before,
                     (done - before) / epochs,
                     (bed.counts.section_bytes - counts.section_bytes) as f64 / epochs as f64,
-                    of_process("smaps_rollup", "Anonymous"),
+                    read_process_figure("smaps_rollup", "Anonymous"),
                     bed.counts.published - counts.published,
                     bed.counts.folds,
                 );
@@ -268,7 +268,7 @@ fn recovery() {
             let bed = Bed::start(directory.path(), application, &plan);
             let elapsed = begun.elapsed().as_secs_f64() * 1_000.0;
             drop(bed);
-            (elapsed, of_process("smaps_rollup", "Anonymous"))
+            (elapsed, read_process_figure("smaps_rollup", "Anonymous"))
         })
         .collect();
     times.sort_by(|a, b| a.0.total_cmp(&b.0));
@@ -362,7 +362,7 @@ fn bytes_per_event(pause_ms: u64) {
         bed.turn(100);
         if folds != bed.counts.folds {
             folds = bed.counts.folds;
-            marks.push((feed.sent, of_process("io", "wchar"), bed.counts.committed));
+            marks.push((feed.sent, read_process_figure("io", "wchar"), bed.counts.committed));
         }
     }
     let [first, .., last] = marks.as_slice() else {

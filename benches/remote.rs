@@ -212,7 +212,7 @@ fn socket_beside_http(runs: usize) {
 }
 
 fn this_checkout() -> Installation {
-    Installation::of_this_checkout(python_sdk().expect("the Python SDK can be installed"))
+    Installation::from_this_checkout(python_sdk().expect("the Python SDK can be installed"))
 }
 
 /// The figures of a new node under full load. The µs are CPU time per record.

@@ -111,7 +111,7 @@ fn every_block_of_property_tests_is_seeded() {
 #[test]
 fn siblings_name_each_other_in_no_circle() {
     let modules: BTreeMap<Module, Uses> =
-        sources().map(|(path, code)| (place_of(&path), Uses::of(&code))).collect();
+        sources().map(|(path, code)| (place_of(&path), Uses::from_code(&code))).collect();
     let found = circles_in(&modules);
     assert!(found.is_empty(), "in circles: {found:#?}");
 }
@@ -315,7 +315,7 @@ struct Uses {
 }
 
 impl Uses {
-    fn of(code: &str) -> Self {
+    fn from_code(code: &str) -> Self {
         let mut uses = Self::default();
         for begin in ["use ", "crate::", "self::", "super::"] {
             let is_import = begin == "use ";
@@ -498,7 +498,7 @@ fn the_readers_of_this_test_read() {
     let code = code_of(
         "use crate::{address::X, state::key};\nfn f() { crate::node::g() } // crate::cli\n#[cfg(test)]\ncrate::sim",
     );
-    let named: BTreeSet<String> = Uses::of(&code).all().map(|path| path.join("::")).collect();
+    let named: BTreeSet<String> = Uses::from_code(&code).all().map(|path| path.join("::")).collect();
     assert_eq!(Vec::from_iter(named), ["crate::address::X", "crate::node::g", "crate::state::key"]);
     assert_eq!(links_in("see [a](b.md#c) and [d](e)").collect::<Vec<_>>(), ["b.md#c", "e"]);
     let page = "# Is it `a.b/c`?\n```sh\n# comment\n```\n## 32-bit, and_more";
@@ -508,7 +508,7 @@ fn the_readers_of_this_test_read() {
 #[test]
 fn a_circle_is_found_through_names_that_are_passed_on() {
     let circles = |sources: [(&str, &str); 4]| {
-        let modules = sources.map(|(path, code)| (place_of(Path::new(path)), Uses::of(code)));
+        let modules = sources.map(|(path, code)| (place_of(Path::new(path)), Uses::from_code(code)));
         circles_in(&modules.into()).into_keys().collect::<Vec<_>>()
     };
     let door = ("a/mod.rs", "pub use b::{self, deep::B as Other, C};\nfn f() { self::d::g() }");

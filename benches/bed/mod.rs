@@ -350,7 +350,7 @@ pub fn publish(topic: &str, payload: &[u8], qos: Qos, id: u16, out: &mut BytesMu
 }
 
 /// A field of one of our files in `/proc/self`, in its unit.
-pub fn of_process(file: &str, field: &str) -> u64 {
+pub fn read_process_figure(file: &str, field: &str) -> u64 {
     let text = std::fs::read_to_string(format!("/proc/self/{file}")).unwrap_or_default();
     let line = text.lines().find_map(|line| line.strip_prefix(field)).unwrap_or("0");
     line.trim_start_matches(':').split_whitespace().next().and_then(|word| word.parse().ok()).unwrap_or(0)

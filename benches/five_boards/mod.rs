@@ -14,7 +14,7 @@ use crate::rig::wire::{Qos, Version};
 use crate::rig::{module_yaml, network, program, wait_until};
 use crate::support::cpu_share::CpuShare;
 use crate::support::load::Load;
-use crate::support::relay::{cpu_of, of_process};
+use crate::support::relay::{cpu_of, read_process_figure};
 use crate::support::storage::{Marks, slow_syncs};
 use crate::support::{median, milliseconds, runs};
 
@@ -196,7 +196,7 @@ struct ProcessUsage {
 
 impl ProcessUsage {
     fn new(name: &'static str, pid: u32) -> Self {
-        let peak_memory_bytes = 1024 * of_process(pid, "status", "VmHWM");
+        let peak_memory_bytes = 1024 * read_process_figure(pid, "status", "VmHWM");
         Self { name, cpu: cpu_of(pid), peak_memory_bytes, disk_bytes: None }
     }
 

@@ -35,7 +35,7 @@ pub struct Installation {
 }
 
 impl Installation {
-    pub fn of_this_checkout(python: PathBuf) -> Self {
+    pub fn from_this_checkout(python: PathBuf) -> Self {
         Self {
             fogfun: FOGFUN.into(),
             python,
@@ -106,7 +106,7 @@ impl Relay {
 
     /// Anonymous resident memory now, in kB.
     pub fn anonymous_kb(&self) -> u64 {
-        of_process(self.pid(), "smaps_rollup", "Anonymous")
+        read_process_figure(self.pid(), "smaps_rollup", "Anonymous")
     }
 
     pub fn marks(&self) -> Marks {
@@ -134,7 +134,7 @@ impl Relay {
         for task in std::fs::read_dir(format!("/proc/{}/task", self.pid())).expect("the relay runs").flatten()
         {
             let task = task.file_name().display().to_string();
-            let count = |field| of_process(self.pid(), &format!("task/{task}/status"), field);
+            let count = |field| read_process_figure(self.pid(), &format!("task/{task}/status"), field);
             switches[usize::from(task != self.pid().to_string())] += count("voluntary_ctxt_switches");
             switches[2] += count("nonvoluntary_ctxt_switches");
         }
@@ -203,7 +203,7 @@ pub fn on_cpu(task: &Path) -> Duration {
 }
 
 /// A field of a file in a process's directory of `/proc`, in its unit.
-pub fn of_process(pid: u32, file: &str, field: &str) -> u64 {
+pub fn read_process_figure(pid: u32, file: &str, field: &str) -> u64 {
     let text = std::fs::read_to_string(format!("/proc/{pid}/{file}")).expect("the relay runs");
     let line = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
     let number = line.and_then(|line| line.split_whitespace().next()?.parse().ok());

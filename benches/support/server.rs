@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::flashmq::FlashMq;
-use super::relay::{cpu_of, of_process};
+use super::relay::{cpu_of, read_process_figure};
 use super::storage::slow_syncs;
 use crate::rig::connection::Connection;
 use crate::rig::mosquitto::{Mosquitto, Tuning, free_port};
@@ -62,7 +62,7 @@ impl Server {
     }
 
     pub fn anonymous_kb(&self) -> f64 {
-        of_process(self.pid(), "smaps_rollup", "Anonymous") as f64
+        read_process_figure(self.pid(), "smaps_rollup", "Anonymous") as f64
     }
 
     fn pid(&self) -> u32 {

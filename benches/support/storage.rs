@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::relay::of_process;
+use super::relay::read_process_figure;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Marks {
@@ -25,7 +25,7 @@ impl Marks {
             let sectors: u64 = text.split_whitespace().nth(SECTORS_WRITTEN)?.parse().ok()?;
             Some(sectors * SECTOR_BYTES)
         });
-        Self { written: of_process(pid, "io", "wchar"), device, syncs }
+        Self { written: read_process_figure(pid, "io", "wchar"), device, syncs }
     }
 
     /// Describes the difference to `before`, per event.

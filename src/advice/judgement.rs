@@ -33,11 +33,11 @@ mod symptoms;
 
 use std::collections::BTreeMap;
 
-use boards::of_boards;
-pub(super) use boards::{is_stuck, of_other_key};
-use brokers::{of_brokers, of_problems, of_subscriptions, place_of};
+use boards::check_boards;
+pub(super) use boards::{describe_other_key, is_stuck};
+use brokers::{check_brokers, check_problems, check_subscriptions, place_of};
 pub use faults::gets_copy;
-use faults::{has_own, of_faults, of_other_number};
+use faults::{check_faults, check_other_number, has_own};
 pub(super) use faults::{is_damaged, keeps_no_copy};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::reasons::FailedCall;
@@ -45,9 +45,9 @@ use fogfun_core::admin::status::{ClusterStatus, HostStatus, SnapshotsStatus};
 use fogfun_core::admin::wording::is_or_are;
 use fogfun_core::admin::{CertificateStatus, DeadLetterKind, DeadLetterSummary, FullGroup, Platform, Status};
 use fogfun_core::value::percent::percent_encoded;
-use functions::{of_endpoints, of_failing, of_too_large, of_unbound};
-use intake::of_intake;
-use programs::of_programs;
+use functions::{check_endpoints, check_failing, check_too_large, check_unbound};
+use intake::check_intake;
+use programs::check_programs;
 use serde::Serialize;
 pub use symptoms::AMPLE_WINDOW;
 
@@ -102,7 +102,7 @@ impl Problem {
         Self { halts: true, ..self }
     }
 
-    fn of_connector(self, name: &str) -> Self {
+    fn with_connector(self, name: &str) -> Self {
         Self { connector: Some(name.to_owned()), ..self }
     }
 
@@ -139,73 +139,76 @@ impl Problem {
 /// milliseconds.
 pub fn judge(status: &Status, wall_ms: u64) -> HealthReport {
     let node = &status.node;
-    let clock = UnixTimeConverter::of(node, wall_ms);
+    let clock = UnixTimeConverter::new(node, wall_ms);
     let alone = ClusterStatus::default();
     let cluster = node.cluster.as_ref().unwrap_or(&alone);
 
-    let mut problems = of_faults(cluster, &node.platform);
-    // If `of_faults` has reported this board's storage fault, the same fault from `of_storage` is dropped
+    let mut problems = check_faults(cluster, &node.platform);
+    // If `check_faults` has reported this board's storage fault, the same fault from `check_storage` is dropped
     // below.
     let has_own_faults = has_own(cluster);
-    // Records that Kafka deleted unread (a gap) are reported by `of_gaps`, not as lost storage.
+    // Records that Kafka deleted unread (a gap) are reported by `check_gaps`, not as lost storage.
     let is_gap = status.gap().is_some_and(|text| node.degraded.as_ref() == Some(text));
     problems.extend(
-        of_storage(node).into_iter().filter(|problem| !is_gap || problem.kind != AlarmKind::Degraded).filter(
-            |problem| !has_own_faults || !matches!(problem.kind, AlarmKind::Latched | AlarmKind::Degraded),
-        ),
+        check_storage(node)
+            .into_iter()
+            .filter(|problem| !is_gap || problem.kind != AlarmKind::Degraded)
+            .filter(|problem| {
+                !has_own_faults || !matches!(problem.kind, AlarmKind::Latched | AlarmKind::Degraded)
+            }),
     );
 
-    problems.extend(brokers::of_gaps(status));
-    problems.extend(damage::of_stopped_groups(status));
-    problems.extend(boards::of_refused(cluster));
-    problems.extend(boards::of_twins(cluster));
-    problems.extend(boards::of_takeovers(cluster));
-    problems.extend(boards::of_stuck(cluster));
-    problems.extend(of_other_number(cluster).or_else(|| of_boards(cluster, &node.platform)));
-    problems.extend(of_snapshots(node.snapshots.as_ref(), wall_ms));
-    problems.extend(helpers::of_helpers(node));
-    problems.extend(of_certificates(node, wall_ms));
+    problems.extend(brokers::check_gaps(status));
+    problems.extend(damage::check_stopped_groups(status));
+    problems.extend(boards::check_refused(cluster));
+    problems.extend(boards::check_twins(cluster));
+    problems.extend(boards::check_takeovers(cluster));
+    problems.extend(boards::check_stuck(cluster));
+    problems.extend(check_other_number(cluster).or_else(|| check_boards(cluster, &node.platform)));
+    problems.extend(check_snapshots(node.snapshots.as_ref(), wall_ms));
+    problems.extend(helpers::check_helpers(node));
+    problems.extend(check_certificates(node, wall_ms));
 
     if node.serving {
-        problems.extend(of_intake(status, &clock));
-        problems.extend(of_brokers(status, &clock));
-        problems.extend(flink::of_flink(status, &clock));
-        problems.extend(of_subscriptions(status));
-        problems.extend(schedules::of_schedules(status));
-        problems.extend(of_problems(status, &clock));
-        problems.extend(status.workers.iter().filter_map(backlogs::of_backlogs));
-        problems.extend(listener::of_listener(status));
-        problems.extend(former_sessions::of_former_sessions(node));
-        problems.extend(former_sessions::of_former_outboxes(status, &clock));
-        problems.extend(former_sessions::of_removed_egresses(status));
+        problems.extend(check_intake(status, &clock));
+        problems.extend(check_brokers(status, &clock));
+        problems.extend(flink::check_flink(status, &clock));
+        problems.extend(check_subscriptions(status));
+        problems.extend(schedules::check_schedules(status));
+        problems.extend(check_problems(status, &clock));
+        problems.extend(status.workers.iter().filter_map(backlogs::check_backlogs));
+        problems.extend(listener::check_listener(status));
+        problems.extend(former_sessions::check_former_sessions(node));
+        problems.extend(former_sessions::check_former_outboxes(status, &clock));
+        problems.extend(former_sessions::check_removed_egresses(status));
 
         let stalls = stalls::find(status, &clock);
-        problems.extend(of_endpoints(status, &clock, &stalls));
-        problems.extend(programs::of_stalls(node, &clock, &stalls));
-        problems.extend(of_programs(node, &stalls));
-        problems.extend(programs::of_replicas(node));
-        problems.extend(programs::of_refused_call(status));
-        problems.extend(of_failing(status, &clock));
-        problems.extend(questions::of_questions(status, &clock));
+        problems.extend(check_endpoints(status, &clock, &stalls));
+        problems.extend(programs::check_stalls(node, &clock, &stalls));
+        problems.extend(check_programs(node, &stalls));
+        problems.extend(programs::check_replicas(node));
+        problems.extend(programs::check_refused_call(status));
+        problems.extend(check_failing(status, &clock));
+        problems.extend(questions::check_questions(status, &clock));
     }
 
-    problems.extend(obstacles::of_obstacles(cluster, &problems));
-    problems.extend(obstacles::of_other_code(cluster, &node.platform));
-    problems.extend(listener::of_other_users(cluster));
-    problems.extend(listener::of_relays(cluster));
-    problems.extend(of_dead_letters(status, &clock));
-    problems.extend(of_unbound(status));
-    problems.extend(of_too_large(status));
+    problems.extend(obstacles::check_obstacles(cluster, &problems));
+    problems.extend(obstacles::check_other_code(cluster, &node.platform));
+    problems.extend(listener::check_other_users(cluster));
+    problems.extend(listener::check_relays(cluster));
+    problems.extend(check_dead_letters(status, &clock));
+    problems.extend(check_unbound(status));
+    problems.extend(check_too_large(status));
     if !status.is_on_flink() {
-        problems.extend(states::of_states(status));
+        problems.extend(states::check_states(status));
     }
 
     // These checks come last, because some of them depend on the problems found so far.
     if node.serving {
-        problems.extend(progress::of_progress(status, &clock, &problems));
-        problems.extend(declared_sessions::of_sites(status));
-        problems.extend(symptoms::of_symptoms(status, &clock, &problems));
-        problems.extend(brokers::of_lost_sessions(status, &clock));
+        problems.extend(progress::check_progress(status, &clock, &problems));
+        problems.extend(declared_sessions::check_sites(status));
+        problems.extend(symptoms::check_symptoms(status, &clock, &problems));
+        problems.extend(brokers::check_lost_sessions(status, &clock));
     }
 
     listener::mention_qos_0(status, &mut problems);
@@ -275,7 +278,8 @@ fn awaited(status: &Status, clock: &UnixTimeConverter) -> Option<String> {
     let away = || status.connectors().find(|connector| !connector.is_connected());
     let behind = || status.functions().find(|function| function.lag_seconds.saturating_mul(1000) >= GRACE_MS);
     let retried = || status.functions().find(|it| it.ids_failing > 0 && it.num_backlog > 0);
-    let skipping = || sites::of(status)?.into_iter().find(|site| site.health() == SiteHealth::Skipping);
+    let skipping =
+        || sites::summarise(status)?.into_iter().find(|site| site.health() == SiteHealth::Skipping);
     let unreceived = || status.listener()?.sites.as_ref()?.awaited_topic.as_deref().map(in_backticks);
     let moving = status.flink().filter(|flink| !flink.is_here() && !flink.has_moved());
     let unheard = || status.flink().filter(|flink| flink.has_moved() && flink.round_trip_ms.is_none());
@@ -302,7 +306,7 @@ fn awaited(status: &Status, clock: &UnixTimeConverter) -> Option<String> {
         })
 }
 
-fn of_storage(node: &HostStatus) -> Vec<Problem> {
+fn check_storage(node: &HostStatus) -> Vec<Problem> {
     let mut problems = Vec::new();
     let control = node.control.as_ref();
     if let Some(why) = node.write_blocked() {
@@ -329,7 +333,7 @@ fn of_storage(node: &HostStatus) -> Vec<Problem> {
         problems.push(Problem::new(AlarmKind::LogFull, text, advice).halting().with_command("fogfun doctor"));
     }
 
-    if let Some(problem) = faults::of_own_damage(node) {
+    if let Some(problem) = faults::check_own_damage(node) {
         problems.push(problem);
     } else if let Some(lost) = &node.degraded {
         let text = format!("Storage has lost data: {}", short(lost));
@@ -340,7 +344,7 @@ fn of_storage(node: &HostStatus) -> Vec<Problem> {
     problems
 }
 
-fn of_certificates(node: &HostStatus, wall_ms: u64) -> impl Iterator<Item = Problem> {
+fn check_certificates(node: &HostStatus, wall_ms: u64) -> impl Iterator<Item = Problem> {
     let warnings = node.certificates.iter().filter_map(move |certificate| certificate.warning(wall_ms));
     warnings.map(|text| Problem::new(AlarmKind::CertificateExpires, text, CertificateStatus::ADVICE))
 }
@@ -351,7 +355,7 @@ fn kernel_log(platform: &Platform) -> Option<String> {
 }
 
 /// Judges scheduled snapshots by their age too, because one that hangs reports no error.
-fn of_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<Problem> {
+fn check_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<Problem> {
     let &SnapshotsStatus { every_ms, age_ms, ref error } = snapshots?;
     let error = error.as_deref().unwrap_or_default();
     let is_late = age_ms > every_ms.saturating_mul(2).saturating_add(SNAPSHOT_LASTS_MS);
@@ -364,11 +368,11 @@ fn of_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<Pro
 }
 
 /// Returns one problem per group of dead letters, summed over the workers.
-fn of_dead_letters(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
+fn check_dead_letters(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut groups = BTreeMap::<(&str, &str), DeadLetterSummary>::new();
     let newest_ms = |group: &DeadLetterSummary| group.newest.as_ref().map(|newest| newest.at_ms);
     // Records that no method's parameters match (skipped) are no problem here: a site may send unneeded ones.
-    // `of_sites` reports a site whose records are all skipped.
+    // `check_sites` reports a site whose records are all skipped.
     for group in status.dead_letters().filter(|group| group.kind != DeadLetterKind::Skipped.as_str()) {
         let sum = groups.entry((&group.of, &group.kind)).or_default();
         sum.letters += group.letters;
@@ -380,7 +384,7 @@ fn of_dead_letters(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
         }
     }
     let with_letters = groups.iter().filter(|(_, group)| group.letters > 0);
-    let problems = with_letters.map(|((of, kind), group)| of_group(of, kind, group, clock));
+    let problems = with_letters.map(|((of, kind), group)| describe_group(of, kind, group, clock));
 
     // The page cannot show the calls of a function on Flink.
     if status.is_on_flink() {
@@ -391,7 +395,7 @@ fn of_dead_letters(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
 
 /// Describes one group of dead letters. `of` is their function, ingress or egress. `kind` is the kind of
 /// their reason, and is empty for a function.
-fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixTimeConverter) -> Problem {
+fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixTimeConverter) -> Problem {
     let is_function = kind.is_empty();
     let newest = group.newest.as_ref();
     let messages = if group.letters == 1 { "message" } else { "messages" };
@@ -470,7 +474,7 @@ struct UnixTimeConverter {
 }
 
 impl UnixTimeConverter {
-    fn of(node: &HostStatus, wall_ms: u64) -> Self {
+    fn new(node: &HostStatus, wall_ms: u64) -> Self {
         let runtime_ms = node.runtime_ms;
         let is_late = node.control.as_ref().is_some_and(|control| control.late_downtime_ms > 0);
         let is_counted = node.is_clock_proven() && !is_late;
@@ -885,7 +889,7 @@ mod tests {
     fn a_time_before_the_start_is_known_only_by_a_proven_clock() {
         let at = |clock: &str, at_ms| {
             let node = json!({ "runtime_ms": 9_000, "uptime_ms": 2_000, "control": { "clock": clock } });
-            UnixTimeConverter::of(&Status::from(json!({ "node": node })).node, WALL_MS).wall(at_ms)
+            UnixTimeConverter::new(&Status::from(json!({ "node": node })).node, WALL_MS).wall(at_ms)
         };
         assert_eq!(at("proven", 6_000), Some(WALL_MS - 3_000));
         assert_eq!([at("unproven", 7_000), at("unproven", 6_999)], [Some(WALL_MS - 2_000), None]);

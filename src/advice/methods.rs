@@ -31,15 +31,15 @@ pub fn describe_skips(status: &Status) -> Vec<String> {
         let on = if is_single { "on" } else { "for example on" };
         Some(format!("{records} for {}, {on} {reason}", title(&method)))
     };
-    of(status).into_iter().filter_map(describe).collect()
+    collect(status).into_iter().filter_map(describe).collect()
 }
 
 /// Names a method that has skipped all its records, or all the recent ones, because they lack a JSON key.
 pub fn only_skipping(status: &Status) -> Option<String> {
-    of(status).iter().find(|method| skips_all(method)).map(title)
+    collect(status).iter().find(|method| skips_all(method)).map(title)
 }
 
-pub(crate) fn of(status: &Status) -> Vec<MethodStatus> {
+pub(crate) fn collect(status: &Status) -> Vec<MethodStatus> {
     joined(status.workers.iter().flat_map(|worker| &worker.endpoints))
 }
 

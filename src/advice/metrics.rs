@@ -50,7 +50,7 @@ fn export(status: &Status, board: &HostSensors, sink: &mut dyn MetricSink) {
     exporter.symptoms(status);
     exporter.rows(LISTENER, status.listener().map(|listener| (Vec::new(), listener)).as_slice());
     let mut declared: Vec<_> = status.listener().iter().flat_map(|listener| &listener.declared).collect();
-    if let Some(sites) = crate::sites::of(status) {
+    if let Some(sites) = crate::sites::summarise(status) {
         exporter.counts_of_sites(&sites);
         if sites.len() <= exporter.sink.sites_max() {
             exporter.each_site(&sites);

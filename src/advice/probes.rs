@@ -17,7 +17,7 @@ use fogfun_core::admin::status::{BoardStatus, ClusterStatus};
 use fogfun_core::admin::{FaultKind, Status};
 
 use super::copies::copies;
-use super::judgement::of_other_key;
+use super::judgement::describe_other_key;
 
 /// The outcome of asking a node for its status.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ pub fn readiness(observation: &StatusOutcome) -> Result<String, NotReady> {
         StatusOutcome::Stopping => return Err(NotReady::Stopping),
     };
     let role = match &status.node.cluster {
-        Some(cluster) => of_board(status, cluster)?,
+        Some(cluster) => check_board(status, cluster)?,
         None if status.node.serving => "the node runs".to_owned(),
         None => return Err(NotReady::NotServing),
     };
@@ -72,7 +72,7 @@ pub fn readiness(observation: &StatusOutcome) -> Result<String, NotReady> {
     }
 }
 
-fn of_board(status: &Status, cluster: &ClusterStatus) -> Result<String, NotReady> {
+fn check_board(status: &Status, cluster: &ClusterStatus) -> Result<String, NotReady> {
     if cluster.stopping {
         return Err(NotReady::Stopping);
     }
@@ -119,7 +119,7 @@ fn why_no_active_board(cluster: &ClusterStatus) -> NotReady {
     if let Some(why) = &cluster.outside {
         return NotReady::Excluded(why.clone());
     }
-    if let Some(names) = of_other_key(cluster)
+    if let Some(names) = describe_other_key(cluster)
         && !cluster.joins
     {
         return NotReady::OtherKey { names };

@@ -14,10 +14,10 @@ pub struct FunctionServer {
 }
 
 pub fn servers(node: &HostStatus) -> Vec<FunctionServer> {
-    node.programs.iter().map(of_process).chain(node.replicas.iter().map(of_replica)).collect()
+    node.programs.iter().map(describe_process).chain(node.replicas.iter().map(describe_replica)).collect()
 }
 
-fn of_process(process: &ProgramStatus) -> FunctionServer {
+fn describe_process(process: &ProgramStatus) -> FunctionServer {
     let state = match (&process.state, process.cpu_percent) {
         (ProgramState::Serving, Some(percent)) => format!("uses {percent} % of a core"),
         (ProgramState::Serving, None) => "serves".to_owned(),
@@ -27,7 +27,7 @@ fn of_process(process: &ProgramStatus) -> FunctionServer {
     FunctionServer { name: process.program.clone(), state }
 }
 
-fn of_replica(replica: &ReplicaStatus) -> FunctionServer {
+fn describe_replica(replica: &ReplicaStatus) -> FunctionServer {
     let state = match &replica.trouble {
         Some(trouble) => format!("is not used: {trouble}"),
         None => format!(
@@ -40,7 +40,7 @@ fn of_replica(replica: &ReplicaStatus) -> FunctionServer {
 }
 
 /// Sums the processes up in one line, if there are several.
-pub fn of_processes(node: &HostStatus) -> Option<String> {
+pub fn summarise_processes(node: &HostStatus) -> Option<String> {
     let all = node.programs.len();
     let serving = node.programs.iter().filter(|process| process.state == ProgramState::Serving);
     let shares: Vec<String> =
@@ -53,7 +53,7 @@ pub fn of_processes(node: &HostStatus) -> Option<String> {
 }
 
 /// Summarises in one line how many `fogfun replica` processes are serving, if the node uses any.
-pub fn of_replicas(node: &HostStatus) -> Option<String> {
+pub fn summarise_replicas(node: &HostStatus) -> Option<String> {
     let all = node.replicas.len();
     let serving = node.replicas.iter().filter(|replica| replica.trouble.is_none()).count();
     (all > 0).then(|| format!("{serving} of {all} serve"))

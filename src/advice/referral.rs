@@ -13,7 +13,7 @@ pub fn for_command(platform: &Platform, active: Option<&str>) -> String {
 }
 
 /// Returns the message of [`for_command`] if this is the status of a standby, and `None` otherwise.
-pub fn of_status(status: &Status) -> Option<String> {
+pub fn for_status(status: &Status) -> Option<String> {
     let active = status.node.cluster.as_ref()?.serves.as_deref();
     status.is_standby().then(|| for_command(&status.node.platform, active))
 }

@@ -31,7 +31,7 @@ pub enum ProblemKind {
 
 impl SessionProblem {
     /// The problems that the built-in broker sees in one MQTT session. `now_ms` is the node's runtime clock.
-    pub(crate) fn of_session(session: &DeclaredStatus, now_ms: u64) -> Vec<Self> {
+    pub(crate) fn from_session(session: &DeclaredStatus, now_ms: u64) -> Vec<Self> {
         let mut problems = Vec::new();
         let mut add = |cause, text| problems.push(Self { cause, text });
 
@@ -73,7 +73,7 @@ impl SessionProblem {
         problems
     }
 
-    pub(crate) fn of_absence(away_ms: u64, has_connected: bool) -> Self {
+    pub(crate) fn from_absence(away_ms: u64, has_connected: bool) -> Self {
         let text = match has_connected {
             true => format!("has been offline for {}", duration(away_ms)),
             false => format!("was declared {} ago, and has never connected", duration(away_ms)),
@@ -81,7 +81,7 @@ impl SessionProblem {
         Self { cause: ProblemKind::Away, text }
     }
 
-    pub(crate) fn of_removal(queued: u64) -> Self {
+    pub(crate) fn from_removal(queued: u64) -> Self {
         Self {
             cause: ProblemKind::Removed,
             text: format!("was removed with {} in its queue", count(queued, "record")),
@@ -89,7 +89,7 @@ impl SessionProblem {
     }
 
     /// Reports a site that uses an undeclared client id. `declared` is the id that `sites` declares for it.
-    pub(crate) fn of_other_id(client: &ClientStatus, declared: &str) -> Self {
+    pub(crate) fn from_other_id(client: &ClientStatus, declared: &str) -> Self {
         let id = in_backticks(&client.id);
         let text = match client.address {
             Some(_) => format!("connects as {id}, but `sites` declares {}", in_backticks(declared)),
@@ -98,11 +98,11 @@ impl SessionProblem {
         Self { cause: ProblemKind::OtherId, text }
     }
 
-    pub(crate) fn of_alarm(alarm: &ReportedAlarm) -> Self {
+    pub(crate) fn from_alarm(alarm: &ReportedAlarm) -> Self {
         Self { cause: ProblemKind::Alarm, text: format!("reports: {}", alarm.text) }
     }
 
-    pub(crate) fn of_left_out(why: &str) -> Self {
+    pub(crate) fn from_left_out(why: &str) -> Self {
         Self { cause: ProblemKind::LeftOut, text: format!("is left out: {why}") }
     }
 }

@@ -46,7 +46,7 @@ pub enum SiteHealth {
 }
 
 /// Returns the sites, the worst first; `None` unless the node is a hub that serves.
-pub fn of(status: &Status) -> Option<Vec<SiteSummary<'_>>> {
+pub fn summarise(status: &Status) -> Option<Vec<SiteSummary<'_>>> {
     let listener = status.listener()?;
     let hub = listener.sites.as_ref()?;
 
@@ -58,12 +58,13 @@ pub fn of(status: &Status) -> Option<Vec<SiteSummary<'_>>> {
         sessions.entry(&site.user).or_default();
     }
 
-    let methods = methods::of(status);
+    let methods = methods::collect(status);
     let mut sites = Vec::new();
     for (name, sessions) in sessions {
         let undeclared: Vec<_> =
             listener.undeclared.iter().filter(|it| it.user.as_deref() == Some(name)).collect();
-        let mut site = SiteSummary::of(name, &sessions, &undeclared, status.node.runtime_ms, hub.away_max_ms);
+        let mut site =
+            SiteSummary::new(name, &sessions, &undeclared, status.node.runtime_ms, hub.away_max_ms);
 
         let of_site = |method| Some((method, MethodStatus::skipped_id(method, name)?));
         if let Some((method, skipped)) = methods.iter().filter_map(of_site).max_by_key(|(_, it)| it.is_kept)
@@ -80,7 +81,7 @@ pub fn of(status: &Status) -> Option<Vec<SiteSummary<'_>>> {
 
         // The listener sorts `left_out`, the users whose sessions it could not create, by name.
         if let Ok(at) = hub.left_out.binary_search_by(|it| it.user.as_str().cmp(name)) {
-            site.add(SessionProblem::of_left_out(&hub.left_out[at].why));
+            site.add(SessionProblem::from_left_out(&hub.left_out[at].why));
         }
         sites.push(site);
     }
@@ -157,7 +158,7 @@ impl<'s> SiteSummary<'s> {
         }
     }
 
-    fn of(
+    fn new(
         name: &'s str,
         sessions: &[&'s DeclaredStatus],
         undeclared: &[&ClientStatus],
@@ -188,24 +189,24 @@ impl<'s> SiteSummary<'s> {
             expires_in_ms: expires_ms.map(|ms| ms.saturating_sub(now_ms)),
         };
 
-        for problem in sessions.iter().flat_map(|session| SessionProblem::of_session(session, now_ms)) {
+        for problem in sessions.iter().flat_map(|session| SessionProblem::from_session(session, now_ms)) {
             // A site's sessions share one login, so its refusal matters only if none of them is connected.
             if problem.cause != ProblemKind::LoginRefused || !is_connected {
                 site.add(problem);
             }
         }
         if let Some((client, session)) = undeclared.first().zip(sessions.first()) {
-            site.add(SessionProblem::of_other_id(client, &session.id));
+            site.add(SessionProblem::from_other_id(client, &session.id));
         }
 
         if site.expires_in_ms.is_none() {
             if let Some(away_ms) = site.away_ms.filter(|away_ms| *away_ms > away_max_ms) {
-                site.add(SessionProblem::of_absence(away_ms, has_connected));
+                site.add(SessionProblem::from_absence(away_ms, has_connected));
             }
             site.problems
-                .extend(report.iter().flat_map(|(report, _)| &report.alarms).map(SessionProblem::of_alarm));
+                .extend(report.iter().flat_map(|(report, _)| &report.alarms).map(SessionProblem::from_alarm));
         } else if site.queued > 0 {
-            site.add(SessionProblem::of_removal(site.queued));
+            site.add(SessionProblem::from_removal(site.queued));
         }
         site
     }

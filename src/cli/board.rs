@@ -19,7 +19,7 @@ pub(super) fn check(arguments: &Doctor) -> CheckResult {
 }
 
 fn board_of_node(data: &Path) -> Option<String> {
-    let launch = LaunchSettings::of_node(data)?;
+    let launch = LaunchSettings::from_running_node(data)?;
     match CommandLine::from_args(&["fogfun"], &launch.arguments()).ok()?.command {
         Command::Run(run) => Some(run.board),
         _ => None,

@@ -81,7 +81,7 @@ fn call_one(command: &Call, class: &Class, id: &str, call: OperatorCall) -> Resu
             })?;
 
     let is_behind_failures = answer.is_behind_failures;
-    let outcome = OperatorCallOutcome::of(answer);
+    let outcome = OperatorCallOutcome::from_answer(answer);
     Err(match &outcome {
         OperatorCallOutcome::Returned(value) => {
             print(&shown(value));
@@ -188,7 +188,7 @@ fn call_batch(
     let remedy = remedy_for_failures(&command.data, &command.function_type);
 
     let outcomes: Vec<_> =
-        answers.into_iter().map(|it| (it.id.clone(), OperatorCallOutcome::of(it))).collect();
+        answers.into_iter().map(|it| (it.id.clone(), OperatorCallOutcome::from_answer(it))).collect();
     match outcomes.first() {
         Some((_, first)) if outcomes.iter().all(|(_, it)| matches!(it, OperatorCallOutcome::Invalid(_))) => {
             return Err(Failure::usage(first.to_string()));

@@ -48,7 +48,7 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
 }
 
 fn recover(arguments: &ClusterRecover) -> Result<(), Failure> {
-    let node = status::of_running(&arguments.data)?.node;
+    let node = status::ask_running_node(&arguments.data)?.node;
     let boards = copies(&node);
     if boards.iter().all(|board| !board.serves) {
         if !arguments.yes {
@@ -70,7 +70,7 @@ fn recover(arguments: &ClusterRecover) -> Result<(), Failure> {
 }
 
 fn remove(arguments: &ClusterRemove) -> Result<Exit, Failure> {
-    let left = copies(&status::of_running(&arguments.data)?.node);
+    let left = copies(&status::ask_running_node(&arguments.data)?.node);
     if let Some(risk) = risk_without(&left, &arguments.names, arguments.yes) {
         return Err(risk.into());
     }

@@ -53,7 +53,7 @@ pub(super) fn describe(module: &Specification, span: Option<&Range<u64>>) -> Val
     }
 
     let mut schedules = Vec::new();
-    for (_, config) in module.of_kind::<SchedulesConfig>() {
+    for (_, config) in module.connectors_of_kind::<SchedulesConfig>() {
         schedules.extend(describe_schedules(&config, span));
     }
 

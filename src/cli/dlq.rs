@@ -45,7 +45,7 @@ fn list_letters(list: DlqList) -> Result<Exit, Failure> {
 }
 
 fn show_letter(show: DlqShow) -> Result<Exit, Failure> {
-    let letters = DeadLetterFilter::of_key(show.key);
+    let letters = DeadLetterFilter::from_key(show.key);
     let request = AdminRequest::DeadLetterList { letters, after: None, entries_max: 1 };
     let mut lacks = ask::ReplyCaveats::default();
     let (letters, next) = listed(ask::part(&show.data, &request, &mut lacks)?)?;

@@ -16,7 +16,7 @@ use fogfun_process::clock::wall_ms;
 use super::arguments::{FlinkCommand, FlinkMove, Serve};
 use super::load::{listen_address, module_text};
 use super::replica_options::use_replicas;
-use super::status::of_running;
+use super::status::ask_running_node;
 use super::words::count;
 use super::{Exit, Failure, ask, print, print_error};
 use crate::Module;
@@ -199,9 +199,9 @@ fn give(data: &Path, order: &str) -> Result<u64, Failure> {
 }
 
 fn active(data: &Path) -> Result<Status, Failure> {
-    let status = of_running(data)?;
+    let status = ask_running_node(data)?;
     if !status.node.serving {
-        return Err(referral::of_status(&status)
+        return Err(referral::for_status(&status)
             .unwrap_or_else(|| judge(&status, wall_ms()).headline)
             .into());
     }

@@ -74,7 +74,7 @@ warning: this FogFun is not optimised, so the service is slower and needs more m
 Install it without pip's option -e, or build it with cargo's --release, and run this command again.";
 
 pub(super) fn install(arguments: &Install, built_in: &EmbeddedModuleYaml) -> Result<Exit, Failure> {
-    let root = InstallRoot::of(arguments.root.as_deref(), arguments.dry_run)?;
+    let root = InstallRoot::new(arguments.root.as_deref(), arguments.dry_run)?;
     let folder = arguments.folder.as_deref();
     let variables = arguments.variables.as_deref();
     if variables.is_some() && folder.is_none() {
@@ -136,7 +136,7 @@ fn report(data: &Path) -> Result<Exit, Failure> {
     }
     let begin = Instant::now();
     let (status, is_connected) = loop {
-        let status = status::of_running(data);
+        let status = status::ask_running_node(data);
         let is_connected = status.as_ref().is_ok_and(|it| it.connectors().all(ConnectorStatus::is_connected));
         let is_looking = status.as_ref().is_ok_and(is_still_looking);
         if is_connected && !is_looking || begin.elapsed() > CONNECT_TIME_MAX {
@@ -178,7 +178,7 @@ fn is_new_board(status: &Status) -> bool {
 }
 
 pub(super) fn uninstall(arguments: &Uninstall) -> Result<Exit, Failure> {
-    let root = InstallRoot::of(arguments.root.as_deref(), arguments.dry_run)?;
+    let root = InstallRoot::new(arguments.root.as_deref(), arguments.dry_run)?;
     root.uninstall()?;
     print(
         "Kept: /var/lib/fogfun (the state of every function), /etc/fogfun, /etc/default/fogfun, the user fogfun",
@@ -203,7 +203,7 @@ struct InstallRoot {
 }
 
 impl InstallRoot {
-    fn of(path: Option<&Path>, is_dry: bool) -> Result<Self, Failure> {
+    fn new(path: Option<&Path>, is_dry: bool) -> Result<Self, Failure> {
         let is_system = path.is_none();
         if is_system && !is_dry && !rustix::process::geteuid().is_root() {
             // The `PATH` of sudo has neither a virtual environment nor Cargo's directory.

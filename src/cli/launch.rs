@@ -21,7 +21,7 @@ pub(crate) struct LaunchSettings {
 impl LaunchSettings {
     /// Reads how the node on `data` was started. Returns `None` if no node runs, or its process is hidden or
     /// has another root directory, as in a container.
-    pub(crate) fn of_node(data: &Path) -> Option<Self> {
+    pub(crate) fn from_running_node(data: &Path) -> Option<Self> {
         let socket = UnixStream::connect(admin::socket_path(data)).ok()?;
         let process = PathBuf::from(format!("/proc/{}", socket_peercred(&socket).ok()?.pid.as_raw_nonzero()));
         let read = |name| Some(String::from_utf8_lossy(&fs::read(process.join(name)).ok()?).into_owned());

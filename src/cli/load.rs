@@ -328,7 +328,7 @@ fn print_contents(application: &Application) {
 
 /// Prints the next three times of each schedule.
 fn print_next_ticks(application: &Application) {
-    for (_, config) in application.of_kind::<SchedulesConfig>() {
+    for (_, config) in application.connectors_of_kind::<SchedulesConfig>() {
         for schedule in &config.schedules {
             let next = |after_ms: &u64| schedule.rule.next(*after_ms, &config.zone);
             let times = std::iter::successors(next(&wall_ms()), next).take(3);
@@ -406,7 +406,7 @@ fn print_warnings(application: &Application, review: &Review) {
 
 /// Returns how the node on a data directory was started, if this process can see that.
 pub(super) fn run_of_node(data: &Path) -> Option<(LaunchSettings, Run)> {
-    let launch = LaunchSettings::of_node(data)?;
+    let launch = LaunchSettings::from_running_node(data)?;
     match CommandLine::from_args(&["fogfun"], &launch.arguments()).ok()?.command {
         Command::Run(run) => Some((launch, run)),
         _ => None,

@@ -72,7 +72,7 @@ fn drop_messages(arguments: MessagesDrop) -> Result<Exit, Failure> {
 
 /// Says where an egress's remaining results are, if they are in flight in a session that it shares.
 fn tell_of_shared_outbox(data: &Path, egress: &str) {
-    if let Ok(status) = status::of_running(data)
+    if let Ok(status) = status::ask_running_node(data)
         && let Some(egress) = status.connectors().find(|it| it.name == egress && it.outbox_in_flight > 0)
         && let Some(session) = &egress.shares
     {
@@ -116,7 +116,7 @@ fn print_waiting(what: &str, waiting: u64) {
 /// Whether `name` is a site whose user was removed. Its sessions remain even if their queues are empty, and
 /// `status` reports its login attempts.
 fn is_removed_site(data: &Path, name: &str) -> bool {
-    let Ok(status) = status::of_running(data) else { return false };
-    let sites = sites::of(&status).unwrap_or_default();
+    let Ok(status) = status::ask_running_node(data) else { return false };
+    let sites = sites::summarise(&status).unwrap_or_default();
     sites.iter().any(|site| site.name == name && site.expires_in_ms.is_some())
 }

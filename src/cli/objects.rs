@@ -53,7 +53,7 @@ pub(super) fn check_id(data: &Path, address: [&str; 2], class: &Class) -> Result
 }
 
 fn states_of(data: &Path, [function_type, id]: [&str; 2]) -> Result<Vec<StateEntry>, Failure> {
-    let states = StateFilter::of(function_type.to_owned(), id.to_owned());
+    let states = StateFilter::new(function_type.to_owned(), id.to_owned());
     match ask::reply(data, &AdminRequest::StateList { states, after: None, entries_max: LISTED_MAX })? {
         AdminReply::State { entries, .. } => Ok(entries),
         _ => Err(ask::unexpected()),

@@ -96,7 +96,7 @@ impl Replica {
         let mut held = self.server.read_body(request.body_mut(), BODIES_BYTES_MAX).await?;
         // Process 0 is only a placeholder: the supervisor chooses which of the program's processes gets the
         // call.
-        let url = Arc::new(Url::of_process(ProgramProcess {
+        let url = Arc::new(Url::from_process(ProgramProcess {
             program: Arc::clone(program),
             index: ProcessIndex(0),
         }));
@@ -121,7 +121,7 @@ impl Replica {
     fn check_code(&self) -> Result<(), ErrorResponse> {
         let listens = self.programs.listens();
         if listens > self.checked_listens.replace(listens) && !self.has_other_code.get() {
-            self.has_other_code.set(fingerprint::of_code(&self.module) != self.credentials.version);
+            self.has_other_code.set(fingerprint::hash_code(&self.module) != self.credentials.version);
         }
         if self.has_other_code.get() {
             let why = "the replica's code has changed since it started: restart the replica";

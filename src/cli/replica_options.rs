@@ -41,7 +41,7 @@ pub(super) fn credentials(application: &Application, secret: Option<&Path>) -> R
         ));
     }
     Ok(Credentials {
-        version: fingerprint::of_code(application),
+        version: fingerprint::hash_code(application),
         secret: secret.map(read_secret).transpose()?,
     })
 }
@@ -59,7 +59,7 @@ fn read_secret(path: &Path) -> Result<Secret, Failure> {
              cluster key FILE` creates one"
         )
     };
-    Ok(Secret::of_file(bytes).filter(is_fit).ok_or_else(unfit)?)
+    Ok(Secret::from_file_content(bytes).filter(is_fit).ok_or_else(unfit)?)
 }
 
 /// Wrong secrets are not rate-limited, so a short secret could be guessed.

@@ -135,7 +135,7 @@ impl CaseGenerator {
         Ok(Self { first, seeds, boards, compute, workloads, records: arguments.records, without, sabotage })
     }
 
-    fn of(&self, seed: u64) -> Vec<SimulationCase> {
+    fn generate(&self, seed: u64) -> Vec<SimulationCase> {
         let adjust = |case: SimulationCase| SimulationCase {
             boards: self.boards.unwrap_or(case.boards),
             compute: self.compute.unwrap_or(case.compute),
@@ -167,7 +167,7 @@ fn search(
     while cases.seeds.is_none_or(|seeds| seed - cases.first < seeds)
         && end.is_none_or(|end| Instant::now() < end)
     {
-        for case in cases.of(seed) {
+        for case in cases.generate(seed) {
             let ended = hunt::attempt(&case, None);
             sum.seconds = begin.elapsed().as_secs_f64();
             sum.runs += 1;

@@ -7,8 +7,8 @@ use super::words::{bytes, duration, grouped};
 use super::{Exit, Failure, arguments, ask, print, status};
 
 pub(super) fn sites(arguments: &arguments::Sites) -> Result<Exit, Failure> {
-    let status = status::of_running(&arguments.data)?;
-    let sites = sites::of(&status).ok_or_else(|| why_none(&status))?;
+    let status = status::ask_running_node(&arguments.data)?;
+    let sites = sites::summarise(&status).ok_or_else(|| why_none(&status))?;
     if arguments.json {
         print(&sites::to_json(&sites).to_string());
         return Ok(Exit::Done);

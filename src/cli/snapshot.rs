@@ -116,7 +116,7 @@ fn read<T>(file: &str, take: impl FnOnce(&mut dyn Read, &str) -> Result<T, Failu
             let list = format!("fogfun snapshot list {}", shell_quoted(file));
             return Err(format!("`{file}` is a directory: name one of the files that `{list}` shows").into());
         }
-        let (place, name) = Destination::of(file)?;
+        let (place, name) = Destination::from_text(file)?;
         let mut input = place.open(&name)?;
         return take(&mut *input, file);
     }
@@ -232,7 +232,7 @@ pub(super) fn names_in(description: &str) -> Vec<&str> {
 }
 
 fn made(at_ms: u64) -> String {
-    clock_with_seconds(LocalTime::of(at_ms), LocalTime::of(wall_ms()))
+    clock_with_seconds(LocalTime::from_wall_ms(at_ms), LocalTime::from_wall_ms(wall_ms()))
 }
 
 #[cfg(test)]

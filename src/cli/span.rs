@@ -18,7 +18,7 @@ pub(super) fn parse(since: Option<&str>, until: Option<&str>) -> Result<[Option<
 }
 
 fn zone() -> Zone {
-    let mut zone = Zone::of_system(std::env::var("TZ").ok().as_deref()).unwrap_or_else(Zone::utc);
+    let mut zone = Zone::from_system(std::env::var("TZ").ok().as_deref()).unwrap_or_else(Zone::utc);
     if let Some(content) = zone.file.as_deref().and_then(|path| read_small(path).ok()) {
         zone.load(&content);
     }
@@ -26,7 +26,7 @@ fn zone() -> Zone {
 }
 
 pub(super) fn time(unix_ms: u64) -> String {
-    clock_with_seconds(LocalTime::of(unix_ms), LocalTime::of(wall_ms()))
+    clock_with_seconds(LocalTime::from_wall_ms(unix_ms), LocalTime::from_wall_ms(wall_ms()))
 }
 
 /// Formats a period as `from 02:00:00 to now (UTC+1)`. It shows the offset, because a board and a PC often

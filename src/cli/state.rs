@@ -30,7 +30,7 @@ pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
                     AdminRequest::StateGet { function_type, id: get.id, name }
                 }
                 None => AdminRequest::StateList {
-                    states: StateFilter::of(function_type, get.id),
+                    states: StateFilter::new(function_type, get.id),
                     after: None,
                     entries_max: ENTRIES_OF_ADDRESS_MAX,
                 },

@@ -8,7 +8,7 @@ use fogfun_advice::health_check;
 use fogfun_advice::judgement::{HealthReport, Problem, THIS_BOARD, judge};
 use fogfun_advice::methods::describe_skips;
 use fogfun_advice::probes::{StatusOutcome, readiness};
-use fogfun_advice::processes::{of_processes, of_replicas};
+use fogfun_advice::processes::{summarise_processes, summarise_replicas};
 use fogfun_advice::sites;
 use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::admin::status::{ClusterStatus, JournalStatus};
@@ -28,7 +28,7 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
         return Err(Failure::usage("--ready is a separate check: leave out --healthy and --serves"));
     }
     if arguments.ready {
-        let observation = StatusOutcome::Answered(Box::new(of_running(&arguments.data)?));
+        let observation = StatusOutcome::Answered(Box::new(ask_running_node(&arguments.data)?));
         print(&readiness(&observation)?);
         return Ok(Exit::Done);
     }
@@ -101,7 +101,7 @@ pub(super) fn answer(
     colour: ColourMode,
 ) -> Vec<String> {
     let mut lines = vec![paint(&judgement.headline, BOLD, colour), String::new()];
-    let now = LocalTime::of(wall_ms());
+    let now = LocalTime::from_wall_ms(wall_ms());
     for problem in judgement.problems.iter().take(problems_max) {
         let mark = paint("!", RED, colour);
         let describe = wrap(&describe(problem, now), width.saturating_sub(INDENT.len()));
@@ -126,7 +126,7 @@ pub(super) fn answer(
 
 fn describe(problem: &Problem, now: LocalTime) -> String {
     match problem.since_ms {
-        Some(since) => format!("{} (since {})", problem.text, clock(LocalTime::of(since), now)),
+        Some(since) => format!("{} (since {})", problem.text, clock(LocalTime::from_wall_ms(since), now)),
         None => problem.text.clone(),
     }
 }
@@ -173,11 +173,13 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
 
     rows.splice(3..3, oldest(status).iter().flat_map(|words| wrapped_row("Oldest", words)));
     rows.splice(2..2, describe_skips(status).iter().flat_map(|words| wrapped_row("Skipped", words)));
-    rows.extend(of_processes(node).iter().flat_map(|words| wrapped_row("Processes", words)));
-    rows.extend(of_replicas(node).map(|words| ("Replicas", words)));
+    rows.extend(summarise_processes(node).iter().flat_map(|words| wrapped_row("Processes", words)));
+    rows.extend(summarise_replicas(node).map(|words| ("Replicas", words)));
     rows.extend(node.journal.as_ref().map(|journal| ("Journal", journal_words(journal))));
     rows.extend(catch_up(status).map(|words| ("Catch-up", words)));
-    rows.extend(sites::of(status).iter().flat_map(|sites| wrapped_row("Sites", &sites::summary(sites))));
+    rows.extend(
+        sites::summarise(status).iter().flat_map(|sites| wrapped_row("Sites", &sites::summary(sites))),
+    );
     rows.extend(super::listener::rows(status));
     rows.extend(super::http::rows(&node.http.served));
     rows.extend(status.connectors().find_map(|connector| Some(("Clock", connector.clock.clone()?))));
@@ -329,7 +331,7 @@ fn print_all(status: &Value) {
 
 /// Answers `--healthy` and `--serves`. A stopped node passes neither.
 fn healthy(arguments: &arguments::Status) -> Result<Exit, Failure> {
-    let status = of_running(&arguments.data)?;
+    let status = ask_running_node(&arguments.data)?;
     let judgement = judge(&status, wall_ms());
     let has_copy = status.node.cluster.is_some() && !arguments.serves;
     if !status.node.serving && !has_copy {
@@ -344,7 +346,7 @@ fn healthy(arguments: &arguments::Status) -> Result<Exit, Failure> {
 }
 
 /// Returns the status of the running node, and fails if none runs.
-pub(super) fn of_running(data: &Path) -> Result<Status, Failure> {
+pub(super) fn ask_running_node(data: &Path) -> Result<Status, Failure> {
     let line = ask::running(data, &AdminRequest::Status)?;
     let line = line.ok_or_else(|| format!("{}: no node runs", data.display()))?;
     Ok(Status::decode(&line)?)

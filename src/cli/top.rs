@@ -56,9 +56,9 @@ fn frame(data: &Path, history: &mut CounterHistory, colour: ColourMode) -> Resul
     };
 
     let status = Status::decode(&line)?;
-    history.add(CounterSample::of(&status), status.node.uptime_ms);
+    history.add(CounterSample::new(&status), status.node.uptime_ms);
     let mut lines = answer(&judge(&status, wall_ms()), data, PROBLEMS_MAX, width, colour);
-    if let Some(text) = referral::of_status(&status) {
+    if let Some(text) = referral::for_status(&status) {
         // The advice may end with a command, which must not be cut off.
         lines.extend(text.split_inclusive(": ").map(|part| fit(part.trim_end(), width)));
         return Ok(lines);
@@ -114,7 +114,7 @@ enum CounterKey {
 }
 
 impl CounterSample {
-    fn of(status: &Status) -> Self {
+    fn new(status: &Status) -> Self {
         let mut functions = BTreeMap::<String, FunctionStatus>::new();
         for function in status.functions() {
             let sum = functions.entry(function.function_type.clone()).or_default();

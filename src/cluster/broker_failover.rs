@@ -144,7 +144,7 @@ impl BrokerFailover {
 
     fn follow(&mut self, view: &ClusterView<'_>) {
         let of_leader =
-            view.leader.and_then(|leader| view.table.of(leader)).and_then(|peer_info| peer_info.reach);
+            view.leader.and_then(|leader| view.table.get(leader)).and_then(|peer_info| peer_info.reach);
         let question = of_leader.filter(|info| info.sessions.is_none()).map_or(0, |info| info.asked_ms);
         if self.info.asked_ms != question {
             self.info.asked_ms = question;
@@ -182,13 +182,13 @@ impl BrokerFailover {
         };
 
         let answer = |board: BoardId| {
-            let info = view.table.of(board)?.reach.filter(|info| info.asked_ms == self.info.asked_ms)?;
+            let info = view.table.get(board)?.reach.filter(|info| info.asked_ms == self.info.asked_ms)?;
             Some((info.sessions? as usize, Reverse(board)))
         };
 
         // A board with a fault that keeps it from serving is chosen only if every successor has one.
         let is_sound = |board: &&BoardId| {
-            view.table.of(**board).is_none_or(|row| row.obstacles.as_ref().is_none_or(Vec::is_empty))
+            view.table.get(**board).is_none_or(|row| row.obstacles.as_ref().is_none_or(Vec::is_empty))
         };
         let has_sound = view.successors.iter().any(|board| is_sound(&board));
         let successors: Vec<_> =

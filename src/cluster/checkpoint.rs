@@ -138,7 +138,7 @@ mod tests {
     /// Returns the index, the boards that agree, and the boards that differ.
     fn whole(checkpoints: &ReportedCheckpoints) -> Option<(u64, Vec<u64>, Vec<u64>)> {
         let boards = |boards: BTreeSet<BoardId>| boards.into_iter().map(|board| board.0).collect();
-        let whole = checkpoints.whole(&Members::of(MEMBERS))?;
+        let whole = checkpoints.whole(&Members::new(MEMBERS))?;
         Some((whole.checkpoint.position.index, boards(whole.same), boards(whole.other)))
     }
 
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn a_dispute_is_shown_once_all_connected_voters_have_reported() {
         let disputed = |digests: &[(u64, u64, u64)], here: &[u64]| {
-            reports(digests).disputed(&Members::of(MEMBERS), |board| here.contains(&board.0)).len()
+            reports(digests).disputed(&Members::new(MEMBERS), |board| here.contains(&board.0)).len()
         };
         assert_eq!(disputed(&[(1, 5, 7), (2, 5, 8)], &[1, 2, 3]), 0, "the third will say who is right");
         assert_eq!(disputed(&[(1, 5, 7), (2, 5, 8)], &[1, 2]), 2);
@@ -168,7 +168,7 @@ mod tests {
     fn boards_that_differ_never_all_get_copies() {
         const NONE: [u64; 0] = [];
         let repairing = |digests: &[(u64, u64, u64)], members: u64| {
-            let members = Members::of((1..=members).map(BoardId));
+            let members = Members::new((1..=members).map(BoardId));
             let repairs = |board: &BoardId| reports(digests).repairs_from(*board, &members).is_some();
             members.voters.iter().filter(|board| repairs(board)).map(|board| board.0).collect::<Vec<_>>()
         };

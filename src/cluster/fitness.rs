@@ -155,7 +155,7 @@ impl FitnessTracker {
         self.probe(now, has_trouble || is_leader && !self.is_connected);
         // Prefer the board with the longest log. A board that is only a few entries behind may still need a
         // copy of the database, and would then never catch up with this one.
-        let furthest = |board: &BoardId| Reverse(view.table.of(*board).map(|row| row.synced));
+        let furthest = |board: &BoardId| Reverse(view.table.get(*board).map(|row| row.synced));
         let fitter = fitter(view.own, view.table, &view.successors).into_iter().min_by_key(furthest);
         match fitter {
             Some(to) if is_leader => self.depart(now, to, view, broker_failover),
@@ -216,7 +216,7 @@ impl FitnessTracker {
         view: &ClusterView<'_>,
         broker_failover: &mut BrokerFailover,
     ) {
-        let [own, other] = [view.own, to].map(|board| ObstacleCounts::of(view.table, board));
+        let [own, other] = [view.own, to].map(|board| ObstacleCounts::new(view.table, board));
         if (ObstacleCounts { brokers: 0, ..own }) <= (ObstacleCounts { brokers: 0, ..other }) {
             self.departure = HandoverProgress::Stays;
             return;
@@ -243,14 +243,14 @@ impl FitnessTracker {
 
 /// The `candidates` with the least serious faults. Empty unless they could serve better than `own`.
 pub fn fitter(own: BoardId, table: &GossipTable, candidates: &BTreeSet<BoardId>) -> BTreeSet<BoardId> {
-    let obstacle_counts = |board: &BoardId| ObstacleCounts::of(table, *board);
+    let obstacle_counts = |board: &BoardId| ObstacleCounts::new(table, *board);
     let least = candidates.iter().map(obstacle_counts).min().filter(|least| *least < obstacle_counts(&own));
     candidates.iter().filter(|board| Some(obstacle_counts(board)) == least).copied().collect()
 }
 
 /// The faults that keep `board` from serving, from its gossip. Empty if its version does not gossip them.
 pub fn obstacles_of(table: &GossipTable, board: BoardId) -> &[BoardFault] {
-    table.of(board).and_then(|peer_info| peer_info.obstacles.as_deref()).unwrap_or_default()
+    table.get(board).and_then(|peer_info| peer_info.obstacles.as_deref()).unwrap_or_default()
 }
 
 pub(super) fn has(faults: &[BoardFault], kind: &FaultKind) -> bool {
@@ -270,7 +270,7 @@ struct ObstacleCounts {
 }
 
 impl ObstacleCounts {
-    fn of(table: &GossipTable, board: BoardId) -> Self {
+    fn new(table: &GossipTable, board: BoardId) -> Self {
         let mut obstacle_counts = Self::default();
         for obstacle in obstacles_of(table, board) {
             *match obstacle.kind {

@@ -71,10 +71,10 @@ impl Founding {
         if self.open.len() + 1 != self.wanted {
             return None;
         }
-        let mut members = Members::of(self.open.iter().copied().chain([self.own]));
+        let mut members = Members::new(self.open.iter().copied().chain([self.own]));
         let numbers: Vec<u8> = members.voters.iter().flat_map(|board| board.0.to_be_bytes()).collect();
         members.cluster = xxh3_64(&numbers);
-        Some(MemberList::of(members, false))
+        Some(MemberList::new(members, false))
     }
 
     /// The initial members, once they are agreed.
@@ -155,7 +155,7 @@ impl Founding {
 
 impl MemberList {
     /// A list of only the `members`, without the age and history of their branch of the log.
-    pub fn of(members: Members, is_founded: bool) -> Self {
+    pub fn new(members: Members, is_founded: bool) -> Self {
         Self { members, is_founded, began_ago_ms: None, served: None, refused: None }
     }
 
@@ -179,7 +179,7 @@ mod tests {
             let lists: Vec<(u64, Option<MemberList>)> = boards
                 .iter()
                 .map(|(id, board)| {
-                    let founded = board.founded().map(|members| MemberList::of(members, true));
+                    let founded = board.founded().map(|members| MemberList::new(members, true));
                     (*id, founded.or(board.member_list()))
                 })
                 .collect();
@@ -247,9 +247,9 @@ mod tests {
             #[n(3)] u64,
             #[n(4)] u64,
         );
-        let members = Members { cluster: 2, behind: 4, ..Members::of([BoardId(1)]) };
+        let members = Members { cluster: 2, behind: 4, ..Members::new([BoardId(1)]) };
         let older = OlderMemberList(OlderMembers(members.voters.clone(), BTreeSet::new(), 2, 0, 4), true);
-        let list = MemberList::of(members, true);
+        let list = MemberList::new(members, true);
         assert_eq!(list.encode(), minicbor::to_vec(&older).unwrap(), "what is not there takes no bytes");
         let newer = MemberList { served: Some(vec![(9, 8)]), ..list };
         assert_eq!(minicbor::decode(&newer.encode()).ok(), Some(older));
@@ -283,11 +283,11 @@ mod tests {
         // Board 2 disconnects, so board 1 sees only board 3.
         let first = three.get_mut(&1).unwrap();
         first.handle_closed(BoardId(2));
-        first.handle_member_list(BoardId(3), MemberList::of(founded[&3].clone().unwrap(), true));
+        first.handle_member_list(BoardId(3), MemberList::new(founded[&3].clone().unwrap(), true));
         assert_eq!(first.founded(), founded[&3]);
         let mut foreign_peer = Founding::new(BoardId(4), 3);
         foreign_peer.handle_opened(BoardId(3));
-        foreign_peer.handle_member_list(BoardId(3), MemberList::of(founded[&3].clone().unwrap(), true));
+        foreign_peer.handle_member_list(BoardId(3), MemberList::new(founded[&3].clone().unwrap(), true));
         assert_eq!(foreign_peer.founded(), None);
         assert!(foreign_peer.waits_for(None).contains("too few members"));
         foreign_peer.handle_opened(BoardId(2));
@@ -296,7 +296,7 @@ mod tests {
         );
         // The cluster has a single voter, and only one new board is connected.
         foreign_peer.handle_closed(BoardId(2));
-        let alone = MemberList::of(Members::founder(BoardId(3), 0, 0), true);
+        let alone = MemberList::new(Members::founder(BoardId(3), 0, 0), true);
         foreign_peer.handle_member_list(BoardId(3), alone);
         assert!(foreign_peer.may_join() && !foreign_peer.is_spare());
         assert!(foreign_peer.waits_for(None).contains("two new boards at a time"));
@@ -305,7 +305,7 @@ mod tests {
     #[test]
     fn an_empty_board_joins_one_cluster_and_does_not_choose_between_two() {
         let mut empty = Founding::new(BoardId(1), 3);
-        let list = |board| MemberList::of(Members::founder(BoardId(board), 0, 0), true);
+        let list = |board| MemberList::new(Members::founder(BoardId(board), 0, 0), true);
         for (board, may_join) in [(2, true), (3, false)] {
             empty.handle_opened(BoardId(board));
             empty.handle_member_list(BoardId(board), list(board));

@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn a_branch_is_new_until_its_first_frame() {
         let entry = |kind, payload: Vec<u8>| ReplicatedEntry { term: 1, kind, payload: payload.into() };
-        let first = Members::of([1, 2, 3].map(BoardId));
+        let first = Members::new([1, 2, 3].map(BoardId));
         let recovered = first.recovered(BoardId(1), 1, 0, 7);
         let mut log = RaftLog::new(
             FoldedPrefix { members: first, ..FoldedPrefix::default() },
@@ -221,7 +221,7 @@ mod tests {
 
     #[test]
     fn raising_the_generation_starts_no_new_branch() {
-        let first = Members::of([1, 2, 3].map(BoardId));
+        let first = Members::new([1, 2, 3].map(BoardId));
         let mut log =
             RaftLog::new(FoldedPrefix { members: first.clone(), ..FoldedPrefix::default() }, Vec::new());
         log.push(ReplicatedEntry {

@@ -408,7 +408,7 @@ impl Member {
             row.is_log_damaged = status.is_log_damaged.then_some(true);
             row.leads_in = (row.has_ports() && status.leader == Some(self.own)).then_some(status.term);
             row.given_up = store.and_then(|store| store.given_up);
-            row.faults = faults::of(now, store, status);
+            row.faults = faults::detect(now, store, status);
             row.obstacles = Some(self.obstacles(store, &status.members));
         }
 
@@ -498,7 +498,7 @@ impl Member {
         let is_candidate = |board: &BoardId| {
             self.membership.connected().contains(board)
                 && !self.leaving.includes(*board)
-                && self.table.of(*board).is_some_and(keeps_copy)
+                && self.table.get(*board).is_some_and(keeps_copy)
         };
         let voters = self.membership.member().into_iter().flat_map(|member| &member.members().voters);
         voters.copied().filter(is_candidate).collect()

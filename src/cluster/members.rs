@@ -71,7 +71,7 @@ pub(super) enum MembershipChange {
 
 impl Members {
     /// A configuration with these voters and no learners.
-    pub fn of(voters: impl IntoIterator<Item = BoardId>) -> Self {
+    pub fn new(voters: impl IntoIterator<Item = BoardId>) -> Self {
         Self { voters: voters.into_iter().collect(), ..Self::default() }
     }
 
@@ -83,7 +83,7 @@ impl Members {
     /// still has the old state.
     pub fn founder(board: BoardId, behind: u64, at_seconds: u32) -> Self {
         let generation = u64::from(at_seconds) << 32;
-        Self { cluster: board.0, generation, behind, ..Self::of([board]) }
+        Self { cluster: board.0, generation, behind, ..Self::new([board]) }
     }
 
     /// Starts a new branch after index `behind` with `board` as its only voter, because the other boards are
@@ -92,7 +92,7 @@ impl Members {
     pub fn recovered(&self, board: BoardId, behind: u64, at_seconds: u32, random: u64) -> Self {
         let count = ((self.generation >> 32) + 1).max(at_seconds.into());
         let generation = (count << 32) | (random >> 32);
-        Self { cluster: self.cluster, generation, behind, ..Self::of([board]) }
+        Self { cluster: self.cluster, generation, behind, ..Self::new([board]) }
     }
 
     /// Returns these members with a generation above `generation`, so that their branch wins against the
@@ -279,7 +279,7 @@ mod tests {
     /// Returns every set of voters on the way. A removed leader hands over to the lowest wanted voter.
     fn way(from: &[u64], to: &[u64], mut leader: u64) -> Vec<Vec<u64>> {
         let wanted: BTreeSet<BoardId> = to.iter().copied().map(BoardId).collect();
-        let mut members = Members::of(from.iter().copied().map(BoardId));
+        let mut members = Members::new(from.iter().copied().map(BoardId));
         let mut way = vec![from.to_vec()];
         loop {
             match members.step(BoardId(leader), &wanted, |_| true) {
@@ -319,7 +319,7 @@ mod tests {
 
     #[test]
     fn a_learner_does_not_count_towards_a_majority() {
-        let members = Members::of(boards([1, 2, 3]));
+        let members = Members::new(boards([1, 2, 3]));
         let MembershipChange::To(members) = members.step(BoardId(1), &boards([1, 2, 4]), |_| false) else {
             panic!()
         };
@@ -331,25 +331,28 @@ mod tests {
 
     #[test]
     fn absent_voters_are_removed_first() {
-        let members = Members::of(boards([1, 2, 3, 4, 5]));
+        let members = Members::new(boards([1, 2, 3, 4, 5]));
         let step = members.step(BoardId(1), &boards([1, 2, 3]), |board| board != BoardId(5));
-        assert_eq!(step, MembershipChange::To(Members::of(boards([1, 2, 3, 4]))));
+        assert_eq!(step, MembershipChange::To(Members::new(boards([1, 2, 3, 4]))));
     }
 
     #[test]
     fn a_new_board_takes_the_place_of_one_that_is_gone() {
-        let members = Members::of(boards([1, 2, 3]));
+        let members = Members::new(boards([1, 2, 3]));
         let with = |joining, gone| members.with_new(3, &joining, |board| board == BoardId(gone));
         assert_eq!(with(boards([]), 3), None);
         assert_eq!(with(boards([4]), 0), None, "all are there");
         assert_eq!(with(boards([3, 4]), 3), Some(boards([1, 2, 4])));
-        assert_eq!(Members::of(boards([1, 2])).with_new(3, &boards([4]), |_| false), Some(boards([1, 2, 4])));
+        assert_eq!(
+            Members::new(boards([1, 2])).with_new(3, &boards([4]), |_| false),
+            Some(boards([1, 2, 4]))
+        );
     }
 
     #[test]
     fn a_lost_board_is_replaced_although_more_boards_are_wanted() {
         let with =
-            |joining| Members::of(boards([1, 2, 3])).with_new(5, &joining, |board| board == BoardId(3));
+            |joining| Members::new(boards([1, 2, 3])).with_new(5, &joining, |board| board == BoardId(3));
         assert_eq!(with(boards([])), None);
         assert_eq!(with(boards([4])), Some(boards([1, 2, 4])));
         assert_eq!(with(boards([4, 5])), Some(boards([1, 2, 3, 4, 5])));
@@ -359,7 +362,7 @@ mod tests {
     fn boards_join_in_pairs() {
         let with = |voters: &[u64], joining: &[u64]| {
             let joining = joining.iter().copied().map(BoardId).collect();
-            let wanted = Members::of(voters.iter().copied().map(BoardId)).with_new(5, &joining, |_| false);
+            let wanted = Members::new(voters.iter().copied().map(BoardId)).with_new(5, &joining, |_| false);
             wanted.map_or(0, |wanted| wanted.len())
         };
         assert_eq!([with(&[1], &[2]), with(&[1], &[2, 3]), with(&[1], &[2, 3, 4])], [0, 3, 3]);
@@ -371,8 +374,8 @@ mod tests {
 
     #[test]
     fn a_board_that_learned_when_the_others_were_enough_may_ask_again() {
-        let own = Members { learners: boards([3, 4]), ..Members::of(boards([1, 2])) };
-        let others = Members::of(boards([1, 3, 5]));
+        let own = Members { learners: boards([3, 4]), ..Members::new(boards([1, 2])) };
+        let others = Members::new(boards([1, 3, 5]));
         let relation = [3, 4, 2].map(|board| own.relation(BoardId(board), &others));
         assert_eq!(
             relation,
@@ -385,7 +388,7 @@ mod tests {
     #[test]
     fn a_voter_is_not_removed_while_the_majority_needs_it() {
         let step = |wanted: &[u64], away: &[u64]| {
-            let members = Members { learners: boards([4]), ..Members::of(boards([1, 2, 3])) };
+            let members = Members { learners: boards([4]), ..Members::new(boards([1, 2, 3])) };
             let wanted = wanted.iter().copied().map(BoardId).collect();
             members.step(BoardId(1), &wanted, |board| !away.contains(&board.0))
         };
@@ -397,7 +400,7 @@ mod tests {
 
     #[test]
     fn a_branch_that_raises_its_generation_stays_the_same_branch() {
-        let three = Members { cluster: 5, ..Members::of(boards([1, 2, 3])) };
+        let three = Members { cluster: 5, ..Members::new(boards([1, 2, 3])) };
         let recovered = three.recovered(BoardId(1), 9, 1_790_000_000, u64::MAX);
         assert_eq!((recovered.began_at_seconds(), recovered.is_alone()), (Some(1_790_000_000), true));
         assert!(!three.is_alone() && !Members::founder(BoardId(1), 9, 7).is_alone());
@@ -428,6 +431,6 @@ mod tests {
         };
         assert_eq!(Members::decode(&members.encode()), Some(members));
         assert_eq!(Members::decode(b"garbage"), None);
-        assert_eq!(Members::decode(&Members::of((1..99).map(BoardId)).encode()), None);
+        assert_eq!(Members::decode(&Members::new((1..99).map(BoardId)).encode()), None);
     }
 }

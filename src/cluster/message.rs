@@ -222,7 +222,7 @@ mod tests {
         assert!(with(ReplicatedEntry::CHECKPOINT, Vec::new()));
         assert!(!with(200, Vec::new()), "a kind of entry");
         assert!(!with(ReplicatedEntry::FRAME, vec![0xFF; 80]), "another form of frame");
-        assert!(with(ReplicatedEntry::MEMBERS, Members::of([BoardId(1)]).encode()));
+        assert!(with(ReplicatedEntry::MEMBERS, Members::new([BoardId(1)]).encode()));
         assert!(!with(ReplicatedEntry::MEMBERS, vec![7]), "another form of members");
     }
 

@@ -143,7 +143,7 @@ pub struct PeerInfo {
 
 impl PeerInfo {
     /// An otherwise empty report that lists the features of this version and the workers' memory.
-    pub fn of_this_version(worker_memory_bytes: u64) -> Self {
+    pub fn for_this_version(worker_memory_bytes: u64) -> Self {
         Self {
             has_migrations: Some(true),
             renames_windows: Some(true),
@@ -164,7 +164,10 @@ impl PeerInfo {
             Self { has_migrations: Some(_), .. } => DataFeatures::before(DataFeature::WindowRenames),
             _ => DataFeatures::NONE,
         };
-        ClusterCapabilities { features, sizes: SizeLimits::of_memory(self.worker_memory_bytes.unwrap_or(0)) }
+        ClusterCapabilities {
+            features,
+            sizes: SizeLimits::from_memory(self.worker_memory_bytes.unwrap_or(0)),
+        }
     }
 
     /// Whether the board has MQTT or HTTP ports, to which followers relay their clients' connections.
@@ -428,14 +431,14 @@ impl GossipTable {
         self.outputs.pop_front()
     }
 
-    pub fn of(&self, board: BoardId) -> Option<&PeerInfo> {
+    pub fn get(&self, board: BoardId) -> Option<&PeerInfo> {
         self.rows.get(&board).map(|row| &row.peer_info)
     }
 
     /// The features and size limits that this board and all members have in common. A member that has
     /// gossiped nothing counts as `unknown`.
     pub fn support(&self, members: &Members, unknown: ClusterCapabilities) -> ClusterCapabilities {
-        let of_board = |board| self.of(board).map_or(unknown, PeerInfo::support);
+        let of_board = |board| self.get(board).map_or(unknown, PeerInfo::support);
         members.all().map(of_board).fold(of_board(self.own), ClusterCapabilities::common)
     }
 

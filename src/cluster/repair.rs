@@ -122,13 +122,13 @@ impl RepairPolicy {
 /// that has folded the most log entries.
 pub fn source_for_lost_base(table: &GossipTable, members: &BTreeSet<BoardId>) -> Option<BoardId> {
     let sound = members.iter().copied().filter(|board| !may_be_damaged(table, *board));
-    sound.max_by_key(|board| table.of(*board).map(|row| row.folded))
+    sound.max_by_key(|board| table.get(*board).map(|row| row.folded))
 }
 
 /// Whether `board` gossips that its data is damaged, or has gossiped nothing. A version that gossips no
 /// obstacles reports damage as a `Degraded` fault.
 fn may_be_damaged(table: &GossipTable, board: BoardId) -> bool {
-    table.of(board).is_none_or(|row| match &row.obstacles {
+    table.get(board).is_none_or(|row| match &row.obstacles {
         Some(obstacles) => has(obstacles, &FaultKind::Damaged),
         None => has(row.faults.as_deref().unwrap_or_default(), &FaultKind::Degraded),
     })
@@ -160,7 +160,7 @@ impl RepairView<'_> {
     }
 
     fn heard(&self) -> impl Iterator<Item = BoardId> {
-        self.table.of(self.own).into_iter().flat_map(|own| &own.hears).copied()
+        self.table.get(self.own).into_iter().flat_map(|own| &own.hears).copied()
     }
 
     fn is_damaged(&self, board: BoardId) -> bool {
@@ -168,7 +168,7 @@ impl RepairView<'_> {
     }
 
     fn folded(&self, board: BoardId) -> u64 {
-        self.table.of(board).map_or(0, |row| row.folded)
+        self.table.get(board).map_or(0, |row| row.folded)
     }
 }
 
@@ -205,7 +205,7 @@ mod tests {
         wall_ms: u64,
     ) -> Option<RepairOutput> {
         let own = BoardId(1);
-        let members = Members::of([1, 2, 3].map(BoardId));
+        let members = Members::new([1, 2, 3].map(BoardId));
         let mut table = GossipTable::new(Instant::MIN, own, 1, PeerInfo::default());
         for (board, row) in [2, 3].into_iter().zip(&rows[1..]) {
             let mut other = GossipTable::new(Instant::MIN, BoardId(board), 1, row.clone());

@@ -119,7 +119,7 @@ impl LmdbBase {
     /// rounded up to 64 KiB, bounds the base and takes that much address space, which matters on a 32-bit
     /// board.
     pub fn open(directory: &Path, map_bytes: usize) -> Result<(Self, LmdbReader), BaseError> {
-        let mut progress = UpgradeProgress::of(directory);
+        let mut progress = UpgradeProgress::read(directory);
         Self::open_reporting(directory, map_bytes, &mut |done, all| progress.step(done, all))
     }
 
@@ -448,7 +448,9 @@ fn environment(path: &Path, map_bytes: usize, flags: EnvFlags) -> Result<Env<Wit
     let env = unsafe {
         options.flags(flags);
         options.open(path).or_else(|error| match error {
-            heed::Error::Mdb(MdbError::Invalid) if is_of_other_word_size(path) => Err(of_other_word_size()),
+            heed::Error::Mdb(MdbError::Invalid) if is_of_other_word_size(path) => {
+                Err(other_word_size_error())
+            }
             // A 32-bit process that copies a base maps two bases, and may have address space for only one
             // full map.
             heed::Error::Io(error)
@@ -477,7 +479,7 @@ fn is_of_other_word_size(directory: &Path) -> bool {
     read.is_ok() && Page(&bytes).is_of_other_word_size()
 }
 
-fn of_other_word_size() -> BaseError {
+fn other_word_size_error() -> BaseError {
     let (other, own) = if size_of::<usize>() == 8 { (32, 64) } else { (64, 32) };
     BaseError::Failed(format!(
         "a {other}-bit fogfun wrote {DATA}, and this {own}-bit fogfun cannot read it. To move the data, run \

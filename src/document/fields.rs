@@ -28,7 +28,7 @@ pub type MisplacedKeyHint = fn(key: &str) -> Option<&'static str>;
 
 impl<'n> MappingReader<'n> {
     /// The fields of `node`; `what` names the mapping in errors.
-    pub fn of(node: &'n Yaml, what: &'static str, report: &mut ErrorCollector) -> Option<Self> {
+    pub fn new(node: &'n Yaml, what: &'static str, report: &mut ErrorCollector) -> Option<Self> {
         let Value::Mapping(entries) = &node.value else {
             return expected(node.place, "a mapping", &node.value, report);
         };

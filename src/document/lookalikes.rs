@@ -4,15 +4,15 @@
 
 /// Returns a warning and its help if an unquoted YAML value begins with a typographic quote, or has an
 /// invisible character.
-pub(crate) fn of_plain_value(text: &str) -> Option<(String, String)> {
+pub(crate) fn explain_plain_value(text: &str) -> Option<(String, String)> {
     let Some(quote) = text.chars().next().filter(|first| QUOTES.contains(first)) else {
-        return of_value(text);
+        return explain_value(text);
     };
     Some((format!("the typographic quote {quote} is part of this value"), QUOTES_HELP.to_owned()))
 }
 
 /// Returns the warning and its help for a value with a character that cannot be seen.
-pub(crate) fn of_value(text: &str) -> Option<(String, String)> {
+pub(crate) fn explain_value(text: &str) -> Option<(String, String)> {
     // Between words, a no-break space is ordinary typography.
     let is_padded = text.starts_with(NO_BREAK_SPACE) || text.ends_with(NO_BREAK_SPACE);
     let found = text.chars().find(|letter| INVISIBLE.contains(letter));

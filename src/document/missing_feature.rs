@@ -43,7 +43,7 @@ impl ConnectorProtocol for MissingFeature {
     fn retire(&self, leftover: LeftoverKeys<'_>) -> SessionCleanupPlan {
         let mut keys = leftover.stored.iter().filter_map(|(key, _)| Key::decode(key));
         let missing_feature = keys.any(|key| key.outlasts_connector()).then_some(self.feature);
-        SessionCleanupPlan { missing_feature, ..SessionCleanupPlan::of_outbox(leftover) }
+        SessionCleanupPlan { missing_feature, ..SessionCleanupPlan::from_outbox(leftover) }
     }
 
     /// Fails, because this stub cannot mark a transfer of the state to Flink as outdated. A later build with

@@ -45,7 +45,7 @@ pub trait ConnectorProtocol {
     /// Decides what happens to the protocol's stored keys of an ingress or egress that is no longer in the
     /// module.
     fn retire(&self, leftover: LeftoverKeys<'_>) -> SessionCleanupPlan {
-        SessionCleanupPlan::of_outbox(leftover)
+        SessionCleanupPlan::from_outbox(leftover)
     }
 
     /// Returns the value that marks the stored `phase` of a transfer of the state to Flink as outdated after

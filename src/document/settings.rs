@@ -156,7 +156,7 @@ impl ReferencedFile {
     pub fn secret(&self, bytes: Vec<u8>, report: &mut ErrorCollector) -> Option<String> {
         let path = self.path.display();
         let is_text = decode_unicode(&bytes).is_some();
-        let Some(Secret(secret)) = Secret::of_file(bytes) else {
+        let Some(Secret(secret)) = Secret::from_file_content(bytes) else {
             let what = if is_text { "empty" } else { "not UTF-8" };
             return report.reject(self.place, format!("`{path}` is {what}"), None);
         };

@@ -176,7 +176,7 @@ struct SubtreeSize {
 }
 
 impl SubtreeSize {
-    fn of_text(text: &Value) -> Self {
+    fn from_text(text: &Value) -> Self {
         Self { nodes: 1, bytes: if let Value::Text(text) = text { text.len() } else { 0 } }
     }
 
@@ -206,7 +206,7 @@ impl TreeBuilder<'_> {
                 let is_key = self.awaits_key();
                 let quoted = style != ScalarStyle::Plain || self.check_tag(tag.as_deref(), place);
                 let value = self.scalar(&text, quoted, is_key, place);
-                let size = SubtreeSize::of_text(&value);
+                let size = SubtreeSize::from_text(&value);
                 self.count(size, place)?;
                 self.add(Yaml { place, value }, anchor, size)?;
             }
@@ -354,7 +354,8 @@ impl TreeBuilder<'_> {
         if !quoted && matches!(text, "" | "~" | "null" | "Null" | "NULL") {
             return Value::Null;
         }
-        let pasted = if quoted { lookalikes::of_value(text) } else { lookalikes::of_plain_value(text) };
+        let pasted =
+            if quoted { lookalikes::explain_value(text) } else { lookalikes::explain_plain_value(text) };
         if let Some((message, help)) = pasted {
             self.report.warn(place, message, help);
         }

@@ -18,7 +18,7 @@ pub enum RoutedInput {
 }
 
 impl RoutedInput {
-    pub fn of_worker(from: WorkerIndex, output: WorkerOutput) -> Self {
+    pub fn from_worker(from: WorkerIndex, output: WorkerOutput) -> Self {
         match output {
             WorkerOutput::Channel { to, items } => Self::Worker(to, WorkerInput::Channel { from, items }),
             WorkerOutput::Activity(activity) => {
@@ -44,7 +44,7 @@ impl RoutedInput {
         }
     }
 
-    pub fn of_coordinator(output: CoordinatorOutput) -> Self {
+    pub fn from_coordinator(output: CoordinatorOutput) -> Self {
         match output {
             CoordinatorOutput::Cut { epoch } => Self::Worker(WorkerIndex(0), WorkerInput::Cut { epoch }),
             CoordinatorOutput::Broadcast(broadcast) => Self::EveryWorker(broadcast),

@@ -66,10 +66,10 @@ impl<B: BaseRead, N: InvocationMonitor> Engine<B, N> {
     /// Returns the next output of any state machine, whatever its receiver.
     pub fn poll_delivery(&mut self) -> Option<RoutedInput> {
         if let Some(output) = self.coordinator.poll_output() {
-            return Some(RoutedInput::of_coordinator(output));
+            return Some(RoutedInput::from_coordinator(output));
         }
         self.workers.iter_mut().enumerate().find_map(|(index, worker)| {
-            worker.poll_output().map(|output| RoutedInput::of_worker(WorkerIndex(index), output))
+            worker.poll_output().map(|output| RoutedInput::from_worker(WorkerIndex(index), output))
         })
     }
 

@@ -42,7 +42,7 @@ impl ConnectorProtocol for FlinkProtocol {
 }
 
 fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<FlinkConfig>> {
-    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.flink.v1/cluster`", report)?;
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.flink.v1/cluster`", report)?;
     let mut properties = UnreadProperties::read(fields.optional("properties"), report);
     let name = fields.required("name", "home").and_then(|node| name(node, report));
     let functions = fields.required("functions", "http://functions:8000").and_then(|node| {

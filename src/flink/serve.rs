@@ -95,7 +95,7 @@ impl EndpointState {
         match next {
             NextRequestStep::Reply(_) => _ = self.refused.take_if(|refused| refused.1 == *address),
             NextRequestStep::Unavailable(why) => {
-                self.events.push((AlarmKind::EndpointFailing, EventText::of_address(address, why)));
+                self.events.push((AlarmKind::EndpointFailing, EventText::from_address(address, why)));
                 if self.refused.as_ref().is_none_or(|refused| refused.1 == *address) {
                     let why = &why[..why.floor_char_boundary(TROUBLE_BYTES_MAX)];
                     self.refused = Some((now, address.clone(), why.to_owned()));

@@ -53,7 +53,7 @@ impl CrashMarkerFile {
     pub fn open(directory: &Path) -> io::Result<Arc<Self>> {
         let file = private().create(true).truncate(false).open(directory.join("notes"))?;
         allocate(&file, WORDS * size_of::<u64>())?;
-        let markers = Self::of_words(map(&file)?);
+        let markers = Self::from_words(map(&file)?);
         if markers.word(0).swap(MAGIC, Ordering::Relaxed) != MAGIC {
             markers.words.iter().skip(1).for_each(|word| word.store(0, Ordering::Relaxed));
         }
@@ -70,10 +70,10 @@ impl CrashMarkerFile {
     /// Returns an empty record of running invocations, without a file. It is for offline commands, which
     /// invoke nothing.
     pub fn at_rest() -> Arc<Self> {
-        Arc::new(Self::of_words(Box::leak(Box::new([const { AtomicU64::new(0) }; WORDS]))))
+        Arc::new(Self::from_words(Box::leak(Box::new([const { AtomicU64::new(0) }; WORDS]))))
     }
 
-    fn of_words(words: &'static [AtomicU64; WORDS]) -> Self {
+    fn from_words(words: &'static [AtomicU64; WORDS]) -> Self {
         Self { words, names: Mutex::default() }
     }
 
@@ -96,7 +96,7 @@ impl CrashMarkerFile {
         (0..SUSPECTS_MAX).for_each(|place| self.suspect_words(place)[0].store(0, Ordering::Relaxed));
     }
 
-    pub fn of(self: &Arc<Self>, worker: WorkerIndex) -> CrashMarkerWriter {
+    pub fn writer_for(self: &Arc<Self>, worker: WorkerIndex) -> CrashMarkerWriter {
         CrashMarkerWriter {
             clock: None,
             file: Arc::clone(self),
@@ -268,14 +268,14 @@ mod tests {
         for ends in 0..3 {
             let file = CrashMarkerFile::open(directory.path()).unwrap();
             assert!(poison(&file).is_empty(), "after {ends}");
-            let mut innocent = file.of(WorkerIndex(0));
+            let mut innocent = file.writer_for(WorkerIndex(0));
             innocent.begin(1, 1);
             innocent.end();
-            file.of(WorkerIndex(1)).begin(7, 9);
+            file.writer_for(WorkerIndex(1)).begin(7, 9);
         }
         let file = CrashMarkerFile::open(directory.path()).unwrap();
         assert_eq!(poison(&file), [(7, 9)]);
-        let mut markers = file.of(WorkerIndex(2));
+        let mut markers = file.writer_for(WorkerIndex(2));
         markers.begin(7, 9);
         assert_eq!(file.running(2).unwrap().1, 7);
         markers.end();
@@ -300,16 +300,16 @@ mod tests {
     fn a_process_that_is_replaced_dies_on_nothing() {
         let directory = tempfile::tempdir().unwrap();
         let open = || CrashMarkerFile::open(directory.path()).unwrap();
-        open().of(WorkerIndex(0)).begin(7, 9);
+        open().writer_for(WorkerIndex(0)).begin(7, 9);
         let mut file = open();
         for _ in 0..CRASHES_MAX {
             assert_eq!(file.suspects().len(), 1);
-            file.of(WorkerIndex(0)).begin(8, 9);
+            file.writer_for(WorkerIndex(0)).begin(8, 9);
             file.replace();
             file = open();
         }
         assert_eq!(file.suspects().len(), 1);
-        file.of(WorkerIndex(0)).begin(8, 9);
+        file.writer_for(WorkerIndex(0)).begin(8, 9);
         assert_eq!(open().suspects().len(), 2, "the next end counts again");
     }
 

@@ -22,7 +22,7 @@ pub(crate) enum DevModeUsage {
 }
 
 impl DevModeUsage {
-    pub(crate) fn of(data: &Path) -> Self {
+    pub(crate) fn new(data: &Path) -> Self {
         if is_under_dev() {
             Self::Now
         } else if dev_mark::is_set(data) {

@@ -41,12 +41,12 @@ impl Excerpt {
         since_unix_ms: Option<u64>,
         until_unix_ms: Option<u64>,
     ) -> Result<Option<Self>, PathError> {
-        let files = JournalDirectory::of(data);
+        let files = JournalDirectory::new(data);
         let listed = files.list().map_err(PathError::at(&files.directory()))?;
-        Ok(Self::of_files(listed, since_unix_ms, until_unix_ms, wall_ms()))
+        Ok(Self::from_files(listed, since_unix_ms, until_unix_ms, wall_ms()))
     }
 
-    pub(super) fn of_files(
+    pub(super) fn from_files(
         files: Vec<JournalFile>,
         since: Option<u64>,
         until: Option<u64>,

@@ -44,7 +44,7 @@ pub(super) enum BlockWriteError {
 }
 
 impl JournalDirectory {
-    pub(super) fn of(data: &Path) -> Self {
+    pub(super) fn new(data: &Path) -> Self {
         Self { data: data.to_owned() }
     }
 
@@ -59,7 +59,7 @@ impl JournalDirectory {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(files),
             entries => entries?,
         };
-        for file in entries.flatten().filter_map(|entry| JournalFile::of(&entry)) {
+        for file in entries.flatten().filter_map(|entry| JournalFile::from_entry(&entry)) {
             files.insert(files.partition_point(|other| other.number < file.number), file);
         }
         Ok(files)
@@ -145,7 +145,7 @@ fn count_expired(files: &[JournalFile], now_ms: u64) -> usize {
 }
 
 impl JournalFile {
-    fn of(entry: &fs::DirEntry) -> Option<Self> {
+    fn from_entry(entry: &fs::DirEntry) -> Option<Self> {
         let number = entry.file_name().to_str()?.parse().ok()?;
         let metadata = entry.metadata().ok().filter(fs::Metadata::is_file)?;
         let written_unix_ms = u64::try_from(metadata.mtime()).unwrap_or(0).saturating_mul(1000);

@@ -86,7 +86,7 @@ impl Journal {
         Self(Arc::new(JournalState {
             data: data.to_owned(),
             renames,
-            writer: JournalWriter::new(JournalDirectory::of(data), bytes_max, Box::new(ClockReading::read)),
+            writer: JournalWriter::new(JournalDirectory::new(data), bytes_max, Box::new(ClockReading::read)),
             has_thread: OnceLock::new(),
             timeline: Mutex::default(),
             searches: Arc::default(),
@@ -178,7 +178,7 @@ impl Journal {
 
     fn search(&self, search: Search, is_abandoned: &dyn Fn() -> bool) -> AdminReply {
         let mut timeline = self.0.timeline.lock().unwrap_or_else(PoisonError::into_inner);
-        let files = JournalDirectory::of(&self.0.data);
+        let files = JournalDirectory::new(&self.0.data);
         // Memory is read before the files, so a block that is written in between is found at least once.
         let in_memory: Vec<Block> = self.0.writer.unwritten().into_iter().map(Arc::unwrap_or_clone).collect();
         match files.list() {
@@ -225,7 +225,7 @@ impl Journal {
 /// Deletes the journal's files. A node that is recording calls must also be sent
 /// [`AdminRequest::JournalErase`], for those in its memory.
 pub fn erase(data: &Path) -> Result<(), PathError> {
-    let files = JournalDirectory::of(data);
+    let files = JournalDirectory::new(data);
     files.erase().map_err(PathError::at(&files.directory()))
 }
 

@@ -134,7 +134,7 @@ impl Search {
             ));
         }
 
-        let sections = |file| has_span.then(|| timeline.of_file(file));
+        let sections = |file| has_span.then(|| timeline.sections_in(file));
         self.read_file(&in_memory, sections(IN_MEMORY));
         for file in files.iter().rev() {
             if is_abandoned() || !(self.wants_calls() || self.looks_back()) {

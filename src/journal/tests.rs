@@ -69,7 +69,7 @@ fn stored(bodies: Vec<Vec<u8>>) -> Data {
             extent: None,
         });
         block.body = body;
-        append(&JournalDirectory::of(data.path()), &block, wall_ms());
+        append(&JournalDirectory::new(data.path()), &block, wall_ms());
     }
     data
 }
@@ -112,7 +112,7 @@ impl Data {
 fn begin(data: &Data, bytes_max: u64, run: u64) -> JournalWriter {
     let now = Arc::clone(&data.now);
     let writer = JournalWriter::new(
-        JournalDirectory::of(data.path()),
+        JournalDirectory::new(data.path()),
         bytes_max,
         Box::new(move || *now.lock().unwrap()),
     );
@@ -167,7 +167,7 @@ fn search(data: &Data, writer: Option<&JournalWriter>, query: CallQuery) -> IdCa
 fn search_for(id: &str, data: &Data, writer: Option<&JournalWriter>, query: CallQuery) -> IdCalls {
     let unwritten = writer.map(JournalWriter::unwritten).unwrap_or_default();
     let in_memory = unwritten.into_iter().map(Arc::unwrap_or_clone).collect();
-    let files = JournalDirectory::of(data.path()).list().unwrap_or_default();
+    let files = JournalDirectory::new(data.path()).list().unwrap_or_default();
     let ClockReading { unix_ms, boot_ms } = data.now();
     let found = IdCalls { now_ms: boot_ms, ..IdCalls::default() };
     let search = Search::new(Some("a/f".into()), Some(id.into()), query, found, unix_ms);
@@ -295,7 +295,7 @@ fn calls_that_cannot_be_stored_stay_in_bounded_memory() {
 #[test]
 fn files_are_private_and_go_by_size_and_by_age() {
     let data = stored(vec![reading(0)]);
-    let files = JournalDirectory::of(data.path());
+    let files = JournalDirectory::new(data.path());
     let mode = |path| fs::metadata(data.path().join(path)).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode("journal"), mode("journal/00000001")), (0o700, 0o600));
     assert!(matches!(files.check_room(0), Err(BlockWriteError::Off)));
@@ -342,7 +342,7 @@ fn a_failed_call_is_written_soon_and_lasting_failures_do_not_wear_the_card() {
         assert!(second > 10 || stored() as u64 == second + 1);
     }
     let blocks: usize =
-        JournalDirectory::of(data.path()).list().unwrap().iter().map(|file| file.blocks().len()).sum();
+        JournalDirectory::new(data.path()).list().unwrap().iter().map(|file| file.blocks().len()).sum();
     assert!((30..=42).contains(&blocks), "{blocks}");
 }
 
@@ -490,7 +490,7 @@ fn searches_beyond_the_bound_are_refused_as_busy() {
 #[test]
 fn a_search_finds_the_calls_under_a_former_name() {
     let data = stored(vec![reading(0), reading(1)]);
-    let files = JournalDirectory::of(data.path()).list().unwrap();
+    let files = JournalDirectory::new(data.path()).list().unwrap();
     let count = |renames: &[Rename]| {
         let query = CallQuery::default();
         let search = Search::new(Some("a/g".into()), Some("x".into()), query, IdCalls::default(), 2000);

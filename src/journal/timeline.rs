@@ -128,7 +128,7 @@ impl SectionIndex {
         }
     }
 
-    pub(super) fn of_file(&self, file: u64) -> &[ContinuousSection] {
+    pub(super) fn sections_in(&self, file: u64) -> &[ContinuousSection] {
         within(&self.sections, file)
     }
 

@@ -569,7 +569,7 @@ impl Consumer {
                 partition.last_epoch = fetched.leader_epoch;
             }
             if let Some(last) = last {
-                let witness = (partition.topic_id == 0).then(|| RecordFingerprint::of(&last));
+                let witness = (partition.topic_id == 0).then(|| RecordFingerprint::new(&last));
                 partition.identity = TopicRecreationDetector::just_read(witness);
             }
             partition.is_busy = end.is_none();

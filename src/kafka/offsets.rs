@@ -20,10 +20,10 @@ use super::values::{ConsumerPosition, position_of, topic_number};
 pub fn retire(leftover: LeftoverKeys<'_>) -> SessionCleanupPlan {
     let mut unused = UnusedOffsets::survey(leftover.name, &leftover.stored);
     if unused.topics.is_empty() {
-        return SessionCleanupPlan::of_outbox(leftover);
+        return SessionCleanupPlan::from_outbox(leftover);
     }
     unused.refusals = refusals(leftover.module, &unused.topics);
-    SessionCleanupPlan { kept: Some(Box::new(unused)), ..SessionCleanupPlan::of_outbox(leftover) }
+    SessionCleanupPlan { kept: Some(Box::new(unused)), ..SessionCleanupPlan::from_outbox(leftover) }
 }
 
 /// The Kafka offsets that are stored under an ingress id which the module no longer uses.

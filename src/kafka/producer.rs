@@ -146,7 +146,7 @@ impl Producer {
             self.unsorted.entry(topic).or_default().push_back(record);
         }
         self.cut = self.next;
-        self.stranded = ConnectorProblem::of_other_kind(stranded, self.now.as_millis());
+        self.stranded = ConnectorProblem::from_other_kind(stranded, self.now.as_millis());
     }
 
     /// Adds a record that comes from the connector itself, not from a function.
@@ -476,7 +476,7 @@ impl Connector for Producer {
         value: OutgoingValue<'_>,
         _: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
-        let (topic, record) = Record::of(&self.config, self.next, &value)
+        let (topic, record) = Record::from_value(&self.config, self.next, &value)
             .map_err(|error| SendError::Unfit(error.to_string()))?;
         if !value.has_room {
             return Err(SendError::NoRoom { time_ms: None });

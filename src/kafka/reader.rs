@@ -71,7 +71,7 @@ impl ConnectorProtocol for KafkaProtocol {
 }
 
 fn read_ingress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<KafkaConfig>> {
-    let mut fields = MappingReader::of(spec, "`spec` of `io.statefun.kafka.v1/ingress`", report)?;
+    let mut fields = MappingReader::new(spec, "`spec` of `io.statefun.kafka.v1/ingress`", report)?;
     let mut properties = UnreadProperties::read(fields.optional("properties"), report);
     let group = fields.optional("consumerGroupId").or(properties.take("group.id"));
     let group = group.and_then(|node| cluster::name(node, report));
@@ -96,11 +96,11 @@ fn read_ingress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSett
 }
 
 fn read_egress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<KafkaConfig>> {
-    let mut fields = MappingReader::of(spec, "`spec` of `io.statefun.kafka.v1/egress`", report)?;
+    let mut fields = MappingReader::new(spec, "`spec` of `io.statefun.kafka.v1/egress`", report)?;
     let mut properties = UnreadProperties::read(fields.optional("properties"), report);
     // Delivery is exactly once whichever semantic is set, and uses no transaction that could time out.
     if let Some(node) = fields.optional("deliverySemantic")
-        && let Some(mut semantic) = MappingReader::of(node, "`deliverySemantic`", report)
+        && let Some(mut semantic) = MappingReader::new(node, "`deliverySemantic`", report)
     {
         let types = [("exactly-once", ()), ("at-least-once", ()), ("none", ())];
         semantic.optional("type").and_then(|node| word(node, &types, report));
@@ -181,7 +181,7 @@ fn topics(node: &Yaml, report: &mut ErrorCollector) -> Vec<TopicConfig> {
 }
 
 fn topic(node: &Yaml, report: &mut ErrorCollector) -> Option<TopicConfig> {
-    let mut fields = MappingReader::of(node, "a topic", report)?;
+    let mut fields = MappingReader::new(node, "a topic", report)?;
     let name = fields.required("topic", "names").and_then(|node| topic_name(node, report));
 
     let format =
@@ -245,7 +245,7 @@ fn start(node: &Yaml, has_group: bool, report: &mut ErrorCollector) -> Option<St
         let help = format!("write `startupPosition: {{type: {word}}}`");
         return report.reject(node.place, "`startupPosition` must be a mapping", Some(help));
     }
-    let mut fields = MappingReader::of(node, "`startupPosition`", report)?;
+    let mut fields = MappingReader::new(node, "`startupPosition`", report)?;
     let types = ["earliest", "latest", "group-offsets", "specific-offsets", "date"].map(|name| (name, name));
     let start = match fields.required("type", "earliest").and_then(|node| word(node, &types, report)) {
         Some("earliest") => Some(StartPosition::Time(EARLIEST)),

@@ -65,7 +65,7 @@ pub(super) struct RecordFingerprint {
 }
 
 impl RecordFingerprint {
-    pub(super) fn of(record: &Record) -> Self {
+    pub(super) fn new(record: &Record) -> Self {
         let mut hash = record.time_ms.unwrap_or(-1).cast_unsigned();
         for bytes in [&record.key, &record.value] {
             hash = xxh3_64_with_seed(bytes.as_deref().unwrap_or_default(), hash);

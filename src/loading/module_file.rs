@@ -47,20 +47,20 @@ impl ModuleFile {
         let app = path.with_file_name(APP);
         let is_missing = path.ends_with(MODULE) && is_absent(path);
         let file = if path.extension().is_some_and(|extension| extension == "py") {
-            Self::of_python(path)?
+            Self::from_python(path)?
         } else if is_missing && app.exists() {
-            Self::of_python(&app)?
+            Self::from_python(&app)?
         } else if is_missing && objects.is_some() {
             Self::new(&path.with_file_name(OBJECTS), String::new())
         } else {
-            Self::of_yaml(path)?
+            Self::from_yaml(path)?
         };
         Ok(Self { objects, ..file })
     }
 
     #[cfg(feature = "tools")]
     pub(crate) fn replace_text(&mut self, text: String) {
-        self.own_documents = UserDocumentFacts::of(&text);
+        self.own_documents = UserDocumentFacts::from_text(&text);
         self.text = text;
     }
 
@@ -78,7 +78,7 @@ impl ModuleFile {
     }
 
     /// Returns the module's name and its full YAML, including the ingresses and egresses of the Python
-    /// application (`of_python`) and of the Rust objects.
+    /// application (`from_python`) and of the Rust objects.
     pub(crate) fn with(&self, of_python: &str) -> (String, String) {
         if !self.has_wiring() {
             return (self.name.clone(), self.text.clone());
@@ -96,11 +96,11 @@ impl ModuleFile {
 
     /// Prefers a `module.yaml` in the same directory that refers to this Python file, because the module has
     /// the broker and the login.
-    fn of_python(path: &Path) -> Result<Self, String> {
+    fn from_python(path: &Path) -> Result<Self, String> {
         let file = path.file_name().unwrap_or_default().to_string_lossy();
         let beside = path.with_file_name(MODULE);
         if !is_absent(&beside) {
-            let module = Self::of_yaml(&beside)?;
+            let module = Self::from_yaml(&beside)?;
             // If the module cannot be parsed, search its text for the file, so that its errors are still
             // shown.
             if module.app.as_ref().map_or(PythonApp::is_mentioned_in(&module.text), |app| app.file == file) {
@@ -110,7 +110,7 @@ impl ModuleFile {
         Ok(Self::new(path, PythonApp::document(&file)))
     }
 
-    fn of_yaml(path: &Path) -> Result<Self, String> {
+    fn from_yaml(path: &Path) -> Result<Self, String> {
         let shown = path.display();
         let text = read_small_text(path).map_err(|error| {
             let advice =
@@ -131,7 +131,7 @@ impl ModuleFile {
         Self {
             name: path.display().to_string(),
             app: PythonApp::named_in(&text),
-            own_documents: UserDocumentFacts::of(&text),
+            own_documents: UserDocumentFacts::from_text(&text),
             text,
             objects: None,
         }

@@ -19,7 +19,7 @@ pub(crate) struct TextAndKeys {
 
 impl YamlKeyArguments {
     /// Parses the keys in an attribute's parentheses. An attribute without parentheses has none.
-    pub(crate) fn of(attribute: &Attribute) -> Result<Self> {
+    pub(crate) fn from_attribute(attribute: &Attribute) -> Result<Self> {
         match attribute.meta {
             Meta::Path(_) => Ok(Self::default()),
             _ => attribute.parse_args(),
@@ -83,8 +83,10 @@ pub(crate) fn stored_name(attributes: &mut Vec<Attribute>, name: &Ident) -> Resu
 
 /// Returns the keys of each `#[home_assistant]`.
 pub(crate) fn entities(attributes: &mut Vec<Attribute>) -> Result<TokenStream> {
-    let entities: Vec<YamlKeyArguments> =
-        take(attributes, "home_assistant").iter().map(YamlKeyArguments::of).collect::<Result<_>>()?;
+    let entities: Vec<YamlKeyArguments> = take(attributes, "home_assistant")
+        .iter()
+        .map(YamlKeyArguments::from_attribute)
+        .collect::<Result<_>>()?;
     Ok(quote!(::std::vec![#(#entities),*]))
 }
 

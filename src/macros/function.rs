@@ -20,7 +20,7 @@ struct GeneratedMembers {
 /// Generates the code for a `#[function]` block. An invalid item is left out, so that the compiler reports
 /// only its error and no follow-up errors.
 pub(crate) fn expand(TextAndKeys { text: name, keys }: TextAndKeys, mut item: ItemImpl) -> TokenStream {
-    let GeneratedMembers { declarations, arms, stand_ins, errors } = GeneratedMembers::of(&mut item);
+    let GeneratedMembers { declarations, arms, stand_ins, errors } = GeneratedMembers::new(&mut item);
     let errors = errors.into_iter().map(Error::into_compile_error);
     let own = &item.self_ty;
     let title = last_name(own);
@@ -82,7 +82,7 @@ pub(crate) fn expand(TextAndKeys { text: name, keys }: TextAndKeys, mut item: It
 }
 
 impl GeneratedMembers {
-    fn of(item: &mut ItemImpl) -> Self {
+    fn new(item: &mut ItemImpl) -> Self {
         let mut members = Self::default();
         if item.trait_.is_some() || !item.generics.params.is_empty() {
             let text = "`#[function]` needs a plain `impl`, without a trait or generics";
@@ -109,7 +109,7 @@ impl GeneratedMembers {
         let entities = entities(&mut constant.attrs)?;
         let keys = take(&mut constant.attrs, "egress")
             .first()
-            .map(YamlKeyArguments::of)
+            .map(YamlKeyArguments::from_attribute)
             .transpose()?
             .unwrap_or_default();
         let declaration = match last_name(&constant.ty).as_str() {

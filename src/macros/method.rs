@@ -107,7 +107,7 @@ impl<'a> Method<'a> {
         let passed_cx = self.takes_cx.then(|| quote!(#cx,));
         let signature = &self.function.sig;
         let ident = &signature.ident;
-        let shape = ReturnShape::of(&signature.output);
+        let shape = ReturnShape::new(&signature.output);
         let span = shape.value.span();
         returned.set_span(returned.span().located_at(span));
         let unwrap =
@@ -132,7 +132,7 @@ impl<'a> Method<'a> {
         let Self { function, own, stored, .. } = self;
         let visibility = &function.vis;
         let ident = &function.sig.ident;
-        let returned = ReturnShape::of(&function.sig.output).value;
+        let returned = ReturnShape::new(&function.sig.output).value;
         let made = match self.parameters.iter().find(|it| matches!(it.role, ParameterRole::Answer)) {
             Some(Parameter { written, .. }) => quote!(::fogfun::objects::Then<#own, #written, #returned>),
             None => quote!(::fogfun::objects::Call<#returned>),
@@ -251,7 +251,7 @@ struct ReturnShape {
 }
 
 impl ReturnShape {
-    fn of(output: &ReturnType) -> Self {
+    fn new(output: &ReturnType) -> Self {
         let mut value = match output {
             ReturnType::Default => parse_quote!(()),
             ReturnType::Type(_, written) => (**written).clone(),

@@ -249,7 +249,7 @@ impl BoardProfile {
     /// smaller board may lower them.
     #[doc(hidden)]
     pub fn sizes(&self) -> SizeLimits {
-        SizeLimits::of_memory(self.worker_memory_bytes())
+        SizeLimits::from_memory(self.worker_memory_bytes())
     }
 
     /// The memory that all calls of remote functions share, in bytes.

@@ -47,7 +47,7 @@ pub(crate) fn retire(mut rest: LeftoverKeys<'_>) -> SessionCleanupPlan {
     for protocol in PROTOCOLS {
         retired = retired.and(protocol.retire(take(&mut rest, |key| protocol.owns(key))));
     }
-    retired.and(SessionCleanupPlan::of_outbox(rest))
+    retired.and(SessionCleanupPlan::from_outbox(rest))
 }
 
 fn take<'a>(from: &mut LeftoverKeys<'a>, is_own: impl Fn(&Key<'_>) -> bool) -> LeftoverKeys<'a> {

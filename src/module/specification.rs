@@ -40,7 +40,7 @@ impl Specification {
         let source = Arc::new(SourceFile::new(file_name, text));
         let mut report = ErrorCollector::new(Arc::clone(&source));
         report.time_zone = environment("TZ");
-        let time = TimeSettings::of_system(report.time_zone.as_deref());
+        let time = TimeSettings::from_system(report.time_zone.as_deref());
         let mut module = Self { source, time, ..Self::default() };
 
         let variables = RefCell::new(Vec::new());
@@ -205,7 +205,7 @@ impl Specification {
     }
 
     fn read(&mut self, document: &Yaml, report: &mut ErrorCollector) {
-        let Some(mut fields) = MappingReader::of(document, "a document", report) else {
+        let Some(mut fields) = MappingReader::new(document, "a document", report) else {
             return;
         };
         if let Some(place) = fields.key_place("version")

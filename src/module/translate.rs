@@ -86,7 +86,7 @@ pub(super) fn modern(document: &Yaml, report: &mut ErrorCollector) -> Vec<Yaml> 
 
 /// For Kinesis's kinds, returns the error message and a replacement as help.
 pub(super) fn refusal(kind: &str, spec: Option<&Yaml>) -> Option<(String, String)> {
-    let (system, direction) = MessagingSystem::of(kind).filter(|(system, _)| !system.is_kafka)?;
+    let (system, direction) = MessagingSystem::from_kind(kind).filter(|(system, _)| !system.is_kafka)?;
     let help = format!(
         "use this instead; `fogfun check --translate` prints the whole file:\n{}",
         ours((system, direction), spec, &[]).trim_end()
@@ -141,7 +141,7 @@ fn chunks(text: &str) -> Vec<YamlDocument> {
 }
 
 fn unsupported(document: &Yaml) -> Option<(&'static MessagingSystem, Direction)> {
-    document.find("kind").and_then(Yaml::text).and_then(MessagingSystem::of)
+    document.find("kind").and_then(Yaml::text).and_then(MessagingSystem::from_kind)
 }
 
 /// Returns the egress ids. StateFun lets an ingress reuse one, but FogFun's sessions need unique names.
@@ -327,7 +327,7 @@ struct MessagingSystem {
 }
 
 impl MessagingSystem {
-    fn of(kind: &str) -> Option<(&'static Self, Direction)> {
+    fn from_kind(kind: &str) -> Option<(&'static Self, Direction)> {
         let (namespace, name) = kind.split_once('/')?;
         let system = SYSTEMS.iter().find(|system| system.namespace == namespace)?;
         match name {

@@ -95,7 +95,7 @@ impl ConnectorConfig for SessionConfig {
             return Box::new(Member::open(self, now, connector_start));
         }
         let config = Self { client_id: self.client_id_of(connector_start.identity), ..Self::clone(&self) };
-        let recovered = RecoveredSession::of(std::mem::take(&mut connector_start.stored));
+        let recovered = RecoveredSession::from_entries(std::mem::take(&mut connector_start.stored));
         Box::new(MqttConnector::new(config, now, recovered, &connector_start))
     }
 
@@ -191,7 +191,7 @@ impl MqttConnector {
         connector_start: &ConnectorStart<'_>,
     ) -> Self {
         let ConnectorStart { start, identity, seed, module, .. } = *connector_start;
-        let mut members = Members::of(&config, module);
+        let mut members = Members::new(&config, module);
         let config = Arc::new(config);
         let mut of_session = Arc::clone(&config);
         if let Some(members) = &members {
@@ -214,7 +214,7 @@ impl MqttConnector {
             now,
             config,
             session,
-            current: CurrentSessions::of(module, identity),
+            current: CurrentSessions::new(module, identity),
             is_read: true,
             reached_since: None,
             is_stopped: false,
@@ -419,7 +419,7 @@ impl Connector for MqttConnector {
     /// Handles a message from another connector: a result of an egress that shares this session, or a
     /// leftover from when this connector was at the listener or used another connector's session.
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {
-        match SessionMessage::of(posted) {
+        match SessionMessage::from_envelope(posted) {
             Some(SessionMessage::Result(record)) => {
                 if let Some(members) = &mut self.members {
                     members.on_result(&record);

@@ -30,7 +30,7 @@ pub(crate) const CORRELATION_DATA: &str = "correlation-data";
 const EGRESS: &str = "fogfun-egress";
 
 impl OutboxRecord {
-    pub(crate) fn of_egress(mut self, egress: &str) -> Self {
+    pub(crate) fn with_egress(mut self, egress: &str) -> Self {
         self.properties.reserve_exact(1);
         self.properties.push((EGRESS.to_owned(), egress.to_owned()));
         self

@@ -72,7 +72,7 @@ pub(crate) struct ReceivedCopy<'a> {
 }
 
 impl<'a> ReceivedCopy<'a> {
-    pub(crate) fn of(topics: &'a [Subscription], name: &str, identifiers: &'a [u32]) -> Self {
+    pub(crate) fn new(topics: &'a [Subscription], name: &str, identifiers: &'a [u32]) -> Self {
         let mut filters = Vec::new();
         if !identifiers.is_empty() {
             let is_match =
@@ -160,7 +160,7 @@ mod tests {
         let former = [identifier_of(&TopicPattern::parse("z/+").unwrap())];
         for identifiers in [&former[..], &[]] {
             assert!(
-                topics.iter().all(|topic| ReceivedCopy::of(&topics, "z/status", identifiers).is_for(topic))
+                topics.iter().all(|topic| ReceivedCopy::new(&topics, "z/status", identifiers).is_for(topic))
             );
         }
     }
@@ -181,7 +181,7 @@ mod tests {
                 copies = vec![copies.concat()];
             }
             for topic in matching(&topics, &name) {
-                let taken = copies.iter().filter(|copy| ReceivedCopy::of(&topics, &name, copy).is_for(topic));
+                let taken = copies.iter().filter(|copy| ReceivedCopy::new(&topics, &name, copy).is_for(topic));
                 prop_assert_eq!(taken.count(), 1, "{}", &topic.pattern.text);
             }
         }

@@ -76,7 +76,7 @@ impl App {
         let egresses = all.iter().flat_map(|served| &served.class.egresses);
         let filled = egresses.filter(|egress| !egress.levels.is_empty());
         let mut warnings = warnings::left_out(&function_types);
-        warnings.extend(all.iter().flat_map(|served| warnings::of_object(served, all.len() == 1)));
+        warnings.extend(all.iter().flat_map(|served| warnings::check_object(served, all.len() == 1)));
         RustObjectsDescription {
             wiring: wiring.text(&self.settings),
             declarations: declarations(&self.settings, &all, std::mem::take(&mut self.tracer.structs)),

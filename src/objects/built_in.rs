@@ -185,7 +185,7 @@ impl<'a> BuiltInCall<'a, '_> {
     fn with_offsets(&self, text: &str, field: &StoredField) -> Option<String> {
         let parsed = if field.is_json { serde_json::from_str(text).ok() } else { None };
         let json: Value = parsed.unwrap_or_else(|| text.into());
-        let respeller = JsonNormaliser::of_timestamps(&self.served.structs, self.context);
+        let respeller = JsonNormaliser::for_timestamps(&self.served.structs, self.context);
         match respeller.respelled(json.clone(), &field.shape) {
             unchanged if unchanged == json => None,
             Value::String(time) => Some(time),

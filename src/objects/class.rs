@@ -136,7 +136,7 @@ impl<T: 'static> EgressConstant for Output<T> {
     const HAS_ANSWERS: bool = false;
 
     fn describe(&self) -> (Destination, ValueKind) {
-        (self.destination, ValueKind::of::<T>())
+        (self.destination, ValueKind::from_type::<T>())
     }
 }
 
@@ -144,7 +144,7 @@ impl<Q: 'static, R> EgressConstant for Service<Q, R> {
     const HAS_ANSWERS: bool = true;
 
     fn describe(&self) -> (Destination, ValueKind) {
-        (self.destination, ValueKind::of::<Q>())
+        (self.destination, ValueKind::from_type::<Q>())
     }
 }
 

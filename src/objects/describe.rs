@@ -23,7 +23,7 @@ pub(crate) fn declarations(settings: &AppSettings, all: &[&ServedClass], structs
         name: settings.name.clone(),
         language: Language::Rust,
         place: settings.place.clone(),
-        classes: all.iter().map(|served| (name_of(served), of_class(served))).collect(),
+        classes: all.iter().map(|served| (name_of(served), describe_class(served))).collect(),
         dataclasses: structs,
         functions: Vec::new(),
     });
@@ -32,15 +32,15 @@ pub(crate) fn declarations(settings: &AppSettings, all: &[&ServedClass], structs
     declarations
 }
 
-fn of_class(ServedClass { class, fields, .. }: &ServedClass) -> DeclaredClass {
+fn describe_class(ServedClass { class, fields, .. }: &ServedClass) -> DeclaredClass {
     let mut declared = DeclaredClass {
         name: class.title.to_owned(),
         language: Language::Rust,
         place: class.place.to_owned(),
         id: class.id.clone(),
-        fields: fields.iter().map(|field| (field.state.to_string(), of_field(field))).collect(),
-        tables: class.tables.iter().map(of_table).collect(),
-        methods: fields.iter().filter_map(of_setter).collect(),
+        fields: fields.iter().map(|field| (field.state.to_string(), describe_field(field))).collect(),
+        tables: class.tables.iter().map(describe_table).collect(),
+        methods: fields.iter().filter_map(describe_setter).collect(),
         ..DeclaredClass::default()
     };
     for method in &class.methods {
@@ -49,13 +49,13 @@ fn of_class(ServedClass { class, fields, .. }: &ServedClass) -> DeclaredClass {
             declared.windows.insert(state.to_string(), own_type.is_some());
             declared.window_types.extend(own_type.map(|_| (state.to_string(), shape.clone())));
         } else {
-            declared.methods.insert(method.stored.to_owned(), of_method(method));
+            declared.methods.insert(method.stored.to_owned(), describe_method(method));
         }
     }
     declared
 }
 
-fn of_field(field: &StoredField) -> DeclaredField {
+fn describe_field(field: &StoredField) -> DeclaredField {
     DeclaredField {
         name: field.declared.name.to_owned(),
         place: field.declared.place.to_owned(),
@@ -66,11 +66,11 @@ fn of_field(field: &StoredField) -> DeclaredField {
     }
 }
 
-fn of_table(table: &TableConstant) -> (String, DeclaredTable) {
+fn describe_table(table: &TableConstant) -> (String, DeclaredTable) {
     (table.state.to_string(), DeclaredTable { name: table.name.to_owned(), place: table.place.to_owned() })
 }
 
-fn of_setter(field: &StoredField) -> Option<(String, DeclaredMethod)> {
+fn describe_setter(field: &StoredField) -> Option<(String, DeclaredMethod)> {
     let name = field.setter.clone()?;
     let setter = DeclaredMethod {
         name: name.clone(),
@@ -85,7 +85,7 @@ fn of_setter(field: &StoredField) -> Option<(String, DeclaredMethod)> {
 
 /// Describes a method for the declarations. A macro cannot see who calls it, so stored calls are assumed to
 /// be possible for every method that handles no input.
-fn of_method(method: &Method) -> DeclaredMethod {
+fn describe_method(method: &Method) -> DeclaredMethod {
     let of_parameter = |parameter: &Parameter| DeclaredParameter {
         name: parameter.name.to_owned(),
         key: parameter.name.to_owned(),

@@ -312,8 +312,8 @@ impl MethodDispatcher {
             call: StoredCall,
         }
         let QuestionBody { call } = parse(message)?;
-        let question =
-            Question::of(message).ok_or_else(|| FunctionError::terminal("the question is malformed"))?;
+        let question = Question::from_value(message)
+            .ok_or_else(|| FunctionError::terminal("the question is malformed"))?;
         let reply = ReplyTo::new(caller, question.answer());
         match self.call(
             context,

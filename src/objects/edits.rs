@@ -29,7 +29,7 @@ pub fn warnings(before: &str, now: &str, renames: &[Rename]) -> Result<Vec<Strin
         renames,
     };
     let mut warnings = Vec::new();
-    for warning in edit.before.classes.iter().flat_map(|(former, class)| edit.of_class(former, class)) {
+    for warning in edit.before.classes.iter().flat_map(|(former, class)| edit.check_class(former, class)) {
         if !warnings.contains(&warning) {
             warnings.push(warning);
         }
@@ -52,14 +52,14 @@ struct ClassComparison<'a> {
 }
 
 impl DeclarationChange<'_> {
-    fn of_class(&self, former: &str, before: &DeclaredClass) -> Vec<String> {
+    fn check_class(&self, former: &str, before: &DeclaredClass) -> Vec<String> {
         let function_type = self.present_type(former);
         match self.now.classes.get(function_type) {
             Some(now) => ClassComparison { edit: self, function_type, before, now }.warnings(),
             None if self.now.functions.iter().any(|bound| bound == function_type) => Vec::new(),
             None => {
-                let mut warnings = vec![self.of_lost_class(former, before)];
-                let left = before.fields.values().filter_map(|field| self.of_left_entity(before, field));
+                let mut warnings = vec![self.describe_lost_class(former, before)];
+                let left = before.fields.values().filter_map(|field| self.check_left_entity(before, field));
                 warnings.extend(left.map(|text| at(&self.now.place, &text)));
                 warnings
             }
@@ -68,7 +68,7 @@ impl DeclarationChange<'_> {
 
     /// Warns if no field has the entity of a former field any more. The node cannot withdraw that entity,
     /// because the egress that has announced it is gone, or announces nothing.
-    fn of_left_entity(&self, class: &DeclaredClass, field: &DeclaredField) -> Option<String> {
+    fn check_left_entity(&self, class: &DeclaredClass, field: &DeclaredField) -> Option<String> {
         let topic = field.topic.as_ref()?;
         let present = self.now.classes.values().flat_map(|class| class.fields.values());
         let mut heirs = present.filter(|other| other.topic == field.topic);
@@ -90,7 +90,7 @@ impl DeclarationChange<'_> {
         rename.and_then(|rename| rename.get("function")).map_or(former, String::as_str)
     }
 
-    fn of_lost_class(&self, former: &str, before: &DeclaredClass) -> String {
+    fn describe_lost_class(&self, former: &str, before: &DeclaredClass) -> String {
         let is_taken =
             |name: &str| self.before.classes.keys().any(|old| old == name || self.present_type(old) == name);
         let new = self.now.classes.iter().filter(|(name, _)| !is_taken(name)).map(|(_, class)| class);
@@ -108,26 +108,26 @@ impl DeclarationChange<'_> {
 
 impl ClassComparison<'_> {
     fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::from_iter(self.of_id());
+        let mut warnings = Vec::from_iter(self.check_id());
         for (state, field) in &self.before.fields {
-            warnings.extend(self.of_field(state, field));
+            warnings.extend(self.check_field(state, field));
             let present = self.now.fields.get(self.present_state(state));
             let place = present.map_or(&self.now.place, |present| &present.place);
-            warnings.extend(self.edit.of_left_entity(self.before, field).map(|text| at(place, &text)));
+            warnings.extend(self.edit.check_left_entity(self.before, field).map(|text| at(place, &text)));
         }
         for (state, is_reduced) in &self.before.windows {
-            warnings.extend(self.of_windows(state, *is_reduced));
+            warnings.extend(self.check_windows(state, *is_reduced));
         }
         for (state, table) in &self.before.tables {
-            warnings.extend(self.of_table(state, table));
+            warnings.extend(self.check_table(state, table));
         }
         for (stored, method) in &self.before.methods {
-            warnings.extend(self.of_method(stored, method));
+            warnings.extend(self.check_method(stored, method));
         }
         warnings
     }
 
-    fn of_id(&self) -> Option<String> {
+    fn check_id(&self) -> Option<String> {
         let Self { before, now, .. } = self;
         let id = before.id.as_ref()?;
         if now.id.as_ref()? == id || before.fields.is_empty() && before.tables.is_empty() {
@@ -142,19 +142,19 @@ impl ClassComparison<'_> {
         Some(at(&now.place, &text))
     }
 
-    fn of_field(&self, state: &str, field: &DeclaredField) -> Vec<String> {
+    fn check_field(&self, state: &str, field: &DeclaredField) -> Vec<String> {
         let class = self.now;
         let Some(present) = class.fields.get(self.present_state(state)) else {
-            return vec![self.of_lost_field(state, field)];
+            return vec![self.describe_lost_field(state, field)];
         };
         let title = format!("{}.{}", class.name, present.name);
         let remedy = "Keep the old field, add one with a new name, and move each value over";
         let mut problems = self.comparison(remedy).problems(&field.shape, &present.shape, &title);
-        problems.extend(of_options(&title, field, present));
+        problems.extend(check_options(&title, field, present));
         problems.iter().map(|problem| at(&present.place, problem)).collect()
     }
 
-    fn of_lost_field(&self, state: &str, field: &DeclaredField) -> String {
+    fn describe_lost_field(&self, state: &str, field: &DeclaredField) -> String {
         let class = self.now;
         let title = format!("{}.{}", class.name, field.name);
         if let Some((moved, present)) = class.fields.iter().find(|(_, it)| it.name == field.name) {
@@ -169,7 +169,7 @@ impl ClassComparison<'_> {
         gone(place, &format!("the field {title}"), harm, &class.language.keep_field(state))
     }
 
-    fn of_windows(&self, state: &str, was_reduced: bool) -> Vec<String> {
+    fn check_windows(&self, state: &str, was_reduced: bool) -> Vec<String> {
         let class = self.now;
         let title = format!("{}.{state}", class.name);
         let present = self.present_state(state);
@@ -193,7 +193,7 @@ impl ClassComparison<'_> {
         problems.iter().map(|problem| at(&class.place, problem)).collect()
     }
 
-    fn of_table(&self, state: &str, table: &DeclaredTable) -> Option<String> {
+    fn check_table(&self, state: &str, table: &DeclaredTable) -> Option<String> {
         let class = self.now;
         if class.tables.contains_key(self.present_state(state)) {
             return None;
@@ -208,9 +208,9 @@ impl ClassComparison<'_> {
         Some(at(heir.map_or(&class.place, |heir| &heir.place), &text))
     }
 
-    fn of_method(&self, stored: &str, method: &DeclaredMethod) -> Vec<String> {
+    fn check_method(&self, stored: &str, method: &DeclaredMethod) -> Vec<String> {
         let Some(present) = self.now.methods.get(stored) else {
-            return Vec::from_iter(self.of_lost_method(stored, method));
+            return Vec::from_iter(self.check_lost_method(stored, method));
         };
         let title = format!("{}.{}", self.now.name, present.name);
         let mut problems = Vec::new();
@@ -229,7 +229,7 @@ impl ClassComparison<'_> {
         problems.iter().map(|problem| at(&present.place, problem)).collect()
     }
 
-    fn of_lost_method(&self, stored: &str, method: &DeclaredMethod) -> Option<String> {
+    fn check_lost_method(&self, stored: &str, method: &DeclaredMethod) -> Option<String> {
         let class = self.now;
         let title = format!("{}.{}", class.name, method.name);
         if let Some((moved, present)) = class.methods.iter().find(|(_, it)| it.name == method.name) {
@@ -262,7 +262,7 @@ impl ClassComparison<'_> {
     }
 }
 
-fn of_options(title: &str, before: &DeclaredField, now: &DeclaredField) -> Vec<String> {
+fn check_options(title: &str, before: &DeclaredField, now: &DeclaredField) -> Vec<String> {
     let mut problems = Vec::new();
     if before.expires != now.expires {
         let old = if before.expires > 0.0 {

@@ -49,7 +49,7 @@ pub enum ValueKind {
 }
 
 impl ValueKind {
-    pub(crate) fn of<T: 'static>() -> Self {
+    pub(crate) fn from_type<T: 'static>() -> Self {
         fn is<T: 'static, Known: 'static>() -> bool {
             [TypeId::of::<Known>(), TypeId::of::<Option<Known>>()].contains(&TypeId::of::<T>())
         }

@@ -373,7 +373,7 @@ impl Harness {
         if value.typename == ANNOUNCE_TYPENAME {
             return Ok(());
         }
-        if let Some(question) = Question::of(&value) {
+        if let Some(question) = Question::from_value(&value) {
             self.effects.asked.push(Sent::new(egress.as_str(), question.text().as_bytes()));
             let timeout_ms = self.now_ms.saturating_add(question.timeout_ms.unwrap_or_default());
             let kind = QuestionKind::Service(question.answer(), timeout_ms);
@@ -440,6 +440,6 @@ impl OpenQuestion {
 fn with_response(answer: RawAnswer, response: Option<(u16, &str)>) -> RawAnswer {
     let is_unknown =
         response.is_some_and(|(status, _)| status >= 300 && status != 304 && !is_refusal_status(status));
-    let answer = answer.of_test(response);
+    let answer = answer.complete_for_test(response);
     RawAnswer { rejected: answer.rejected && !is_unknown, ..answer }
 }

@@ -45,7 +45,7 @@ impl<'a> JsonNormaliser<'a> {
         Self { structs, zone: context.now().time_zone().clone(), scope: NormalisationScope::Everything }
     }
 
-    pub(crate) fn of_timestamps(structs: &'a Structs, context: &Context<'_>) -> Self {
+    pub(crate) fn for_timestamps(structs: &'a Structs, context: &Context<'_>) -> Self {
         Self { scope: NormalisationScope::Timestamps, ..Self::new(structs, context) }
     }
 

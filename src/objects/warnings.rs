@@ -25,20 +25,20 @@ pub(crate) fn left_out(function_types: &[TypeName]) -> Vec<String> {
 
 /// Returns the warnings for one type of object. `is_alone` means that the application has no other type,
 /// which could call this one.
-pub(crate) fn of_object(served: &ServedClass, is_alone: bool) -> Vec<String> {
+pub(crate) fn check_object(served: &ServedClass, is_alone: bool) -> Vec<String> {
     let class = &served.class;
-    let mut warnings = of_published(served);
+    let mut warnings = check_published(served);
     for method in &class.methods {
-        warnings.extend(method.inputs.iter().filter_map(|input| of_captures(class, method, input)));
+        warnings.extend(method.inputs.iter().filter_map(|input| check_captures(class, method, input)));
     }
     if is_alone {
-        warnings.extend(of_idle_schedule(served));
+        warnings.extend(check_idle_schedule(served));
     }
     warnings
 }
 
 /// Warns of a topic capture that no parameter uses, because a misspelt parameter would get the payload.
-fn of_captures(class: &Class, method: &Method, input: &Input) -> Option<String> {
+fn check_captures(class: &Class, method: &Method, input: &Input) -> Option<String> {
     let InputKind::Topic(topic, keys) = &input.kind else { return None };
     let id = class.id_of_topic(topic, keys)?;
     let is_used = |name: &str| {
@@ -51,7 +51,7 @@ fn of_captures(class: &Class, method: &Method, input: &Input) -> Option<String> 
     ))
 }
 
-fn of_published(served: &ServedClass) -> Vec<String> {
+fn check_published(served: &ServedClass) -> Vec<String> {
     let has_many_ids = served.class.methods.iter().flat_map(Method::topics).any(|it| it.contains("{id}"));
     let mut warnings = Vec::new();
     let mut earlier = Vec::new();
@@ -68,7 +68,7 @@ fn of_published(served: &ServedClass) -> Vec<String> {
     warnings
 }
 
-fn of_idle_schedule(ServedClass { class, fields, .. }: &ServedClass) -> Option<String> {
+fn check_idle_schedule(ServedClass { class, fields, .. }: &ServedClass) -> Option<String> {
     let mut inputs = class.methods.iter().flat_map(|method| &method.inputs);
     let lacks_id = |input: &Input| matches!(&input.kind, InputKind::Schedule(keys) if keys["id"].is_null());
     let is_settable = fields.iter().any(|field| field.setter.is_some());

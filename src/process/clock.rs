@@ -71,7 +71,7 @@ pub struct LocalTime {
 
 impl LocalTime {
     /// Converts a wall time (Unix, milliseconds).
-    pub fn of(wall_ms: u64) -> Self {
+    pub fn from_wall_ms(wall_ms: u64) -> Self {
         let parts = local_parts(wall_ms);
         let number = |part: libc::c_int| u32::try_from(part).unwrap_or(0);
         Self {

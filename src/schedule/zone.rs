@@ -56,7 +56,7 @@ impl Zone {
     }
 
     /// The system's zone, as the C library finds it by the variable `TZ`. `None` if that names no zone.
-    pub fn of_system(variable: Option<&str>) -> Option<Self> {
+    pub fn from_system(variable: Option<&str>) -> Option<Self> {
         let of_file = |path: &str| Some(Self { file: Some(path.into()), ..Self::utc() });
         match variable.map(|text| text.trim_start_matches(':')) {
             None => of_file("/etc/localtime"),

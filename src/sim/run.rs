@@ -262,7 +262,7 @@ impl Run {
             return Ok(());
         };
         let transcript = self.transcript.clone();
-        let recorder = RecentEvents::of_remarks(move |now, fault| {
+        let recorder = RecentEvents::for_remarks(move |now, fault| {
             transcript.add(|| format!("--- at {}: {fault}", seconds(now)));
         });
         self.transcript.start();

@@ -126,7 +126,7 @@ impl GroupChecksums {
         *sum = sum.wrapping_add(difference);
     }
 
-    pub fn of(&self, group: KeyGroup) -> u64 {
+    pub fn get(&self, group: KeyGroup) -> u64 {
         self.sums[group.index()]
     }
 }
@@ -187,7 +187,7 @@ impl KnownDamage {
     }
 
     /// Fails if the group is damaged.
-    pub fn of(&self, group: KeyGroup) -> Result<(), BaseError> {
+    pub fn check(&self, group: KeyGroup) -> Result<(), BaseError> {
         let error = |why: &String| Err(BaseError::GroupDamaged { group: group.number(), why: why.clone() });
         self.groups.get(&group).map_or(Ok(()), error)
     }
@@ -288,7 +288,7 @@ mod tests {
             let mut tally = ChecksumTally::default();
             let of_group = entries.iter().filter(|(key, _)| group_in(key) == group);
             of_group.for_each(|(key, sealed)| tally.take(key, sealed));
-            if let Err(why) = tally.compare(Some(audit.of(group))) {
+            if let Err(why) = tally.compare(Some(audit.get(group))) {
                 damage.note(group, why.to_string());
             }
         }

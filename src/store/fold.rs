@@ -85,7 +85,7 @@ impl PendingChanges {
         }
         for (records, later) in groups.iter_mut().zip(&self.groups) {
             records.extend_from_slice(&later.records);
-            let merged = MergedRecords::of(records);
+            let merged = MergedRecords::new(records);
             let sorted = merged.sorted(|_| true).into_iter();
             *records =
                 sorted.map(|at| &records[merged.records[at].place.clone()]).collect::<Vec<_>>().concat();
@@ -100,7 +100,7 @@ impl PendingChanges {
         }
         let of_all: usize = self.groups.iter().map(|group| group.deletes).sum();
         let KeyGroupChanges { records, bytes_max, deletes } = &mut self.groups[group];
-        let mut merged = MergedRecords::of(records);
+        let mut merged = MergedRecords::new(records);
         // Drop deletes of keys that the database does not have. That is common: most messages and handshakes
         // are deleted before a fold has written them.
         if let Some(base) = base
@@ -144,7 +144,7 @@ struct KeyChange<'a> {
 }
 
 impl<'a> MergedRecords<'a> {
-    fn of(buffer: &'a [u8]) -> Self {
+    fn new(buffer: &'a [u8]) -> Self {
         let mut records = Vec::new();
         let mut rest = buffer;
         while !rest.is_empty() {
@@ -228,7 +228,7 @@ impl FoldChanges {
         let mut fold =
             Self { target, bytes, deletes: SortedRecords::default(), puts: SortedRecords::default() };
         for KeyGroupChanges { mut records, .. } in changes.groups {
-            let merged = MergedRecords::of(&records);
+            let merged = MergedRecords::new(&records);
             let deletes = merged.sorted(|it| it.is_delete);
             let puts = merged.sorted(|it| !it.is_delete);
             let mut places = merged.into_places();

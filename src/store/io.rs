@@ -62,7 +62,7 @@ pub enum StoreFailure {
 }
 
 impl StoreFailure {
-    pub(super) fn of(error: &std::io::Error) -> Self {
+    pub(super) fn from_error(error: &std::io::Error) -> Self {
         match error.kind() {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Self::DiskFull,
             ErrorKind::ReadOnlyFilesystem => Self::ReadOnly,

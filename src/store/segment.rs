@@ -73,12 +73,12 @@ impl SegmentHeader {
         let is_own = |header: &Self| header.number == number;
         let mut sealed = |offset| Self::decode(&read(offset, COPY_OFFSET)?).filter(is_own);
         let header = sealed(0).or_else(|| sealed(COPY_OFFSET));
-        Ok(header.or_else(|| Self::of_ballot(&read(SEGMENT_HEADER_BYTES, BALLOT_BYTES)?).filter(is_own)))
+        Ok(header.or_else(|| Self::from_ballot(&read(SEGMENT_HEADER_BYTES, BALLOT_BYTES)?).filter(is_own)))
     }
 
     /// Rebuilds a segment's header from the ballot record at its beginning, which repeats the header's
     /// fields. Segments of earlier versions have no such record.
-    fn of_ballot(bytes: &[u8]) -> Option<Self> {
+    fn from_ballot(bytes: &[u8]) -> Option<Self> {
         let random = u64::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
         let stored = StoredEntry::decode(bytes, random)?;
         let ballot = Some(stored.ballot()?).filter(|ballot| *ballot != TermAndVote::default());

@@ -430,7 +430,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
                 self.appended()
             }
             Err(error) => {
-                let failure = StoreFailure::of(&error);
+                let failure = StoreFailure::from_error(&error);
                 let text = error.to_string();
                 self.write_blocked = Some((failure, text.clone()));
                 StoreEvent::Failed { failure, text }

@@ -206,7 +206,7 @@ impl Supervisor {
             return self.least_busy(call.endpoint);
         }
         let (ServerAddress::Program(process), Some((first, _))) =
-            (&call.url.server, self.of(call.endpoint).next())
+            (&call.url.server, self.processes_for(call.endpoint).next())
         else {
             unreachable!("the call is for a program")
         };
@@ -215,12 +215,14 @@ impl Supervisor {
 
     /// Returns the endpoint's process that serves and has the fewest calls, or else why none serves.
     fn least_busy(&self, endpoint: EndpointIndex) -> Result<usize, String> {
-        let serving = self.of(endpoint).filter(|(_, process)| process.life.is_serving());
+        let serving = self.processes_for(endpoint).filter(|(_, process)| process.life.is_serving());
         let chosen = serving.min_by_key(|(_, process)| process.calls.len()).map(|(number, _)| number);
-        chosen.ok_or_else(|| self.of(endpoint).take(1).map(|(_, process)| process.life.absence()).collect())
+        chosen.ok_or_else(|| {
+            self.processes_for(endpoint).take(1).map(|(_, process)| process.life.absence()).collect()
+        })
     }
 
-    fn of(&self, endpoint: EndpointIndex) -> impl Iterator<Item = (usize, &SupervisedProcess)> {
+    fn processes_for(&self, endpoint: EndpointIndex) -> impl Iterator<Item = (usize, &SupervisedProcess)> {
         self.processes.iter().enumerate().filter(move |(_, process)| process.endpoints.contains(&endpoint))
     }
 

@@ -77,7 +77,7 @@ impl Bench {
     }
 
     fn attempt(&self, number: u64, kind: CallKind) -> CallAttempt {
-        let url = Arc::new(Url::of_process(ProgramProcess {
+        let url = Arc::new(Url::from_process(ProgramProcess {
             program: Arc::clone(&self.program),
             index: ProcessIndex(0),
         }));

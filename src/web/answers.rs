@@ -138,7 +138,7 @@ fn states(entries: &[StateEntry], clock: CurrentTime) -> Vec<Value> {
 fn id_entry(entry: &IdEntry, clock: CurrentTime) -> Value {
     let states = entry.states.iter().map(|state| {
         let mut entry_json = json!({ "name": state.name, "value": shown(&state.value) });
-        entry_json["cell"] = cells::of_state(state).into();
+        entry_json["cell"] = cells::format_state(state).into();
         if let Some(entries) = state.entries {
             entry_json["entries"] = entries.into();
         }

@@ -13,11 +13,11 @@ const PARTS_MAX: usize = 6;
 /// The most characters of a text in a cell.
 const LETTERS_MAX: usize = 80;
 
-pub fn of_state(state: &IdState) -> String {
-    state.entries.map_or_else(|| of_value(&state.value), entries)
+pub fn format_state(state: &IdState) -> String {
+    state.entries.map_or_else(|| format_value(&state.value), entries)
 }
 
-pub fn of_value(value: &AdminValue) -> String {
+pub fn format_value(value: &AdminValue) -> String {
     let shown = shown(value);
     if let Some(words) = shown["call"].as_str() {
         return cut(words);
@@ -27,17 +27,17 @@ pub fn of_value(value: &AdminValue) -> String {
         return count(bytes as u64, "byte") + if value.is_cut { " …" } else { "" };
     };
     match shown.get("json") {
-        None => of_text(text),
+        None => format_text(text),
         Some(Value::Null) => String::new(),
         // The text has all digits of an integer that is too large for `Value`.
-        Some(Value::Number(_)) => of_number(text.trim()),
-        Some(json @ Value::Object(object)) if !object.is_empty() => of_object(json),
-        Some(json) => of_part(json),
+        Some(Value::Number(_)) => format_number(text.trim()),
+        Some(json @ Value::Object(object)) if !object.is_empty() => format_object(json),
+        Some(json) => format_part(json),
     }
 }
 
 /// Lists the first leaves with their paths: `hour mean 4.6, tariff peak`.
-fn of_object(object: &Value) -> String {
+fn format_object(object: &Value) -> String {
     let mut parts = Vec::new();
     add_leaves(object, "", &mut parts);
     let more = if parts.len() > PARTS_MAX { " …" } else { "" };
@@ -53,20 +53,20 @@ fn add_leaves(json: &Value, path: &str, parts: &mut Vec<String>) {
                 add_leaves(inner, &format!("{path}{name} "), parts);
             }
         }
-        leaf => parts.push(format!("{path}{}", of_part(leaf))),
+        leaf => parts.push(format!("{path}{}", format_part(leaf))),
     }
 }
 
-fn of_part(json: &Value) -> String {
+fn format_part(json: &Value) -> String {
     let is_plain = |item: &Value| !item.is_object() && !item.is_array();
     match json {
         Value::Null => "null".to_owned(),
         Value::Bool(true) => "yes".to_owned(),
         Value::Bool(false) => "no".to_owned(),
-        Value::Number(number) => of_number(&number.to_string()),
-        Value::String(text) => of_text(text),
+        Value::Number(number) => format_number(&number.to_string()),
+        Value::String(text) => format_text(text),
         Value::Array(items) if (1..=PARTS_MAX).contains(&items.len()) && items.iter().all(is_plain) => {
-            cut(&items.iter().map(of_part).collect::<Vec<_>>().join(", "))
+            cut(&items.iter().map(format_part).collect::<Vec<_>>().join(", "))
         }
         Value::Array(items) => entries(items.len() as u64),
         Value::Object(object) => entries(object.len() as u64),
@@ -78,7 +78,7 @@ fn entries(count: u64) -> String {
 }
 
 /// Writes `1,284.25`, with at most three decimals, or three significant digits below 1. An integer is exact.
-fn of_number(text: &str) -> String {
+fn format_number(text: &str) -> String {
     let (sign, digits) = text.strip_prefix('-').map_or(("", text), |digits| ("-", digits));
     let rounded = match digits.parse::<f64>() {
         Ok(number) if digits.contains(['.', 'e', 'E']) => {
@@ -94,13 +94,13 @@ fn of_number(text: &str) -> String {
     }
 }
 
-fn of_text(text: &str) -> String {
-    of_time(text).unwrap_or_else(|| cut(text))
+fn format_text(text: &str) -> String {
+    format_time(text).unwrap_or_else(|| cut(text))
 }
 
 /// Writes a time, with or without a date, to the second: `2026-12-31 09:00:00 +01:00`. Returns `None` unless
 /// the text has the form in which a class stores its times.
-fn of_time(text: &str) -> Option<String> {
+fn format_time(text: &str) -> Option<String> {
     let (date, rest) = match text.split_once('T') {
         Some((date, rest)) if has_form(date, "0000-00-00") => (format!("{date} "), rest),
         _ => (String::new(), text),
@@ -136,12 +136,12 @@ mod tests {
 
     use super::*;
 
-    fn of_json(json: &str) -> String {
-        of_value(&AdminValue::new(JSON_TYPENAME, json.as_bytes()))
+    fn format_json(json: &str) -> String {
+        format_value(&AdminValue::new(JSON_TYPENAME, json.as_bytes()))
     }
 
-    fn of_string(text: &str) -> String {
-        of_value(&AdminValue::new(String::TYPENAME, &text.to_owned().encode()))
+    fn format_string(text: &str) -> String {
+        format_value(&AdminValue::new(String::TYPENAME, &text.to_owned().encode()))
     }
 
     #[test]
@@ -158,9 +158,9 @@ mod tests {
             ("8949020000012345678", "8,949,020,000,012,345,678"),
             ("89490200000123456789", "89490200000123456789"),
         ] {
-            assert_eq!(of_json(json), cell);
+            assert_eq!(format_json(json), cell);
         }
-        assert_eq!(of_value(&AdminValue::new(f64::TYPENAME, &f64::NAN.encode())), "NaN");
+        assert_eq!(format_value(&AdminValue::new(f64::TYPENAME, &f64::NAN.encode())), "NaN");
     }
 
     #[test]
@@ -172,16 +172,16 @@ mod tests {
             ("2026-12-31T09:00:07.5", "2026-12-31 09:00:07"),
             ("07:30:00.250000", "07:30:00"),
         ] {
-            assert_eq!(of_string(text), cell);
+            assert_eq!(format_string(text), cell);
         }
     }
 
     #[test]
     fn any_other_text_is_only_cut() {
         for text in ["", "0.0035", "007", "2026-12-31", "00:11:22:33:44:55", "09:00:07.5 h", "1234567ü"] {
-            assert_eq!(of_string(text), text);
+            assert_eq!(format_string(text), text);
         }
-        assert_eq!(of_string(&"ü".repeat(81)), "ü".repeat(80) + "…");
+        assert_eq!(format_string(&"ü".repeat(81)), "ü".repeat(80) + "…");
     }
 
     #[test]
@@ -195,8 +195,8 @@ mod tests {
             (r#"{"at": "07:30:00.5", "hour": {"mean": 4.6}}"#, "at 07:30:00, hour mean 4.6"),
             (r#"{"a":1,"b":2,"c":3,"d":4,"e":5,"f":6,"g":7}"#, "a 1, b 2, c 3, d 4, e 5, f 6 …"),
         ] {
-            assert_eq!(of_json(json), cell);
+            assert_eq!(format_json(json), cell);
         }
-        assert_eq!(of_value(&AdminValue::new("a/b", b"\x00\x01")), "2 bytes");
+        assert_eq!(format_value(&AdminValue::new("a/b", b"\x00\x01")), "2 bytes");
     }
 }

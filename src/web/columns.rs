@@ -18,7 +18,7 @@ use super::cells;
 pub struct UnitsByTopic(BTreeMap<String, Option<String>>);
 
 impl UnitsByTopic {
-    pub fn of(application: &Application) -> Self {
+    pub fn new(application: &Application) -> Self {
         let mut units = Self::default();
         for session in application.mqtt() {
             if let Role::Egress(egress) = &session.role
@@ -37,7 +37,7 @@ impl UnitsByTopic {
         }
     }
 
-    fn of_field(&self, field: &Field) -> Option<&str> {
+    fn unit_for(&self, field: &Field) -> Option<&str> {
         self.0.get(&field.topic_of("{caller.id}")?)?.as_deref()
     }
 }
@@ -58,9 +58,9 @@ pub(super) fn field(field: &Field, units: &UnitsByTopic) -> Value {
         "name": field.name,
         "state": field.state,
         "kind": field.kind,
-        "unit": units.of_field(field),
+        "unit": units.unit_for(field),
         "default": default.as_ref().map(shown),
-        "default_cell": default.as_ref().map(cells::of_value),
+        "default_cell": default.as_ref().map(cells::format_value),
     })
 }
 
@@ -75,17 +75,17 @@ pub fn shows(entry: &IdEntry, class: Option<&Class>, units: &UnitsByTopic, text:
     }
     match class {
         Some(class) => class.fields.iter().filter_map(|field| cell_of(field, entry, units)).any(is_in_cell),
-        None => entry.states.iter().map(cells::of_state).any(is_in_cell),
+        None => entry.states.iter().map(cells::format_state).any(is_in_cell),
     }
 }
 
 /// Returns the cell of a field with its unit; `None` if it is empty.
 fn cell_of(field: &Field, entry: &IdEntry, units: &UnitsByTopic) -> Option<String> {
     let cell = match entry.states.iter().find(|state| state.name == field.state) {
-        Some(state) => cells::of_state(state),
-        None => cells::of_value(&default_of(field)?),
+        Some(state) => cells::format_state(state),
+        None => cells::format_value(&default_of(field)?),
     };
-    match units.of_field(field) {
+    match units.unit_for(field) {
         _ if cell.is_empty() => None,
         Some(unit) => Some(format!("{cell} {unit}")),
         None => Some(cell),
@@ -103,7 +103,7 @@ mod tests {
         };
         let mut units = UnitsByTopic::default();
         units.add("out/{caller.id}", &discoveries.iter().map(entity).collect::<Vec<_>>());
-        units.of_field(&Field { topic: Some("out/{id}".to_owned()), ..Field::default() }).map(str::to_owned)
+        units.unit_for(&Field { topic: Some("out/{id}".to_owned()), ..Field::default() }).map(str::to_owned)
     }
 
     #[test]

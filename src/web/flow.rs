@@ -210,8 +210,8 @@ pub(crate) fn flow(
     }
     let places = places.iter().map(|place| {
         let (detail, trouble) = match place.key.strip_prefix(FUNCTION_PREFIX) {
-            Some(function_type) => (ids.label(function_type), of_function(status, function_type)),
-            None => (with_lag(status, place), of_session(status, &place.name)),
+            Some(function_type) => (ids.label(function_type), function_problem(status, function_type)),
+            None => (with_lag(status, place), session_problem(status, &place.name)),
         };
         let mut shown = json!({ "key": place.key, "name": place.name, "detail": detail, "trouble": trouble });
         match &place.topics {
@@ -229,7 +229,7 @@ pub(crate) fn flow(
 }
 
 /// Returns a function's problem, as a label.
-fn of_function(status: &Status, function_type: &str) -> Option<String> {
+fn function_problem(status: &Status, function_type: &str) -> Option<String> {
     let mut functions = status.functions().filter(|function| function.function_type == function_type);
     let fails = functions.any(|function| function.ids_failing > 0);
     if fails { Some("fails".to_owned()) } else { set_aside(status, function_type) }
@@ -245,7 +245,7 @@ fn with_lag(status: &Status, place: &FlowBox) -> Option<String> {
     Some(lag.filter(|lag| *lag > 0).map_or_else(|| detail.clone(), |lag| format!("{detail}, {lag} behind")))
 }
 
-fn of_session(status: &Status, name: &str) -> Option<String> {
+fn session_problem(status: &Status, name: &str) -> Option<String> {
     match status.connectors().find(|connector| connector.name == name && !connector.is_connected()) {
         Some(connector) => {
             Some(if connector.peer.is_some() { "unreachable" } else { "broker offline" }.to_owned())

@@ -124,7 +124,7 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         "timers": next_timers(status, *clock),
         "schedules": status.schedules().collect::<Vec<_>>(),
         "listener": status.listener().map(without_sites),
-        "sites": sites::of(status).map(|sites| sites::summary(&sites)),
+        "sites": sites::summarise(status).map(|sites| sites::summary(&sites)),
         "timers_count": status.sum(|worker| worker.messages_delayed),
         "waiting_count": status.sum(|worker| worker.messages_waiting),
         "dead_letters_count": status.sum(|worker| worker.dead_letters),

@@ -90,11 +90,11 @@ impl Route {
         let parts = parts.ok_or_else(undecodable)?;
         let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
 
-        Self::of_api(method, path, &parts, &query, body)
+        Self::from_api(method, path, &parts, &query, body)
     }
 
     /// Finds the API operation. `parts` are the decoded segments after `/v1/`, and `path` is for an error.
-    fn of_api(
+    fn from_api(
         method: &Method,
         path: &str,
         parts: &[&str],
@@ -108,7 +108,7 @@ impl Route {
             ("GET", ["sites"]) => Self::Sites,
             ("GET", ["topics"]) => Self::Topics,
             ("GET", ["watch"]) => Self::Watch(query.address("state")?),
-            ("GET", ["ids"]) => Self::of_ids(query)?,
+            ("GET", ["ids"]) => Self::from_ids_query(query)?,
             ("GET", ["timers"]) => {
                 let (after, entries_max) = query.page()?;
                 let function_type = query.text("type");
@@ -173,7 +173,7 @@ impl Route {
         Ok(asked)
     }
 
-    fn of_ids(query: &QueryString) -> Result<Self, ErrorResponse> {
+    fn from_ids_query(query: &QueryString) -> Result<Self, ErrorResponse> {
         let ids = StateFilter {
             function_type: query.text("type"),
             id: None,

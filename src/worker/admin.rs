@@ -66,14 +66,14 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             AdminRequest::Status => Ok(AdminReply::Status(Box::new(self.status(now)?))),
             AdminRequest::StateList { states, after, entries_max } => {
                 let (entries, next) = self.search(now).list_state(
-                    &SearchFilter::of(states),
+                    &SearchFilter::new(states),
                     &cursor(after)?,
                     count(entries_max),
                 )?;
                 Ok(AdminReply::State { entries, next })
             }
             AdminRequest::IdList { ids, after, entries_max } => {
-                let wanted = SearchFilter::of(ids);
+                let wanted = SearchFilter::new(ids);
                 let after = cursor(after)?;
                 let ids_max = count(entries_max);
                 self.search(now).list_ids(&wanted, &after, ids_max, &self.dead_letters, &self.journal)

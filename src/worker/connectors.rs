@@ -262,7 +262,9 @@ impl Connectors {
     /// Adds the connectors of damaged key groups, and their backlogs, to what waits for the repair.
     pub(super) fn add_stopped(&self, stopped: &mut Stopped) {
         let names = self.orphans.iter().flatten().map(|orphan| orphan.name.clone());
-        stopped.connectors.extend(names.filter(|name| stopped.groups.contains(&KeyGroup::of(name).number())));
+        stopped
+            .connectors
+            .extend(names.filter(|name| stopped.groups.contains(&KeyGroup::from_id(name).number())));
         let is_stopped = |home: &StorageAddress| stopped.groups.contains(&home.key_group.number());
         for slot in self.slots.iter().filter(|slot| slot.home.as_ref().is_some_and(is_stopped)) {
             let is_closed = slot.connector.is_none() || slot.condition.is_closed;

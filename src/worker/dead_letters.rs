@@ -133,13 +133,13 @@ impl DeadLetters {
     }
 
     pub(crate) fn has_room(&self, function_type: &TypeName) -> bool {
-        let group = self.groups.get(&LetterGroupKey::of(function_type.as_str(), "", ""));
+        let group = self.groups.get(&LetterGroupKey::new(function_type.as_str(), "", ""));
         group.is_none_or(|group| !self.is_full(group))
     }
 
     /// Whether another dead letter of this kind may drop an earlier one.
     pub(crate) fn would_drop(&self, target: &Address, kind: DeadLetterKind) -> bool {
-        let name = LetterGroupKey::of(target.function_type().as_str(), target.id(), kind.as_str());
+        let name = LetterGroupKey::new(target.function_type().as_str(), target.id(), kind.as_str());
         self.when_full == DeadLetterOverflowPolicy::Drop
             && self.groups.get(&name).is_some_and(|group| self.is_full(group))
     }
@@ -197,7 +197,7 @@ impl DeadLetters {
         let mut value = Vec::new();
         encode_dead_letter(dead, &mut value);
         epochs.add_dirty(key.len() + value.len());
-        let name = LetterGroupKey::of(function_type, id, &dead.kind);
+        let name = LetterGroupKey::new(function_type, id, &dead.kind);
         self.index(name.clone(), dead.at_ms, &key, key.len() + value.len());
         storage.write(key, Some(value));
 
@@ -236,7 +236,7 @@ impl DeadLetters {
         epochs: &mut EpochTracker,
     ) {
         if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(&key) {
-            self.unindex(&LetterGroupKey::of(function_type, id, &dead.kind), dead.at_ms, &key);
+            self.unindex(&LetterGroupKey::new(function_type, id, &dead.kind), dead.at_ms, &key);
         }
         epochs.mark_dirty(now);
         epochs.add_dirty(key.len());
@@ -254,7 +254,7 @@ impl DeadLetters {
         epochs: &mut EpochTracker,
     ) -> Result<Option<usize>, BaseError> {
         let first_of =
-            |kind| self.groups.get(&LetterGroupKey::of(from.as_str(), "", kind))?.letters.keys().next();
+            |kind| self.groups.get(&LetterGroupKey::new(from.as_str(), "", kind))?.letters.keys().next();
         let Some((_, old_key)) = first_of("").or_else(|| first_of(DeadLetterKind::Skipped.as_str())).cloned()
         else {
             return Ok(None);
@@ -268,7 +268,7 @@ impl DeadLetters {
         let key = Key::DeadLetter { id, function_type: to.as_str(), number }.to_vec();
         let bytes = key.len() + value.len();
         self.remove(now, old_key, &dead, storage, epochs);
-        self.index(LetterGroupKey::of(to.as_str(), "", &dead.kind), dead.at_ms, &key, bytes);
+        self.index(LetterGroupKey::new(to.as_str(), "", &dead.kind), dead.at_ms, &key, bytes);
         epochs.add_dirty(bytes);
         storage.write(key, Some(value));
         Ok(Some(bytes))
@@ -286,7 +286,7 @@ impl DeadLetters {
             if let (Some(Key::DeadLetter { id, function_type, .. }), Some(dead)) =
                 (Key::decode(key), decode_dead_letter(value))
             {
-                let name = LetterGroupKey::of(function_type, id, &dead.kind);
+                let name = LetterGroupKey::new(function_type, id, &dead.kind);
                 self.index(name, dead.at_ms, key, key.len() + value.len());
             }
             ControlFlow::Continue(())
@@ -304,7 +304,7 @@ impl DeadLetters {
 }
 
 impl LetterGroupKey {
-    fn of(function_type: &str, id: &str, kind: &str) -> Self {
+    fn new(function_type: &str, id: &str, kind: &str) -> Self {
         if function_type == CONNECTOR_TYPE.as_str() {
             Self { of: id.to_owned(), kind: kind.to_owned() }
         } else if kind == DeadLetterKind::Skipped.as_str() {

@@ -106,7 +106,8 @@ impl Timers {
         for due_ms in self.tokens.due_ms(id, token) {
             let first = TimerKey::first_of(due_ms, id);
             base.seek(&first.key(), &mut |key, value| {
-                let Some(timer) = TimerKey::of(key).filter(|timer| timer.0.starts_with(&first.0)) else {
+                let Some(timer) = TimerKey::from_key(key).filter(|timer| timer.0.starts_with(&first.0))
+                else {
                     return ControlFlow::Break(());
                 };
                 if self.is_in_base_alone(&timer) && decode_delayed_token(value) == Some(Some(token)) {
@@ -196,7 +197,7 @@ impl Timers {
 
     /// Replays a log record. `hides` is set if it deletes a key that the base holds or may get.
     pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>, hides: bool) -> Option<()> {
-        let timer = TimerKey::of(key)?;
+        let timer = TimerKey::from_key(key)?;
         self.remove(&timer);
         match value {
             Some(value) => self.insert(timer, DelayedMessage::read(value)?),
@@ -213,7 +214,7 @@ impl Timers {
         let mut head = None;
         let mut damage = None;
         base.seek(&kind_prefix(group, KeyKind::Delayed), &mut |key, value| {
-            let Some(timer) = TimerKey::of(key).filter(|timer| timer.group() == group) else {
+            let Some(timer) = TimerKey::from_key(key).filter(|timer| timer.group() == group) else {
                 return ControlFlow::Break(());
             };
             if self.is_in_base_alone(&timer) {
@@ -514,7 +515,7 @@ fn walk<B: BaseRead>(
         let end = heads.first();
         let mut next = None;
         let sought = base.seek(&head.key(), &mut |key, value| {
-            let Some(timer) = TimerKey::of(key).filter(|timer| timer.group() == head.group()) else {
+            let Some(timer) = TimerKey::from_key(key).filter(|timer| timer.group() == head.group()) else {
                 return ControlFlow::Break(());
             };
             let is_others_turn = end.is_some_and(|end| timer > *end);
@@ -535,24 +536,24 @@ fn walk<B: BaseRead>(
 
 impl TimerKey {
     pub(crate) fn new(due_ms: u64, sender: &Address, number: u64) -> Self {
-        Self::of_parts(due_ms, sender.id(), sender.function_type().as_str(), number)
+        Self::from_parts(due_ms, sender.id(), sender.function_type().as_str(), number)
     }
 
-    fn of_parts(due_ms: u64, id: &str, function_type: &str, number: u64) -> Self {
+    fn from_parts(due_ms: u64, id: &str, function_type: &str, number: u64) -> Self {
         let key = Key::Delayed { due_ms, id, function_type, number }.to_vec();
-        let Some(timer) = Self::of(&key) else { unreachable!("the key of a delayed message") };
+        let Some(timer) = Self::from_key(&key) else { unreachable!("the key of a delayed message") };
         timer
     }
 
     /// The common prefix of an id's keys with this due time.
     fn first_of(due_ms: u64, id: &str) -> Self {
-        let mut timer = Self::of_parts(due_ms, id, "", 0).0.into_vec();
+        let mut timer = Self::from_parts(due_ms, id, "", 0).0.into_vec();
         timer.truncate(HEAD_BYTES + 1 + id.len());
         Self(timer.into())
     }
 
     /// Returns `None` for a key of another kind.
-    fn of(key: &[u8]) -> Option<Self> {
+    fn from_key(key: &[u8]) -> Option<Self> {
         let (group, rest) = key.split_first_chunk::<2>()?;
         let (kind, rest) = rest.split_first()?;
         let (due_ms, rest) = rest.split_first_chunk::<8>()?;
@@ -633,7 +634,7 @@ impl DelayedMessage {
     /// can still be cancelled in the mailbox.
     pub(crate) fn mark(&self) -> Option<TimerCancellationTag> {
         let token = self.token.as_deref()?;
-        (self.envelope.caller.as_ref() == Some(&self.target)).then(|| TimerCancellationTag::of(token))
+        (self.envelope.caller.as_ref() == Some(&self.target)).then(|| TimerCancellationTag::from_token(token))
     }
 
     /// Deletes the stored copy, if there is one.

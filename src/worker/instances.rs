@@ -298,7 +298,7 @@ impl Instances {
 
     /// The trend of a function's waiting messages.
     pub(crate) fn trend_of(&self, function_type: &TypeName) -> Option<&QueueTrend> {
-        self.loads.of(function_type).map(|load| &load.trend)
+        self.loads.get(function_type).map(|load| &load.trend)
     }
 
     /// Whether a function's ids with waiting messages use at most its part of `bytes`, which all functions
@@ -306,7 +306,7 @@ impl Instances {
     pub(crate) fn check_within_part(&mut self, function_type: &TypeName, bytes: usize) -> bool {
         self.update_load();
         self.loads
-            .of(function_type)
+            .get(function_type)
             .is_none_or(|it| it.ids * INSTANCE_BYTES <= bytes / self.loads.type_count())
     }
 
@@ -370,7 +370,7 @@ impl Instances {
     }
 
     /// Iterates over the instances of one key group, in arbitrary order.
-    pub(crate) fn of_group(&self, group: KeyGroup) -> impl Iterator<Item = &Instance> {
+    pub(crate) fn in_group(&self, group: KeyGroup) -> impl Iterator<Item = &Instance> {
         let slots = self.groups.iter().zip(&self.slots).filter(move |(of_slot, _)| **of_slot == group);
         slots.filter_map(|(_, slot)| slot.as_ref())
     }

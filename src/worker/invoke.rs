@@ -469,7 +469,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.retry_after(now, at, wait);
         let wait_ms = wait.as_millis();
         let reason = format!("attempt {failures}: {error}; retrying in {wait_ms} ms");
-        self.outputs.event(AlarmKind::InvocationFailed, EventText::of_address(&address, &reason));
+        self.outputs.event(AlarmKind::InvocationFailed, EventText::from_address(&address, &reason));
         self.on_failing_message(now, at, &error.to_string());
     }
 
@@ -489,7 +489,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             let wait_us = u64::try_from(self.config.limits.backoff_max.as_micros()).unwrap_or(u64::MAX / 4);
             self.retry_after(now, at, Duration::from_micros(wait_us));
             let reason = format!("{reason}; no room for dead letters: retry or drop some");
-            self.outputs.event(AlarmKind::DeadLettersFull, EventText::of_address(&address, &reason));
+            self.outputs.event(AlarmKind::DeadLettersFull, EventText::from_address(&address, &reason));
             return;
         }
         self.context(now, at).0.record_dead_letter(reason);

@@ -101,7 +101,7 @@ impl Migrator {
         let key = MIGRATION_KEY.to_vec();
         let Some(value) = self.take_stored(base, &key)? else { return Ok(()) };
         let (migration, stage) = decode_migration(&value).ok_or_else(|| damaged(&key))?;
-        let plan = MigrationPlan::of(&migration).map_err(|_| damaged(&key))?;
+        let plan = MigrationPlan::new(&migration).map_err(|_| damaged(&key))?;
         if let Some(pause) = plan.pause(stage) {
             instances.pause(pause);
         }
@@ -198,7 +198,7 @@ impl Migrator {
         parts: &mut MigrationContext<'_, impl BaseRead>,
         migration: Migration,
     ) -> Result<(), String> {
-        let plan = MigrationPlan::of(&migration)?;
+        let plan = MigrationPlan::new(&migration)?;
         match self.running().map(|running| running.command) {
             Some(command) if command == migration.command() => {}
             Some(command) => {
@@ -321,7 +321,7 @@ impl Migrator {
     ) {
         match item {
             MigrationItem::Run(migration, stage) => {
-                let Ok(plan) = MigrationPlan::of(&migration) else {
+                let Ok(plan) = MigrationPlan::new(&migration) else {
                     unreachable!("the coordinator has checked it")
                 };
                 if let Some(pause) = plan.pause(stage) {

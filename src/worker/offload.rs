@@ -334,7 +334,7 @@ impl OffloadedCalls {
         let ends = batch.ends;
         let address = context.instance().address.clone();
         let reason = format!("the helper process exited during attempt {ends}: {why}");
-        context.outputs.event(AlarmKind::HelperEnded, EventText::of_address(&address, &reason));
+        context.outputs.event(AlarmKind::HelperEnded, EventText::from_address(&address, &reason));
         if context.instance().mailbox.begins_with_operator_call() {
             context.record_failure(&reason);
             return NextAction::GiveUp(reason);

@@ -60,7 +60,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let is_call = message.is_operator_call();
         if is_call {
             let text = format!("an operator's call failed, and is not retried: {reason}");
-            self.outputs.event(AlarmKind::InvocationFailed, EventText::of_address(address, &text));
+            self.outputs.event(AlarmKind::InvocationFailed, EventText::from_address(address, &text));
             self.epochs.mark_dirty(now);
         }
 

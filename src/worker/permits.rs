@@ -122,7 +122,7 @@ impl<T: Copy> CallPermits<T> {
 
     /// Returns when to call [`released`](Self::released) even if no call ends.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        let ends = [self.quarantine.of_prime_suspects().end(), self.quarantine.of_offenders().end()];
+        let ends = [self.quarantine.prime_suspect_pause().end(), self.quarantine.offender_pause().end()];
         let admits_one = |end: &Instant| self.waiting.iter().any(|&(_, pace)| self.has_room(*end, pace));
         ends.into_iter().flatten().filter(admits_one).min()
     }
@@ -138,9 +138,9 @@ impl<T: Copy> CallPermits<T> {
                 CallRiskClass::Unproven => self.taken_unproven < most_of(self.most),
                 CallRiskClass::Suspect => !self.has_suspect,
                 CallRiskClass::PrimeSuspect => {
-                    !self.has_suspect && self.quarantine.of_prime_suspects().is_over(now)
+                    !self.has_suspect && self.quarantine.prime_suspect_pause().is_over(now)
                 }
-                CallRiskClass::Offender => !self.has_suspect && self.quarantine.of_offenders().is_over(now),
+                CallRiskClass::Offender => !self.has_suspect && self.quarantine.offender_pause().is_over(now),
             }
     }
 

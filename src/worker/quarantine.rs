@@ -80,11 +80,11 @@ impl HangQuarantine {
         self.messages >= 2
     }
 
-    pub(crate) fn of_offenders(&self) -> QuarantinePause {
+    pub(crate) fn offender_pause(&self) -> QuarantinePause {
         self.of_offenders
     }
 
-    pub(crate) fn of_prime_suspects(&self) -> QuarantinePause {
+    pub(crate) fn prime_suspect_pause(&self) -> QuarantinePause {
         self.of_prime_suspects
     }
 }
@@ -118,7 +118,7 @@ mod tests {
         let timeout = Duration::from_secs(10);
         quarantine.hung(HungCall { is_first_of_message, is_of_offender, timeout });
         quarantine.on_serving(Instant::MIN);
-        quarantine.of_offenders().end().map(|until| until.as_secs())
+        quarantine.offender_pause().end().map(|until| until.as_secs())
     }
 
     #[test]
@@ -128,7 +128,7 @@ mod tests {
             [true, false, false, true, true, true].map(|is_first| hang(&mut quarantine, is_first, false));
         assert_eq!(pauses, [None, None, None, Some(20), Some(40), Some(40)]);
         quarantine.answered(true);
-        assert_eq!((quarantine.covers_all(), quarantine.of_offenders()), (false, QuarantinePause::None));
+        assert_eq!((quarantine.covers_all(), quarantine.offender_pause()), (false, QuarantinePause::None));
     }
 
     #[test]
@@ -146,7 +146,7 @@ mod tests {
         quarantine.replaced(timeout);
         quarantine.hung(HungCall { is_first_of_message: true, is_of_offender: true, timeout });
         let over_at = |quarantine: &HangQuarantine, seconds| {
-            let pauses = [quarantine.of_prime_suspects(), quarantine.of_offenders()];
+            let pauses = [quarantine.prime_suspect_pause(), quarantine.offender_pause()];
             pauses.map(|pause| pause.is_over(Instant::from_secs(seconds)))
         };
         assert_eq!(over_at(&quarantine, 100), [false, false]);

@@ -173,7 +173,7 @@ impl RemoteCalls {
             self.types.push(RemoteType {
                 permits: CallPermits::new(self.breakers[breaker].permits),
                 size: BatchSizeEstimator::new(config.batch.invocations_max),
-                extension: RecipientKind::of(&config).extension(application.named_zone().as_ref()),
+                extension: RecipientKind::from_endpoint(&config).extension(application.named_zone().as_ref()),
                 config: Arc::clone(&config),
                 endpoint,
                 process,
@@ -195,7 +195,7 @@ impl RemoteCalls {
 
     /// Returns the index of a type at the process that serves this key group.
     pub(crate) fn at_process(&self, first: RemoteIndex, group: KeyGroup) -> RemoteIndex {
-        let process = ProcessIndex::of(group, self.types[first.0].config.url.processes());
+        let process = ProcessIndex::from_key_group(group, self.types[first.0].config.url.processes());
         RemoteIndex(first.0 + process.0)
     }
 

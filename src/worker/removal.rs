@@ -107,7 +107,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 fn why_not_cancelled(timer: &DelayedMessage) -> Option<&'static str> {
     if timer.token.as_ref().is_some_and(|token| token.starts_with(TOKEN_PREFIX)) {
         Some("this timer is the timeout of an open question: wait for it, or remove the object")
-    } else if method::of_message(&timer.envelope).is_some_and(|name| name == EXPIRY_METHOD) {
+    } else if method::find_in_message(&timer.envelope).is_some_and(|name| name == EXPIRY_METHOD) {
         Some("this timer publishes the default when a field expires: wait for it, or set or delete the field")
     } else {
         None

@@ -25,7 +25,7 @@ impl Default for CancellationIndex {
 impl CancellationIndex {
     pub(super) fn insert(&mut self, id: &str, token: &str, due_ms: u64) {
         let entry = entry(id, token, due_ms);
-        self.change(KeyGroup::of(id), |entries| {
+        self.change(KeyGroup::from_id(id), |entries| {
             let index = entries.partition_point(|other| *other < entry);
             entries.insert(index, entry);
         });
@@ -42,7 +42,7 @@ impl CancellationIndex {
 
     pub(super) fn remove(&mut self, id: &str, token: &str, due_ms: u64) {
         let entry = entry(id, token, due_ms);
-        self.change(KeyGroup::of(id), |entries| {
+        self.change(KeyGroup::from_id(id), |entries| {
             if let Ok(index) = entries.binary_search(&entry) {
                 entries.remove(index);
             }
@@ -55,7 +55,7 @@ impl CancellationIndex {
     /// The candidate due times of the message with this token.
     pub(super) fn due_ms(&self, id: &str, token: &str) -> impl Iterator<Item = u64> {
         let first = entry(id, token, 0);
-        let entries = &self.groups[KeyGroup::of(id).index()];
+        let entries = &self.groups[KeyGroup::from_id(id).index()];
         let from = entries.partition_point(|other| *other < first);
         let of_hash = entries[from..].iter().take_while(move |other| *other >> DUE_BITS == first >> DUE_BITS);
         of_hash.map(|entry| entry & DUE_MS_MAX)

@@ -77,7 +77,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let instance = self.instances.at(index);
         instance.spill(folded, 0);
         instance.states.evict(folded);
-        self.outputs.event(AlarmKind::ValueTooLarge, EventText::of_address(&instance.address, &reason));
+        self.outputs.event(AlarmKind::ValueTooLarge, EventText::from_address(&instance.address, &reason));
         self.too_large.insert(index, reason);
         self.instances.wait_for_limit(index, now + LOOK_AGAIN_AFTER);
     }

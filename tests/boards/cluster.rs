@@ -448,7 +448,7 @@ fn a_board_that_follows_writes_a_snapshot() {
 }
 
 #[test]
-fn of_several_boards_with_one_card_s_copy_one_goes_on() {
+fn one_of_several_boards_with_one_card_s_copy_goes_on() {
     let Some(broker) = Mosquitto::start(Tuning::Tuned) else { return };
     let mut boards = boards::<3>(broker.port);
     let arguments = boards[0].set_arguments::<&str>(&[]);

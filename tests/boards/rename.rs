@@ -26,7 +26,7 @@ fn a_rename_is_whole_although_the_active_board_dies_in_it() {
     wait_for_equal_copies(&boards);
     fill(&boards[first]);
 
-    let mut admin = Admin::of(&boards[first]);
+    let mut admin = Admin::new(&boards[first]);
     let action = json!({ "rename": { "to": "counting/count", "replace": false } });
     let migration = json!({ "function_type": "counting/relay", "name": null, "action": action });
     admin.ask(&json!({ "ask": "migrate", "migration": migration }));
@@ -72,7 +72,7 @@ fn a_rename_in_the_module_waits_for_the_last_board_and_loses_no_record() {
         board.start_through(&["env", &format!("MQTT={}", free_port())]);
         board.start();
     }
-    Admin::of(&boards[serving(&boards, None)]).set_to_one("a");
+    Admin::new(&boards[serving(&boards, None)]).set_to_one("a");
     wait_for_equal_copies(&boards);
     boards.iter_mut().for_each(Node::kill);
     for board in &mut boards[..2] {
@@ -115,7 +115,7 @@ fn fill(board: &Node) {
     const CLIENTS: usize = 12;
     std::thread::scope(|scope| {
         for client in 0..CLIENTS {
-            let mut admin = Admin::of(board);
+            let mut admin = Admin::new(board);
             scope.spawn(move || {
                 for id in (0..IDS).skip(client).step_by(CLIENTS) {
                     admin.set_to_one(&id.to_string());
@@ -129,7 +129,7 @@ fn fill(board: &Node) {
 struct Admin(BufReader<UnixStream>);
 
 impl Admin {
-    fn of(board: &Node) -> Self {
+    fn new(board: &Node) -> Self {
         let stream = UnixStream::connect(board.data().join("admin.sock")).unwrap();
         stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
         Self(BufReader::new(stream))

@@ -57,12 +57,12 @@ fn retained(broker: &Mosquitto) -> BTreeMap<String, String> {
     kept.map(|record| (record.topic.clone(), record.text().to_owned())).collect()
 }
 
-fn of<'a>(records: &'a [Record], topic: &str) -> Vec<&'a str> {
+fn payloads_on<'a>(records: &'a [Record], topic: &str) -> Vec<&'a str> {
     records.iter().filter(|record| record.topic == topic).map(Record::text).collect()
 }
 
 fn last(subscriber: &Subscriber, topic: &str) -> Option<String> {
-    of(&subscriber.records(), topic).last().map(|text| (*text).to_owned())
+    payloads_on(&subscriber.records(), topic).last().map(|text| (*text).to_owned())
 }
 
 fn told(protocol: &str) {
@@ -92,12 +92,12 @@ fn told(protocol: &str) {
     }
     let records = subscriber.records();
     let seconds = begin.elapsed().as_secs();
-    let counts = of(&records, RECEIVED);
+    let counts = payloads_on(&records, RECEIVED);
     assert!(counts.len() >= 3, "{counts:?}");
     assert!(counts.len() as u64 <= seconds + 2, "{} in {seconds} s", counts.len());
     let topics: BTreeSet<&str> = records.iter().map(|record| record.topic.as_str()).collect();
     for topic in topics {
-        let told = of(&records, topic);
+        let told = payloads_on(&records, topic);
         assert!(told.windows(2).all(|pair| pair[0] != pair[1]), "{topic} was told again unchanged: {told:?}");
     }
 

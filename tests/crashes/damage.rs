@@ -52,7 +52,7 @@ enum Outcome {
 
 impl Outcome {
     /// The outcome that the output of `doctor --accept` stands for.
-    fn of_repair(said: &str) -> Self {
+    fn from_repair(said: &str) -> Self {
         match said.contains("key group") && !said.contains("has every entry") {
             _ if said.contains("lost epochs") => Self::EpochsListed,
             true => Self::IdsListed,

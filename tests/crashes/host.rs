@@ -395,7 +395,7 @@ fn a_session_that_is_taken_over_without_a_word_is_taken_back_and_loses_nothing()
 }
 
 #[test]
-fn of_two_nodes_with_one_client_id_one_gives_way_and_says_so() {
+fn one_of_two_nodes_with_one_client_id_gives_way_and_says_so() {
     let Some(rig) = Rig::start("") else { return };
     let module = std::fs::read_to_string(rig.node.module_path()).unwrap();
     let mut twin = Node::new(&node::example("trouble"), &module, &[]);

@@ -70,7 +70,7 @@ fn each_method_counts_once_through_a_kill_and_a_start_with_broken_code() {
 fn another_of_three_boards_continues_the_counts() {
     let Some(home) = Home::new("out/#") else { return };
     let places = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
-    let mut boards = boards::of_binary(Path::new(FOGFUN), "", &places);
+    let mut boards = boards::with_binary(Path::new(FOGFUN), "", &places);
     for board in &mut boards {
         home.prepare(board);
         replace_by_app(board, COUNTER);

@@ -10,7 +10,7 @@ use crate::support::wait_until;
 
 /// The ids that one of two processes serves.
 fn ids_of(process: usize) -> impl Iterator<Item = String> {
-    (0..).map(|id: u32| id.to_string()).filter(move |id| KeyGroup::of(id).index() % 2 == process)
+    (0..).map(|id: u32| id.to_string()).filter(move |id| KeyGroup::from_id(id).index() % 2 == process)
 }
 
 fn starts(stage: &Stage) -> [u64; 2] {

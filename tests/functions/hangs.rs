@@ -16,7 +16,7 @@ fn a_program_that_hangs_once_is_replaced_and_loses_nothing() {
 }
 
 #[test]
-fn of_the_calls_in_a_blocked_event_loop_only_the_blocking_one_is_a_dead_letter() {
+fn only_the_blocking_call_in_a_blocked_event_loop_is_a_dead_letter() {
     let Some(mut stage) = Stage::with_python(IMPATIENT) else { return };
     stage.node.add_arguments(&["--workers", "3"]);
     stage.start(&[("ASYNC", "1")]);

@@ -321,7 +321,7 @@ fn an_import_that_a_takeover_interrupts_can_be_repeated() {
     const ROWS: usize = 1_000;
     let Some(home) = Home::new("out/#") else { return };
     let places = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
-    let mut boards = boards::of_binary(Path::new(FOGFUN), "", &places);
+    let mut boards = boards::with_binary(Path::new(FOGFUN), "", &places);
     for board in &mut boards {
         home.prepare(board);
         replace_by_app(board, &METER.replace(", home_assistant={}", ""));

@@ -219,7 +219,7 @@ fn records_that_nothing_handled_are_explained_and_replayed_as_the_new_code_reads
 #[test]
 fn a_board_that_loses_its_majority_keeps_its_calls() {
     let places = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
-    let plugs = boards::of_binary(Path::new(FOGFUN), "", &places).into_iter().map(Plug::new);
+    let plugs = boards::with_binary(Path::new(FOGFUN), "", &places).into_iter().map(Plug::new);
     let Some(plugs) = plugs.collect::<Option<Vec<_>>>() else { return };
     let (mut boards, ports): (Vec<_>, Vec<_>) = plugs.into_iter().map(|plug| (plug.node, plug.port)).unzip();
     boards.iter_mut().for_each(|board| board.start_with(&[]));

@@ -107,7 +107,7 @@ fn status_counts_an_egress_that_damage_keeps_closed_and_the_results_for_it() {
 
 /// The offset of the only page with an id's count, if it is far from the key groups that the test needs.
 fn page_of(file: &[u8], id: &str) -> Option<usize> {
-    let group = |id: &str| KeyGroup::of(id).number();
+    let group = |id: &str| KeyGroup::from_id(id).number();
     if ["counting/in", "counting/out", FILLER].iter().any(|other| group(other).abs_diff(group(id)) < 12) {
         return None;
     }

@@ -41,7 +41,7 @@ impl Rack {
             ModuleYaml { port: broker.port, version: Version::Mqtt5, qos, target, message_ids: false };
         let module = module.text().replace("127.0.0.1", &network::address(HERE));
         let places = Vec::from_iter((1..=size).map(|board| format!("{}:7077", network::address(board))));
-        let mut boards = of_size(size, &node::example(example), &module, &places);
+        let mut boards = with_size(size, &node::example(example), &module, &places);
         for (board, number) in boards.iter_mut().zip(1..) {
             let [program, argument] = network::on_board(number);
             board.start_through(&[&program, &argument]);
@@ -69,14 +69,14 @@ impl Rack {
 
 /// Creates stopped nodes for a cluster of three. `places` has each node's address and cluster port.
 pub fn new(example: &str, module_yaml: &str, places: &[String]) -> Vec<Node> {
-    of_binary(&node::example(example), module_yaml, places)
+    with_binary(&node::example(example), module_yaml, places)
 }
 
-pub fn of_binary(binary: &Path, module_yaml: &str, places: &[String]) -> Vec<Node> {
-    of_size(3, binary, module_yaml, places)
+pub fn with_binary(binary: &Path, module_yaml: &str, places: &[String]) -> Vec<Node> {
+    with_size(3, binary, module_yaml, places)
 }
 
-fn of_size(size: usize, binary: &Path, module_yaml: &str, places: &[String]) -> Vec<Node> {
+fn with_size(size: usize, binary: &Path, module_yaml: &str, places: &[String]) -> Vec<Node> {
     let key = Command::new(binary).args(["cluster", "key"]).output().unwrap();
     let key = String::from_utf8(key.stdout).unwrap();
     let peers = places.join(",");

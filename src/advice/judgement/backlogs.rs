@@ -5,7 +5,7 @@ use fogfun_core::admin::wording::duration;
 
 use super::{AlarmKind, Problem};
 
-pub(super) fn of_backlogs(worker: &WorkerStatus) -> Option<Problem> {
+pub(super) fn check_backlogs(worker: &WorkerStatus) -> Option<Problem> {
     // The egress with the largest backlog reports the storage that all of them fill.
     let waiting = worker.connectors.iter().filter(|egress| egress.backlog_percent.is_some());
     let egress = waiting

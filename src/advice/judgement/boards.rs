@@ -9,20 +9,20 @@ use fogfun_core::admin::status::{BoardStatus, ClusterStatus, Replacement, TwinSt
 use super::{AlarmKind, GRACE_MS, Platform, Problem, THIS_BOARD, is_damaged, keeps_no_copy, pod};
 
 /// Reports only the gravest problem, because the lesser ones usually follow from it.
-pub(super) fn of_boards(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
-    if let Some(problem) = of_exclusion(cluster, platform).or_else(|| of_admission(cluster)) {
+pub(super) fn check_boards(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
+    if let Some(problem) = check_exclusion(cluster, platform).or_else(|| check_admission(cluster)) {
         return Some(problem);
     }
     if cluster.waits.is_some() {
-        return of_missing_majority(cluster);
+        return check_missing_majority(cluster);
     }
-    of_differences(cluster, platform)
-        .or_else(|| of_too_few_copies(cluster))
-        .or_else(|| of_unreachable(cluster))
+    check_differences(cluster, platform)
+        .or_else(|| check_too_few_copies(cluster))
+        .or_else(|| check_unreachable(cluster))
 }
 
 /// Reports that this board is outside the cluster.
-fn of_exclusion(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
+fn check_exclusion(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
     if let Some(why) = &cluster.outside
         && !cluster.brings
     {
@@ -61,8 +61,8 @@ fn of_exclusion(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem>
 }
 
 /// Reports what keeps a board from joining.
-fn of_admission(cluster: &ClusterStatus) -> Option<Problem> {
-    if let Some(names) = of_other_key(cluster) {
+fn check_admission(cluster: &ClusterStatus) -> Option<Problem> {
+    if let Some(names) = describe_other_key(cluster) {
         let text = format!("Boards with a different cluster key: {names}");
         let advice = "Copy the same key file to every board, and restart those whose key changed.";
         return Some(Problem {
@@ -91,7 +91,7 @@ fn of_admission(cluster: &ClusterStatus) -> Option<Problem> {
 }
 
 /// Reports that no board is active, unless this board has only just started.
-fn of_missing_majority(cluster: &ClusterStatus) -> Option<Problem> {
+fn check_missing_majority(cluster: &ClusterStatus) -> Option<Problem> {
     let why = cluster.waits.as_ref()?;
     let names = cluster.away.join(", ");
     if cluster.starting {
@@ -129,7 +129,7 @@ fn of_missing_majority(cluster: &ClusterStatus) -> Option<Problem> {
 
 /// Reports boards with differing states or modules, and state changes that this board made outside the
 /// cluster and then moved to a separate directory.
-fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
+fn check_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
     if !cluster.disputed.is_empty() && cluster.serves.is_some() {
         let text = format!(
             "{} have different copies of the state, and no majority agrees",
@@ -174,7 +174,7 @@ fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Proble
 }
 
 /// Reports a cluster that has at most half of the boards that it should have.
-fn of_too_few_copies(cluster: &ClusterStatus) -> Option<Problem> {
+fn check_too_few_copies(cluster: &ClusterStatus) -> Option<Problem> {
     let there = cluster.boards.len();
     let wanted = cluster.wanted;
     if there > 0 && there * 2 <= wanted && cluster.joining.is_empty() && cluster.serves.is_some() {
@@ -187,7 +187,7 @@ fn of_too_few_copies(cluster: &ClusterStatus) -> Option<Problem> {
 }
 
 /// Reports unreachable boards, broken links between two boards, and names in `--peers` that do not resolve.
-fn of_unreachable(cluster: &ClusterStatus) -> Option<Problem> {
+fn check_unreachable(cluster: &ClusterStatus) -> Option<Problem> {
     let names = cluster.away.join(", ");
     let is_away = |board: &&BoardStatus| board.away_ms.is_some_and(|away| away >= GRACE_MS);
     let is_heard = |board: &BoardStatus| board.heard_by.as_ref().is_some_and(|others| !others.is_empty());
@@ -253,7 +253,7 @@ fn advise_on_replacement(replacement: &Replacement) -> &'static str {
 }
 
 /// Reports the boards whose state differs from the active board's, so that they cannot join.
-pub(super) fn of_refused(cluster: &ClusterStatus) -> Option<Problem> {
+pub(super) fn check_refused(cluster: &ClusterStatus) -> Option<Problem> {
     let text =
         format!("{} cannot join, because it already has a different state", cluster.refused.join(", "));
     let advice = "A cluster has only one state. Restart that board with an empty data directory, so that it copies \
@@ -263,7 +263,7 @@ pub(super) fn of_refused(cluster: &ClusterStatus) -> Option<Problem> {
 }
 
 /// Reports each board that the cluster refuses because it has another board's identity.
-pub(super) fn of_twins(cluster: &ClusterStatus) -> impl Iterator<Item = Problem> {
+pub(super) fn check_twins(cluster: &ClusterStatus) -> impl Iterator<Item = Problem> {
     cluster.twins.iter().map(|TwinStatus { name, of }| {
         let text = format!("{name} has the same identity as {of}, so the cluster refuses it");
         let advice = "One of the two disks is a copy of the other. Switch off the refused board, or run \
@@ -273,7 +273,7 @@ pub(super) fn of_twins(cluster: &ClusterStatus) -> impl Iterator<Item = Problem>
 }
 
 /// Reports that no board stays active, whatever the cause.
-pub(super) fn of_takeovers(cluster: &ClusterStatus) -> Option<Problem> {
+pub(super) fn check_takeovers(cluster: &ClusterStatus) -> Option<Problem> {
     let count = cluster.takeovers?;
     let text = format!("No board stays active: {count} takeovers happened in a row, only seconds apart");
     let advice = "Nothing acknowledged is lost. Look for the cause in the logs of the boards. Check that none is overloaded, and that the network between them carries large packets (`ping -s 1472`).";
@@ -281,7 +281,7 @@ pub(super) fn of_takeovers(cluster: &ClusterStatus) -> Option<Problem> {
 }
 
 /// Reports the boards whose copy of the state has stopped advancing for an unknown reason.
-pub(super) fn of_stuck(cluster: &ClusterStatus) -> impl Iterator<Item = Problem> {
+pub(super) fn check_stuck(cluster: &ClusterStatus) -> impl Iterator<Item = Problem> {
     cluster.boards.iter().filter(|board| is_stuck(board)).map(|board| {
         let text = format!("The copy of the state on {} has stopped following the active board", board.name);
         let advice = "If that board was offline for a long time, wait: it may be fetching a full copy. \
@@ -299,7 +299,7 @@ pub(crate) fn is_stuck(board: &BoardStatus) -> bool {
 }
 
 /// Names the boards that are reachable but have a different cluster key.
-pub(crate) fn of_other_key(cluster: &ClusterStatus) -> Option<String> {
+pub(crate) fn describe_other_key(cluster: &ClusterStatus) -> Option<String> {
     let others =
         cluster.links.not_reached.iter().filter(|(_, why)| matches!(why, LinkFailure::OtherKey { .. }));
     let names: Vec<&str> = others.map(|(name, _)| name.as_str()).collect();
@@ -314,12 +314,12 @@ mod tests {
     use super::super::{HealthReport, judge};
     use super::*;
 
-    fn of(cluster: Value) -> HealthReport {
+    fn report_on(cluster: Value) -> HealthReport {
         judge(&json!({ "node": { "cluster": cluster } }).into(), 0)
     }
 
     fn with(boards: Value) -> HealthReport {
-        of(json!({ "serves": "attic", "majority": 2, "boards": boards, "away": ["cellar"] }))
+        report_on(json!({ "serves": "attic", "majority": 2, "boards": boards, "away": ["cellar"] }))
     }
 
     fn only(judgement: &HealthReport) -> &str {
@@ -334,7 +334,7 @@ mod tests {
         let judgement = with(boards(6_000));
         assert_eq!(judgement.headline, "This board is a standby for attic, but 1 problem needs attention");
         assert!(only(&judgement).ends_with("if one more board fails, the cluster stops"), "{judgement:?}");
-        let judgement = of(json!({ "waits": "1 of 3 are there", "away": ["attic", "cellar"] }));
+        let judgement = report_on(json!({ "waits": "1 of 3 are there", "away": ["attic", "cellar"] }));
         assert_eq!(judgement.headline, "Stalled: 1 problem needs attention");
         assert_eq!(only(&judgement), "No board is active: 1 of 3 are there. Missing: attic, cellar");
     }
@@ -342,7 +342,7 @@ mod tests {
     #[test]
     fn repeated_takeovers_are_a_stall_whichever_board_is_active_just_now() {
         for serves in [json!(null), json!("attic"), json!("this board")] {
-            let judgement = of(json!({ "serves": serves, "majority": 2, "takeovers": 6 }));
+            let judgement = report_on(json!({ "serves": serves, "majority": 2, "takeovers": 6 }));
             assert_eq!(judgement.headline, "Stalled: 1 problem needs attention");
             assert!(only(&judgement).starts_with("No board stays active: 6 takeovers"));
         }
@@ -373,9 +373,9 @@ mod tests {
 
     #[test]
     fn boards_that_hold_different_things_are_told() {
-        let judgement = of(json!({ "compared": { "other": ["attic"] } }));
+        let judgement = report_on(json!({ "compared": { "other": ["attic"] } }));
         assert_eq!(only(&judgement), "The state on attic differed from that of the other boards");
-        let judgement = of(json!({ "serves": "attic", "disputed": ["attic", "cellar"] }));
+        let judgement = report_on(json!({ "serves": "attic", "disputed": ["attic", "cellar"] }));
         assert_eq!(
             only(&judgement),
             "attic, cellar have different copies of the state, and no majority agrees"
@@ -385,33 +385,36 @@ mod tests {
     #[test]
     fn a_name_that_leads_nowhere_is_told_though_all_boards_are_there() {
         let links = json!({ "not_found": ["kitchn"] });
-        let judgement = of(json!({ "majority": 2, "boards": [{}, {}, {}], "links": links }));
+        let judgement = report_on(json!({ "majority": 2, "boards": [{}, {}, {}], "links": links }));
         assert_eq!(only(&judgement), "Cannot resolve a name in --peers: kitchn");
     }
 
     #[test]
     fn a_board_that_cannot_join_says_why() {
-        let judgement = of(json!({ "waits": "the others let in two", "joins": true }));
+        let judgement = report_on(json!({ "waits": "the others let in two", "joins": true }));
         assert_eq!(
             judgement.headline,
             "This board is waiting to join the cluster, and 1 problem needs attention"
         );
         assert_eq!(only(&judgement), "The others let in two");
-        let judgement = of(json!({ "waits": "the others are complete", "spare": true, "joins": true }));
+        let judgement =
+            report_on(json!({ "waits": "the others are complete", "spare": true, "joins": true }));
         assert_eq!(
             judgement.headline,
             "This board is waiting to join the cluster, and 1 problem needs attention"
         );
         let refused = format!("10.0.0.3:7077: {OTHER_KEY}");
         let not_reached = json!({ "attic": "10.0.0.2:7077: refused", "cellar": refused });
-        let judgement = of(json!({ "waits": "1 of 3 are there", "links": { "not_reached": not_reached } }));
+        let judgement =
+            report_on(json!({ "waits": "1 of 3 are there", "links": { "not_reached": not_reached } }));
         assert_eq!(only(&judgement), "Boards with a different cluster key: cellar");
     }
 
     #[test]
     fn a_damaged_log_that_prevents_an_election_is_told_with_a_way_out() {
-        let judgement =
-            of(json!({ "waits": "silent", "boards": [{}], "damaged_logs": ["attic"], "away": ["cellar"] }));
+        let judgement = report_on(
+            json!({ "waits": "silent", "boards": [{}], "damaged_logs": ["attic"], "away": ["cellar"] }),
+        );
         assert!(only(&judgement).starts_with("No board is active: the log of attic is damaged"));
         assert!(only(&judgement).ends_with("Missing: cellar") && judgement.is_stalled());
         assert!(judgement.problems[0].advice.contains("stop all boards but the most up-to-date one"));
@@ -419,7 +422,8 @@ mod tests {
 
     #[test]
     fn a_board_that_has_just_started_is_not_stalled_and_advises_no_recovery() {
-        let judgement = of(json!({ "waits": "1 of 3 are there", "boards": [{}, {}, {}], "starting": true }));
+        let judgement =
+            report_on(json!({ "waits": "1 of 3 are there", "boards": [{}, {}, {}], "starting": true }));
         assert_eq!(
             judgement.headline,
             "This board has not found an active board, and is looking for the others"
@@ -429,7 +433,7 @@ mod tests {
 
     #[test]
     fn a_standby_that_has_lost_its_leader_is_not_starting() {
-        let judgement = of(json!({ "majority": 2, "boards": [{}, {}, {}] }));
+        let judgement = report_on(json!({ "majority": 2, "boards": [{}, {}, {}] }));
         assert!(judgement.headline.starts_with("This board has not found an active board"), "{judgement:?}");
     }
 
@@ -439,26 +443,28 @@ mod tests {
             let cluster = json!({
                 "starting": starting, "boards": [{}], "wanted": 3, "refused": ["attic"], "disputed": ["shed"],
             });
-            assert_eq!(of(cluster).problems, []);
+            assert_eq!(report_on(cluster).problems, []);
         }
     }
 
     #[test]
     fn a_refused_board_does_not_hide_that_copies_are_missing() {
-        let judgement = of(json!({ "serves": "shed", "boards": [{}], "wanted": 3, "refused": ["attic"] }));
+        let judgement =
+            report_on(json!({ "serves": "shed", "boards": [{}], "wanted": 3, "refused": ["attic"] }));
         let kinds: Vec<_> = judgement.problems.iter().map(|problem| problem.kind.as_str()).collect();
         assert_eq!(kinds, ["second-cluster", "boards-missing"]);
     }
 
     #[test]
     fn a_twin_is_named_although_the_cluster_is_complete() {
-        let judgement = of(json!({ "serves": "attic", "twins": [{ "name": "loft", "of": "cellar" }] }));
+        let judgement =
+            report_on(json!({ "serves": "attic", "twins": [{ "name": "loft", "of": "cellar" }] }));
         assert_eq!(only(&judgement), "loft has the same identity as cellar, so the cluster refuses it");
     }
 
     #[test]
     fn a_spare_says_when_it_replaces_a_board() {
-        let judgement = of(json!({ "spare": true, "joins": true }));
+        let judgement = report_on(json!({ "spare": true, "joins": true }));
         assert!(only(&judgement).contains("`--replace-after`"));
         assert!(judgement.problems[0].advice.contains("To replace it now"));
     }
@@ -468,31 +474,34 @@ mod tests {
         let replacement =
             |new: &str| json!({ "lost": "cellar", "new": new, "has_returned": true, "in_seconds": 20 });
         let boards = json!([{}, { "name": "cellar", "away_ms": 10_000 }, {}]);
-        let member = of(json!({
+        let member = report_on(json!({
             "serves": "attic", "majority": 2, "boards": boards, "away": ["cellar"],
             "replacement": replacement("cellar"),
         }));
-        let spare = of(json!({ "spare": true, "joins": true, "replacement": replacement(THIS_BOARD) }));
+        let spare =
+            report_on(json!({ "spare": true, "joins": true, "replacement": replacement(THIS_BOARD) }));
         for judgement in [member, spare] {
             let words = "cellar came back with an empty data directory, and will rejoin in 20 seconds";
             assert!(only(&judgement).ends_with(words), "{judgement:?}");
             assert!(judgement.problems[0].advice.starts_with("If its data is lost, just wait"));
         }
-        let second_spare = of(json!({ "spare": true, "joins": true, "replacement": replacement("cellar") }));
+        let second_spare =
+            report_on(json!({ "spare": true, "joins": true, "replacement": replacement("cellar") }));
         assert!(!only(&second_spare).contains("cellar"));
     }
 
     #[test]
     fn a_removed_board_saves_its_state_only_if_the_others_lack_some() {
-        let command = |why: &str| of(json!({ "outside": why })).problems.remove(0).command;
+        let command = |why: &str| report_on(json!({ "outside": why })).problems.remove(0).command;
         assert_eq!(command("they went on without this one, which has no data that they lack"), None);
-        assert_eq!(of(json!({ "outside": "replaced", "majority": 3 })).problems[0].command, None);
+        assert_eq!(report_on(json!({ "outside": "replaced", "majority": 3 })).problems[0].command, None);
         assert_eq!(command("which has 2 epochs that they lack").as_deref(), Some("fogfun snapshot create ."));
     }
 
     #[test]
     fn several_damaged_logs_are_named_in_the_plural() {
-        let judgement = of(json!({ "waits": "silent", "boards": [{}], "damaged_logs": ["attic", "shed"] }));
+        let judgement =
+            report_on(json!({ "waits": "silent", "boards": [{}], "damaged_logs": ["attic", "shed"] }));
         assert!(only(&judgement).starts_with("No board is active: the logs of attic and shed are damaged"));
     }
 

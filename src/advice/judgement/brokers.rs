@@ -9,7 +9,7 @@ use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, LostSession};
 use super::{AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixTimeConverter, because, earlier};
 
 /// Returns one problem per broker or other peer, however many sessions it has.
-pub(super) fn of_brokers(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
+pub(super) fn check_brokers(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut problems = BTreeMap::<String, Problem>::new();
     let mut absent: Vec<_> = status.connectors().filter(|connector| !connector.is_connected()).collect();
     // A broker's problem quotes only its first session, so sort the sessions that have an error to the front.
@@ -22,7 +22,7 @@ pub(super) fn of_brokers(status: &Status, clock: &UnixTimeConverter) -> Vec<Prob
 
         let place = place_of(connector);
         let since_ms = since.and_then(|since| clock.wall(since));
-        let problem = of_disconnected(connector);
+        let problem = describe_disconnected(connector);
         let merged = problems.entry(format!("{} {place}", problem.kind)).or_insert(problem);
         merged.since_ms = earlier(merged.since_ms, since_ms);
     }
@@ -45,7 +45,7 @@ pub(super) fn of_brokers(status: &Status, clock: &UnixTimeConverter) -> Vec<Prob
 }
 
 /// Describes why an ingress or egress has no connection.
-fn of_disconnected(connector: &ConnectorStatus) -> Problem {
+fn describe_disconnected(connector: &ConnectorStatus) -> Problem {
     let name = &connector.name;
     let place = place_of(connector);
     let last_error = connector.last_error.as_deref().unwrap_or_default();
@@ -69,7 +69,7 @@ fn of_disconnected(connector: &ConnectorStatus) -> Problem {
              retries automatically."
         };
         Problem::new(AlarmKind::PeerAway, because(format!("{name} cannot reach {place}"), error), advice)
-            .of_connector(name)
+            .with_connector(name)
     } else {
         let text = because(format!("There is no connection to the broker {place}"), error);
         let advice = if connector.is_id_refused {
@@ -96,7 +96,7 @@ fn of_disconnected(connector: &ConnectorStatus) -> Problem {
 }
 
 /// Returns one problem per broker that has lost the session of an ingress in the last hour.
-pub(super) fn of_lost_sessions(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
+pub(super) fn check_lost_sessions(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut by_broker = BTreeMap::new();
     for connector in status.connectors() {
         if let Some(lost) = connector.lost_session.filter(|lost| lost.is_recent(clock.runtime_ms)) {
@@ -105,10 +105,10 @@ pub(super) fn of_lost_sessions(status: &Status, clock: &UnixTimeConverter) -> Ve
             merged.until_ms = merged.until_ms.max(lost.until_ms);
         }
     }
-    by_broker.into_iter().map(|(place, lost)| of_lost_session(place, lost, clock)).collect()
+    by_broker.into_iter().map(|(place, lost)| describe_lost_session(place, lost, clock)).collect()
 }
 
-fn of_lost_session(
+fn describe_lost_session(
     place: &str,
     LostSession { from_ms, until_ms }: LostSession,
     clock: &UnixTimeConverter,
@@ -135,7 +135,7 @@ pub(super) fn place_of(connector: &ConnectorStatus) -> &String {
 }
 
 /// Reports ingresses that are connected, but whose subscriptions were refused.
-pub(super) fn of_subscriptions(status: &Status) -> Vec<Problem> {
+pub(super) fn check_subscriptions(status: &Status) -> Vec<Problem> {
     let problem = |connector: &ConnectorStatus| {
         let place = &connector.broker;
         let topics = connector.subscriptions_refused.join(", ");
@@ -148,7 +148,7 @@ pub(super) fn of_subscriptions(status: &Status) -> Vec<Problem> {
 
 /// Reports the problems that ingresses and egresses list in their status, such as a blocked Kafka partition.
 /// Those that may be temporary are reported only after `GRACE_MS`.
-pub(super) fn of_problems(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
+pub(super) fn check_problems(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut problems = Vec::new();
     for connector in status.connectors() {
         for reported in &connector.problems {
@@ -166,7 +166,7 @@ pub(super) fn of_problems(status: &Status, clock: &UnixTimeConverter) -> Vec<Pro
                 };
             problems.push(Problem {
                 since_ms: clock.wall(reported.since_ms),
-                ..problem.of_connector(&connector.name)
+                ..problem.with_connector(&connector.name)
             });
         }
     }
@@ -249,7 +249,7 @@ fn advice_for(kind: AlarmKind, connector: &ConnectorStatus, age_ms: u64) -> Opti
 }
 
 /// Reports records that Kafka deleted unread, for ingresses that are not running.
-pub(super) fn of_gaps(status: &Status) -> Vec<Problem> {
+pub(super) fn check_gaps(status: &Status) -> Vec<Problem> {
     let problem = |text: &String| {
         Problem::new(AlarmKind::KafkaGap, text.clone(), GAP_ADVICE).with_command("fogfun doctor --accept")
     };

@@ -6,7 +6,7 @@ use fogfun_core::value::key_group::named;
 
 use super::{AlarmKind, Problem};
 
-pub(super) fn of_stopped_groups(status: &Status) -> Option<Problem> {
+pub(super) fn check_stopped_groups(status: &Status) -> Option<Problem> {
     let stopped = || status.workers.iter().filter_map(|worker| worker.stopped.as_ref());
     let groups: Vec<u16> = stopped().flat_map(|stopped| stopped.groups.iter().copied()).collect();
     let messages: u64 = stopped().map(|stopped| stopped.messages).sum();

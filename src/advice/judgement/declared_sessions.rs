@@ -7,8 +7,8 @@ use super::{AlarmKind, Problem, Status};
 use crate::session_problems::{ProblemKind, SessionProblem, first_of, in_backticks};
 use crate::sites;
 
-pub(super) fn of_sites(status: &Status) -> Vec<Problem> {
-    let sites = sites::of(status).unwrap_or_default();
+pub(super) fn check_sites(status: &Status) -> Vec<Problem> {
+    let sites = sites::summarise(status).unwrap_or_default();
     let mut problems = Vec::new();
     for mut site in sites {
         if let Some(text) = site.skipping
@@ -23,7 +23,7 @@ pub(super) fn of_sites(status: &Status) -> Vec<Problem> {
     by_cause("The site", problems).into_iter().map(with_table).collect()
 }
 
-pub(super) fn of_lost_results(listener: &ListenerStatus, now_ms: u64) -> Option<Problem> {
+pub(super) fn check_lost_results(listener: &ListenerStatus, now_ms: u64) -> Option<Problem> {
     let describe = |lost: &LostResult| {
         let age_ms = now_ms.saturating_sub(lost.at_ms);
         (age_ms <= LOST_SHOWN_MS).then(|| format!("{} ({} ago)", in_backticks(&lost.topic), duration(age_ms)))
@@ -39,15 +39,15 @@ pub(super) fn of_lost_results(listener: &ListenerStatus, now_ms: u64) -> Option<
     Some(Problem::new(AlarmKind::ResultsUnheard, text, advice))
 }
 
-pub(super) fn of_listed(listener: &ListenerStatus, now_ms: u64) -> Vec<Problem> {
+pub(super) fn check_listed(listener: &ListenerStatus, now_ms: u64) -> Vec<Problem> {
     let listed = listener.declared.iter().filter(|session| !session.is_site);
-    let problems = listed.map(|session| (session.id.as_str(), SessionProblem::of_session(session, now_ms)));
+    let problems = listed.map(|session| (session.id.as_str(), SessionProblem::from_session(session, now_ms)));
     by_cause("At the listener,", problems.collect())
 }
 
 /// Reports MQTT sessions that have a site's client id but are missing from module.yaml. Leaves those of a
-/// declared site's user to `of_sites`.
-pub(super) fn of_undeclared(listener: &ListenerStatus) -> Option<Problem> {
+/// declared site's user to `check_sites`.
+pub(super) fn check_undeclared(listener: &ListenerStatus) -> Option<Problem> {
     let is_of_site =
         |client: &ClientStatus| listener.declared.iter().any(|it| it.is_site && it.user == client.user);
     let name = |client: &ClientStatus| match client.queued {

@@ -5,7 +5,7 @@ use fogfun_core::admin::{FaultKind, sentences};
 
 use super::{AlarmKind, Platform, Problem, THIS_BOARD, because, kernel_log};
 
-pub(super) fn of_faults(cluster: &ClusterStatus, platform: &Platform) -> Vec<Problem> {
+pub(super) fn check_faults(cluster: &ClusterStatus, platform: &Platform) -> Vec<Problem> {
     let ClusterStatus { boards, majority, .. } = cluster;
     let copies = boards.iter().filter(|board| board.away_ms.is_none() && !keeps_no_copy(board)).count();
     let faults = boards.iter().flat_map(|board| board.faults.iter().map(move |fault| (board, fault)));
@@ -14,10 +14,10 @@ pub(super) fn of_faults(cluster: &ClusterStatus, platform: &Platform) -> Vec<Pro
             && fault.kind == FaultKind::Degraded
             && !is_damaged(board)
         {
-            return of_given_up(&board.name, entries);
+            return describe_given_up(&board.name, entries);
         }
         if fault.kind != FaultKind::Degraded || !is_damaged(board) {
-            return of_fault(&board.name, fault, copies.checked_sub(*majority), platform);
+            return describe_fault(&board.name, fault, copies.checked_sub(*majority), platform);
         }
         let is_repaired = gets_copy(cluster, board);
         let (what, advice) = match is_repaired {
@@ -36,7 +36,7 @@ pub(super) fn of_faults(cluster: &ClusterStatus, platform: &Platform) -> Vec<Pro
 }
 
 /// Reports committed entries that only the board `name` still had when the others continued without them.
-fn of_given_up(name: &str, entries: u64) -> Problem {
+fn describe_given_up(name: &str, entries: u64) -> Problem {
     let text = format!(
         "The cluster has lost acknowledged records: at least {} that only {name} still had",
         if entries == 1 {
@@ -54,7 +54,7 @@ fn of_given_up(name: &str, entries: u64) -> Problem {
 
 /// Reports damaged storage on this cluster board, if the node is stopped or has not told the other boards
 /// yet.
-pub(super) fn of_own_damage(node: &HostStatus) -> Option<Problem> {
+pub(super) fn check_own_damage(node: &HostStatus) -> Option<Problem> {
     let text = because(format!("The storage of {THIS_BOARD} is damaged"), node.needs_copy()?);
     Some(Problem::new(AlarmKind::Degraded, text, if node.cluster.is_some() { GETS_COPY } else { START_IT }))
 }
@@ -84,7 +84,7 @@ pub(crate) fn keeps_no_copy(board: &BoardStatus) -> bool {
 }
 
 /// Reports boards that were started with different values of `--boards`.
-pub(super) fn of_other_number(cluster: &ClusterStatus) -> Option<Problem> {
+pub(super) fn check_other_number(cluster: &ClusterStatus) -> Option<Problem> {
     let text = format!("No board is active: {}", cluster.other_number.as_ref()?);
     let advice = "Start all boards with the same --boards.";
     Some(Problem::new(AlarmKind::BoardsDisagree, text, advice).halting())
@@ -97,7 +97,7 @@ pub(super) fn has_own(cluster: &ClusterStatus) -> bool {
 
 /// Describes a storage fault of the board `name`. `spare` is how many more boards may fail before the cluster
 /// stops; `None` if the majority is already lost.
-fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platform: &Platform) -> Problem {
+fn describe_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platform: &Platform) -> Problem {
     let (kind, what, advice, command) = match fault.kind {
         FaultKind::DiskFull => (
             AlarmKind::DiskFull,

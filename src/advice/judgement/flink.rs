@@ -4,9 +4,9 @@ use fogfun_core::admin::{FlinkStatus, FlinkStep};
 
 use super::{AlarmKind, Problem, Status, UnixTimeConverter};
 
-pub(super) fn of_flink(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
+pub(super) fn check_flink(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let Some(flink) = status.flink() else { return Vec::new() };
-    let mut problems = Vec::from_iter(of_silence(status, flink, clock));
+    let mut problems = Vec::from_iter(check_silence(status, flink, clock));
 
     problems.extend(flink.trouble.iter().map(|trouble| {
         let what = if flink.has_left() { "The application on Flink" } else { "The move to Flink" };
@@ -54,7 +54,7 @@ pub(super) fn of_flink(status: &Status, clock: &UnixTimeConverter) -> Vec<Proble
 }
 
 /// Reports that Flink answers late, or not at all.
-fn of_silence(status: &Status, flink: &FlinkStatus, clock: &UnixTimeConverter) -> Option<Problem> {
+fn check_silence(status: &Status, flink: &FlinkStatus, clock: &UnixTimeConverter) -> Option<Problem> {
     if flink.awaits_start {
         let text = "The held results were discarded with `flink move --discard`, and Flink's job has not \
             answered since"

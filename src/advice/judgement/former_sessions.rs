@@ -5,7 +5,7 @@ use fogfun_core::admin::{FIELDS_OUTBOX, OUTPUTS_OUTBOX};
 
 use super::{AlarmKind, GRACE_MS, Problem, Status, UnixTimeConverter, because};
 
-pub(super) fn of_former_sessions(node: &HostStatus) -> Vec<Problem> {
+pub(super) fn check_former_sessions(node: &HostStatus) -> Vec<Problem> {
     let problem = |FormerSessionStatus { name, broker, last_error }: &FormerSessionStatus| {
         let what = format!("The broker {broker} queues messages for {name}, which no longer uses it");
         let advice = "The node deletes that ingress's or egress's old MQTT session automatically once it can \
@@ -16,7 +16,7 @@ pub(super) fn of_former_sessions(node: &HostStatus) -> Vec<Problem> {
 }
 
 /// Reports each shared session that cannot connect, although a connected egress waits for its results.
-pub(super) fn of_former_outboxes(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
+pub(super) fn check_former_outboxes(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut problems = Vec::new();
     for owner in status.connectors().filter(|connector| !connector.is_connected()) {
         let name = &owner.name;
@@ -40,7 +40,7 @@ pub(super) fn of_former_outboxes(status: &Status, clock: &UnixTimeConverter) -> 
     problems
 }
 
-pub(super) fn of_removed_egresses(status: &Status) -> Option<Problem> {
+pub(super) fn check_removed_egresses(status: &Status) -> Option<Problem> {
     let results = status.sum(|worker| worker.records_without_session);
     let wait = if results == 1 { "result waits" } else { "results wait" };
     let names = status.workers.iter().flat_map(|worker| worker.egresses_without_session.clone());
@@ -71,12 +71,12 @@ mod tests {
             last_error: "refused".into(),
         };
         let node = HostStatus { former_sessions: vec![connector], ..HostStatus::default() };
-        let problems = of_former_sessions(&node);
+        let problems = check_former_sessions(&node);
         assert!(
             problems[0].text.contains("old:1883") && problems[0].text.contains("a/old"),
             "{}",
             problems[0].text
         );
-        assert!(of_former_sessions(&HostStatus::default()).is_empty());
+        assert!(check_former_sessions(&HostStatus::default()).is_empty());
     }
 }

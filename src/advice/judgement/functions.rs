@@ -14,7 +14,7 @@ use super::{
 };
 
 /// Returns one problem per URL that does not answer, or where a function fails on every message.
-pub(super) fn of_endpoints(
+pub(super) fn check_endpoints(
     status: &Status,
     clock: &UnixTimeConverter,
     stalls: &[StalledProgram<'_>],
@@ -63,7 +63,7 @@ pub(super) fn of_endpoints(
                 };
                 Problem::new(AlarmKind::EndpointDown, text, advice)
             }
-            None if failing.is_none() => of_unanswered_call(status, endpoint),
+            None if failing.is_none() => describe_unanswered_call(status, endpoint),
             None => {
                 let text = text("Functions fail on every message");
                 let advice = "Fix the functions. Their messages wait, and nothing is lost.";
@@ -75,7 +75,7 @@ pub(super) fn of_endpoints(
     problems.into_values().collect()
 }
 
-fn of_unanswered_call(status: &Status, endpoint: &EndpointStatus) -> Problem {
+fn describe_unanswered_call(status: &Status, endpoint: &EndpointStatus) -> Problem {
     let url = &endpoint.url;
     let address = endpoint.unanswered.as_deref();
     let mut text = format!("{} has not answered a call yet (at {url})", address.unwrap_or("A function"));
@@ -94,7 +94,7 @@ fn of_unanswered_call(status: &Status, endpoint: &EndpointStatus) -> Problem {
 }
 
 /// Returns one problem per remote function that fails for every id, while its endpoint answers.
-pub(super) fn of_failing(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
+pub(super) fn check_failing(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut problems = BTreeMap::<&str, Problem>::new();
     let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     // Skip only endpoints that have been down for a while: a function that crashes its server causes brief
@@ -134,7 +134,7 @@ pub(super) fn of_failing(status: &Status, clock: &UnixTimeConverter) -> Vec<Prob
     problems.into_values().collect()
 }
 
-pub(super) fn of_unbound(status: &Status) -> Vec<Problem> {
+pub(super) fn check_unbound(status: &Status) -> Vec<Problem> {
     let mut waiting = BTreeMap::<&str, u64>::new();
     for (function_type, count) in status.workers.iter().flat_map(|worker| &worker.messages_unbound) {
         *waiting.entry(function_type).or_default() += count;
@@ -150,7 +150,7 @@ pub(super) fn of_unbound(status: &Status) -> Vec<Problem> {
 }
 
 /// Returns one problem per function that has ids which are blocked by a state or message above a size limit.
-pub(super) fn of_too_large(status: &Status) -> Vec<Problem> {
+pub(super) fn check_too_large(status: &Status) -> Vec<Problem> {
     let mut by_type = BTreeMap::new();
     for waiting in status.workers.iter().flat_map(|worker| &worker.too_large) {
         let (ids, _) = by_type.entry(&waiting.function_type).or_insert((0, waiting));

@@ -4,7 +4,7 @@ use fogfun_core::admin::status::{ComputeStatus, HostStatus};
 
 use super::{AlarmKind, Problem, THIS_BOARD, because};
 
-pub(super) fn of_helpers(node: &HostStatus) -> Vec<Problem> {
+pub(super) fn check_helpers(node: &HostStatus) -> Vec<Problem> {
     let boards = node.cluster.iter().flat_map(|cluster| &cluster.boards);
     let others = boards.filter(|board| board.name != THIS_BOARD && board.away_ms.is_none());
     let others = others.map(|board| (board.name.as_str(), &board.compute));
@@ -32,7 +32,7 @@ mod tests {
         let board = |name: &str, compute| json!({ "name": name, "compute": compute });
         let boards = [board("this board", &failing), board("attic", &failing), board("cellar", &well)];
         let status = Status::from(json!({ "node": { "compute": failing, "cluster": { "boards": boards } } }));
-        let texts: Vec<_> = of_helpers(&status.node).into_iter().map(|problem| problem.text).collect();
+        let texts: Vec<_> = check_helpers(&status.node).into_iter().map(|problem| problem.text).collect();
         let failure_text = |name| format!("Helper processes do not start on {name}: exit status: 2");
         assert_eq!(texts, [failure_text("this board"), failure_text("attic")]);
     }

@@ -7,7 +7,7 @@ use super::{AlarmKind, Problem, Status, UnixTimeConverter};
 
 /// Returns a single problem if any worker has stopped accepting records for a while. A full log and too many
 /// dead letters are left to more specific rules.
-pub(super) fn of_intake(status: &Status, clock: &UnixTimeConverter) -> Option<Problem> {
+pub(super) fn check_intake(status: &Status, clock: &UnixTimeConverter) -> Option<Problem> {
     let closed = status.workers.iter().filter_map(|worker| worker.intake_closed.as_ref());
     let closed = closed.filter(|closed| !matches!(closed.why, IntakeLimit::Log | IntakeLimit::DeadLetters));
     let first = closed.min_by_key(|closed| closed.since_ms)?;

@@ -5,7 +5,7 @@ use fogfun_core::admin::status::ClusterStatus;
 
 use super::{AlarmKind, Problem, Status, THIS_BOARD, because, declared_sessions};
 
-pub(super) fn of_listener(status: &Status) -> Vec<Problem> {
+pub(super) fn check_listener(status: &Status) -> Vec<Problem> {
     let Some(listener) = status.listener() else { return Vec::new() };
     let mut problems = Vec::new();
 
@@ -26,9 +26,9 @@ pub(super) fn of_listener(status: &Status) -> Vec<Problem> {
             problems.push(Problem::new(kind, format!("At the listener, {}", trouble.text), advice));
         }
     }
-    problems.extend(declared_sessions::of_lost_results(listener, status.node.runtime_ms));
-    problems.extend(declared_sessions::of_listed(listener, status.node.runtime_ms));
-    problems.extend(declared_sessions::of_undeclared(listener));
+    problems.extend(declared_sessions::check_lost_results(listener, status.node.runtime_ms));
+    problems.extend(declared_sessions::check_listed(listener, status.node.runtime_ms));
+    problems.extend(declared_sessions::check_undeclared(listener));
 
     let above =
         |micros| status.node.control.as_ref().map_or(0, |control| control.commit_latency.count_from(micros));
@@ -56,7 +56,7 @@ pub(super) fn mention_qos_0(status: &Status, problems: &mut [Problem]) {
 
 /// Returns one problem per standby that cannot forward MQTT clients to the active board. The problem counts
 /// as a stall only in that standby's own status.
-pub(super) fn of_relays(cluster: &ClusterStatus) -> Vec<Problem> {
+pub(super) fn check_relays(cluster: &ClusterStatus) -> Vec<Problem> {
     let problem = |name: &str, why: &str| {
         let text = format!(
             "Clients cannot connect through {name}, because it cannot reach a listener port of the \
@@ -71,7 +71,7 @@ pub(super) fn of_relays(cluster: &ClusterStatus) -> Vec<Problem> {
     own.into_iter().chain(others).collect()
 }
 
-pub(super) fn of_other_users(cluster: &ClusterStatus) -> Option<Problem> {
+pub(super) fn check_other_users(cluster: &ClusterStatus) -> Option<Problem> {
     let other = cluster.boards.iter().find(|board| board.has_other_users)?;
     let advice =
         "After a failover other passwords or rights would apply. Copy one board's files to all others.";
@@ -185,7 +185,8 @@ mod tests {
         let undeclared = json!([{ "id": "west-shop-hub", "queued": 5 }, { "id": "west-shop-log" }]);
         let listener = json!({ "undeclared": undeclared });
         assert_eq!(headline(&listener), "Running, but 1 problem needs attention");
-        let problem = declared_sessions::of_undeclared(&serde_json::from_value(listener).unwrap()).unwrap();
+        let problem =
+            declared_sessions::check_undeclared(&serde_json::from_value(listener).unwrap()).unwrap();
         assert!(problem.text.ends_with("for `west-shop-hub` (5 queued), `west-shop-log`"), "{problem:?}");
     }
 
@@ -221,7 +222,8 @@ mod tests {
         ];
         let listener = json!({ "older_boards": ["attic"], "troubles": troubles });
         let workers = json!([{ "sessions": [{ "listener": listener }] }]);
-        let problems = of_listener(&json!({ "node": { "runtime_ms": 700_000 }, "workers": workers }).into());
+        let problems =
+            check_listener(&json!({ "node": { "runtime_ms": 700_000 }, "workers": workers }).into());
         assert_eq!(
             problems.into_iter().map(|problem| problem.kind).collect::<Vec<_>>(),
             ["listener-waits", "listener-full"]

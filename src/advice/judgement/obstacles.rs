@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, FaultStatus};
 use fogfun_core::admin::{FaultKind, ProgramState, Status};
 
-use super::{AlarmKind, GRACE_MS, Platform, Problem, THIS_BOARD, because, judge, of_programs, pod};
+use super::{AlarmKind, GRACE_MS, Platform, Problem, THIS_BOARD, because, check_programs, judge, pod};
 
 /// Returns the faults of this board's programs and calls that would keep it from serving.
 pub fn seen(status: &Status) -> Vec<FaultStatus> {
-    let Some(replica) = status.node.replicas.first() else { return of_own_functions(status) };
+    let Some(replica) = status.node.replicas.first() else { return find_own_faults(status) };
     // All boards call the same `fogfun replica` processes, so their failures count against this board only if
     // it can use none of them.
     let mut own = status.clone();
     own.workers.iter_mut().for_each(|worker| worker.endpoints.retain(|endpoint| endpoint.program.is_none()));
-    let mut obstacles = of_own_functions(&own);
+    let mut obstacles = find_own_faults(&own);
     if status.node.replicas.iter().all(|replica| replica.is_down && replica.trouble_ms >= GRACE_MS) {
         let text = because("No replica serves".to_owned(), replica.trouble.as_deref().unwrap_or_default());
         obstacles.push(FaultStatus { kind: FaultKind::NoFunctions, text });
@@ -24,9 +24,9 @@ pub fn seen(status: &Status) -> Vec<FaultStatus> {
     obstacles
 }
 
-fn of_own_functions(status: &Status) -> Vec<FaultStatus> {
+fn find_own_faults(status: &Status) -> Vec<FaultStatus> {
     let node = &status.node;
-    let problems = if node.serving { judge(status, 0).problems } else { of_programs(node, &[]) };
+    let problems = if node.serving { judge(status, 0).problems } else { check_programs(node, &[]) };
     // If a message crashed the program, a takeover does not help: the next board would get the same message,
     // and count its attempts from zero.
     let mut absent = node.programs.iter().filter(|program| program.state != ProgramState::Serving);
@@ -47,8 +47,8 @@ fn of_own_functions(status: &Status) -> Vec<FaultStatus> {
 }
 
 /// Returns one problem per reason why boards could not take over, however many boards share it. Omits damage,
-/// which `of_faults` reports, and this board's reasons that are already in `reported`.
-pub(super) fn of_obstacles(cluster: &ClusterStatus, reported: &[Problem]) -> Vec<Problem> {
+/// which `check_faults` reports, and this board's reasons that are already in `reported`.
+pub(super) fn check_obstacles(cluster: &ClusterStatus, reported: &[Problem]) -> Vec<Problem> {
     let is_reported = |board: &BoardStatus, kind: &FaultKind| {
         let describes = |problem: &Problem| match kind {
             FaultKind::NoBroker => matches!(problem.kind, AlarmKind::Disconnected | AlarmKind::PeerAway),
@@ -64,11 +64,11 @@ pub(super) fn of_obstacles(cluster: &ClusterStatus, reported: &[Problem]) -> Vec
     }
     boards
         .into_iter()
-        .map(|((kind, text), names)| of_obstacle(&kind.into(), text, &names.join(", ")))
+        .map(|((kind, text), names)| describe_obstacle(&kind.into(), text, &names.join(", ")))
         .collect()
 }
 
-fn of_obstacle(kind: &FaultKind, text: &str, names: &str) -> Problem {
+fn describe_obstacle(kind: &FaultKind, text: &str, names: &str) -> Problem {
     let (when, advice) = match kind {
         FaultKind::NoBroker => ("", "Check the broker, and the network, password and certificates there."),
         FaultKind::FunctionsFail => {
@@ -86,7 +86,7 @@ fn of_obstacle(kind: &FaultKind, text: &str, names: &str) -> Problem {
 }
 
 /// Reports the boards that run another binary or program than this one.
-pub(super) fn of_other_code(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
+pub(super) fn check_other_code(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
     let others = cluster.boards.iter().filter(|board| !board.other_code.is_empty());
     let reported =
         |board: &BoardStatus| format!("{} runs a different {}", board.name, board.other_code.join(", "));

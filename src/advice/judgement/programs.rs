@@ -10,16 +10,16 @@ use super::stalls::StalledProgram;
 use super::{AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixTimeConverter, because};
 
 /// Returns one problem per program that keeps exiting or hanging, or that runs without serving.
-pub(super) fn of_programs(node: &HostStatus, stalls: &[StalledProgram<'_>]) -> Vec<Problem> {
+pub(super) fn check_programs(node: &HostStatus, stalls: &[StalledProgram<'_>]) -> Vec<Problem> {
     let problem = |program: &ProgramStatus| {
         let halts = stalls.iter().any(|stall| stall.program == program.program);
-        Some(Problem { halts, ..ProgramFault::of(program)?.problem(program) })
+        Some(Problem { halts, ..ProgramFault::from_status(program)?.problem(program) })
     };
     node.programs.iter().filter_map(problem).collect()
 }
 
 /// Returns one problem per distinct error of the `fogfun replica` processes, however many of them have it.
-pub(super) fn of_replicas(node: &HostStatus) -> Vec<Problem> {
+pub(super) fn check_replicas(node: &HostStatus) -> Vec<Problem> {
     let mut urls = BTreeMap::<&str, Vec<&str>>::new();
     for replica in node.replicas.iter().filter(|replica| replica.trouble_ms >= GRACE_MS) {
         if let Some(trouble) = &replica.trouble {
@@ -35,7 +35,7 @@ pub(super) fn of_replicas(node: &HostStatus) -> Vec<Problem> {
 }
 
 /// Returns a problem if a proxy in front of the `fogfun replica` processes refuses a call.
-pub(super) fn of_refused_call(status: &Status) -> Option<Problem> {
+pub(super) fn check_refused_call(status: &Status) -> Option<Problem> {
     let mut endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     let refused = endpoints.find_map(|endpoint| endpoint.refused.as_ref())?;
     let text = because("A proxy in front of the replicas refuses a call".to_owned(), &refused.cause);
@@ -53,13 +53,13 @@ pub(super) fn slow_replicas(node: &HostStatus) -> String {
 }
 
 /// Returns one problem per program that answers no calls, unless a known fault of the program explains that.
-pub(super) fn of_stalls(
+pub(super) fn check_stalls(
     node: &HostStatus,
     clock: &UnixTimeConverter,
     stalls: &[StalledProgram<'_>],
 ) -> Vec<Problem> {
     let has_fault =
-        |name| node.programs.iter().any(|it| it.program == name && ProgramFault::of(it).is_some());
+        |name| node.programs.iter().any(|it| it.program == name && ProgramFault::from_status(it).is_some());
     stalls
         .iter()
         .filter(|stall| !has_fault(stall.program))
@@ -70,7 +70,7 @@ pub(super) fn of_stalls(
 /// Whether the endpoint is down because of a fault of its program, which is reported as a separate problem.
 pub(super) fn explains_outage(node: &HostStatus, endpoint: &EndpointStatus) -> bool {
     let program = node.programs.iter().find(|program| endpoint.program.as_ref() == Some(&program.program));
-    program.and_then(ProgramFault::of).is_some_and(|fault| fault != ProgramFault::KeepsEnding)
+    program.and_then(ProgramFault::from_status).is_some_and(|fault| fault != ProgramFault::KeepsEnding)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -84,7 +84,7 @@ enum ProgramFault {
 }
 
 impl ProgramFault {
-    fn of(program: &ProgramStatus) -> Option<Self> {
+    fn from_status(program: &ProgramStatus) -> Option<Self> {
         let is_serving = program.state == ProgramState::Serving;
         let ends_again =
             program.ended.is_some() && program.pause_ms.is_some_and(|ms| ms >= ENDS_AGAIN_PAUSE_MS);

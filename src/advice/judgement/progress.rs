@@ -23,17 +23,21 @@ use super::{
 };
 
 /// Reports a stall that none of the `reported` problems explains.
-pub(super) fn of_progress(status: &Status, clock: &UnixTimeConverter, reported: &[Problem]) -> Vec<Problem> {
+pub(super) fn check_progress(
+    status: &Status,
+    clock: &UnixTimeConverter,
+    reported: &[Problem],
+) -> Vec<Problem> {
     // A hung function program explains no stall of commits, clients or egresses, since it blocks none.
     if reported.iter().any(|problem| problem.halts && !problem.kind.is_of_remote_functions()) {
         return Vec::new();
     }
     // A hanging commit also blocks clients and results, so report only the commit.
-    if let Some(problem) = of_commit(status, clock) {
+    if let Some(problem) = check_commit(status, clock) {
         return vec![problem];
     }
-    let results = status.connectors().filter_map(|connector| of_results(connector, clock));
-    of_clients(status, clock).into_iter().chain(results).collect()
+    let results = status.connectors().filter_map(|connector| check_results(connector, clock));
+    check_clients(status, clock).into_iter().chain(results).collect()
 }
 
 /// Describes what has made no progress for a while, but not yet long enough to count as a problem.
@@ -53,7 +57,7 @@ pub(super) fn awaited(status: &Status, clock: &UnixTimeConverter) -> Option<Stri
     Some(format!("{} to send its results", connector.name))
 }
 
-fn of_commit(status: &Status, clock: &UnixTimeConverter) -> Option<Problem> {
+fn check_commit(status: &Status, clock: &UnixTimeConverter) -> Option<Problem> {
     let since = committing_since_ms(status).filter(|since| clock.age_ms(*since) >= HANGS_AFTER_MS)?;
     let text = "Nothing is acknowledged or sent, because a write to storage does not finish".to_owned();
     let advice = "Nothing acknowledged is lost, and the node resumes when the write completes. Check the \
@@ -66,7 +70,7 @@ fn committing_since_ms(status: &Status) -> Option<u64> {
     status.node.control.as_ref()?.committing_since_ms
 }
 
-fn of_clients(status: &Status, clock: &UnixTimeConverter) -> Option<Problem> {
+fn check_clients(status: &Status, clock: &UnixTimeConverter) -> Option<Problem> {
     let shut_out = status.node.shut_out.as_ref()?;
     let grace_ms = if shut_out.is_closed { GRACE_MS } else { HANGS_AFTER_MS };
     if shut_out.for_ms < grace_ms {
@@ -94,7 +98,7 @@ fn of_clients(status: &Status, clock: &UnixTimeConverter) -> Option<Problem> {
     Some(Problem { since_ms, ..problem })
 }
 
-fn of_results(connector: &ConnectorStatus, clock: &UnixTimeConverter) -> Option<Problem> {
+fn check_results(connector: &ConnectorStatus, clock: &UnixTimeConverter) -> Option<Problem> {
     let since = connector.unmoved_since_ms.filter(|since| clock.age_ms(*since) >= RESULTS_STUCK_AFTER_MS)?;
     if has_need_of_its_own(connector, clock) {
         return None;

@@ -8,7 +8,7 @@ use fogfun_core::admin::questions::{FailedQuestions, QuestionFailure};
 use super::{AlarmKind, Problem, Status, UnixTimeConverter, because, short_with_remedy};
 
 /// Returns one problem per cause of failed requests, and per egress or function type that they were sent to.
-pub(super) fn of_questions(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
+pub(super) fn check_questions(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut by_asked = BTreeMap::new();
     for failed in recent_failures(status, clock) {
         by_asked.entry((&failed.asked, failed.cause)).or_insert((0, failed)).0 += failed.count;
@@ -35,11 +35,11 @@ pub(super) fn of_questions(status: &Status, clock: &UnixTimeConverter) -> Vec<Pr
             advice,
         ));
     }
-    problems.extend(of_late_answers(status));
+    problems.extend(check_late_answers(status));
     problems
 }
 
-fn of_late_answers(status: &Status) -> impl Iterator<Item = Problem> {
+fn check_late_answers(status: &Status) -> impl Iterator<Item = Problem> {
     let mut counts = BTreeMap::new();
     for late in status.workers.iter().flat_map(|worker| &worker.late_answers) {
         *counts.entry(&late.asked).or_insert(0) += late.count;

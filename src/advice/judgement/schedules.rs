@@ -2,7 +2,7 @@
 
 use super::{AlarmKind, Problem, Status};
 
-pub(super) fn of_schedules(status: &Status) -> Vec<Problem> {
+pub(super) fn check_schedules(status: &Status) -> Vec<Problem> {
     let waiting = status.schedules().find(|schedule| schedule.waits_for_clock).map(|schedule| {
         let text =
             format!("The clock is not set, so time-of-day schedules such as `{}` do not fire", schedule.name);
@@ -19,10 +19,10 @@ pub(super) fn of_schedules(status: &Status) -> Vec<Problem> {
             a new `name` (in Python and Rust, rename its method).";
         Some(Problem::new(AlarmKind::ClockSetBack, text, advice))
     });
-    waiting.into_iter().chain(ahead).chain(of_uncounted_downtime(status)).collect()
+    waiting.into_iter().chain(ahead).chain(check_uncounted_downtime(status)).collect()
 }
 
-fn of_uncounted_downtime(status: &Status) -> Option<Problem> {
+fn check_uncounted_downtime(status: &Status) -> Option<Problem> {
     let kind = AlarmKind::DowntimeNotCounted;
     if status.is_on_flink() || !status.node.events.contains_key(&kind.to_string()) {
         return None;
@@ -44,14 +44,14 @@ mod tests {
     fn the_advice_for_an_unset_clock_assumes_no_module_file() {
         let session = json!({ "schedules": [{ "waits_for_clock": true }] });
         let status = Status::from(json!({ "workers": [{ "sessions": [session] }] }));
-        let advice = of_schedules(&status)[0].advice;
+        let advice = check_schedules(&status)[0].advice;
         assert!(advice.contains("schedules.md#the-clock") && !advice.contains("module.yaml"), "{advice}");
     }
 
     #[test]
     fn a_downtime_that_was_not_counted_is_a_problem() {
         let status = Status::from(json!({ "node": { "events": { "downtime-not-counted": 1 } } }));
-        assert_eq!(of_schedules(&status)[0].kind, AlarmKind::DowntimeNotCounted);
-        assert_eq!(of_schedules(&Status::default()), []);
+        assert_eq!(check_schedules(&status)[0].kind, AlarmKind::DowntimeNotCounted);
+        assert_eq!(check_schedules(&Status::default()), []);
     }
 }

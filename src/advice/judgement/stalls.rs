@@ -31,12 +31,12 @@ pub(super) fn find<'a>(status: &'a Status, clock: &UnixTimeConverter) -> Vec<Sta
     let has_replicas = !status.node.replicas.is_empty();
     by_program
         .iter()
-        .filter_map(|(program, endpoints)| StalledProgram::of(program, endpoints, has_replicas, clock))
+        .filter_map(|(program, endpoints)| StalledProgram::new(program, endpoints, has_replicas, clock))
         .collect()
 }
 
 impl<'a> StalledProgram<'a> {
-    fn of(
+    fn new(
         program: &'a str,
         endpoints: &[&'a EndpointStatus],
         has_replicas: bool,

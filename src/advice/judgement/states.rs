@@ -7,29 +7,31 @@ use fogfun_core::admin::{Action, Migration, NameCheck, RenameStatus, UnusedAttri
 
 use super::{AlarmKind, Problem, Status, because};
 
-pub(super) fn of_states(status: &Status) -> Vec<Problem> {
-    let mut problems = Vec::from_iter(of_migration(status));
+pub(super) fn check_states(status: &Status) -> Vec<Problem> {
+    let mut problems = Vec::from_iter(check_migration(status));
     let mut seen = Vec::new();
     for rename in status.workers.iter().flat_map(|worker| &worker.renames) {
         if !seen.contains(&rename) {
             seen.push(rename);
-            problems.push(of_rename(status, rename));
+            problems.push(describe_rename(status, rename));
         }
     }
     let has_classes = status.node.programs.iter().any(|program| serves_classes(&program.program));
     for unused in &status.node.unused_states {
         // The advice differs for Python classes. A node that uses `--replicas` lists no programs, so also
         // check the program that is recorded with the states.
-        problems
-            .push(of_unused(unused, has_classes || unused.program.as_deref().is_some_and(serves_classes)));
+        problems.push(describe_unused(
+            unused,
+            has_classes || unused.program.as_deref().is_some_and(serves_classes),
+        ));
     }
     let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     let attributes: BTreeSet<_> = endpoints.flat_map(|endpoint| &endpoint.unused_attributes).collect();
-    problems.extend(attributes.into_iter().map(of_unused_attribute));
+    problems.extend(attributes.into_iter().map(describe_unused_attribute));
     problems
 }
 
-fn of_rename(
+fn describe_rename(
     status: &Status,
     RenameStatus { rename, is_declared, problem, name_check }: &RenameStatus,
 ) -> Problem {
@@ -75,7 +77,7 @@ fn of_rename(
 
 /// Reports stored states that no function reads. The usual cause is a rename, so the suggested command
 /// renames them, with a placeholder for the new name.
-fn of_unused(unused: &UnusedStates, has_classes: bool) -> Problem {
+fn describe_unused(unused: &UnusedStates, has_classes: bool) -> Problem {
     let (placeholder, advice) = match unused.name {
         Some(_) if has_classes => (
             "NEW_NAME",
@@ -102,7 +104,9 @@ fn of_unused(unused: &UnusedStates, has_classes: bool) -> Problem {
     Problem::new(AlarmKind::StatesUnused, unused.text(), advice).with_command(&rename.command())
 }
 
-fn of_unused_attribute(UnusedAttribute { function_type, state, attribute }: &UnusedAttribute) -> Problem {
+fn describe_unused_attribute(
+    UnusedAttribute { function_type, state, attribute }: &UnusedAttribute,
+) -> Problem {
     let text = format!(
         "The state `{state}` of {function_type} was read with the attribute `{attribute}`, which its dataclass does not declare"
     );
@@ -110,7 +114,7 @@ fn of_unused_attribute(UnusedAttribute { function_type, state, attribute }: &Unu
     Problem::new(AlarmKind::StatesUnused, text, advice)
 }
 
-fn of_migration(status: &Status) -> Option<Problem> {
+fn check_migration(status: &Status) -> Option<Problem> {
     let migration = status.migration()?;
     let text = format!("`{}` is not finished", migration.command);
     if let Some(problem) = &migration.problem {

@@ -18,7 +18,11 @@ use super::questions::recent_failures;
 use super::{AlarmKind, Problem, Status, UnixTimeConverter, followed_by, short_with_remedy};
 
 /// Reports the symptoms that none of the `reported` problems explains.
-pub(super) fn of_symptoms(status: &Status, clock: &UnixTimeConverter, reported: &[Problem]) -> Vec<Problem> {
+pub(super) fn check_symptoms(
+    status: &Status,
+    clock: &UnixTimeConverter,
+    reported: &[Problem],
+) -> Vec<Problem> {
     // A hung program holds up only its functions. Any other stall may explain all lateness and refusals.
     if reported.iter().any(|problem| problem.halts && !problem.kind.is_of_remote_functions()) {
         return Vec::new();
@@ -32,15 +36,15 @@ pub(super) fn of_symptoms(status: &Status, clock: &UnixTimeConverter, reported: 
     }
     let refused = status.refusals().filter(|it| it.is_mostly_refused() && !causes.explain_refusals(&it.name));
 
-    let mut problems = of_small_windows(status, &mut late);
-    problems.extend(late.iter().map(of_late));
-    problems.extend(refused.map(of_refused));
+    let mut problems = check_small_windows(status, &mut late);
+    problems.extend(late.iter().map(describe_late));
+    problems.extend(refused.map(describe_refused));
     problems
 }
 
 /// Removes the queues that a broker's small window holds up from `late`. Returns one problem for each of
 /// their sessions, about the queue that is furthest behind.
-fn of_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Problem> {
+fn check_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Problem> {
     let egress_and_window = |queue: &QueueStatus| {
         let egress =
             status.connectors().find(|it| queue.kind == QueueKind::Results && it.name == queue.name)?;
@@ -69,7 +73,7 @@ fn of_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Problem
              `max_inflight_messages 1000` in mosquitto.conf, and restart it. That helps only with MQTT 5, \
              the default."
         };
-        let symptom = of_late(queue).text;
+        let symptom = describe_late(queue).text;
         let text =
             format!("{symptom}; the session {session} may have only {} in flight", count(window, "result"));
         problems.push(Problem::new(AlarmKind::ResultsLate, text, advice));
@@ -81,7 +85,7 @@ fn of_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Problem
 /// the disk's sync time limits its rate.
 pub const AMPLE_WINDOW: u16 = 100;
 
-fn of_late(queue: &QueueStatus) -> Problem {
+fn describe_late(queue: &QueueStatus) -> Problem {
     let (kind, advice) = match queue.kind {
         QueueKind::Mailboxes | QueueKind::Timers => (
             AlarmKind::FunctionBehind,
@@ -122,7 +126,7 @@ fn of_late(queue: &QueueStatus) -> Problem {
     Problem { command, ..Problem::new(kind, text, advice) }
 }
 
-fn of_refused(RefusalStatus { name, all, refused, reason }: &RefusalStatus) -> Problem {
+fn describe_refused(RefusalStatus { name, all, refused, reason }: &RefusalStatus) -> Problem {
     let place = if name == LISTENER_NAME { "the listener" } else { name };
     let text =
         format!("At {place}, {} of the last {} messages were refused", grouped(*refused), grouped(*all));

@@ -28,7 +28,7 @@ fn hub(declared: &[Value], left_out: &[Value]) -> Status {
 fn judged(changes: &[Value]) -> String {
     let sessions: Vec<_> = changes.iter().map(|changes| session("north", changes)).collect();
     let status = hub(&sessions, &[]);
-    let sites = of(&status).unwrap();
+    let sites = summarise(&status).unwrap();
     format!("{} {}", sites[0].health().as_str(), sites[0].detail())
 }
 
@@ -105,7 +105,7 @@ fn a_site_with_another_client_id_is_connected_and_has_one_need_that_names_both_i
     let client = json!({ "id": "north-store-hub", "user": "north", "address": "10.0.0.1:1" });
     let listener = status.workers[0].connectors[0].listener.as_mut().unwrap();
     listener.undeclared.push(serde_json::from_value(client).unwrap());
-    assert!(of(&status).unwrap()[0].is_connected);
+    assert!(summarise(&status).unwrap()[0].is_connected);
     let texts: Vec<_> = judge(&status, 0).problems.into_iter().map(|problem| problem.text).collect();
     assert_eq!(
         texts,
@@ -119,7 +119,7 @@ fn a_site_whose_records_the_hub_skips_needs_the_owner_unless_another_method_take
     let ids = json!([{ "id": "north", "reason": "t: why" }]);
     let method = json!({ "function_type": "a/f", "name": "m", "has_taken_record": true, "skipped_ids": ids });
     status.workers[0].endpoints.push(serde_json::from_value(json!({ "methods": [method] })).unwrap());
-    let sites = of(&status).unwrap();
+    let sites = summarise(&status).unwrap();
     assert_eq!(summary(&sites), "1 of 2 sites is well, 1 has its records skipped");
     assert_eq!(sites[0].detail(), "sends records that `m` of a/f skips, for example on t: why");
     let headline = judge(&status, 0).headline;
@@ -139,7 +139,7 @@ fn the_worst_sites_come_first_and_are_named_among_thousands() {
     sessions.push(session("x", &stalled()));
     sessions.push(session("y", &json!({ "away_since_ms": 0 })));
     let status = hub(&sessions, &[json!({ "user": "z", "why": "no room" })]);
-    let sites = of(&status).unwrap();
+    let sites = summarise(&status).unwrap();
     assert_eq!(
         summary(&sites),
         "2,000 of 2,004 sites are well, 1 is unknown, 3 need attention: `z`, `y`, `x`"

@@ -35,7 +35,7 @@ enum BoardState {
 }
 
 impl BoardState {
-    fn of(copy: &ReplicaSummary, all: &[ReplicaSummary]) -> Self {
+    fn new(copy: &ReplicaSummary, all: &[ReplicaSummary]) -> Self {
         if copy.away_ms.is_some() {
             Self::Unreachable
         } else if copy.serves {
@@ -57,7 +57,7 @@ impl BoardState {
 }
 
 pub(super) fn show(arguments: &arguments::ClusterStatus) -> Result<Exit, Failure> {
-    let status = status::of_running(&arguments.data)?;
+    let status = status::ask_running_node(&arguments.data)?;
     let copies = copies(&status.node);
     let judgement = judge(&status, wall_ms());
     if arguments.json {
@@ -84,7 +84,7 @@ fn exit_of(node: &HostStatus, copies: &[ReplicaSummary], judgement: &HealthRepor
 fn json_of(node: &HostStatus, copies: &[ReplicaSummary], judgement: &HealthReport) -> Value {
     let board = |copy: &ReplicaSummary| {
         let mut board = json!(copy);
-        board["state"] = json!(BoardState::of(copy, copies));
+        board["state"] = json!(BoardState::new(copy, copies));
         board
     };
     let cluster = node.cluster.clone().unwrap_or_default();
@@ -130,7 +130,7 @@ fn print_text(status: &Status, copies: &[ReplicaSummary], judgement: &HealthRepo
 /// which is the version of the queried board.
 fn describe(copy: &ReplicaSummary, copies: &[ReplicaSummary], version: Option<&str>) -> String {
     let away = duration(copy.away_ms.unwrap_or(0));
-    let state = match BoardState::of(copy, copies) {
+    let state = match BoardState::new(copy, copies) {
         BoardState::Unreachable if copy.heard_by.is_empty() => format!("unreachable for {away}"),
         BoardState::Unreachable => {
             format!("unreachable from here for {away}, but reached by {}", copy.heard_by.join(", "))
@@ -206,7 +206,7 @@ mod tests {
         ];
         let all = cases.clone().map(|(copy, _)| copy);
         for (copy, keyword) in cases {
-            assert_eq!(json!(BoardState::of(&copy, &all)), keyword);
+            assert_eq!(json!(BoardState::new(&copy, &all)), keyword);
         }
     }
 
@@ -214,7 +214,7 @@ mod tests {
     fn without_an_active_board_a_standby_may_lack_commits() {
         let copies =
             [ReplicaSummary::default(), ReplicaSummary { away_ms: Some(1), ..ReplicaSummary::default() }];
-        assert_eq!(json!(BoardState::of(&copies[0], &copies)), "unknown");
+        assert_eq!(json!(BoardState::new(&copies[0], &copies)), "unknown");
         assert!(describe(&copies[0], &copies, None).ends_with("unless an unreachable board has more"));
     }
 }

@@ -39,7 +39,7 @@ pub(super) fn run(ClusterHandOver { name, data }: &ClusterHandOver) -> Result<()
 }
 
 fn is_active(name: &str, data: &Path) -> Result<bool, Failure> {
-    let node = status::of_running(data)?.node;
+    let node = status::ask_running_node(data)?.node;
     let Some(cluster) = node.cluster else { return Ok(false) };
     Ok(cluster.serves.as_deref() == Some(name) || node.serving && cluster.own_name == name)
 }

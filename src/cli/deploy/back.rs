@@ -92,7 +92,7 @@ impl FetchedVersion {
     ) -> Result<Application, Failure> {
         let has_mosquitto = self.path("logins").exists();
         let old =
-            StoredSettings::of_variables(&self.text("variables"), settings.mode, has_mosquitto, boards)?;
+            StoredSettings::from_variables(&self.text("variables"), settings.mode, has_mosquitto, boards)?;
         let of_boards = newest(boards).and_then(|board| board.names.first());
         let name =
             if settings.name.is_empty() { of_boards.unwrap_or(&settings.name) } else { &settings.name };

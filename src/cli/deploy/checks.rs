@@ -50,7 +50,7 @@ pub(super) fn run(
 
 /// Checks the application folder's environment variables, and that `--unset` names nothing that the folder
 /// would set again.
-pub(super) fn of_variables(
+pub(super) fn check_variables(
     settings: &DeploySettings,
     own: &Variables,
     has_file: &dyn Fn(&str) -> bool,
@@ -88,7 +88,7 @@ pub(super) fn of_variables(
 
 /// Returns an error text if a board was deployed as part of another site. A board that was deployed without a
 /// site may move to one once the top-level `deploy.conf` lists no boards (`has_home` is false).
-pub(super) fn of_site(settings: &DeploySettings, has_home: bool, boards: &[BoardFacts]) -> Option<String> {
+pub(super) fn check_site(settings: &DeploySettings, has_home: bool, boards: &[BoardFacts]) -> Option<String> {
     if settings.allows_new_user {
         return None;
     }
@@ -112,7 +112,7 @@ pub(super) fn of_site(settings: &DeploySettings, has_home: bool, boards: &[Board
 
 /// Refuses a change of the MQTT user with which the node logs in at a named broker. At a hub, each user is a
 /// site, so the board would take over another site's sessions.
-pub(super) fn of_logins(
+pub(super) fn check_logins(
     settings: &DeploySettings,
     running: &ModuleSummary,
     new: &ModuleSummary,

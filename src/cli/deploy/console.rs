@@ -17,19 +17,19 @@ impl Console {
         match self {
             Self::Output => print(text),
             Self::Errors => print_error(text),
-            Self::Site(name) => print(&of_site(name, text)),
+            Self::Site(name) => print(&prefix_with_site(name, text)),
         }
     }
 
     pub(crate) fn warn(&self, text: &str) {
         match self {
             Self::Output | Self::Errors => print_error(text),
-            Self::Site(name) => print_error(&of_site(name, text)),
+            Self::Site(name) => print_error(&prefix_with_site(name, text)),
         }
     }
 }
 
-fn of_site(name: &str, text: &str) -> String {
+fn prefix_with_site(name: &str, text: &str) -> String {
     let lines: Vec<String> =
         text.trim_start_matches('\n').lines().map(|line| format!("{name} | {line}")).collect();
     if lines.is_empty() { format!("{name} |") } else { lines.join("\n") }

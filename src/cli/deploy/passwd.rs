@@ -126,7 +126,7 @@ fn require_boards(settings: &DeploySettings, survey: &BoardSurvey) -> Result<(),
 fn find_list(name: &str, mode: BackendChoice, survey: &BoardSurvey) -> Result<UserList, Failure> {
     let names = survey.names_of_user_lists(mode);
     if names.iter().any(|known| known == name) {
-        return Ok(UserList::of_boards(name, &survey.boards).unwrap_or_default());
+        return Ok(UserList::from_boards(name, &survey.boards).unwrap_or_default());
     }
     let remedy = match names.is_empty() {
         true => "Set the listener's `usersFile` in module.yaml, and run `fogfun deploy`.".to_owned(),
@@ -143,7 +143,7 @@ fn deploy_again(
     list: UserList,
 ) -> Result<(), Failure> {
     let mut source =
-        ApplicationSource::of_boards(FetchedVersion::running(ssh, &survey.boards)?, &settings, survey)?;
+        ApplicationSource::from_boards(FetchedVersion::running(ssh, &survey.boards)?, &settings, survey)?;
     source.application.user_lists.insert(name, list);
     settings.name.clone_from(&source.application.name);
     Ok(CheckedUpdate::prepare(ssh, &settings, survey, &source, Vec::new())?.roll_out()?)

@@ -143,7 +143,7 @@ impl<'s> SnapshotDirectories<'s> {
 
     /// Whether the board creates its directory if that is missing, and must be able to write there.
     pub(crate) fn is_set_up_by(&self, board: &BoardFacts, settings: &DeploySettings) -> bool {
-        let Some(place) = self.of(board) else { return false };
+        let Some(place) = self.find(board) else { return false };
         if board.deployed.snapshots.as_ref() == Some(&place.path)
             || matches!(place.condition, PathState::Failed(_))
         {
@@ -160,7 +160,7 @@ impl<'s> SnapshotDirectories<'s> {
 
     /// Whether `--snapshots` names the board's present directory again, which its mounted share lacks.
     pub(crate) fn is_created_again_by(&self, board: &BoardFacts, settings: &DeploySettings) -> bool {
-        let Some(place) = self.of(board) else { return false };
+        let Some(place) = self.find(board) else { return false };
         let is_present = board.deployed.snapshots.as_ref() == Some(&place.path);
         settings.names_snapshots
             && is_present
@@ -169,7 +169,7 @@ impl<'s> SnapshotDirectories<'s> {
     }
 
     pub(crate) fn has_dead_mount(&self, board: &BoardFacts) -> bool {
-        self.of(board).is_some_and(|place| place.has_dead_mount)
+        self.find(board).is_some_and(|place| place.has_dead_mount)
     }
 
     pub(crate) fn warnings(&self, settings: &DeploySettings) -> Vec<String> {
@@ -210,7 +210,7 @@ impl<'s> SnapshotDirectories<'s> {
         Some(format!("warning: {} has nothing mounted at or above {}, so {effect}.", board.login, place.path))
     }
 
-    fn of(&self, board: &BoardFacts) -> Option<&SnapshotPathFacts> {
+    fn find(&self, board: &BoardFacts) -> Option<&SnapshotPathFacts> {
         self.0.iter().find(|(it, _)| it.login == board.login).map(|(_, place)| place)
     }
 

@@ -30,7 +30,7 @@ pub(crate) struct ApplicationSource {
 }
 
 impl ApplicationSource {
-    pub(crate) fn of_folder(settings: &DeploySettings, survey: &BoardSurvey) -> Result<Self, Failure> {
+    pub(crate) fn from_folder(settings: &DeploySettings, survey: &BoardSurvey) -> Result<Self, Failure> {
         let remembered = StoredSettings::remembered(settings.mode, &survey.boards)?;
         let mut of_site = settings.site.own_names()?;
         // The first `deploy` creates the devices' password file. Listing it among the site's own files would
@@ -49,7 +49,7 @@ impl ApplicationSource {
         let mut shared = own.clone();
         own.retain(|name, _| !missing.contains(name));
         let has_file = |name: &str| settings.site.find(name).exists() && !missing.contains(name);
-        checks::of_variables(settings, &own, &has_file)?;
+        checks::check_variables(settings, &own, &has_file)?;
         settings.mode.backend().check_variables(&own)?;
         shared.retain(|name, _| settings.unset.contains(name));
         own.extend(shared);
@@ -65,7 +65,7 @@ impl ApplicationSource {
         Ok(Self { application, remembered, kept, packed: None })
     }
 
-    pub(crate) fn of_boards(
+    pub(crate) fn from_boards(
         packed: FetchedVersion,
         settings: &DeploySettings,
         survey: &BoardSurvey,
@@ -73,7 +73,7 @@ impl ApplicationSource {
         let remembered = StoredSettings::remembered(settings.mode, &survey.boards)?;
         let mut application = packed.application(settings, &remembered, &survey.boards)?;
         for name in survey.names_of_user_lists(settings.mode) {
-            let list = UserList::of_boards(&name, &survey.boards);
+            let list = UserList::from_boards(&name, &survey.boards);
             application.user_lists.extend(list.map(|list| (name, list)));
         }
 
@@ -108,7 +108,7 @@ impl ApplicationSource {
         let mut differences = before.changes(&after, &self.kept);
         differences.extend(application.changes_of_users.iter().cloned());
         if let Some(list) = survey.running.users_file.as_ref().filter(|name| !bundle.has_file(name)) {
-            let names = UserList::of_boards(list, &survey.boards).unwrap_or_default().names();
+            let names = UserList::from_boards(list, &survey.boards).unwrap_or_default().names();
             differences.push(ChangeEffect::Remove.on(ChangeSubject::Users { list: list.clone(), names }));
         }
         for name in newest(&survey.boards).iter().flat_map(|board| &board.deployed.folder) {

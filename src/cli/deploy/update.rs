@@ -191,14 +191,14 @@ fn load(
         return Err(refusal(&[problem]));
     }
     let has_home = !DeploySettings::read(&Site::default())?.boards.is_empty();
-    if let Some(problem) = checks::of_site(settings, has_home, &survey.boards) {
+    if let Some(problem) = checks::check_site(settings, has_home, &survey.boards) {
         return Err(refusal(&[problem]));
     }
     let source = if !arguments.back {
-        ApplicationSource::of_folder(settings, survey)
+        ApplicationSource::from_folder(settings, survey)
     } else if survey.problems.is_empty() {
         FetchedVersion::previous(ssh, &survey.boards)
-            .and_then(|packed| ApplicationSource::of_boards(packed, settings, survey))
+            .and_then(|packed| ApplicationSource::from_boards(packed, settings, survey))
     } else {
         return Err(refusal(&survey.problems));
     };
@@ -246,7 +246,7 @@ impl<'u> CheckedUpdate<'u> {
 
         let findings = checks::run(settings, application, &files, boards);
         let mut problems = [survey.problems.clone(), findings.problems].concat();
-        problems.extend(checks::of_logins(settings, &survey.running, &application.outline));
+        problems.extend(checks::check_logins(settings, &survey.running, &application.outline));
         if let Some(shared) = application.shared_address
             && problems.is_empty()
         {
@@ -330,7 +330,7 @@ impl<'u> CheckedUpdate<'u> {
     }
 
     fn announce(&self, written: &DeploySettings) {
-        let mut texts = report::of_differences(&self.source.differences(&self.bundle, self.survey));
+        let mut texts = report::describe_differences(&self.source.differences(&self.bundle, self.survey));
         texts.extend(report::announcements(self.settings, &self.source.remembered, &self.bundle.values));
         texts.extend(devices::announce(
             self.settings,

@@ -65,7 +65,7 @@ pub(crate) struct NewFailure {
 }
 
 impl Baseline {
-    pub(crate) fn of(status: &Status) -> Self {
+    pub(crate) fn new(status: &Status) -> Self {
         let kinds = |function_type| causes(status, function_type).iter().map(|it| kind(it)).collect();
         let calls = u128::from(calls(status));
         Self {
@@ -78,7 +78,7 @@ impl Baseline {
 
     /// Returns this baseline with the failures in `status` added as known ones.
     pub(crate) fn with_known_failures(mut self, status: &Status) -> Self {
-        for (function_type, kinds) in Self::of(status).failures {
+        for (function_type, kinds) in Self::new(status).failures {
             let known = self.failures.entry(function_type).or_default();
             known.extend(kinds);
             known.sort();
@@ -92,7 +92,11 @@ impl Baseline {
     pub(crate) fn review(&self, now: &Status) -> Option<Self> {
         let failures = self.new_failures(now);
         let is_broken = failures.iter().any(|failure| !has_completed_call(now, &failure.function_type));
-        is_broken.then(|| Self { failures: self.failures.clone(), has_frequent_calls: true, ..Self::of(now) })
+        is_broken.then(|| Self {
+            failures: self.failures.clone(),
+            has_frequent_calls: true,
+            ..Self::new(now)
+        })
     }
 
     pub(crate) fn encode(&self) -> String {

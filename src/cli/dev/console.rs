@@ -62,7 +62,7 @@ impl MqttConsole {
     }
 
     async fn serve(&self, client_id: &str) -> Result<(), ClientError> {
-        let (mut client, ack) = BrokerDialer::of(&self.session).connect(self.connect(client_id)).await?;
+        let (mut client, ack) = BrokerDialer::new(&self.session).connect(self.connect(client_id)).await?;
         client.send(&[self.subscribe()]).await?;
 
         // One request is in flight at a time, so one packet id suffices.
@@ -100,7 +100,7 @@ impl MqttConsole {
     }
 
     fn connect(&self, client_id: &str) -> Connect {
-        let connect = Connect::of_session(&self.session, client_id.to_owned());
+        let connect = Connect::from_session(&self.session, client_id.to_owned());
         Connect { packet_bytes_max: Some(PACKET_BYTES_MAX), ..connect.clean() }
     }
 
@@ -115,6 +115,6 @@ pub(crate) fn end_session(
     session: &DeclaredSettings<SessionConfig>,
     identity: u64,
 ) -> Result<(), ClientError> {
-    let connect = Connect::of_session(session, session.client_id_of(identity));
-    smol::block_on(BrokerDialer::of(session).end_session(connect))
+    let connect = Connect::from_session(session, session.client_id_of(identity));
+    smol::block_on(BrokerDialer::new(session).end_session(connect))
 }

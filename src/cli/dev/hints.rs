@@ -17,13 +17,13 @@ pub(super) struct KafkaHints {
 
 impl KafkaHints {
     #[cfg(not(feature = "kafka"))]
-    pub(super) fn of(_: &Specification, _: DevMode) -> Self {
+    pub(super) fn new(_: &Specification, _: DevMode) -> Self {
         Self::default()
     }
 
     #[cfg(feature = "kafka")]
-    pub(super) fn of(module: &Specification, mode: DevMode) -> Self {
-        let all = module.of_kind::<fogfun_kafka::config::KafkaConfig>();
+    pub(super) fn new(module: &Specification, mode: DevMode) -> Self {
+        let all = module.connectors_of_kind::<fogfun_kafka::config::KafkaConfig>();
         let first = all.iter().find_map(|(_, kafka)| Some((kafka, kafka.topics_read().first()?)));
         if mode == DevMode::DryRun {
             // In a dry run the egresses print their records. No `kcat` command is suggested, because its
@@ -42,7 +42,7 @@ impl KafkaHints {
 /// The egresses that send HTTP requests.
 #[cfg(feature = "http")]
 pub(super) fn http_egresses(module: &Specification) -> Vec<TypeName> {
-    let all = module.of_kind::<fogfun_http::egress::EgressConfig>();
+    let all = module.connectors_of_kind::<fogfun_http::egress::EgressConfig>();
     all.iter().map(|(_, egress)| egress.name.clone()).collect()
 }
 
@@ -61,7 +61,7 @@ mod tests {
                     spec: {id: a/in, address: 'k:1', topics: [{topic: t, format: json, targets: [a/f]}]}\n---\n\
                     kind: io.statefun.kafka.v1/egress\nspec: {id: a/out, address: 'k:1', topic: out}";
         let module = Specification::parse("m", yaml, &|_| None).unwrap();
-        let command = KafkaHints::of(&module, DevMode::Live).kcat.unwrap();
+        let command = KafkaHints::new(&module, DevMode::Live).kcat.unwrap();
         assert_eq!(command, r#"echo 'kitchen:{"your_field": 1}' | kcat -P -K: -b k:1 -t t"#);
     }
 }

@@ -50,7 +50,7 @@ use crate::loading::module_file::ModuleFile;
 use crate::loading::review::Review;
 
 pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
-    let mode = DevMode::of(arguments)?;
+    let mode = DevMode::from_arguments(arguments)?;
     load::page_address(&arguments.page)?;
     let board = loading::board::load(&arguments.board)?;
     let directory = arguments.module.as_deref().and_then(Path::parent).filter(|path| path.is_dir());

@@ -14,7 +14,7 @@ pub(super) enum DevMode {
 }
 
 impl DevMode {
-    pub(super) fn of(arguments: &Dev) -> Result<Self, Failure> {
+    pub(super) fn from_arguments(arguments: &Dev) -> Result<Self, Failure> {
         match (arguments.dry_run, arguments.live) {
             (true, true) => Err(Failure::usage("give --dry-run or --live, not both")),
             (true, false) => Ok(Self::DryRun),

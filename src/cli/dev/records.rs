@@ -95,9 +95,10 @@ impl RecordConsoles {
 
         self.connections.clear();
         self.is_prompt_due = true;
-        self.clocks = specification.of_kind().into_iter().map(|(_, config)| config).collect();
-        self.http_connectors = specification.of_kind().into_iter().map(|(_, config)| config).collect();
-        self.kafka = KafkaHints::of(specification, mode);
+        self.clocks = specification.connectors_of_kind().into_iter().map(|(_, config)| config).collect();
+        self.http_connectors =
+            specification.connectors_of_kind().into_iter().map(|(_, config)| config).collect();
+        self.kafka = KafkaHints::new(specification, mode);
         if mode == DevMode::DryRun {
             self.prepare_dry_run(specification);
             return Ok(());

@@ -17,7 +17,7 @@ pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
     let running =
         ask::running(data, &AdminRequest::Status)?.map(|it| Status::decode(&it).unwrap_or_default());
     let AcceptedDamage { lost, rebuilt } = match &running {
-        Some(status) => of_running(data, loss_of(status))?,
+        Some(status) => accept_on_running_node(data, loss_of(status))?,
         None => repair::accept(data, Duration::ZERO)?,
     };
 
@@ -57,7 +57,7 @@ fn loss_of(status: &Status) -> Option<String> {
 
 /// Asks the running node to accept its losses. If its LMDB base is damaged, the node releases the data
 /// directory so that this command can rebuild the base, and then starts again.
-fn of_running(data: &Path, lost: Option<String>) -> Result<AcceptedDamage, Failure> {
+fn accept_on_running_node(data: &Path, lost: Option<String>) -> Result<AcceptedDamage, Failure> {
     let answer = admin::ask(data, &AdminRequest::AcceptDegraded).ok().flatten();
     match answer.map(|answer| AdminReply::decode(answer.as_bytes())) {
         Some(Ok(AdminReply::Done { .. })) => return Ok(AcceptedDamage { lost, rebuilt: None }),

@@ -14,7 +14,7 @@ const MESSAGE_CHARS_MAX: usize = 80;
 /// A longer result or state is abridged to its beginning and the part where old and new value differ.
 const VALUE_CHARS_MAX: usize = 300;
 
-pub(super) fn of_report(report: &ReplayReport) -> Vec<String> {
+pub(super) fn format_report(report: &ReplayReport) -> Vec<String> {
     let records = count(report.inputs, "record");
     let same = count(report.same_results, "result");
     let are = is_or_are(report.same_results);

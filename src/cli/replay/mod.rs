@@ -73,7 +73,7 @@ fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
     let (report, notes) =
         shell::replay(&application, &recording, new.as_mut(), &scratch.path, &mut progress)?;
 
-    print(&lines::of_report(&report).join("\n"));
+    print(&lines::format_report(&report).join("\n"));
     notes.iter().for_each(|note| print(&fit(note, usize::MAX)));
     if report.gaps.count + report.busy.count + report.calls_left_out > 0 {
         print("The calls in the gaps were not compared, so the new code may differ there.");

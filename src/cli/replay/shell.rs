@@ -55,7 +55,7 @@ pub(crate) fn replay(
         compute: ComputeMode::Leader,
         renames: Vec::new(),
     };
-    let new_worker = || Box::new(Worker::new(config.clone(), reader.clone(), notes.of(config.index)));
+    let new_worker = || Box::new(Worker::new(config.clone(), reader.clone(), notes.writer_for(config.index)));
 
     with_programs_in(
         &scratch.join("sockets"),

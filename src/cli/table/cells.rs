@@ -73,7 +73,7 @@ pub(super) fn text_of(cell: &str, kind: &Kind, decimals: DecimalMark) -> Result<
         Kind::Int => number_of(unguarded(trimmed), DecimalMark::Unknown)?,
         _ if is_number(kind) => number_of(unguarded(trimmed), decimals)?,
         Kind::Date | Kind::Timestamp => date_of(trimmed)?,
-        Kind::Time if let Some(time) = of_twelve_hours(trimmed) => time,
+        Kind::Time if let Some(time) = convert_twelve_hours(trimmed) => time,
         Kind::Bool if TRUE_WORDS.iter().any(|word| trimmed.eq_ignore_ascii_case(word)) => "true".to_owned(),
         Kind::Bool if FALSE_WORDS.iter().any(|word| trimmed.eq_ignore_ascii_case(word)) => "false".to_owned(),
         _ => unguarded(cell).to_owned(),
@@ -148,7 +148,7 @@ fn date_of(cell: &str) -> Result<String, String> {
         _ => return Ok(cell.to_owned()),
     };
     let date = format!("{year}-{month:0>2}-{day:0>2}");
-    let time = of_twelve_hours(time).unwrap_or_else(|| time.to_owned());
+    let time = convert_twelve_hours(time).unwrap_or_else(|| time.to_owned());
     Ok(match time.split_once(':') {
         Some((hour, rest)) => format!("{date} {hour:0>2}:{rest}"),
         None if time.is_empty() => date,
@@ -157,7 +157,7 @@ fn date_of(cell: &str) -> Result<String, String> {
 }
 
 /// Converts a time such as `05:30:00 PM`, which a spreadsheet saves in English, to `17:30:00`.
-fn of_twelve_hours(time: &str) -> Option<String> {
+fn convert_twelve_hours(time: &str) -> Option<String> {
     let (clock, half) = time.split_once(' ')?;
     let (hour, rest) = clock.split_once(':')?;
     let hour = hour.parse::<u8>().ok().filter(|hour| (1..=12).contains(hour))? % 12;

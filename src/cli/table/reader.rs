@@ -99,7 +99,7 @@ fn csv_rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
     };
     let columns = columns_of(&names, class).map_err(|error| format!("line {line}: {error}"))?;
     let body = move || records(text, separator).skip(title_rows + 1);
-    let numbers = NumberFormat::of(body(), &columns, decimals);
+    let numbers = NumberFormat::detect(body(), &columns, decimals);
     let filled = body().filter(|(_, record)| record.iter().any(|cell| !cell.trim().is_empty()));
     Ok(Box::new(filled.map(move |(line, record)| {
         if has_unclosed_quote(text, &record) {
@@ -121,7 +121,7 @@ struct NumberFormat {
 }
 
 impl NumberFormat {
-    fn of(
+    fn detect(
         mut records: impl Iterator<Item = (usize, StringRecord)>,
         columns: &[Column<'_>],
         implied: DecimalMark,

@@ -60,7 +60,7 @@ impl Cluster {
             (id.0, board)
         };
         let boards = ids().zip(reaches).map(board).collect();
-        let members = Members::of(ids());
+        let members = Members::new(ids());
         let probe_time = Duration::from_millis(100);
         let mut cluster =
             Self { now, leader: 1, boards, members, sessions, probe_time, moves: Vec::new(), probes: 0 };
@@ -174,7 +174,7 @@ fn a_broker_that_is_away_for_all_moves_nothing() {
 }
 
 #[test]
-fn of_five_boards_one_that_reaches_most_leads() {
+fn a_board_that_reaches_most_of_five_leads() {
     let mut cluster = Cluster::new(&[NONE, NONE, &[true, false], ALL, ALL]);
     cluster.pass(600);
     assert_eq!(cluster.moves(), [4]);

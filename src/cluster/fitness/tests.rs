@@ -94,7 +94,7 @@ impl Cluster {
         let reach = board.failover.peer_info();
         let synced = board.synced;
         let row = PeerInfo { hears: others, obstacles, reach, synced, ..PeerInfo::default() };
-        board.table.handle_timeout(now, row, &Members::of(ALL.map(id)));
+        board.table.handle_timeout(now, row, &Members::new(ALL.map(id)));
         successor
     }
 

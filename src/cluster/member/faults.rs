@@ -8,7 +8,7 @@ use crate::peer_info::BoardFault;
 use crate::replicated::MemberStatus;
 
 /// The faults of this board's storage that need the operator's attention; `None` if there are none.
-pub(super) fn of(
+pub(super) fn detect(
     now: Instant,
     store: Option<&StoreStatus>,
     member: &MemberStatus,

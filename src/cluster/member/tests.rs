@@ -17,7 +17,7 @@ impl Rig {
     /// Board 1 of the voters `1..=boards`, with links to `connected`.
     fn new(boards: u64, connected: &[u64]) -> Self {
         let now = Instant::from_secs(1_000);
-        let members = Members::of((1..=boards).map(BoardId));
+        let members = Members::new((1..=boards).map(BoardId));
         let membership = membership::MembershipSettings {
             boards: members.voters.len(),
             replace_after: Duration::from_secs(600),
@@ -77,8 +77,8 @@ impl Rig {
     }
 
     fn receive_members(&mut self, from: u64, voters: &[u64]) {
-        let members = Members::of(voters.iter().copied().map(BoardId));
-        self.receive(from, Frame::MemberList(MemberList::of(members, true)));
+        let members = Members::new(voters.iter().copied().map(BoardId));
+        self.receive(from, Frame::MemberList(MemberList::new(members, true)));
     }
 
     fn pass(&mut self, time: Duration) {

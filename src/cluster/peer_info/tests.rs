@@ -19,7 +19,7 @@ impl Cluster {
         let boards = (1..=boards).map(BoardId);
         let table = |board| (board, GossipTable::new(now, board, 1_000, PeerInfo::default()));
         let tables = boards.clone().map(table).collect();
-        let members = Members::of(boards);
+        let members = Members::new(boards);
         let links = BTreeSet::new();
         let synced = BTreeMap::new();
         Self { now, tables, links, members, synced, bytes: 0 }
@@ -68,7 +68,7 @@ impl Cluster {
 
     /// Whether `board` has the current row of board `of`.
     fn knows(&self, board: u64, of: u64) -> bool {
-        self.tables[&BoardId(board)].of(BoardId(of)) == Some(&self.peer_info(BoardId(of)))
+        self.tables[&BoardId(board)].get(BoardId(of)) == Some(&self.peer_info(BoardId(of)))
     }
 
     fn is_settled(&self) -> bool {
@@ -86,8 +86,8 @@ fn a_board_hears_through_a_third_of_one_that_it_does_not_hear() {
     assert!(cluster.is_settled());
     cluster.synced.insert(BoardId(3), 7);
     cluster.pass(2, |_| true);
-    assert!(cluster.knows(1, 3), "{:?}", cluster.tables[&BoardId(1)].of(BoardId(3)));
-    let hears = |board: u64| cluster.tables[&BoardId(1)].of(BoardId(board)).unwrap().hears.clone();
+    assert!(cluster.knows(1, 3), "{:?}", cluster.tables[&BoardId(1)].get(BoardId(3)));
+    let hears = |board: u64| cluster.tables[&BoardId(1)].get(BoardId(board)).unwrap().hears.clone();
     assert_eq!([hears(2), hears(3)], [[1, 3].map(BoardId).into(), [BoardId(2)].into()]);
 }
 
@@ -136,7 +136,7 @@ fn a_board_whose_clock_was_set_back_is_believed() {
     cluster.cut(1, 2);
     cluster.link(1, 2);
     cluster.pass(3, |_| true);
-    assert!(cluster.is_settled(), "{:?}", cluster.tables[&BoardId(2)].of(BoardId(1)));
+    assert!(cluster.is_settled(), "{:?}", cluster.tables[&BoardId(2)].get(BoardId(1)));
 }
 
 #[test]
@@ -168,14 +168,14 @@ fn a_later_version_may_say_more() {
     let mut table = GossipTable::new(Instant::MIN, BoardId(1), 1, PeerInfo::default());
     table.handle_gossip(bytes.writer()).unwrap();
     assert_eq!(
-        table.of(BoardId(7)).map(|peer_info| (&peer_info.host[..], peer_info.synced)),
+        table.get(BoardId(7)).map(|peer_info| (&peer_info.host[..], peer_info.synced)),
         Some(("attic", 5))
     );
 }
 
 #[test]
 fn a_repair_withdraws_a_boards_earlier_digests() {
-    let members = Members::of([1, 2, 3].map(BoardId));
+    let members = Members::new([1, 2, 3].map(BoardId));
     let mut table = GossipTable::new(Instant::MIN, BoardId(9), 1, PeerInfo::default());
     let mut differing = |board, number, index, digest, repaired_ms| {
         let position = crate::EntryPosition { term: 1, index };
@@ -209,20 +209,20 @@ fn code_is_compared_by_name() {
 fn support_is_what_all_members_have_and_the_last_result_for_an_unheard_one() {
     const MIB: u64 = 1 << 20;
     let table = |board, row| GossipTable::new(Instant::MIN, BoardId(board), 1, row);
-    let mut own = table(1, PeerInfo::of_this_version(900 * MIB));
-    let newer = PeerInfo { features: Some(u8::MAX), ..PeerInfo::of_this_version(500 * MIB) };
+    let mut own = table(1, PeerInfo::for_this_version(900 * MIB));
+    let newer = PeerInfo { features: Some(u8::MAX), ..PeerInfo::for_this_version(500 * MIB) };
     let released =
-        PeerInfo { features: None, fills_parameters: None, ..PeerInfo::of_this_version(950 * MIB) };
+        PeerInfo { features: None, fills_parameters: None, ..PeerInfo::for_this_version(950 * MIB) };
     for mut other in [table(2, newer), table(3, PeerInfo::default()), table(4, released)] {
         other.handle_opened(BoardId(1));
         own.handle_gossip(&other.poll_output().unwrap().1).unwrap();
     }
     let support = |features, memory_mib: u64| ClusterCapabilities {
         features,
-        sizes: SizeLimits::of_memory(memory_mib * MIB),
+        sizes: SizeLimits::from_memory(memory_mib * MIB),
     };
     let unknown = support(DataFeatures::before(DataFeature::Questions), 700);
-    let found = |boards: &[u64]| own.support(&Members::of(boards.iter().copied().map(BoardId)), unknown);
+    let found = |boards: &[u64]| own.support(&Members::new(boards.iter().copied().map(BoardId)), unknown);
     assert_eq!(found(&[1]), support(DataFeatures::ALL, 900));
     assert_eq!(found(&[1, 2]), support(DataFeatures::ALL, 500));
     assert_eq!(found(&[1, 2, 3]), support(DataFeatures::NONE, 0));

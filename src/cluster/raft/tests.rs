@@ -14,7 +14,7 @@ mod world;
 fn run(seeds: std::ops::Range<u64>, change: impl Fn(&mut Plan)) -> (Option<(u64, String)>, Counts) {
     let mut all = Counts::default();
     for seed in seeds {
-        let mut plan = Plan::of(seed);
+        let mut plan = Plan::from_seed(seed);
         change(&mut plan);
         let world = catch_unwind(AssertUnwindSafe(|| World::new(seed, plan).judge()));
         let wrong = match world {

@@ -31,7 +31,7 @@ struct Board {
 impl Cluster {
     fn new(count: u64) -> Self {
         let now = Instant::from_secs(1000);
-        let members = Members::of((1..=count).map(BoardId));
+        let members = Members::new((1..=count).map(BoardId));
         let folded = FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members };
         let board = |id: u64| {
             let ballot = TermAndVote { term: 1, vote: 0 };

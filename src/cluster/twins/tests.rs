@@ -71,7 +71,7 @@ fn a_restart_is_no_twin_although_an_introduction_of_the_old_process_arrives_late
 }
 
 #[test]
-fn of_twins_that_started_in_the_same_instant_one_yields() {
+fn one_of_two_twins_that_started_in_the_same_instant_yields() {
     let mut lower = TwinDetector::new(at(0), MEMBER, 7);
     let mut higher = TwinDetector::new(at(0), MEMBER, 8);
     for second in 0..u64::from(TIES_MAX) {

@@ -34,7 +34,7 @@ impl EventText {
     }
 
     /// An event about the function type of `address`. It reads `address: reason`.
-    pub fn of_address(address: &Address, reason: &str) -> Self {
+    pub fn from_address(address: &Address, reason: &str) -> Self {
         Self::at(address.function_type().as_str(), address, reason)
     }
 

@@ -21,7 +21,7 @@ pub struct StateFilter {
 
 impl StateFilter {
     /// Selects the states of one address.
-    pub fn of(function_type: String, id: String) -> Self {
+    pub fn new(function_type: String, id: String) -> Self {
         Self { function_type: Some(function_type), id: Some(id), ..Self::default() }
     }
 }

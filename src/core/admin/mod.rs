@@ -245,7 +245,7 @@ pub struct DeadLetterFilter {
 }
 
 impl DeadLetterFilter {
-    pub fn of_key(key: impl Into<String>) -> Self {
+    pub fn from_key(key: impl Into<String>) -> Self {
         Self { key: Some(key.into()), ..Self::default() }
     }
 }

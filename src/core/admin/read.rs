@@ -197,8 +197,8 @@ mod tests {
                 after: Some(text("k")),
                 entries_max: u32::MAX,
             },
-            AdminRequest::DeadLetterCount { letters: DeadLetterFilter::of_key("k") },
-            AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::of_key("k") },
+            AdminRequest::DeadLetterCount { letters: DeadLetterFilter::from_key("k") },
+            AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::from_key("k") },
             AdminRequest::DeadLetterDrop {
                 letters: DeadLetterFilter {
                     key: None,

@@ -432,7 +432,7 @@ pub const FIELDS_OUTBOX: &str = "fogfun/fields";
 impl ConnectorProblem {
     /// Reports that an egress of another kind stored `count` unsent records under this egress's id. `None` if
     /// `count` is 0.
-    pub fn of_other_kind(count: u64, since_ms: u64) -> Option<Self> {
+    pub fn from_other_kind(count: u64, since_ms: u64) -> Option<Self> {
         let text = format!("cannot send {count} results that another kind of egress stored under its id");
         (count > 0).then(|| Self { kind: AlarmKind::OtherKind.into(), text, since_ms })
     }

@@ -30,7 +30,7 @@ impl AdminRequest {
     pub fn key_group(&self) -> Option<KeyGroup> {
         match self {
             Self::RetainedList { .. } => Some(KeyGroup::FIRST),
-            _ => self.id().map(KeyGroup::of),
+            _ => self.id().map(KeyGroup::from_id),
         }
     }
 

@@ -39,7 +39,7 @@ pub struct SessionCleanupPlan {
 impl SessionCleanupPlan {
     /// Describes a removed connector that has no session to delete at its peer. Only the records in its
     /// outbox are counted.
-    pub fn of_outbox(leftover: LeftoverKeys<'_>) -> Self {
+    pub fn from_outbox(leftover: LeftoverKeys<'_>) -> Self {
         let keys = leftover.stored.iter().filter_map(|(key, _)| Key::decode(key));
         Self {
             unsent: keys.filter(|key| matches!(key, Key::Outbox { .. })).count() as u64,

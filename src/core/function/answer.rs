@@ -43,13 +43,13 @@ impl<T: DeserializeOwned> Answer<T> {
     /// if it is not an answer.
     #[must_use]
     pub fn of(message: &TypedValue) -> Option<Self> {
-        Some(Self::of_raw(RawAnswer::of(message)?, |_| ()))
+        Some(Self::from_raw(RawAnswer::from_value(message)?, |_| ()))
     }
 
     /// Decodes a raw answer. If the body of a successful response is not a valid `T`, the result is a
     /// failure, and `on_unread` is called with the reason.
     #[doc(hidden)]
-    pub fn of_raw(answer: RawAnswer, on_unread: impl FnOnce(&str)) -> Self {
+    pub fn from_raw(answer: RawAnswer, on_unread: impl FnOnce(&str)) -> Self {
         let body = answer.body_bytes();
         let read = match answer.failure {
             Some(reason) => Err(reason),

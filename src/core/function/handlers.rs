@@ -175,8 +175,8 @@ impl Handlers {
         } else {
             let egress = egress.clone();
             Arc::new(move |context, message| {
-                let raw = RawAnswer::of(message).ok_or("the answer is malformed")?;
-                let answer = Answer::of_raw(raw, |reason| context.note_unread(egress.as_str(), reason));
+                let raw = RawAnswer::from_value(message).ok_or("the answer is malformed")?;
+                let answer = Answer::from_raw(raw, |reason| context.note_unread(egress.as_str(), reason));
                 handler(context, answer)
             })
         };

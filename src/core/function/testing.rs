@@ -103,7 +103,8 @@ impl<F: StatefulFunction> Harness<F> {
         ticket: &str,
         response: Option<(u16, &str)>,
     ) -> Result<&Effects, FunctionError> {
-        let answer = RawAnswer { ticket: ticket.to_owned(), ..RawAnswer::default() }.of_test(response);
+        let answer =
+            RawAnswer { ticket: ticket.to_owned(), ..RawAnswer::default() }.complete_for_test(response);
         let caller = Some(Address::new(CONNECTOR_TYPE, egress.as_str())?);
         self.deliver(&Message { target: target.clone(), caller, argument: answer.to_value(), headers: None })
     }

@@ -39,10 +39,10 @@ impl SizeLimits {
     };
     /// The highest size limits, which the board profile `server` has. Storage formats and cluster links must
     /// support data of these sizes.
-    pub const HIGHEST: Self = Self::of_memory(MEMORY_BYTES_HIGHEST as u64);
+    pub const HIGHEST: Self = Self::from_memory(MEMORY_BYTES_HIGHEST as u64);
 
     /// The limits of a worker with this share of `memory_bytes`.
-    pub const fn of_memory(worker_bytes: u64) -> Self {
+    pub const fn from_memory(worker_bytes: u64) -> Self {
         if worker_bytes < MEMORY_BYTES_RAISING {
             return Self::DEFAULT;
         }
@@ -55,7 +55,7 @@ impl SizeLimits {
         Self { value_bytes: bytes / 128, body_bytes: bytes / 32, effects_bytes: bytes / 16 }
     }
 
-    /// A worker's memory for which [`of_memory`](Self::of_memory) gives these limits.
+    /// A worker's memory for which [`from_memory`](Self::from_memory) gives these limits.
     pub const fn memory_bytes(&self) -> u64 {
         self.effects_bytes as u64 * 16
     }
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn the_limits_follow_the_memory_between_the_default_and_statefuns() {
         let in_kib = |memory_mib: u64| {
-            let limits = SizeLimits::of_memory(memory_mib << 20);
+            let limits = SizeLimits::from_memory(memory_mib << 20);
             [limits.value_bytes, limits.body_bytes, limits.effects_bytes].map(|bytes| bytes >> 10)
         };
         assert_eq!([0, 64, 127].map(in_kib), [[256, 512, 4_096]; 3]);

@@ -97,7 +97,7 @@ impl UrlTemplate {
 
     /// Like [`url`](Self::url), for the process that serves this address.
     pub fn url_for(&self, address: &Address) -> Option<Arc<Url>> {
-        let process = ProcessIndex::of(KeyGroup::of(address.id()), self.processes());
+        let process = ProcessIndex::from_key_group(KeyGroup::from_id(address.id()), self.processes());
         self.url_at(process, address.function_type())
     }
 
@@ -108,7 +108,7 @@ impl UrlTemplate {
                 Url::parse(&text.replace(PLACEHOLDER, function_type.name())).ok().map(Arc::new)
             }
             Self::Program(program) => {
-                Some(Arc::new(Url::of_process(ProgramProcess { program: Arc::clone(program), index })))
+                Some(Arc::new(Url::from_process(ProgramProcess { program: Arc::clone(program), index })))
             }
         }
     }

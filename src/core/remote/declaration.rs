@@ -43,13 +43,13 @@ impl FunctionDeclaration {
             return None;
         }
         match field.number {
-            DESCRIPTION => Self::of_description(field.bytes().ok()?),
-            INCOMPLETE_CONTEXT => Self::of_missing_states(field.bytes().ok()?),
+            DESCRIPTION => Self::from_description(field.bytes().ok()?),
+            INCOMPLETE_CONTEXT => Self::from_missing_states(field.bytes().ok()?),
             _ => None,
         }
     }
 
-    fn of_description(message: &[u8]) -> Option<Self> {
+    fn from_description(message: &[u8]) -> Option<Self> {
         let mut is_served = false;
         let mut names = Vec::new();
         for field in Reader::new(message) {
@@ -63,7 +63,7 @@ impl FunctionDeclaration {
         Some(if is_served { Self::States(names) } else { Self::NotServed })
     }
 
-    fn of_missing_states(message: &[u8]) -> Option<Self> {
+    fn from_missing_states(message: &[u8]) -> Option<Self> {
         let mut names = Vec::new();
         for field in Reader::new(message) {
             let field = field.ok()?;

@@ -17,7 +17,7 @@ pub const CALL_TYPENAME: &str = "fogfun.types/call";
 
 /// Returns the name of the Python method to which a record is routed. A record from Kafka has no `method`
 /// header, so its topic is returned instead.
-pub fn of_record(record: &Envelope) -> Option<&str> {
+pub fn find_in_record(record: &Envelope) -> Option<&str> {
     let headers = record.headers.as_ref()?;
     match headers.text("method") {
         None if headers.bytes("qos").is_none() => headers.text("topic"),
@@ -27,7 +27,7 @@ pub fn of_record(record: &Envelope) -> Option<&str> {
 
 /// Returns the name of the Python method that a message is for. The message may be a record, a schedule's
 /// tick, a method call, a timer or a question (a method call that expects an answer).
-pub fn of_message(message: &Envelope) -> Option<SmolStr> {
+pub fn find_in_message(message: &Envelope) -> Option<SmolStr> {
     #[derive(Deserialize)]
     struct Call {
         method: String,
@@ -44,7 +44,7 @@ pub fn of_message(message: &Envelope) -> Option<SmolStr> {
     if message.value.typename == CALL_TYPENAME {
         return serde_json::from_slice(message.value.bytes()).ok().map(|call: Call| call.method.into());
     }
-    of_record(message).or_else(|| message.headers.as_ref()?.text("schedule")).map(SmolStr::new)
+    find_in_record(message).or_else(|| message.headers.as_ref()?.text("schedule")).map(SmolStr::new)
 }
 
 /// Adds a timer's cancellation token as a header, unless the timer is a method call. A timer that was set

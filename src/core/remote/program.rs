@@ -24,7 +24,7 @@ pub struct ProcessIndex(pub usize);
 impl ProcessIndex {
     /// Returns which of a program's `count` processes serves a key group. Adjacent groups go to different
     /// processes, so each worker uses all processes.
-    pub fn of(group: KeyGroup, count: usize) -> Self {
+    pub fn from_key_group(group: KeyGroup, count: usize) -> Self {
         Self(group.index() % count)
     }
 }

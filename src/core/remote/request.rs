@@ -36,7 +36,7 @@ pub enum RecipientKind {
 }
 
 impl RecipientKind {
-    pub fn of(endpoint: &EndpointConfig) -> Self {
+    pub fn from_endpoint(endpoint: &EndpointConfig) -> Self {
         if endpoint.is_program() { Self::Program } else { Self::Url }
     }
 

@@ -48,7 +48,7 @@ impl Url {
         if is_unix { Self::parse_unix(tls, rest) } else { Self::parse_tcp(tls, rest) }
     }
 
-    pub fn of_process(process: ProgramProcess) -> Self {
+    pub fn from_process(process: ProgramProcess) -> Self {
         Self { tls: false, server: ServerAddress::Program(process), path: "/".to_owned() }
     }
 

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_field_given_twice_the_last_counts_and_unknown_ones_keep_their_order() {
+    fn the_last_of_a_field_given_twice_counts_and_unknown_ones_keep_their_order() {
         let value = read(b"\x22\x01p\x0a\x01a\x10\x00\x1a\x01x\x28\x07\x0a\x03a/b\x1a\x01y\x10\x01\x22\x01q");
         assert_eq!((value.typename.as_str(), value.bytes()), ("a/b", &b"y"[..]));
         assert_eq!(value.unknown_fields.bytes(), b"\x22\x01p\x28\x07\x22\x01q");

@@ -148,9 +148,9 @@ impl<'a> Key<'a> {
     pub fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
         match *self {
-            Key::Session { id } => of_id(out, KeyKind::Session, id),
+            Key::Session { id } => head_with_id(out, KeyKind::Session, id),
             Key::Progress { id, incarnation, direction } => {
-                of_id(out, KeyKind::Progress, id);
+                head_with_id(out, KeyKind::Progress, id);
                 out.extend_from_slice(&incarnation.to_be_bytes());
                 out.push(direction as u8);
             }
@@ -163,7 +163,7 @@ impl<'a> Key<'a> {
                 out.extend_from_slice(&number.to_be_bytes());
             }
             Key::Delayed { due_ms, id, function_type, number } => {
-                head(out, KeyGroup::of(id), KeyKind::Delayed);
+                head(out, KeyGroup::from_id(id), KeyKind::Delayed);
                 out.extend_from_slice(&due_ms.to_be_bytes());
                 short(out, id);
                 short(out, function_type);
@@ -176,7 +176,7 @@ impl<'a> Key<'a> {
                 numbered(out, KeyKind::Accepted, id, incarnation, number)
             }
             Key::Seen { id, scope } => {
-                of_id(out, KeyKind::Seen, id);
+                head_with_id(out, KeyKind::Seen, id);
                 out.extend_from_slice(scope);
             }
             Key::AsyncOperation { id, function_type, number } => {
@@ -186,7 +186,7 @@ impl<'a> Key<'a> {
                 addressed(out, KeyKind::DeadLetter, id, function_type, number);
             }
             Key::State { id, function_type, name, subkey } => {
-                of_id(out, KeyKind::State, id);
+                head_with_id(out, KeyKind::State, id);
                 short(out, function_type);
                 short(out, name);
                 out.extend_from_slice(subkey);
@@ -197,7 +197,7 @@ impl<'a> Key<'a> {
                 short(out, kind);
             }
             Key::Announced { id, topic } => {
-                of_id(out, KeyKind::Announced, id);
+                head_with_id(out, KeyKind::Announced, id);
                 out.extend_from_slice(&topic.to_be_bytes());
             }
             Key::Listener { kind, rest } => {
@@ -344,7 +344,7 @@ impl<'a> Key<'a> {
             | Key::AsyncOperation { id, .. }
             | Key::DeadLetter { id, .. }
             | Key::State { id, .. }
-            | Key::Announced { id, .. } => KeyGroup::of(id),
+            | Key::Announced { id, .. } => KeyGroup::from_id(id),
         }
     }
 }
@@ -404,7 +404,7 @@ pub fn address_prefix(kind: KeyKind, address: &Address, name: Option<&str>) -> V
 /// further.
 pub fn id_prefix(kind: KeyKind, id: &str, incarnation: Option<u64>) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
-    of_id(&mut out, kind, id);
+    head_with_id(&mut out, kind, id);
     if let Some(incarnation) = incarnation {
         out.extend_from_slice(&incarnation.to_be_bytes());
     }
@@ -442,19 +442,19 @@ fn short(out: &mut Vec<u8>, text: &str) {
 }
 
 /// Writes the start of a key that belongs to an id: its key group, the kind and the id.
-fn of_id(out: &mut Vec<u8>, kind: KeyKind, id: &str) {
-    head(out, KeyGroup::of(id), kind);
+fn head_with_id(out: &mut Vec<u8>, kind: KeyKind, id: &str) {
+    head(out, KeyGroup::from_id(id), kind);
     short(out, id);
 }
 
 fn addressed(out: &mut Vec<u8>, kind: KeyKind, id: &str, function_type: &str, number: u64) {
-    of_id(out, kind, id);
+    head_with_id(out, kind, id);
     short(out, function_type);
     out.extend_from_slice(&number.to_be_bytes());
 }
 
 fn numbered(out: &mut Vec<u8>, kind: KeyKind, id: &str, incarnation: u64, number: u64) {
-    of_id(out, kind, id);
+    head_with_id(out, kind, id);
     out.extend_from_slice(&incarnation.to_be_bytes());
     out.extend_from_slice(&number.to_be_bytes());
 }

@@ -91,7 +91,7 @@ pub enum TimerCancellationTag {
 }
 
 impl TimerCancellationTag {
-    pub fn of(token: &str) -> Self {
+    pub fn from_token(token: &str) -> Self {
         let hash = xxhash_rust::xxh3::xxh3_64(token.as_bytes());
         Self::Token(NonZeroU64::new(hash).unwrap_or(NonZeroU64::MIN))
     }
@@ -497,7 +497,7 @@ mod tests {
             (None, b"\x83\xF6\x63a/b\x41v"),
             (Some(TimerCancellationTag::Cancelled), b"\x86\xF6\x63a/b\x41v\xF6\xF6\0"),
             (
-                Some(TimerCancellationTag::of("a")),
+                Some(TimerCancellationTag::from_token("a")),
                 b"\x86\xF6\x63a/b\x41v\xF6\xF6\x1B\xE6\xC6\x32\xB6\x1E\x96\x4E\x1F",
             ),
         ];

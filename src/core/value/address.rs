@@ -143,7 +143,7 @@ impl Address {
     #[must_use]
     #[doc(hidden)]
     pub fn key_group(&self) -> KeyGroup {
-        KeyGroup::of(&self.id)
+        KeyGroup::from_id(&self.id)
     }
 }
 

@@ -28,7 +28,7 @@ pub struct Secret(pub String);
 impl Secret {
     /// Reads a file's content without a byte order mark and the final line ending. `None` if that is empty,
     /// or neither UTF-8 nor UTF-16.
-    pub fn of_file(bytes: Vec<u8>) -> Option<Self> {
+    pub fn from_file_content(bytes: Vec<u8>) -> Option<Self> {
         let text = decode_unicode(&bytes)?;
         let secret = text.strip_suffix('\n').unwrap_or(&text);
         let secret = secret.strip_suffix('\r').unwrap_or(secret);
@@ -56,9 +56,9 @@ mod tests {
     fn a_secret_is_the_same_however_an_editor_has_saved_it() {
         let utf16 = "\u{feff}grün\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [b"gr\xc3\xbcn".to_vec(), b"\xef\xbb\xbfgr\xc3\xbcn\r\n".to_vec(), utf16] {
-            assert_eq!(Secret::of_file(bytes).unwrap().0, "grün");
+            assert_eq!(Secret::from_file_content(bytes).unwrap().0, "grün");
         }
-        assert_eq!(Secret::of_file(b"gr\xfcn".to_vec()), None, "its letter would be a guess");
-        assert_eq!(Secret::of_file(b"\xef\xbb\xbf\n".to_vec()), None);
+        assert_eq!(Secret::from_file_content(b"gr\xfcn".to_vec()), None, "its letter would be a guess");
+        assert_eq!(Secret::from_file_content(b"\xef\xbb\xbf\n".to_vec()), None);
     }
 }

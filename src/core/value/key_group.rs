@@ -16,7 +16,7 @@ impl KeyGroup {
 
     /// The group of an id.
     #[must_use]
-    pub fn of(id: &str) -> Self {
+    pub fn from_id(id: &str) -> Self {
         #[expect(clippy::cast_possible_truncation, reason = "a remainder below 128 fits in 16 bits")]
         Self((xxhash_rust::xxh3::xxh3_64(id.as_bytes()) % u64::from(KEY_GROUPS)) as u16)
     }
@@ -83,7 +83,7 @@ impl Placement {
     /// The worker that owns all addresses with this id, and the session of this name.
     #[must_use]
     pub fn owner_of(self, id: &str) -> WorkerIndex {
-        self.owner(KeyGroup::of(id))
+        self.owner(KeyGroup::from_id(id))
     }
 
     /// How many workers there are.
@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn the_hash_is_fixed_for_ever() {
         let groups: Vec<u16> =
-            ["", "0", "kitchen", "fridge-17", "größe"].map(|id| KeyGroup::of(id).number()).to_vec();
+            ["", "0", "kitchen", "fridge-17", "größe"].map(|id| KeyGroup::from_id(id).number()).to_vec();
         assert_eq!(groups, GOLDEN);
     }
 

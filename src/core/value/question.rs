@@ -81,7 +81,7 @@ pub enum InvalidQuestion {
 impl Question {
     /// Makes a question for an HTTP egress. `value` is either the body, or an [`HttpRequest`].
     pub fn new(ticket: &str, timeout_ms: u64, value: &TypedValue) -> Result<Self, InvalidQuestion> {
-        let request = HttpRequest::of(value)?;
+        let request = HttpRequest::from_typed_value(value)?;
         let question =
             Self { ticket: ticket.to_owned(), timeout_ms: Some(timeout_ms), request, ..Self::default() };
         question.check()?;
@@ -90,7 +90,7 @@ impl Question {
 
     /// Decodes a question, even if its HTTP request is malformed, so that it can still be answered. Returns
     /// `None` if the value is not a question, or its ticket is too long.
-    pub fn of(value: &TypedValue) -> Option<Self> {
+    pub fn from_value(value: &TypedValue) -> Option<Self> {
         if value.typename != QUESTION_TYPENAME {
             return None;
         }
@@ -176,7 +176,7 @@ pub struct RawAnswer {
 
 impl RawAnswer {
     /// Returns `None` if the value is not an answer.
-    pub fn of(value: &TypedValue) -> Option<Self> {
+    pub fn from_value(value: &TypedValue) -> Option<Self> {
         if value.typename != ANSWER_TYPENAME {
             return None;
         }
@@ -221,7 +221,7 @@ impl RawAnswer {
     /// Completes the answer for a test harness. `response` has the status and the body, or is `None` for a
     /// timeout.
     #[must_use]
-    pub fn of_test(self, response: Option<(u16, &str)>) -> Self {
+    pub fn complete_for_test(self, response: Option<(u16, &str)>) -> Self {
         match response {
             Some((status @ 200..=299, body)) => self.with_response(status, body.as_bytes()),
             Some((status, body)) => {
@@ -290,7 +290,7 @@ mod tests {
         let value = Question::new("7", 500, &request.into()).unwrap().to_value();
         let golden = r#"{"ticket":"7","timeout_ms":500,"parameters":{"page":2},"secrets":{"token":"abc"}}"#;
         assert_eq!(text(&value), golden);
-        assert_eq!(Question::of(&value).unwrap().answer().question, "page=2 token=***");
+        assert_eq!(Question::from_value(&value).unwrap().answer().question, "page=2 token=***");
     }
 
     #[test]

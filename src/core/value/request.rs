@@ -68,7 +68,7 @@ impl HttpRequest {
     /// # Errors
     /// If the body is NaN or infinite.
     pub fn new(body: impl Into<TypedValue>) -> Result<Self, InvalidRequest> {
-        Self::of(&body.into())
+        Self::from_typed_value(&body.into())
     }
 
     /// Fills a placeholder in the path or the query.
@@ -86,7 +86,7 @@ impl HttpRequest {
 
     /// Decodes a value that is an `HttpRequest`. Any other value becomes the body of a new request: a
     /// built-in value is converted to JSON, and JSON stays as it is.
-    pub(super) fn of(value: &TypedValue) -> Result<Self, InvalidRequest> {
+    pub(super) fn from_typed_value(value: &TypedValue) -> Result<Self, InvalidRequest> {
         let Some(bytes) = &value.value else { return Ok(Self::default()) };
         if value.typename == REQUEST_TYPENAME {
             return Self::parse(bytes);

@@ -151,7 +151,7 @@ impl DatabaseCheckState {
 
     /// Fails if the group is known to be damaged.
     pub(super) fn refuse_damaged(&self, group: KeyGroup) -> Result<(), BaseError> {
-        if self.is_damaged(group) { self.damage().of(group) } else { Ok(()) }
+        if self.is_damaged(group) { self.damage().check(group) } else { Ok(()) }
     }
 }
 
@@ -234,7 +234,7 @@ impl SharedDatabase {
             &mut take,
         )?;
         let sums = stored_sums(self, &transaction).map_err(|_| CheckError::DamagedSums)?;
-        tally.compare(sums.map(|sums| sums.of(group)))?;
+        tally.compare(sums.map(|sums| sums.get(group)))?;
         Ok(walk.used)
     }
 

@@ -22,7 +22,7 @@ pub(super) struct UpgradeProgress {
 }
 
 impl UpgradeProgress {
-    pub(super) fn of(base: &Path) -> Self {
+    pub(super) fn read(base: &Path) -> Self {
         Self { file: base.join(FILE), begin: Instant::now(), next: SHORT }
     }
 
@@ -97,7 +97,7 @@ mod tests {
     fn a_long_upgrade_is_told_until_it_is_over() {
         let data = tempfile::tempdir().unwrap();
         std::fs::create_dir(data.path().join("base")).unwrap();
-        let mut progress = UpgradeProgress::of(&data.path().join("base"));
+        let mut progress = UpgradeProgress::read(&data.path().join("base"));
         progress.step(ENTRIES_PER_CHECK, 4 * ENTRIES_PER_CHECK);
         assert_eq!(under_way(data.path()), None, "a short one is not worth a word");
         progress.next = Duration::ZERO;

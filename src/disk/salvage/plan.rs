@@ -175,7 +175,7 @@ impl FileScan {
         });
 
         let named: Vec<DatabaseRoots> =
-            headers.iter().filter_map(|header| DatabaseRoots::of(pages, header)).collect();
+            headers.iter().filter_map(|header| DatabaseRoots::from_meta_page(pages, header)).collect();
         roots.retain(|roots| {
             !named.contains(roots) && strays.iter().any(|(page, _)| roots.meta.root == Some(*page))
         });
@@ -190,7 +190,8 @@ impl FileScan {
             leaves.iter().filter(|leaf| newest.uses(leaf.page) == Some(true)).cloned().collect();
         let orphans = in_use.iter().filter(|leaf| !newest.values.pages.contains(&leaf.page));
         let mut views = vec![newest.values.leaves.iter().chain(orphans).cloned().collect(), in_use];
-        let of_roots = |roots: &DatabaseRoots| TreeScan::of_values(pages, roots, &newest.meta.hidden).leaves;
+        let of_roots =
+            |roots: &DatabaseRoots| TreeScan::scan_values(pages, roots, &newest.meta.hidden).leaves;
         views.extend(named.iter().chain(&roots).map(of_roots));
         views
             .iter_mut()

@@ -37,7 +37,7 @@ struct Repaired {
 }
 
 impl History {
-    fn of(rounds: u8, is_closed: bool) -> Self {
+    fn new(rounds: u8, is_closed: bool) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let mut history =
             Self { directory, disk: SimDisk::default(), model: Values::default(), files: Vec::new() };
@@ -132,14 +132,14 @@ fn pages_of(file: &[u8]) -> impl Iterator<Item = std::ops::Range<usize>> + use<>
 #[test]
 fn an_undamaged_base_is_sound() {
     for rounds in [1, 2, 6] {
-        let history = History::of(rounds, true);
+        let history = History::new(rounds, true);
         assert!(history.repair(&history.file()).is_none(), "{rounds}");
     }
 }
 
 #[test]
 fn a_zeroed_page_costs_only_its_own_entries() {
-    let history = History::of(3, true);
+    let history = History::new(3, true);
     let mut lossless = 0;
     let mut lossy = 0;
     for page in pages_of(&history.file()) {
@@ -159,7 +159,7 @@ fn a_zeroed_page_costs_only_its_own_entries() {
 
 #[test]
 fn what_was_folded_after_the_damage_is_kept() {
-    let mut history = History::of(3, false);
+    let mut history = History::new(3, false);
     let mut random = fastrand::Rng::with_seed(7);
     let path = history.directory.path().join("data.mdb");
     let mut file = history.file();
@@ -202,7 +202,7 @@ const WORD: usize = size_of::<usize>();
 
 #[test]
 fn a_zeroed_first_sector_costs_few_entries() {
-    let history = History::of(3, true);
+    let history = History::new(3, true);
     for page in pages_of(&history.file()) {
         let mut file = history.file();
         file[page.start..][..512].fill(0);
@@ -212,7 +212,7 @@ fn a_zeroed_first_sector_costs_few_entries() {
 
 #[test]
 fn a_flipped_bit_costs_at_most_one_large_value() {
-    let history = History::of(3, true);
+    let history = History::new(3, true);
     let mut random = fastrand::Rng::with_seed(2);
     let mut lossless = 0;
     for page in pages_of(&history.file()) {
@@ -230,7 +230,7 @@ fn a_flipped_bit_costs_at_most_one_large_value() {
 
 #[test]
 fn older_and_misplaced_pages_are_never_taken_for_committed() {
-    let history = History::of(3, false);
+    let history = History::new(3, false);
     let pages: Vec<_> = pages_of(&history.file()).collect();
     let mut found = 0;
     for (index, page) in pages.iter().enumerate() {
@@ -246,7 +246,7 @@ fn older_and_misplaced_pages_are_never_taken_for_committed() {
 
 #[test]
 fn a_truncated_file_keeps_what_it_has() {
-    let history = History::of(1, true);
+    let history = History::new(1, true);
     let file = history.file();
     for page in pages_of(&file).step_by(quick_or_thorough(4, 1)) {
         let rest = &file[..page.start];
@@ -260,7 +260,7 @@ fn a_truncated_file_keeps_what_it_has() {
 
 #[test]
 fn a_base_that_is_older_than_the_log_is_doubtful_everywhere() {
-    let history = History::of(3, true);
+    let history = History::new(3, true);
     let repaired = history.repair(&history.files[0]).unwrap();
     assert!(
         repaired.doubtful.len() == usize::from(KEY_GROUPS) && repaired.list.contains("doubtful  a/f id-7 ")
@@ -269,24 +269,25 @@ fn a_base_that_is_older_than_the_log_is_doubtful_everywhere() {
 
 #[test]
 fn an_empty_file_costs_nothing_while_the_log_is_complete() {
-    assert!(History::of(0, true).repair(&[]).unwrap().doubtful.is_empty());
+    assert!(History::new(0, true).repair(&[]).unwrap().doubtful.is_empty());
 }
 
 #[test]
 fn an_empty_file_is_one_loss_and_the_log_names_its_sessions() {
-    let history = History::of(3, false);
+    let history = History::new(3, false);
     let (base, reader) = LmdbBase::open(history.directory.path(), 16 << 20).unwrap();
     let mut store = Store::open(history.disk.clone(), base, LIMITS, 9, &mut |_, _| ()).unwrap().0;
     let records = vec![(Key::Session { id: "a/out" }.to_vec(), Vec::new())];
     store.handle(StoreCommand::Append(vec![LogEntry::SessionEntries { records }]));
     drop((store, reader));
-    let session = format!("doubtful  MQTT session a/out  ({})\n", named(&[KeyGroup::of("a/out").number()]));
+    let session =
+        format!("doubtful  MQTT session a/out  ({})\n", named(&[KeyGroup::from_id("a/out").number()]));
     assert_eq!(history.repair(&[]).unwrap().list, ALL_DOUBTFUL.to_owned() + &session);
 }
 
 #[test]
 fn neighbouring_groups_with_the_same_loss_share_a_line() {
-    let history = History::of(1, true);
+    let history = History::new(1, true);
     let mut ranges = 0;
     for page in pages_of(&history.file()) {
         let mut file = history.file();

@@ -90,10 +90,10 @@ pub(super) struct KeyRange {
 
 impl ReadableCommit {
     pub(super) fn read(pages: &PageReader, header: Option<&MetaPage>) -> Self {
-        let roots = header.and_then(|header| DatabaseRoots::of(pages, header));
+        let roots = header.and_then(|header| DatabaseRoots::from_meta_page(pages, header));
         let meta = roots.map(|roots| SalvagedMetadata::read(pages, &roots)).unwrap_or_default();
         let values =
-            roots.map_or_else(TreeScan::lost, |roots| TreeScan::of_values(pages, &roots, &meta.hidden));
+            roots.map_or_else(TreeScan::lost, |roots| TreeScan::scan_values(pages, &roots, &meta.hidden));
         let free = header.and_then(|header| free_list(pages, &header.free_list));
         let last_page = header.map_or(0, |header| header.last_page);
         let is_whole =
@@ -116,7 +116,7 @@ impl ReadableCommit {
 }
 
 impl DatabaseRoots {
-    pub(super) fn of(pages: &PageReader, header: &MetaPage) -> Option<Self> {
+    pub(super) fn from_meta_page(pages: &PageReader, header: &MetaPage) -> Option<Self> {
         Self::decode(&pages.page(header.directory.root?)?)
     }
 
@@ -168,7 +168,7 @@ impl CommitMetadata {
 }
 
 impl TreeScan {
-    pub(super) fn of_values(pages: &PageReader, roots: &DatabaseRoots, hidden: &DivertedKeys) -> Self {
+    pub(super) fn scan_values(pages: &PageReader, roots: &DatabaseRoots, hidden: &DivertedKeys) -> Self {
         Self::read(pages, &roots.values, KeyRange::all(), &mut |page, leaf| {
             LeafSummary::new(page, leaf, hidden)
         })

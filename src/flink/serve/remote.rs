@@ -126,7 +126,7 @@ impl RemoteExchange {
         let asked = CallInFlight::Messages(0, 0);
         Self {
             endpoint,
-            extension: RecipientKind::of(&config).extension(batch.deployment.zone.as_ref()),
+            extension: RecipientKind::from_endpoint(&config).extension(batch.deployment.zone.as_ref()),
             config,
             began: now,
             state,
@@ -189,7 +189,7 @@ impl RemoteExchange {
 
     /// Calls the function with the next messages, as far as the endpoint's limits allow.
     fn call(&mut self, batch: &mut Batch<'_>, specs: &StateSpecs) -> NextRequestStep {
-        let recipient = RecipientKind::of(&self.config);
+        let recipient = RecipientKind::from_endpoint(&self.config);
         let count_max = if self.is_split { 1 } else { self.config.batch.invocations_max as usize };
         let mut messages = Vec::<Envelope>::new();
         let mut bytes = 0;

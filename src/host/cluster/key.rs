@@ -35,7 +35,7 @@ impl ClusterKey {
     }
 
     #[cfg(test)]
-    pub(super) fn of(bytes: [u8; 32]) -> Self {
+    pub(super) fn new(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn a_key_survives_copy_and_paste_and_a_typo_is_detected() {
-        let key = ClusterKey::of([0xa7; 32]);
+        let key = ClusterKey::new([0xa7; 32]);
         let text = key.text();
         assert_eq!(
             ClusterKey::parse(&format!(" {}\r\n", text.to_uppercase().replace("FOGFUN", "fogfun"))).unwrap(),
@@ -255,10 +255,10 @@ mod tests {
     fn a_key_file_is_its_owners_and_is_not_replaced() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("key");
-        let key = ClusterKey::of([1; 32]);
+        let key = ClusterKey::new([1; 32]);
         key.write(&path).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        ClusterKey::of([2; 32]).write(&path).unwrap_err();
+        ClusterKey::new([2; 32]).write(&path).unwrap_err();
         assert_eq!(ClusterKey::read(&path).unwrap(), key);
     }
 }

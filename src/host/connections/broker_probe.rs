@@ -47,7 +47,7 @@ pub fn probe(session: &DeclaredSettings<SessionConfig>) -> Result<BrokerFacts, C
 }
 
 async fn examine(session: &DeclaredSettings<SessionConfig>) -> Result<BrokerFacts, ClientError> {
-    let dialer = BrokerDialer::of(session);
+    let dialer = BrokerDialer::new(session);
     let name = format!("doctor-{:08x}", fastrand::u32(..));
     let (mut client, ack) = dialer.connect(connect(session, &name)).await?;
     if ack.session_present {
@@ -65,7 +65,7 @@ async fn examine(session: &DeclaredSettings<SessionConfig>) -> Result<BrokerFact
 }
 
 fn connect(session: &SessionConfig, name: &str) -> Connect {
-    Connect::of_session(session, format!("{}-{name}", session.client_id_of(u64::from(std::process::id()))))
+    Connect::from_session(session, format!("{}-{name}", session.client_id_of(u64::from(std::process::id()))))
 }
 
 async fn read_sys(client: &mut BrokerClient) -> Result<(Option<String>, Option<u64>), ClientError> {
@@ -110,7 +110,7 @@ async fn keeps_qos_0(
     session: &DeclaredSettings<SessionConfig>,
     name: &str,
 ) -> Result<Option<bool>, ClientError> {
-    let dialer = BrokerDialer::of(session);
+    let dialer = BrokerDialer::new(session);
     let topic = format!("$fogfun/doctor/{}", std::process::id());
     let resume = connect(session, name).resuming(SESSION_TIME_MAX);
     let (mut away, _) = dialer.connect(resume.clone()).await?;

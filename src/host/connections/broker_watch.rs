@@ -93,8 +93,8 @@ async fn is_taken_back(
     client_id: &str,
     until: Instant,
 ) -> Result<bool, ClientError> {
-    let connect = Connect::of_session(session, client_id.to_owned());
-    let client = match BrokerDialer::of(session).take_over(connect).await {
+    let connect = Connect::from_session(session, client_id.to_owned());
+    let client = match BrokerDialer::new(session).take_over(connect).await {
         Ok(Some(client)) => client,
         Ok(None) => return Ok(false),
         Err(ClientError::Refused(_, ack)) if may_be_in_use(ack.reason) => return Ok(true),

@@ -96,7 +96,7 @@ pub struct BrokerDialer<'a> {
 }
 
 impl<'a> BrokerDialer<'a> {
-    pub fn of(session: &'a DeclaredSettings<SessionConfig>) -> Self {
+    pub fn new(session: &'a DeclaredSettings<SessionConfig>) -> Self {
         Self {
             broker: &session.broker,
             password_file: session.password_file(),

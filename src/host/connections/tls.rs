@@ -37,7 +37,7 @@ pub(crate) fn connection(config: Arc<ClientConfig>, host: &str) -> Result<Box<Cl
 
 /// Explains a failed handshake, with advice for the common certificate mistakes.
 pub fn cause(error: &io::Error) -> String {
-    let inner = of_rustls(error);
+    let inner = as_rustls_error(error);
     let Some(rustls::Error::InvalidCertificate(certificate)) = inner else {
         // A port without TLS answers in its own protocol, or hangs up.
         let what = match (inner, error.kind()) {
@@ -76,7 +76,7 @@ pub fn cause(error: &io::Error) -> String {
 /// Converts a server's TLS alert about the client certificate into a handshake error, because under TLS 1.3
 /// that alert arrives only after the handshake. Returns any other error unchanged.
 pub(crate) fn with_late_refusal(error: io::Error) -> io::Error {
-    let Some(rustls::Error::AlertReceived(alert)) = of_rustls(&error) else { return error };
+    let Some(rustls::Error::AlertReceived(alert)) = as_rustls_error(&error) else { return error };
     let why = match alert {
         AlertDescription::CertificateExpired => "the node's certificate has expired",
         AlertDescription::CertificateRevoked => "the node's certificate is revoked",
@@ -94,7 +94,7 @@ pub(crate) fn with_late_refusal(error: io::Error) -> io::Error {
 }
 
 /// Returns the rustls error inside a stream's I/O error, if any.
-pub(crate) fn of_rustls(error: &io::Error) -> Option<&rustls::Error> {
+pub(crate) fn as_rustls_error(error: &io::Error) -> Option<&rustls::Error> {
     match error.get_ref()?.downcast_ref()? {
         TlsError::Rustls(error) => Some(error),
         _ => None,

@@ -23,7 +23,7 @@ pub(super) struct TransferSample {
 impl TransferSample {
     /// Samples the socket's byte counts. `unwritten` is the number of bytes that the process has not written
     /// to it yet.
-    pub(super) fn of(socket: &impl AsFd, unwritten: usize) -> Self {
+    pub(super) fn measure(socket: &impl AsFd, unwritten: usize) -> Self {
         let acknowledged = acknowledged_bytes(socket);
         Self { acknowledged, queued: acknowledged + unacknowledged_bytes(socket) + unwritten as u64 }
     }
@@ -74,18 +74,18 @@ mod tests {
         let port = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut sender = TcpStream::connect(port.local_addr().unwrap()).unwrap();
         let (mut reader, _) = port.accept().unwrap();
-        let start = TransferSample::of(&sender, 0);
+        let start = TransferSample::measure(&sender, 0);
         sender.set_nonblocking(true).unwrap();
         let written: usize = std::iter::from_fn(|| sender.write(&[0; 4_096]).ok()).sum();
-        assert!(start.is_complete() && !TransferSample::of(&sender, 0).is_complete());
+        assert!(start.is_complete() && !TransferSample::measure(&sender, 0).is_complete());
         while !is_window_closed(&sender) {
             std::thread::yield_now();
         }
         reader.read_exact(&mut vec![0; written]).unwrap();
-        while !TransferSample::of(&sender, 0).is_complete() {
+        while !TransferSample::measure(&sender, 0).is_complete() {
             std::thread::yield_now();
         }
-        assert_eq!(TransferSample::of(&sender, 0).acknowledged - start.acknowledged, written as u64);
+        assert_eq!(TransferSample::measure(&sender, 0).acknowledged - start.acknowledged, written as u64);
         assert!(!is_window_closed(&sender));
     }
 }

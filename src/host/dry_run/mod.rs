@@ -66,7 +66,7 @@ fn free_port(name: &TypeName) -> Result<SocketAddr, NoFreePort> {
 
 pub fn start(node: &DriverContext<'_>) -> Box<dyn ConnectorDriver> {
     let mut subscribers = Vec::new();
-    for (index, config) in node.application.of_kind::<StandInConfig>() {
+    for (index, config) in node.application.connectors_of_kind::<StandInConfig>() {
         if let StandInConfig::Mqtt(connector) = &*config
             && !connector.is_egress()
         {
@@ -135,7 +135,9 @@ spec: {id: a/out, address: '127.0.0.1:1'}";
         let specification = Specification::parse("", text, &|_| None).unwrap();
         let mut application = Application::link(Module::new(), specification).unwrap();
         prepare(&mut application).unwrap();
-        let [(_, only)] = &application.of_kind::<KafkaConfig>()[..] else { panic!("there is a producer") };
+        let [(_, only)] = &application.connectors_of_kind::<KafkaConfig>()[..] else {
+            panic!("there is a producer")
+        };
         let Role::Ingress(ingress) = &only.role else { panic!("there is no consumer") };
         assert_eq!(ingress.group, None);
         assert_eq!(ingress.start, StartPosition::Time(LATEST));

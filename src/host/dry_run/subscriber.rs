@@ -62,9 +62,9 @@ impl Subscriber {
     }
 
     async fn listen(&mut self, client_id: &str) -> Result<Infallible, ClientError> {
-        let connect = Connect::of_session(&self.session, client_id.to_owned()).clean();
+        let connect = Connect::from_session(&self.session, client_id.to_owned()).clean();
         let connect = Connect { packet_bytes_max: Some(self.session.packet_bytes_max), ..connect };
-        let (mut client, ack) = BrokerDialer::of(&self.session).connect(connect).await?;
+        let (mut client, ack) = BrokerDialer::new(&self.session).connect(connect).await?;
 
         let session = self.session.clone();
         let filters = routes::filters(session.subscriptions());
@@ -110,7 +110,7 @@ impl Subscriber {
 
     /// Sends a parcel to the ingress. Blocks while the inbox is full, which bounds the records in memory.
     fn post(&self, parcel: DriverMessage) {
-        let group = KeyGroup::of(self.session.name.as_str());
+        let group = KeyGroup::from_id(self.session.name.as_str());
         self.inbox.push_waiting(ShellEvent::Parcel { connector: self.index, group, parcel });
     }
 }

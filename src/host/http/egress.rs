@@ -43,7 +43,7 @@ use crate::dev::is_under_dev;
 use crate::event::ShellEvent;
 
 pub fn start(node: &DriverContext<'_>) -> Box<dyn ConnectorDriver> {
-    let configs = node.application.of_kind::<EgressConfig>().into_iter();
+    let configs = node.application.connectors_of_kind::<EgressConfig>().into_iter();
     let egress = |(connector, config)| {
         let egress = EgressClient::new(config, node.executor, node.inbox);
         (connector, Rc::new(EgressClient { is_dry: node.application.is_dry, ..egress }))
@@ -58,7 +58,11 @@ pub fn start(node: &DriverContext<'_>) -> Box<dyn ConnectorDriver> {
 }
 
 pub(crate) fn examine(module: &Specification) -> Vec<ProbeVerdict> {
-    module.of_kind::<EgressConfig>().iter().map(|(_, config)| config.verdict(&probe(config))).collect()
+    module
+        .connectors_of_kind::<EgressConfig>()
+        .iter()
+        .map(|(_, config)| config.verdict(&probe(config)))
+        .collect()
 }
 
 /// Tries an egress for `doctor`, without giving its server a record. It connects, and with `format: influx`
@@ -68,7 +72,7 @@ fn probe(config: &Arc<EgressConfig>) -> RequestOutcome {
     let egress = EgressClient::new(Arc::clone(config), &executor, &Arc::new(Inbox::default()));
     smol::block_on(executor.run(async {
         if config.format == BodyFormat::Influx {
-            return egress.perform(&OutgoingRequest::of_points(0, Bytes::new())).await.outcome;
+            return egress.perform(&OutgoingRequest::from_points(0, Bytes::new())).await.outcome;
         }
         let is_tls = config.url.is_tls();
         let tls = async { if is_tls { Ok(Some(Arc::new(tls::read(&config.tls).await?))) } else { Ok(None) } };
@@ -161,10 +165,10 @@ impl EgressClient {
         let header_names =
             config.header_names.iter().cloned().chain(OWN_HEADERS.map(str::to_owned)).collect();
         Self {
-            group: KeyGroup::of(config.name.as_str()),
+            group: KeyGroup::from_id(config.name.as_str()),
             config,
             client: HttpClient::new(Vec::new(), executor, Arc::clone(inbox)),
-            route: ConnectionSettings::of_egress(transport, header_names),
+            route: ConnectionSettings::for_egress(transport, header_names),
             secrets: RefCell::new(None),
             secrets_due: Cell::new(Instant::now()),
             is_shown: is_under_dev(),
@@ -207,7 +211,7 @@ impl EgressClient {
         let answer = before_timeout(request, self.follow(request, &mut filled, &has_left)).await;
         let outcome = match &answer {
             Some(Ok(response)) => self.judge(request, response, &mask),
-            Some(Err(failure)) => RequestOutcome::of_failure(failure, &mask),
+            Some(Err(failure)) => RequestOutcome::from_failure(failure, &mask),
             None if has_left.get() => {
                 RequestOutcome::failed(FailureCause::Unanswered, "the server did not answer".to_owned())
             }
@@ -234,7 +238,7 @@ impl EgressClient {
             self.client.close_idle();
         }
 
-        let reply = if request.is_question() { response.as_ref().map(Reply::of) } else { None };
+        let reply = if request.is_question() { response.as_ref().map(Reply::from_response) } else { None };
         RequestReport { number: request.number, outcome, reply, see_other: filled.see_other }
     }
 
@@ -245,14 +249,14 @@ impl EgressClient {
         mask: &SecretMask,
     ) -> RequestOutcome {
         if !request.is_question() {
-            RequestOutcome::of_response(response, &self.config.meaning, mask, wall_ms())
+            RequestOutcome::from_response(response, &self.config.meaning, mask, wall_ms())
         } else if is_cut_short(response) {
             RequestOutcome::failed(
                 FailureCause::Unanswered,
                 "the body of the answer is incomplete".to_owned(),
             )
         } else {
-            RequestOutcome::of_answer(response, &self.config.meaning, mask, wall_ms())
+            RequestOutcome::from_answer(response, &self.config.meaning, mask, wall_ms())
         }
     }
 
@@ -363,7 +367,8 @@ fn read_secrets(paths: &[PathBuf]) -> Result<Vec<Secret>, String> {
     let read = |path: &PathBuf| {
         let bytes =
             read_small(path).map_err(|error| format!("`{}` cannot be read: {error}", path.display()))?;
-        let secret = Secret::of_file(bytes).filter(|Secret(text)| EgressConfig::check_secret(text).is_ok());
+        let secret =
+            Secret::from_file_content(bytes).filter(|Secret(text)| EgressConfig::check_secret(text).is_ok());
         secret.ok_or_else(|| format!("`{}` is not one short line of text", path.display()))
     };
     paths.iter().map(read).collect()
@@ -389,7 +394,7 @@ mod tests {
     fn dev_shows_the_bytes_that_the_server_gets() {
         let shown = |method, format, body: &'static str| {
             let format = BodyFormat::Single(format);
-            shown_body(&method, &OutgoingRequest { format, ..OutgoingRequest::of_points(0, body.into()) })
+            shown_body(&method, &OutgoingRequest { format, ..OutgoingRequest::from_points(0, body.into()) })
         };
         assert_eq!(shown(Method::POST, PayloadFormat::Raw, "\n\x08on & off"), r"\n\x08on & off");
         assert_eq!(shown(Method::POST, PayloadFormat::Text, "Küche"), "Küche");

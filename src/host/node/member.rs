@@ -181,7 +181,7 @@ impl BoardContext {
 
         let main = &services.inboxes.main;
         let executor = Rc::new(LocalExecutor::new());
-        let programs = ProgramRunner::of_node(&application, Some(&data), &executor, main);
+        let programs = ProgramRunner::start_for_node(&application, Some(&data), &executor, main);
         let commands = Arc::<Inbox<MemberCommand>>::default();
         readiness::watch(&application, &executor, main, &commands);
         let relay = RelayState::new(Arc::clone(main));
@@ -328,7 +328,7 @@ impl BoardContext {
                 listener_port: Some(listener.map_or(0, |listener| listener.port)),
                 listener_address: listener.and_then(|it| it.address).filter(|it| !it.is_unspecified()),
                 http_ports: Some(http_ports(&self.application)).filter(|ports| !ports.is_empty()),
-                ..PeerInfo::of_this_version(self.worker_memory_bytes)
+                ..PeerInfo::for_this_version(self.worker_memory_bytes)
             },
         }
     }

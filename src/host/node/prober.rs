@@ -137,8 +137,8 @@ impl BrokerLogin {
             return Ok(());
         }
         let client_id = format!("{}-{name}-{:016x}", session.client_id_of(0), fastrand::u64(..));
-        let dialer = BrokerDialer::of(session);
-        let connect = Connect::of_session(session, client_id);
+        let dialer = BrokerDialer::new(session);
+        let connect = Connect::from_session(session, client_id);
         if !self.may_be_client_id() {
             return dialer.end_session(connect).await;
         }

@@ -28,7 +28,7 @@ use crate::cluster::member::{MemberCommand, MemberInbox};
 use crate::connections::listener::input_event;
 use crate::event::ShellEvent;
 use crate::operator::admin;
-use crate::programs::fingerprint::{of_binary, of_programs};
+use crate::programs::fingerprint::{hash_binary, hash_programs};
 
 /// Starts a task that reports this board's code fingerprints, users files and function faults to the member
 /// thread. It keeps running when the board becomes active.
@@ -45,10 +45,10 @@ pub(super) fn watch(
     let task = async move {
         let report_code = async |binary: &Option<(String, u64)>| {
             let module = Arc::clone(&module);
-            let programs = smol::unblock(move || of_programs(&module)).await;
+            let programs = smol::unblock(move || hash_programs(&module)).await;
             commands.input(MemberInput::Code(binary.iter().cloned().chain(programs).collect()));
         };
-        let binary = smol::unblock(of_binary).await;
+        let binary = smol::unblock(hash_binary).await;
         report_code(&binary).await;
 
         let mut starts = None;
@@ -90,7 +90,7 @@ pub(super) fn watch_versions(
     main: &Arc<Inbox<ShellEvent>>,
     commands: &Arc<Inbox<MemberCommand>>,
 ) {
-    let listener = module.of_kind::<ListenerConfig>().pop().map(|(connector, _)| connector);
+    let listener = module.connectors_of_kind::<ListenerConfig>().pop().map(|(connector, _)| connector);
     let gateway =
         module.connectors().iter().position(|it| it.role() == ConnectorRole::Gateway).map(ConnectorIndex);
     let main = Arc::clone(main);
@@ -108,7 +108,7 @@ pub(super) fn watch_versions(
                     let parcel = DriverMessage::new(lagging_boards(&cluster));
                     main.push(ShellEvent::Parcel {
                         connector,
-                        group: KeyGroup::of(GATEWAY.as_str()),
+                        group: KeyGroup::from_id(GATEWAY.as_str()),
                         parcel,
                     });
                 }

@@ -117,7 +117,7 @@ async fn read_retained(
 ) -> Result<RetainedValues, ClientError> {
     let client_id = format!("{}-read", session.client_id_of(fastrand::u64(..)));
     let (mut client, _) =
-        BrokerDialer::of(session).connect(Connect::of_session(session, client_id).clean()).await?;
+        BrokerDialer::new(session).connect(Connect::from_session(session, client_id).clean()).await?;
     let filter = |filter| Filter { filter, qos: Qos::AtMostOnce, retain_handling: RetainHandling::Always };
     client.send(&[Packet::Subscribe { id: 1, filters: filters.into_iter().map(filter).collect() }]).await?;
 

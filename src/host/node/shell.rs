@@ -216,7 +216,7 @@ impl Shell {
         let reactor = application.is_mqtt_only().then(Reactor::new).and_then(Result::ok).map(Rc::new);
         let programs = match &config.member {
             Some(member) => Rc::clone(&member.programs),
-            None => ProgramRunner::of_node(application, config.data.as_deref(), &executor, inbox),
+            None => ProgramRunner::start_for_node(application, config.data.as_deref(), &executor, inbox),
         };
 
         let http_ports = config.member.as_mut().map(|member| std::mem::take(&mut member.http_ports));

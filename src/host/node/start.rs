@@ -290,7 +290,7 @@ impl EarlyServices {
         is_served: bool,
         supervisor: ServiceManager,
     ) -> Result<Self, RunError> {
-        let dev_use = DevModeUsage::of(&start.data);
+        let dev_use = DevModeUsage::new(&start.data);
         if is_served && !is_under_dev() {
             dev_mark::remove(&start.data).map_err(PathError::at(&start.data))?;
         }
@@ -434,7 +434,7 @@ impl EarlyServices {
         let mut builds = engine_config.workers(recovered, replayed).map(|seed| {
             let index = seed.index();
             let base = reader.clone();
-            let markers = markers.of(seed.index()).with_clock(*clock);
+            let markers = markers.writer_for(seed.index()).with_clock(*clock);
             let build = move |now| -> Result<NodeWorker, String> {
                 let mut worker = build_worker(seed, now, base, markers)?;
                 if has_lost_downtime {

@@ -140,7 +140,7 @@ impl WorkerThread {
 
     fn drain(&mut self) {
         while let Some(output) = self.worker.poll_output() {
-            self.deliveries.push(RoutedInput::of_worker(self.index, output));
+            self.deliveries.push(RoutedInput::from_worker(self.index, output));
         }
     }
 

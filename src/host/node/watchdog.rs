@@ -47,7 +47,7 @@ impl WatchdogWaker {
         supervisor: ServiceManager,
         wake_up: impl Fn() + Send + 'static,
     ) -> std::io::Result<(Arc<Self>, JoinHandle<()>)> {
-        let watchdog = Arc::new(Self::of(workers));
+        let watchdog = Arc::new(Self::new(workers));
         let own = Arc::clone(&watchdog);
         let feeder = ServiceWatchdogFeeder::new(supervisor, workers);
         let body = move || own.watch(&markers, invocation_max, feeder, &wake_up);
@@ -62,7 +62,7 @@ impl WatchdogWaker {
         let _ended = thread.join();
     }
 
-    fn of(workers: usize) -> Self {
+    fn new(workers: usize) -> Self {
         Self {
             busy: AtomicUsize::new(0),
             turns: (0..workers).map(|_| AtomicU64::new(0)).collect(),

@@ -174,16 +174,16 @@ mod tests {
         EventText::from(text.to_owned())
     }
 
-    fn of_id(function_type: &'static str, id: &str, reason: &str) -> EventText {
+    fn event_for_id(function_type: &'static str, id: &str, reason: &str) -> EventText {
         let address = Address::new(TypeName::from_static(function_type), id).unwrap();
-        EventText::of_address(&address, reason)
+        EventText::from_address(&address, reason)
     }
 
     #[test]
     fn an_id_that_reads_like_a_reason_makes_no_new_problem() {
         let mut alarms = Alarms::default();
-        assert!(alarms.count_event(at(1), FAILED, &of_id("a/oven", "room: attic", "too hot")));
-        assert!(!alarms.count_event(at(1), FAILED, &of_id("a/oven", "room: cellar", "too hot")));
+        assert!(alarms.count_event(at(1), FAILED, &event_for_id("a/oven", "room: attic", "too hot")));
+        assert!(!alarms.count_event(at(1), FAILED, &event_for_id("a/oven", "room: cellar", "too hot")));
     }
 
     #[test]
@@ -226,10 +226,22 @@ mod tests {
     fn another_function_session_or_reason_is_told_at_once() {
         let mut alarms = Alarms::default();
         let mut is_logged = |kind, text: &EventText| alarms.count_event(at(1), kind, text);
-        assert!(is_logged(FAILED, &of_id("a/oven", "7", "attempt 1: not a number; retrying in 93 ms")));
-        assert!(!is_logged(FAILED, &of_id("a/oven", "8", "attempt 2: not a number; retrying in 181 ms")));
-        assert!(is_logged(FAILED, &of_id("a/fridge", "7", "attempt 1: not a number; retrying in 93 ms")));
-        assert!(is_logged(FAILED, &of_id("a/oven", "7", "attempt 1: no such room; retrying in 93 ms")));
+        assert!(is_logged(
+            FAILED,
+            &event_for_id("a/oven", "7", "attempt 1: not a number; retrying in 93 ms")
+        ));
+        assert!(!is_logged(
+            FAILED,
+            &event_for_id("a/oven", "8", "attempt 2: not a number; retrying in 181 ms")
+        ));
+        assert!(is_logged(
+            FAILED,
+            &event_for_id("a/fridge", "7", "attempt 1: not a number; retrying in 93 ms")
+        ));
+        assert!(is_logged(
+            FAILED,
+            &event_for_id("a/oven", "7", "attempt 1: no such room; retrying in 93 ms")
+        ));
         assert!(is_logged(
             AlarmKind::Disconnected,
             &EventText::about("a/in", "the broker closed the connection")
@@ -247,22 +259,22 @@ mod tests {
     #[test]
     fn what_repeats_is_told_once_a_minute_with_how_often() {
         let mut alarms = Alarms::default();
-        assert!(alarms.count_event(at(1), FAILED, &of_id("a/oven", "7", "as asked")));
-        assert!(alarms.count_event(at(2), FAILED, &of_id("a/fridge", "7", "as asked")));
+        assert!(alarms.count_event(at(1), FAILED, &event_for_id("a/oven", "7", "as asked")));
+        assert!(alarms.count_event(at(2), FAILED, &event_for_id("a/fridge", "7", "as asked")));
         for second in 0..12 {
-            assert!(!alarms.count_event(at(3 + second), FAILED, &of_id("a/oven", "8", "as asked")));
+            assert!(!alarms.count_event(at(3 + second), FAILED, &event_for_id("a/oven", "8", "as asked")));
         }
         assert_eq!(alarms.poll_timeout(), Some(at(61)));
         assert_eq!(alarms.handle_timeout(at(60)), [""; 0]);
         let again = ["12 more in the last 60 s: invocation-failed: a/oven/7: as asked"];
         assert_eq!(alarms.handle_timeout(at(61)), again);
         assert!(
-            !alarms.count_event(at(62), FAILED, &of_id("a/oven", "7", "as asked")),
+            !alarms.count_event(at(62), FAILED, &event_for_id("a/oven", "7", "as asked")),
             "the next minute has begun"
         );
         assert_eq!(alarms.handle_timeout(at(62)), [""; 0]);
         assert!(
-            alarms.count_event(at(62), FAILED, &of_id("a/fridge", "7", "as asked")),
+            alarms.count_event(at(62), FAILED, &event_for_id("a/fridge", "7", "as asked")),
             "a minute has passed without it"
         );
         assert_eq!(alarms.handle_timeout(at(121)).len(), 1);
@@ -273,11 +285,11 @@ mod tests {
     #[test]
     fn one_function_with_a_thousand_reasons_hides_no_other_and_fills_no_log() {
         let mut alarms = Alarms::default();
-        let reasons =
-            (0..1_000).map(|number| of_id("a/oven", "7", &format!("`{}` is no number", "y".repeat(number))));
+        let reasons = (0..1_000)
+            .map(|number| event_for_id("a/oven", "7", &format!("`{}` is no number", "y".repeat(number))));
         let logged = reasons.filter(|text| alarms.count_event(at(1), FAILED, text)).count();
         assert!((2..=10).contains(&logged), "{logged}");
-        assert!(alarms.count_event(at(1), FAILED, &of_id("a/fridge", "7", "as asked")));
+        assert!(alarms.count_event(at(1), FAILED, &event_for_id("a/fridge", "7", "as asked")));
         let functions = (0..1_000).map(|number| EventText::about("z".repeat(1 + number), "as asked"));
         let logged = functions.filter(|text| alarms.count_event(at(1), FAILED, text)).count();
         assert!((2..=100).contains(&logged), "{logged}");

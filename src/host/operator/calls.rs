@@ -36,7 +36,7 @@ pub enum OperatorCallOutcome {
 }
 
 impl OperatorCallOutcome {
-    pub fn of(answer: ObjectAnswer) -> Self {
+    pub fn from_answer(answer: ObjectAnswer) -> Self {
         match answer {
             ObjectAnswer { unanswered: Some(why), .. } => Self::NotDelivered(why),
             ObjectAnswer { value: Some(json), .. } => {

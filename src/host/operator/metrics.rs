@@ -34,7 +34,7 @@ pub fn publish(
     inbox: &Arc<Inbox<ShellEvent>>,
 ) -> Result<(), String> {
     let Some(config) = &application.metrics else { return Ok(()) };
-    match application.of_kind::<ListenerConfig>().pop() {
+    match application.connectors_of_kind::<ListenerConfig>().pop() {
         Some((index, _)) if config.broker.is_listener() => listener::publish(config, index, executor, inbox),
         _ => mqtt::publish(config, data, &application.at_brokers, seed, executor, inbox),
     }

@@ -78,7 +78,7 @@ fn report_of(status: &Status, application_version: &str, data: &Path) -> Option<
 fn offer(report: &SiteReport, application: &Application, inbox: &Inbox<ShellEvent>) {
     for (index, session) in application.at_brokers.iter().enumerate() {
         if application.reporters.contains(&session.name) {
-            let group = KeyGroup::of(session.home_id());
+            let group = KeyGroup::from_id(session.home_id());
             inbox.push(ShellEvent::Parcel {
                 connector: ConnectorIndex(index),
                 group,

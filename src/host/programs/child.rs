@@ -224,7 +224,7 @@ impl ChildProcess {
     /// A program opens that socket before its HTTP socket.
     async fn try_connect(&self) -> bool {
         let Ok(socket) = Async::<UnixStream>::connect(&self.socket).await else { return false };
-        self.load.replace(CpuLoad::of_peer(socket.get_ref()));
+        self.load.replace(CpuLoad::from_peer(socket.get_ref()));
         drop(socket);
         let path = self.socket.with_extension(frames::SOCKET_EXTENSION);
         let link = Async::<UnixStream>::connect(&path).await.ok().map(FrameConnection::new);

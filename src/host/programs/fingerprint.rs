@@ -1,8 +1,8 @@
 //! Fingerprints of the code that a node runs.
 //!
-//! Boards compare the narrow fingerprints from `of_programs`, because their folders may differ in other
-//! files. A node compares the wide fingerprint from `of_application` with those of its own earlier starts. A
-//! replica compares its fingerprint from [`of_code`] with the node's.
+//! Boards compare the narrow fingerprints from `hash_programs`, because their folders may differ in other
+//! files. A node compares the wide fingerprint from `hash_application` with those of its own earlier starts. A
+//! replica compares its fingerprint from [`hash_code`] with the node's.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::Read;
@@ -15,11 +15,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Hashes what a rollout changes: the FogFun binary, the program's command, and the sources and settings in
 /// its folder.
-pub(super) fn of_application(program: &Program) -> u64 {
+pub(super) fn hash_application(program: &Program) -> u64 {
     // The binary's size tells builds of FogFun apart without reading the file.
     let build = Path::new("/proc/self/exe").metadata().map_or(0, |binary| binary.len());
     let mut sum = xxh3_64_with_seed(program.to_string().as_bytes(), build);
-    for (_, hash) in of_program(program) {
+    for (_, hash) in hash_program(program) {
         sum = xxh3_64_with_seed(&hash.to_le_bytes(), sum);
     }
     for path in sources_in(&program.directory, ENTRIES_MAX) {
@@ -33,7 +33,7 @@ pub(super) fn of_application(program: &Program) -> u64 {
 
 /// Hashes the programs' commands, their time zone and all code in their folder except tests, but no settings
 /// and no data.
-pub fn of_code(module: &Specification) -> u64 {
+pub fn hash_code(module: &Specification) -> u64 {
     // Hash the time zone's summer and winter offsets instead of its name, because one zone has several names.
     let offsets = SOLSTICES_MS.map(|unix_ms| module.time.zone.offset_hours(unix_ms));
     xxh3_64_with_seed(format!("{offsets:?}{}", listing_of_code(module)).as_bytes(), 0)
@@ -44,7 +44,7 @@ pub fn of_code(module: &Specification) -> u64 {
 pub(crate) fn version_of(module: &Specification) -> String {
     let listing = listing_of_code(module);
     let hash = if listing.is_empty() {
-        of_binary().map(|(_, hash)| hash)
+        hash_binary().map(|(_, hash)| hash)
     } else {
         Some(xxh3_64_with_seed(listing.as_bytes(), 0))
     };
@@ -56,7 +56,7 @@ fn listing_of_code(module: &Specification) -> String {
     for (index, endpoint) in module.endpoints.iter().enumerate() {
         let Some(program) = endpoint.program() else { continue };
         listing += &format!("\0{index} {program}");
-        for (name, hash) in of_program(program) {
+        for (name, hash) in hash_program(program) {
             listing += &format!("\0{name} {hash}");
         }
         for path in sources_in(&program.directory, CODE_ENTRIES_MAX) {
@@ -106,7 +106,7 @@ fn has_packages(directory: &Path) -> bool {
     directory.ends_with("node_modules") || directory.join("pyvenv.cfg").exists()
 }
 
-pub(crate) fn of_binary() -> Option<(String, u64)> {
+pub(crate) fn hash_binary() -> Option<(String, u64)> {
     Some((format!("binary for {}", platform()), hash(Path::new("/proc/self/exe"), 0).ok()?))
 }
 
@@ -116,21 +116,21 @@ fn platform() -> String {
     format!("{}{}", std::env::consts::ARCH, if cfg!(target_env = "musl") { "-musl" } else { "" })
 }
 
-pub(crate) fn of_programs(module: &Application) -> BTreeMap<String, u64> {
+pub(crate) fn hash_programs(module: &Application) -> BTreeMap<String, u64> {
     let programs = module.endpoints.iter().filter_map(|endpoint| endpoint.program());
-    let of_each = |program: &Program| of_deployment(program).into_iter().chain(of_program(program));
+    let of_each = |program: &Program| hash_deployment(program).into_iter().chain(hash_program(program));
     programs.flat_map(|program| of_each(program)).take(FILES_MAX).collect()
 }
 
 /// Hashes the file `.deployed`, in which `fogfun deploy` has noted the version. That version covers the whole
 /// folder and the environment variables.
-fn of_deployment(program: &Program) -> Option<(String, u64)> {
+fn hash_deployment(program: &Program) -> Option<(String, u64)> {
     Some(("deployment".to_owned(), hash(&program.directory.join(".deployed"), 0).ok()?))
 }
 
 /// Hashes each file that the program's arguments name, with the files that it imports. If they name none,
 /// hashes the command itself, unless that is Python.
-fn of_program(program: &Program) -> Vec<(String, u64)> {
+fn hash_program(program: &Program) -> Vec<(String, u64)> {
     let is_file = |word: &&String| program.directory.join(word).is_file();
     let mut names: Vec<&String> = program.words.iter().skip(1).filter(is_file).collect();
     if names.is_empty() {
@@ -202,14 +202,14 @@ mod tests {
         let words = ["./run", "-u", "f.py"].map(str::to_owned).into();
         let program = Program { words, directory: directory.path().to_owned(), processes: 1 };
         let changes = |name: &str, text: &str| {
-            let before = of_program(&program);
+            let before = hash_program(&program);
             std::fs::write(directory.path().join(name), text).unwrap();
-            of_program(&program) != before
+            hash_program(&program) != before
         };
         assert!(changes("f.py", "import prices") && changes("prices.py", "from tax import rate"));
         assert!(changes("tax.py", "rate = 1") && changes("tax.py", "rate = 2"));
         assert!(!changes("run", "an interpreter") && !changes("test_f.py", "import f"));
-        assert_eq!(of_program(&program)[0].0, "f.py");
+        assert_eq!(hash_program(&program)[0].0, "f.py");
     }
 
     #[test]
@@ -221,7 +221,7 @@ mod tests {
             std::fs::write(path, "1").unwrap();
             let file = directory.path().join("module.yaml").display().to_string();
             let text = "kind: io.statefun.endpoints.v2/http\nspec: {functions: a/*, program: python3 f.py}";
-            of_code(&Specification::parse(&file, text, &|_| None).unwrap())
+            hash_code(&Specification::parse(&file, text, &|_| None).unwrap())
         };
         let plain = version_with("README.md");
         for name in ["test_f.py", "tests/a.py", "cache.json", ".deployed"] {
@@ -238,7 +238,7 @@ mod tests {
         let version_in = |zone: &str| {
             let file = directory.path().join("module.yaml").display().to_string();
             let text = "kind: io.statefun.endpoints.v2/http\nspec: {functions: a/*, program: python3 f.py}";
-            of_code(&Specification::parse(&file, text, &|_| Some(zone.to_owned())).unwrap())
+            hash_code(&Specification::parse(&file, text, &|_| Some(zone.to_owned())).unwrap())
         };
         assert_eq!(version_in("UTC"), version_in("Etc/UTC"));
         assert_ne!(version_in("UTC"), version_in("Europe/London"));
@@ -260,11 +260,11 @@ mod tests {
             processes: 1,
         };
         let changes = |name: &str, text: &str| {
-            let before = of_application(&program);
+            let before = hash_application(&program);
             let path = directory.path().join(name);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
-            of_application(&program) != before
+            hash_application(&program) != before
         };
         for name in ["rooms/heating/rules.py", "requirements.txt", "module.yaml"] {
             assert!(changes(name, "1") && changes(name, "2") && !changes(name, "2"), "{name}");

@@ -27,7 +27,7 @@ struct CpuSample {
 impl CpuLoad {
     /// Starts to measure the process that listens at the other end of `socket`. That may be a child of the
     /// started program, if the program is a script.
-    pub(super) fn of_peer(socket: &UnixStream) -> Self {
+    pub(super) fn from_peer(socket: &UnixStream) -> Self {
         let samples = socket_peercred(socket).ok().and_then(|peer| {
             let pid = peer.pid.as_raw_pid();
             let first = CpuSample::read(pid, Instant::now())?;

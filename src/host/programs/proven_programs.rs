@@ -22,7 +22,7 @@ use fogfun_process::inbox::Inbox;
 use smol::{LocalExecutor, Timer};
 
 use super::child::ChildProcess;
-use super::fingerprint::of_application;
+use super::fingerprint::hash_application;
 use super::{ProgramRunner, role_of};
 use crate::event::ShellEvent;
 
@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 impl ProgramRunner {
     /// Starts the programs of a node, and adds each new one's fingerprint to the file `served` when all its
     /// processes serve.
-    pub(crate) fn of_node(
+    pub(crate) fn start_for_node(
         application: &Application,
         data: Option<&Path>,
         executor: &Rc<LocalExecutor<'static>>,
@@ -60,7 +60,7 @@ async fn prove(processes: &[ChildProcess], file: &Path) {
     let with_fingerprint = |step: fn(&Path, &str) -> bool| {
         let program = Arc::clone(&processes[0].process.program);
         let file = PathBuf::from(file);
-        smol::unblock(move || step(&file, &format!("{:016x}", of_application(&program))))
+        smol::unblock(move || step(&file, &format!("{:016x}", hash_application(&program))))
     };
     if !with_fingerprint(contains).await {
         while !processes.iter().all(|child| child.listens.get() > 0) {

@@ -41,7 +41,7 @@ struct S3Endpoint {
 
 impl S3Endpoint {
     /// The AWS endpoint of a region. Other stores have one endpoint for all regions.
-    fn of_aws(region: &str) -> String {
+    fn aws_url(region: &str) -> String {
         format!("https://s3.{region}.amazonaws.com")
     }
 
@@ -50,7 +50,7 @@ impl S3Endpoint {
     fn corrected(&self, answer: &Response<Bytes>) -> Option<Self> {
         let region = region_in(answer).filter(|region| *region != self.region)?;
         let is_aws = self.endpoint.host_header().ends_with(".amazonaws.com");
-        let endpoint = if is_aws { Url::parse(&Self::of_aws(&region)).ok()? } else { self.endpoint.clone() };
+        let endpoint = if is_aws { Url::parse(&Self::aws_url(&region)).ok()? } else { self.endpoint.clone() };
         Some(Self { endpoint, region })
     }
 }
@@ -65,7 +65,7 @@ impl Bucket {
         let region = variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"));
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
         let endpoint = variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL"));
-        let endpoint = endpoint.unwrap_or_else(|| S3Endpoint::of_aws(&region));
+        let endpoint = endpoint.unwrap_or_else(|| S3Endpoint::aws_url(&region));
         let endpoint = Url::parse(&endpoint).map_err(|source| BucketError::Endpoint { endpoint, source })?;
         let (name, prefix) = place.split_once('/').unwrap_or((place, ""));
         let prefix = prefix.trim_matches('/');

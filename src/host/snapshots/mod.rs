@@ -339,7 +339,7 @@ fn fill(
     impact.store(&mut base).map_err(failed)?;
     let mut phase = Vec::new();
     reader.get(&PHASE_KEY.to_vec(), &mut phase).map_err(failed)?;
-    let sum = |sums: &Option<GroupChecksums>, group| sums.as_ref().map(|sums| sums.of(group));
+    let sum = |sums: &Option<GroupChecksums>, group| sums.as_ref().map(|sums| sums.get(group));
     base.withhold(KeyGroup::all().filter(|group| sum(&committed, *group) != sum(&restored, *group)));
     // Commit twice, because a repair may fall back on LMDB's second-to-last commit, which must therefore be
     // complete too.

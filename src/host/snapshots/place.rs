@@ -38,7 +38,7 @@ impl Destination {
     }
 
     /// Splits the path or URL of a snapshot into its place and name.
-    pub fn of(text: &str) -> Result<(Self, String), BucketError> {
+    pub fn from_text(text: &str) -> Result<(Self, String), BucketError> {
         let (place, name) = match text.rsplit_once('/') {
             Some(("", name)) => ("/", name),
             Some(parts) => parts,
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_snapshots_in_one_second_both_are_there() {
+    fn two_snapshots_in_one_second_are_both_there() {
         let directory = tempfile::tempdir().unwrap();
         let (_base, reader) = LmdbBase::open(directory.path(), 1 << 20).unwrap();
         let mut bytes = Vec::new();

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_several_boards_each_has_its_place_in_the_line() {
+    fn each_of_several_boards_has_its_place_in_the_line() {
         let place = |boards: [&str; 3], serves: &str| {
             let boards =
                 boards.map(|name| BoardStatus { name: name.to_owned(), ..Default::default() }).into();

@@ -130,7 +130,7 @@ impl Egress {
             now,
             answers: Vec::new(),
             stop: None,
-            stranded: ConnectorProblem::of_other_kind(of_other_kind, now.as_millis()),
+            stranded: ConnectorProblem::from_other_kind(of_other_kind, now.as_millis()),
         };
 
         for (number, record) in recovered {
@@ -324,9 +324,9 @@ impl Egress {
                 OutgoingRequest { question_ends, see_other, ..record.request(number) }
             }
             SenderKey::Points => {
-                OutgoingRequest::of_points(number, self.batches.form(&mut records.iter()).into())
+                OutgoingRequest::from_points(number, self.batches.form(&mut records.iter()).into())
             }
-            SenderKey::Suspects => OutgoingRequest::of_points(number, self.search.form(records).into()),
+            SenderKey::Suspects => OutgoingRequest::from_points(number, self.search.form(records).into()),
         }
     }
 

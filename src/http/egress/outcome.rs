@@ -91,7 +91,7 @@ impl RequestOutcome {
     }
 
     /// Judges a response. The beginning of its body is enough. `unix_ms` is the board's time.
-    pub fn of_response(
+    pub fn from_response(
         response: &Response<Bytes>,
         meaning: &ResponseRules,
         mask: &SecretMask,
@@ -117,7 +117,7 @@ impl RequestOutcome {
             (302, Some(_)) => (FailureCause::Refused, format!("{text}. {NO_PROOF}")),
             (303, Some(_)) => (FailureCause::SeeOther, text),
             (401 | 403, _) if meaning.has_own_login => (FailureCause::Refused, text),
-            _ => (FailureCause::of(status), text),
+            _ => (FailureCause::from_status(status), text),
         };
 
         let is_refusal = is_refusal_status(status.as_u16());
@@ -133,13 +133,13 @@ impl RequestOutcome {
 
     /// Judges the last response to a question. A redirect that was not followed fails the question without a
     /// retry, because the server might carry out the request again at each retry.
-    pub fn of_answer(
+    pub fn from_answer(
         response: &Response<Bytes>,
         meaning: &ResponseRules,
         mask: &SecretMask,
         unix_ms: u64,
     ) -> Self {
-        let Self::Failed(mut failure) = Self::of_response(response, meaning, mask, unix_ms) else {
+        let Self::Failed(mut failure) = Self::from_response(response, meaning, mask, unix_ms) else {
             return Self::Taken;
         };
         if response.status() == StatusCode::NOT_MODIFIED {
@@ -153,7 +153,7 @@ impl RequestOutcome {
     }
 
     /// Judges an attempt that ended without a response.
-    pub fn of_failure(failure: &call::AttemptFailure, mask: &SecretMask) -> Self {
+    pub fn from_failure(failure: &call::AttemptFailure, mask: &SecretMask) -> Self {
         let text = mask.quote(&failure.text);
         match failure.kind {
             AttemptFailureKind::Unreachable => Self::failed(FailureCause::Unreachable, text),
@@ -203,7 +203,7 @@ impl RequestFailure {
 }
 
 impl FailureCause {
-    fn of(status: StatusCode) -> Self {
+    fn from_status(status: StatusCode) -> Self {
         match status.as_u16() {
             400 | 413 | 414 | 415 | 422 | 431 => Self::Refused,
             401 => Self::Unauthorized,
@@ -319,7 +319,7 @@ mod tests {
         let response = headers.iter().fold(Response::builder(), |it, (name, value)| it.header(*name, *value));
         let response = response.status(status).body(Bytes::from(body)).unwrap();
         let mask = SecretMask::new([Secret("topsecret".to_owned())].iter());
-        match RequestOutcome::of_response(&response, &ResponseRules::default(), &mask, 784_111_767_000) {
+        match RequestOutcome::from_response(&response, &ResponseRules::default(), &mask, 784_111_767_000) {
             RequestOutcome::Failed(failure) => failure,
             RequestOutcome::Taken => panic!("{status} is taken"),
         }
@@ -376,7 +376,7 @@ mod tests {
         for status in 300..=308 {
             let response = Response::builder().status(status).header("location", "/authorizations/7");
             let response = response.body(Bytes::new()).unwrap();
-            let outcome = RequestOutcome::of_answer(
+            let outcome = RequestOutcome::from_answer(
                 &response,
                 &ResponseRules::default(),
                 &SecretMask::new([].iter()),

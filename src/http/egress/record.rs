@@ -206,7 +206,7 @@ impl QueuedRecord {
 
     /// Returns the asker and the question, if the record is one.
     pub(super) fn question(&self) -> Option<(Address, Question)> {
-        self.caller.clone().zip(Question::of(&self.value))
+        self.caller.clone().zip(Question::from_value(&self.value))
     }
 
     pub(super) fn age(&self) -> RecordLifetime {

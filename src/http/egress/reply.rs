@@ -29,7 +29,7 @@ pub struct Reply {
 }
 
 impl Reply {
-    pub fn of(response: &Response<Bytes>) -> Self {
+    pub fn from_response(response: &Response<Bytes>) -> Self {
         let body = decompressed(response).map_err(|failure| match failure.kind {
             AttemptFailureKind::TooLarge => body_too_long(),
             _ => format!("the body of the answer cannot be read: {}", failure.text),
@@ -104,7 +104,8 @@ mod tests {
 
     fn answer(status: u16, header: (&str, &str), body: &[u8], format: AnswerFormat) -> RawAnswer {
         let head = Response::builder().status(status).header(header.0, header.1);
-        Reply::of(&head.body(Bytes::copy_from_slice(body)).unwrap()).add_to(RawAnswer::default(), format)
+        Reply::from_response(&head.body(Bytes::copy_from_slice(body)).unwrap())
+            .add_to(RawAnswer::default(), format)
     }
 
     fn gzip(body: &[u8]) -> Vec<u8> {

@@ -61,7 +61,7 @@ pub struct FilledRequest {
 
 impl OutgoingRequest {
     /// A batch of points, or an empty one that tests the URL.
-    pub fn of_points(number: u64, lines: Bytes) -> Self {
+    pub fn from_points(number: u64, lines: Bytes) -> Self {
         Self {
             number,
             caller: None,

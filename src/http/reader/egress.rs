@@ -23,7 +23,7 @@ use crate::egress::{
 mod service;
 
 pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<EgressConfig>> {
-    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.http.v1/egress`", report)?;
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.http.v1/egress`", report)?;
     let mut files = Vec::new();
 
     let name = fields.required("id", "example/notify").and_then(|node| fields::type_name(node, report));

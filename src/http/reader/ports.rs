@@ -17,7 +17,7 @@ use crate::config::{
 };
 
 pub(super) fn read_ingress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<HttpConfig>> {
-    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.http.v1/ingress`", report)?;
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.http.v1/ingress`", report)?;
     let name = fields.required("id", "example/orders").and_then(|node| fields::type_name(node, report));
     let listen = listen(&mut fields, LOOPBACK, report);
     let path = fields.optional("path").and_then(|node| path(node, report));
@@ -49,7 +49,7 @@ pub(super) fn read_playground_ingress(
     spec: &Yaml,
     report: &mut ErrorCollector,
 ) -> Option<DeclaredSettings<HttpConfig>> {
-    let mut fields = MappingReader::of(spec, "`spec` of `io.statefun.playground.v1/ingress`", report)?;
+    let mut fields = MappingReader::new(spec, "`spec` of `io.statefun.playground.v1/ingress`", report)?;
     let listen = listen(&mut fields, EVERY_INTERFACE, report);
     fields.finish_leniently(playground_hint, report);
     let role = HttpRole::Ingress(HttpIngress {
@@ -71,7 +71,7 @@ pub(super) fn read_playground_egress(
     spec: &Yaml,
     report: &mut ErrorCollector,
 ) -> Option<DeclaredSettings<HttpConfig>> {
-    let mut fields = MappingReader::of(spec, "`spec` of `io.statefun.playground.v1/egress`", report)?;
+    let mut fields = MappingReader::new(spec, "`spec` of `io.statefun.playground.v1/egress`", report)?;
     let listen = listen(&mut fields, EVERY_INTERFACE, report);
     let topics = fields.required("topics", "[greetings]").and_then(|node| topics(node, report));
     fields.finish_leniently(playground_hint, report);

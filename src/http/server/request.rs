@@ -87,8 +87,8 @@ pub fn read(
     refuse_pages(&ingress.origins, headers)?;
 
     let url = match ingress.dialect {
-        RequestFormat::Fogfun if !has_body(headers) => Url::of_bare_request(uri, &ingress.path)?,
-        RequestFormat::Fogfun | RequestFormat::Playground => Url::of(uri),
+        RequestFormat::Fogfun if !has_body(headers) => Url::from_bare_request(uri, &ingress.path)?,
+        RequestFormat::Fogfun | RequestFormat::Playground => Url::from_uri(uri),
     };
     let (target, function_method) = target(ingress, functions, url.path)?;
     if headers.contains_key(CONTENT_ENCODING) {

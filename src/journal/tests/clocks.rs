@@ -61,8 +61,8 @@ impl Board {
     fn covered(&self, since: u64, until: Option<u64>) -> [Vec<u64>; 2] {
         let shown = self.why(since, until).calls.iter().rev().map(|call| call.at_ms).collect();
         self.writer.carry_out(WriterCommand::Flush).unwrap();
-        let files = JournalDirectory::of(self.data.path()).list().unwrap();
-        let Some(excerpt) = Excerpt::of_files(files, Some(since), until, self.data.now().unix_ms) else {
+        let files = JournalDirectory::new(self.data.path()).list().unwrap();
+        let Some(excerpt) = Excerpt::from_files(files, Some(since), until, self.data.now().unix_ms) else {
             return [shown, Vec::new()];
         };
         let mut file = Vec::new();

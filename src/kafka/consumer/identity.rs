@@ -49,7 +49,7 @@ impl TopicRecreationDetector {
         let witness = self.witness?;
         let mut from = witness.offset;
         let found = fetched.read(&mut from, bytes_max).ok()??;
-        if found.offset != witness.offset || RecordFingerprint::of(&found) == witness {
+        if found.offset != witness.offset || RecordFingerprint::new(&found) == witness {
             return None;
         }
         self.witness = None;

@@ -28,8 +28,11 @@ pub(super) struct Record {
 /// Converts a function's value to the Kafka record that Flink's egress expects. Fails if it cannot be
 /// converted.
 pub fn producer_record(config: &EgressConfig, envelope: &Envelope) -> Result<TypedValue, RecordError> {
-    let (topic, record) =
-        Record::of(config, 0, &OutgoingValue { envelope, message_id: MessageId::NONE, has_room: true })?;
+    let (topic, record) = Record::from_value(
+        config,
+        0,
+        &OutgoingValue { envelope, message_id: MessageId::NONE, has_room: true },
+    )?;
     match (&record.value, record.key.as_deref().map(std::str::from_utf8)) {
         (None, _) => Err(RecordError::TombstoneOnFlink),
         (_, Some(Err(_))) => Err(RecordError::BinaryKeyOnFlink),
@@ -42,7 +45,7 @@ pub(crate) fn shown_record(
     config: &EgressConfig,
     outgoing: &OutgoingValue<'_>,
 ) -> Result<(SmolStr, Vec<u8>), RecordError> {
-    let (topic, record) = Record::of(config, 0, outgoing)?;
+    let (topic, record) = Record::from_value(config, 0, outgoing)?;
     let parts = [&record.key, &record.value].map(|bytes| bytes.as_deref().unwrap_or_default());
     Ok((topic, parts.join(&b':')))
 }
@@ -59,7 +62,7 @@ impl Record {
 
     /// Converts a function's value to a Kafka record with the outbox number `number`, and returns it with its
     /// topic.
-    pub(super) fn of(
+    pub(super) fn from_value(
         config: &EgressConfig,
         number: u64,
         outgoing: &OutgoingValue<'_>,
@@ -204,7 +207,7 @@ mod tests {
             let record = Record { number: 0, key: None, value, message_id };
             let outgoing = OutgoingValue { envelope: &record.letter("out"), message_id, has_room: true };
             assert_eq!(
-                Record::of(&config, 1, &outgoing).unwrap().1.value.as_deref(),
+                Record::from_value(&config, 1, &outgoing).unwrap().1.value.as_deref(),
                 record.value.as_deref()
             );
         }

@@ -20,11 +20,12 @@ impl Application {
     /// Describes the application as it runs on Flink. The error lists every part that cannot run there.
     pub fn deployment(&self) -> Result<FlinkApplication, UnfitForFlink> {
         let mut outline = self.outline();
-        let (name, edge) = match self.of_kind::<FlinkConfig>().pop() {
+        let (name, edge) = match self.connectors_of_kind::<FlinkConfig>().pop() {
             Some((_, flink)) => (flink.name.clone(), IngressEgressMode::Node(flink)),
             None => {
                 outline.incompatibilities.extend(self.node_only_parts());
-                let kafka: Vec<Arc<KafkaConfig>> = self.of_kind().into_iter().map(|(_, it)| it).collect();
+                let kafka: Vec<Arc<KafkaConfig>> =
+                    self.connectors_of_kind().into_iter().map(|(_, it)| it).collect();
                 let first = kafka.first().map_or("", |kafka| kafka.name.as_str()).to_ascii_lowercase();
                 let name = first.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
                 (name, IngressEgressMode::Kafka(kafka))
@@ -104,7 +105,7 @@ impl Application {
         let connectors = self.connectors();
         let declared = connectors.iter().filter(|config| config.role() != ConnectorRole::SharedOutbox);
         let others = declared.map(|config| config.name());
-        let kafka = self.of_kind::<KafkaConfig>();
+        let kafka = self.connectors_of_kind::<KafkaConfig>();
         let others = others.filter(|name| kafka.iter().all(|(_, kafka)| kafka.name != **name));
         let mut parts: Vec<_> = others.map(|name| format!("`{name}`, which does not use Kafka,")).collect();
         parts.extend(self.routers.keys().map(|ingress| format!("the router of `{ingress}`")));

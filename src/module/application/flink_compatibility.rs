@@ -9,7 +9,7 @@ impl Specification {
     /// Names what Flink cannot run, as far as module.yaml alone shows it.
     pub fn incompatibilities_in_documents(&self) -> Vec<String> {
         let mut incompatibilities = Vec::new();
-        for (_, config) in self.of_kind::<SchedulesConfig>() {
+        for (_, config) in self.connectors_of_kind::<SchedulesConfig>() {
             incompatibilities
                 .extend(config.schedules.iter().filter(|schedule| schedule.id.is_none()).map(|schedule| {
                 let name = &schedule.name;

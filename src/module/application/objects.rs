@@ -63,7 +63,7 @@ impl Module {
     pub fn with_wiring(&self, text: &str) -> String {
         self.objects
             .as_ref()
-            .map_or_else(|| text.to_owned(), |it| UserDocumentFacts::of(text).join(text, &it.wiring))
+            .map_or_else(|| text.to_owned(), |it| UserDocumentFacts::from_text(text).join(text, &it.wiring))
     }
 
     fn printed(&self, objects: &RustObjectsDescription) -> String {

@@ -66,7 +66,7 @@ impl PythonApp {
 }
 
 impl UserDocumentFacts {
-    pub fn of(text: &str) -> Self {
+    pub fn from_text(text: &str) -> Self {
         let documents = documents_of(text);
         let of_kind = |kind| documents.iter().filter(move |document| kind_of(document) == kind);
         let default_broker =
@@ -109,7 +109,7 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCo
     if let Some(first) = module.app_place.replace(spec.begin()) {
         twice(spec.begin(), "the kind", KIND, first, report);
     }
-    let Some(mut fields) = MappingReader::of(spec, "`spec` of `fogfun.python.v1/app`", report) else {
+    let Some(mut fields) = MappingReader::new(spec, "`spec` of `fogfun.python.v1/app`", report) else {
         return;
     };
     if let Some(node) = fields.required("file", "app.py")

@@ -7,7 +7,7 @@ use crate::fields::{self, MappingReader};
 use crate::yaml::Yaml;
 
 pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<(DeadLetterOverflowPolicy, Span)> {
-    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.dead-letters.v1/policy`", report)?;
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.dead-letters.v1/policy`", report)?;
     let node = fields.required("whenFull", "wait");
     fields.finish(report);
     let words = [("drop", DeadLetterOverflowPolicy::Drop), ("wait", DeadLetterOverflowPolicy::Wait)];

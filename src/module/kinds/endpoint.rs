@@ -40,7 +40,7 @@ pub(super) fn read(
         EndpointVersion::V1 => "`spec` of `io.statefun.endpoints.v1/http`",
         EndpointVersion::V2 => "`spec` of `io.statefun.endpoints.v2/http`",
     };
-    let mut fields = MappingReader::of(spec, what, report)?;
+    let mut fields = MappingReader::new(spec, what, report)?;
     let mut files = Vec::new();
 
     let functions = fields.required("functions", "example/*").and_then(|node| keys::served(node, report));
@@ -160,7 +160,7 @@ fn threshold_of_batch(node: &Yaml, report: &mut ErrorCollector) -> Option<u32> {
 /// Reads `batch`. The byte limit is fitted to the board later, when all endpoints are known.
 fn batch(node: Option<&Yaml>, threshold: u32, report: &mut ErrorCollector) -> BatchLimits {
     let mut limits = BatchLimits { invocations_max: threshold, bytes_max: 0 };
-    let Some(mut fields) = node.and_then(|node| MappingReader::of(node, "`batch`", report)) else {
+    let Some(mut fields) = node.and_then(|node| MappingReader::new(node, "`batch`", report)) else {
         return limits;
     };
     limits.invocations_max =
@@ -178,7 +178,7 @@ fn retry(node: Option<&Yaml>, report: &mut ErrorCollector) -> RetryPolicy {
         backoff_max: BACKOFF_MIN,
         down_statuses: DOWN_STATUSES.to_vec(),
     };
-    let Some(mut fields) = node.and_then(|node| MappingReader::of(node, "`retry`", report)) else {
+    let Some(mut fields) = node.and_then(|node| MappingReader::new(node, "`retry`", report)) else {
         return policy;
     };
     policy.attempts_max = fields.number("attempts", 1, ATTEMPTS_MAX, report).unwrap_or(policy.attempts_max);
@@ -224,7 +224,7 @@ fn headers(
 
     let mut headers: Vec<(String, Secret)> = Vec::new();
     for node in nodes {
-        let Some(mut fields) = MappingReader::of(node, "a header field", report) else {
+        let Some(mut fields) = MappingReader::new(node, "a header field", report) else {
             continue;
         };
         let name =

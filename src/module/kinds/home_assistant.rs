@@ -36,7 +36,7 @@ pub(super) fn read(node: &Yaml, topic: &TopicTemplate, report: &mut ErrorCollect
 }
 
 fn entity(node: &Yaml, topic: &TopicTemplate, report: &mut ErrorCollector) -> Option<DiscoveryEntity> {
-    let mut fields = MappingReader::of(node, "`homeAssistant`", report)?;
+    let mut fields = MappingReader::new(node, "`homeAssistant`", report)?;
     let component = fields.required("component", "sensor").and_then(|node| component(node, report));
     let prefix = fields.optional("discoveryPrefix").and_then(|node| prefix(node, report));
 
@@ -45,7 +45,7 @@ fn entity(node: &Yaml, topic: &TopicTemplate, report: &mut ErrorCollector) -> Op
     let of_each = || if is_of_each { TopicTemplate::parse("{caller.id}").ok() } else { None };
 
     let given =
-        fields.optional("discovery").filter(|node| MappingReader::of(node, "`discovery`", report).is_some());
+        fields.optional("discovery").filter(|node| MappingReader::new(node, "`discovery`", report).is_some());
     let mut discovery = mapping(given.map_or(&[], Yaml::entries), topic, report);
     let mut text = |key| fields.optional(key).and_then(|node| fields::text(node, report)).map(str::to_owned);
     for (shorthand, key) in SHORTHANDS {

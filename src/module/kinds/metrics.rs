@@ -12,7 +12,7 @@ use crate::settings::DeclaredSettings;
 use crate::yaml::Yaml;
 
 pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<MetricsConfig>> {
-    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.metrics.v1/mqtt`", report)?;
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.metrics.v1/mqtt`", report)?;
     let mut files = Vec::new();
     let broker = mqtt::broker(&mut fields, &mut files, report);
     let node_node = fields.optional("node");

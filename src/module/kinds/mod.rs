@@ -249,7 +249,7 @@ impl Specification {
     }
 
     /// The ingresses and egresses whose settings have this type, each with its index.
-    pub fn of_kind<T: ConnectorConfig>(&self) -> Vec<(ConnectorIndex, Arc<T>)> {
+    pub fn connectors_of_kind<T: ConnectorConfig>(&self) -> Vec<(ConnectorIndex, Arc<T>)> {
         let all = self.connectors().into_iter().map(|config| config as Arc<dyn Any + Send + Sync>);
         all.enumerate()
             .filter_map(|(index, config)| Some((ConnectorIndex(index), config.downcast().ok()?)))

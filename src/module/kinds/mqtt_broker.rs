@@ -96,7 +96,7 @@ fn report_second(second: &Yaml, first: &Yaml, report: &mut ErrorCollector) {
 
 /// Reports the mistakes in the document, even if no other document uses it.
 pub(super) fn check(spec: &Yaml, report: &mut ErrorCollector) {
-    let Some(mut fields) = MappingReader::of(spec, "`spec` of `fogfun.mqtt.v1/broker`", report) else {
+    let Some(mut fields) = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/broker`", report) else {
         return;
     };
     if let Some(node) = fields.optional("name")

@@ -13,7 +13,7 @@ use crate::settings::DeclaredSettings;
 use crate::yaml::Yaml;
 
 pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<SessionConfig>> {
-    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.mqtt.v1/egress`", report)?;
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/egress`", report)?;
     let topic_node = fields.optional("topic");
     let topic = topic_node.and_then(|node| mqtt::template(node, report));
     let qos = mqtt::qos(&mut fields, report);

@@ -16,7 +16,7 @@ use crate::settings::DeclaredSettings;
 use crate::yaml::{Value, Yaml};
 
 pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<SessionConfig>> {
-    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.mqtt.v1/ingress`", report)?;
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/ingress`", report)?;
     let topics_node =
         fields.required("topics", "[{topic: \"fridge/{id}\", format: number, targets: [example/fridge]}]");
     let role = Role::Ingress { subscriptions: Vec::new() };
@@ -88,7 +88,7 @@ struct Topic {
 
 impl Topic {
     fn read(node: &Yaml, protocol: Protocol, report: &mut ErrorCollector) -> Option<Self> {
-        let mut fields = MappingReader::of(node, "a topic", report)?;
+        let mut fields = MappingReader::new(node, "a topic", report)?;
         let topic_node = fields.required("topic", "fridge/{id}/temperature");
         let pattern = topic_node.and_then(|node| pattern(node, report));
         let qos = mqtt::qos(&mut fields, report);
@@ -210,7 +210,7 @@ fn message_id(
 
 fn scope(node: &Yaml, context: &IdSourceContext<'_>, report: &mut ErrorCollector) -> Option<IdScope> {
     if let Value::Mapping(_) = node.value {
-        let mut fields = MappingReader::of(node, "`scope`", report)?;
+        let mut fields = MappingReader::new(node, "`scope`", report)?;
         let capture = fields.required("capture", "id").and_then(|node| capture(node, context, report));
         fields.finish(report);
         return capture.map(IdScope::Capture);
@@ -236,7 +236,7 @@ fn source<'n>(
     context: &IdSourceContext<'_>,
     report: &mut ErrorCollector,
 ) -> Option<(IdSource, MappingReader<'n>)> {
-    let mut fields = MappingReader::of(node, written.what, report)?;
+    let mut fields = MappingReader::new(node, written.what, report)?;
     let given: Vec<(&'static str, &Yaml)> = ["capture", "jsonPointer", "property"]
         .into_iter()
         .filter_map(|key| Some((key, fields.optional(key)?)))

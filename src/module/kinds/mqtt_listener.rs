@@ -21,7 +21,7 @@ use crate::users::PasswordFile;
 use crate::yaml::{Value, Yaml};
 
 pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCollector) {
-    let Some(mut fields) = MappingReader::of(spec, "`spec` of `fogfun.mqtt.v1/listener`", report) else {
+    let Some(mut fields) = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/listener`", report) else {
         return;
     };
     let default = ListenerConfig::default();
@@ -118,7 +118,7 @@ fn read_port(
 }
 
 fn read_tls(node: &Yaml, files: &mut Vec<ReferencedFile>, report: &mut ErrorCollector) -> Option<TlsConfig> {
-    let mut fields = MappingReader::of(node, "`tls`", report)?;
+    let mut fields = MappingReader::new(node, "`tls`", report)?;
     let port = fields.number("port", 1, u16::MAX, report).unwrap_or(TLS_PORT);
     let certificate = fields.required("certificateFile", "server.pem");
     let certificate_file = keys::file(certificate, FileUse::ServerCertificate, files, report);

@@ -136,7 +136,7 @@ fn ingress_without_topics(
     entries.push(entry("id", format!("{}/{}", egress.name.namespace(), name.unwrap_or("mqtt"))));
     entries.extend(name.map(|name| entry("broker", name.to_owned())));
     let spec = Yaml { place: broker.place, value: Value::Mapping(entries) };
-    let mut fields = MappingReader::of(&spec, "`spec` of `fogfun.mqtt.v1/broker`", report)?;
+    let mut fields = MappingReader::new(&spec, "`spec` of `fogfun.mqtt.v1/broker`", report)?;
     let (config, files) = mqtt::session(&mut fields, Role::Ingress { subscriptions: Vec::new() }, report)?;
     Some(DeclaredSettings::new(config, &spec, files))
 }

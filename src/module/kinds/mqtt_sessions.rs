@@ -70,7 +70,7 @@ fn read_session(
     listener: &ListenerConfig,
     report: &mut ErrorCollector,
 ) -> Option<DeclaredSession> {
-    let mut fields = MappingReader::of(node, "a session", report)?;
+    let mut fields = MappingReader::new(node, "a session", report)?;
     let (client_id, user) = match owner {
         SessionListOwner::User => {
             let node = fields.required("clientId", "north-shop-hub");

@@ -21,7 +21,7 @@ pub(super) fn read(
     listener: &ListenerConfig,
     report: &mut ErrorCollector,
 ) -> Option<SiteUsersDeclaration> {
-    let mut fields = MappingReader::of(node, "`sites`", report)?;
+    let mut fields = MappingReader::new(node, "`sites`", report)?;
     let users = fields.optional("users").map_or_else(|| vec!["*".to_owned()], |node| names(node, report));
     let except = fields.optional("except").map(|node| names(node, report)).unwrap_or_default();
     let away_max = fields.duration("awayMax", Duration::from_secs(1), mqtt::SESSION_EXPIRY_MAX, report);

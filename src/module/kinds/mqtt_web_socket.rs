@@ -15,7 +15,7 @@ pub(super) fn read(
     if !matches!(node.value, Value::Mapping(_)) {
         return fields::boolean(node, report)?.then(WebSocketConfig::default);
     }
-    let mut fields = MappingReader::of(node, "`webSocket`", report)?;
+    let mut fields = MappingReader::new(node, "`webSocket`", report)?;
     // The listener's own ports accept WebSocket anyway.
     let port = fields.number("port", 1, u16::MAX, report).filter(|port| !listener.ports().contains(port));
     let origins = fields.optional("origins").and_then(|node| fields::items(node, report)).unwrap_or_default();

@@ -34,7 +34,7 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCo
 }
 
 fn read_names(spec: &Yaml, report: &mut ErrorCollector) -> Option<Rename> {
-    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.state.v1/rename`", report)?;
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.state.v1/rename`", report)?;
     let function = fields.required("function", "home/energy");
     let state = fields.optional("state");
     let formerly = fields.required("formerly", "home/meter");

@@ -27,7 +27,7 @@ pub(super) fn read(
     time: &TimeSettings,
     report: &mut ErrorCollector,
 ) -> Option<DeclaredSettings<SchedulesConfig>> {
-    let mut fields = MappingReader::of(spec, "`spec` of `fogfun.schedule.v1/ingress`", report)?;
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.schedule.v1/ingress`", report)?;
     let name = fields.required("id", "home/clock").and_then(|node| fields::type_name(node, report));
     let zone = match fields.optional("timeZone") {
         Some(node) => read_zone(node, report),
@@ -105,7 +105,7 @@ fn read_degrees(node: &Yaml, most: f64, report: &mut ErrorCollector) -> f64 {
 }
 
 fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut ErrorCollector) -> Option<Schedule> {
-    let mut fields = MappingReader::of(node, "a schedule", report)?;
+    let mut fields = MappingReader::new(node, "a schedule", report)?;
     let name = fields.optional("name").and_then(|node| fields::text(node, report));
     let [cron, every, at, offset] = ["cron", "every", "at", "offset"].map(|key| fields.optional(key));
     let targets = fields.required("targets", "[home/light]");

@@ -47,8 +47,8 @@ impl Default for TimeSettings {
 impl TimeSettings {
     /// The settings of a module without a time settings document. As in the C library, an invalid `TZ` means
     /// UTC.
-    pub(crate) fn of_system(variable: Option<&str>) -> Self {
-        let zone = Zone::of_system(variable).unwrap_or_else(Zone::utc);
+    pub(crate) fn from_system(variable: Option<&str>) -> Self {
+        let zone = Zone::from_system(variable).unwrap_or_else(Zone::utc);
 
         // Unlike the node, the C library does not ignore the case of a name.
         let is_unknown_to_system =
@@ -94,7 +94,7 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCo
         return twice(spec.begin(), "the kind", KIND, first, report);
     }
     settings.place = Some(spec.begin());
-    let Some(mut fields) = MappingReader::of(spec, "`spec` of `fogfun.time.v1/settings`", report) else {
+    let Some(mut fields) = MappingReader::new(spec, "`spec` of `fogfun.time.v1/settings`", report) else {
         return;
     };
     if let Some(zone) = fields.optional("timeZone").and_then(|node| read_zone(node, report)) {
@@ -139,7 +139,7 @@ pub(super) fn read_zone(node: &Yaml, report: &mut ErrorCollector) -> Option<Zone
 
 /// Reads the system's zone for the document `spec`, which names none.
 pub(super) fn read_system_zone(spec: &Yaml, report: &mut ErrorCollector) -> Option<Zone> {
-    if let Some(zone) = Zone::of_system(report.time_zone.as_deref()) {
+    if let Some(zone) = Zone::from_system(report.time_zone.as_deref()) {
         return Some(zone);
     }
 

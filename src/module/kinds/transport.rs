@@ -23,7 +23,7 @@ pub(super) fn read(
     files: &mut Vec<ReferencedFile>,
     report: &mut ErrorCollector,
 ) -> TransportSettings {
-    let Some(mut fields) = node.and_then(|node| MappingReader::of(node, "`transport`", report)) else {
+    let Some(mut fields) = node.and_then(|node| MappingReader::new(node, "`transport`", report)) else {
         return transport(ASYNC_CALL, ASYNC_CONNECT);
     };
     let type_node = fields.optional("type");
@@ -57,7 +57,7 @@ fn report_unknown(name: &str, place: Span, report: &mut ErrorCollector) {
 pub(super) fn okhttp(timeouts: Option<&Yaml>, report: &mut ErrorCollector) -> TransportSettings {
     let mut times =
         TransportSettings { read: Some(SILENCE), write: Some(SILENCE), ..transport(CALL, CONNECT) };
-    if let Some(mut fields) = timeouts.and_then(|node| MappingReader::of(node, "`timeouts`", report)) {
+    if let Some(mut fields) = timeouts.and_then(|node| MappingReader::new(node, "`timeouts`", report)) {
         times.call = fields.duration("call", TIME_MIN, TIME_MAX, report).unwrap_or(CALL);
         let call = times.call;
         let mut part = |key, default: Duration| {
@@ -128,7 +128,7 @@ fn read_async(
     let mut times = transport(call, connect);
 
     if let Some(mut timeouts) =
-        fields.optional("timeouts").and_then(|node| MappingReader::of(node, "`timeouts`", report))
+        fields.optional("timeouts").and_then(|node| MappingReader::new(node, "`timeouts`", report))
     {
         for (key, node) in [("call", call_node), ("connect", connect_node)] {
             if let Some(node) = node {

@@ -14,7 +14,7 @@ spec:
 
 fn joined(own: &str, wiring: &str) -> Result<Specification, String> {
     let module = format!("{own}\n---\n{}", PythonApp::document("app.py"));
-    let whole = UserDocumentFacts::of(&module).join(&module, wiring);
+    let whole = UserDocumentFacts::from_text(&module).join(&module, wiring);
     assert!(PythonApp::named_in(&whole).is_none());
     parse(&whole)
 }

@@ -300,7 +300,8 @@ spec:
 kind: fogfun.http.v1/ingress
 spec: {id: example/all, port: 8091}
 ";
-    let http: Vec<_> = parse(yaml).unwrap().of_kind::<HttpConfig>().into_iter().map(|(_, it)| it).collect();
+    let http: Vec<_> =
+        parse(yaml).unwrap().connectors_of_kind::<HttpConfig>().into_iter().map(|(_, it)| it).collect();
     let expected = HttpConfig {
         name: TypeName::from_static("example/orders"),
         listen: "[::1]:8090".parse().unwrap(),
@@ -360,8 +361,9 @@ fn the_playgrounds_greeter_links_without_any_function_of_ours() {
     let application = Application::link(Module::new(), parse(GREETER).unwrap()).unwrap();
     assert_eq!(application.http_ports().len(), 2);
     assert_eq!(application.egress(&PLAYGROUND_EGRESS), Some(application.at_brokers.len() + 1));
-    assert_eq!(application.of_kind::<HttpConfig>()[0].1.listen, "0.0.0.0:8090".parse().unwrap());
-    let HttpRole::PlaygroundEgress { topics } = &application.of_kind::<HttpConfig>()[1].1.role else {
+    assert_eq!(application.connectors_of_kind::<HttpConfig>()[0].1.listen, "0.0.0.0:8090".parse().unwrap());
+    let HttpRole::PlaygroundEgress { topics } = &application.connectors_of_kind::<HttpConfig>()[1].1.role
+    else {
         panic!("an egress")
     };
     assert_eq!(topics, &["greetings"]);

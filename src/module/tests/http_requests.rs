@@ -47,7 +47,7 @@ fn head(lines: &[(&str, &str)]) -> HeaderMap {
 /// Asks the n-th port.
 fn ask(port: usize, method: &str, uri: &str, lines: &[(&str, &str)]) -> Result<RequestHead, ErrorResponse> {
     let application = application();
-    let HttpRole::Ingress(ingress) = &application.of_kind::<HttpConfig>()[port].1.role else {
+    let HttpRole::Ingress(ingress) = &application.connectors_of_kind::<HttpConfig>()[port].1.role else {
         panic!("an ingress")
     };
     let method = Method::from_bytes(method.as_bytes()).unwrap();
@@ -320,7 +320,7 @@ proptest::proptest! {
     fn no_head_makes_it_panic(path in "/in/[ -~]{0,30}", content_type in "[ -~]{0,30}", prefer in "[ -~]{0,30}") {
         if let Ok(uri) = path.parse::<Uri>() {
             let application = application();
-            for (_, config) in &application.of_kind::<HttpConfig>() {
+            for (_, config) in &application.connectors_of_kind::<HttpConfig>() {
                 let HttpRole::Ingress(ingress) = &config.role else { continue };
                 let headers = head(&[("content-type", &content_type), ("prefer", &prefer), ("content-length", "1")]);
                 let _ = read(ingress, &application, &Method::POST, &uri, &headers);

@@ -24,7 +24,9 @@ fn warnings(module: &Specification) -> String {
 }
 
 fn settings(module: &Specification) -> IngressConfig {
-    let Role::Ingress(ingress) = &module.of_kind::<KafkaConfig>()[0].1.role else { panic!("an ingress") };
+    let Role::Ingress(ingress) = &module.connectors_of_kind::<KafkaConfig>()[0].1.role else {
+        panic!("an ingress")
+    };
     ingress.clone()
 }
 
@@ -57,13 +59,13 @@ fn javas_properties_set_up_tls_and_a_login_without_showing_the_password() {
         "auto.offset.reset: EARLIEST",
     ]))
     .unwrap();
-    let cluster = &module.of_kind::<KafkaConfig>()[0].1.cluster;
+    let cluster = &module.connectors_of_kind::<KafkaConfig>()[0].1.cluster;
     let login = cluster.login.as_ref().unwrap();
     assert_eq!((login.mechanism, &login.user[..]), (SaslMechanism::ScramSha512, "password="));
     assert_eq!(login.password.as_ref().unwrap().0, "hunter\"2");
     assert_eq!(cluster.tls.as_ref().unwrap().ca, Some("ca.pem".into()));
     assert_eq!((settings(&module).group.as_deref(), settings(&module).reset), (Some("g"), EARLIEST));
-    let shown = warnings(&module) + &format!("{:?}", module.of_kind::<KafkaConfig>());
+    let shown = warnings(&module) + &format!("{:?}", module.connectors_of_kind::<KafkaConfig>());
     assert!(shown.contains("a password is written") && !shown.contains("hunter"), "{shown}");
 }
 

@@ -38,7 +38,7 @@ pub(super) fn documents(document: &Yaml, version: LegacyVersion, report: &mut Er
     let Some(spec) = module_spec(document, report) else {
         return Vec::new();
     };
-    let Some(mut spec) = MappingReader::of(spec, "`spec` of `module`", report) else {
+    let Some(mut spec) = MappingReader::new(spec, "`spec` of `module`", report) else {
         return Vec::new();
     };
     let mut documents = Vec::new();
@@ -63,15 +63,15 @@ pub(super) fn documents(document: &Yaml, version: LegacyVersion, report: &mut Er
 
 /// Returns `module.spec`, after checking that `module.meta.type` is `remote`.
 fn module_spec<'n>(document: &'n Yaml, report: &mut ErrorCollector) -> Option<&'n Yaml> {
-    let mut fields = MappingReader::of(document, "a legacy module", report)?;
+    let mut fields = MappingReader::new(document, "a legacy module", report)?;
     fields.skip(&["version"]);
     let module = fields.required("module", "{meta: {type: remote}, spec: {…}}");
     fields.finish_leniently(hint, report);
-    let mut module = MappingReader::of(module?, "`module`", report)?;
+    let mut module = MappingReader::new(module?, "`module`", report)?;
     let meta = module.required("meta", "{type: remote}");
     let spec = module.required("spec", "{…}");
     module.finish_leniently(hint, report);
-    let mut meta = MappingReader::of(meta?, "`meta` of `module`", report)?;
+    let mut meta = MappingReader::new(meta?, "`meta` of `module`", report)?;
     let module_type = meta.required("type", "remote");
     meta.finish_leniently(hint, report);
     let module_type = module_type?;
@@ -92,13 +92,13 @@ fn parts<'n>(list: Option<&'n Yaml>, item: &'static str, report: &mut ErrorColle
     let nodes = list.and_then(|node| fields::items(node, report)).unwrap_or_default();
     let mut parts = Vec::new();
     for node in nodes {
-        let Some(mut outer) = MappingReader::of(node, "an item of the list", report) else {
+        let Some(mut outer) = MappingReader::new(node, "an item of the list", report) else {
             continue;
         };
         let inner = outer.required(item, "{meta: {…}, spec: {…}}");
         outer.finish_leniently(hint, report);
         let Some(mut fields) =
-            inner.and_then(|inner| MappingReader::of(inner, "an item of the list", report))
+            inner.and_then(|inner| MappingReader::new(inner, "an item of the list", report))
         else {
             continue;
         };
@@ -114,7 +114,7 @@ fn parts<'n>(list: Option<&'n Yaml>, item: &'static str, report: &mut ErrorColle
 }
 
 fn endpoint(part: &ListItem<'_>, report: &mut ErrorCollector) -> Option<Yaml> {
-    let mut meta = MappingReader::of(part.meta, "`meta` of an endpoint", report)?;
+    let mut meta = MappingReader::new(part.meta, "`meta` of an endpoint", report)?;
     let kind = meta.required("kind", "http");
     meta.finish_leniently(hint, report);
     let kind = kind?;
@@ -133,7 +133,7 @@ fn ingress_or_egress(
     version: LegacyVersion,
     report: &mut ErrorCollector,
 ) -> Option<Yaml> {
-    let mut meta = MappingReader::of(part.meta, "`meta` of an ingress or egress", report)?;
+    let mut meta = MappingReader::new(part.meta, "`meta` of an ingress or egress", report)?;
     let kind_node = meta.required("type", "io.statefun.kafka/ingress");
     let id = meta.required("id", "example/orders");
     meta.finish_leniently(hint, report);

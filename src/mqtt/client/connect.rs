@@ -29,7 +29,7 @@ impl Connect {
 
     /// Builds a CONNECT that resumes the session of `client_id`, with the settings and the login of an
     /// ingress or egress.
-    pub fn of_session(config: &SessionConfig, client_id: String) -> Self {
+    pub fn from_session(config: &SessionConfig, client_id: String) -> Self {
         Self { receive_maximum: config.receive_maximum, ..Self::new(config.broker.protocol, client_id) }
             .with_login(config.user.as_deref(), config.password.as_ref())
             .with_keep_alive(config.keep_alive)

@@ -20,7 +20,7 @@ pub(super) struct ContentFingerprint {
 pub(super) struct MessageIdHash(pub(super) u32);
 
 impl ContentFingerprint {
-    pub(super) fn of(publish: &Publish) -> Self {
+    pub(super) fn new(publish: &Publish) -> Self {
         let hash = xxh3_64_with_seed(&publish.payload, xxh3_64_with_seed(&publish.topic, 0));
         let property = publish.user_properties.iter().find(|(name, _)| name == MESSAGE_ID_PROPERTY);
         let message_id = property.map_or(0, |(_, id)| upper_half(xxh3_64(id.as_bytes())).max(1));

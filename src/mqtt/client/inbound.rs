@@ -189,7 +189,7 @@ impl InboundHandshakes {
         publish: &Publish,
         wire: &mut OutputBuffer,
     ) -> DuplicateCheck {
-        let content = ContentFingerprint::of(publish);
+        let content = ContentFingerprint::new(publish);
         self.outstanding.insert(publish.id);
         self.is_quiet = false;
         if publish.qos != Qos::ExactlyOnce {
@@ -317,7 +317,7 @@ impl InboundHandshakes {
     /// Returns whether the PUBLISH is certainly a repeat. A repeat is answered even while new records must
     /// wait.
     pub(super) fn is_repeat(&self, publish: &Publish, wire: &OutputBuffer) -> bool {
-        let content = ContentFingerprint::of(publish);
+        let content = ContentFingerprint::new(publish);
         match publish.qos {
             Qos::AtMostOnce => false,
             Qos::AtLeastOnce => self.is_known_once(publish, content, wire.connection),
@@ -331,7 +331,7 @@ impl InboundHandshakes {
     /// Starts the handshake of a new PUBLISH in the current epoch. It is acknowledged after that epoch's
     /// commit.
     pub(super) fn accept(&mut self, publish: &Publish, wire: &OutputBuffer) {
-        let content = ContentFingerprint::of(publish);
+        let content = ContentFingerprint::new(publish);
         match publish.qos {
             Qos::AtMostOnce => {}
             Qos::AtLeastOnce => {
@@ -362,7 +362,7 @@ impl InboundHandshakes {
         if publish.qos != Qos::ExactlyOnce {
             return None;
         }
-        let hash = ContentFingerprint::of(publish).hash;
+        let hash = ContentFingerprint::new(publish).hash;
         let open = || self.window.iter().filter(|(_, entry)| entry.state != HandshakeState::Done);
         if self.finished.holds_anywhere(hash) || open().any(|(_, entry)| entry.of.content.hash == hash) {
             return Some(true);

@@ -59,7 +59,7 @@ pub enum RefusalScope {
 }
 
 impl RefusalScope {
-    pub(super) fn of(reason: u8) -> Self {
+    pub(super) fn from_reason(reason: u8) -> Self {
         const NOT_AUTHORIZED: u8 = 0x87;
         const TOPIC_NAME_INVALID: u8 = 0x90;
         if matches!(reason, NOT_AUTHORIZED | TOPIC_NAME_INVALID) { Self::Topic } else { Self::Record }

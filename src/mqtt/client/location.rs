@@ -24,7 +24,7 @@ pub struct SessionLocation {
 
 impl SessionLocation {
     /// Returns the location of `config`, whose client id must have its placeholder filled in.
-    pub(super) fn of(config: &SessionConfig) -> Self {
+    pub(super) fn new(config: &SessionConfig) -> Self {
         let BrokerConfig { host, port, protocol, tls, web_socket_path, .. } = &config.broker;
         Self {
             client_id: config.client_id.clone(),

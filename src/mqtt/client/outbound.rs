@@ -405,7 +405,7 @@ impl Outbound {
     /// Handles a PUBACK or PUBREC whose reason code says that the broker did not accept the record.
     fn on_failure(&mut self, now: Instant, number: u64, reason: u8, wire: &mut OutputBuffer) {
         if reason != QUOTA_EXCEEDED {
-            return self.refuse(number, describe_reason(reason), RefusalScope::of(reason), wire);
+            return self.refuse(number, describe_reason(reason), RefusalScope::from_reason(reason), wire);
         }
         let Some(entry) = self.window.entry_mut(number) else { return };
         entry.of.qos = None;

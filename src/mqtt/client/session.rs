@@ -205,7 +205,7 @@ impl Session {
             run_id: config.is_at_hub.then(|| run_id_of(seed)),
             stopping: None,
             received_by_qos: [0; 3],
-            stranded: ConnectorProblem::of_other_kind(recovered.of_other_kind, 0),
+            stranded: ConnectorProblem::from_other_kind(recovered.of_other_kind, 0),
             config,
         }
     }

@@ -198,7 +198,7 @@ pub struct RecoveredSession {
 
 impl RecoveredSession {
     /// Decodes stored entries. Each is freed as it is decoded, which avoids a second copy of all of them.
-    pub fn of(stored: StoredEntries) -> Self {
+    pub fn from_entries(stored: StoredEntries) -> Self {
         let mut recovered = Self::default();
         for (key, value) in stored {
             if let Some(key) = Key::decode(&key) {

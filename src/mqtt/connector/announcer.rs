@@ -64,7 +64,7 @@ const TOPICS_KNOWN_MAX: Limit<usize> = Limit { real: 8_192, tiny: 2 };
 
 impl DiscoveryAnnouncer {
     /// Returns `None` unless the settings are those of an egress with entities.
-    pub(super) fn of(
+    pub(super) fn new(
         config: &Arc<SessionConfig>,
         incarnation: u64,
         module: &AllConfigs,

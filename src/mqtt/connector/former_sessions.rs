@@ -23,10 +23,10 @@ use crate::listener::ListenerConfig;
 /// which brokers to discard its session.
 pub fn retire(leftover: LeftoverKeys<'_>) -> SessionCleanupPlan {
     if !leftover.stored.iter().any(|(key, _)| matches!(Key::decode(key), Some(Key::Session { .. }))) {
-        return SessionCleanupPlan::of_outbox(leftover);
+        return SessionCleanupPlan::from_outbox(leftover);
     }
     let LeftoverKeys { name, stored, identity, module } = leftover;
-    CurrentSessions::of(module, identity).retire(name, &RecoveredSession::of(stored))
+    CurrentSessions::new(module, identity).retire(name, &RecoveredSession::from_entries(stored))
 }
 
 /// The sessions that the module names. A former session may share a broker or a client id with them.
@@ -36,7 +36,7 @@ pub(super) struct CurrentSessions {
 }
 
 impl CurrentSessions {
-    pub(super) fn of(module: &AllConfigs, identity: u64) -> Self {
+    pub(super) fn new(module: &AllConfigs, identity: u64) -> Self {
         Self { module: Arc::clone(module), identity }
     }
 

@@ -42,8 +42,8 @@ pub(super) fn open(config: Arc<SessionConfig>, connector_start: ConnectorStart<'
     let listener = module.iter().find_map(|other| (&**other as &dyn Any).downcast_ref::<ListenerConfig>());
 
     let had_session = stored.iter().any(|(key, _)| matches!(Key::decode(key), Some(Key::Session { .. })));
-    let recovered = RecoveredSession::of(stored);
-    let retire = || CurrentSessions::of(module, identity).retire(config.name.as_str(), &recovered);
+    let recovered = RecoveredSession::from_entries(stored);
+    let retire = || CurrentSessions::new(module, identity).retire(config.name.as_str(), &recovered);
     let retired = had_session.then(retire).unwrap_or_default();
     let of_other_kind = recovered.of_other_kind;
     let (outbox, stale) = recovered.into_outbox();
@@ -58,7 +58,7 @@ pub(super) fn open(config: Arc<SessionConfig>, connector_start: ConnectorStart<'
     Box::new(ConnectorAtListener {
         own: index_of(&config.name),
         listener: index_of(&NAME),
-        announcer: DiscoveryAnnouncer::of(&config, INCARNATION, module),
+        announcer: DiscoveryAnnouncer::new(&config, INCARNATION, module),
         held_bytes: outbox.iter().map(|it| size_of_val(it) + it.topic.len() + it.payload.len()).sum(),
         start: Some(Box::new((retired, outbox))),
         first_held: first_held.map(Box::new),
@@ -233,7 +233,7 @@ impl Connector for ConnectorAtListener {
     /// Assistant's birth message.
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {
         // The message may instead be left over from when this connector shared a session at a broker.
-        let post = SessionMessage::of(posted);
+        let post = SessionMessage::from_envelope(posted);
         if let Some(SessionMessage::Result(record)) = &post {
             return self.post(record, now, worker);
         }
@@ -292,7 +292,7 @@ impl Connector for ConnectorAtListener {
         if self.config.is_shared_outbox() {
             return None;
         }
-        let mut problems = Vec::from_iter(ConnectorProblem::of_other_kind(self.of_other_kind, 0));
+        let mut problems = Vec::from_iter(ConnectorProblem::from_other_kind(self.of_other_kind, 0));
         if let Some(first) = &self.first_held
             && !self.awaits_listener
         {
@@ -335,7 +335,7 @@ impl ConnectorAtListener {
 
     fn post(&self, record: &OutboxRecord, now: Instant, worker: &mut dyn WorkerApi) {
         let purpose = if now < self.moved_until { ForwardReason::Moved } else { ForwardReason::Published };
-        worker.posts().post(self.listener, Record::of_egress(record).into_message(purpose));
+        worker.posts().post(self.listener, Record::from_egress(record).into_message(purpose));
     }
 
     fn session_key(&self) -> Vec<u8> {

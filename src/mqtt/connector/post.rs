@@ -96,7 +96,7 @@ impl SessionMessage {
     }
 
     /// Decodes a message from another connector. Returns `None` if it has another type name or is malformed.
-    pub(super) fn of(posted: &Envelope) -> Option<Self> {
+    pub(super) fn from_envelope(posted: &Envelope) -> Option<Self> {
         let bytes = posted.value.bytes();
         match posted.value.typename.as_str() {
             RESULT_TYPENAME => decode_outbox(bytes).map(Self::Result),
@@ -153,7 +153,7 @@ mod tests {
             message_id: MessageId::NONE,
             properties: Vec::new(),
         }
-        .of_egress("a/b");
+        .with_egress("a/b");
         let publish = ReceivedPublish {
             topic: "t".into(),
             payload: "x".into(),
@@ -177,7 +177,10 @@ mod tests {
         ] {
             let value = post.clone().into_value();
             assert_eq!(value.bytes(), bytes);
-            assert_eq!(SessionMessage::of(&Envelope { caller: None, value, headers: None }), Some(post));
+            assert_eq!(
+                SessionMessage::from_envelope(&Envelope { caller: None, value, headers: None }),
+                Some(post)
+            );
         }
     }
 }

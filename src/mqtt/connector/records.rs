@@ -66,7 +66,7 @@ pub(super) fn accept_posted(
     may_dead_letter: &mut dyn FnMut(u64) -> bool,
     worker: &mut dyn WorkerApi,
 ) {
-    let Some((record, purpose)) = Record::of_message(posted) else {
+    let Some((record, purpose)) = Record::from_message(posted) else {
         unreachable!("the caller checked that the message holds a posted record")
     };
     let parts = record.parts();
@@ -130,7 +130,9 @@ pub(super) fn take_posted(
         Some(SessionMessage::Refused { record, reason, scope }) => {
             dead_letter_refused(record, &reason, scope, worker)
         }
-        None if Record::of_message(posted).is_some() => accept_posted(config, posted, &mut |_| true, worker),
+        None if Record::from_message(posted).is_some() => {
+            accept_posted(config, posted, &mut |_| true, worker)
+        }
         Some(SessionMessage::Result(_)) | None => {
             worker.dead_letter(
                 posted.clone(),
@@ -150,7 +152,7 @@ fn decode_each(
     take: &mut dyn FnMut(Decoding<'_>, Option<&str>),
 ) {
     let topics = config.subscriptions();
-    let delivery = routes::ReceivedCopy::of(topics, &publish.topic, &publish.subscription_ids);
+    let delivery = routes::ReceivedCopy::new(topics, &publish.topic, &publish.subscription_ids);
     let mut matching = routes::matching(topics, &publish.topic);
     match (matching.next(), matching.next()) {
         (Some(only), None) if delivery.is_for(only) => take(decode(only, 0, publish), None),

@@ -35,7 +35,7 @@ impl ResultPreparer {
         module: &AllConfigs,
     ) -> Self {
         Self {
-            announcer: DiscoveryAnnouncer::of(config, incarnation, module),
+            announcer: DiscoveryAnnouncer::new(config, incarnation, module),
             expiry: config.give_up_after().map(|age| OutboxExpiry::new(now, Some(ticks(age)))),
         }
     }
@@ -54,7 +54,7 @@ impl ResultPreparer {
             return Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()));
         };
         // Ignore a birth message that is left over from when the egress was at the listener.
-        if Record::of_message(value.envelope).is_some() {
+        if Record::from_message(value.envelope).is_some() {
             return Ok(Vec::new().into_iter().chain(None));
         }
         let record = record_of(egress, value)?;
@@ -155,7 +155,7 @@ pub(super) fn topic_of(config: &SessionConfig, value: &Envelope) -> Option<SmolS
 /// Returns `None` for a value that cannot be published, or that only causes announcements.
 pub(super) fn published_topic_of(config: &SessionConfig, envelope: &Envelope) -> Option<SmolStr> {
     let Role::Egress(egress) = &config.role else { return None };
-    if Record::of_message(envelope).is_some() {
+    if Record::from_message(envelope).is_some() {
         return None;
     }
 

@@ -250,7 +250,7 @@ impl Connector for ListenerConnector {
     }
 
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {
-        let Some((record, purpose)) = Record::of_message(posted) else {
+        let Some((record, purpose)) = Record::from_message(posted) else {
             unreachable!("the caller checked that the message holds a posted record")
         };
         let mut context = ListenerContext { now, worker: worker.posts(), state: &mut self.state };
@@ -291,7 +291,7 @@ impl Connector for ListenerConnector {
     }
 
     fn add_progress(&self, now: Instant, worker: &mut WorkerStatus) {
-        worker.queues.extend(status::of_subscribers(now, &self.server, &self.state));
+        worker.queues.extend(status::collect_subscribers(now, &self.server, &self.state));
         worker.refusals.push(self.state.outcomes.status(now, LISTENER_NAME));
     }
 
@@ -309,7 +309,7 @@ impl Connector for ListenerConnector {
 
 impl ListenerConnector {
     fn new(config: Arc<ListenerConfig>, start: &ConnectorStart<'_>, phase: ListenerPhase) -> Self {
-        let server = Server::new(SubscribedConnectors::of(start.module), start.seed);
+        let server = Server::new(SubscribedConnectors::new(start.module), start.seed);
         Self { server, state: ListenerState::new(config), phase, inputs: Vec::new() }
     }
 
@@ -329,7 +329,7 @@ impl ListenerConnector {
     }
 
     fn listener_status(&self) -> ListenerStatus {
-        let mut status = status::of(&self.server, &self.state);
+        let mut status = status::collect(&self.server, &self.state);
         status.is_serving = matches!(self.phase, ListenerPhase::Serving);
         if let ListenerPhase::Unread { older_boards: Some(names), .. } = &self.phase {
             status.older_boards.clone_from(names);

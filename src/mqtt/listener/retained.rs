@@ -284,7 +284,7 @@ fn fits_memory(record: &Record, parts: &RecordFields<'_>, context: &mut Listener
 }
 
 fn write(key: Vec<u8>, value: Option<&Record>, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
-    let topic = TopicHash::of(parts.topic);
+    let topic = TopicHash::new(parts.topic);
     let value = value.map(|record| record.bytes().to_vec());
     context.state.retained.forget_unwritten(&key);
     if parts.is_relayed() {

@@ -11,7 +11,7 @@ use super::sessions::connection::Connection;
 use super::sessions::session::Session;
 
 /// Builds the listener's status. The caller adds the fields that depend on whether it is starting or running.
-pub(super) fn of(server: &Server, state: &ListenerState) -> ListenerStatus {
+pub(super) fn collect(server: &Server, state: &ListenerState) -> ListenerStatus {
     let sessions = &server.sessions;
     let counted = &state.status;
     let connections = sessions.iter().filter_map(|session| session.connection.as_deref());
@@ -50,7 +50,7 @@ pub(super) fn of(server: &Server, state: &ListenerState) -> ListenerStatus {
 }
 
 /// The queues of the connected clients that are furthest behind.
-pub(super) fn of_subscribers(now: Instant, server: &Server, state: &ListenerState) -> Vec<QueueStatus> {
+pub(super) fn collect_subscribers(now: Instant, server: &Server, state: &ListenerState) -> Vec<QueueStatus> {
     let of_session = |session: &Session| {
         let connection = session.connection.as_deref().filter(|connection| connection.is_open())?;
         // A client without a keep-alive may sleep with its socket open, so its silence counts as absence. It

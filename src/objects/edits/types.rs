@@ -52,8 +52,8 @@ impl<'a> TypeComparison<'a> {
             (Shape::Union(options), _) => {
                 options.iter().flat_map(|old| self.problems(old, new, path)).collect()
             }
-            (_, Shape::Union(options)) if !old.is_optional() => self.of_union(old, new, options, path),
-            (Shape::Struct(old), Shape::Struct(new)) => self.of_struct(old, new, path),
+            (_, Shape::Union(options)) if !old.is_optional() => self.compare_union(old, new, options, path),
+            (Shape::Struct(old), Shape::Struct(new)) => self.compare_struct(old, new, path),
             // JSON stores every map key as a string, so string keys in Rust fit any old key type. Compare
             // only the values.
             (Shape::Map(_, old), Shape::Map(key, new))
@@ -91,7 +91,7 @@ impl<'a> TypeComparison<'a> {
 
     /// Returns no problems if any option of the new union type can read `old`. Otherwise returns those of the
     /// option that is written like the old type, or else a general mismatch.
-    fn of_union(&mut self, old: &Shape, new: &Shape, options: &[Shape], path: &str) -> Vec<String> {
+    fn compare_union(&mut self, old: &Shape, new: &Shape, options: &[Shape], path: &str) -> Vec<String> {
         let mut of_alike = None;
         for option in options {
             let problems = self.problems(old, option, path);
@@ -105,7 +105,7 @@ impl<'a> TypeComparison<'a> {
         of_alike.unwrap_or_else(|| vec![self.unfit(old, new, path)])
     }
 
-    fn of_struct(&mut self, old_name: &str, new_name: &str, path: &str) -> Vec<String> {
+    fn compare_struct(&mut self, old_name: &str, new_name: &str, path: &str) -> Vec<String> {
         let pair = (old_name.to_owned(), new_name.to_owned());
         let (Some(old), Some(new)) = (self.before.get(old_name), self.now.get(new_name)) else {
             return Vec::new();

@@ -81,7 +81,7 @@ pub(super) fn call(message: call::CallMessage) -> Result<Message> {
 }
 
 pub(super) fn next_tick_ms(application: &Application, after_ms: u64) -> Option<u64> {
-    let configs = application.of_kind::<SchedulesConfig>();
+    let configs = application.connectors_of_kind::<SchedulesConfig>();
     let of_config = |config: &SchedulesConfig| {
         config.schedules.iter().filter_map(|schedule| schedule.rule.next(after_ms, &config.zone)).min()
     };
@@ -97,7 +97,7 @@ pub(super) fn ticks(
     stored: &[&Address],
 ) -> Result<Vec<Message>> {
     let mut messages = Vec::new();
-    for (_, config) in application.of_kind::<SchedulesConfig>() {
+    for (_, config) in application.connectors_of_kind::<SchedulesConfig>() {
         let time = config.zone.local(now_ms).ok_or("the clock is beyond the year 9999")?;
         for schedule in
             config.schedules.iter().filter(|it| it.rule.next(before_ms, &config.zone) == Some(now_ms))

@@ -18,7 +18,7 @@ const INTERRUPTED: &str = "the node stopped before the task's result was stored"
 
 pub(crate) fn on_answer(context: &mut Context<'_>, caller: &Address, message: &TypedValue) -> Result {
     let mut answer =
-        RawAnswer::of(message).ok_or_else(|| FunctionError::terminal("the answer is malformed"))?;
+        RawAnswer::from_value(message).ok_or_else(|| FunctionError::terminal("the answer is malformed"))?;
     let is_egress = *caller.function_type() == CONNECTOR_TYPE;
     answer.egress = is_egress.then(|| caller.id().to_owned());
     take(context, if is_egress { caller.id() } else { caller.function_type().as_str() }, answer)

@@ -145,7 +145,7 @@ impl<T: DeserializeOwned> Answers for Answer<T> {
             return Ok(Ok(value));
         }
         let egress = answer.egress.take().unwrap_or_default();
-        Ok(fogfun_core::Answer::of_raw(answer, |reason| context.note_unread(&egress, reason)).result)
+        Ok(fogfun_core::Answer::from_raw(answer, |reason| context.note_unread(&egress, reason)).result)
     }
 }
 

@@ -177,7 +177,7 @@ impl RefreshAttempt {
     }
 
     fn plan(&mut self, classes: &BTreeMap<String, Class>) {
-        let rules = ClassRefreshPlanner::of_all(&self.application, classes, self.settings.as_ref());
+        let rules = ClassRefreshPlanner::for_all_classes(&self.application, classes, self.settings.as_ref());
         if rules.iter().any(ClassRefreshPlanner::reads_listener) {
             self.steps.push_back(RefreshStep::ReadListener { after: None });
         }

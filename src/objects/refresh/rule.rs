@@ -76,7 +76,7 @@ pub(super) fn may_repeat(session: &DeclaredSettings<SessionConfig>) -> bool {
 
 impl ClassRefreshPlanner {
     /// Returns a rule for each class that may have something to publish or announce.
-    pub(super) fn of_all(
+    pub(super) fn for_all_classes(
         application: &Arc<Application>,
         classes: &BTreeMap<String, Class>,
         settings: Option<&EgressSettings>,

@@ -22,7 +22,7 @@ pub(super) struct DurableLog {
 }
 
 impl DurableLog {
-    pub(super) fn of(store: &Store<SimDisk, SimBase>) -> Self {
+    pub(super) fn new(store: &Store<SimDisk, SimBase>) -> Self {
         let log = store.shared_log();
         Self { folded: log.mark.entry, terms: log.entries.iter().map(|entry| entry.term).collect() }
     }
@@ -54,7 +54,7 @@ impl Simulation {
     /// Rereads a board's log after a write, and updates what the leaders may send.
     pub(super) fn note_copy(&mut self, of: BoardIndex) {
         let Some(store) = &self.boards[of.0].store else { return };
-        self.boards[of.0].copy = DurableLog::of(store);
+        self.boards[of.0].copy = DurableLog::new(store);
         self.all_boards().for_each(|leader| self.cover(leader));
     }
 
@@ -150,7 +150,7 @@ mod tests {
     fn checkpoints_are_compared_only_within_a_branch() {
         let report =
             |digest| CheckpointHash { position: EntryPosition { term: 5, index: 9 }, digest, runtime_ms: 0 };
-        let majority = Members::of([1, 2, 3].map(BoardId));
+        let majority = Members::new([1, 2, 3].map(BoardId));
         let alone = Members::founder(BoardId(1), 4, 1);
         let raised = majority.raised_above(alone.generation);
         let mut digests = CheckpointDigests::default();

@@ -66,7 +66,7 @@ impl Simulation {
 
     /// Tells a gateway to Flink which boards could not go on with a move.
     pub(super) fn tell_gateway(&mut self, board: BoardIndex, lagging: Vec<String>) {
-        let Some((connector, _)) = self.application.of_kind::<FlinkConfig>().pop() else { return };
+        let Some((connector, _)) = self.application.connectors_of_kind::<FlinkConfig>().pop() else { return };
         let worker = Placement::new(self.boards[board.0].workers()).owner_of(GATEWAY.as_str());
         let input =
             WorkerInput::Parcel { connector, parcel: DriverMessage::new(BoardsUnreadyForMove(lagging)) };

@@ -331,7 +331,7 @@ impl Simulation {
     }
 
     fn listener_event(&self, input: ListenerInput) -> BoardEvent {
-        let Some((connector, _)) = self.application.of_kind::<ListenerConfig>().pop() else {
+        let Some((connector, _)) = self.application.connectors_of_kind::<ListenerConfig>().pop() else {
             unreachable!("only a module with a listener has its sockets")
         };
         let input = WorkerInput::Parcel { connector, parcel: DriverMessage::new(vec![input]) };

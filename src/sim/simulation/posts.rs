@@ -59,7 +59,7 @@ impl Simulation {
         }
         let worker = Placement::new(self.boards[board.0].workers()).owner(record.target.key_group());
         let after = Duration::from_millis(self.random.u64(0..POST_AGAIN_MS_MAX));
-        let Some((connector, _)) = self.application.of_kind::<HttpConfig>().pop() else {
+        let Some((connector, _)) = self.application.connectors_of_kind::<HttpConfig>().pop() else {
             unreachable!("a workload that posts has an HTTP ingress")
         };
         let parcel = DriverMessage::new(AcceptRequest { request: number, record });

@@ -54,7 +54,7 @@ impl Simulation {
         connector: ConnectorIndex,
         request: &OutgoingRequest,
     ) {
-        let egresses = self.application.of_kind::<EgressConfig>();
+        let egresses = self.application.connectors_of_kind::<EgressConfig>();
         let Some((_, config)) = egresses.iter().find(|(own, _)| *own == connector) else {
             unreachable!("only an HTTP egress sends requests")
         };
@@ -119,7 +119,7 @@ impl Simulation {
             let at = self.now + Duration::from_ticks(self.random.u64(0..=self.plan.delay_max.as_ticks()));
             let receipt = || Bytes::from([b"receipt for ", &request.body[..]].concat());
             let content = || scripted.map_or_else(receipt, |(_, body)| body.into());
-            let reply = request.is_question().then(|| Reply::of(&response(status, content())));
+            let reply = request.is_question().then(|| Reply::from_response(&response(status, content())));
             self.answer_with(at, asker, judged(status, None, body.into()), reply);
         }
     }
@@ -186,7 +186,7 @@ fn judged(status: u16, retry_after: Option<&'static str>, body: Bytes) -> Reques
     if let Some(text) = retry_after {
         response.headers_mut().insert("retry-after", hyper::header::HeaderValue::from_static(text));
     }
-    RequestOutcome::of_response(
+    RequestOutcome::from_response(
         &response,
         &ResponseRules::default(),
         &SecretMask::new(std::iter::empty()),

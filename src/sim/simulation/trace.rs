@@ -39,7 +39,7 @@ impl fmt::Debug for RecentEvents {
 
 impl RecentEvents {
     /// A recorder that only passes on the remarks about faults.
-    pub(crate) fn of_remarks(on_remark: impl Fn(Instant, &str) + 'static) -> Self {
+    pub(crate) fn for_remarks(on_remark: impl Fn(Instant, &str) + 'static) -> Self {
         Self { remarks: Some(Rc::new(on_remark)), ..Self::default() }
     }
 
@@ -128,11 +128,11 @@ impl HashBuffer {
     fn event(&mut self, event: &Event) {
         match event {
             Event::Start(board) => {
-                self.of(*board);
+                self.put_board(*board);
                 self.number(0);
             }
             Event::Board { board, start, event } => {
-                self.of(*board);
+                self.put_board(*board);
                 self.board(*start, event);
             }
             Event::Return(board) => self.numbers([23, board.0 as u64]),
@@ -165,7 +165,7 @@ impl HashBuffer {
     }
 
     /// Adds the board's index, except for board 0: runs with a single board need none.
-    fn of(&mut self, board: BoardIndex) {
+    fn put_board(&mut self, board: BoardIndex) {
         if board != BoardIndex(0) {
             self.numbers([12, board.0 as u64]);
         }

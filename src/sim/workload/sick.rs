@@ -32,7 +32,7 @@ pub(super) fn damage(case: &SimulationCase, recorder: Option<RecentEvents>) -> R
         }
         run.pass(200);
     }
-    let is_stopped = |id: &str| case.boards == 1 && damaged.contains(&KeyGroup::of(id));
+    let is_stopped = |id: &str| case.boards == 1 && damaged.contains(&KeyGroup::from_id(id));
     let is_withheld = |id: &str| ["sim/in", "sim/out", id].into_iter().any(is_stopped);
     run.finish(is_withheld, |simulation| match simulation.logged.get("dead-letter") {
         Some(letters) => Err(format!("damage has made dead letters: {letters:?}")),

@@ -173,7 +173,7 @@ impl SimBase {
         let entries =
             content.values.range(bounds_of(group).0..).take_while(|(key, _)| group_in(key) == group);
         entries.for_each(|(key, sealed)| tally.take(key, sealed));
-        if let Err(why) = tally.compare(Some(content.audit.of(group))) {
+        if let Err(why) = tally.compare(Some(content.audit.get(group))) {
             self.note(group, why.to_string());
         }
         tally.bytes()
@@ -309,17 +309,17 @@ impl BaseRead for SimBase {
             self.checks.borrow_mut().trusted |= 1 << group.number();
             self.check_now(group);
         }
-        self.checks.borrow().damage.of(group)
+        self.checks.borrow().damage.check(group)
     }
 
     fn is_damaged(&self, group: KeyGroup) -> bool {
-        self.checks.borrow().damage.of(group).is_err()
+        self.checks.borrow().damage.check(group).is_err()
     }
 
     fn peek(&self, from: &[u8], visit: &mut EntryVisitor<'_>) -> Result<(), BaseError> {
         let content = self.content.borrow();
         let group = group_in(from);
-        self.checks.borrow().damage.of(group)?;
+        self.checks.borrow().damage.check(group)?;
         for (key, sealed) in
             content.values.range(from.to_vec()..).take_while(|(key, _)| group_in(key) == group)
         {

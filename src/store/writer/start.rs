@@ -181,7 +181,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
     /// any other failure. A single board first rewrites its possibly unsynced entries in place to make them
     /// durable, because it treats all entries as committed.
     fn start_without_segment(&mut self, scan: LogScan, error: io::Error) -> io::Result<()> {
-        let failure = StoreFailure::of(&error);
+        let failure = StoreFailure::from_error(&error);
         if failure != StoreFailure::DiskFull || !self.manifest.ready {
             return Err(error);
         }

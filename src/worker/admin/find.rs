@@ -58,13 +58,13 @@ pub(super) struct SearchFilter {
 }
 
 impl SearchFilter {
-    pub(super) fn of(states: StateFilter) -> Self {
+    pub(super) fn new(states: StateFilter) -> Self {
         let StateFilter { function_type, id, id_prefix, text } = states;
         let text = text.filter(|text| !text.is_empty()).map(|text| text.to_lowercase());
         Self { function_type, id, name: None, id_prefix, text }
     }
 
-    fn of_state(state: [&str; 3]) -> Self {
+    fn from_state(state: [&str; 3]) -> Self {
         let [function_type, id, name] = state.map(|part| Some(part.to_owned()));
         Self { function_type, id, name, ..Self::default() }
     }
@@ -79,7 +79,7 @@ impl SearchFilter {
     }
 
     fn is_in(&self, group: KeyGroup) -> bool {
-        self.id.as_deref().is_none_or(|id| KeyGroup::of(id) == group)
+        self.id.as_deref().is_none_or(|id| KeyGroup::from_id(id) == group)
     }
 
     fn matches_address(&self, function_type: &str, id: &str) -> bool {
@@ -164,7 +164,7 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
 
     /// The first entries of one state.
     pub(super) fn entries(&self, state: [&str; 3], entries_max: usize) -> Result<Vec<StateEntry>, TaskError> {
-        Ok(self.list_state(&SearchFilter::of_state(state), &[], entries_max)?.0)
+        Ok(self.list_state(&SearchFilter::from_state(state), &[], entries_max)?.0)
     }
 
     /// Returns a page of entries, and the cursor of the next.
@@ -328,7 +328,7 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
             return None;
         }
         let wanted =
-            SearchFilter::of(StateFilter::of(address.function_type().to_string(), address.id().to_owned()));
+            SearchFilter::new(StateFilter::new(address.function_type().to_string(), address.id().to_owned()));
         let mut states = Vec::new();
         let mut bytes = 0;
         let visited = self.visit_states(&wanted, &[], PageBoundary::Entry, &mut |key, value| {
@@ -344,9 +344,9 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
 
     /// The names of an address's states that have an unexpired entry.
     pub(crate) fn state_names(&self, address: &Address) -> Result<Vec<String>, TaskError> {
-        let filter = StateFilter::of(address.function_type().to_string(), address.id().to_owned());
+        let filter = StateFilter::new(address.function_type().to_string(), address.id().to_owned());
         let mut names = Vec::new();
-        self.visit_states(&SearchFilter::of(filter), &[], PageBoundary::Entry, &mut |key, _| {
+        self.visit_states(&SearchFilter::new(filter), &[], PageBoundary::Entry, &mut |key, _| {
             let Some(Key::State { name, subkey, .. }) = Key::decode(key) else { return SearchControl::On };
             names.push(name.to_owned());
             if subkey.is_empty() { SearchControl::On } else { SearchControl::ToNextState }
@@ -357,7 +357,7 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
     /// Whether a state has an unexpired entry.
     pub(crate) fn has_entries(&self, state: [&str; 3]) -> Result<bool, TaskError> {
         let mut has_entries = false;
-        self.visit_states(&SearchFilter::of_state(state), &[], PageBoundary::Entry, &mut |_, _| {
+        self.visit_states(&SearchFilter::from_state(state), &[], PageBoundary::Entry, &mut |_, _| {
             has_entries = true;
             SearchControl::Stop
         })?;
@@ -528,7 +528,7 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
         };
         let address = wanted.address();
         let only = address.as_ref().and_then(|address| self.instances.get(address));
-        let all = address.is_none().then(|| self.instances.of_group(group));
+        let all = address.is_none().then(|| self.instances.in_group(group));
         only.into_iter().chain(all.into_iter().flatten()).filter(is_wanted)
     }
 
@@ -616,7 +616,7 @@ fn after_address(function_type: &str, id: &str) -> Vec<u8> {
 
 /// Function type and id of a key that [`after_address`] has made.
 fn address_before(cursor: &[u8]) -> Option<(&str, &str)> {
-    let rest = cursor.get(kind_prefix(KeyGroup::of(""), KeyKind::State).len()..)?;
+    let rest = cursor.get(kind_prefix(KeyGroup::from_id(""), KeyKind::State).len()..)?;
     let (&length, rest) = rest.split_first()?;
     let (id, rest) = rest.split_at_checked(usize::from(length))?;
     let (&length, rest) = rest.split_first()?;

@@ -146,7 +146,7 @@ impl<'a> ParsedLetterFilter<'a> {
                 id = Some(parts.1);
             }
         }
-        let group = exact.as_deref().and_then(group_of).or_else(|| id.map(KeyGroup::of));
+        let group = exact.as_deref().and_then(group_of).or_else(|| id.map(KeyGroup::from_id));
         let number = |text: &str| {
             u64::from_str_radix(text, 16).map_err(|_| TaskError::Refused(format!("`{text}` is not a group")))
         };

@@ -47,7 +47,7 @@ impl Connectors {
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Drops the results of an egress until the epoch is full. Returns their number.
     pub(crate) fn drop_results(&mut self, now: Instant, name: &str) -> Result<u64, TaskError> {
-        if self.connectors.count_results(name) == 0 || !self.storage.check_sound(KeyGroup::of(name)) {
+        if self.connectors.count_results(name) == 0 || !self.storage.check_sound(KeyGroup::from_id(name)) {
             return Ok(0);
         }
         // Without the module, an egress cannot be distinguished from an ingress, whose session must be kept.

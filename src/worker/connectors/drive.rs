@@ -58,7 +58,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             let name = config.home_id();
             let mut stored = Vec::new();
             let mut first_waiting = None;
-            let group = KeyGroup::of(name);
+            let group = KeyGroup::from_id(name);
             let seed = self.config.seed ^ u64::from(group.number());
             let memory_bytes = self.account.limit();
             let connector_start = |stored, first_waiting| ConnectorStart {

@@ -148,7 +148,7 @@ impl MoveState {
     /// Returns the envelope to store in a message's dead letter. A function that has moved to Flink returns
     /// its failed messages in a wrapper, which this removes.
     pub(crate) fn letter_of(&self, target: &Address, envelope: Envelope) -> Envelope {
-        match MovedMessageAction::of(target, &envelope) {
+        match MovedMessageAction::new(target, &envelope) {
             MovedMessageAction::Failed(dead) if self.phase.has_left() => dead.letter,
             _ => envelope,
         }
@@ -253,7 +253,7 @@ pub(crate) fn stand_in(
     directory: &dyn Directory,
     effects: &mut Effects,
 ) -> InvocationOutcome {
-    match MovedMessageAction::of(target, envelope) {
+    match MovedMessageAction::new(target, envelope) {
         MovedMessageAction::Operation(effect) if directory.has_operation(&effect.operation) => {
             effects.clear();
             effects.operations.push(effect);
@@ -276,7 +276,7 @@ enum MovedMessageAction {
 }
 
 impl MovedMessageAction {
-    fn of(target: &Address, Envelope { caller, value: argument, .. }: &Envelope) -> Self {
+    fn new(target: &Address, Envelope { caller, value: argument, .. }: &Envelope) -> Self {
         let work = match &*argument.typename {
             _ if caller.as_ref() != Some(target) => None,
             OPERATION => decode_operation(argument.bytes())

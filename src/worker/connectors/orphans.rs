@@ -55,7 +55,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 );
                 self.outputs.event(AlarmKind::FeatureMissing, text);
             }
-            if self.storage.check_sound(KeyGroup::of(&orphan.name)) {
+            if self.storage.check_sound(KeyGroup::from_id(&orphan.name)) {
                 self.end_session(now, orphan);
             }
         }

@@ -136,7 +136,7 @@ impl ConnectorSlot {
                 is_newest: true,
             };
             if let (Some(egress), Some(envelope)) = (&self.connector, &record.envelope) {
-                result.topic = egress.published_topic_of(envelope).map(|topic| TopicHash::of(&topic));
+                result.topic = egress.published_topic_of(envelope).map(|topic| TopicHash::new(&topic));
                 result.deadline = egress.deadline_of(envelope).unwrap_or(Instant::MAX);
             }
             if let Some(topic) = result.topic {

@@ -150,7 +150,7 @@ impl Connectors {
     ) {
         let UndecodedAnswer { asked, reason, .. } = unread;
         let text = format!("could not read an answer from `{asked}`, so the question failed: {reason}");
-        let text = EventText::of_address(asker, &text);
+        let text = EventText::from_address(asker, &text);
         outputs.event(AlarmKind::QuestionsFailing, text);
         self.failures.add(now, asked, QuestionFailure::Unread, reason, false);
     }
@@ -197,7 +197,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let Some(asker) = message.caller.as_ref().filter(|it| *it.function_type() != REPLY_TYPE) else {
             return false;
         };
-        let Some(question) = Question::of(&message.value) else { return false };
+        let Some(question) = Question::from_value(&message.value) else { return false };
         let answer = question.answer().rejected(reason);
         self.send_answer(now, from, [asked.clone(), asker.clone()], &answer, QuestionEnd::Unanswered);
         true

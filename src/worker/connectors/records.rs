@@ -410,7 +410,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         // stored under the record's id.
         let slot = &self.connectors.slots[index];
         let id = record.id.as_deref().unwrap_or_default();
-        let from = slot.home.as_ref().map_or_else(|| KeyGroup::of(id), |home| home.key_group);
+        let from = slot.home.as_ref().map_or_else(|| KeyGroup::from_id(id), |home| home.key_group);
         let flow = slot.flow;
 
         let mut seen = None;

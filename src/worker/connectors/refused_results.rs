@@ -199,7 +199,7 @@ impl RefusedResults {
     /// The topic under which a refused result is held. If too many topics are held, the result is held
     /// without keeping its order.
     pub(super) fn hash_for(&self, topic: &str) -> TopicHash {
-        let hash = TopicHash::of(topic);
+        let hash = TopicHash::new(topic);
         if self.topics.len() < TOPICS_MAX || self.holds(hash) { hash } else { TopicHash::UNORDERED }
     }
 
@@ -259,7 +259,7 @@ impl TopicHash {
     /// The pseudo-topic of the refused results that need no ordering, and so block no other result.
     pub(super) const UNORDERED: Self = Self(0);
 
-    pub(super) fn of(topic: &str) -> Self {
+    pub(super) fn new(topic: &str) -> Self {
         Self(xxh3_64(topic.as_bytes()).max(1))
     }
 

@@ -126,7 +126,7 @@ impl ConnectorSlot {
         if self.backlog.refused.is_empty() || self.is_posted(envelope) {
             return None;
         }
-        let topic = TopicHash::of(&self.connector.as_ref()?.topic_of(envelope)?);
+        let topic = TopicHash::new(&self.connector.as_ref()?.topic_of(envelope)?);
         self.backlog.refused.holds(topic).then_some(topic)
     }
 }

@@ -62,7 +62,7 @@ impl FunctionLoads {
         }
     }
 
-    pub(super) fn of(&self, function_type: &TypeName) -> Option<&FunctionLoad> {
+    pub(super) fn get(&self, function_type: &TypeName) -> Option<&FunctionLoad> {
         Some(&self.loads[self.indices.get(function_type)?.0 as usize])
     }
 

@@ -79,7 +79,7 @@ impl Instances {
             let cancelling =
                 effects.iter().filter(|it| is_sender || matches!(it, DelayedEffect::Cancel { .. }));
             let mut marks: BTreeSet<_> =
-                cancelling.filter_map(DelayedEffect::token).map(TimerCancellationTag::of).collect();
+                cancelling.filter_map(DelayedEffect::token).map(TimerCancellationTag::from_token).collect();
             let Instance { address, mailbox, status, called_envelopes, .. } = &*self.at(index);
             if is_sender && effects.iter().any(is_forget) {
                 marks.extend(mailbox.timer_marks());

@@ -28,7 +28,7 @@ pub(super) struct StateScope {
 
 impl MigrationPlan {
     /// Validates a migration and builds its plan. The error is a text for the operator.
-    pub(super) fn of(migration: &Migration) -> Result<Self, String> {
+    pub(super) fn new(migration: &Migration) -> Result<Self, String> {
         let source = StateScope::new(&migration.function_type, migration.name.as_deref())?;
         let target = match (&migration.action, &migration.name) {
             (Action::Rename { to, .. }, Some(_)) => {

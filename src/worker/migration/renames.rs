@@ -107,7 +107,7 @@ impl Renames {
     pub(super) fn detours(&self) -> RenameRedirections {
         let mut detours = RenameRedirections::default();
         for rename in self.declared().chain(self.undeclared()) {
-            let Ok(plan) = MigrationPlan::of(&rename.migration()) else { continue };
+            let Ok(plan) = MigrationPlan::new(&rename.migration()) else { continue };
             if !self.is_declared(rename) {
                 detours.held.push(plan.source.function_type);
             } else if self.is_settled(rename) {

@@ -50,8 +50,9 @@ pub(super) fn renamed_mark(
         key => format!(".{method}:{key}"),
     });
     let mut rests = std::iter::once(format!(".{method}")).chain(keyed);
-    let rest = rests.find(|rest| TimerCancellationTag::of(&format!("{}{rest}", renaming.old)) == mark)?;
-    Some(TimerCancellationTag::of(&format!("{}{rest}", renaming.new)))
+    let rest =
+        rests.find(|rest| TimerCancellationTag::from_token(&format!("{}{rest}", renaming.old)) == mark)?;
+    Some(TimerCancellationTag::from_token(&format!("{}{rest}", renaming.new)))
 }
 
 const CALL_TYPENAME: &str = "fogfun.types/call";

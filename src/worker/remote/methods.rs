@@ -75,7 +75,7 @@ impl MethodStatsTable {
     ) -> Vec<SkippedRecord> {
         let mut skipped = Vec::new();
         for (position, message) in messages.enumerate() {
-            let Some(name) = method::of_record(message) else { continue };
+            let Some(name) = method::find_in_record(message) else { continue };
             match skips.get(position) {
                 Some(Some(skip)) => {
                     self.update(name, |method| method.on_skipped(now));
@@ -102,7 +102,7 @@ impl MethodStatsTable {
     /// Notes the duration of an answered call. The reply does not say which of its messages was slow.
     pub(super) fn note_duration<'a>(&mut self, messages: impl Iterator<Item = &'a Envelope>, took: Duration) {
         for message in messages {
-            let name = method::of_message(message).unwrap_or_default();
+            let name = method::find_in_message(message).unwrap_or_default();
             self.update(&name, |method| method.longest = method.longest.max(Some(took)));
         }
     }
@@ -182,7 +182,7 @@ impl MethodStatsTable {
             all.insert(name.clone(), status);
         }
         for (since, message) in waits {
-            let name = message.and_then(method::of_message);
+            let name = message.and_then(method::find_in_message);
             let name = name.filter(|name| name.len() <= NAME_BYTES_MAX && all.len() <= METHODS_MAX);
             let status = all.entry(name.unwrap_or_default()).or_insert_with_key(|name| named(name));
             status.waiting += 1;

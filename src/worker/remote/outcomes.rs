@@ -33,7 +33,7 @@ impl RemoteCalls {
         }
 
         let result = judge(outcome, &function.config.retry);
-        let call = EndedCall::of(context.now, batch, &result);
+        let call = EndedCall::new(context.now, batch, &result);
         batch.history.note_call(batch.began, call.failure);
         call.measure(context);
         if call.took > QUICK_CALL && call.has_messages() {
@@ -135,7 +135,7 @@ struct EndedCall {
 }
 
 impl EndedCall {
-    fn of(now: Instant, batch: &CallProgress, result: &AttemptResult) -> Self {
+    fn new(now: Instant, batch: &CallProgress, result: &AttemptResult) -> Self {
         let CallPhase::InFlight(validity) = batch.phase else {
             unreachable!("only a call in flight has an outcome")
         };

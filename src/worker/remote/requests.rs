@@ -48,7 +48,7 @@ impl RemoteCalls {
         }
 
         let Instance { address, mailbox, timed_size, .. } = context.instances.at(context.index);
-        let recipient = RecipientKind::of(config);
+        let recipient = RecipientKind::from_endpoint(config);
         if recipient == RecipientKind::Program {
             let value_bytes = context.config.limits.sizes.value_bytes;
             extension.set_limits(StateLimits { value_bytes, states_bytes: limit }, context.features);

@@ -68,7 +68,7 @@ impl QuestionMatcher {
     /// Returns what the new code gets for a recorded message. Only an egress's answer to a replayed question
     /// changes: it gets the new question's ticket, or is dropped.
     pub(super) fn translate(&mut self, asker: &Address, message: Envelope) -> Option<Envelope> {
-        let Some(answer) = RawAnswer::of(&message.value) else { return Some(message) };
+        let Some(answer) = RawAnswer::from_value(&message.value) else { return Some(message) };
         let is_answered = |pair: &QuestionPair| {
             pair.asker == *asker
                 && message.caller.as_ref() == Some(&pair.egress)
@@ -111,7 +111,7 @@ impl QuestionPair {
 fn questions_of(call: &RecordedCall) -> impl Iterator<Item = (Address, Question)> {
     call.effects().iter().filter_map(|effect| {
         let RecordedEffect::Output(output) = effect else { return None };
-        let question = Question::of(&output.value)?;
+        let question = Question::from_value(&output.value)?;
         Some((Address::new(CONNECTOR_TYPE, &output.to).ok()?, question))
     })
 }

@@ -149,7 +149,9 @@ fn is_same(one: CallResult<'_>, other: CallResult<'_>) -> bool {
         ) => one.0 == other.0 && is_same_content("", [&one.1, &other.1], |_| ()),
         (Ok(one), Ok(other)) => {
             // Ignore tickets: they are internal to the asker, and change if the new code asks more questions.
-            if let Some((first, second)) = Question::of(&one.value).zip(Question::of(&other.value)) {
+            if let Some((first, second)) =
+                Question::from_value(&one.value).zip(Question::from_value(&other.value))
+            {
                 return one.to == other.to && first.text() == second.text();
             }
             one.to == other.to

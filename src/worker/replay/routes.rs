@@ -44,14 +44,14 @@ pub(super) enum ReplayedMessage {
 impl RouteComparison {
     pub(super) fn add_recorded(&mut self, call: &RecordedCall) {
         for SentMessage { target, value, .. } in messages_of(call) {
-            let route = self.by_ends.entry(RouteEnds::of(&call.address, target, value)).or_default();
+            let route = self.by_ends.entry(RouteEnds::new(&call.address, target, value)).or_default();
             route.recorded.push_back(value.clone());
         }
     }
 
     pub(super) fn add_new(&mut self, call: &RecordedCall) {
         for SentMessage { target, value, .. } in messages_of(call) {
-            let ends = RouteEnds::of(&call.address, target, value);
+            let ends = RouteEnds::new(&call.address, target, value);
             self.by_ends.entry(ends.clone()).or_default().new.push_back(value.clone());
             self.changed.push_back(ends);
         }
@@ -65,7 +65,7 @@ impl RouteComparison {
         target: &Address,
         value: &TypedValue,
     ) -> Option<ReplayedMessage> {
-        let ends = RouteEnds::of(sender, target, value);
+        let ends = RouteEnds::new(sender, target, value);
         let route = self.by_ends.get_mut(&ends)?;
         let position = route.recorded.iter().position(|recorded| recorded == value)?;
         // The earlier messages on this route arrived during a gap in the journal, or the operator dropped
@@ -102,7 +102,7 @@ impl RouteComparison {
 }
 
 impl RouteEnds {
-    fn of(sender: &Address, target: &Address, value: &TypedValue) -> Self {
+    fn new(sender: &Address, target: &Address, value: &TypedValue) -> Self {
         Self { sender: sender.clone(), target: target.clone(), is_of_windows: is_closed_window(value) }
     }
 }

@@ -70,7 +70,7 @@ fn listed(bench: &mut Bench, letters: DeadLetterFilter) -> Vec<DeadLetterEntry> 
 }
 
 fn retry(key: &str) -> AdminRequest {
-    AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::of_key(key) }
+    AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::from_key(key) }
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn a_state_set_by_the_operator_goes_through_an_epoch_and_survives() {
         expected: None,
     };
     assert!(bench.ask("x", set).is_none());
-    assert_eq!(of_kind(&bench.commit(), "state").0.len(), 1);
+    assert_eq!(keys_of_kind(&bench.commit(), "state").0.len(), 1);
     assert_eq!(bytes_of(bench.answer().unwrap()), [state], "what was there before");
     bench.restart(1);
     assert!(get(&mut bench, "x").unwrap()[0].ends_with("other"));
@@ -224,8 +224,8 @@ fn a_dead_letter_is_shown_and_dropped_by_its_key() {
     let letters = dead(&mut bench);
     assert_eq!(letters.iter().map(|letter| letter.reason.as_str()).collect::<Vec<_>>(), ["as asked"; 2]);
     let key = letters[0].key.clone();
-    assert_eq!(listed(&mut bench, DeadLetterFilter::of_key(&key)), letters[..1]);
-    let drop = AdminRequest::DeadLetterDrop { letters: DeadLetterFilter::of_key(key) };
+    assert_eq!(listed(&mut bench, DeadLetterFilter::from_key(&key)), letters[..1]);
+    let drop = AdminRequest::DeadLetterDrop { letters: DeadLetterFilter::from_key(key) };
     assert!(bench.ask("x", drop.clone()).is_none());
     bench.commit();
     assert_eq!(bench.answer(), Some(AdminReply::Done { count: 1 }));

@@ -18,7 +18,7 @@ fn put(bench: &mut Bench, id: &str) -> (usize, usize) {
     bench.send(&address("test/a", id), "1");
     bench.settle();
     let frame = bench.commit();
-    (of_kind(&frame, "Announced").0.len(), of_kind(&frame, "outbox").0.len())
+    (keys_of_kind(&frame, "Announced").0.len(), keys_of_kind(&frame, "outbox").0.len())
 }
 
 #[test]

@@ -226,8 +226,11 @@ fn dropped_results_are_gone_whether_the_module_names_their_egress_or_not() {
 fn the_results_for_an_absent_kafka_can_be_dropped() {
     const KAFKA: TypeName = TypeName::from_static("test/kafka");
     let yaml = "---\nkind: io.statefun.kafka.v1/egress\nspec: {id: test/kafka, address: 'k:1', topic: t, format: text}";
-    let mut bench =
-        Bench::of(1, limits(), linked_with(module(|context, text| context.egress(&KAFKA, text)), yaml));
+    let mut bench = Bench::with_application(
+        1,
+        limits(),
+        linked_with(module(|context, text| context.egress(&KAFKA, text)), yaml),
+    );
     publish(&mut bench, 5, "x");
     assert_eq!(bench.drop_results(&KAFKA), 5);
     bench.restart(1);

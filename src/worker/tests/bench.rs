@@ -113,10 +113,14 @@ pub(super) fn limits() -> WorkerLimits {
 
 impl Bench {
     pub(super) fn new(workers: usize, limits: WorkerLimits, module: Module) -> Self {
-        Self::of(workers, limits, linked(module))
+        Self::with_application(workers, limits, linked(module))
     }
 
-    pub(super) fn of(workers: usize, limits: WorkerLimits, application: Arc<Application>) -> Self {
+    pub(super) fn with_application(
+        workers: usize,
+        limits: WorkerLimits,
+        application: Arc<Application>,
+    ) -> Self {
         let mut bench = Self {
             now: Instant::from_millis(1_000),
             seed: 1,
@@ -333,7 +337,7 @@ impl Bench {
         self.requests += 1;
         let request = self.requests;
         let worker = self.owner(&record.target);
-        let connector = self.application.of_kind::<HttpConfig>()[1].0;
+        let connector = self.application.connectors_of_kind::<HttpConfig>()[1].0;
         self.tell(
             worker,
             WorkerInput::Parcel { connector, parcel: DriverMessage::new(AcceptRequest { request, record }) },
@@ -746,7 +750,7 @@ fn words(key: &[u8]) -> String {
 }
 
 /// The put keys and the deleted keys of a frame that begin with `kind`.
-pub(super) fn of_kind(frame: &Frame, kind: &str) -> (Vec<String>, Vec<String>) {
+pub(super) fn keys_of_kind(frame: &Frame, kind: &str) -> (Vec<String>, Vec<String>) {
     let (put, deleted): (Vec<_>, Vec<_>) =
         frame.iter().filter(|(key, _)| key.starts_with(kind)).partition(|(_, put)| **put);
     let keys = |found: Vec<(&String, &bool)>| found.into_iter().map(|(key, _)| key.clone()).collect();

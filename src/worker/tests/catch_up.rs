@@ -69,7 +69,8 @@ impl Rig {
         let specification = Specification::parse("m", &format!("{HTTP}{documents}"), &|_| None).unwrap();
         let application = Arc::new(Application::link(module, specification).unwrap());
         let limits = WorkerLimits { attempts_max: u32::MAX, ..limits() };
-        let mut rig = Self { bench: Bench::of(workers, limits, application), ear, wall_ms: MIDNIGHT_MS };
+        let mut rig =
+            Self { bench: Bench::with_application(workers, limits, application), ear, wall_ms: MIDNIGHT_MS };
         rig.show_clock(ClockSyncStatus::Synchronised);
         rig
     }

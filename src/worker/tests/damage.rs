@@ -48,7 +48,9 @@ fn lose_group(bench: &mut Bench, id: &str) -> SimBase {
     bench.live();
     bench.fold();
     let whole = copy(bench);
-    bench.base.read_as(&SimBase::new(&SimDisk::default()), |key| group_of(key) == Some(KeyGroup::of(id)));
+    bench
+        .base
+        .read_as(&SimBase::new(&SimDisk::default()), |key| group_of(key) == Some(KeyGroup::from_id(id)));
     bench.restart(bench.workers.len());
     whole
 }
@@ -78,7 +80,7 @@ fn count_through_damage(seed: u64, plant: fn(&SimBase)) -> Result<(), String> {
     bench.commit();
     bench.fold();
     let whole = copy(&bench);
-    let hit = KeyGroup::of(&random.usize(0..IDS).to_string());
+    let hit = KeyGroup::from_id(&random.usize(0..IDS).to_string());
     match random.u8(0..3) {
         0 => drop(bench.base.rot(random.usize(..100_000))),
         1 => bench.base.damage(|key| group_of(key) == Some(hit) && u64::from(key[2]) % 2 == seed % 2),
@@ -105,7 +107,7 @@ fn count_through_damage(seed: u64, plant: fn(&SimBase)) -> Result<(), String> {
     let stopped: Vec<u16> =
         bench.statuses().into_iter().filter_map(|status| status.stopped).flat_map(|of| of.groups).collect();
     assert!(stopped.len() <= 2, "seed {seed}: {stopped:?}");
-    expect(&|id| match KeyGroup::of(id) {
+    expect(&|id| match KeyGroup::from_id(id) {
         group if hit.contains(&Some(group)) || stopped.contains(&group.number()) => Some("12"),
         _ => Some("12345"),
     })?;
@@ -154,7 +156,7 @@ fn a_start_checks_no_group_in_which_it_has_nothing_to_do() {
     lose_group(&mut bench, "7");
     assert_eq!(bench.status(0).stopped, None);
     bench.send(&address("test/a", "7"), "add");
-    assert_eq!(bench.status(0).stopped.unwrap().groups, [KeyGroup::of("7").number()]);
+    assert_eq!(bench.status(0).stopped.unwrap().groups, [KeyGroup::from_id("7").number()]);
 }
 
 #[test]
@@ -163,13 +165,13 @@ fn a_list_says_which_groups_it_leaves_out() {
     send_to_all(&mut bench, "add");
     send_to_all(&mut bench, "later");
     lose_group(&mut bench, "7");
-    let damaged = vec![KeyGroup::of("7").number()];
+    let damaged = vec![KeyGroup::from_id("7").number()];
     let timers = AdminRequest::Timers { function_type: None, id: None, after: None, entries_max: 1 };
     assert!(matches!(bench.ask_all(timers), AdminReply::Damaged { groups, .. } if groups == damaged));
     bench.restart(2);
     let list = AdminRequest::StateList { states: StateFilter::default(), after: None, entries_max: 100 };
     let AdminReply::Damaged { groups, rest: Some(rest) } = bench.ask_all(list) else { panic!("it is whole") };
-    let others = (0..IDS).filter(|id| KeyGroup::of(&id.to_string()) != KeyGroup::of("7")).count();
+    let others = (0..IDS).filter(|id| KeyGroup::from_id(&id.to_string()) != KeyGroup::from_id("7")).count();
     assert!(matches!(*rest, AdminReply::State { entries, next: None } if entries.len() == others));
     assert_eq!(groups, damaged);
     let get = AdminRequest::StateGet { function_type: "test/a".into(), id: "7".into(), name: "count".into() };

@@ -68,7 +68,11 @@ fn delayed_messages_fire_by_time_and_then_in_the_order_of_asking() {
     bench.pass_time(Duration::from_millis(21));
     bench.settle();
     assert_eq!(ear.take(), ["x first", "x second", "x third", "x fourth"]);
-    assert_eq!(of_kind(&bench.commit(), "delayed"), (vec![], vec![]), "asked for and fired in one epoch");
+    assert_eq!(
+        keys_of_kind(&bench.commit(), "delayed"),
+        (vec![], vec![]),
+        "asked for and fired in one epoch"
+    );
 }
 
 #[test]
@@ -92,7 +96,7 @@ fn delayed_messages_survive_a_restart_and_are_deleted_when_they_fire() {
         let mut bench = bench(&ear, 2);
         bench.send(&address("test/a", "x"), "after 20 - second\nafter 10 - first\nafter 20 - third");
         bench.settle();
-        assert_eq!(of_kind(&bench.commit(), "delayed").0.len(), 3);
+        assert_eq!(keys_of_kind(&bench.commit(), "delayed").0.len(), 3);
         if folds {
             bench.fold();
         }
@@ -102,7 +106,7 @@ fn delayed_messages_survive_a_restart_and_are_deleted_when_they_fire() {
         bench.pass_time(Duration::from_millis(20));
         bench.settle();
         assert_eq!(ear.take(), ["x first", "x second", "x third"]);
-        assert_eq!(of_kind(&bench.commit(), "delayed").1.len(), 3);
+        assert_eq!(keys_of_kind(&bench.commit(), "delayed").1.len(), 3);
         bench.restart(2);
         bench.pass_time(Duration::from_secs(1));
         bench.settle();
@@ -148,7 +152,7 @@ fn a_token_cancels_from_any_type_of_the_same_id_and_no_other() {
     bench.send(&address("test/b", "x"), "cancel t");
     bench.settle();
     assert_eq!(bench.status(0).messages_delayed, 0);
-    assert_eq!(of_kind(&bench.commit(), "delayed").1.len(), 1);
+    assert_eq!(keys_of_kind(&bench.commit(), "delayed").1.len(), 1);
     bench.restart(1);
     bench.pass_time(Duration::from_secs(1));
     bench.settle();
@@ -344,7 +348,7 @@ fn a_damaged_timer_blocks_none_of_another_key_group() {
     bench.pass_time(Duration::from_secs(1));
     bench.settle();
     assert_eq!(ear.take(), ["y other"]);
-    assert_eq!(bench.status(0).stopped.unwrap().groups, [KeyGroup::of("x").number()]);
+    assert_eq!(bench.status(0).stopped.unwrap().groups, [KeyGroup::from_id("x").number()]);
 }
 
 /// The expected timers: due time, id, token and text.

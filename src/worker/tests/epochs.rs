@@ -63,10 +63,10 @@ fn a_letter_that_comes_between_cut_and_barrier_is_in_the_frame_and_deleted_by_th
     assert_eq!(ear.take(), [format!("{there} from a")], "it is processed at once");
     let frame = bench.gather();
     let letter = format!("letter test/b/{there} 1");
-    assert_eq!(of_kind(&frame, "letter"), (vec![letter.clone()], vec![]));
-    assert_eq!(of_kind(&frame, "counter").0.len(), 1, "its arrival number is not given again");
+    assert_eq!(keys_of_kind(&frame, "letter"), (vec![letter.clone()], vec![]));
+    assert_eq!(keys_of_kind(&frame, "counter").0.len(), 1, "its arrival number is not given again");
     bench.tell_committed();
-    assert_eq!(of_kind(&bench.commit(), "letter"), (vec![], vec![letter]));
+    assert_eq!(keys_of_kind(&bench.commit(), "letter"), (vec![], vec![letter]));
     bench.restart(2);
     bench.settle();
     assert!(ear.take().is_empty());
@@ -105,7 +105,7 @@ fn a_letter_after_a_late_one_gets_a_number_of_its_own() {
     bench.restart(2);
     bench.send(&address("test/b", &there), "second");
     let frame = bench.commit();
-    assert_eq!(of_kind(&frame, "letter").0, [format!("letter test/b/{there} 2")]);
+    assert_eq!(keys_of_kind(&frame, "letter").0, [format!("letter test/b/{there} 2")]);
     bench.restart(2);
     bench.settle();
     assert_eq!(ear.take(), [format!("{there} from a"), format!("{there} second")]);
@@ -134,11 +134,11 @@ fn what_waits_for_credit_is_put_by_its_sender_and_deleted_when_handed_over() {
     bench.run(1, 10);
     assert_eq!((bench.under_way(1, 0), bench.status(1).messages_unsent), (1, 5));
     let frame = bench.commit();
-    let (put, deleted) = of_kind(&frame, "unsent");
+    let (put, deleted) = keys_of_kind(&frame, "unsent");
     assert_eq!((put.len(), deleted.len()), (5, 0));
     bench.settle();
     assert_eq!(bench.status(1).messages_unsent, 0);
-    assert_eq!(of_kind(&bench.commit(), "unsent"), (vec![], put));
+    assert_eq!(keys_of_kind(&bench.commit(), "unsent"), (vec![], put));
     let in_order: Vec<String> = (0..6).map(|number| format!("{there} {number}")).collect();
     assert_eq!(ear.take(), in_order);
 }
@@ -180,11 +180,11 @@ fn a_record_for_a_session_elsewhere_comes_late_and_survives() {
     bench.cut();
     assert!(bench.pass(other, session_worker));
     let frame = bench.gather();
-    assert_eq!(of_kind(&frame, "letter fogfun/session/").0.len(), 1);
+    assert_eq!(keys_of_kind(&frame, "letter fogfun/session/").0.len(), 1);
     bench.restart(2);
     let frame = bench.commit();
-    assert_eq!(of_kind(&frame, "letter fogfun/session/").1.len(), 1);
-    assert_eq!(of_kind(&frame, "outbox").0.len(), 1);
+    assert_eq!(keys_of_kind(&frame, "letter fogfun/session/").1.len(), 1);
+    assert_eq!(keys_of_kind(&frame, "outbox").0.len(), 1);
 }
 
 /// The session is worker 1's: its records from worker 0 come before the barrier that makes it cut.
@@ -193,8 +193,8 @@ fn lives_with_its_session(ear: &Ear) {
     bench.send(&address("test/out", &id_of(0, 2)), "x");
     bench.run(0, 10);
     let frame = bench.commit();
-    assert_eq!(of_kind(&frame, "letter"), (vec![], vec![]));
-    assert_eq!(of_kind(&frame, "outbox").0.len(), 1);
+    assert_eq!(keys_of_kind(&frame, "letter"), (vec![], vec![]));
+    assert_eq!(keys_of_kind(&frame, "outbox").0.len(), 1);
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn waiting_for_another_attempt_writes_nothing() {
     let mut bench = Bench::new(1, limits(), module(|_, _| Err(FunctionError::new("as asked"))));
     bench.send(&address("test/a", "x"), "bad");
     bench.settle();
-    assert_eq!(of_kind(&bench.commit(), "letter").0.len(), 1);
+    assert_eq!(keys_of_kind(&bench.commit(), "letter").0.len(), 1);
     bench.pass_time(Duration::from_millis(100));
     bench.settle();
     assert_eq!(bench.commit(), Frame::new());
@@ -159,7 +159,7 @@ fn messages_of_an_unbound_type_wait_visibly_and_run_once_it_is_bound() {
     bench.send(&address("gone/away", "x"), "second");
     bench.settle();
     assert_eq!(bench.status(0).messages_unbound, [("gone/away".to_owned(), 2)]);
-    assert_eq!(of_kind(&bench.commit(), "letter").0.len(), 2);
+    assert_eq!(keys_of_kind(&bench.commit(), "letter").0.len(), 2);
     bench.restart(1);
     bench.settle();
     assert_eq!(bench.status(0).messages_unbound, [("gone/away".to_owned(), 2)]);
@@ -174,7 +174,7 @@ fn messages_of_an_unbound_type_wait_visibly_and_run_once_it_is_bound() {
     bench.restart_with(1, bound);
     bench.settle();
     assert_eq!(ear.take(), ["x first", "x second"]);
-    assert_eq!(of_kind(&bench.commit(), "letter").1.len(), 2);
+    assert_eq!(keys_of_kind(&bench.commit(), "letter").1.len(), 2);
 }
 
 #[test]
@@ -209,7 +209,7 @@ fn is_open(bench: &mut Bench) -> bool {
 }
 
 #[test]
-fn of_too_many_dead_letters_the_first_and_the_newest_stay_and_the_rest_is_counted() {
+fn the_first_and_the_newest_of_too_many_dead_letters_stay_and_the_rest_is_counted() {
     let limits = fogfun_core::limits::WorkerLimits { dead_letters_max: 5, attempts_max: 1, ..limits() };
     let ear = Ear::default();
     let heard = ear.clone();
@@ -274,7 +274,7 @@ fn a_module_may_rather_wait_than_drop_dead_letters() {
     assert_eq!((status.dead_letters, status.addresses_retrying, status.messages_waiting), (2, 1, 1));
     assert!(!bench.events_of("dead-letters-full").is_empty());
     bench.commit();
-    let letters = DeadLetterFilter::of_key("test/a/x");
+    let letters = DeadLetterFilter::from_key("test/a/x");
     let dropped = bench.ask("x", AdminRequest::DeadLetterDrop { letters });
     assert_eq!(dropped, None, "answered when it is committed");
     bench.commit();

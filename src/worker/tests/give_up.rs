@@ -38,7 +38,7 @@ fn site_of(yaml: &str) -> Bench {
         backlog_bytes_max: 110_000,
         ..limits()
     };
-    Bench::of(1, limits, Arc::new(Application::link(function, specification).unwrap()))
+    Bench::with_application(1, limits, Arc::new(Application::link(function, specification).unwrap()))
 }
 
 fn publish(bench: &mut Bench, results: usize) {

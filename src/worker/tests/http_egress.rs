@@ -195,7 +195,7 @@ impl Rig {
 fn config(spec: &str) -> EgressConfig {
     let yaml = format!("kind: fogfun.http.v1/egress\nspec: {{id: {WEB}, {spec}}}");
     let module = Specification::parse("module.yaml", &yaml, &|_| None).unwrap();
-    EgressConfig::clone(&module.of_kind::<EgressConfig>()[0].1)
+    EgressConfig::clone(&module.connectors_of_kind::<EgressConfig>()[0].1)
 }
 
 fn forwarding() -> Module {
@@ -207,7 +207,7 @@ fn status(status: u16) -> RequestOutcome {
 }
 
 fn answer(head: hyper::http::response::Builder, body: &'static str) -> RequestOutcome {
-    RequestOutcome::of_response(
+    RequestOutcome::from_response(
         &head.body(Bytes::from(body)).unwrap(),
         &ResponseRules::default(),
         &SecretMask::new(std::iter::empty()),

@@ -114,7 +114,7 @@ fn an_idle_egress_is_not_called_until_its_timeout() {
 }
 
 #[test]
-fn of_two_sleeping_egresses_the_earlier_timeout_wakes_the_worker() {
+fn the_earlier_timeout_of_two_sleeping_egresses_wakes_the_worker() {
     let silent = || module(|_, _| Ok(()));
     let later = Probe::new(TypeName::from_static("test/later"), 2);
     let earlier = Probe::new(TypeName::from_static("test/earlier"), 1);

@@ -35,7 +35,7 @@ struct Rig {
 impl Rig {
     fn new(backlog: usize) -> Self {
         let limits = WorkerLimits { memory_bytes: 64 << 20, epoch_bytes: 16 << 20, ..limits() };
-        let bench = Bench::of(1, limits, linked_with(module(|_, _| Ok(())), INGRESS));
+        let bench = Bench::with_application(1, limits, linked_with(module(|_, _| Ok(())), INGRESS));
         let mut rig = Self { bench, kafka: FakeKafka::default(), brokers: BTreeMap::new() };
         rig.write(backlog);
         rig

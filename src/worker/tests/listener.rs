@@ -87,10 +87,10 @@ impl Rig {
     }
 
     fn with(change: impl FnOnce(&mut ListenerConfig)) -> Self {
-        Self::of(1, limits(), MODULE, change)
+        Self::with_settings(1, limits(), MODULE, change)
     }
 
-    fn of(
+    fn with_settings(
         workers: usize,
         limits: WorkerLimits,
         yaml: &str,
@@ -108,7 +108,7 @@ impl Rig {
         change: impl FnOnce(&mut ListenerConfig),
     ) -> Self {
         let ear = Ear::default();
-        let bench = Bench::of(workers, limits, application(yaml, &ear, change));
+        let bench = Bench::with_application(workers, limits, application(yaml, &ear, change));
         Self { bench, ear, sockets: Vec::new(), is_ready: false }
     }
 

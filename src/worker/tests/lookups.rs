@@ -79,7 +79,7 @@ fn bench() -> Bench {
     let module = Module::from(App::new("test").with::<Article>().with::<Scale>());
     let yaml = module.with_wiring("kind: fogfun.mqtt.v1/broker\nspec: {address: 'mqtt://broker'}\n");
     let limits = WorkerLimits { memory_bytes: 64 << 20, sizes: with_effects(1 << 20), ..limits() };
-    Bench::of(1, limits, application(&yaml, module))
+    Bench::with_application(1, limits, application(&yaml, module))
 }
 
 fn node_with_backlog(bench: Bench, verb: &str, records: usize) -> Linked {

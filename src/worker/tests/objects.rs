@@ -34,7 +34,7 @@ fn bench(ear: &Ear) -> Bench {
         }
     };
     let app = "---\nkind: fogfun.python.v1/app\nspec: {file: app.py}\n";
-    let mut bench = Bench::of(1, limits(), linked_with(module(act), app));
+    let mut bench = Bench::with_application(1, limits(), linked_with(module(act), app));
     bench.send(&address("test/a", "x"), "set");
     bench.live();
     bench

@@ -51,7 +51,7 @@ fn an_operation_begins_when_its_epoch_is_committed_and_not_before() {
     bench.settle();
     assert_eq!(ear.take(), ["x card: paid"]);
     let frame = bench.commit();
-    assert_eq!(of_kind(&frame, "AsyncOperation").1.len(), 1, "told and over in one epoch: {frame:?}");
+    assert_eq!(keys_of_kind(&frame, "AsyncOperation").1.len(), 1, "told and over in one epoch: {frame:?}");
 }
 
 #[test]

@@ -54,14 +54,17 @@ struct Club {
 impl Club {
     fn in_program() -> Self {
         let app = "---\nkind: fogfun.python.v1/app\nspec: {file: app.py}\n";
-        Self::new(Bench::of(1, limits(), linked_with(module(|_, _| Ok(())), app)), "program/member")
+        Self::new(
+            Bench::with_application(1, limits(), linked_with(module(|_, _| Ok(())), app)),
+            "program/member",
+        )
     }
 
     fn in_helper() -> Self {
         let module = Module::from(App::new("test").with::<Member>());
         let broker = "kind: fogfun.mqtt.v1/broker\nspec: {address: 'mqtt://broker'}\n";
         let application = application(&module.with_wiring(broker), module);
-        Self::new(Bench::of(1, limits(), application).with_helpers(), "test/member")
+        Self::new(Bench::with_application(1, limits(), application).with_helpers(), "test/member")
     }
 
     fn in_both() -> [Self; 2] {

@@ -61,7 +61,7 @@ fn start(yaml: &str) -> Linked {
         backlog_bytes_max: 1 << 40,
         ..limits()
     };
-    let mut plant = Linked::at(BrokerSettings::default(), Bench::of(1, limits, plant_of(yaml)));
+    let mut plant = Linked::at(BrokerSettings::default(), Bench::with_application(1, limits, plant_of(yaml)));
     plant.live();
     plant
 }

@@ -41,7 +41,7 @@ struct Door {
 }
 
 impl Door {
-    fn of(function_type: &'static str) -> Self {
+    fn new(function_type: &'static str) -> Self {
         let endpoint =
             Endpoint::new(|_| Some(Box::new(act_remotely) as Box<dyn StatefulFunction>), Vec::new());
         let ear = Ear::default();
@@ -58,9 +58,9 @@ impl Door {
 
     /// The function on the worker, in a helper, at a URL and in a program.
     fn everywhere() -> [Self; 4] {
-        let mut in_helper = Self::of("test/a");
+        let mut in_helper = Self::new("test/a");
         in_helper.bench = in_helper.bench.with_helpers();
-        [Self::of("test/a"), in_helper, Self::of("remote/a"), Self::of("program/a")]
+        [Self::new("test/a"), in_helper, Self::new("remote/a"), Self::new("program/a")]
     }
 
     fn send(&mut self, text: &str) {
@@ -121,14 +121,14 @@ fn a_timer_cancels_the_next_one_and_renews_itself() {
 
 #[test]
 fn a_due_timer_for_another_address_is_delivered() {
-    let mut door = Door::of("test/a");
+    let mut door = Door::new("test/a");
     door.fall_due("set-other t sent", &["cancel t"]);
     assert_eq!(door.finish(), ["x sent"]);
 }
 
 #[test]
 fn another_type_of_the_id_cancels_a_due_timer_but_does_not_replace_it() {
-    let mut door = Door::of("test/a");
+    let mut door = Door::new("test/a");
     door.fall_due("set t cancelled\nset u kept", &["first"]);
     door.bench.send(&address("test/b", "x"), "cancel t\nset u later");
     door.bench.send(&address("test/b", "y"), "cancel u");
@@ -137,7 +137,7 @@ fn another_type_of_the_id_cancels_a_due_timer_but_does_not_replace_it() {
 
 #[test]
 fn a_timer_whose_call_has_begun_takes_effect() {
-    let mut door = Door::of("remote/a");
+    let mut door = Door::new("remote/a");
     door.fall_due("set t set u effect", &[]);
     door.bench.settle();
     door.bench.send(&address("test/b", "x"), "cancel t");
@@ -148,7 +148,7 @@ fn a_timer_whose_call_has_begun_takes_effect() {
 
 #[test]
 fn a_due_timer_stays_cancellable_when_its_function_is_renamed() {
-    let mut door = Door::of("remote/a");
+    let mut door = Door::new("remote/a");
     door.fall_due("set t cancelled\nset u kept", &["cancel t"]);
     let action = Action::Rename { to: "test/new".to_owned(), replace: false };
     let migration = Migration { function_type: "remote/a".to_owned(), name: None, action };
@@ -169,7 +169,7 @@ fn a_due_timer_is_cancelled_whatever_is_stored_before_and_after_the_cancellation
         for after in schedules {
             // With more messages than a page has, the timer is cancelled while only the base holds it.
             for between in [0, 70] {
-                let mut door = Door::of("test/a");
+                let mut door = Door::new("test/a");
                 let mut waiting = vec!["between"; 1 + between];
                 waiting[0] = "cancel t";
                 door.fall_due("set t cancelled\nset u kept", &waiting);

@@ -33,7 +33,8 @@ fn site_with(keys: &str, backlog_bytes_max: u64) -> Linked {
     let limits =
         WorkerLimits { memory_bytes: 256 * 1024, dead_letters_max: KEPT, backlog_bytes_max, ..limits() };
     let one_at_a_time = BrokerSettings { receive_maximum: 1, ..BrokerSettings::default() };
-    let mut site = Linked::at(one_at_a_time, Bench::of(1, limits, application(&yaml, function)));
+    let mut site =
+        Linked::at(one_at_a_time, Bench::with_application(1, limits, application(&yaml, function)));
     site.live();
     site
 }

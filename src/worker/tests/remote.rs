@@ -394,7 +394,7 @@ fn waiting_for_an_endpoint_writes_nothing() {
 }
 
 #[test]
-fn of_a_batch_that_fails_only_what_fails_alone_is_a_dead_letter() {
+fn only_the_message_that_fails_alone_in_a_failed_batch_is_a_dead_letter() {
     let mut bench = bench(&Ear::default(), 1);
     let mut endpoint = endpoint();
     bench.send(&address("remote/a", "x"), "first");
@@ -573,7 +573,8 @@ fn a_timer_brings_its_token_only_in_a_module_with_a_python_application() {
                 "my-timer",
             )
         });
-        let mut bench = Bench::of(1, limits(), linked_with(sets_timer, &format!("{program}{app}")));
+        let mut bench =
+            Bench::with_application(1, limits(), linked_with(sets_timer, &format!("{program}{app}")));
         bench.send(&address("test/a", "x"), "");
         bench.live();
         bench.pass_time(Duration::from_secs(2));

@@ -64,7 +64,8 @@ fn small() -> WorkerLimits {
 }
 
 fn start(workers: usize, yaml: &str) -> Linked {
-    let mut site = Linked::at(BrokerSettings::default(), Bench::of(workers, small(), site_of(yaml)));
+    let mut site =
+        Linked::at(BrokerSettings::default(), Bench::with_application(workers, small(), site_of(yaml)));
     site.live();
     site
 }
@@ -169,7 +170,7 @@ fn s2_a_result_that_crosses_a_cut_on_its_way_to_the_session_survives_a_crash() {
     site.bench.send(&address("test/a", &id_of(egress, apart())), "0");
     site.bench.run(egress, 1);
     site.bench.cut_at(session);
-    assert_eq!(of_kind(&site.bench.gather(), "letter fogfun/session/test/in").0.len(), 1);
+    assert_eq!(keys_of_kind(&site.bench.gather(), "letter fogfun/session/test/in").0.len(), 1);
     site.restart(1);
     send(&mut site, "a", 1..3, "");
     site.wait(MINUTE);
@@ -190,7 +191,7 @@ fn s3_results_reach_the_session_although_its_worker_grants_no_credit() {
         None => context.egress(&OUT, MqttRecord::new("out", text)),
     });
     let limits = WorkerLimits { backlog_bytes_max: 150_000, ..small() };
-    let bench = Bench::of(apart(), limits, application(&(yaml(ONE, "") + &absent), function));
+    let bench = Bench::with_application(apart(), limits, application(&(yaml(ONE, "") + &absent), function));
     let mut site = Linked::at(BrokerSettings::default(), bench);
     site.live();
     site.cut();
@@ -249,7 +250,8 @@ fn s5_former_sessions_finish_before_the_shared_one_connects() {
 
 #[test]
 fn s6_the_results_of_a_session_that_never_connected_need_no_connection_of_their_own() {
-    let mut site = Linked::at(BrokerSettings::default(), Bench::of(2, small(), site_of(&yaml("", ""))));
+    let mut site =
+        Linked::at(BrokerSettings::default(), Bench::with_application(2, small(), site_of(&yaml("", ""))));
     site.cut();
     send(&mut site, "a", 0..100, "");
     site.bench.application = site_of(&yaml(ONE, ""));
@@ -273,7 +275,7 @@ fn s7_a_new_card_keeps_the_queue_and_loses_no_result_to_a_stale_packet_id() {
     site.step();
     site.cut();
     command(&mut site, "in/b", 0..5, "other");
-    site.bench = Bench::of(1, small(), site_of(&yaml(ONE, "")));
+    site.bench = Bench::with_application(1, small(), site_of(&yaml(ONE, "")));
     site.bench.now += embassy_time::Duration::from_secs(1);
     send(&mut site, "a", 5..10, "");
     site.reconnect();
@@ -286,7 +288,7 @@ fn s7_a_new_card_starts_clean_if_the_broker_frees_no_packet_id() {
     send(&mut site, "a", 0..5, "");
     site.step();
     site.cut();
-    site.bench = Bench::of(1, small(), site_of(&yaml(ONE, "")));
+    site.bench = Bench::with_application(1, small(), site_of(&yaml(ONE, "")));
     site.ignores_pubrel = true;
     site.reconnect();
     site.wait(4 * MINUTE);

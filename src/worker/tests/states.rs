@@ -166,7 +166,7 @@ fn a_frame_carries_the_changed_entries_of_a_table_only() {
     tell(&mut bench, &["put a 1", "put b 2", "put c 3"]);
     bench.commit();
     tell(&mut bench, &["put b 4", "remove c", "put e 1", "remove e"]);
-    let (put, deleted) = of_kind(&bench.commit(), "state");
+    let (put, deleted) = keys_of_kind(&bench.commit(), "state");
     assert_eq!(
         (put.len(), deleted.contains(&"state x table c".to_owned())),
         (1, true),
@@ -180,7 +180,7 @@ fn a_buffer_grows_across_restarts_in_order() {
     let mut bench = bench(&ear);
     for (round, text) in ["append a", "append b", "append c", "append d"].into_iter().enumerate() {
         tell(&mut bench, &[text]);
-        assert_eq!(of_kind(&bench.commit(), "state").0.len(), 1, "the new element only");
+        assert_eq!(keys_of_kind(&bench.commit(), "state").0.len(), 1, "the new element only");
         if round == 1 {
             bench.fold();
         }

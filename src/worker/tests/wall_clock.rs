@@ -24,7 +24,7 @@ fn bench_in_berlin(ear: &Ear) -> Bench {
     let mut application = linked(function);
     let zone = fogfun_schedule::zone::Zone::named("Europe/Berlin").unwrap();
     Arc::get_mut(&mut application).unwrap().specification.time.zone = zone;
-    Bench::of(1, limits(), application)
+    Bench::with_application(1, limits(), application)
 }
 
 fn settle_with_helpers(bench: &mut Bench) {

@@ -52,7 +52,7 @@ struct Meter {
 }
 
 impl Meter {
-    fn of(function_type: &'static str) -> Self {
+    fn new(function_type: &'static str) -> Self {
         let endpoint = Endpoint::new(|_| Some(Box::new(act) as Box<dyn StatefulFunction>), Vec::new());
         let functions = Module::new().function("test/a", || act).function("test/new", || act);
         let mut limits = limits();
@@ -63,9 +63,9 @@ impl Meter {
 
     /// The function on the worker, in a helper and in a program.
     fn everywhere() -> [Self; 3] {
-        let mut in_helper = Self::of("test/a");
+        let mut in_helper = Self::new("test/a");
         in_helper.bench = in_helper.bench.with_helpers();
-        [Self::of("test/a"), in_helper, Self::of("program/a")]
+        [Self::new("test/a"), in_helper, Self::new("program/a")]
     }
 
     fn send(&mut self, texts: &[&str]) {
@@ -163,7 +163,7 @@ fn a_window_cancels_the_timer_that_it_has_overtaken() {
 
 /// A meter that has handled the first of its three stored windows.
 fn with_tombstone() -> Meter {
-    let mut meter = Meter::of("test/a");
+    let mut meter = Meter::new("test/a");
     meter.send(&["close 1\nclose fail\nclose 2", "a"]);
     meter.bench.run(0, 1);
     meter.bench.commit();
@@ -211,7 +211,7 @@ fn each_window_comes_once_and_in_its_place_whatever_is_stored_between_the_calls(
             for later in schedules {
                 // More windows than a page has are read from the base in parts.
                 let (record, windows) = upload(if after_one == later { 70 } else { 3 });
-                let mut meter = Meter::of("test/a");
+                let mut meter = Meter::new("test/a");
                 meter.send(&[&record, "a", "close last", "b"]);
                 meter.bench.commit();
 

@@ -91,7 +91,7 @@ fn case(worn: &mut Worn, moment: Moment, mut history: Vec<Files>, random: &mut R
     worn.node.kill();
     let exact = Known::after(&visits, false);
     let has_lost = !exact.misled.is_empty() || exact.wrong(&counts).next().is_some();
-    match Outcome::of_repair(&said) {
+    match Outcome::from_repair(&said) {
         _ if !known.misled.is_empty() => Outcome::InWindow,
         Outcome::Harmless if has_lost => Outcome::EndOfLogUnnoticed,
         outcome => outcome,

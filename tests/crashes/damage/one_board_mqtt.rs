@@ -54,12 +54,12 @@ fn case(random: &mut Rng) -> Option<Outcome> {
     assert_eq!(node.status().1, Some(0), "{}", node.log_tail());
 
     let wrong = wrong(&books);
-    match Outcome::of_repair(&said) {
+    match Outcome::from_repair(&said) {
         Outcome::EpochsListed => Some(Outcome::EpochsListed),
         Outcome::Harmless if hit == Hit::EndOfLog && !wrong.is_empty() => Some(Outcome::EndOfLogUnnoticed),
         outcome => {
             // A session in a listed group begins anew, without the records that were under way for any id.
-            let is_renewed = |name| is_group_listed(&said, KeyGroup::of(name).number());
+            let is_renewed = |name| is_group_listed(&said, KeyGroup::from_id(name).number());
             let is_told = ["counting/in", "counting/out"].into_iter().any(is_renewed)
                 || wrong.iter().all(|(id, _)| is_listed(&said, *id));
             assert!(

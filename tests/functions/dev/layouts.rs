@@ -62,7 +62,7 @@ fn layout(name: &'static str, files: &[File], released: Outcome, now: Outcome) -
     Layout { name, files: [&[MAIN], files].concat(), released, now }
 }
 
-fn of_one_package() -> Vec<Layout> {
+fn one_package_layouts() -> Vec<Layout> {
     let other = ("Cargo.toml", "package.name = 'app'");
     let renamed = ("Cargo.toml", "package.name = 'app'\ndependencies.fog.package = 'fogfun'");
     let of_unix = ("Cargo.toml", "package.name = 'app'\ntarget.'cfg(unix)'.dependencies.fogfun = '0.1'");
@@ -86,7 +86,7 @@ fn of_one_package() -> Vec<Layout> {
     ]
 }
 
-fn of_several_crates() -> Vec<Layout> {
+fn several_crates_layouts() -> Vec<Layout> {
     let with_objects = |name, files: &[File]| {
         layout(
             name,
@@ -140,7 +140,7 @@ fn outcome_of(layout: &Layout) -> Outcome {
 }
 
 fn layouts() -> impl Iterator<Item = Layout> {
-    of_one_package().into_iter().chain(of_several_crates())
+    one_package_layouts().into_iter().chain(several_crates_layouts())
 }
 
 #[test]

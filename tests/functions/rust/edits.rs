@@ -101,7 +101,7 @@ impl Case {
     }
 }
 
-fn of_classes() -> Vec<Case> {
+fn class_cases() -> Vec<Case> {
     #[derive(Default, State)]
     struct Plug {
         count: i64,
@@ -135,7 +135,7 @@ fn of_classes() -> Vec<Case> {
     ]
 }
 
-fn of_fields() -> Vec<Case> {
+fn field_cases() -> Vec<Case> {
     let count = meter!({ count: i64 });
     let seen = meter!({ seen: Vec<String> });
     vec![
@@ -214,7 +214,7 @@ fn an_entity_is_left_behind_unless_a_field_keeps_its_topic() {
     assert!(!is_left(meter!({ #[publish("shown")] #[home_assistant(unit = "L")] renamed: i64 })));
 }
 
-fn of_inner_types() -> Vec<Case> {
+fn inner_type_cases() -> Vec<Case> {
     let totals = totals!(kwh: f64, since: Option<Timestamp>, parts: BTreeMap<u8, (String, Totals)>);
     let small = totals!(kwh: f64);
     let mode = mode!(Eco, Hot { celsius: f64 });
@@ -264,7 +264,7 @@ fn of_inner_types() -> Vec<Case> {
     ]
 }
 
-fn of_methods() -> Vec<Case> {
+fn method_cases() -> Vec<Case> {
     let remind = meter!({} { fn remind(&self, _who: String, _what: String) {} });
     let reading = meter!({} { #[on("meter/{id}")] fn reading(&self, _watts: f64) {} });
     vec![
@@ -313,7 +313,7 @@ fn of_methods() -> Vec<Case> {
     ]
 }
 
-fn of_windows() -> Vec<Case> {
+fn window_cases() -> Vec<Case> {
     macro_rules! windows {
         ($name:literal, $value:ty) => {
             meter!({} {
@@ -339,7 +339,7 @@ fn of_windows() -> Vec<Case> {
     ]
 }
 
-fn of_tags() -> Vec<Case> {
+fn tag_cases() -> Vec<Case> {
     macro_rules! tagged {
         ($($keys:tt)*) => {
             meter!({ mode: Option<Mode> }, #[derive(Serialize, Deserialize)] #[serde($($keys)*)] enum Mode {
@@ -369,7 +369,7 @@ fn of_tags() -> Vec<Case> {
     ]
 }
 
-fn of_tables() -> Vec<Case> {
+fn table_cases() -> Vec<Case> {
     let seen = meter!({} { const SEEN: PersistedTable<String, i64> = PersistedTable::new("seen"); });
     let known = meter!({} { const SEEN: PersistedTable<String, i64> = PersistedTable::new("known"); });
     let log = meter!({} { const LOG: PersistedAppendingBuffer<i64> = PersistedAppendingBuffer::new("log"); });
@@ -391,10 +391,18 @@ fn of_tables() -> Vec<Case> {
 }
 
 fn cases() -> Vec<Case> {
-    [of_classes(), of_fields(), of_inner_types(), of_tags(), of_methods(), of_windows(), of_tables()]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        class_cases(),
+        field_cases(),
+        inner_type_cases(),
+        tag_cases(),
+        method_cases(),
+        window_cases(),
+        table_cases(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 #[test]

@@ -266,7 +266,7 @@ fn pay_orders_through_kills(compute: &str) {
     bank.is_open.store(true, Ordering::SeqCst);
     let url = bank.serve(|cents| if ["2700", "3000"].contains(&cents) { (402, "") } else { (200, "7") });
     let places = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
-    let mut boards = boards::of_binary(Path::new(&node::example("order")), "", &places);
+    let mut boards = boards::with_binary(Path::new(&node::example("order")), "", &places);
     for board in &mut boards {
         home.prepare(board);
         board.add_arguments(&["--compute", compute]);

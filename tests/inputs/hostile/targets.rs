@@ -169,7 +169,7 @@ pub fn epoch_log(data: &[u8]) {
     let mut replay = |key: &[u8], _: Option<&[u8]>| {
         let _ = Key::decode(key);
     };
-    let opened = Store::open(Memory::of(files), Nothing, LIMITS, 9, &mut replay);
+    let opened = Store::open(Memory::new(files), Nothing, LIMITS, 9, &mut replay);
     if let Ok((mut store, _)) = opened {
         while let StoreEvent::Folded { complete: false, .. } = store.handle(StoreCommand::Fold) {}
     }
@@ -495,7 +495,7 @@ pub fn board(data: &[u8]) {
             let peer_info = PeerInfo { hears: [2, 3].map(BoardId).into(), ..PeerInfo::default() };
             for _ in 0..12 {
                 now += Duration::from_secs(1);
-                table.handle_timeout(now, peer_info.clone(), &Members::of([own]));
+                table.handle_timeout(now, peer_info.clone(), &Members::new([own]));
             }
             while let Some((_, said)) = table.poll_output() {
                 assert_eq!(
@@ -550,7 +550,7 @@ type Content = Arc<Mutex<Vec<u8>>>;
 struct Memory(Arc<Mutex<BTreeMap<String, Content>>>);
 
 impl Memory {
-    fn of(files: BTreeMap<String, Vec<u8>>) -> Self {
+    fn new(files: BTreeMap<String, Vec<u8>>) -> Self {
         let files = files.into_iter().map(|(name, bytes)| (name, Arc::new(Mutex::new(bytes))));
         Self(Arc::new(Mutex::new(files.collect())))
     }

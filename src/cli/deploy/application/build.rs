@@ -85,7 +85,7 @@ fn target_directory() -> PathBuf {
 
 fn build(console: &Console, name: &str, architecture: &Architecture) -> Result<PathBuf, String> {
     let triple = architecture.triples[0];
-    let builder = InstalledTools::of_this_computer(architecture).builder(architecture)?;
+    let builder = InstalledTools::detect(architecture).builder(architecture)?;
     let program = builder.program();
     mark_as_cache(&target_directory())?;
     // Each builder has its own target directory, and so has the image that `deploy` names. A container may be
@@ -145,7 +145,7 @@ struct InstalledTools {
 }
 
 impl InstalledTools {
-    fn of_this_computer(architecture: &Architecture) -> Self {
+    fn detect(architecture: &Architecture) -> Self {
         let mut programs = vec!["cargo", "cross", "docker", "podman", architecture.compiler];
         let search_path = std::env::var_os("PATH").unwrap_or_default();
         programs.retain(|name| std::env::split_paths(&search_path).any(|it| it.join(name).is_file()));

@@ -65,8 +65,8 @@ pub(crate) fn read(module: &str, variable: &dyn Fn(&str) -> Option<String>) -> O
 
 /// Returns a board with the newest list [`DEVICES_USERS`]. Another one may have missed a new password.
 pub(crate) fn board_with_newest_users(boards: &[BoardFacts]) -> Option<&BoardFacts> {
-    let newest = UserList::of_boards(DEVICES_USERS, boards)?;
-    boards.iter().find(|board| UserList::of_board(DEVICES_USERS, board).as_ref() == Some(&newest))
+    let newest = UserList::from_boards(DEVICES_USERS, boards)?;
+    boards.iter().find(|board| UserList::from_board(DEVICES_USERS, board).as_ref() == Some(&newest))
 }
 
 /// Whether an access list has a rule that can apply to the user `devices`.

@@ -174,7 +174,7 @@ impl Application {
             application.add_login(&source, &text, boards)?;
         }
 
-        application.outline = ModuleSummary::of(application.parse(&file, &text, boards)?);
+        application.outline = ModuleSummary::new(application.parse(&file, &text, boards)?);
         application.merge_users(settings, kept, boards)?;
         if listener::is_added(&source.text) {
             if module.at_listener.is_empty() && !application.outline.brokers.is_empty() {
@@ -380,7 +380,7 @@ impl Application {
         let of_page = settings.mode.properties().page_users.map(str::to_owned);
         for name in self.outline.users_file.clone().into_iter().chain(of_page) {
             let of_boards =
-                if settings.unset.contains(&name) { None } else { UserList::of_boards(&name, boards) };
+                if settings.unset.contains(&name) { None } else { UserList::from_boards(&name, boards) };
             let of_folder =
                 if kept.files.contains_key(&name) { None } else { read_users(&settings.site.find(&name))? };
             match (&of_boards, &of_folder) {

@@ -30,7 +30,7 @@ pub(crate) struct ModuleSummary {
 }
 
 impl ModuleSummary {
-    pub(crate) fn of(module: Specification) -> Self {
+    pub(crate) fn new(module: Specification) -> Self {
         let subscriptions = module.mqtt().flat_map(|session| session.subscriptions());
         let topics = subscriptions.map(|subscription| subscription.pattern.filter.clone()).collect();
         let unnamed = module.at_brokers.iter().filter(|session| session.broker_name().is_none());
@@ -54,12 +54,12 @@ impl ModuleSummary {
         let wiring = deployed.wiring.as_deref().unwrap_or_default();
         let text = deployed.module.clone().unwrap_or_else(|| PythonApp::document("app.py"));
         let has_wiring = PythonApp::named_in(&text).is_some() || wiring.contains(OBJECTS_MARK);
-        let text = if has_wiring { UserDocumentFacts::of(&text).join(&text, wiring) } else { text };
+        let text = if has_wiring { UserDocumentFacts::from_text(&text).join(&text, wiring) } else { text };
         let own = mode.backend().decode_variables(deployed.variables.as_deref().unwrap_or_default());
         let mut variables = vec![(CREDENTIALS.0.to_owned(), CREDENTIALS.1.to_owned())];
         variables.extend(board.variables.iter().cloned().chain(own.unwrap_or_default()));
         let variable = |name: &str| variables.iter().rfind(|(known, _)| known == name).map(|it| it.1.clone());
-        Specification::parse("module.yaml", &text, &variable).map(Self::of).unwrap_or_default()
+        Specification::parse("module.yaml", &text, &variable).map(Self::new).unwrap_or_default()
     }
 
     /// Whether the file with this path in the folder is secret: the module names it, or its name has an

@@ -36,14 +36,14 @@ impl UserList {
     }
 
     /// Returns the newest list with this name that a board has.
-    pub(crate) fn of_boards(name: &str, boards: &[BoardFacts]) -> Option<Self> {
-        let lists = boards.iter().filter_map(|board| Some((Self::of_board(name, board)?, board)));
+    pub(crate) fn from_boards(name: &str, boards: &[BoardFacts]) -> Option<Self> {
+        let lists = boards.iter().filter_map(|board| Some((Self::from_board(name, board)?, board)));
         let newest =
             lists.max_by_key(|(list, board)| (list.changes(), board.deployed.serial, board.node.role));
         newest.map(|(list, _)| list)
     }
 
-    pub(crate) fn of_board(name: &str, board: &BoardFacts) -> Option<Self> {
+    pub(crate) fn from_board(name: &str, board: &BoardFacts) -> Option<Self> {
         board.deployed.files.get(name).map(|bytes| Self::parse(bytes))
     }
 

@@ -54,7 +54,7 @@ impl StoredSettings {
 
         let deployed = &board.deployed;
         let text = deployed.variables.as_deref().unwrap_or_default();
-        let mut values = Self::of_variables(text, mode, deployed.has_mosquitto, boards).map_err(|why| {
+        let mut values = Self::from_variables(text, mode, deployed.has_mosquitto, boards).map_err(|why| {
             format!("{}: the file `variables` of its version is damaged in line {why}", board.login)
         })?;
         for (name, content) in &deployed.files {
@@ -78,7 +78,7 @@ impl StoredSettings {
     }
 
     /// Reads the user's variables, the broker's address and the time zone from a bundle's file `variables`.
-    pub(crate) fn of_variables(
+    pub(crate) fn from_variables(
         text: &str,
         mode: BackendChoice,
         has_mosquitto: bool,

@@ -244,7 +244,7 @@ impl BoardFacts {
             "restored" => self.restored = Some(value.to_owned()),
             "lost-packages" => self.has_lost_packages = true,
             "lacks-own-variables" => self.lacks_own_variables = true,
-            "status" => self.node = Status::decode(value).map(NodeFacts::of).unwrap_or_default(),
+            "status" => self.node = Status::decode(value).map(NodeFacts::new).unwrap_or_default(),
             "starting" if self.node.obstacle.is_none() => {
                 self.node.obstacle = Some("the container has not passed its health check".to_owned());
             }
@@ -362,7 +362,7 @@ impl SwarmMachine {
 }
 
 impl NodeFacts {
-    pub(crate) fn of(status: Status) -> Self {
+    pub(crate) fn new(status: Status) -> Self {
         let idle = status.node.programs.iter().find(|program| program.state != ProgramState::Serving);
         let mut node = Self {
             obstacle: idle.map(|program| format!("`{}` is not accepting calls", program.program)),

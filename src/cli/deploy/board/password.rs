@@ -19,7 +19,7 @@ pub(crate) struct SudoPasswords {
 }
 
 impl SudoPasswords {
-    pub(crate) fn of(&self, login: &str) -> Option<Vec<u8>> {
+    pub(crate) fn get(&self, login: &str) -> Option<Vec<u8>> {
         lock(&self.accepted).iter().find(|(known, _)| known == login).map(|(_, password)| password.clone())
     }
 

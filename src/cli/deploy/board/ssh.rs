@@ -172,7 +172,7 @@ impl Ssh {
     ) -> Result<ScriptExit, SshError> {
         let script = call.script(self.mode, login);
         match self.run(login, &script, input, errors, take) {
-            Err(SshError::Refused { why, .. }) if self.passwords.of(login).is_none() => {
+            Err(SshError::Refused { why, .. }) if self.passwords.get(login).is_none() => {
                 self.find_password(login, why)?;
                 self.run(login, &script, input, errors, take)
             }
@@ -189,7 +189,7 @@ impl Ssh {
     ) -> Result<Option<i32>, SshError> {
         let mut pipe = String::new();
         let mut feeder = None;
-        if let Some(password) = self.passwords.of(login) {
+        if let Some(password) = self.passwords.get(login) {
             pipe = format!("/tmp/{}", new_mark());
             let mut child =
                 self.start(login, &[THROUGH_PIPE, &pipe], line(&password), StderrTarget::Shown)?;
@@ -217,7 +217,7 @@ impl Ssh {
         take: &mut dyn FnMut(&mut dyn Read) -> io::Result<()>,
     ) -> Result<ScriptExit, SshError> {
         let mark = new_mark();
-        let password = self.passwords.of(login);
+        let password = self.passwords.get(login);
         let as_user =
             AS_USER.replace("SUDO", if password.is_some() { SUDO_WITH_PASSWORD } else { "sudo -n" });
         let head = line(&password.unwrap_or_default()).chain(Cursor::new(format!("{mark}\n{script}\0")));

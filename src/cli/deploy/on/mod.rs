@@ -36,7 +36,7 @@ pub(in crate::cli) fn split<'w>(words: &[&'w str]) -> Option<(&'w str, Vec<&'w s
 /// Runs `words` on `board`. `command` is their parsed form.
 pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<Exit, Failure> {
     let asks_node = uses_data(&mut command);
-    let target = CommandRouting::of(&command)?;
+    let target = CommandRouting::from_command(&command)?;
     if !asks_node && !matches!(target, CommandRouting::Files | CommandRouting::Place) {
         return Err(Failure::usage(
             "--on is for commands that query a node, such as status, why, state and dlq",
@@ -117,7 +117,7 @@ pub(crate) enum CommandRouting {
 }
 
 impl CommandRouting {
-    pub(crate) fn of(command: &Command) -> Result<Self, Failure> {
+    pub(crate) fn from_command(command: &Command) -> Result<Self, Failure> {
         Ok(match command {
             Command::Why(why) if why.erase => Self::Named,
             Command::Why(arguments) => match (why::query(arguments)?.is_search(), arguments.json) {

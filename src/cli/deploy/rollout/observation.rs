@@ -28,7 +28,7 @@ pub(crate) fn baseline(
     }
     let Some(board) = active(boards) else { return Ok(Baseline::default()) };
     let Some(status) = board.node.status.as_deref() else { return Ok(Baseline::default()) };
-    let mut baseline = Baseline::of(status);
+    let mut baseline = Baseline::new(status);
     if baseline.has_frequent_calls && steps.iter().any(RolloutStep::starts_version) {
         baseline.is_busy = is_busy(ssh, &board.login, watch::calls(status))?;
     }

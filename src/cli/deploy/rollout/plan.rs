@@ -143,7 +143,7 @@ impl RolloutGoal {
     fn has_users(&self, board: &BoardFacts) -> bool {
         self.user_lists
             .iter()
-            .all(|(name, list)| UserList::of_board(name, board).unwrap_or_default() == *list)
+            .all(|(name, list)| UserList::from_board(name, board).unwrap_or_default() == *list)
     }
 }
 

@@ -21,7 +21,7 @@ use crate::cli::{Exit, Failure};
 pub(crate) const UP_TO_DATE: &str = "\nThe boards run this version already.";
 
 /// Returns the list of changed settings and users, and how to remove those that only the boards have.
-pub(crate) fn of_differences(differences: &[Difference]) -> Vec<String> {
+pub(crate) fn describe_differences(differences: &[Difference]) -> Vec<String> {
     let mut texts = Vec::new();
     if !differences.is_empty() {
         texts.push("Changes:".to_owned());
@@ -76,7 +76,7 @@ pub(crate) fn announcements(
         ));
     }
     if !settings.absent.is_empty() {
-        texts.push(of_absent_boards(settings));
+        texts.push(describe_absent_boards(settings));
     }
     texts
 }
@@ -109,7 +109,7 @@ pub(crate) fn users_after_restore(list: &str) -> String {
     )
 }
 
-fn of_absent_boards(settings: &DeploySettings) -> String {
+fn describe_absent_boards(settings: &DeploySettings) -> String {
     let absent = settings.absent.join(" and ");
     let has_spare = settings.present().count() > settings.boards.len() / 2 + 1;
     let effect = match has_spare {

@@ -66,7 +66,7 @@ pub(super) fn pack(
         settings.name,
         application.snapshots.as_deref().unwrap_or_default(),
         stack.image(settings),
-        stack.of_broker(settings, "logins")
+        stack.broker_resource_name(settings, "logins")
     );
     bundle.write("settings", &line)?;
     Ok(())

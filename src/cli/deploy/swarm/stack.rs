@@ -54,7 +54,7 @@ impl Stack {
         format!("fogfun.invalid/{}:{}", settings.name, self.node)
     }
 
-    pub(crate) fn of_broker(&self, settings: &DeploySettings, what: &str) -> String {
+    pub(crate) fn broker_resource_name(&self, settings: &DeploySettings, what: &str) -> String {
         format!("{:.30}-{what}-{}", settings.name, self.broker.as_deref().unwrap_or_default())
     }
 
@@ -81,10 +81,10 @@ impl Stack {
         }
         stack["services"]["mosquitto"] = mosquitto();
         stack["volumes"]["broker"] = json!({});
-        let logins = self.of_broker(settings, "logins");
+        let logins = self.broker_resource_name(settings, "logins");
         stack["secrets"]["mosquitto-passwords"] = json!({ "external": true, "name": logins });
         for (key, file, _) in MOSQUITTO_CONFIGS.iter().chain(&[("mosquitto-acl", ACCESS_FILE, "")]) {
-            stack["configs"][key] = json!({ "name": self.of_broker(settings, key), "file": file });
+            stack["configs"][key] = json!({ "name": self.broker_resource_name(settings, key), "file": file });
         }
         stack
     }

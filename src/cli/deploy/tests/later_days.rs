@@ -149,7 +149,7 @@ fn another_time_zone_of_the_boards_is_announced() {
     let announcement = |before: &str, after: &str| {
         let stored = |zone| {
             let text = values::encode(&variables(&[]), &variables(&[("TZ", zone)]), BackendChoice::Swarm);
-            StoredSettings::of_variables(&text, BackendChoice::Swarm, false, &[]).unwrap()
+            StoredSettings::from_variables(&text, BackendChoice::Swarm, false, &[]).unwrap()
         };
         report::announcements(&DeploySettings::default(), &stored(before), &stored(after)).concat()
     };
@@ -313,7 +313,7 @@ fn verdict(baseline: &Baseline, now: &Status) -> (UpdateVerdict, u64) {
 }
 
 fn blames(before: &Status, now: &Status) -> bool {
-    verdict(&Baseline::of(before), now).0 != UpdateVerdict::Works
+    verdict(&Baseline::new(before), now).0 != UpdateVerdict::Works
 }
 
 #[test]
@@ -363,7 +363,7 @@ fn a_board_takes_only_the_site_that_it_remembers() {
     let is_refused = |facts, name: Option<&str>, has_home| {
         let settings =
             DeploySettings { site: Site { name: name.map(str::to_owned) }, ..DeploySettings::default() };
-        checks::of_site(&settings, has_home, &boards(&["", facts])).is_some()
+        checks::check_site(&settings, has_home, &boards(&["", facts])).is_some()
     };
     let of_south = [Some("north"), None, Some("south")].map(|name| is_refused("site south", name, false));
     assert_eq!(of_south, [true, true, false]);
@@ -373,13 +373,13 @@ fn a_board_takes_only_the_site_that_it_remembers() {
 
 #[test]
 fn a_quiet_home_is_not_kept_waiting() {
-    let seconds = |(before, now)| verdict(&Baseline::of(&node(before, None)), &node(now, None)).1;
+    let seconds = |(before, now)| verdict(&Baseline::new(&node(before, None)), &node(now, None)).1;
     assert_eq!([(0, 0), (2, 0), (60, 0), (0, 1)].map(seconds), [1, 1, 6, 6]);
 }
 
 #[test]
 fn silence_blames_the_update_only_of_a_busy_application() {
-    let mut baseline = Baseline::of(&node(60, None));
+    let mut baseline = Baseline::new(&node(60, None));
     assert_eq!(verdict(&baseline, &node(0, None)).0, UpdateVerdict::Works);
     baseline.is_busy = true;
     assert_eq!(verdict(&baseline, &node(0, None)), (UpdateVerdict::Silent, 30));
@@ -391,7 +391,7 @@ fn silence_blames_the_update_only_of_a_busy_application() {
 #[test]
 fn a_connection_that_was_missing_before_does_not_blame_the_update() {
     let disconnected: Status = json!({ "workers": [{ "sessions": [{ "name": "a/in" }] }] }).into();
-    assert_eq!(verdict(&Baseline::of(&node(0, None)), &disconnected).0, UpdateVerdict::Disconnected);
+    assert_eq!(verdict(&Baseline::new(&node(0, None)), &disconnected).0, UpdateVerdict::Disconnected);
     assert!(!blames(&disconnected, &disconnected));
 }
 
@@ -429,7 +429,7 @@ fn a_board_that_has_missed_a_user_gets_the_newest_list_without_a_restart() {
         format!("version new;in-folder users;file {} users", BASE64_STANDARD.encode(list.text()))
     };
     let boards = cluster([&with(&old), &with(&new), &with(&new)]);
-    assert_eq!(UserList::of_boards("users", &boards).unwrap(), new);
+    assert_eq!(UserList::from_boards("users", &boards).unwrap(), new);
     let goal = RolloutGoal { user_lists: [("users".to_owned(), new)].into(), ..goal(BackendChoice::Service) };
     let steps = plan::steps(&settings(BackendChoice::Service, &boards), &goal, &files(), &boards);
     assert_eq!(outline(&steps, &boards), "update a");
@@ -442,7 +442,7 @@ fn the_nodes_learn_for_good_that_the_stack_has_lost_its_broker() {
         let text = values::encode(&Variables::new(), &derived, BackendChoice::Swarm);
         let mut application = home();
         application.note_removed_broker(
-            &StoredSettings::of_variables(&text, BackendChoice::Swarm, has_mosquitto, &[]).unwrap(),
+            &StoredSettings::from_variables(&text, BackendChoice::Swarm, has_mosquitto, &[]).unwrap(),
         );
         derived = application.derived;
         assert_eq!(derived, variables(&[(values::REMOVED_BROKER, "10.0.0.1")]));
@@ -471,7 +471,7 @@ fn the_parsed_command_decides_which_boards_are_asked() {
     ] {
         let words: Vec<&str> = line.split(' ').collect();
         assert_eq!(
-            CommandRouting::of(&help::parse("fogfun", &words).unwrap().command).unwrap(),
+            CommandRouting::from_command(&help::parse("fogfun", &words).unwrap().command).unwrap(),
             target,
             "{line}"
         );
@@ -490,7 +490,7 @@ fn a_variable_may_replace_neither_the_options_of_deploy_nor_hours_by_millisecond
 
     let is_interval = |text| {
         let own = variables(&[("FOGFUN_SNAPSHOTS_EVERY", text)]);
-        checks::of_variables(&DeploySettings::default(), &own, &|_| false).is_ok()
+        checks::check_variables(&DeploySettings::default(), &own, &|_| false).is_ok()
     };
     assert_eq!(["60", "60min"].map(is_interval), [false, true]);
 }

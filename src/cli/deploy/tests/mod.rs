@@ -378,7 +378,7 @@ fn on_is_an_option_unless_it_is_a_value() {
     assert_eq!((board, words.join(" ").as_str()), ("attic", "call a/b c add -5 6"));
     let mut call = crate::cli::help::parse("fogfun", &on::with_data_of_service(&words)).unwrap().command;
     assert!(crate::cli::data::uses_data(&mut call));
-    assert_eq!(on::CommandRouting::of(&call).unwrap(), on::CommandRouting::Active);
+    assert_eq!(on::CommandRouting::from_command(&call).unwrap(), on::CommandRouting::Active);
 }
 
 #[test]

@@ -66,7 +66,7 @@ const NOW: Instant = Instant::from_secs(1000);
 
 impl State {
     fn new(left: Budget) -> Self {
-        let members = Members::of((1..=3).map(BoardId));
+        let members = Members::new((1..=3).map(BoardId));
         let disk = Disk {
             folded: FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members },
             ballot: TermAndVote { term: 1, vote: 0 },

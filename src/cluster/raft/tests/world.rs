@@ -101,7 +101,7 @@ impl World {
     pub(super) fn new(seed: u64, plan: Plan) -> Self {
         let count = at(plan.boards);
         let now = Instant::from_secs(1000);
-        let members = Members::of((1..=plan.members).map(BoardId));
+        let members = Members::new((1..=plan.members).map(BoardId));
         let founded = Disk {
             folded: FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members },
             ballot: TermAndVote { term: 1, vote: 0 },

@@ -15,7 +15,7 @@ fn found(at: usize, frames: usize) -> MemberStart {
         ballot: TermAndVote { term: TERM, vote: 1 },
         folded: FoldedPrefix {
             position: EntryPosition { term: 1, index: 1 },
-            members: Members::of([1, 2, 3].map(BoardId)),
+            members: Members::new([1, 2, 3].map(BoardId)),
         },
         entries,
         lost_end: None,

@@ -35,8 +35,8 @@ impl Default for FrameWriter<'_> {
 impl<'a> FrameWriter<'a> {
     /// Adds a call. `request` is a `ToFunction` as [`request`](crate::remote::request) encodes it.
     pub fn call(&mut self, number: u64, unix_seconds: f64, request: &'a [u8]) {
-        let batch = FieldReader::of(request).bytes(100);
-        let mut batch = FieldReader::of(batch);
+        let batch = FieldReader::new(request).bytes(100);
+        let mut batch = FieldReader::new(batch);
         self.number(number);
         self.out.extend_from_slice(&[MARK, BINFLOAT]);
         self.out.extend_from_slice(&unix_seconds.to_be_bytes());
@@ -91,7 +91,7 @@ impl<'a> FrameWriter<'a> {
     }
 
     fn state(&mut self, encoded: &'a [u8]) {
-        let mut state = FieldReader::of(encoded);
+        let mut state = FieldReader::new(encoded);
         self.shared(BINUNICODE, state.bytes(1));
         match state.take(2) {
             Some(value) => self.value(value),
@@ -100,7 +100,7 @@ impl<'a> FrameWriter<'a> {
     }
 
     fn message(&mut self, encoded: &'a [u8]) {
-        let mut invocation = FieldReader::of(encoded);
+        let mut invocation = FieldReader::new(encoded);
         match invocation.take(1) {
             Some(caller) => self.address(caller),
             None => self.out.push(NONE),
@@ -111,7 +111,7 @@ impl<'a> FrameWriter<'a> {
     }
 
     fn address(&mut self, encoded: &'a [u8]) {
-        let mut address = FieldReader::of(encoded);
+        let mut address = FieldReader::new(encoded);
         self.shared(BINUNICODE, address.bytes(1));
         self.shared(BINUNICODE, address.bytes(2));
         self.sized(BINUNICODE, address.bytes(3));
@@ -119,7 +119,7 @@ impl<'a> FrameWriter<'a> {
     }
 
     fn value(&mut self, encoded: &'a [u8]) {
-        let mut value = FieldReader::of(encoded);
+        let mut value = FieldReader::new(encoded);
         self.out.push(MARK);
         self.shared(BINUNICODE, value.bytes(1));
         self.out.push(if value.take(2).is_some() { NEWTRUE } else { NEWFALSE });
@@ -170,7 +170,7 @@ struct FieldReader<'a> {
 }
 
 impl<'a> FieldReader<'a> {
-    fn of(message: &'a [u8]) -> Self {
+    fn new(message: &'a [u8]) -> Self {
         let mut fields = Self { next: None, rest: Reader::new(message) };
         fields.advance();
         fields

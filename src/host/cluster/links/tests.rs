@@ -19,7 +19,7 @@ impl Board {
 
     fn start(board: u64, start: u64, port: u16, peers: &[u16]) -> Self {
         let peers: Vec<String> = peers.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let links = PeerLinks::open(&ClusterKey::of(KEY), board, start, port, &peers).unwrap();
+        let links = PeerLinks::open(&ClusterKey::new(KEY), board, start, port, &peers).unwrap();
         Self { links, events: Vec::new() }
     }
 
@@ -197,7 +197,7 @@ fn a_board_is_called_by_its_hosts_name_if_no_other_has_that() {
 fn clients_without_the_key_are_refused_and_counted_and_block_no_link() {
     let [first, second] = pair();
     let port = first.port();
-    let key = ClusterKey::of([8; 32]);
+    let key = ClusterKey::new([8; 32]);
     let links = PeerLinks::open(&key, 3, 1, 0, &[format!("127.0.0.1:{port}")]).unwrap();
     let mut boards = [first, second, Board { links, events: Vec::new() }];
     turn_until("a refusal", &mut boards, |boards| boards[0].links.foreign_peers > 0);
@@ -223,7 +223,7 @@ fn clients_without_the_key_are_refused_and_counted_and_block_no_link() {
 
 /// Opens a raw connection with the right key and the id `board`, on which a test can send anything.
 fn odd_board(boards: &mut [Board], board: u64) -> Connection {
-    let (client, _) = ClusterKey::of(KEY).tls().unwrap();
+    let (client, _) = ClusterKey::new(KEY).tls().unwrap();
     let address = SocketAddr::from(([127, 0, 0, 1], boards[0].port()));
     let mut odd = Connection::dial(address, &client).unwrap();
     let handshake = HandshakeMessage {
@@ -364,7 +364,7 @@ fn a_board_looks_whether_another_one_goes_on_with_what_it_has() {
 }
 
 #[test]
-fn of_two_copies_that_begin_together_one_goes_on() {
+fn one_of_two_copies_that_begin_together_goes_on() {
     for round in 0..12 {
         let ports = [0; 2].map(|_| TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port());
         let decided = Arc::new(std::sync::atomic::AtomicUsize::new(0));

@@ -32,7 +32,7 @@ impl BoardNames {
         Self { known, file, texts, unwritten: Arc::new(Mutex::new(unwritten)) }
     }
 
-    pub(super) fn of(&self, board: BoardId) -> Option<String> {
+    pub(super) fn get(&self, board: BoardId) -> Option<String> {
         self.known.get(&board).cloned()
     }
 

@@ -116,7 +116,7 @@ pub(super) fn find_source(links: &mut PeerLinks, own: BoardId, about: PeerInfo) 
             continue;
         }
         let source = source_for_lost_base(&table, &members).ok_or(FetchError::NoSource)?;
-        if table.of(source).is_some_and(|row| row.folded >= needed) {
+        if table.get(source).is_some_and(|row| row.folded >= needed) {
             return Ok(source.0);
         }
         if begin.elapsed() >= FOLD_TIME_MAX {

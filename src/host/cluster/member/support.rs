@@ -27,7 +27,7 @@ impl StoredCapabilities {
             "false" => DataFeatures::before(DataFeature::Parameters),
             count => count.parse().map_or(DataFeatures::NONE, DataFeatures),
         };
-        let sizes = SizeLimits::of_memory(read(MEMORY_FILE).parse().unwrap_or(0));
+        let sizes = SizeLimits::from_memory(read(MEMORY_FILE).parse().unwrap_or(0));
         Self { support: ClusterCapabilities { features, sizes }, data: data.to_owned() }
     }
 
@@ -64,7 +64,7 @@ mod tests {
     fn what_this_version_or_the_last_release_has_saved_is_read() {
         let data = tempfile::tempdir().unwrap();
         for memory_bytes in [0, 200_000_007, u64::MAX] {
-            let support = ClusterCapabilities::newest(SizeLimits::of_memory(memory_bytes));
+            let support = ClusterCapabilities::newest(SizeLimits::from_memory(memory_bytes));
             save(data.path(), support);
             assert_eq!(StoredCapabilities::read(data.path()).get(), support);
         }

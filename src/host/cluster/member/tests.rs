@@ -248,8 +248,8 @@ fn a_restarted_board_knows_the_names_of_the_others_at_once() {
     let data = tempfile::tempdir().unwrap();
     let disk = Disk { data: Some(data.path().to_owned()), ..Disk::default() };
     let (mut boards, peers) = three([Disk::default(), Disk::default(), disk]);
-    let is_saved = || BoardNames::read(data.path()).of(BoardId(5)).as_ref() == Some(&peers[0]);
-    let has_both = || is_saved() && BoardNames::read(data.path()).of(BoardId(3)).as_ref() == Some(&peers[1]);
+    let is_saved = || BoardNames::read(data.path()).get(BoardId(5)).as_ref() == Some(&peers[0]);
+    let has_both = || is_saved() && BoardNames::read(data.path()).get(BoardId(3)).as_ref() == Some(&peers[1]);
     wait_until("names and log", || has_both() && !boards[2].disk.lock().unwrap().entries.is_empty());
     boards.iter_mut().for_each(Board::kill);
     let mut alone = Board::start(8, 0, &[], Arc::clone(&boards[2].disk));

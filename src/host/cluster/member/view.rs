@@ -38,7 +38,7 @@ impl<'m> StatusView<'m> {
 
     /// Returns one line for the log and the service manager that says which board is active, or why none is.
     pub(super) fn summary(&self) -> String {
-        self.of_other_number().map_or_else(|| self.state(), |why| format!("no board is active: {why}"))
+        self.describe_other_number().map_or_else(|| self.state(), |why| format!("no board is active: {why}"))
     }
 
     /// Says which board is active, or why none is, and which boards are unreachable.
@@ -97,7 +97,7 @@ impl<'m> StatusView<'m> {
                 ..ClusterStatus::default()
             },
             MembershipStage::Member(member) => {
-                self.of_member(&member.status(), member.runtime_ms(super::now()))
+                self.member_status(&member.status(), member.runtime_ms(super::now()))
             }
             MembershipStage::Waiting(waiting) => ClusterStatus {
                 outside: Some(waiting.why.clone()),
@@ -120,7 +120,7 @@ impl<'m> StatusView<'m> {
             set_aside,
             twins: self.twins(),
             backups: self.backups(),
-            other_number: self.of_other_number(),
+            other_number: self.describe_other_number(),
             relay_failure: self.member.about().relay_failure.clone(),
             starting,
             stopping: self.member.is_stopping(),
@@ -129,14 +129,14 @@ impl<'m> StatusView<'m> {
         }
     }
 
-    fn of_member(&self, now: &MemberStatus, runtime_ms: u64) -> ClusterStatus {
+    fn member_status(&self, now: &MemberStatus, runtime_ms: u64) -> ClusterStatus {
         let names = |boards: BTreeSet<BoardId>| -> Vec<String> {
             boards.into_iter().map(|board| self.name_of(board)).collect()
         };
         let compared = self.compared(now, runtime_ms);
         let disputed = self.table.checkpoints().disputed(&now.members, |board| self.is_here(board));
         let has_damaged_log = |board: &BoardId| {
-            self.is_here(*board) && self.table.of(*board).is_some_and(|it| it.is_log_damaged == Some(true))
+            self.is_here(*board) && self.table.get(*board).is_some_and(|it| it.is_log_damaged == Some(true))
         };
 
         ClusterStatus {
@@ -153,11 +153,11 @@ impl<'m> StatusView<'m> {
             refused: self.refused(),
             joining: now.members.learners.iter().map(|board| self.name_of(*board)).collect(),
             wanted: self.membership.boards(),
-            other_module: self.of_other_module(),
+            other_module: self.boards_with_other_module(),
             lower_limits: self.with_lower_limits(&now.members),
             fewer_features: self.with_fewer_features(&now.members),
             majority: now.members.majority(),
-            boards: now.members.voters.iter().map(|board| self.of_board(*board, now)).collect(),
+            boards: now.members.voters.iter().map(|board| self.board_status(*board, now)).collect(),
             term: now.term,
             takeovers: self.too_many_takeovers(),
             number: Some(now.members.cluster),
@@ -167,10 +167,10 @@ impl<'m> StatusView<'m> {
         }
     }
 
-    fn of_board(&self, board: BoardId, now: &MemberStatus) -> BoardStatus {
+    fn board_status(&self, board: BoardId, now: &MemberStatus) -> BoardStatus {
         let away = self.membership.away_since(board);
         let away = away.map(|since| (super::now() - since).as_millis());
-        let peer_info = self.table.of(board);
+        let peer_info = self.table.get(board);
         let lacks = |feature| peer_info.is_some_and(|it| !it.support().features.has(feature));
 
         BoardStatus {
@@ -226,7 +226,7 @@ impl<'m> StatusView<'m> {
         let route = || {
             let (term, leader) = self.leader()?;
             let (from, host) = self.links.ends(leader.0)?;
-            let about = self.table.of(leader)?;
+            let about = self.table.get(leader)?;
             let port = about.listener_port.filter(|port| *port > 0)?;
             Some(RouteToLeader {
                 term,
@@ -242,7 +242,7 @@ impl<'m> StatusView<'m> {
     fn http_routes(&self) -> Vec<HttpRoute> {
         let describe = |board: BoardId| {
             let (from, host) = self.links.ends(board.0)?;
-            Some(LinkedBoard { from, host, http_ports: self.table.of(board)?.http_ports.as_deref() })
+            Some(LinkedBoard { from, host, http_ports: self.table.get(board)?.http_ports.as_deref() })
         };
         let leader = self.leader().and_then(|(term, board)| Some((term, describe(board)?)));
         let linked: Vec<_> = self.links.boards().into_iter().map(BoardId).filter_map(describe).collect();
@@ -297,7 +297,7 @@ impl<'m> StatusView<'m> {
         let MajorityDigest { checkpoint, same, other } = self.table.checkpoints().whole(&member.members)?;
         let age_ms = now_ms.saturating_sub(checkpoint.runtime_ms);
         let is_newest = member.committed <= checkpoint.position.index;
-        let mut repairs = same.iter().filter_map(|board| self.table.of(*board)?.repaired_ms);
+        let mut repairs = same.iter().filter_map(|board| self.table.get(*board)?.repaired_ms);
         let is_outdated = checkpoint.position.index < member.members_index
             || !is_newest && repairs.any(|at_ms| at_ms > wall_ms().saturating_sub(age_ms));
         let [same, other] =
@@ -351,14 +351,14 @@ impl<'m> StatusView<'m> {
     /// host name from gossip if that is unique.
     fn known_name(&self, board: BoardId) -> Option<String> {
         let host = || {
-            let host = &self.table.of(board)?.host;
+            let host = &self.table.get(board)?.host;
             let others = self.table.others().filter(|(other, _)| *other != board);
             let mut hosts = others.map(|(_, peer_info)| &peer_info.host).chain([&self.member.about().host]);
             hosts.all(|other| other != host).then(|| host.clone())
         };
         self.links
             .name_of(self.returned_as(board).unwrap_or(board).0)
-            .or_else(|| self.names.of(board))
+            .or_else(|| self.names.get(board))
             .or_else(host)
             .filter(|name| !name.is_empty())
     }
@@ -370,7 +370,7 @@ impl<'m> StatusView<'m> {
         if !voters.contains(&board) || self.is_here(board) {
             return None;
         }
-        let host = &self.table.of(board)?.host;
+        let host = &self.table.get(board)?.host;
         let mut namesakes = self.table.others().filter(|(other, row)| *other != board && row.host == *host);
         let (new, _) = namesakes.next()?;
         let is_only = namesakes.next().is_none() && self.member.about().host != *host;
@@ -399,7 +399,7 @@ impl<'m> StatusView<'m> {
         board: BoardId,
         which: fn(&PeerInfo) -> &Option<Vec<BoardFault>>,
     ) -> Vec<FaultStatus> {
-        let peer_info = if self.is_here(board) { self.table.of(board) } else { None };
+        let peer_info = if self.is_here(board) { self.table.get(board) } else { None };
         let faults = peer_info.and_then(|peer_info| which(peer_info).as_deref()).unwrap_or_default();
         faults.iter().cloned().map(|BoardFault { kind, text }| FaultStatus { kind, text }).collect()
     }
@@ -411,7 +411,7 @@ impl<'m> StatusView<'m> {
 
     /// While a new cluster is being founded, describes the peers whose `--boards` differs from this board's.
     /// Returns `None` if the cluster exists already, because the numbers may differ while boards join it.
-    fn of_other_number(&self) -> Option<String> {
+    fn describe_other_number(&self) -> Option<String> {
         let MembershipStage::Founding(JoiningBoard { founding, .. }) = self.membership.stage() else {
             return None;
         };
@@ -429,7 +429,7 @@ impl<'m> StatusView<'m> {
     }
 
     /// The names of connected boards that run a different module.
-    fn of_other_module(&self) -> Vec<String> {
+    fn boards_with_other_module(&self) -> Vec<String> {
         let others = self.connected().filter(|(_, row)| row.module != self.member.about().module);
         others.map(|(board, _)| self.name_of(board)).collect()
     }
@@ -439,14 +439,14 @@ impl<'m> StatusView<'m> {
         let value_bytes = |row: &PeerInfo| row.support().sizes.value_bytes;
         let own_bytes = value_bytes(self.member.about());
         let is_lower =
-            |board: &BoardId| self.table.of(*board).is_some_and(|row| value_bytes(row) < own_bytes);
+            |board: &BoardId| self.table.get(*board).is_some_and(|row| value_bytes(row) < own_bytes);
         members.all().filter(is_lower).map(|board| self.name_of(board)).collect()
     }
 
     /// The members that are known to understand fewer kinds of stored data than this board.
     fn with_fewer_features(&self, members: &Members) -> Vec<String> {
         let is_older = |board: &BoardId| {
-            self.table.of(*board).is_some_and(|row| row.support().features < DataFeatures::ALL)
+            self.table.get(*board).is_some_and(|row| row.support().features < DataFeatures::ALL)
         };
         members.all().filter(is_older).map(|board| self.name_of(board)).collect()
     }

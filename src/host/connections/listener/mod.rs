@@ -67,7 +67,7 @@ pub fn start(
     relay: Option<Arc<RelayState>>,
     clock: Arc<ClockAnchor>,
 ) -> Option<Box<dyn ConnectorDriver>> {
-    let (connector, config) = node.application.of_kind::<ListenerConfig>().pop()?;
+    let (connector, config) = node.application.connectors_of_kind::<ListenerConfig>().pop()?;
     Some(Box::new(ListenerSockets {
         connector,
         clock,

@@ -180,7 +180,7 @@ impl ClientSocket {
     }
 
     pub(super) fn transfer(&self) -> TransferSample {
-        TransferSample::of(&self.stream, self.unwritten_bytes())
+        TransferSample::measure(&self.stream, self.unwritten_bytes())
     }
 
     /// Whether a flush has something to write.

@@ -144,7 +144,7 @@ fn every_login_reads_the_password_file_and_falls_back_to_the_first_password() {
     let mock = MockBroker::new(Protocol::V5);
     let session = &mock.module(&["me"]).at_brokers[0];
     let password = || {
-        let login = BrokerDialer::of(session).end_session(Connect::of_session(session, "test".to_owned()));
+        let login = BrokerDialer::new(session).end_session(Connect::from_session(session, "test".to_owned()));
         run(zip(mock.short_login(ACCEPTED), login)).0.login.unwrap().1
     };
     assert_eq!(password(), "new");

@@ -287,7 +287,7 @@ pub(crate) async fn open_peer(peer: &ConnectTarget) -> io::Result<Stream> {
 pub(crate) async fn read_password(file: Option<PathBuf>) -> Option<Secret> {
     let file = file?;
     match smol::unblock(move || read_provided(&file).map_err(|error| (file, error))).await {
-        Ok(bytes) => Secret::of_file(bytes),
+        Ok(bytes) => Secret::from_file_content(bytes),
         Err((file, error)) => {
             log::warn!("{}: {error}; logging in with the previous password", file.display());
             None
@@ -335,7 +335,7 @@ async fn sample(connection: &Connection, stream: &Stream, on_moved: impl Fn()) -
         }
         Timer::after(SAMPLE_INTERVAL).await;
         connection.unsampled_bytes.set(0);
-        let transfer = TransferSample::of(stream, connection.outgoing_bytes());
+        let transfer = TransferSample::measure(stream, connection.outgoing_bytes());
         if connection.has_fragment.take() || transfer.is_moving_slowly(earlier) {
             on_moved();
         }

@@ -50,7 +50,7 @@ impl CertificateWatch {
 
 fn first_to_end(path: &Path, used: CertificateUse, now_ms: u64) -> Option<CertificateStatus> {
     let certificates = super::certificates(path).ok()?;
-    let mut all: Vec<_> = certificates.iter().filter_map(|der| CertificateValidity::of(der)).collect();
+    let mut all: Vec<_> = certificates.iter().filter_map(|der| CertificateValidity::parse(der)).collect();
     if used == CertificateUse::Trusted {
         if all.len() > AUTHORITIES_MAX {
             return None;
@@ -79,7 +79,7 @@ struct CertificateValidity<'a> {
 
 impl<'a> CertificateValidity<'a> {
     /// Parses the subject and the validity dates of a DER certificate (RFC 5280, section 4.1).
-    fn of(certificate: &'a [u8]) -> Option<Self> {
+    fn parse(certificate: &'a [u8]) -> Option<Self> {
         let signed = *elements(AnyRef::from_der(certificate).ok()?)?.first()?;
         let mut fields = elements(signed)?;
         // Drop the optional version field, so that the others have fixed positions. It is the only

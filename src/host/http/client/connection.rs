@@ -36,7 +36,7 @@ impl Connection {
         if self.sender.ready().await.is_ok() {
             return Ok(());
         }
-        (&mut self.driver).await.map_err(failure::of_hyper)?;
+        (&mut self.driver).await.map_err(failure::convert_hyper_error)?;
         Err(AttemptFailure::new(
             AttemptFailureKind::Broken,
             "the server closed the connection before the request was sent",
@@ -63,7 +63,7 @@ pub(super) async fn open(
         .allow_spaces_after_header_name_in_responses(is_of_egress)
         .allow_obsolete_multiline_headers_in_responses(is_of_egress)
         .ignore_invalid_headers_in_responses(is_of_egress);
-    let (sender, connection) = handshake(builder, socket).await.map_err(failure::of_hyper)?;
+    let (sender, connection) = handshake(builder, socket).await.map_err(failure::convert_hyper_error)?;
     let Some(executor) = shared.executor.upgrade() else {
         return Err(AttemptFailure::new(AttemptFailureKind::Broken, "the node is stopping"));
     };

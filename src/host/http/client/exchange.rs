@@ -215,7 +215,7 @@ impl<'a> Exchange<'a> {
                 traffic.tap.replace(Some(WireObserver::new(Arc::clone(names))));
                 self.tapped.set(Some(Rc::clone(&traffic)));
             }
-            connection.sender.send_request(request).await.map_err(failure::of_hyper)
+            connection.sender.send_request(request).await.map_err(failure::convert_hyper_error)
         })
         .await
     }
@@ -271,7 +271,7 @@ impl<'a> Exchange<'a> {
 pub(super) async fn read(incoming: &mut Incoming, mut body: PartialBody) -> Result<Bytes, AttemptFailure> {
     while let Some(frame) = poll_fn(|context| Pin::new(&mut *incoming).poll_frame(context)).await {
         // Ignore trailers.
-        if let Ok(data) = frame.map_err(failure::of_hyper)?.into_data() {
+        if let Ok(data) = frame.map_err(failure::convert_hyper_error)?.into_data() {
             body.take(data, incoming.is_end_stream())?;
         }
     }

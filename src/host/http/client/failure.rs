@@ -11,12 +11,12 @@ pub(super) fn unreachable(error: &io::Error) -> AttemptFailure {
     AttemptFailure::new(AttemptFailureKind::Unreachable, chain(error))
 }
 
-pub(super) fn of_hyper(error: hyper::Error) -> AttemptFailure {
+pub(super) fn convert_hyper_error(error: hyper::Error) -> AttemptFailure {
     let of_socket = error.source().and_then(|source| source.downcast_ref::<io::Error>());
     // hyper reports a malformed chunk with these error kinds.
     let is_wrong = |error: &io::Error| {
         matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::InvalidData)
-            && tls::of_rustls(error).is_none()
+            && tls::as_rustls_error(error).is_none()
     };
     let kind = if error.is_parse() || of_socket.is_some_and(is_wrong) {
         AttemptFailureKind::BadResponse

@@ -92,7 +92,7 @@ impl HttpClient {
             for (endpoint, declared) in shared.endpoints.iter_mut().zip(&module.endpoints) {
                 endpoint.secrets = declared.has_secrets().then(|| declared.clone());
             }
-            shared.replicas = ReplicaClientSettings::of(module);
+            shared.replicas = ReplicaClientSettings::from_module(module);
         }
         self
     }
@@ -222,7 +222,7 @@ pub(crate) struct ConnectionSettings {
 }
 
 impl ConnectionSettings {
-    pub(crate) fn of_egress(transport: TransportSettings, header_names: Arc<[String]>) -> Self {
+    pub(crate) fn for_egress(transport: TransportSettings, header_names: Arc<[String]>) -> Self {
         Self { header_names: Some(header_names), ..Self::new(EndpointIndex(0), transport) }
     }
 

@@ -34,14 +34,14 @@ pub(crate) fn ask_once(
         let stream = opened.map_err(|error| failure::unreachable(&error))?;
         let socket = Socket::new(stream, Rc::new(RefCell::new(vec![0; READ_BYTES])), Rc::default());
         let (mut sender, driver) =
-            connection::handshake(Builder::new(), socket).await.map_err(failure::of_hyper)?;
+            connection::handshake(Builder::new(), socket).await.map_err(failure::convert_hyper_error)?;
         let driven = async {
-            driver.await.map_err(failure::of_hyper)?;
+            driver.await.map_err(failure::convert_hyper_error)?;
             std::future::pending().await
         };
         let answered = async {
             let (head, mut incoming) =
-                sender.send_request(request).await.map_err(failure::of_hyper)?.into_parts();
+                sender.send_request(request).await.map_err(failure::convert_hyper_error)?.into_parts();
             let body = PartialBody::new(&head.headers, incoming.size_hint().lower(), bytes_max)?;
             Ok(Response::from_parts(head, exchange::read(&mut incoming, body).await?))
         };

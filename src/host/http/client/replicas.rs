@@ -23,7 +23,7 @@ pub(super) struct ReplicaClientSettings {
 impl ReplicaClientSettings {
     /// Returns the HTTP settings for calls to `fogfun replica` servers, or `None` if the module's programs do
     /// not run on such servers.
-    pub(super) fn of(module: &Specification) -> Option<Self> {
+    pub(super) fn from_module(module: &Specification) -> Option<Self> {
         let settings = module.replicas.clone()?;
         let first = module.endpoints.iter().position(|endpoint| endpoint.is_program())?;
         // Set no limits here: the workers limit the number of calls, and the programs' supervisor limits

@@ -77,7 +77,7 @@ impl HttpPorts {
         executor: &Rc<LocalExecutor<'static>>,
         inbox: Arc<Inbox<ShellEvent>>,
     ) -> Self {
-        let ports = application.of_kind::<HttpConfig>();
+        let ports = application.connectors_of_kind::<HttpConfig>();
         let topics = ports.iter().find_map(|(_, config)| match &config.role {
             HttpRole::PlaygroundEgress { topics } => Some(topics.as_slice()),
             HttpRole::Ingress(_) => None,

@@ -56,7 +56,7 @@ impl Rig {
         let shared = Rc::get_mut(&mut server.shared).unwrap();
         Rc::get_mut(&mut shared.server).unwrap().times = times;
         let mut ports = Vec::new();
-        for (_, config) in &application.of_kind::<HttpConfig>() {
+        for (_, config) in &application.connectors_of_kind::<HttpConfig>() {
             let listener = Async::<TcpListener>::bind(([127, 0, 0, 1], 0)).unwrap();
             ports.push(listener.get_ref().local_addr().unwrap().port());
             server.serve(Arc::clone(config), listener);

@@ -148,7 +148,7 @@ fn fetch_copy(
     let begins = begins.map_err(RunError::Log)?.unwrap_or(1);
     let map_bytes = start::map_bytes(&start.board);
     let folded = begins.max(copy::folded(&start.data.join("base"), map_bytes));
-    let version = PeerInfo::of_this_version(start.board.worker_memory_bytes());
+    let version = PeerInfo::for_this_version(start.board.worker_memory_bytes());
     let about = PeerInfo { folded, module: others.module, ..version };
     supervisor.extend();
     fetch_base(links, own, about, &start.data, map_bytes, || supervisor.extend())?;

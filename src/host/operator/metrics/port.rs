@@ -131,8 +131,10 @@ impl MetricsRoutes {
         }
         match request.uri().path() {
             "/metrics" => self.metrics().await,
-            "/healthz" => of_probe(probes::health(&self.observe(HEALTH_TIME_MAX).await, self.invocation_max)),
-            "/readyz" => of_probe(probes::readiness(&self.observe(READINESS_TIME_MAX).await)),
+            "/healthz" => {
+                answer_probe(probes::health(&self.observe(HEALTH_TIME_MAX).await, self.invocation_max))
+            }
+            "/readyz" => answer_probe(probes::readiness(&self.observe(READINESS_TIME_MAX).await)),
             _ => line(StatusCode::NOT_FOUND, "this port serves only /metrics, /healthz and /readyz"),
         }
     }
@@ -181,7 +183,7 @@ fn line(status: StatusCode, text: &str) -> Response<ResponseBody> {
     answer::whole(status, Some(TEXT_TYPE), format!("{text}\n").into()).map(ResponseBody::Whole)
 }
 
-fn of_probe(outcome: Result<String, impl std::error::Error>) -> Response<ResponseBody> {
+fn answer_probe(outcome: Result<String, impl std::error::Error>) -> Response<ResponseBody> {
     match outcome {
         Ok(why) => line(StatusCode::OK, &why),
         Err(why) => line(StatusCode::SERVICE_UNAVAILABLE, &why.to_string()),

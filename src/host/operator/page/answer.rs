@@ -90,7 +90,7 @@ async fn serve(
         Route::Now => shared.now().await?,
         Route::Me => json!({ "user": user, "may_change": true, "token": shared.token }),
         Route::Boards => answers::boards(&shared.status().await?, &shared.board),
-        Route::Sites => sites::to_json(&sites::of(&shared.status().await?).unwrap_or_default()),
+        Route::Sites => sites::to_json(&sites::summarise(&shared.status().await?).unwrap_or_default()),
         Route::Id { function_type, id } => shared.id(function_type, id).await?,
         Route::Topics => shared.topics.clone(),
         Route::SortedIds(query) => shared.sorted_ids(&query).await?,
@@ -249,7 +249,7 @@ impl PageState {
 
     /// Returns the state, timers and waiting messages of one id.
     pub(super) async fn id(&self, function_type: String, id: String) -> Result<Value, ErrorResponse> {
-        let states = StateFilter::of(function_type.clone(), id.clone());
+        let states = StateFilter::new(function_type.clone(), id.clone());
         let list = AdminRequest::StateList { states, after: None, entries_max: ENTRIES_MAX };
         let query = Some(CallQuery { calls_max: Some(0), ..CallQuery::default() });
         let why =

@@ -117,7 +117,7 @@ pub(crate) fn listen(
         function_types: application.function_types().map(ToString::to_string).collect(),
         first_message: first_message(application),
         topics: topics(application),
-        units: UnitsByTopic::of(application),
+        units: UnitsByTopic::new(application),
         history: RefCell::default(),
         watchers: Rc::default(),
         server: Rc::clone(&server),

@@ -148,7 +148,7 @@ impl PageState {
         calls::check_arguments(method, &call.arguments).map_err(bad)?;
         call.may_create = calls::may_create(function_type, &class, id, call.may_create).map_err(bad)?;
         let answer = self.ask_object(function_type, id, ObjectRequest::Call(call)).await?;
-        let outcome = OperatorCallOutcome::of(answer);
+        let outcome = OperatorCallOutcome::from_answer(answer);
         let status = match &outcome {
             OperatorCallOutcome::Returned(value) => {
                 return Ok((StatusCode::OK, json!({ "value": shown(value) })));

@@ -35,7 +35,7 @@ fn delivered(node: &Yaml, report: &mut ErrorCollector) -> Option<ResponseRules> 
     if !matches!(node.value, Value::Mapping(_)) {
         return Some(ResponseRules { delivered: Some(statuses(node, report)), ..ResponseRules::default() });
     }
-    let mut fields = MappingReader::of(node, "`delivered`", report)?;
+    let mut fields = MappingReader::new(node, "`delivered`", report)?;
     let delivered =
         fields.optional("status").map_or_else(|| StatusCodeSet(vec![SUCCESS]), |it| statuses(it, report));
     let name = fields.required("field", "ok").and_then(|node| fields::text(node, report));

@@ -14,13 +14,13 @@ pub(super) struct Url<'a> {
 }
 
 impl<'a> Url<'a> {
-    pub(super) fn of(uri: &'a Uri) -> Self {
+    pub(super) fn from_uri(uri: &'a Uri) -> Self {
         Self { path: uri.path(), query: uri.query() }
     }
 
     /// Reads the URL of a request without a body. If it has no query string, a path with both `&` and `=`
     /// ends in fields. The ingress's own `prefix` may have any characters.
-    pub(super) fn of_bare_request(uri: &'a Uri, prefix: &str) -> Result<Self, ErrorResponse> {
+    pub(super) fn from_bare_request(uri: &'a Uri, prefix: &str) -> Result<Self, ErrorResponse> {
         let path = uri.path();
         let rest = path.strip_prefix(prefix).unwrap_or(path);
         match (uri.query(), rest.split_once('&')) {
@@ -33,7 +33,7 @@ impl<'a> Url<'a> {
                 let path = &path[..path.len() - fields.len() - "&".len()];
                 Ok(Self { path, query: Some(fields) })
             }
-            _ => Ok(Self::of(uri)),
+            _ => Ok(Self::from_uri(uri)),
         }
     }
 }

@@ -87,7 +87,7 @@ fn the_zone_of_the_module_governs_only_schedules_without_one() {
     let noon = |spec: &str| {
         let yaml =
             schedules(&format!("latitude: 0, longitude: 0, {spec}")) + &settings("timeZone: Europe/Berlin");
-        parse(&yaml).unwrap().of_kind::<SchedulesConfig>()[0].1.zone.format(NOON_MS)
+        parse(&yaml).unwrap().connectors_of_kind::<SchedulesConfig>()[0].1.zone.format(NOON_MS)
     };
     assert_eq!(noon(""), "2027-01-10T13:00:00+01:00");
     assert_eq!(noon("timeZone: America/New_York"), "2027-01-10T07:00:00-05:00");

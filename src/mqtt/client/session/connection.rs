@@ -45,7 +45,7 @@ impl Session {
             clean_start: self.clean_start && !self.listens_first,
             topic_alias_maximum: TOPIC_ALIAS_MAXIMUM,
             run_id: self.run_id.clone(),
-            ..Connect::of_session(config, config.client_id.clone()).with_password(self.password.as_ref())
+            ..Connect::from_session(config, config.client_id.clone()).with_password(self.password.as_ref())
         }));
     }
 

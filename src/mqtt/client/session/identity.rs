@@ -54,7 +54,7 @@ impl SessionIdentity {
     /// broker has seen.
     pub(super) fn recover(config: &SessionConfig, recovered: &RecoveredSession, is_clean: bool) -> Self {
         let mut value = recovered.session.clone();
-        let location = SessionLocation::of(config);
+        let location = SessionLocation::new(config);
         value.is_left |= value.left.iter().any(|left| left.is_same(&location));
         value.is_outdated |= is_clean || value.is_left;
         let older = recovered.progress.keys().filter(|(old, _)| *old != value.incarnation);

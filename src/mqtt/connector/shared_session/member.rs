@@ -92,10 +92,10 @@ impl Member {
         now: Instant,
         mut start: ConnectorStart<'_>,
     ) -> Self {
-        let recovered = RecoveredSession::of(std::mem::take(&mut start.stored));
+        let recovered = RecoveredSession::from_entries(std::mem::take(&mut start.stored));
         let of_other_kind = recovered.of_other_kind;
         let results = ResultPreparer::new(now, &config, 0, start.module);
-        let phase = SharingPhase::of(&config, now, recovered, &start);
+        let phase = SharingPhase::new(&config, now, recovered, &start);
         Self { results, phase, of_other_kind, now, ..Self::damaged(config, &start) }
     }
 
@@ -192,7 +192,7 @@ impl Member {
     /// that are left over from when it was the owner itself.
     fn post(&mut self, mut record: OutboxRecord, worker: &mut dyn WorkerApi) {
         if self.config.is_egress() {
-            record = record.of_egress(self.config.name.as_str());
+            record = record.with_egress(self.config.name.as_str());
             self.posted.add(bytes_of(&record));
         }
         worker.shared().post_at_once(self.owner, SessionMessage::Result(record).into_value());
@@ -240,7 +240,7 @@ impl Member {
 }
 
 impl SharingPhase {
-    fn of(
+    fn new(
         config: &SessionConfig,
         now: Instant,
         recovered: RecoveredSession,
@@ -262,7 +262,7 @@ impl SharingPhase {
         }
         if !config.is_egress() && recovered.incarnation() > 0 {
             retired =
-                CurrentSessions::of(start.module, start.identity).retire(config.name.as_str(), &recovered);
+                CurrentSessions::new(start.module, start.identity).retire(config.name.as_str(), &recovered);
         }
         let (outbox, stale) = recovered.into_outbox();
         Self::Joining { outbox, stale, retired: Box::new(retired) }
@@ -364,7 +364,7 @@ impl Connector for Member {
     }
 
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {
-        match SessionMessage::of(posted) {
+        match SessionMessage::from_envelope(posted) {
             Some(SessionMessage::Result(record)) => self.post(record, worker),
             Some(SessionMessage::Received { .. }) if self.config.is_egress() => {
                 self.results_mut().on_birth(now, worker)
@@ -468,7 +468,7 @@ impl Connector for Member {
             received_by_qos: self.received_by_qos,
             published: self.view.finished + outbox_in_flight,
             outbox_in_flight,
-            problems: Vec::from_iter(ConnectorProblem::of_other_kind(self.of_other_kind, 0)),
+            problems: Vec::from_iter(ConnectorProblem::from_other_kind(self.of_other_kind, 0)),
             ..general
         })
     }

@@ -73,7 +73,7 @@ impl MemberEntry {
 impl Members {
     /// Finds the other connectors that use the session of `owner`. Returns `None` if that session is not
     /// shared.
-    pub(in crate::connector) fn of(
+    pub(in crate::connector) fn new(
         owner: &SessionConfig,
         module: &[Arc<dyn ConnectorConfig>],
     ) -> Option<Box<Self>> {

@@ -75,7 +75,7 @@ impl RecordPool {
             topic: range_in(record.bytes(), parts.topic.as_bytes()),
             properties: range_in(record.bytes(), parts.properties),
             payload: range_in(record.bytes(), parts.payload),
-            topic_hash: TopicHash::of(parts.topic),
+            topic_hash: TopicHash::new(parts.topic),
             expires_at_ms: parts.expires_at_ms,
             loaded_as,
             pool: self.clone(),

@@ -75,7 +75,7 @@ impl Record {
         Self(bytes.into())
     }
 
-    pub(crate) fn of_egress(record: &OutboxRecord) -> Self {
+    pub(crate) fn from_egress(record: &OutboxRecord) -> Self {
         let mut properties = Vec::new();
         let mut add = |id, texts: &[&[u8]]| {
             properties.reserve(64);
@@ -132,7 +132,7 @@ impl Record {
     }
 
     /// Returns the record that another connector has posted. Returns `None` for a value that a function sent.
-    pub(crate) fn of_message(envelope: &Envelope) -> Option<(Self, ForwardReason)> {
+    pub(crate) fn from_message(envelope: &Envelope) -> Option<(Self, ForwardReason)> {
         let purpose = match envelope.value.typename.as_str() {
             _ if envelope.caller.is_some() => return None,
             PUBLISHED => ForwardReason::Published,

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(crate) struct TopicHash(pub(crate) u64);
 
 impl TopicHash {
-    pub(crate) fn of(topic: &str) -> Self {
+    pub(crate) fn new(topic: &str) -> Self {
         Self(xxh3_64(topic.as_bytes()))
     }
 }

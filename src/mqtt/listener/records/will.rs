@@ -92,7 +92,7 @@ impl Will {
     }
 
     pub(crate) fn topic(&self) -> TopicHash {
-        TopicHash::of(self.record.parts().topic)
+        TopicHash::new(self.record.parts().topic)
     }
 
     /// Schedules a will that was stored before a restart. Its client gets a minute to reconnect, or longer if

@@ -42,7 +42,7 @@ struct IngressRetainedCursor {
 }
 
 impl SubscribedConnectors {
-    pub(crate) fn of(module: &[Arc<dyn ConnectorConfig>]) -> Self {
+    pub(crate) fn new(module: &[Arc<dyn ConnectorConfig>]) -> Self {
         let mut connectors = Self::default();
         for (index, config) in module.iter().enumerate() {
             let config = (Arc::clone(config) as Arc<dyn Any + Send + Sync>).downcast::<SessionConfig>();

@@ -231,7 +231,7 @@ impl Dispatcher {
         if self.waiting.is_empty() {
             self.waiting_topics.clear();
         }
-        self.waiting_topics.insert(TopicHash::of(waiting.record.parts().topic), waiting.number, front);
+        self.waiting_topics.insert(TopicHash::new(waiting.record.parts().topic), waiting.number, front);
         self.waiting_bytes += waiting.memory_bytes();
         self.waiting.push_back(waiting);
     }

@@ -142,7 +142,7 @@ impl MissedResults {
     /// subscriber would get that value first, and the older results after it.
     pub(super) fn on_retained(&mut self, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
         if !self.results.is_empty() && !parts.payload.is_empty() {
-            self.remove_topic(TopicHash::of(parts.topic), context);
+            self.remove_topic(TopicHash::new(parts.topic), context);
         }
     }
 

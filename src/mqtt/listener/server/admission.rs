@@ -81,11 +81,11 @@ impl Server {
     fn order_of(&self, arrival: &CompletedConnect, now: Instant) -> ConnectionRecency {
         let id = &arrival.connect.client_id;
         if let Some(session) = self.sessions.with_id(id) {
-            return ConnectionRecency::of(arrival.reached, session.reached_at, now);
+            return ConnectionRecency::new(arrival.reached, session.reached_at, now);
         }
         self.ended
             .reached_at(id)
-            .map_or(ConnectionRecency::Newer, |last| ConnectionRecency::of(arrival.reached, Some(last), now))
+            .map_or(ConnectionRecency::Newer, |last| ConnectionRecency::new(arrival.reached, Some(last), now))
     }
 
     /// Closes, without CONNACK, a connection that the network delayed and its client has abandoned. Only its

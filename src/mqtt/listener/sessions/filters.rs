@@ -227,7 +227,7 @@ impl SessionSubscriptions {
             page => page.and_then(|mut page| page.records.pop()),
         };
         let key = retained_key(topic);
-        let TopicHash(hash) = TopicHash::of(topic);
+        let TopicHash(hash) = TopicHash::new(topic);
         let mut has_given_up = false;
         for at in (0..self.readings.len()).rev() {
             let reading = &mut self.readings[at];

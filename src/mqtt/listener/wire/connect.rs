@@ -54,12 +54,12 @@ impl Connect {
         }
         let Some(packet) = bytes.get(..header.end) else { return Ok(None) };
         let fields = ConnectFields::read(packet, header.start, version)?;
-        Ok(Some((Self::of(fields, *version)?, header.end)))
+        Ok(Some((Self::from_fields(fields, *version)?, header.end)))
     }
 
     /// Builds a `Connect` from the parsed fields, or refuses it if it breaks one of the listener's own
     /// limits.
-    fn of(fields: ConnectFields<'_>, version: ProtocolVersion) -> Result<Self, DisconnectReason> {
+    fn from_fields(fields: ConnectFields<'_>, version: ProtocolVersion) -> Result<Self, DisconnectReason> {
         let ConnectFields {
             is_bridge,
             is_clean_start,
@@ -96,13 +96,13 @@ impl Connect {
             // Some clients send an empty name if they have no login.
             login: (!user.is_empty())
                 .then(|| LoginCredentials { user: user.to_owned(), password: password.to_vec() }),
-            run_id: properties.run_id.map(RunId::of),
+            run_id: properties.run_id.map(RunId::from_text),
         })
     }
 }
 
 impl RunId {
-    fn of(text: &str) -> Self {
+    fn from_text(text: &str) -> Self {
         Self(xxh3_64(text.as_bytes()))
     }
 }

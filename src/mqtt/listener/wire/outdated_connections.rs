@@ -37,7 +37,7 @@ pub(crate) enum ConnectionRecency {
 impl ConnectionRecency {
     /// Compares a connection's arrival time with `last`, that of the last connection with the same client id.
     /// `last` is `None` for a session that an older version has stored.
-    pub(crate) fn of(reached: FirstContactTime, last: Option<Instant>, now: Instant) -> Self {
+    pub(crate) fn new(reached: FirstContactTime, last: Option<Instant>, now: Instant) -> Self {
         let time = reached.latest();
         let has_waited = now > time + ERROR_MAX;
         if last.is_some_and(|last| last > time + ERROR_MAX) {

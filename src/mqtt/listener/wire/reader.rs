@@ -235,7 +235,7 @@ impl PacketReader {
             is_of_site,
         };
 
-        let topic = TopicHash::of(topic);
+        let topic = TopicHash::new(topic);
         let hash = if qos == Qos::AtMostOnce { 0 } else { xxh3_64_with_seed(payload, topic.0) };
         let record = Record::new(&parts);
         Ok(Publish {

@@ -12,7 +12,7 @@ pub(super) struct TopicArrivals {
 }
 
 impl TopicArrivals {
-    pub(super) fn of(received: &[Publish], topic: &str, most: i64) -> Result<Self, String> {
+    pub(super) fn from_received(received: &[Publish], topic: &str, most: i64) -> Result<Self, String> {
         let mut last = 0;
         let mut seen = BTreeSet::new();
         let mut arrivals = Self { came: 0, late: 0 };

@@ -100,7 +100,7 @@ impl Scenario {
             for (topic, emitted) in
                 [(format!("out/{id}"), found), (format!("mirror/{mirror}"), found_of_mirror)]
             {
-                let of_topic = TopicArrivals::of(&received, &topic, emitted)?;
+                let of_topic = TopicArrivals::from_received(&received, &topic, emitted)?;
                 missing += emitted - of_topic.came;
                 late += of_topic.late;
                 if of_topic.late > 0 && !has_repeats {

@@ -26,7 +26,7 @@ impl SimulatedOperator {
             0 => self.set_state(simulation, id)?,
             1 => {
                 let letters = match self.random.bool() {
-                    true => DeadLetterFilter::of_key(format!("sim/counter/{id}")),
+                    true => DeadLetterFilter::from_key(format!("sim/counter/{id}")),
                     false => DeadLetterFilter::default(),
                 };
                 simulation.ask(&AdminRequest::DeadLetterRetry { letters });

@@ -33,7 +33,7 @@ pub(super) fn is_loss_logged(
     let losses = lost_counts(simulation, received);
     expected.iter().all(|(topic, &expected)| {
         let lost_at_most = losses.get(topic).copied().unwrap_or(0);
-        TopicArrivals::of(received, topic, expected)
+        TopicArrivals::from_received(received, topic, expected)
             .is_ok_and(|arrivals| arrivals.late == 0 && expected - arrivals.came <= lost_at_most)
     })
 }

@@ -39,7 +39,7 @@ fn a_refused_login_ends_a_record_that_has_brought_its_own_secret() {
         let mut rig = rig();
         let response = Response::builder().status(code).body(Bytes::new()).unwrap();
         let outcome =
-            RequestOutcome::of_response(&response, &config(NAMED).meaning, &SecretMask::new([].iter()), 0);
+            RequestOutcome::from_response(&response, &config(NAMED).meaning, &SecretMask::new([].iter()), 0);
         for request in rig.commit(&[("a", "token"), ("b", "plain token")]) {
             rig.end(&request, outcome.clone());
         }

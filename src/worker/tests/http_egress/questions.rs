@@ -81,7 +81,7 @@ impl Rig {
         code: u16,
         body: &'static str,
     ) -> Vec<OutgoingRequest> {
-        let reply = Some(Reply::of(&Response::builder().status(code).body(body.into()).unwrap()));
+        let reply = Some(Reply::from_response(&Response::builder().status(code).body(body.into()).unwrap()));
         let outcome = answer(Response::builder().status(code), body);
         let see_other = see_other.map(|path| Secret(path.to_owned()));
         let parcel = DriverMessage::new(RequestReport { number: request.number, outcome, reply, see_other });
@@ -320,11 +320,11 @@ fn q9_beside_an_older_board_a_question_is_rejected_and_not_stored() {
     rig.bench.tell_features(0, DataFeatures::before(DataFeature::Questions));
     rig.send(&[("a", "1")]);
     let frame = rig.bench.commit();
-    assert_eq!((of_kind(&frame, "outbox").0, rig.requests()), (vec![], vec![]), "{frame:?}");
+    assert_eq!((keys_of_kind(&frame, "outbox").0, rig.requests()), (vec![], vec![]), "{frame:?}");
     assert!(rig.heard("a")[0].starts_with("1 rejected: a board of the cluster runs an older FogFun"));
     rig.bench.tell_features(0, DataFeatures::before(DataFeature::Parameters));
     rig.send(&[("a", "2")]);
-    assert_eq!(of_kind(&rig.bench.commit(), "outbox").0.len(), 1);
+    assert_eq!(keys_of_kind(&rig.bench.commit(), "outbox").0.len(), 1);
 }
 
 #[test]

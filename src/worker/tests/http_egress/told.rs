@@ -15,7 +15,7 @@ fn fates(keys: &str, code: u16, body: &'static str) -> (u64, usize, u64) {
 fn told(keys: &str, code: u16, body: &'static str) -> RequestOutcome {
     let response = Response::builder().status(code).header("location", "/done").body(body.into()).unwrap();
     let meaning = config(&format!("{SHARED}, {keys}")).meaning;
-    RequestOutcome::of_response(&response, &meaning, &SecretMask::new(std::iter::empty()), 0)
+    RequestOutcome::from_response(&response, &meaning, &SecretMask::new(std::iter::empty()), 0)
 }
 
 fn expiring() -> Rig {

@@ -7,7 +7,7 @@ use super::*;
 /// A rig whose function says `silent` when an id has had no record for a second. It hears the text `live`
 /// as `queued` if the record is.
 fn watching(workers: usize) -> Rig {
-    let mut rig = Rig::of(workers, limits(), MODULE, |_| ());
+    let mut rig = Rig::with_settings(workers, limits(), MODULE, |_| ());
     let ear = rig.ear.clone();
     let watch = module(move |context, text| {
         let is_queued = context.headers().is_some_and(Headers::is_queued);

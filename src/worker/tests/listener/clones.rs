@@ -300,7 +300,7 @@ fn two_copies_of_a_site_give_their_new_results_different_ids() {
              kind: fogfun.mqtt.v1/egress\nspec: {{id: test/out, broker: hub, topic: up, format: text}}"
         );
         let function = module(|context, text| context.egress(&OUT, text));
-        let mut bench = Bench::of(1, limits(), linked::application(&yaml, function));
+        let mut bench = Bench::with_application(1, limits(), linked::application(&yaml, function));
         bench.seed = seed;
         bench.restart(1);
         let mut site = Linked::at(BrokerSettings::default(), bench);

@@ -19,7 +19,7 @@ fn hub_module(sessions: &str) -> String {
 }
 
 fn hub(sessions: &str) -> Rig {
-    Rig::of(1, limits(), &hub_module(sessions), |_| ())
+    Rig::with_settings(1, limits(), &hub_module(sessions), |_| ())
 }
 
 impl Rig {
@@ -250,7 +250,8 @@ fn the_queue_has_its_own_bound_and_counts_what_it_drops() {
 
 #[test]
 fn a_declared_topic_that_the_access_list_forbids_is_in_the_status() {
-    let mut rig = Rig::of(1, limits(), &hub_module(NORTH), |config| config.access_file = Some("a".into()));
+    let mut rig =
+        Rig::with_settings(1, limits(), &hub_module(NORTH), |config| config.access_file = Some("a".into()));
     for (allowed, unreadable) in [("to/south/#", 1), ("to/north/#", 0)] {
         let list = format!("user north\ntopic read {allowed}\n");
         rig.input(ListenerInput::Access(Arc::new(AccessList::read(list.as_bytes()).unwrap())));
@@ -260,7 +261,8 @@ fn a_declared_topic_that_the_access_list_forbids_is_in_the_status() {
 
 #[test]
 fn a_refused_record_is_in_the_status_until_the_access_list_allows_its_topic() {
-    let mut rig = Rig::of(1, limits(), &hub_module(NORTH), |config| config.access_file = Some("a".into()));
+    let mut rig =
+        Rig::with_settings(1, limits(), &hub_module(NORTH), |config| config.access_file = Some("a".into()));
     let allow = |rig: &mut Rig, topic: &str| {
         let list = format!("user north\ntopic write {topic}\n");
         rig.input(ListenerInput::Access(Arc::new(AccessList::read(list.as_bytes()).unwrap())));

@@ -88,7 +88,7 @@ fn the_cancellation_of_a_timer_in_its_mailbox_is_not_deferrable() {
 
 #[test]
 fn a_packet_id_that_pubcomp_frees_waits_for_another_commit() {
-    let mut rig = Rig::of(1, limits(), &MODULE.replace("qos: 1", "qos: 2"), |_| ());
+    let mut rig = Rig::with_settings(1, limits(), &MODULE.replace("qos: 1", "qos: 2"), |_| ());
     let client = rig.subscriber(persistent("reader"), "out/#", 2);
     rig.publish("in/a", "x", 0);
     assert_eq!(rig.hears(client), ["out/a x q2 #1"]);

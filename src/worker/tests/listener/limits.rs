@@ -232,7 +232,7 @@ fn idle_sessions_get_no_turn() {
 
 #[test]
 fn stored_queues_count_with_their_copy_in_the_store() {
-    let mut rig = Rig::of(1, WorkerLimits { memory_bytes: 1_000_000, ..limits() }, MODULE, |_| ());
+    let mut rig = Rig::with_settings(1, WorkerLimits { memory_bytes: 1_000_000, ..limits() }, MODULE, |_| ());
     let absent = rig.subscriber(persistent("s"), "t", 1);
     let publisher = rig.connect(clean("a"));
     rig.hang_up(absent);

@@ -225,7 +225,7 @@ fn missed_results_have_a_bound_that_spares_the_last_of_each_topic() {
 
 #[test]
 fn without_an_egress_no_subscriber_is_stored() {
-    let mut rig = Rig::of(1, limits(), MODULE.split_once("---").unwrap().0, |_| ());
+    let mut rig = Rig::with_settings(1, limits(), MODULE.split_once("---").unwrap().0, |_| ());
     rig.subscriber(clean("lamp"), "#", 1);
     rig.wait(60_000);
     assert_eq!(rig.bench.log_bytes(), 0);

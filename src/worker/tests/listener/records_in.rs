@@ -8,7 +8,7 @@ use crate::tests::bench::id_of;
 #[test]
 fn a_record_is_acknowledged_only_after_its_commit() {
     for workers in 1..=4 {
-        let mut rig = Rig::of(workers, limits(), MODULE, |_| ());
+        let mut rig = Rig::with_settings(workers, limits(), MODULE, |_| ());
         let client = rig.connect(clean("a"));
         rig.send(client, [publish(QOS_1, 1, "in/a", "21.5"), PINGREQ.to_vec()].concat());
         assert_eq!(rig.heard(client), ["PINGRESP"]);
@@ -25,7 +25,7 @@ fn a_record_is_acknowledged_only_after_its_commit() {
 fn start_lets_newer_records_overtake_those_that_left_their_ingress() {
     let ingress = Placement::new(4).owner_of("test/in").0;
     let id = id_of(ingress % 3 + 1, 4);
-    let mut rig = Rig::of(4, WorkerLimits { channel_bytes: 1, ..limits() }, MODULE, |_| ());
+    let mut rig = Rig::with_settings(4, WorkerLimits { channel_bytes: 1, ..limits() }, MODULE, |_| ());
     let client = rig.connect(clean("a"));
     (1..=40).for_each(|number| {
         rig.send(client, publish(QOS_1, number, &format!("in/{id}"), &number.to_string()))
@@ -268,7 +268,7 @@ fn a_closed_intake_pauses_only_the_client_that_floods() {
 
 #[test]
 fn a_closed_intake_on_the_worker_of_an_ingress_holds_records_back() {
-    let mut rig = Rig::of(4, limits(), MODULE, |_| ());
+    let mut rig = Rig::with_settings(4, limits(), MODULE, |_| ());
     let owner = fogfun_core::value::key_group::Placement::new(4).owner_of("test/in").0;
     assert_ne!(owner, 0);
     let client = rig.connect(clean("a"));

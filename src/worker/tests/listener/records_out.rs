@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn a_result_leaves_after_its_commit_with_any_number_of_workers() {
     for workers in 1..=4 {
-        let mut rig = Rig::of(workers, limits(), MODULE, |_| ());
+        let mut rig = Rig::with_settings(workers, limits(), MODULE, |_| ());
         let subscriber = rig.subscriber(persistent("s"), "out/+", 2);
         let client = rig.connect(clean("a"));
         rig.send(
@@ -225,7 +225,7 @@ fn a_result_right_after_a_start_reaches_a_stored_subscription() {
 
 /// 30 absent subscribers, and a record of which two copies fill an epoch.
 fn crowd() -> (Rig, usize) {
-    let mut rig = Rig::of(1, WorkerLimits { epoch_bytes: 100_000, ..limits() }, MODULE, |_| ());
+    let mut rig = Rig::with_settings(1, WorkerLimits { epoch_bytes: 100_000, ..limits() }, MODULE, |_| ());
     for number in 0..30 {
         let client = rig.subscriber(persistent(&number.to_string()), "t", 1);
         rig.hang_up(client);
@@ -430,7 +430,8 @@ fn skipped_acknowledgements_do_not_fill_the_window() {
 
 #[test]
 fn a_circle_of_records_lets_epochs_commit_and_the_node_stop() {
-    let mut rig = Rig::of(1, limits(), &MODULE.replace("out/{caller.id}", "in/{caller.id}"), |_| ());
+    let mut rig =
+        Rig::with_settings(1, limits(), &MODULE.replace("out/{caller.id}", "in/{caller.id}"), |_| ());
     let client = rig.connect(clean("a"));
     rig.send(client, publish(QOS_1, 1, "in/a", "again"));
     assert!(rig.bench.run(0, 10));
@@ -473,7 +474,7 @@ fn the_state_of_a_bridge_is_counted_and_no_trouble() {
 fn entities_are_announced_and_again_when_home_assistant_starts() {
     let yaml = MODULE.replace("qos: 1}", "qos: 1, homeAssistant: {component: sensor}}");
     for workers in [1, 4] {
-        let mut rig = Rig::of(workers, limits(), &yaml, |_| ());
+        let mut rig = Rig::with_settings(workers, limits(), &yaml, |_| ());
         let client = rig.subscriber(clean("ha"), "homeassistant/+/+/+/config", 0);
         ["1", "2"].iter().for_each(|payload| rig.publish("in/a", payload, 0));
         assert_eq!(rig.drain(client).len(), 1);

@@ -102,7 +102,7 @@ fn a_record_that_is_repeated_while_it_waits_counts_once() {
 
 #[test]
 fn qos_0_waits_behind_a_record_of_its_topic_whose_copies_take_several_epochs() {
-    let mut rig = Rig::of(1, WorkerLimits { epoch_bytes: 100_000, ..limits() }, MODULE, |_| ());
+    let mut rig = Rig::with_settings(1, WorkerLimits { epoch_bytes: 100_000, ..limits() }, MODULE, |_| ());
     let subscribers: Vec<_> = (0..8).map(|it| rig.subscriber(persistent(&it.to_string()), "+", 1)).collect();
     let [camera, switch] = ["camera", "switch"].map(|id| rig.connect(clean(id)));
     rig.send(camera, publish(QOS_1, 1, "t", &"x".repeat(60_000)));
@@ -114,7 +114,7 @@ fn qos_0_waits_behind_a_record_of_its_topic_whose_copies_take_several_epochs() {
 #[test]
 fn qos_0_does_not_wait_for_a_full_window() {
     let yaml = MODULE.replace("qos: 1}", "qos: 0}");
-    let mut rig = Rig::of(1, limits(), &yaml, |_| ());
+    let mut rig = Rig::with_settings(1, limits(), &yaml, |_| ());
     let lamp = rig.connect(Hello { properties: &[33, 0, 1], ..clean("lamp").v5() });
     rig.send(lamp, subscribe_5(&[], &[("t", 1), ("lamp", 0), ("out/#", 0)]));
     ["1", "2"].iter().for_each(|payload| rig.publish("t", payload, 0));
@@ -314,7 +314,7 @@ fn qos_0_keeps_its_place_when_a_full_queue_drops_the_record_before_it() {
 #[test]
 fn wills_take_bounded_memory_while_storage_is_stuck() {
     let limits = WorkerLimits { epoch_bytes: 10_000, ..limits() };
-    let mut rig = Rig::of(1, limits, MODULE, |config| config.memory_bytes = 1 << 20);
+    let mut rig = Rig::with_settings(1, limits, MODULE, |config| config.memory_bytes = 1 << 20);
     for number in 0..400 {
         let topic = format!("{number}/{}", "x".repeat(1_000));
         let device = rig.begin(Hello { will: Some((&topic, &[])), will_flags: QOS_1 | RETAIN, ..clean("") });

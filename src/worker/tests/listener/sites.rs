@@ -21,7 +21,7 @@ fn hub_module(keys: &str) -> String {
 }
 
 pub(super) fn hub(users: &str) -> Rig {
-    let mut rig = Rig::of(1, limits(), &hub_module(PATTERN), |_| ());
+    let mut rig = Rig::with_settings(1, limits(), &hub_module(PATTERN), |_| ());
     rig.set_users(users);
     rig
 }
@@ -64,7 +64,7 @@ impl Rig {
 
 #[test]
 fn a_hub_serves_once_it_knows_its_users() {
-    let mut rig = Rig::of(1, limits(), &hub_module(PATTERN), |_| ());
+    let mut rig = Rig::with_settings(1, limits(), &hub_module(PATTERN), |_| ());
     rig.live();
     assert!(!rig.is_ready);
     rig.set_users("north office south");
@@ -144,7 +144,7 @@ fn a_removed_site_has_these_bytes() {
 #[test]
 fn a_change_between_a_list_and_the_pattern_keeps_each_queue() {
     let list = "sessions: [{clientId: north-hub, user: north, topics: ['to/north/#']}]";
-    let mut rig = Rig::of(1, limits(), &hub_module(list), |_| ());
+    let mut rig = Rig::with_settings(1, limits(), &hub_module(list), |_| ());
     rig.send_north("1");
     for (keys, payload) in [(PATTERN, "2"), (&format!("{PATTERN}, {list}"), "3"), (list, "4")] {
         rig.change_module(&hub_module(keys));
@@ -183,7 +183,7 @@ fn sites_beyond_the_limit_are_refused_with_the_setting_and_displace_none() {
 #[test]
 fn no_name_gets_the_topics_or_the_session_of_another_site() {
     let pattern = PATTERN.replace("]}]", "]}, {clientId: '%u-b-hub'}]");
-    let mut rig = Rig::of(1, limits(), &hub_module(&pattern), |_| ());
+    let mut rig = Rig::with_settings(1, limits(), &hub_module(&pattern), |_| ());
     rig.set_users("a-b");
     rig.publish("to/a-b/x", "1", 0);
     rig.crash_with("+ a a-b a/b");
@@ -320,7 +320,7 @@ fn a_result_that_reaches_nothing_is_lost_if_it_could_be_meant_for_a_site() {
         (("qos: 1", "qos: 0"), ""),
         (("qos: 1", "retain: true"), ""),
     ] {
-        let mut rig = Rig::of(1, limits(), &hub_module(PATTERN).replace(edit.0, edit.1), |_| ());
+        let mut rig = Rig::with_settings(1, limits(), &hub_module(PATTERN).replace(edit.0, edit.1), |_| ());
         rig.set_users("north");
         rig.publish("in/north", "1", 0);
         assert_eq!(rig.lost_results(), lost, "{edit:?}");
@@ -330,7 +330,7 @@ fn a_result_that_reaches_nothing_is_lost_if_it_could_be_meant_for_a_site() {
 #[test]
 fn results_are_named_as_lost_until_their_site_has_a_user_and_may_read_them() {
     let access = |list: &str| ListenerInput::Access(Arc::new(AccessList::read(list.as_bytes()).unwrap()));
-    let mut rig = Rig::of(1, limits(), &hub_module(&PATTERN.replace("to/%u/#", "out/%u")), |_| ());
+    let mut rig = Rig::with_settings(1, limits(), &hub_module(&PATTERN.replace("to/%u/#", "out/%u")), |_| ());
     rig.set_users("north");
     rig.publish("in/south", "1", 0);
     rig.publish("in/east", "1", 0);
@@ -380,7 +380,8 @@ fn a_result_is_not_lost_if_a_panel_with_qos_0_gets_it_live_or_after_a_restart() 
 
 #[test]
 fn a_retained_result_is_lost_to_a_site_that_has_subscribed_but_may_not_read_it() {
-    let mut rig = Rig::of(1, limits(), &hub_module(PATTERN).replace("qos: 1", "retain: true"), |_| ());
+    let mut rig =
+        Rig::with_settings(1, limits(), &hub_module(PATTERN).replace("qos: 1", "retain: true"), |_| ());
     rig.set_users("north");
     rig.input(ListenerInput::Access(Arc::new(AccessList::read(b"topic in/#").unwrap())));
     rig.subscriber(NORTH, "out/north", 2);

@@ -17,7 +17,7 @@ pub(super) fn stored(rig: &mut Rig, kind: KeyKind) -> Vec<(Vec<u8>, Vec<u8>)> {
 
 #[test]
 fn the_listener_lives_in_key_group_0() {
-    assert_eq!(KeyGroup::of(HOME_ID), KeyGroup::FIRST);
+    assert_eq!(KeyGroup::from_id(HOME_ID), KeyGroup::FIRST);
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn a_restore_ends_the_sessions_of_clients() {
 fn results_that_waited_for_a_broker_reach_the_listener() {
     let at_listener = MODULE.replace("qos: 1}", "qos: 1, homeAssistant: {component: sensor}}");
     let at_broker = at_listener.replace("test/out, address: listener", "test/out, address: 'mqtt://broker'");
-    let mut rig = Rig::of(1, limits(), &at_broker, |_| ());
+    let mut rig = Rig::with_settings(1, limits(), &at_broker, |_| ());
     rig.subscriber(persistent("s"), "out/#", 1);
     ["1", "2"].iter().for_each(|payload| rig.publish("in/a", payload, 0));
     for _ in 0..2 {
@@ -189,7 +189,7 @@ fn results_that_waited_for_a_broker_reach_the_listener() {
 /// A node that has moved to the listener while the results `1` and `2` waited for its broker.
 fn moved(workers: usize) -> Rig {
     let at_broker = MODULE.replace("test/out, address: listener", "test/out, address: 'mqtt://broker'");
-    let mut rig = Rig::of(workers, limits(), &at_broker, |_| ());
+    let mut rig = Rig::with_settings(workers, limits(), &at_broker, |_| ());
     ["1", "2"].iter().for_each(|payload| rig.publish("in/a", payload, 0));
     rig.change_module(MODULE);
     rig.live();
@@ -216,7 +216,7 @@ fn moved_results_wait_for_their_subscriber() {
 fn the_moved_backlog_of_an_output_waits_for_its_subscriber() {
     let output = MODULE.replace("test/out, address: listener", "test/out, source: output");
     let at = |address| format!("{output}\n---\nkind: fogfun.mqtt.v1/broker\nspec: {{address: '{address}'}}");
-    let mut rig = Rig::of(1, limits(), &at("mqtt://broker"), |_| ());
+    let mut rig = Rig::with_settings(1, limits(), &at("mqtt://broker"), |_| ());
     rig.publish("in/a", "1", 0);
     rig.change_module(&at("listener"));
     rig.live();
@@ -293,7 +293,7 @@ fn results_without_a_subscriber_are_counted_at_any_time() {
         ("qos: 0", Some(0), 0),
         ("qos: 1, retain: true", None, 0),
     ] {
-        let mut rig = Rig::of(1, limits(), &MODULE.replace("qos: 1", egress), |_| ());
+        let mut rig = Rig::with_settings(1, limits(), &MODULE.replace("qos: 1", egress), |_| ());
         if let Some(qos) = subscriber_qos {
             rig.subscriber(clean("s"), "out/#", qos);
         }

@@ -117,7 +117,7 @@ fn a_will_is_not_stored_once_its_client_has_left_or_if_it_is_not_retained() {
 
 #[test]
 fn a_will_that_found_no_room_is_stored_at_its_clients_next_packet() {
-    let mut rig = Rig::of(1, WorkerLimits { epoch_bytes: 10_000, ..limits() }, MODULE, |_| ());
+    let mut rig = Rig::with_settings(1, WorkerLimits { epoch_bytes: 10_000, ..limits() }, MODULE, |_| ());
     let camera = rig.connect(clean("camera"));
     rig.send(camera, publish(QOS_1 | RETAIN, 1, "picture", &"x".repeat(15_000)));
     let client = rig.begin(plug(clean("plug")));

@@ -8,7 +8,8 @@ const BLIND: &str = "rate: 1/s, giveUpAfter: 3 s";
 fn start_paced(of_broker: &str, keys: &str, workers: usize) -> Linked {
     let yaml = yaml(of_broker).replace("out/valve", &format!("'out/{{caller.id}}', {keys}"));
     let limits = WorkerLimits { dead_letters_max: 1_000, backlog_bytes_max: 1 << 40, ..limits() };
-    let mut plant = Linked::at(BrokerSettings::default(), Bench::of(workers, limits, plant_of(&yaml)));
+    let mut plant =
+        Linked::at(BrokerSettings::default(), Bench::with_application(workers, limits, plant_of(&yaml)));
     plant.live();
     plant
 }

@@ -10,7 +10,7 @@ const STEP_TIME: Duration = Duration::from_millis(250);
 fn start_narrow(yaml: &str, workers: usize) -> Linked {
     let settings = BrokerSettings { receive_maximum: 1, ..BrokerSettings::default() };
     let limits = WorkerLimits { dead_letters_max: 1_000, backlog_bytes_max: 1 << 40, ..limits() };
-    let mut plant = Linked::at(settings, Bench::of(workers, limits, plant_of(yaml)));
+    let mut plant = Linked::at(settings, Bench::with_application(workers, limits, plant_of(yaml)));
     plant.live();
     plant
 }

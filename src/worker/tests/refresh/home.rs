@@ -99,7 +99,7 @@ impl Home {
     /// Starts a node, and lets it come to rest.
     pub(super) fn new(app: App, broker_keys: &'static str) -> Self {
         let (application, classes) = link(app, broker_keys);
-        let bench = Bench::of(1, limits(), application);
+        let bench = Bench::with_application(1, limits(), application);
         let mut home = Self {
             refresh: FieldRefresh::new(bench.now, &bench.application).unwrap(),
             linked: Linked::at(BrokerSettings::default(), bench),

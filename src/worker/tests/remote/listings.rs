@@ -44,7 +44,7 @@ fn tick(bench: &mut Bench) {
 fn schedule(bench: &mut Bench, target: &str, keys: &str) {
     let spec = format!("{{id: test/clock, schedules: [{{targets: [{target}], {keys}}}]}}");
     let text = &format!("kind: fogfun.schedule.v1/ingress\nspec: {spec}");
-    let (_, config) = Specification::parse("", text, &|_| None).unwrap().of_kind().remove(0);
+    let (_, config) = Specification::parse("", text, &|_| None).unwrap().connectors_of_kind().remove(0);
     bench.restart_with_kind(module(|_, _| Ok(())), SchedulesConfig::clone(&config));
     set_clock(bench, 0);
 }
@@ -78,12 +78,12 @@ fn a_function_that_is_down_gets_one_page_and_later_the_rest() {
 #[test]
 fn a_damaged_key_group_is_named_and_all_others_get_the_tick() {
     let mut endpoint = counter();
-    let damaged = KeyGroup::of("7");
+    let damaged = KeyGroup::from_id("7");
     let mut bench = with_ids(2, &mut endpoint);
     bench.base.read_as(&SimBase::new(&SimDisk::default()), |key| group_of(key) == Some(damaged));
     tick(&mut bench);
     live_for(&mut bench, 10, |body| endpoint.answer(body));
-    let others = (0..IDS).map(|id| id.to_string()).filter(|id| KeyGroup::of(id) != damaged);
+    let others = (0..IDS).map(|id| id.to_string()).filter(|id| KeyGroup::from_id(id) != damaged);
     others.for_each(|id| assert_eq!(count(&mut bench, &id), long(2), "{id}"));
     let [event] = bench.events_of("tick-incomplete")[..] else { panic!("{:?}", bench.events) };
     assert!(event.contains(&format!("key group {},", damaged.number())), "{event}");

@@ -106,7 +106,7 @@ impl ChargerNode {
         let mut limits = limits();
         // A call keeps its first changes of timers unmerged, which need this room.
         limits.sizes = with_effects(128 * 1024);
-        let mut bench = Bench::of(1, limits, application(&yaml, module));
+        let mut bench = Bench::with_application(1, limits, application(&yaml, module));
         bench.now = Instant::from_millis(FIRST_UNIX_MS);
         bench.restart(1);
         Self(Linked::at(BrokerSettings::default(), bench))

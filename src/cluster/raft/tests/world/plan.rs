@@ -44,7 +44,7 @@ pub(in super::super) struct Plan {
 }
 
 impl Plan {
-    pub(in super::super) fn of(seed: u64) -> Self {
+    pub(in super::super) fn from_seed(seed: u64) -> Self {
         let mut random = fastrand::Rng::with_seed(seed ^ 0xABCD);
         let boards = if random.u32(..10) < 3 { 5 } else { 3 };
         let reshapes = random.u32(..4) == 0;

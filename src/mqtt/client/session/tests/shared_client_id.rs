@@ -232,7 +232,7 @@ fn disconnected(connection: ConnectionNumber) -> ConnectorInput {
 }
 
 #[test]
-fn of_two_new_nodes_with_one_client_id_one_goes_on_with_all_its_sessions() {
+fn one_of_two_new_nodes_with_one_client_id_goes_on_with_all_its_sessions() {
     for seed in 0..quick_or_thorough(10, 100) {
         let mut town = Town::new(seed);
         town.start();

@@ -189,7 +189,8 @@ impl Session {
             return Ok(NextStep::Publish(publish));
         }
         self.uses_qos_2 = true;
-        let fingerprint = if self.declared.is_some() { RecordFingerprint::of(&publish) } else { None };
+        let fingerprint =
+            if self.declared.is_some() { RecordFingerprint::from_publish(&publish) } else { None };
         if !self.unreleased.hold(&publish, fingerprint, context) {
             context.state.status.repeats += 1;
             context.state.status.repeats_without_dup += u64::from(!publish.is_dup);
