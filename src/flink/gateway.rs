@@ -240,10 +240,10 @@ impl Connector for Gateway {
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &io::DriverMessage, _: &mut dyn WorkerApi) {
-        match parcel.get() {
+    fn handle_driver_message(&mut self, message: &io::DriverMessage, _: &mut dyn WorkerApi) {
+        match message.get() {
             Some(BoardsUnreadyForMove(boards)) => self.steps.lagging = Some(boards.clone()),
-            None => self.steps.report = parcel.get().cloned(),
+            None => self.steps.report = message.get().cloned(),
         }
     }
 

@@ -41,16 +41,16 @@ pub enum ShellEvent {
     Computed(Vec<(WorkerIndex, u64, HelperOutcome)>),
     /// A value that a driver sends to `connector`, on the worker that owns `group`. That is the key group of
     /// the connector's name, or of the record's id if the connector runs on every worker.
-    Parcel {
+    DriverMessage {
         connector: ConnectorIndex,
         group: KeyGroup,
-        parcel: DriverMessage,
+        message: DriverMessage,
     },
     /// A value that a driver sends to a connector on worker 0. It is delivered only after a majority of the
     /// boards has confirmed that this board still leads.
     Confirm {
         connector: ConnectorIndex,
-        parcel: DriverMessage,
+        message: DriverMessage,
     },
     /// A driver has finished with a client. Sent only while the node is stopping.
     Served,

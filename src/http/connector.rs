@@ -99,8 +99,8 @@ impl ConnectorConfig for HttpConfig {
 struct HttpConnector;
 
 impl Connector for HttpConnector {
-    fn handle_parcel(&mut self, parcel: &DriverMessage, worker: &mut dyn WorkerApi) {
-        let Some(AcceptRequest { request, record }) = parcel.get() else {
+    fn handle_driver_message(&mut self, message: &DriverMessage, worker: &mut dyn WorkerApi) {
+        let Some(AcceptRequest { request, record }) = message.get() else {
             unreachable!("the server sends only this")
         };
         let PostedRecord { target, value, headers, idempotency, reply_to } = record.clone();

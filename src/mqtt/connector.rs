@@ -302,8 +302,8 @@ impl Connector for MqttConnector {
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &DriverMessage, _: &mut dyn WorkerApi) {
-        self.report = parcel.get::<SiteReport>().cloned().map(Box::new);
+    fn handle_driver_message(&mut self, message: &DriverMessage, _: &mut dyn WorkerApi) {
+        self.report = message.get::<SiteReport>().cloned().map(Box::new);
     }
 
     fn handle_session_update(&mut self, _: Instant, update: SessionUpdate, worker: &mut dyn WorkerApi) {

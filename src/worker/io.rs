@@ -45,7 +45,7 @@ pub enum WorkerInput {
     Left(Box<SessionCleanupRequest>),
     /// A value for a connector from its driver, which is the host code that owns that kind of connector's
     /// sockets.
-    Parcel { connector: ConnectorIndex, parcel: DriverMessage },
+    DriverMessage { connector: ConnectorIndex, message: DriverMessage },
     /// Answers [`ShellRequest::Operate`]: what the operation returned, or why it failed.
     Operated { number: OperationNumber, result: Result<TypedValue, String> },
     /// An admin request. Answered once by [`ShellRequest::Admin`], when the answer's content is committed.
@@ -119,11 +119,11 @@ pub enum ShellRequest {
         connector: ConnectorIndex,
         request: SocketRequest,
     },
-    /// A connector's parcel for its kind's driver. It has waited for the commit if it comes from
+    /// A connector's message for its kind's driver. It has waited for the commit if it comes from
     /// [`send_after_commit`](fogfun_core::connector::WorkerApi::send_after_commit).
-    Parcel {
+    DriverMessage {
         connector: ConnectorIndex,
-        parcel: DriverMessage,
+        message: DriverMessage,
     },
     /// End sessions that the module no longer names. Answered by [`WorkerInput::Left`] on success.
     Leave(Box<SessionCleanupRequest>),

@@ -447,9 +447,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             }
             WorkerInput::Left(leaving) => self.handle_left(now, leaving.of),
             // The connector may not have been opened, because its key group is damaged.
-            WorkerInput::Parcel { connector, .. } if !self.connectors.is_open(connector) => {}
-            WorkerInput::Parcel { connector, parcel } => {
-                self.drive(now, connector, |connector, api| connector.handle_parcel(&parcel, api));
+            WorkerInput::DriverMessage { connector, .. } if !self.connectors.is_open(connector) => {}
+            WorkerInput::DriverMessage { connector, message } => {
+                self.drive(now, connector, |connector, api| connector.handle_driver_message(&message, api));
             }
             WorkerInput::Operated { number, result } => {
                 let operation = self.operations.end(now, number);

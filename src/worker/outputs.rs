@@ -1,8 +1,8 @@
 //! What a worker has to tell its shell, and the counters of its events.
 //!
 //! Invariant: a *promised* request is emitted only when the epoch whose data it reveals is committed. Admin
-//! answers, replies and the parcels of connectors are promised. Only the shell can ask for an answer earlier,
-//! and it then marks that answer as uncommitted.
+//! answers, replies and the driver messages of connectors are promised. Only the shell can ask for an answer
+//! earlier, and it then marks that answer as uncommitted.
 
 use std::collections::{BTreeMap, VecDeque};
 

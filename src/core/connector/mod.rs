@@ -4,9 +4,9 @@
 //! functions. The worker knows the functions, but no protocol:
 //!
 //! ```text
-//!  shell ── bytes, parcels ──▶ ┌───────────┐ ── WorkerApi: records, dead letters ▶ ┌────────┐
+//!  shell ── bytes, messages ─▶ ┌───────────┐ ── WorkerApi: records, dead letters ▶ ┌────────┐
 //!                              │ connector │                                       │ worker │
-//!  shell ◀─ sockets, parcels ─ └───────────┘ ◀─ values out, cut, commit, intake ── └────────┘
+//!  shell ◀ sockets, messages ─ └───────────┘ ◀─ values out, cut, commit, intake ── └────────┘
 //! ```
 //! | part | is | written by |
 //! |---|---|---|
@@ -331,7 +331,7 @@ pub trait Connector {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {}
 
     /// Handles a message from the connector's driver, the code that owns its sockets.
-    fn handle_parcel(&mut self, parcel: &DriverMessage, worker: &mut dyn WorkerApi) {}
+    fn handle_driver_message(&mut self, message: &DriverMessage, worker: &mut dyn WorkerApi) {}
 
     fn handle_session_update(&mut self, now: Instant, update: SessionUpdate, worker: &mut dyn WorkerApi) {}
 

@@ -67,10 +67,10 @@ pub trait WorkerApi {
 
     /// Passes a message to the connector's socket driver once all changes so far are committed, or at once if
     /// there are none. A crash before then loses the message.
-    fn send_after_commit(&mut self, parcel: DriverMessage);
+    fn send_after_commit(&mut self, message: DriverMessage);
 
     /// Passes a message to the connector's socket driver at once, without waiting for a commit.
-    fn send_now(&mut self, parcel: DriverMessage);
+    fn send_now(&mut self, message: DriverMessage);
 
     fn peer(&mut self) -> &mut dyn PeerApi;
 
@@ -198,7 +198,8 @@ pub trait SharedSessionApi {
 /// [moves](super::flink_move) to Flink.
 pub trait GatewayApi {
     /// Sends a query about the move to Flink to the workers. The gateway later gets a
-    /// [`MoveReport`](super::flink_move::MoveReport) in `handle_parcel`, and sends no other query until then.
+    /// [`MoveReport`](super::flink_move::MoveReport) in `handle_driver_message`, and sends no other query
+    /// until then.
     fn ask(&mut self, query: MoveQuery);
 
     /// Delivers a message from Flink: one for an egress or a waiting HTTP client, or one of type

@@ -1,7 +1,7 @@
 //! The driver trait: the code on thread 0 that owns the sockets of one kind of ingress or egress.
 //!
-//! A driver and its [connectors](fogfun_core::connector) exchange parcels (in-memory values of any type). The
-//! driver pushes [`ShellEvent::Parcel`] into the inbox, or returns a parcel from
+//! A driver and its [connectors](fogfun_core::connector) exchange driver messages (in-memory values of any
+//! type). The driver pushes [`ShellEvent::DriverMessage`] into the inbox, or returns a driver message from
 //! [`ConnectorDriver::receive`]. It gets those that a connector passes to
 //! [`send_after_commit`](fogfun_core::connector::WorkerApi::send_after_commit) or
 //! [`send_now`](fogfun_core::connector::WorkerApi::send_now).
@@ -45,9 +45,9 @@ pub trait ConnectorDriver {
     /// start. An offline command does not call this.
     fn start(&mut self) -> Result<(), String>;
 
-    /// Handles a parcel (a value that a connector sends to its driver) from `connector`. Each driver sees all
-    /// parcels, and ignores those of other types than its own.
-    fn handle_parcel(&mut self, connector: ConnectorIndex, parcel: &DriverMessage);
+    /// Handles a message from `connector`. Each driver sees all
+    /// such messages, and ignores those of other types than its own.
+    fn handle_driver_message(&mut self, connector: ConnectorIndex, message: &DriverMessage);
 
     /// Handles a function's committed reply to the client that waits under the id `waiter`.
     fn handle_reply(&mut self, waiter: &str, value: &TypedValue) {}
@@ -58,8 +58,8 @@ pub trait ConnectorDriver {
         false
     }
 
-    /// Reads the sockets, once per iteration of the event loop. Returns what was read as a parcel for a
-    /// connector on worker 0.
+    /// Reads the sockets, once per iteration of the event loop. Returns what was read as a driver message for
+    /// a connector on worker 0.
     fn receive(&mut self) -> Option<(ConnectorIndex, DriverMessage)> {
         None
     }
@@ -67,8 +67,8 @@ pub trait ConnectorDriver {
     /// Writes to the sockets, at the end of each iteration of the event loop.
     fn flush(&mut self) {}
 
-    /// The node is stopping: the driver stops accepting records. Its connectors may still send it parcels
-    /// afterwards.
+    /// The node is stopping: the driver stops accepting records. Its connectors may still send it driver
+    /// messages afterwards.
     fn handle_stop(&mut self) {}
 
     /// Whether a stopping node must still wait for the driver. [`ShellEvent::Served`] signals a change.

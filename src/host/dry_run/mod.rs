@@ -91,8 +91,8 @@ impl ConnectorDriver for DryRunDriver {
         Ok(())
     }
 
-    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &DriverMessage) {
-        if let Some(PrintedLine(line)) = parcel.get() {
+    fn handle_driver_message(&mut self, _: ConnectorIndex, message: &DriverMessage) {
+        if let Some(PrintedLine(line)) = message.get() {
             print(line);
         }
     }

@@ -32,7 +32,7 @@ pub(super) enum StandInConfig {
 }
 
 /// The state of the MQTT client that receives real records for an ingress of a dry run. The client sends it
-/// to the ingress as a parcel; every other parcel from it is a [`Publish`].
+/// to the ingress as a driver message; every other driver message from it is a [`Publish`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum SubscriberState {
     /// The first attempt to connect and subscribe is still in progress.
@@ -117,10 +117,10 @@ impl Connector for DryRunConnector {
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &DriverMessage, _: &mut dyn WorkerApi) {
-        if let Some(publish) = parcel.get::<Publish>() {
+    fn handle_driver_message(&mut self, message: &DriverMessage, _: &mut dyn WorkerApi) {
+        if let Some(publish) = message.get::<Publish>() {
             self.held.push_back(publish.clone());
-        } else if let Some(connection) = parcel.get() {
+        } else if let Some(connection) = message.get() {
             self.connection = Some(*connection);
         }
     }

@@ -108,10 +108,11 @@ impl Subscriber {
         self.post(DriverMessage::new(SubscriberState::Subscribed));
     }
 
-    /// Sends a parcel to the ingress. Blocks while the inbox is full, which bounds the records in memory.
-    fn post(&self, parcel: DriverMessage) {
+    /// Sends a driver message to the ingress. Blocks while the inbox is full, which bounds the records in
+    /// memory.
+    fn post(&self, message: DriverMessage) {
         let group = KeyGroup::from_id(self.session.name.as_str());
-        self.inbox.push_waiting(ShellEvent::Parcel { connector: self.index, group, parcel });
+        self.inbox.push_waiting(ShellEvent::DriverMessage { connector: self.index, group, message });
     }
 }
 

@@ -1,9 +1,9 @@
 //! Performs the requests of the HTTP egresses, on thread 0. [`fogfun_http::egress`] decides what is sent.
 //!
 //! Invariants:
-//! - Unless it is abandoned, every request is answered by exactly one parcel to its connector, within the
-//!   egress's timeout and the time for the body. A question (a request whose response a function awaits) is
-//!   answered by its own timeout at the latest.
+//! - Unless it is abandoned, every request is answered by exactly one driver message to its connector, within
+//!   the egress's timeout and the time for the body. A question (a request whose response a function awaits)
+//!   is answered by its own timeout at the latest.
 //! - Once a question's outcome is reported, none of its bytes are sent any more, be it by a retry, a redirect
 //!   or the kernel's retransmission.
 
@@ -99,14 +99,14 @@ impl ConnectorDriver for EgressDriver {
         Ok(())
     }
 
-    fn handle_parcel(&mut self, connector: ConnectorIndex, parcel: &DriverMessage) {
+    fn handle_driver_message(&mut self, connector: ConnectorIndex, message: &DriverMessage) {
         if !self.is_started {
             return;
         }
-        if let Some(AbortRequest(number)) = parcel.get() {
+        if let Some(AbortRequest(number)) = message.get() {
             self.running.remove(&(connector.0, *number));
         }
-        let Some(request) = parcel.get::<OutgoingRequest>().cloned() else { return };
+        let Some(request) = message.get::<OutgoingRequest>().cloned() else { return };
         let Some((_, egress)) = self.egresses.iter().find(|(own, _)| *own == connector) else {
             unreachable!("only an HTTP egress sends this parcel")
         };
@@ -114,8 +114,8 @@ impl ConnectorDriver for EgressDriver {
         let inbox = Arc::clone(&self.inbox);
         let key = (connector.0, request.number);
         let task = async move {
-            let parcel = DriverMessage::new(egress.perform(&request).await);
-            inbox.push(ShellEvent::Parcel { connector, group: egress.group, parcel });
+            let message = DriverMessage::new(egress.perform(&request).await);
+            inbox.push(ShellEvent::DriverMessage { connector, group: egress.group, message });
         };
         self.running.retain(|_, task| !task.is_finished());
         self.running.insert(key, self.executor.spawn(task));

@@ -105,11 +105,11 @@ pub(super) fn watch_versions(
             let is_done = Arc::clone(&is_done);
             commands.push(MemberCommand::Status(Box::new(move |cluster: ClusterStatus| {
                 if let Some(connector) = gateway {
-                    let parcel = DriverMessage::new(lagging_boards(&cluster));
-                    main.push(ShellEvent::Parcel {
+                    let message = DriverMessage::new(lagging_boards(&cluster));
+                    main.push(ShellEvent::DriverMessage {
                         connector,
                         group: KeyGroup::from_id(GATEWAY.as_str()),
-                        parcel,
+                        message,
                     });
                 }
 

@@ -193,7 +193,7 @@ struct PendingAdminRequest {
 enum DeferredLeaderAction {
     Connect { connector: ConnectorIndex, connection: ConnectionNumber },
     Input { connector: ConnectorIndex, input: ConnectorInput },
-    Parcel { connector: ConnectorIndex, parcel: DriverMessage },
+    DriverMessage { connector: ConnectorIndex, message: DriverMessage },
     Admin { request: AdminRequest, answer: Sender<AdminAnswer> },
     Operate { worker: WorkerIndex, number: OperationNumber, operation: TypeName, request: TypedValue },
 }
@@ -414,8 +414,8 @@ impl Shell {
                 self.drain(now);
             }
             for at in 0..self.drivers.len() {
-                if let Some((connector, parcel)) = self.drivers[at].receive() {
-                    self.execute(now, DeferredLeaderAction::Parcel { connector, parcel });
+                if let Some((connector, message)) = self.drivers[at].receive() {
+                    self.execute(now, DeferredLeaderAction::DriverMessage { connector, message });
                     self.drain(now);
                 }
             }
@@ -522,12 +522,15 @@ impl Shell {
                     self.deliver(now, RoutedInput::Worker(worker, WorkerInput::Computed { number, outcome }));
                 }
             }
-            ShellEvent::Parcel { connector, group, parcel } => {
+            ShellEvent::DriverMessage { connector, group, message } => {
                 let owner = Placement::new(self.worker_count()).owner(group);
-                self.deliver(now, RoutedInput::Worker(owner, WorkerInput::Parcel { connector, parcel }));
+                self.deliver(
+                    now,
+                    RoutedInput::Worker(owner, WorkerInput::DriverMessage { connector, message }),
+                );
             }
-            ShellEvent::Confirm { connector, parcel } => {
-                self.confirm(now, None, DeferredLeaderAction::Parcel { connector, parcel })
+            ShellEvent::Confirm { connector, message } => {
+                self.confirm(now, None, DeferredLeaderAction::DriverMessage { connector, message })
             }
             // Only wakes the loop, which checks after every turn whether the node may stop.
             ShellEvent::Served => {}
@@ -575,10 +578,10 @@ impl Shell {
             DeferredLeaderAction::Input { connector, input } => {
                 self.take_from_network(now, connector, input);
             }
-            DeferredLeaderAction::Parcel { connector, parcel } => {
+            DeferredLeaderAction::DriverMessage { connector, message } => {
                 self.deliver(
                     now,
-                    RoutedInput::Worker(WorkerIndex(0), WorkerInput::Parcel { connector, parcel }),
+                    RoutedInput::Worker(WorkerIndex(0), WorkerInput::DriverMessage { connector, message }),
                 );
             }
             DeferredLeaderAction::Admin { request, answer } => self.ask_workers(now, request, answer, None),
@@ -676,11 +679,13 @@ impl Shell {
                 };
                 compute.push(ComputeInput::Submit(HelperJob { worker, number, request }));
             }
-            ShellRequest::Parcel { parcel, .. } if parcel.get::<FunctionsMovedNotice>().is_some() => {
+            ShellRequest::DriverMessage { message, .. }
+                if message.get::<FunctionsMovedNotice>().is_some() =>
+            {
                 self.programs.stop()
             }
-            ShellRequest::Parcel { connector, parcel } => {
-                self.drivers.iter_mut().for_each(|driver| driver.handle_parcel(connector, &parcel));
+            ShellRequest::DriverMessage { connector, message } => {
+                self.drivers.iter_mut().for_each(|driver| driver.handle_driver_message(connector, &message));
             }
             ShellRequest::Replied { waiter, value } => {
                 self.drivers.iter_mut().for_each(|driver| driver.handle_reply(&waiter, &value));

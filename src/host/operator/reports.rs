@@ -79,10 +79,10 @@ fn offer(report: &SiteReport, application: &Application, inbox: &Inbox<ShellEven
     for (index, session) in application.at_brokers.iter().enumerate() {
         if application.reporters.contains(&session.name) {
             let group = KeyGroup::from_id(session.home_id());
-            inbox.push(ShellEvent::Parcel {
+            inbox.push(ShellEvent::DriverMessage {
                 connector: ConnectorIndex(index),
                 group,
-                parcel: DriverMessage::new(report.clone()),
+                message: DriverMessage::new(report.clone()),
             });
         }
     }

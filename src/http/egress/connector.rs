@@ -415,8 +415,10 @@ impl Connector for Egress {
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &DriverMessage, _: &mut dyn WorkerApi) {
-        let Some(answered) = parcel.get::<RequestReport>() else { unreachable!("the shell sends only this") };
+    fn handle_driver_message(&mut self, message: &DriverMessage, _: &mut dyn WorkerApi) {
+        let Some(answered) = message.get::<RequestReport>() else {
+            unreachable!("the shell sends only this")
+        };
         self.answers.push(answered.clone());
     }
 

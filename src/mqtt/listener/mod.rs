@@ -188,8 +188,8 @@ impl Connector for ListenerConnector {
         }
     }
 
-    fn handle_parcel(&mut self, parcel: &DriverMessage, _: &mut dyn WorkerApi) {
-        let Some(inputs) = parcel.get::<Vec<ListenerInput>>() else {
+    fn handle_driver_message(&mut self, message: &DriverMessage, _: &mut dyn WorkerApi) {
+        let Some(inputs) = message.get::<Vec<ListenerInput>>() else {
             unreachable!("the driver sends only inputs")
         };
         for input in inputs {

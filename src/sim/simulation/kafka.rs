@@ -68,8 +68,10 @@ impl Simulation {
     pub(super) fn tell_gateway(&mut self, board: BoardIndex, lagging: Vec<String>) {
         let Some((connector, _)) = self.application.connectors_of_kind::<FlinkConfig>().pop() else { return };
         let worker = Placement::new(self.boards[board.0].workers()).owner_of(GATEWAY.as_str());
-        let input =
-            WorkerInput::Parcel { connector, parcel: DriverMessage::new(BoardsUnreadyForMove(lagging)) };
+        let input = WorkerInput::DriverMessage {
+            connector,
+            message: DriverMessage::new(BoardsUnreadyForMove(lagging)),
+        };
         self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
     }
 

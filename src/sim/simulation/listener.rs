@@ -334,7 +334,7 @@ impl Simulation {
         let Some((connector, _)) = self.application.connectors_of_kind::<ListenerConfig>().pop() else {
             unreachable!("only a module with a listener has its sockets")
         };
-        let input = WorkerInput::Parcel { connector, parcel: DriverMessage::new(vec![input]) };
+        let input = WorkerInput::DriverMessage { connector, message: DriverMessage::new(vec![input]) };
         BoardEvent::Worker { worker: WorkerIndex(0), input }
     }
 

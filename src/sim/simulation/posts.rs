@@ -62,13 +62,13 @@ impl Simulation {
         let Some((connector, _)) = self.application.connectors_of_kind::<HttpConfig>().pop() else {
             unreachable!("a workload that posts has an HTTP ingress")
         };
-        let parcel = DriverMessage::new(AcceptRequest { request: number, record });
-        let input = WorkerInput::Parcel { connector, parcel };
+        let message = DriverMessage::new(AcceptRequest { request: number, record });
+        let input = WorkerInput::DriverMessage { connector, message };
         self.schedule_for(board, self.now + after, BoardEvent::Worker { worker, input });
     }
 
-    pub(super) fn answer_post(&mut self, parcel: &DriverMessage) {
-        let Some(&CommitNotice::Taken { request: number, ref taken }) = parcel.get() else {
+    pub(super) fn answer_post(&mut self, message: &DriverMessage) {
+        let Some(&CommitNotice::Taken { request: number, ref taken }) = message.get() else {
             unreachable!("there is no playground here")
         };
         let is_heard = !self.chance(ANSWERS_LOST_ONE_IN);

@@ -154,9 +154,9 @@ impl Simulation {
             PlantedBug::CallsSilenceRejected if is_silence => outcome = judged(400, None, Bytes::new()),
             _ => {}
         }
-        let input = WorkerInput::Parcel {
+        let input = WorkerInput::DriverMessage {
             connector,
-            parcel: DriverMessage::new(RequestReport { number, outcome, reply, see_other: None }),
+            message: DriverMessage::new(RequestReport { number, outcome, reply, see_other: None }),
         };
         self.schedule_for(board, at, BoardEvent::Worker { worker: self.owner(board, connector), input });
     }

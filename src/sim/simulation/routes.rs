@@ -166,16 +166,17 @@ impl Simulation {
             ShellRequest::Socket { request: SocketRequest::Reached { .. }, .. } => {
                 unreachable!("it was noted when it came out of the machines")
             }
-            ShellRequest::Parcel { parcel, .. } if parcel.get::<FunctionsMovedNotice>().is_some() => {}
+            ShellRequest::DriverMessage { message, .. }
+                if message.get::<FunctionsMovedNotice>().is_some() => {}
             // The request may have reached the server, which then handles it.
-            ShellRequest::Parcel { parcel, .. } if parcel.get::<AbortRequest>().is_some() => {}
-            ShellRequest::Parcel { connector, parcel } => {
-                match (parcel.get::<Vec<SocketCommand>>(), parcel.get()) {
+            ShellRequest::DriverMessage { message, .. } if message.get::<AbortRequest>().is_some() => {}
+            ShellRequest::DriverMessage { connector, message } => {
+                match (message.get::<Vec<SocketCommand>>(), message.get()) {
                     (Some(outputs), _) => {
                         outputs.iter().for_each(|output| self.run_listener_output(board, output.clone()))
                     }
                     (_, Some(request)) => self.send_request(board, connector, request),
-                    (None, None) => self.answer_post(&parcel),
+                    (None, None) => self.answer_post(&message),
                 }
             }
             ShellRequest::Note(_) => {}

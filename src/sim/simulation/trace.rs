@@ -247,7 +247,7 @@ impl HashBuffer {
                 self.numbers([5, connector.0 as u64, connection.0]);
                 self.bytes(bytes);
             }
-            WorkerInput::Parcel { parcel, .. } => self.text(parcel),
+            WorkerInput::DriverMessage { message, .. } => self.text(message),
             other => self.text(other),
         }
     }

@@ -212,13 +212,13 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
         self.worker.outputs.count(counter);
     }
 
-    fn send_after_commit(&mut self, parcel: DriverMessage) {
-        let request = ShellRequest::Parcel { connector: self.index, parcel };
+    fn send_after_commit(&mut self, message: DriverMessage) {
+        let request = ShellRequest::DriverMessage { connector: self.index, message };
         self.worker.outputs.promise(self.worker.epochs.await_commit(self.now), request);
     }
 
-    fn send_now(&mut self, parcel: DriverMessage) {
-        self.worker.outputs.request(ShellRequest::Parcel { connector: self.index, parcel });
+    fn send_now(&mut self, message: DriverMessage) {
+        self.worker.outputs.request(ShellRequest::DriverMessage { connector: self.index, message });
     }
 
     fn peer(&mut self) -> &mut dyn PeerApi {

@@ -340,7 +340,10 @@ impl Bench {
         let connector = self.application.connectors_of_kind::<HttpConfig>()[1].0;
         self.tell(
             worker,
-            WorkerInput::Parcel { connector, parcel: DriverMessage::new(AcceptRequest { request, record }) },
+            WorkerInput::DriverMessage {
+                connector,
+                message: DriverMessage::new(AcceptRequest { request, record }),
+            },
         );
         request
     }
@@ -395,7 +398,7 @@ impl Bench {
             ShellRequest::Call(call) => self.calls.push((worker, call)),
             ShellRequest::Compute { number, request } => self.jobs.push_back((worker, number, request)),
             ShellRequest::Operate { number, .. } => self.operations.push((worker, number)),
-            ShellRequest::Parcel { .. } | ShellRequest::Replied { .. } => {
+            ShellRequest::DriverMessage { .. } | ShellRequest::Replied { .. } => {
                 self.over_http.push(shell_request);
             }
             _ => {}

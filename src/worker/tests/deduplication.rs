@@ -21,8 +21,10 @@ fn post(bench: &mut Bench, id: &str, key: &str) -> bool {
     let idempotency = Some((key.into(), 32));
     bench.take(PostedRecord { target, value: "1".into(), headers: None, idempotency, reply_to: None });
     bench.live();
-    let [ShellRequest::Parcel { parcel, .. }] = &bench.heard_over_http()[..] else { panic!("no answer") };
-    matches!(parcel.get(), Some(CommitNotice::Taken { taken: OfferOutcome::Repeated, .. }))
+    let [ShellRequest::DriverMessage { message, .. }] = &bench.heard_over_http()[..] else {
+        panic!("no answer")
+    };
+    matches!(message.get(), Some(CommitNotice::Taken { taken: OfferOutcome::Repeated, .. }))
 }
 
 /// Lets days pass and the sweep finish. Returns the numbers of stored scopes and announcements.

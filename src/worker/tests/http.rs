@@ -37,7 +37,7 @@ fn keyed(id: &str, key: &str, remembered: u16) -> PostedRecord {
 /// In words: `taken <request> <what>`, `replied <waiter> <text>`, `fetchable <text>`.
 fn heard(bench: &mut Bench) -> Vec<String> {
     let words = |output| match output {
-        ShellRequest::Parcel { parcel, .. } => match parcel.get().unwrap() {
+        ShellRequest::DriverMessage { message, .. } => match message.get().unwrap() {
             CommitNotice::Taken { request, taken } => format!("taken {request} {taken:?}"),
             CommitNotice::Fetchable(value) => format!("fetchable {}", value.get::<String>().unwrap()),
         },

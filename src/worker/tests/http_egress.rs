@@ -103,7 +103,7 @@ impl Rig {
 
     fn requests(&mut self) -> Vec<OutgoingRequest> {
         let request = |request| match request {
-            ShellRequest::Parcel { parcel, .. } => parcel.get::<OutgoingRequest>().cloned(),
+            ShellRequest::DriverMessage { message, .. } => message.get::<OutgoingRequest>().cloned(),
             _ => None,
         };
         self.bench.heard_over_http().into_iter().filter_map(request).collect()
@@ -111,13 +111,13 @@ impl Rig {
 
     /// Ends a request, and returns the requests that start then.
     fn end(&mut self, request: &OutgoingRequest, outcome: RequestOutcome) -> Vec<OutgoingRequest> {
-        let parcel = DriverMessage::new(RequestReport {
+        let message = DriverMessage::new(RequestReport {
             number: request.number,
             outcome,
             reply: None,
             see_other: None,
         });
-        self.bench.tell(0, WorkerInput::Parcel { connector: self.connector, parcel });
+        self.bench.tell(0, WorkerInput::DriverMessage { connector: self.connector, message });
         self.requests()
     }
 

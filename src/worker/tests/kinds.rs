@@ -51,14 +51,15 @@ impl ConnectorConfig for Settings {
     }
 }
 
-/// A parcel is a record for the ingress, and the news that its peer has got everything for the egress.
+/// A driver message is a record for the ingress, and the news that its peer has got everything for the
+/// egress.
 struct Pipe {
     direction: Direction,
     outbox: DurableQueue<()>,
 }
 
 impl Connector for Pipe {
-    fn handle_parcel(&mut self, _: &DriverMessage, worker: &mut dyn WorkerApi) {
+    fn handle_driver_message(&mut self, _: &DriverMessage, worker: &mut dyn WorkerApi) {
         if self.direction == Direction::Out {
             self.outbox.delete((self.outbox.first()..self.outbox.next()).map(|number| (0, number)));
             return self.outbox.remove_while(|()| true);
@@ -121,7 +122,7 @@ fn status_knows_since_when_the_results_of_any_kind_have_not_moved() {
     let egress = bench.restart_with_kind(forwarding(), Settings(TO_PIPE, Direction::Out));
     let mut unmoved_since_after = |connector| {
         bench.now += Duration::from_secs(1);
-        bench.tell(0, WorkerInput::Parcel { connector, parcel: DriverMessage::new(()) });
+        bench.tell(0, WorkerInput::DriverMessage { connector, message: DriverMessage::new(()) });
         bench.settle();
         bench.commit();
         bench.status(0).connectors.iter().find_map(|connector| connector.unmoved_since_ms)
@@ -138,7 +139,7 @@ fn status_counts_and_watches_a_kind_that_does_nothing_for_it() {
     let ingress = bench.restart_with_kind(forwarding(), Settings(FROM_PIPE, Direction::In));
     let egress = bench.restart_with_kind(forwarding(), Settings(TO_PIPE, Direction::Out));
     let pass = |bench: &mut Bench, connector| {
-        bench.tell(0, WorkerInput::Parcel { connector, parcel: DriverMessage::new(()) });
+        bench.tell(0, WorkerInput::DriverMessage { connector, message: DriverMessage::new(()) });
         bench.settle();
         bench.commit();
     };

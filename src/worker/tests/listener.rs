@@ -133,7 +133,8 @@ impl Rig {
 
     fn input(&mut self, input: ListenerInput) {
         let connector = ConnectorIndex(self.bench.application.connectors().len() - 1);
-        self.bench.tell(0, WorkerInput::Parcel { connector, parcel: DriverMessage::new(vec![input]) });
+        self.bench
+            .tell(0, WorkerInput::DriverMessage { connector, message: DriverMessage::new(vec![input]) });
         self.route();
     }
 
@@ -141,8 +142,8 @@ impl Rig {
     fn route(&mut self) {
         let mut inputs = Vec::new();
         for request in self.bench.heard_over_http() {
-            let ShellRequest::Parcel { parcel, .. } = request else { panic!("{request:?}") };
-            for output in parcel.get::<Vec<SocketCommand>>().unwrap().iter().cloned() {
+            let ShellRequest::DriverMessage { message, .. } = request else { panic!("{request:?}") };
+            for output in message.get::<Vec<SocketCommand>>().unwrap().iter().cloned() {
                 let at = |connection: ConnectionNumber| usize::try_from(connection.0).unwrap();
                 match output {
                     SocketCommand::Ready => self.is_ready = true,

@@ -131,8 +131,10 @@ fn a_posted_record_passes_the_routers_and_is_refused_whole_if_one_fails() {
         let idempotency = Some((b"key".to_vec(), 4));
         bench.take(PostedRecord { target, value: "1".into(), headers: None, idempotency, reply_to: None });
         bench.live();
-        let [ShellRequest::Parcel { parcel, .. }] = &bench.heard_over_http()[..] else { panic!("no answer") };
-        let Some(CommitNotice::Taken { taken, .. }) = parcel.get() else { panic!("{parcel:?}") };
+        let [ShellRequest::DriverMessage { message, .. }] = &bench.heard_over_http()[..] else {
+            panic!("no answer")
+        };
+        let Some(CommitNotice::Taken { taken, .. }) = message.get() else { panic!("{message:?}") };
         taken.clone()
     };
     assert_eq!(post(), OfferOutcome::Refused("a router failed: not yet".to_owned()));

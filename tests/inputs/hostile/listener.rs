@@ -88,7 +88,7 @@ impl Worker {
 
     fn serve(&mut self, now: Instant, listener: &mut dyn Connector) {
         while !self.inputs.is_empty() {
-            listener.handle_parcel(&DriverMessage::new(std::mem::take(&mut self.inputs)), self);
+            listener.handle_driver_message(&DriverMessage::new(std::mem::take(&mut self.inputs)), self);
             listener.flush(now, self);
         }
     }
@@ -109,8 +109,8 @@ impl WorkerApi for Worker {
 
     fn send_after_commit(&mut self, _: DriverMessage) {}
 
-    fn send_now(&mut self, parcel: DriverMessage) {
-        for output in parcel.get::<Vec<SocketCommand>>().unwrap() {
+    fn send_now(&mut self, message: DriverMessage) {
+        for output in message.get::<Vec<SocketCommand>>().unwrap() {
             self.inputs.extend(match *output {
                 SocketCommand::Admit { connection, .. } => {
                     Some(ListenerInput::Admitted { connection, is_login_right: true })

@@ -71,7 +71,7 @@ impl LoginThread {
                 }
                 if std::mem::replace(&mut is_unread, error.is_some()) || is_unread {
                     let input = trouble(AlarmKind::UsersUnread, error);
-                    main.push(ShellEvent::Confirm { connector, parcel: DriverMessage::new(vec![input]) });
+                    main.push(ShellEvent::Confirm { connector, message: DriverMessage::new(vec![input]) });
                 }
                 let checked = checker.check_next(Instant::now());
                 checked

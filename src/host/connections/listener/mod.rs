@@ -2,7 +2,7 @@
 //! with a thousand idle clients as with none.
 //!
 //! ```text
-//! accept, read, decrypt, unframe ─▶ one parcel a turn ─▶ listener ─▶ parcels ─▶ one write for each socket
+//! accept, read, decrypt, unframe ─▶ one driver message a turn ─▶ listener ─▶ one write for each socket
 //! `Admit` ─▶ the thread that checks passwords ─▶ the leadership check ─▶ `Admitted`
 //! ```
 //! This module parses no MQTT and decides nothing about it. It bounds the number of connections, and the
@@ -206,9 +206,9 @@ impl ConnectorDriver for ListenerSockets {
             .then(|| (self.connector, DriverMessage::new(std::mem::take(&mut self.inputs))))
     }
 
-    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &DriverMessage) {
+    fn handle_driver_message(&mut self, _: ConnectorIndex, message: &DriverMessage) {
         let now = Instant::now();
-        for output in parcel.get::<Vec<SocketCommand>>().into_iter().flatten() {
+        for output in message.get::<Vec<SocketCommand>>().into_iter().flatten() {
             self.admissions.on_output(now, output);
             match *output {
                 SocketCommand::Ready => self.watch_ports(),
@@ -619,7 +619,7 @@ fn slot_of(connection: ConnectionNumber) -> usize {
 
 /// An input for the listener that does not come from its sockets.
 pub fn input_event(connector: ConnectorIndex, input: ListenerInput) -> ShellEvent {
-    ShellEvent::Parcel { connector, group: KeyGroup::FIRST, parcel: DriverMessage::new(vec![input]) }
+    ShellEvent::DriverMessage { connector, group: KeyGroup::FIRST, message: DriverMessage::new(vec![input]) }
 }
 
 /// Builds the event with the result of a password check. The listener gets it only after this board's
@@ -627,7 +627,7 @@ pub fn input_event(connector: ConnectorIndex, input: ListenerInput) -> ShellEven
 fn admitted(connector: ConnectorIndex, connection: ConnectionNumber, is_login_right: bool) -> ShellEvent {
     ShellEvent::Confirm {
         connector,
-        parcel: DriverMessage::new(vec![ListenerInput::Admitted { connection, is_login_right }]),
+        message: DriverMessage::new(vec![ListenerInput::Admitted { connection, is_login_right }]),
     }
 }
 

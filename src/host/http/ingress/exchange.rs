@@ -203,8 +203,8 @@ fn hand_over(
     };
     let group = target.key_group();
     let record = PostedRecord { target, value, headers: headers.map(Arc::new), idempotency, reply_to };
-    let parcel = DriverMessage::new(AcceptRequest { request, record });
-    shared.inbox.push(ShellEvent::Parcel { connector, group, parcel });
+    let message = DriverMessage::new(AcceptRequest { request, record });
+    shared.inbox.push(ShellEvent::DriverMessage { connector, group, message });
     Ok((WaitingClient { shared: Rc::clone(shared), request }, answers))
 }
 

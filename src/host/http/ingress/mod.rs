@@ -149,8 +149,8 @@ impl ConnectorDriver for HttpPorts {
         Ok(())
     }
 
-    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &DriverMessage) {
-        match parcel.get() {
+    fn handle_driver_message(&mut self, _: ConnectorIndex, message: &DriverMessage) {
+        match message.get() {
             Some(CommitNotice::Taken { request, taken }) => {
                 exchange::taken(&self.shared, *request, taken.clone())
             }

@@ -79,8 +79,8 @@ impl Rig {
         let mut found = None;
         self.run_until(|rig| {
             while let Some(event) = rig.events.pop_front() {
-                if let ShellEvent::Parcel { parcel, .. } = event {
-                    let AcceptRequest { request, record } = parcel.get().unwrap();
+                if let ShellEvent::DriverMessage { message, .. } = event {
+                    let AcceptRequest { request, record } = message.get().unwrap();
                     found = Some((*request, record.clone()));
                     return true;
                 }

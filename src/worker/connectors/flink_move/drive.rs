@@ -36,7 +36,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.channels.pass(from, ChannelItem::Move(Box::new(FlinkMoveItem::Report(report))));
         } else if let Some(report) = self.connectors.moving.gather(now, self.config.index, report) {
             self.drive(now, gateway, |connector, api| {
-                connector.handle_parcel(&DriverMessage::new(report), api)
+                connector.handle_driver_message(&DriverMessage::new(report), api)
             });
         }
     }

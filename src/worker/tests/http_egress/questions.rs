@@ -84,9 +84,9 @@ impl Rig {
         let reply = Some(Reply::from_response(&Response::builder().status(code).body(body.into()).unwrap()));
         let outcome = answer(Response::builder().status(code), body);
         let see_other = see_other.map(|path| Secret(path.to_owned()));
-        let parcel = DriverMessage::new(RequestReport { number: request.number, outcome, reply, see_other });
+        let message = DriverMessage::new(RequestReport { number: request.number, outcome, reply, see_other });
         let worker = self.bench.owner(&address("test/a", WEB.as_str()));
-        self.bench.tell(worker, WorkerInput::Parcel { connector: self.connector, parcel });
+        self.bench.tell(worker, WorkerInput::DriverMessage { connector: self.connector, message });
         self.requests()
     }
 
@@ -282,8 +282,8 @@ fn q8_the_request_of_a_question_that_the_operator_drops_is_abandoned() {
     let function_type = crate::CONNECTOR_TYPE.to_string();
     rig.bench.ask_all(AdminRequest::MessageDrop { function_type, id: Some(WEB.to_string()) });
     let abandoned = |request| match request {
-        ShellRequest::Parcel { parcel, .. } => {
-            parcel.get::<AbortRequest>().map(|AbortRequest(number)| *number)
+        ShellRequest::DriverMessage { message, .. } => {
+            message.get::<AbortRequest>().map(|AbortRequest(number)| *number)
         }
         _ => None,
     };

@@ -13,7 +13,10 @@ fn a_busy_node_admits_a_client_once_its_login_is_checked() {
         ListenerInput::Received { connection: ConnectionNumber(0), bytes: clean("a").encode().into() };
     rig.bench.tell(
         0,
-        WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: DriverMessage::new(vec![received]) },
+        WorkerInput::DriverMessage {
+            connector: ConnectorIndex(2),
+            message: DriverMessage::new(vec![received]),
+        },
     );
     rig.bench.heard_over_http();
     rig.wait(60_000);
@@ -225,8 +228,10 @@ fn packets_behind_connect_count_even_if_the_client_is_gone() {
         ListenerInput::Closed { connection },
     ];
     rig.sockets.push(Socket::default());
-    rig.bench
-        .tell(0, WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: DriverMessage::new(inputs) });
+    rig.bench.tell(
+        0,
+        WorkerInput::DriverMessage { connector: ConnectorIndex(2), message: DriverMessage::new(inputs) },
+    );
     rig.route();
     rig.live();
     assert_eq!((rig.ear.take(), rig.status().connected), (vec!["a bye".to_owned()], 0));
@@ -239,8 +244,10 @@ fn packets_of_a_client_that_leaves_before_its_password_is_checked_are_reported()
     let hello = Hello { login: Some(("ada", "right")), ..clean("hasty") };
     let bytes = [hello.encode(), publish(0, 0, "in/a", "bye")].concat().into();
     let inputs = vec![ListenerInput::Received { connection, bytes }, ListenerInput::Closed { connection }];
-    rig.bench
-        .tell(0, WorkerInput::Parcel { connector: ConnectorIndex(2), parcel: DriverMessage::new(inputs) });
+    rig.bench.tell(
+        0,
+        WorkerInput::DriverMessage { connector: ConnectorIndex(2), message: DriverMessage::new(inputs) },
+    );
     rig.route();
     rig.live();
     assert_eq!(rig.ear.take(), NOTHING);
