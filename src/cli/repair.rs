@@ -106,11 +106,11 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
     let opened = LmdbBase::open(&data.join("base"), start::map_bytes(&board));
     let (base, reader) = opened.map_err(|error| failed(error.into()))?;
     if is_log_lost {
-        let mark = base.mark().map_err(|error| failed(error.into()))?.unwrap_or_default();
-        if !mark.members.is_empty() {
+        let position = base.position().map_err(|error| failed(error.into()))?.unwrap_or_default();
+        if !position.members.is_empty() {
             return Err(without_log());
         }
-        give_up_log(&mut disk, &mark, start::entropy()?).map_err(|error| failed(error.into()))?;
+        give_up_log(&mut disk, &position, start::entropy()?).map_err(|error| failed(error.into()))?;
     }
 
     let limits = start::store_limits(&board, &reader);
@@ -193,7 +193,7 @@ fn fill(directory: &Path, salvage: &Salvage, losses: &[String]) -> Result<(), Sa
     let doubtful = salvage.doubtful_groups().filter_map(KeyGroup::from_number);
     renew(&mut base, &reader, doubtful, u32::from_le_bytes(files::random()?))?;
     // LMDB keeps its last two commits, so two empty commits make sure that both contain all the data.
-    Ok((0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(salvage.mark())))?)
+    Ok((0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(salvage.position())))?)
 }
 
 /// Creates a directory with this name, or with a number appended. The name contains the time, which may

@@ -140,9 +140,9 @@ fn list(place: &Destination) -> Result<(), Failure> {
     for (name, size) in place.list()? {
         let mut input = place.open(&name)?;
         let mut row = match IncomingSnapshot::open(&mut *input) {
-            Ok(IncomingSnapshot { head, mark, .. }) => {
+            Ok(IncomingSnapshot { head, position, .. }) => {
                 let note = head.lacks.map(|_| "incomplete".to_owned());
-                [made(head.made_ms), grouped(mark.entry), bytes(size)].into_iter().chain(note).collect()
+                [made(head.made_ms), grouped(position.entry), bytes(size)].into_iter().chain(note).collect()
             }
             Err(error) => vec![error.to_string()],
         };
@@ -167,8 +167,8 @@ pub(super) fn describe(
     let incoming = IncomingSnapshot::open(input).map_err(|error| format!("{file}: {error}"))?;
     let when = made(incoming.head.made_ms);
     let identity = incoming.head.identity;
-    let entry = grouped(incoming.mark.entry);
-    let epoch = incoming.mark.epoch;
+    let entry = grouped(incoming.position.entry);
+    let epoch = incoming.position.epoch;
     print(&format!("made   {when}\nnode   {identity:016x}\nindex  {entry}, epoch {epoch}"));
 
     let mut size = 0;

@@ -114,14 +114,15 @@ impl MemberStart {
     /// Builds the start state from a store that was opened with a replicated log. `None` if a newer version
     /// wrote the member list.
     pub fn new(recovered: &RecoveredState, log: ReplicatedLog, seed: u64) -> Option<Self> {
-        let ReplicatedLog { ballot, mark, digest, entries, committed, lost_end, write_blocked } = log;
+        let ReplicatedLog { ballot, position: base, digest, entries, committed, lost_end, write_blocked } =
+            log;
         let lost_end = lost_end.map(|(term, index)| EntryPosition { term, index });
         let members =
-            if mark.members.is_empty() { Members::default() } else { Members::decode(&mark.members)? };
-        let position = EntryPosition { term: mark.term, index: mark.entry };
+            if base.members.is_empty() { Members::default() } else { Members::decode(&base.members)? };
+        let position = EntryPosition { term: base.term, index: base.entry };
         let folded = FoldedPrefix { position, members };
         let raft = RaftStart { id: BoardId(recovered.identity), ballot, folded, entries, lost_end, seed };
-        let runtime_ms = mark.time.runtime_ms;
+        let runtime_ms = base.time.runtime_ms;
         let checkpoint = digest.map(|digest| CheckpointHash { position, digest, runtime_ms });
         Some(Self {
             raft,

@@ -34,8 +34,8 @@ use rustix::fs::{StatVfs, statvfs};
 
 use self::checks::DatabaseCheckState;
 use self::guard::LmdbGuard;
-use self::mark::LogPositionOnDisk;
 use self::pages::{DataFile, KeyRange, PageSource};
+use self::position::LogPositionOnDisk;
 pub use self::scrubber::Scrubber;
 use self::upgrade::{UpgradeProgress, remember_first_version};
 pub use self::upgrade::{is_of_first_version, under_way};
@@ -45,8 +45,8 @@ use super::page::{Page, SIGNED_BYTES};
 mod checks;
 mod diverted_changes;
 mod guard;
-mod mark;
 mod pages;
+mod position;
 mod read;
 mod scrubber;
 mod upgrade;
@@ -249,7 +249,7 @@ impl LmdbBase {
     fn transact(
         &mut self,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
-        mark: Option<&LogPosition>,
+        position: Option<&LogPosition>,
     ) -> Result<(), BaseError> {
         failpoint::pass(FailPoint::DuringFold);
         let _guard = LmdbGuard::enter();
@@ -258,7 +258,7 @@ impl LmdbBase {
         let mut audit = self.audit.clone();
         let mut has_puts = false;
         let mut changes = changes.inspect(|(_, value)| has_puts |= value.is_some());
-        self.write(&mut transaction, &mut audit, &mut changes, mark).map_err(|error| {
+        self.write(&mut transaction, &mut audit, &mut changes, position).map_err(|error| {
             if is_damage(&error) {
                 // Record the damage, so that the next compaction writes to `meta` instead of the damaged
                 // `values` tree, and start a search for the damaged key groups.
@@ -295,7 +295,7 @@ impl LmdbBase {
         transaction: &mut RwTxn<'_>,
         audit: &mut GroupChecksums,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
-        mark: Option<&LogPosition>,
+        position: Option<&LogPosition>,
     ) -> heed::Result<()> {
         let values = self.shared.values;
         let is_damaged = !self.shared.checks.damage().is_empty();
@@ -316,20 +316,20 @@ impl LmdbBase {
                 None => {}
             }
         }
-        self.write_meta(transaction, audit, mark)
+        self.write_meta(transaction, audit, position)
     }
 
     fn write_meta(
         &mut self,
         transaction: &mut RwTxn<'_>,
         audit: &GroupChecksums,
-        mark: Option<&LogPosition>,
+        position: Option<&LogPosition>,
     ) -> heed::Result<()> {
         let meta = self.shared.meta;
-        if let Some(mark) = mark {
-            let mark = LogPositionOnDisk::from(mark);
-            sealed(&mut self.buffer, MARK, |buffer| encode(&mark, buffer));
-            meta.put(transaction, MARK, &self.buffer)?;
+        if let Some(position) = position {
+            let position = LogPositionOnDisk::from(position);
+            sealed(&mut self.buffer, POSITION_KEY, |buffer| encode(&position, buffer));
+            meta.put(transaction, POSITION_KEY, &self.buffer)?;
         }
         sealed(&mut self.buffer, SUMS, |buffer| audit.encode(buffer));
         meta.put(transaction, SUMS, &self.buffer)
@@ -521,11 +521,11 @@ impl BaseWriter for LmdbBase {
     fn apply(
         &mut self,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
-        mark: Option<&LogPosition>,
+        position: Option<&LogPosition>,
     ) -> Result<(), BaseError> {
         let refusal = |why| BaseError::Failed(format!("{why}; a write could destroy data"));
         self.shared.survey(usize::MAX).map_err(refusal)?;
-        let applied = self.transact(changes, mark);
+        let applied = self.transact(changes, position);
         if matches!(applied, Err(BaseError::Full(_)))
             && let Some(moment) = self.shared.held().upgrade()
         {
@@ -554,9 +554,13 @@ impl BaseWriter for LmdbBase {
         sought.map(|()| found).map_err(|error| BaseError::Failed(error.to_string()))
     }
 
-    fn mark(&self) -> Result<Option<LogPosition>, BaseError> {
-        let bytes = LmdbReader { shared: Arc::clone(&self.shared), moment: None }.encoded_mark()?;
-        if bytes.is_empty() { Ok(None) } else { decode_mark(&bytes).map(Some).ok_or_else(|| damaged(MARK)) }
+    fn position(&self) -> Result<Option<LogPosition>, BaseError> {
+        let bytes = LmdbReader { shared: Arc::clone(&self.shared), moment: None }.encoded_position()?;
+        if bytes.is_empty() {
+            Ok(None)
+        } else {
+            decode_position(&bytes).map(Some).ok_or_else(|| damaged(POSITION_KEY))
+        }
     }
 
     fn audit(&mut self, bytes_max: usize) -> Result<Vec<String>, BaseError> {
@@ -630,10 +634,10 @@ impl LmdbReader {
         self.shared.env.unnamed_database_stat().page_size.into()
     }
 
-    /// The log position up to which this database is complete, in the format of [`decode_mark`]; empty if it
-    /// has none.
-    pub fn encoded_mark(&self) -> Result<Vec<u8>, BaseError> {
-        self.meta(MARK)
+    /// The log position up to which this database is complete, in the format of [`decode_position`]; empty if
+    /// it has none.
+    pub fn encoded_position(&self) -> Result<Vec<u8>, BaseError> {
+        self.meta(POSITION_KEY)
     }
 
     /// Each key group's sum of entry hashes, as [`GroupChecksums`] encodes them.
@@ -657,13 +661,13 @@ impl LmdbReader {
     }
 }
 
-pub fn encode_mark(mark: &LogPosition) -> Vec<u8> {
+pub fn encode_position(position: &LogPosition) -> Vec<u8> {
     let mut bytes = Vec::new();
-    encode(&LogPositionOnDisk::from(mark), &mut bytes);
+    encode(&LogPositionOnDisk::from(position), &mut bytes);
     bytes
 }
 
-pub fn decode_mark(bytes: &[u8]) -> Option<LogPosition> {
+pub fn decode_position(bytes: &[u8]) -> Option<LogPosition> {
     minicbor::decode::<LogPositionOnDisk>(bytes).ok().map(LogPosition::from)
 }
 
@@ -731,7 +735,7 @@ const LOCK: &str = "lock.mdb";
 const LOCK_BYTES: usize = 16 * 1024;
 const VALUES: &str = "values";
 const META: &str = "meta";
-const MARK: &[u8] = b"mark";
+const POSITION_KEY: &[u8] = b"mark";
 const SUMS: &[u8] = b"sums";
 /// Puts must leave a sixteenth of LMDB's map free, but at most this many bytes, because deletes need pages
 /// too.

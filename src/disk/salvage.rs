@@ -75,8 +75,8 @@ impl Salvage {
     }
 
     /// The log position up to which the repaired database will be complete.
-    pub fn mark(&self) -> &LogPosition {
-        &self.plan.mark
+    pub fn position(&self) -> &LogPosition {
+        &self.plan.position
     }
 
     /// The key groups that are not proven to be intact.

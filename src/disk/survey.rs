@@ -28,7 +28,7 @@ pub struct DamageSurvey {
 pub fn survey(data: &Path, disk: &mut FileDisk) -> Result<DamageSurvey, SalvageError> {
     let mut log = LogCoverageReader::read(disk)?;
     let salvage = Salvage::survey(&data.join("base").join(DATA), &mut log)?;
-    let has_members = salvage.as_ref().is_some_and(|salvage| !salvage.mark().members.is_empty());
+    let has_members = salvage.as_ref().is_some_and(|salvage| !salvage.position().members.is_empty());
     let boards = if has_members || log.is_shared()? { DeploymentKind::Several } else { DeploymentKind::One };
     Ok(DamageSurvey { salvage, boards, is_log_lost: log.is_lost(), degraded: log.degraded().cloned() })
 }

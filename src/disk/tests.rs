@@ -166,13 +166,13 @@ fn a_directory_in_use_names_its_process() {
 fn a_transaction_that_does_not_fit_changes_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let (mut base, reader) = LmdbBase::open(directory.path(), 256 * 1024).unwrap();
-    let mark = LogPosition { entry: 3, term: 2, members: b"these"[..].into(), ..LogPosition::default() };
-    base.apply(&mut std::iter::once((&b"k"[..], Some(&b"v"[..]))), Some(&mark)).unwrap();
+    let position = LogPosition { entry: 3, term: 2, members: b"these"[..].into(), ..LogPosition::default() };
+    base.apply(&mut std::iter::once((&b"k"[..], Some(&b"v"[..]))), Some(&position)).unwrap();
     let large = vec![1; 400 * 1024];
     let later = LogPosition::default();
     let result = base.apply(&mut std::iter::once((&b"k"[..], Some(&large[..]))), Some(&later));
     assert!(matches!(result, Err(BaseError::Full(_))), "{result:?}");
-    assert_eq!(base.mark().unwrap(), Some(mark));
+    assert_eq!(base.position().unwrap(), Some(position));
     let mut value = Vec::new();
     assert!(reader.get(b"k", &mut value).unwrap());
     assert_eq!(value, b"v");

@@ -198,7 +198,7 @@ const LIKELY_SEEDS: &[(PlantedBug, u64)] = &[
     (PlantedBug::LateYes, 28),
     (PlantedBug::Listener(ListenerMistake::AnswersFromOldSession), 14),
     (PlantedBug::Listener(ListenerMistake::PublishesUncommitted), 32),
-    (PlantedBug::MarkWithoutTerm, 4),
+    (PlantedBug::PositionWithoutTerm, 4),
     (PlantedBug::OperatesAfterUnknown, 19),
     (PlantedBug::SortsOwnTimersOnly, 11),
     (PlantedBug::TrustsSilentReplica, 30),
@@ -574,8 +574,8 @@ fn a_board_that_serves_without_its_functions_is_found() {
 }
 
 #[test]
-fn a_mark_without_its_term_is_found() {
-    found(PlantedBug::MarkWithoutTerm);
+fn a_position_without_its_term_is_found() {
+    found(PlantedBug::PositionWithoutTerm);
 }
 
 #[test]

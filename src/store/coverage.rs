@@ -1,7 +1,7 @@
 //! Finds out from the log alone which versions of a damaged LMDB base it can bring up to date.
 //!
-//! A base is usable if the log still has every entry after the base's mark. So an older version of the base
-//! is as good as the newest, as long as the log reaches back to it.
+//! A base is usable if the log still has every entry after the base's position. So an older version of the
+//! base is as good as the newest, as long as the log reaches back to it.
 
 use fogfun_core::state::epoch::Epoch;
 
@@ -60,15 +60,15 @@ impl<'d, D: LogDirectory> LogCoverageReader<'d, D> {
     pub fn is_shared(&mut self) -> Result<bool, OpenError> {
         // Only a cluster member has a term or vote. Scanning the newest segment is enough, since its header
         // repeats the ballot of the older ones.
-        let mark =
+        let position =
             LogPosition { entry: self.beginnings.last().copied().unwrap_or(0), ..LogPosition::default() };
-        Ok(self.has_voted || self.scan(mark, &mut |_, _, _| Ok(()))?.ballot != TermAndVote::default())
+        Ok(self.has_voted || self.scan(position, &mut |_, _, _| Ok(()))?.ballot != TermAndVote::default())
     }
 
-    /// The last log entry that a start could replay onto a database that has the entries up to `mark`. `None`
-    /// if the log begins after `mark`, so that entries are missing between them.
-    pub fn end_from(&mut self, mark: &LogPosition) -> Result<Option<u64>, OpenError> {
-        match self.scan(mark.clone(), &mut |_, _, _| Ok(())) {
+    /// The last log entry that a start could replay onto a database that has the entries up to `position`.
+    /// `None` if the log begins after `position`, so that entries are missing between them.
+    pub fn end_from(&mut self, position: &LogPosition) -> Result<Option<u64>, OpenError> {
+        match self.scan(position.clone(), &mut |_, _, _| Ok(())) {
             Err(OpenError::BaseLost { .. }) => Ok(None),
             scanned => Ok(Some(scanned?.last.entry)),
         }
@@ -93,18 +93,18 @@ impl<'d, D: LogDirectory> LogCoverageReader<'d, D> {
     /// Rebuilds a database's lost `LogPosition` for the log entry `entry`. Epoch and time
     /// come from `older` or from the last clean stop, whichever is later. If a frame follows, the epoch is
     /// the one before that frame's.
-    pub fn mark_at(&mut self, entry: u64, older: &LogPosition) -> Result<LogPosition, OpenError> {
+    pub fn position_at(&mut self, entry: u64, older: &LogPosition) -> Result<LogPosition, OpenError> {
         let stopped = self.stopped.as_ref().map(CleanStop::synced).filter(|stop| older.entry < stop.entry);
-        let mut mark = LogPosition { entry, ..stopped.unwrap_or_else(|| older.clone()) };
+        let mut position = LogPosition { entry, ..stopped.unwrap_or_else(|| older.clone()) };
         let mut next = None;
-        self.scan(mark.clone(), &mut |_, content, _| {
+        self.scan(position.clone(), &mut |_, content, _| {
             if let EntryContent::Frame { head, .. } = content {
                 next.get_or_insert(head.epoch());
             }
             Ok(())
         })?;
-        mark.epoch = next.map_or(mark.epoch, |next| Epoch(next.0.saturating_sub(1)));
-        Ok(mark)
+        position.epoch = next.map_or(position.epoch, |next| Epoch(next.0.saturating_sub(1)));
+        Ok(position)
     }
 
     /// Visits each key in the log, including those that a base already holds.
@@ -116,7 +116,12 @@ impl<'d, D: LogDirectory> LogCoverageReader<'d, D> {
         .map(drop)
     }
 
-    fn scan(&mut self, mark: LogPosition, visit: &mut LogEntryVisitor<'_>) -> Result<LogScan, OpenError> {
-        scan(self.disk, &self.numbers, Some(mark).filter(|mark| *mark != LogPosition::default()), visit)
+    fn scan(&mut self, position: LogPosition, visit: &mut LogEntryVisitor<'_>) -> Result<LogScan, OpenError> {
+        scan(
+            self.disk,
+            &self.numbers,
+            Some(position).filter(|position| *position != LogPosition::default()),
+            visit,
+        )
     }
 }

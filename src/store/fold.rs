@@ -11,7 +11,7 @@
 //!   listener stores, or a backlog.
 //! - A fold takes all pending changes. Later appends belong to the next fold.
 //! - Each step writes at most `fold_keys`, in transactions of about [`FOLD_TRANSACTION_BYTES`], and frees
-//!   them. The last transaction sets the base's mark. Until then a start replays the log over the partial
+//!   them. The last transaction sets the base's position. Until then a start replays the log over the partial
 //!   fold, and the overlay hides the partial fold from readers.
 //! - Deletes go first, because they make room in a full base. For the same reason a failed fold is abandoned:
 //!   the next one includes later deletes.
@@ -119,7 +119,7 @@ impl PendingChanges {
 /// now.
 #[derive(Debug)]
 pub struct PendingFold {
-    pub mark: LogPosition,
+    pub position: LogPosition,
     /// The records of each key group, in key order.
     pub(super) groups: Vec<Vec<u8>>,
 }
@@ -243,12 +243,13 @@ impl FoldChanges {
     }
 
     /// Writes at most `keys_max` further keys to the database, and returns whether the fold is complete. The
-    /// last transaction stores `target` as the database's log position; earlier ones store `mark`, if given.
+    /// last transaction stores `target` as the database's log position; earlier ones store `position`, if
+    /// given.
     pub(super) fn step<B: BaseWriter>(
         &mut self,
         base: &mut B,
         keys_max: usize,
-        mark: Option<&LogPosition>,
+        position: Option<&LogPosition>,
     ) -> Result<bool, BaseError> {
         let Self { deletes, puts, .. } = self;
         let (part, is_last_part) = if deletes.count == 0 { (puts, true) } else { (deletes, puts.count == 0) };
@@ -256,8 +257,8 @@ impl FoldChanges {
         loop {
             let keys = part.next_transaction(keys_left);
             let is_last = is_last_part && part.count == keys;
-            let mark = if is_last { Some(&self.target) } else { mark };
-            let applied = base.apply(&mut part.rest().take(keys), mark);
+            let position = if is_last { Some(&self.target) } else { position };
+            let applied = base.apply(&mut part.rest().take(keys), position);
             match applied {
                 Ok(()) => {
                     part.pass(keys);
@@ -444,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_with_large_values_is_several_transactions_and_only_the_last_sets_the_mark() {
+    fn a_step_with_large_values_is_several_transactions_and_only_the_last_sets_the_position() {
         let mut base = SimBase::new(&SimDisk::default());
         let mut changes = PendingChanges::default();
         let value = vec![7; FOLD_TRANSACTION_BYTES / 4];
@@ -456,11 +457,11 @@ mod tests {
         while let Ok(is_complete) = fold.step(&mut base, 100, None) {
             assert!(!is_complete);
         }
-        assert_eq!((base.values().len(), base.mark().unwrap()), (11, None));
+        assert_eq!((base.values().len(), base.position().unwrap()), (11, None));
         base.set_space(None);
         let mut fold = FoldChanges::new(target.clone(), 0, fold.undone(&PendingChanges::default(), &base));
         assert!(fold.step(&mut base, 100, None).unwrap());
-        assert_eq!((base.values().len(), base.mark().unwrap()), (20, Some(target)));
+        assert_eq!((base.values().len(), base.position().unwrap()), (20, Some(target)));
         assert!(fold.puts.groups.is_empty());
     }
 }

@@ -72,17 +72,17 @@ pub trait LogDirectory {
 /// Write access to the base, the database into which the log is compacted. Each call is one transaction,
 /// which is durable when the call returns.
 pub trait BaseWriter {
-    /// Applies sorted puts and deletes, and stores `mark` as the base's position in the log if given, in one
-    /// atomic and durable transaction.
+    /// Applies sorted puts and deletes, and stores `position` as the base's position in the log if given, in
+    /// one atomic and durable transaction.
     fn apply(
         &mut self,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
-        mark: Option<&LogPosition>,
+        position: Option<&LogPosition>,
     ) -> Result<(), BaseError>;
 
     /// The log position up to which the last complete fold brought this database; `None` if no fold has
     /// completed.
-    fn mark(&self) -> Result<Option<LogPosition>, BaseError>;
+    fn position(&self) -> Result<Option<LogPosition>, BaseError>;
 
     /// The first key at or after `from`. If that key is in a later key group, the result may be only a lower
     /// bound of it.

@@ -263,8 +263,8 @@ impl<D: LogDirectory> Log<D> {
     }
 
     /// Turns the segments that recovery no longer needs into spare files for reuse. The database holds all
-    /// entries up to `mark`.
-    pub(super) fn release(&mut self, mark: u64) {
+    /// entries up to `position`.
+    pub(super) fn release(&mut self, position: u64) {
         // Release nothing until a new segment is active. Otherwise the log could be left without segments,
         // which the next start would report as a lost log.
         let Some(active) = &self.active else { return };
@@ -274,7 +274,7 @@ impl<D: LogDirectory> Log<D> {
         for segment in std::mem::take(&mut self.closed).into_iter().rev() {
             let last = segment.last.min(limit);
             limit = limit.min(segment.follows);
-            if last > mark.max(segment.follows) || !self.retire(segment.number) {
+            if last > position.max(segment.follows) || !self.retire(segment.number) {
                 kept.push(segment);
             }
         }

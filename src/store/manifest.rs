@@ -308,13 +308,17 @@ pub fn found<D: LogDirectory>(disk: &mut D, identity: u64, lacks: Option<String>
     Manifest { lacks, ..Manifest::new(identity) }.save(disk, SET_ASIDE + 1)
 }
 
-/// Lets a directory that has lost its log continue from its database, which ends at `mark`, and records the
-/// later epochs as lost. If the directory's identity is lost too, `entropy` becomes the new one.
-pub fn give_up_log<D: LogDirectory>(disk: &mut D, mark: &LogPosition, entropy: u64) -> Result<(), OpenError> {
+/// Lets a directory that has lost its log continue from its database, which ends at `position`, and records
+/// the later epochs as lost. If the directory's identity is lost too, `entropy` becomes the new one.
+pub fn give_up_log<D: LogDirectory>(
+    disk: &mut D,
+    position: &LogPosition,
+    entropy: u64,
+) -> Result<(), OpenError> {
     let listing = DirectoryListing::read(disk)?;
     let mut manifest = Manifest::load_if_any(disk, &listing)?.unwrap_or_else(|| Manifest::new(entropy));
-    let last = manifest.stopped.take().map_or(mark.epoch, |stopped| stopped.synced().epoch);
-    let lost = LostEpochs::behind(mark, last, "the log is lost".to_owned());
+    let last = manifest.stopped.take().map_or(position.epoch, |stopped| stopped.synced().epoch);
+    let lost = LostEpochs::behind(position, last, "the log is lost".to_owned());
     manifest.degraded = Some(lost.merged(manifest.degraded.take()));
     manifest.ready = false;
     Ok(manifest.save(disk, listing.manifests.last().map_or(SET_ASIDE, |last| *last) + 1)?)

@@ -35,11 +35,11 @@ impl BaseChunk {
         Ok(part)
     }
 
-    /// Writes this part's keys and values to the database `base` in one transaction, and stores `mark` as its
-    /// log position if given.
-    pub fn put(&self, base: &mut impl BaseWriter, mark: Option<&LogPosition>) -> Result<(), BaseError> {
+    /// Writes this part's keys and values to the database `base` in one transaction, and stores `position` as
+    /// its log position if given.
+    pub fn put(&self, base: &mut impl BaseWriter, position: Option<&LogPosition>) -> Result<(), BaseError> {
         let mut rest = &self.records[..];
-        base.apply(&mut std::iter::from_fn(|| take_record(&mut rest)), mark)
+        base.apply(&mut std::iter::from_fn(|| take_record(&mut rest)), position)
     }
 
     pub fn encode(&self, out: &mut Vec<u8>) {
@@ -57,14 +57,14 @@ pub struct IncomingDatabaseCopy<B> {
     base: B,
     /// The source's log position when it read the first part. Later parts may have newer values, which the
     /// log after this position contains too.
-    mark: Option<LogPosition>,
+    position: Option<LogPosition>,
     /// The first key of the next part; `None` after the last part.
     wanted: Option<Vec<u8>>,
 }
 
 impl<B: BaseWriter> IncomingDatabaseCopy<B> {
     pub fn into_empty(base: B) -> Self {
-        Self { base, mark: None, wanted: Some(Vec::new()) }
+        Self { base, position: None, wanted: Some(Vec::new()) }
     }
 
     /// The key from which to request the next part; `None` if the copy is complete.
@@ -72,26 +72,26 @@ impl<B: BaseWriter> IncomingDatabaseCopy<B> {
         self.wanted.as_deref()
     }
 
-    /// Stores the received part that begins at `from_key`. `mark` is the source's log position just before it
-    /// read the part. Returns false and stores nothing if this is not the next part, but a late answer to an
-    /// abandoned request.
+    /// Stores the received part that begins at `from_key`. `position` is the source's log position just
+    /// before it read the part. Returns false and stores nothing if this is not the next part, but a late
+    /// answer to an abandoned request.
     pub fn take(
         &mut self,
         from_key: &[u8],
-        mark: Option<LogPosition>,
+        position: Option<LogPosition>,
         part: BaseChunk,
     ) -> Result<bool, BaseError> {
         if self.wanted() != Some(from_key) {
             return Ok(false);
         }
-        let latest = mark.as_ref().map(|mark| mark.later.unwrap_or(mark.entry));
-        let mut mark = self.mark.take().or(mark);
-        if let Some(mark) = &mut mark {
-            mark.later = mark.later.max(latest.filter(|latest| *latest > mark.entry));
+        let latest = position.as_ref().map(|position| position.later.unwrap_or(position.entry));
+        let mut position = self.position.take().or(position);
+        if let Some(position) = &mut position {
+            position.later = position.later.max(latest.filter(|latest| *latest > position.entry));
         }
         let is_last = part.next_key.is_empty();
-        part.put(&mut self.base, if is_last { mark.as_ref() } else { None })?;
-        self.mark = mark;
+        part.put(&mut self.base, if is_last { position.as_ref() } else { None })?;
+        self.position = position;
         self.wanted = (!is_last).then_some(part.next_key);
         Ok(true)
     }
@@ -107,10 +107,10 @@ pub fn truncate_contradicted<D: LogDirectory, B: BaseWriter>(
     store: &mut Store<D, B>,
 ) -> Result<(), LogTruncationError> {
     let log = store.shared_log();
-    if log.entries.first().is_none_or(|entry| log.mark.term <= entry.term) {
+    if log.entries.first().is_none_or(|entry| log.position.term <= entry.term) {
         return Ok(());
     }
-    let cut = StoreCommand::Write { follows: log.mark.entry, entries: Vec::new(), ballot: None };
+    let cut = StoreCommand::Write { follows: log.position.entry, entries: Vec::new(), ballot: None };
     match store.handle(cut) {
         StoreEvent::Failed { failure, text } => Err(LogTruncationError { failure, text }),
         _ => Ok(()),

@@ -4,7 +4,7 @@
 //! It skips entries that the base holds, and reads only the header of a segment that has no others. It visits
 //! the remaining entries up to the first hole in the chain.
 //!
-//! A hole is *corruption* if a later entry, a later segment's header or the base's mark proves that the
+//! A hole is *corruption* if a later entry, a later segment's header or the base's position proves that the
 //! missing entry had been synced, or if the hole lies on an unreadable page. Otherwise it is the *torn end*.
 //! All frames after a hole are ignored. Session entries after a corruption are kept, because they record what
 //! the broker knows.
@@ -58,12 +58,12 @@ pub(super) struct LogScan {
     pub(super) damaged: u64,
 }
 
-/// Reads the log entries that the database lacks, those after `mark`, from the segments with these `numbers`
-/// (ascending).
+/// Reads the log entries that the database lacks, those after `position`, from the segments with these
+/// `numbers` (ascending).
 pub(super) fn scan<D: LogDirectory>(
     disk: &mut D,
     numbers: &[u64],
-    mark: Option<LogPosition>,
+    position: Option<LogPosition>,
     visit: &mut LogEntryVisitor<'_>,
 ) -> Result<LogScan, OpenError> {
     let mut buffer = SegmentBytes::default();
@@ -71,15 +71,15 @@ pub(super) fn scan<D: LogDirectory>(
     for &number in numbers {
         headers.push((number, SegmentHeader::read(disk, number)?));
     }
-    let has_mark = mark.is_some();
-    let mut walk = LogScanner::new(mark.unwrap_or_default());
-    walk.begin(&headers, has_mark)?;
+    let has_position = position.is_some();
+    let mut walk = LogScanner::new(position.unwrap_or_default());
+    walk.begin(&headers, has_position)?;
     for (index, &(number, header)) in headers.iter().enumerate() {
         let limit = limit_behind(&headers, index);
         match header {
             None => walk.unreadable_segment(number, limit),
             Some(header) if header.follows >= limit => walk.superseded(&header),
-            Some(header) if walk.mark.entry >= limit => walk.in_base(&header, limit),
+            Some(header) if walk.position.entry >= limit => walk.in_base(&header, limit),
             Some(header) => {
                 buffer.read(disk, &log_name(number))?;
                 walk.segment(&header, limit, &buffer, visit)?;
@@ -98,7 +98,7 @@ fn limit_behind(headers: &[(u64, Option<SegmentHeader>)], index: usize) -> u64 {
 #[derive(Default)]
 struct LogScanner {
     scan: LogScan,
-    mark: LogPosition,
+    position: LogPosition,
     /// The number of the next expected entry.
     next: u64,
     /// The number of the first entry that is missing or damaged and is not in the database either, with a
@@ -115,25 +115,29 @@ struct LogScanner {
 }
 
 impl LogScanner {
-    fn new(mark: LogPosition) -> Self {
-        let scan = LogScan { last: mark.clone(), proven: mark.entry, ..LogScan::default() };
-        Self { scan, next: mark.entry + 1, mark, ..Self::default() }
+    fn new(position: LogPosition) -> Self {
+        let scan = LogScan { last: position.clone(), proven: position.entry, ..LogScan::default() };
+        Self { scan, next: position.entry + 1, position, ..Self::default() }
     }
 
     /// Sets the first expected entry. Fails if the log begins after the database's last entry, which leaves a
     /// gap.
-    fn begin(&mut self, headers: &[(u64, Option<SegmentHeader>)], has_mark: bool) -> Result<(), OpenError> {
+    fn begin(
+        &mut self,
+        headers: &[(u64, Option<SegmentHeader>)],
+        has_position: bool,
+    ) -> Result<(), OpenError> {
         let first = headers.iter().enumerate().find_map(|(index, (_, header))| {
             let header = header.as_ref()?;
             (header.follows < limit_behind(headers, index)).then_some(header.follows)
         });
         let is_whole = headers.iter().all(|(_, header)| header.is_some());
         match first {
-            Some(follows) if follows > self.mark.entry && (is_whole || !has_mark) => {
-                Err(OpenError::BaseLost { base_entry: self.mark.entry, log_follows: follows })
+            Some(follows) if follows > self.position.entry && (is_whole || !has_position) => {
+                Err(OpenError::BaseLost { base_entry: self.position.entry, log_follows: follows })
             }
             first => {
-                self.next = first.unwrap_or(self.mark.entry).min(self.mark.entry) + 1;
+                self.next = first.unwrap_or(self.position.entry).min(self.position.entry) + 1;
                 Ok(())
             }
         }
@@ -159,11 +163,11 @@ impl LogScanner {
     fn unreadable_segment(&mut self, number: u64, limit: u64) {
         // List the segment as empty, so that its file is recycled at once or by the first fold.
         self.scan.segments.push(Segment::empty(number, 0, self.next - 1));
-        if self.mark.entry >= limit {
+        if self.position.entry >= limit {
             self.scan.damaged += 1;
         } else if self.hole.is_none() {
             self.hole = Some((
-                self.next.max(self.mark.entry + 1),
+                self.next.max(self.position.entry + 1),
                 format!("the header of {} is damaged", log_name(number)),
             ));
             self.is_hole_damage = true;
@@ -234,7 +238,7 @@ impl LogScanner {
         {
             range.end = offset.saturating_add(size_of_payload(payload_length(header).unwrap_or(0)));
         }
-        if buffer.is_unreadable(&range) && expected > self.mark.entry && self.hole.is_none() {
+        if buffer.is_unreadable(&range) && expected > self.position.entry && self.hole.is_none() {
             self.hole = Some((expected, format!("entry {expected} cannot be read")));
             self.is_hole_damage = true;
         }
@@ -243,7 +247,7 @@ impl LogScanner {
     /// Skips damaged bytes up to the entry `number`, and counts the skipped entries that the database already
     /// has. If no entry is missing, those bytes held a term and vote.
     fn pass_to(&mut self, number: u64, reason: impl FnOnce() -> String) {
-        let first_not_in_base = self.next.max(self.mark.entry + 1);
+        let first_not_in_base = self.next.max(self.position.entry + 1);
         self.scan.damaged += number.min(first_not_in_base).saturating_sub(self.next);
         self.continue_with(number, reason);
     }
@@ -255,7 +259,7 @@ impl LogScanner {
         if number <= self.next {
             return;
         }
-        let first_not_in_base = self.next.max(self.mark.entry + 1);
+        let first_not_in_base = self.next.max(self.position.entry + 1);
         if number > first_not_in_base && self.hole.is_none() {
             self.hole = Some((first_not_in_base, reason()));
         }
@@ -286,7 +290,7 @@ impl LogScanner {
             segment.last = entry.number;
             segment.end = (offset + entry.size()) as u64;
         }
-        if entry.number <= self.mark.entry {
+        if entry.number <= self.position.entry {
             return Ok(());
         }
         let malformed = |_| OpenError::Malformed { entry: entry.number };
@@ -327,7 +331,7 @@ impl LogScanner {
     fn lost_end(&self) -> Option<(u64, u64)> {
         let (first, _) = self.hole.as_ref()?;
         let last = if self.is_hole_damage { u64::MAX } else { self.scan.proven.max(self.next - 1) };
-        let term = self.term.max(self.mark.term).max(self.scan.ballot.term);
+        let term = self.term.max(self.position.term).max(self.scan.ballot.term);
         (self.is_hole_damage || *first <= self.scan.proven).then_some((term, last))
     }
 
@@ -335,12 +339,12 @@ impl LogScanner {
         // Compute `lost_end` before checking whether the log ends earlier than the database. For a cluster
         // member that is normal after it has copied another board's database.
         self.scan.lost_end = self.lost_end();
-        if self.next <= self.mark.entry && self.hole.is_none() {
+        if self.next <= self.position.entry && self.hole.is_none() {
             let found = self.next - 1;
-            let mark = self.mark.entry;
+            let position = self.position.entry;
             self.hole = Some((
-                mark + 1,
-                format!("the log ends at entry {found}, the base says that entry {mark} had been synced"),
+                position + 1,
+                format!("the log ends at entry {found}, the base says that entry {position} had been synced"),
             ));
             self.is_hole_damage = true;
         }

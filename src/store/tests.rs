@@ -341,7 +341,10 @@ fn a_crash_at_any_operation_loses_nothing_that_was_answered() {
     let (disk, base) = new_disk();
     work(&disk, &base, 36, &mut Known::default());
     let operations = disk.operations();
-    assert!(base.mark().unwrap().is_some_and(|mark| mark.epoch >= Epoch(6)), "a whole fold is among them");
+    assert!(
+        base.position().unwrap().is_some_and(|position| position.epoch >= Epoch(6)),
+        "a whole fold is among them"
+    );
     let first_segment = "log-0000000000000002";
     assert!(!disk.names().iter().any(|name| name == first_segment), "and a segment's release");
     for operation in 0..operations {

@@ -40,8 +40,8 @@ pub struct Store<D: LogDirectory, B: BaseWriter> {
     /// frame.
     synced: LogPosition,
     /// The log position up to which entries have been folded into the LMDB base.
-    mark: LogPosition,
-    /// Bytes of the entries between `mark` and `synced`.
+    position: LogPosition,
+    /// Bytes of the entries between `position` and `synced`.
     unfolded_bytes: u64,
     /// The changes that are in the log but not yet in the LMDB base, kept in memory for the next fold.
     unfolded: UnfoldedChanges,
@@ -77,10 +77,10 @@ struct PendingWrite {
 pub struct ReplicatedLog {
     pub ballot: TermAndVote,
     /// The log position up to which entries have been folded into the LMDB base.
-    pub mark: LogPosition,
-    /// The hash of the database at `mark`, from [`Store::digest`].
+    pub position: LogPosition,
+    /// The hash of the database at `position`, from [`Store::digest`].
     pub digest: Option<u64>,
-    /// Every entry after `mark`.
+    /// Every entry after `position`.
     pub entries: Vec<ReplicatedEntry>,
     /// The number of the last entry in `entries` that an earlier process [noted](Store::note_committed) as
     /// committed; 0 if there is none.
@@ -146,13 +146,13 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
             UnfoldedChanges::Shared(entries) => entries.iter().map(|(_, entry)| entry.clone()).collect(),
         };
         let is_here = |note: &CommitNote| {
-            let found = self.mark_at(note.entry);
+            let found = self.position_at(note.entry);
             found.entry == note.entry && found.term == note.term
         };
         let is_log_lost = self.manifest.is_log_lost == Some(true);
         ReplicatedLog {
             ballot: self.log.ballot(),
-            mark: self.mark.clone(),
+            position: self.position.clone(),
             digest: self.digest(),
             entries,
             committed: self.commit_note.filter(is_here).map_or(0, |note| note.entry),
@@ -165,7 +165,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
     /// board, and while the database also holds values from after its recorded position.
     pub fn digest(&self) -> Option<u64> {
         let is_shared = matches!(self.unfolded, UnfoldedChanges::Shared(_));
-        (is_shared && self.mark.later.is_none()).then(|| self.base.digest())
+        (is_shared && self.position.later.is_none()).then(|| self.base.digest())
     }
 
     /// Passes to `replay` the puts and deletes of a replicated log that the database lacks, in order, up to
@@ -175,21 +175,24 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
         let UnfoldedChanges::Shared(entries) = &self.unfolded else {
             unreachable!("a board alone has heard everything when its store was opened")
         };
-        for (_, entry) in entries.iter().take_while(|(mark, _)| mark.entry <= last) {
+        for (_, entry) in entries.iter().take_while(|(position, _)| position.entry <= last) {
             let shown = entry.content().and_then(|content| content.visit(&mut *replay));
             assert!(shown.is_ok(), "an entry is understood before it comes into the log");
         }
-        self.recovered(self.mark_at(last), 0)
+        self.recovered(self.position_at(last), 0)
     }
 
     /// The `LogPosition` that the database gets if it is folded up to the entry `last`, or to the end
     /// of the log if that is earlier.
-    fn mark_at(&self, last: u64) -> &LogPosition {
+    fn position_at(&self, last: u64) -> &LogPosition {
         match &self.unfolded {
             UnfoldedChanges::Alone(_) => &self.synced,
             UnfoldedChanges::Shared(entries) => {
-                let behind = entries.partition_point(|(mark, _)| mark.entry <= last);
-                behind.checked_sub(1).and_then(|at| entries.get(at)).map_or(&self.mark, |(mark, _)| mark)
+                let behind = entries.partition_point(|(position, _)| position.entry <= last);
+                behind
+                    .checked_sub(1)
+                    .and_then(|at| entries.get(at))
+                    .map_or(&self.position, |(position, _)| position)
             }
         }
     }
@@ -229,14 +232,14 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
 
     /// Whether a fold has completed at or after the entry `up_to`, and no fold is running.
     pub fn is_folded(&self, up_to: u64) -> bool {
-        self.fold.is_none() && up_to <= self.mark.entry
+        self.fold.is_none() && up_to <= self.position.entry
     }
 
     /// Copies the changes that are in the log but not yet in the database. `None` for a replicated log, whose
     /// end may be uncommitted.
     pub fn pending_fold(&self) -> Option<PendingFold> {
         let UnfoldedChanges::Alone(changes) = &self.unfolded else { return None };
-        Some(PendingFold { mark: self.synced.clone(), groups: changes.newest(self.fold.as_ref()) })
+        Some(PendingFold { position: self.synced.clone(), groups: changes.newest(self.fold.as_ref()) })
     }
 
     pub fn status(&self) -> StoreStatus {
@@ -247,7 +250,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
             spares: self.log.spare_count(),
             log_bytes: self.unfolded_bytes,
             epoch: self.synced.epoch,
-            folded: self.mark.epoch,
+            folded: self.position.epoch,
             write_blocked: self.write_blocked.clone(),
             degraded: self.manifest.degraded.clone(),
             damaged: self.manifest.damaged.clone(),
@@ -273,7 +276,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
 
     /// Notes for the next start that the synced entries up to `last` are committed. Does not sync.
     pub fn note_committed(&mut self, last: u64) {
-        let LogPosition { term, entry, .. } = *self.mark_at(last);
+        let LogPosition { term, entry, .. } = *self.position_at(last);
         let _a_start_does_without = CommitNote { term, entry }.write(&mut self.log.disk);
     }
 
@@ -302,7 +305,8 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
         let mut manifest = self.manifest.clone();
         match self.unfolded {
             UnfoldedChanges::Alone(_) => {
-                manifest.stopped = Some(CleanStop::new(&self.synced, self.mark.entry, self.base.digest()));
+                manifest.stopped =
+                    Some(CleanStop::new(&self.synced, self.position.entry, self.base.digest()));
             }
             UnfoldedChanges::Shared(_) => manifest.shared_end = Some(self.shared_end()),
         }
@@ -312,7 +316,8 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
     fn shared_end(&self) -> MemberLogEnd {
         // After a failed write, count the log only up to the entry that the write follows: later entries may
         // or may not have been replaced.
-        let last = if self.write_blocked.is_some() { self.mark_at(self.kept.follows) } else { &self.synced };
+        let last =
+            if self.write_blocked.is_some() { self.position_at(self.kept.follows) } else { &self.synced };
         let segment = self.log.segment_numbers().into_iter().max().unwrap_or(0);
         MemberLogEnd { term: last.term, entry: last.entry, ballot: self.log.ballot(), segment }
     }
@@ -441,11 +446,11 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
     /// Drops the entries after `last` from the in-memory copy of a replicated log.
     fn truncate(&mut self, last: u64) {
         let UnfoldedChanges::Shared(entries) = &mut self.unfolded else { return };
-        while let Some((_, entry)) = entries.pop_back_if(|(mark, _)| last < mark.entry) {
+        while let Some((_, entry)) = entries.pop_back_if(|(position, _)| last < position.entry) {
             self.unfolded_bytes -= entry.size();
         }
-        self.synced = entries.back().map_or(&self.mark, |(mark, _)| mark).clone();
-        let folded = self.fold.as_ref().map_or(self.mark.entry, |fold| fold.target.entry);
+        self.synced = entries.back().map_or(&self.position, |(position, _)| position).clone();
+        let folded = self.fold.as_ref().map_or(self.position.entry, |fold| fold.target.entry);
         assert!(folded <= self.synced.entry, "what is folded was committed, and is never cut off");
     }
 
@@ -468,7 +473,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
     }
 
     fn fold(&mut self, last: u64) -> StoreEvent {
-        if self.fold.is_none() && self.mark_at(last).entry == self.mark.entry {
+        if self.fold.is_none() && self.position_at(last).entry == self.position.entry {
             return self.folded(true, None);
         }
         if !self.base.prepare(AUDIT_BYTES) {
@@ -485,23 +490,25 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
         };
         let is_shared = matches!(self.unfolded, UnfoldedChanges::Shared(_));
         if is_shared {
-            fold.target.later = self.mark.later.filter(|later| *later > fold.target.entry);
-            self.mark.later = self.mark.later.max(Some(fold.target.entry));
+            fold.target.later = self.position.later.filter(|later| *later > fold.target.entry);
+            self.position.later = self.position.later.max(Some(fold.target.entry));
         }
 
-        match fold.step(&mut self.base, self.limits.fold_keys, is_shared.then_some(&self.mark)) {
+        match fold.step(&mut self.base, self.limits.fold_keys, is_shared.then_some(&self.position)) {
             Ok(false) => {
                 self.fold = Some(fold);
                 self.folded(false, None)
             }
             Ok(true) => {
-                self.mark = fold.target;
+                self.position = fold.target;
                 self.unfolded_bytes -= fold.bytes;
                 if let UnfoldedChanges::Shared(entries) = &mut self.unfolded {
-                    entries.drain(..entries.partition_point(|(mark, _)| mark.entry <= self.mark.entry));
+                    entries.drain(
+                        ..entries.partition_point(|(position, _)| position.entry <= self.position.entry),
+                    );
                 }
                 self.is_verified = false;
-                self.log.release(self.mark.entry);
+                self.log.release(self.position.entry);
                 self.folded(true, None)
             }
             Err(error) => {
@@ -516,7 +523,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
     }
 
     fn begin_fold(&mut self, last: u64) -> FoldChanges {
-        let target = self.mark_at(last).clone();
+        let target = self.position_at(last).clone();
         match &mut self.unfolded {
             UnfoldedChanges::Alone(changes) => {
                 FoldChanges::new(target, self.unfolded_bytes, std::mem::take(changes))
@@ -524,7 +531,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
             UnfoldedChanges::Shared(entries) => {
                 let mut changes = PendingChanges::default();
                 let mut bytes = 0;
-                for (_, entry) in entries.iter().take_while(|(mark, _)| mark.entry <= target.entry) {
+                for (_, entry) in entries.iter().take_while(|(position, _)| position.entry <= target.entry) {
                     changes.take(entry, None::<&B>);
                     bytes += entry.size();
                 }
@@ -536,14 +543,14 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
     fn folded(&self, complete: bool, damage: Option<String>) -> StoreEvent {
         let log = self.limits.fill(self.unfolded_bytes);
         let digest = if complete { self.digest() } else { None };
-        StoreEvent::Folded { epoch: self.mark.epoch, complete, log, damage, digest }
+        StoreEvent::Folded { epoch: self.position.epoch, complete, log, damage, digest }
     }
 
     /// Verifies that a start could read the log now. Nothing else reads the log while the node runs, and the
     /// operator should learn of a failing disk early.
     fn find_damage(&mut self) -> Option<String> {
         let numbers = self.log.segment_numbers();
-        match scan(&mut self.log.disk, &numbers, Some(self.mark.clone()), &mut |_, _, _| Ok(())) {
+        match scan(&mut self.log.disk, &numbers, Some(self.position.clone()), &mut |_, _, _| Ok(())) {
             Ok(LogScan { lost: Some(lost), .. }) => Some(lost.text),
             Ok(LogScan { last, .. }) if last.entry < self.synced.entry => {
                 Some(format!("entry {} is damaged", last.entry + 1))

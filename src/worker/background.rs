@@ -72,15 +72,15 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.epochs.mark_dirty(now);
         delayed.delete(timer, &mut self.epochs);
         let has_left = self.connectors.phase().has_left();
-        let mark = if has_left { None } else { delayed.mark() };
+        let tag = if has_left { None } else { delayed.tag() };
         let message =
             if has_left { relayed_timer(timer, &delayed) } else { join(delayed.target, delayed.envelope) };
         let group = timer.group();
         let to = message.target.key_group();
         self.epochs.add_dirty(credit_of(&message) as usize);
-        if let Some(mark) = mark {
+        if let Some(tag) = tag {
             let arrival = self.storage.next_arrival(to);
-            self.instances.enqueue_timer(now, message, arrival, mark);
+            self.instances.enqueue_timer(now, message, arrival, tag);
             self.journal.fired(to, arrival);
         } else if self.send(now, group, message).is_here && !has_left {
             self.journal.fired(to, self.storage.arrivals()[to.index()]);

@@ -632,7 +632,7 @@ impl DelayedMessage {
 
     /// If this is a timer that its target set for itself with a token, returns the token's hash, by which it
     /// can still be cancelled in the mailbox.
-    pub(crate) fn mark(&self) -> Option<TimerCancellationTag> {
+    pub(crate) fn tag(&self) -> Option<TimerCancellationTag> {
         let token = self.token.as_deref()?;
         (self.envelope.caller.as_ref() == Some(&self.target)).then(|| TimerCancellationTag::from_token(token))
     }

@@ -573,7 +573,7 @@ fn first_envelope<'m>(
         return Err(InvocationOutcome::Failed(error.into()));
     }
     let Some(waiting) = mailbox.in_memory().next() else { return Err(InvocationOutcome::NothingWaits) };
-    if mailbox.first_mark() == Some(TimerCancellationTag::Cancelled) {
+    if mailbox.first_tag() == Some(TimerCancellationTag::Cancelled) {
         return Err(InvocationOutcome::Cancelled);
     }
     Ok(&waiting.envelope)

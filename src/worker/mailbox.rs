@@ -22,7 +22,7 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Key, KeyKind, address_prefix};
 use fogfun_core::state::value::{
-    TimerCancellationTag, decode_closed_window, decode_envelope, encode_marked_envelope,
+    TimerCancellationTag, decode_closed_window, decode_envelope, encode_tagged_envelope,
 };
 use fogfun_core::value::Address;
 pub(crate) use message::WaitingMessage;
@@ -117,7 +117,7 @@ impl Mailbox {
         let may_follow = move |it: &&WaitingMessage| {
             !is_alone
                 && !it.is_operator_call()
-                && self.timers.mark_of(it.arrival).is_none()
+                && self.timers.tag_of(it.arrival).is_none()
                 && is_window(it) == is_of_windows
         };
         first.into_iter().chain(self.in_memory().skip(1).take_while(may_follow))
@@ -131,12 +131,12 @@ impl Mailbox {
     /// If the message that [`first`](Self::first) returned is a timer that the address set for itself with a
     /// token, returns the token's hash or `Cancelled`. A window that is handled already is `Cancelled` too.
     #[inline]
-    pub(crate) fn first_mark(&self) -> Option<TimerCancellationTag> {
+    pub(crate) fn first_tag(&self) -> Option<TimerCancellationTag> {
         let first = self.leading().front()?;
         if self.windows.as_ref().is_some_and(|windows| windows.is_handled(first)) {
             return Some(TimerCancellationTag::Cancelled);
         }
-        self.timers.mark_of(first.arrival)
+        self.timers.tag_of(first.arrival)
     }
 
     /// The arrival number of the key that must be deleted when the first message is removed. There is none if
@@ -168,12 +168,12 @@ impl Mailbox {
     }
 
     /// Called at startup for each closed window and each tombstone in the log or the base.
-    pub(crate) fn recover_window(&mut self, arrival: u64, mark: Option<TimerCancellationTag>) {
-        self.change_windows(|windows| windows.recover(arrival, mark));
+    pub(crate) fn recover_window(&mut self, arrival: u64, tag: Option<TimerCancellationTag>) {
+        self.change_windows(|windows| windows.recover(arrival, tag));
     }
 
-    pub(crate) fn mark_timer(&mut self, arrival: u64, mark: TimerCancellationTag) {
-        self.timers.mark(arrival, mark);
+    pub(crate) fn tag_timer(&mut self, arrival: u64, tag: TimerCancellationTag) {
+        self.timers.tag(arrival, tag);
     }
 
     pub(crate) fn has_timers(&self) -> bool {
@@ -181,13 +181,13 @@ impl Mailbox {
     }
 
     /// The token hashes of the address's own timers that wait in this mailbox and are not cancelled.
-    pub(crate) fn timer_marks(&self) -> impl Iterator<Item = TimerCancellationTag> {
-        self.timers.marks().filter(|mark| *mark != TimerCancellationTag::Cancelled)
+    pub(crate) fn timer_tags(&self) -> impl Iterator<Item = TimerCancellationTag> {
+        self.timers.tags().filter(|tag| *tag != TimerCancellationTag::Cancelled)
     }
 
-    /// The arrival numbers of the timers that have one of these marks.
-    pub(crate) fn find_timers(&self, marks: &BTreeSet<TimerCancellationTag>) -> impl Iterator<Item = u64> {
-        self.timers.find(marks)
+    /// The arrival numbers of the timers that have one of these tags.
+    pub(crate) fn find_timers(&self, tags: &BTreeSet<TimerCancellationTag>) -> impl Iterator<Item = u64> {
+        self.timers.find(tags)
     }
 
     /// Returns a copy of a message, from memory or from the base.
@@ -211,7 +211,7 @@ impl Mailbox {
 
     /// Cancels a timer that [`read`](Self::read) returned.
     pub(crate) fn cancel_timer(&mut self, timer: WaitingMessage) {
-        self.timers.mark(timer.arrival, TimerCancellationTag::Cancelled);
+        self.timers.tag(timer.arrival, TimerCancellationTag::Cancelled);
         if timer.persisted != Epoch(0) {
             self.timers.rewrite(timer.arrival, timer.envelope);
         }
@@ -219,7 +219,7 @@ impl Mailbox {
 
     /// Whether a message is a cancelled timer or a withdrawn request, which only keeps its place.
     pub(crate) fn is_cancelled(&self, arrival: u64) -> bool {
-        self.timers.mark_of(arrival) == Some(TimerCancellationTag::Cancelled)
+        self.timers.tag_of(arrival) == Some(TimerCancellationTag::Cancelled)
     }
 
     /// Makes the current attempt at a message its last one, even if the node restarts.
@@ -288,8 +288,8 @@ impl Mailbox {
     /// writes the timers that this epoch has cancelled, and its tombstones.
     pub(crate) fn cut(&mut self, address: &Address, epoch: Epoch, frame: &mut FrameBuilder) -> bool {
         for (arrival, envelope) in self.timers.take_rewrites() {
-            let mark = Some(TimerCancellationTag::Cancelled);
-            frame.put(&key_of(address, arrival), |out| encode_marked_envelope(&envelope, mark, out));
+            let tag = Some(TimerCancellationTag::Cancelled);
+            frame.put(&key_of(address, arrival), |out| encode_tagged_envelope(&envelope, tag, out));
         }
         if let Some(windows) = &mut self.windows {
             windows.cut(|arrival| key_of(address, arrival), frame);
@@ -432,7 +432,7 @@ impl Mailbox {
 
     /// The number of messages that the function will still get, which is the number that an operator sees.
     pub(crate) fn waiting_count(&self) -> u64 {
-        let cancelled = self.timers.marks().filter(|mark| *mark == TimerCancellationTag::Cancelled).count();
+        let cancelled = self.timers.tags().filter(|tag| *tag == TimerCancellationTag::Cancelled).count();
         self.count().saturating_sub(cancelled as u64)
     }
 
@@ -628,8 +628,8 @@ fn put(
     epoch: Epoch,
     frame: &mut FrameBuilder,
 ) {
-    let mark = timers.stored_mark_of(waiting.arrival);
-    frame.put(&key_of(address, waiting.arrival), |out| encode_marked_envelope(&waiting.envelope, mark, out));
+    let tag = timers.stored_tag_of(waiting.arrival);
+    frame.put(&key_of(address, waiting.arrival), |out| encode_tagged_envelope(&waiting.envelope, tag, out));
     waiting.persisted = epoch;
 }
 

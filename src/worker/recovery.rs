@@ -15,7 +15,7 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, KeyKind, address_of, group_of, kind_prefix};
 use fogfun_core::state::migration::{FORMER_NAMES_KEY, MIGRATION_KEY};
 use fogfun_core::state::value::{
-    decode_closed_window, decode_counter, decode_envelope, decode_operation, decode_timer_mark, decode_unsent,
+    decode_closed_window, decode_counter, decode_envelope, decode_operation, decode_timer_tag, decode_unsent,
 };
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
@@ -327,13 +327,13 @@ impl RemainingWork {
 
 /// Tells a mailbox if one of its stored messages is a closed window or a timer of its own.
 fn note_timer_or_window(instances: &mut Instances, address: &Address, arrival: u64, value: &[u8]) {
-    let mark = decode_timer_mark(value);
+    let tag = decode_timer_tag(value);
     if decode_closed_window(value).is_some() {
         let index = instances.find_or_insert(address);
-        instances.at(index).mailbox.recover_window(arrival, mark);
-    } else if let Some(mark) = mark {
+        instances.at(index).mailbox.recover_window(arrival, tag);
+    } else if let Some(tag) = tag {
         let index = instances.find_or_insert(address);
-        instances.mark_timer(index, arrival, mark);
+        instances.tag_timer(index, arrival, tag);
     }
 }
 

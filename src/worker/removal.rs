@@ -69,7 +69,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let mut count = names.len() + timers.len();
         if let Some(index) = self.instances.find(address) {
             let mailbox = &self.instances.at(index).mailbox;
-            let fired: Vec<u64> = mailbox.find_timers(&mailbox.timer_marks().collect()).collect();
+            let fired: Vec<u64> = mailbox.find_timers(&mailbox.timer_tags().collect()).collect();
             count += fired.len();
             for arrival in fired {
                 self.withdraw(now, index, arrival)?;

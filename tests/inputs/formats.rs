@@ -134,7 +134,7 @@ fn a_snapshot_of_version_1_is_read_as_ever() {
         std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v1.snapshot")).unwrap();
     let mut input = &bytes[..];
     let incoming = IncomingSnapshot::open(&mut input).unwrap();
-    assert_eq!((incoming.head.identity, incoming.mark.entry), (0x08d5_97ac_0905_cd10, 2));
+    assert_eq!((incoming.head.identity, incoming.position.entry), (0x08d5_97ac_0905_cd10, 2));
     let mut ids = Vec::new();
     let mut take = |_: &[u8], part: &BaseChunk| {
         let mut rest = &part.records[..];

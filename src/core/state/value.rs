@@ -7,7 +7,7 @@
 //! Counter         uint
 //! State           [0 type name, 1 bytes, 2 expiry time or null, 3 unknown fields]
 //! Mailbox         [0 caller, 1 type name, 2 bytes or null if absent, 3 headers or null, 4 unknown fields,
-//!                  5 mark of a timer, if it has one]
+//!                  5 tag of a timer, if it has one]
 //! Unsent          [0 target, 1 message as under Mailbox]
 //! Delayed         [0 target, 1 message as under Mailbox, 2 token or null]
 //! AsyncOperation  [0 operation, 1 its request as a message under Mailbox]
@@ -129,25 +129,25 @@ pub fn decode_envelope(bytes: &[u8]) -> Option<Envelope> {
     minicbor::decode::<EnvelopeOnDisk<'_>>(bytes).ok()?.into_envelope()
 }
 
-pub fn encode_marked_envelope(letter: &Envelope, mark: Option<TimerCancellationTag>, out: &mut Vec<u8>) {
-    let timer_mark = mark.map(|mark| match mark {
+pub fn encode_tagged_envelope(letter: &Envelope, tag: Option<TimerCancellationTag>, out: &mut Vec<u8>) {
+    let timer_tag = tag.map(|tag| match tag {
         TimerCancellationTag::Token(hash) => hash.get(),
         TimerCancellationTag::Cancelled => 0,
     });
-    encode(&EnvelopeOnDisk { timer_mark, ..letter.into() }, out);
+    encode(&EnvelopeOnDisk { timer_tag, ..letter.into() }, out);
 }
 
 /// Returns the `TimerCancellationTag` of an encoded mailbox message, which it has only if it is a cancellable
 /// timer.
-pub fn decode_timer_mark(bytes: &[u8]) -> Option<TimerCancellationTag> {
+pub fn decode_timer_tag(bytes: &[u8]) -> Option<TimerCancellationTag> {
     // Fast path, because recovery calls this for every waiting message: most messages have too few fields to
-    // contain a timer mark, and need no decoding.
+    // contain a timer tag, and need no decoding.
     let fields = minicbor::Decoder::new(bytes).array().ok()??;
-    if fields <= TIMER_MARK_FIELD {
+    if fields <= TIMER_TAG_FIELD {
         return None;
     }
-    let mark = minicbor::decode::<EnvelopeOnDisk<'_>>(bytes).ok()?.timer_mark?;
-    Some(NonZeroU64::new(mark).map_or(TimerCancellationTag::Cancelled, TimerCancellationTag::Token))
+    let tag = minicbor::decode::<EnvelopeOnDisk<'_>>(bytes).ok()?.timer_tag?;
+    Some(NonZeroU64::new(tag).map_or(TimerCancellationTag::Cancelled, TimerCancellationTag::Token))
 }
 
 /// Decodes a mailbox message only if it is a closed time window. Recovery calls this for every message.
@@ -335,10 +335,10 @@ struct EnvelopeOnDisk<'a> {
     #[cbor(b(4), with = "minicbor::bytes")]
     unknown_fields: Option<&'a [u8]>,
     #[n(5)]
-    timer_mark: Option<u64>,
+    timer_tag: Option<u64>,
 }
 
-const TIMER_MARK_FIELD: u64 = 5;
+const TIMER_TAG_FIELD: u64 = 5;
 
 impl<'a> From<&'a Envelope> for EnvelopeOnDisk<'a> {
     fn from(letter: &'a Envelope) -> Self {
@@ -351,7 +351,7 @@ impl<'a> From<&'a Envelope> for EnvelopeOnDisk<'a> {
                 .as_ref()
                 .map(|headers| headers.iter().map(|(name, value)| HeaderOnDisk { name, value }).collect()),
             unknown_fields: unknown_on_disk(&letter.value.unknown_fields),
-            timer_mark: None,
+            timer_tag: None,
         }
     }
 }
@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mark_of_a_timer_is_an_appended_field() {
+    fn the_tag_of_a_timer_is_an_appended_field() {
         let letter = Envelope { caller: None, value: TypedValue::new("a/b", &b"v"[..]), headers: None };
         let golden: [(_, &[u8]); 3] = [
             (None, b"\x83\xF6\x63a/b\x41v"),
@@ -501,11 +501,11 @@ mod tests {
                 b"\x86\xF6\x63a/b\x41v\xF6\xF6\x1B\xE6\xC6\x32\xB6\x1E\x96\x4E\x1F",
             ),
         ];
-        for (mark, bytes) in golden {
+        for (tag, bytes) in golden {
             let mut out = Vec::new();
-            encode_marked_envelope(&letter, mark, &mut out);
+            encode_tagged_envelope(&letter, tag, &mut out);
             assert_eq!(out, bytes);
-            assert_eq!(decode_timer_mark(bytes), mark);
+            assert_eq!(decode_timer_tag(bytes), tag);
             assert_eq!(decode_envelope(bytes).unwrap(), letter);
         }
     }
@@ -538,7 +538,7 @@ mod tests {
         #[test]
         fn any_bytes_are_a_value_or_nothing(bytes: Vec<u8>) {
             let _ = (decode_envelope(&bytes), decode_unsent(&bytes), decode_delayed(&bytes));
-            let _ = (decode_operation(&bytes), decode_timer_mark(&bytes));
+            let _ = (decode_operation(&bytes), decode_timer_tag(&bytes));
             let _ = (decode_dead_letter(&bytes), decode_state(&bytes), decode_counter(&bytes));
         }
     }

@@ -204,7 +204,7 @@ impl SharedDatabase {
         if let PageCheckState::UnderWay { unchecked, used: all } = &mut *locked(&self.checks.survey) {
             unchecked.retain(|other| *other != group);
             for page in used {
-                mark(all, page);
+                position(all, page);
             }
         }
         tally.bytes()
@@ -301,9 +301,9 @@ impl SharedDatabase {
         }
         let free = walk.free_pages(&roots)?;
         for page in walk.used {
-            mark(used, page);
+            position(used, page);
         }
-        let taken = free.into_iter().find(|page| mark(used, *page));
+        let taken = free.into_iter().find(|page| position(used, *page));
         taken.map_or(Ok(()), |page| Err(CheckError::PageInUse(page)))
     }
 
@@ -329,7 +329,7 @@ impl SharedDatabase {
 }
 
 /// Sets the flag of `page`, and returns whether it was set already.
-fn mark(pages: &mut Vec<bool>, page: usize) -> bool {
+fn position(pages: &mut Vec<bool>, page: usize) -> bool {
     pages.resize(pages.len().max(page + 1), false);
     std::mem::replace(&mut pages[page], true)
 }

@@ -15,13 +15,13 @@ use fogfun_store::audit::{CheckError, GroupChecksums, seal};
 use heed::{RoTxn, RwTxn};
 
 use super::pages::KeyRange;
-use super::{MARK, SharedDatabase, check_error};
+use super::{POSITION_KEY, SharedDatabase, check_error};
 
 impl SharedDatabase {
     /// Records and returns whether `meta` holds changes that were diverted there from a damaged `values`
     /// tree. If it holds none, readers skip the lookup in `meta`.
     pub(super) fn note_diverted(&self, transaction: &RoTxn<'_>) -> heed::Result<bool> {
-        let is_any = self.meta.first(transaction)?.is_some_and(|(key, _)| key < MARK);
+        let is_any = self.meta.first(transaction)?.is_some_and(|(key, _)| key < POSITION_KEY);
         self.is_frozen.store(is_any, Ordering::SeqCst);
         Ok(is_any)
     }
@@ -88,7 +88,7 @@ impl SharedDatabase {
             return of_tree(visit);
         }
 
-        let range = (Bound::Included(keys.from), Bound::Excluded(keys.until.unwrap_or(MARK)));
+        let range = (Bound::Included(keys.from), Bound::Excluded(keys.until.unwrap_or(POSITION_KEY)));
         let mut diverted = self.meta.range(transaction, &range).map_err(check_error)?.peekable();
         let mut flow = ControlFlow::Continue(());
         of_tree(&mut |key, sealed| {

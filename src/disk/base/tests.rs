@@ -48,7 +48,7 @@ fn assert_whole(directory: &Path, digest: u64) {
         ControlFlow::Continue(())
     };
     reader.seek(&[], &mut see).unwrap();
-    assert_eq!((count, base.mark().unwrap()), (300, Some(LogPosition::default())));
+    assert_eq!((count, base.position().unwrap()), (300, Some(LogPosition::default())));
     assert!(!reader.meta(SUMS).unwrap().is_empty());
 }
 

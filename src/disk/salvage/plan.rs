@@ -25,7 +25,7 @@ use super::tree::{
 use crate::page::{MetaPage, PageKind};
 
 pub(super) struct SalvagePlan {
-    pub(super) mark: LogPosition,
+    pub(super) position: LogPosition,
     /// Whether the file has the key groups' hash sums of any commit from which the log can continue. If not,
     /// no key group can be proven intact.
     pub(super) has_record: bool,
@@ -64,20 +64,20 @@ impl SalvagePlan {
     ) -> Result<Option<Self>, OpenError> {
         let headers = pages.headers();
         let newest = ReadableCommit::read(pages, headers.first());
-        if let ([new, old], Some(CommitMetadata { mark, sums })) = (&headers[..], &newest.meta.record)
+        if let ([new, old], Some(CommitMetadata { position, sums })) = (&headers[..], &newest.meta.record)
             && newest.is_whole
             && new.commit - old.commit == 1
             && sums.is_none_or(|sums| {
                 sums == add_up(newest.values.leaves.iter().chain(&newest.meta.tree.leaves))
             })
-            && log.end_from(mark)?.is_some()
+            && log.end_from(position)?.is_some()
         {
             return Ok(None);
         }
 
         let found = FileScan::search(pages, &headers, newest);
-        let latest = found.records.first().map(|record| record.mark.clone()).unwrap_or_default();
-        let needed = found.newest.meta.record.as_ref().map_or(0, |record| record.mark.entry);
+        let latest = found.records.first().map(|record| record.position.clone()).unwrap_or_default();
+        let needed = found.newest.meta.record.as_ref().map_or(0, |record| record.position.entry);
 
         // Among the records that the log continues far enough, choose the one that proves most key groups.
         let mut best: Option<(LogPosition, Vec<Option<VerifiedSource>>)> = None;
@@ -85,22 +85,22 @@ impl SalvagePlan {
         for record in found.records.iter().cloned().chain(found.stand_ins(log, &latest)?) {
             let proofs = found.prove(&record);
             if best.as_ref().is_none_or(|(_, best)| count(best) < count(&proofs))
-                && log.end_from(&record.mark)?.is_some_and(|end| end >= needed)
+                && log.end_from(&record.position)?.is_some_and(|end| end >= needed)
             {
-                best = Some((record.mark, proofs));
+                best = Some((record.position, proofs));
             }
         }
 
         let has_record = best.is_some();
-        let (mut mark, proofs) = match best {
+        let (mut position, proofs) = match best {
             Some(best) => best,
             None => {
                 let entry = log.beginning()?.unwrap_or(latest.entry);
-                (log.mark_at(entry, &latest)?, vec![None; KEY_GROUPS.into()])
+                (log.position_at(entry, &latest)?, vec![None; KEY_GROUPS.into()])
             }
         };
-        mark.members = latest.members;
-        Ok(Some(Self { mark, has_record, proofs, found }))
+        position.members = latest.members;
+        Ok(Some(Self { position, has_record, proofs, found }))
     }
 
     pub(super) fn hidden(&self) -> &DivertedKeys {
@@ -169,9 +169,9 @@ impl FileScan {
         // Keep a stray record (a log position and sums, found by scanning all pages) only if its page is in
         // use, or its position is above the lowest one found. Others may stem from a restore, whose commits
         // share one position and each hold only a part of the state.
-        let lowest = strays.iter().map(|(_, record)| record.mark.entry).min().unwrap_or(0);
+        let lowest = strays.iter().map(|(_, record)| record.position.entry).min().unwrap_or(0);
         strays.retain(|(page, record)| {
-            record.sums.is_some() && (newest.uses(*page) == Some(true) || record.mark.entry > lowest)
+            record.sums.is_some() && (newest.uses(*page) == Some(true) || record.position.entry > lowest)
         });
 
         let named: Vec<DatabaseRoots> =
@@ -184,7 +184,7 @@ impl FileScan {
         let mut records: Vec<CommitMetadata> = newest.meta.record.iter().cloned().collect();
         records.extend(older.filter(|record| record.sums.is_some()));
         records.extend(strays.into_iter().map(|(_, record)| record));
-        records.sort_by_key(|record| std::cmp::Reverse(record.mark.entry));
+        records.sort_by_key(|record| std::cmp::Reverse(record.position.entry));
 
         let in_use: Vec<LeafSummary> =
             leaves.iter().filter(|leaf| newest.uses(leaf.page) == Some(true)).cloned().collect();
@@ -214,10 +214,11 @@ impl FileScan {
             && let Some((_, sums)) = self.views.iter().find(|(_, sums)| digest(sums) == at_stop)
             && log.end_from(&LogPosition { entry, ..LogPosition::default() })?.is_some()
         {
-            records.push(CommitMetadata { mark: log.mark_at(entry, latest)?, sums: Some(*sums) });
+            records.push(CommitMetadata { position: log.position_at(entry, latest)?, sums: Some(*sums) });
         }
         records.extend(
-            log.is_complete().then(|| CommitMetadata { mark: LogPosition::default(), sums: Some(NO_SUMS) }),
+            log.is_complete()
+                .then(|| CommitMetadata { position: LogPosition::default(), sums: Some(NO_SUMS) }),
         );
         Ok(records)
     }

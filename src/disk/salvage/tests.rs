@@ -99,7 +99,7 @@ impl History {
         let mut base = SimBase::new(&disk);
         let mut list = Vec::new();
         salvage.copy(&mut base, &mut list).unwrap();
-        base.apply(&mut std::iter::empty(), Some(salvage.mark())).unwrap();
+        base.apply(&mut std::iter::empty(), Some(salvage.position())).unwrap();
         let values = replayed(disk, base.clone(), base.values());
         let doubtful: Vec<u16> = salvage.doubtful_groups().collect();
         let keys: BTreeSet<_> = self.model.keys().chain(values.keys()).collect();

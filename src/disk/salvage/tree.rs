@@ -8,7 +8,7 @@ use fogfun_store::LogPosition;
 use fogfun_store::audit::{unseal, weight};
 
 use super::pages::{Entries, IntactEntries, LoadedPage, PageReader, is_delete};
-use crate::base::decode_mark;
+use crate::base::decode_position;
 use crate::page::{DatabaseRecord, LeafValue, MetaPage, PageEntry, PageKind, database_name, free_pages};
 
 /// For each key group, the sum of its entries' hashes.
@@ -51,7 +51,7 @@ pub(super) struct SalvagedMetadata {
 /// entry hashes.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct CommitMetadata {
-    pub(super) mark: LogPosition,
+    pub(super) position: LogPosition,
     /// Each key group's sum of entry hashes; `None` in a database of format 1, which stores none.
     pub(super) sums: Option<GroupSums>,
 }
@@ -145,9 +145,9 @@ impl SalvagedMetadata {
             // page of `values`.
             return Self::default();
         }
-        let is_complete = tree.is_whole || (own.contains_key(MARK) && own.contains_key(SUMS));
+        let is_complete = tree.is_whole || (own.contains_key(POSITION_KEY) && own.contains_key(SUMS));
         let empty = CommitMetadata {
-            mark: LogPosition::default(),
+            position: LogPosition::default(),
             sums: roots.values.root.is_none().then_some(NO_SUMS),
         };
         let record = if roots.meta.root.is_none() { Some(empty) } else { CommitMetadata::decode(&own) };
@@ -158,12 +158,12 @@ impl SalvagedMetadata {
 impl CommitMetadata {
     pub(super) fn decode(entries: &Entries) -> Option<Self> {
         let value = |key: &[u8]| unseal(key, entries.get(key)?).ok();
-        let mark = value(MARK);
+        let position = value(POSITION_KEY);
         let sums = value(SUMS);
-        mark.or(sums)?;
+        position.or(sums)?;
         let sums = sums.map(|bytes| bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect());
         let sums = sums.map(|sums: Vec<u64>| GroupSums::try_from(sums)).transpose().ok()?;
-        Some(Self { mark: mark.map_or_else(|| Some(LogPosition::default()), decode_mark)?, sums })
+        Some(Self { position: position.map_or_else(|| Some(LogPosition::default()), decode_position)?, sums })
     }
 }
 
@@ -333,5 +333,5 @@ fn walk(
     (reached, is_even)
 }
 
-const MARK: &[u8] = b"mark";
+const POSITION_KEY: &[u8] = b"mark";
 const SUMS: &[u8] = b"sums";

@@ -11,8 +11,8 @@
 //!
 //! - One part is in flight at a time, so Raft's votes never wait long behind a part.
 //! - The sender keeps applying its log to its base, so a part may have values that are newer than the first
-//!   part's mark (log position). Replaying the log after that mark writes them again. The copy's mark records
-//!   how new its values may be; the copy is comparable with other bases only from that entry on.
+//!   part's log position. Replaying the log after that position writes them again. The copy's position
+//!   records how new its values may be; the copy is comparable with other bases only from that entry on.
 //! - Copying runs on its own thread, because disks are slow.
 
 use std::io;
@@ -24,7 +24,7 @@ use bytes::Bytes;
 use fogfun_cluster::repair::RepairHistory;
 use fogfun_core::limits::Limit;
 use fogfun_core::state::base::BaseError;
-use fogfun_disk::base::{LmdbBase, LmdbReader, decode_mark};
+use fogfun_disk::base::{LmdbBase, LmdbReader, decode_position};
 use fogfun_disk::files::{sync_directory, unless_missing};
 use fogfun_process::spawn_thread;
 use fogfun_store::part::{BaseChunk, IncomingDatabaseCopy, PART_BYTES};
@@ -66,7 +66,7 @@ enum CopyMessage {
         /// The key at which this part begins, repeated from the `Ask` that it answers.
         from_key: Vec<u8>,
         /// The encoded log position up to which the sender's LMDB base was current when the part was read.
-        mark: Vec<u8>,
+        position: Vec<u8>,
         part: Vec<u8>,
     },
 }
@@ -129,7 +129,7 @@ impl DatabaseCopier {
                     (self.emit)(CopyOutput::Failed { text: error.to_string() });
                 }
             }
-            Ok(CopyMessage::Part { from_key, mark, part }) => {
+            Ok(CopyMessage::Part { from_key, position, part }) => {
                 let now = download.as_mut().filter(|download| download.from == from);
                 let Some(now) = now else { return Ok(()) };
                 let (Some(copy), Some(part)) = (&mut now.copy, BaseChunk::decode(&part)) else {
@@ -137,13 +137,13 @@ impl DatabaseCopier {
                 };
 
                 let is_first = copy.wanted().is_some_and(<[u8]>::is_empty);
-                if is_first && entry_of(&mark) < entry_of(&self.reader.encoded_mark()?) {
+                if is_first && entry_of(&position) < entry_of(&self.reader.encoded_position()?) {
                     // This board's LMDB base is newer than the offered copy, so its log no longer has the
                     // entries that follow the copy. Ignore the part, and ask again after the timeout.
                     return Ok(());
                 }
 
-                if !copy.take(&from_key, decode_mark(&mark), part)? {
+                if !copy.take(&from_key, decode_position(&position), part)? {
                     return Ok(());
                 }
                 if copy.wanted().is_some() {
@@ -163,18 +163,18 @@ impl DatabaseCopier {
 
     /// Sends `board` the part of this board's LMDB base that begins at `from_key`.
     fn answer(&self, board: u64, from_key: Vec<u8>) -> Result<(), BaseError> {
-        let (mark, read) = loop {
-            let mark = self.reader.encoded_mark()?;
+        let (position, read) = loop {
+            let position = self.reader.encoded_position()?;
             let part = BaseChunk::read(&self.reader, &from_key, PART_BYTES)?;
-            // If log entries were folded into the base during the read, `mark` (the base's log position) no
-            // longer matches the values, so read the part again.
-            if self.reader.encoded_mark()? == mark {
-                break (mark, part);
+            // If log entries were folded into the base during the read, `position` (the base's log position)
+            // no longer matches the values, so read the part again.
+            if self.reader.encoded_position()? == position {
+                break (position, part);
             }
         };
         let mut part = Vec::new();
         read.encode(&mut part);
-        self.send(board, &CopyMessage::Part { from_key, mark, part });
+        self.send(board, &CopyMessage::Part { from_key, position, part });
         Ok(())
     }
 
@@ -219,15 +219,15 @@ impl DatabaseCopier {
     }
 }
 
-fn entry_of(mark: &[u8]) -> u64 {
-    decode_mark(mark).map_or(0, |mark| mark.entry)
+fn entry_of(position: &[u8]) -> u64 {
+    decode_position(position).map_or(0, |position| position.entry)
 }
 
 /// Returns the index of the last log entry that the LMDB base in the directory `base` includes, or 0 if that
 /// cannot be read.
 pub fn folded(base: &Path, map_bytes: usize) -> u64 {
     let opened = LmdbBase::open_read_only(base, map_bytes);
-    opened.and_then(|(_, reader)| reader.encoded_mark()).map_or(0, |mark| entry_of(&mark))
+    opened.and_then(|(_, reader)| reader.encoded_position()).map_or(0, |position| entry_of(&position))
 }
 
 /// Replaces the LMDB base with the copy received from another board. Deletes the copy instead if it is
@@ -346,7 +346,7 @@ mod tests {
         let part = BaseChunk { records: Vec::new(), next_key: b"k".to_vec() };
         let mut encoded = Vec::new();
         part.encode(&mut encoded);
-        let message = CopyMessage::Part { from_key: Vec::new(), mark: Vec::new(), part: encoded };
+        let message = CopyMessage::Part { from_key: Vec::new(), position: Vec::new(), part: encoded };
         let frame = Bytes::from(postcard::to_extend(&message, Vec::new()).unwrap());
         jobs.send(CopierInput::Frame { from: 1, frame }).unwrap();
         assert_eq!(
@@ -387,9 +387,10 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let (mut base, reader) = LmdbBase::open(&data.path().join("other"), MAP_BYTES).unwrap();
         let records: Vec<_> = (0..500_u16).map(|key| (key.to_be_bytes(), vec![7; 99])).collect();
-        let mark = LogPosition { entry: 9, term: 3, members: b"these"[..].into(), ..LogPosition::default() };
+        let position =
+            LogPosition { entry: 9, term: 3, members: b"these"[..].into(), ..LogPosition::default() };
         let mut changes = records.iter().map(|(key, value)| (&key[..], Some(&value[..])));
-        base.apply(&mut changes, Some(&mark)).unwrap();
+        base.apply(&mut changes, Some(&position)).unwrap();
 
         LmdbBase::open(&data.path().join("base"), MAP_BYTES).unwrap();
         let (copy, _) = LmdbBase::open(&data.path().join(PART), MAP_BYTES).unwrap();
@@ -397,7 +398,9 @@ mod tests {
         let mut parts = 0;
         while let Some(from_key) = copy.wanted().map(<[u8]>::to_vec) {
             let read = || BaseChunk::read(&reader, &from_key, 5_000).unwrap();
-            assert!(copy.take(&from_key, decode_mark(&reader.encoded_mark().unwrap()), read()).unwrap());
+            assert!(
+                copy.take(&from_key, decode_position(&reader.encoded_position().unwrap()), read()).unwrap()
+            );
             assert!(
                 !copy.take(&from_key, None, read()).unwrap(),
                 "an answer that comes twice changes nothing"
@@ -409,7 +412,7 @@ mod tests {
         std::fs::rename(data.path().join(PART), data.path().join(NEW)).unwrap();
         settle(data.path(), MAP_BYTES).unwrap();
         let (copy, of_copy) = LmdbBase::open(&data.path().join("base"), MAP_BYTES).unwrap();
-        assert_eq!((copy.mark().unwrap(), values(&of_copy)), (Some(mark), values(&reader)));
+        assert_eq!((copy.position().unwrap(), values(&of_copy)), (Some(position), values(&reader)));
         assert!(!data.path().join(NEW).exists());
         drop((copy, of_copy));
 
@@ -424,6 +427,6 @@ mod tests {
         settle(data.path(), MAP_BYTES).unwrap();
         assert!(!data.path().join(REPAIRED).exists(), "no repair has happened");
         let (kept, _) = LmdbBase::open(&data.path().join("base"), MAP_BYTES).unwrap();
-        assert_eq!((kept.mark().unwrap().unwrap().entry, data.path().join(NEW).exists()), (9, false));
+        assert_eq!((kept.position().unwrap().unwrap().entry, data.path().join(NEW).exists()), (9, false));
     }
 }

@@ -26,7 +26,7 @@ use crate::cluster::exclusion_markers::LEFT_BEHIND;
 /// Writes a marker file that makes the next start move this board's data aside, because it has at least
 /// `entries` committed entries that the leader lacks. If the write fails, the member detects the conflict
 /// again.
-pub(super) fn mark(data: &Path, entries: u64) {
+pub(super) fn position(data: &Path, entries: u64) {
     let marker = data.join(GIVES_UP);
     if let Err(error) = replace_file(&marker, &format!("{entries} {}", unused_name(data, "given-up"))) {
         log::error!("{}: {error}", marker.display());
@@ -123,7 +123,7 @@ mod tests {
         fs::create_dir(data.join("base")).unwrap();
         let files = ["base/data.mdb", "log/log-0000000000000002"];
         files.iter().for_each(|file| fs::write(data.join(file), file).unwrap());
-        mark(data, 30);
+        position(data, 30);
         let marker = fs::read_to_string(data.join(GIVES_UP)).unwrap();
         let aside = data.join(marker.strip_prefix("30 ").unwrap());
         settle(data, &mut log).unwrap();

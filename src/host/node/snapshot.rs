@@ -25,7 +25,7 @@ use fogfun_core::state::base::BaseError;
 use fogfun_core::state::frame::take_record;
 use fogfun_core::state::key::group_number;
 use fogfun_core::value::key_group::named;
-use fogfun_disk::base::{LmdbReader, decode_mark};
+use fogfun_disk::base::{LmdbReader, decode_position};
 use fogfun_process::clock::wall_ms;
 use fogfun_process::spawn_thread;
 use fogfun_store::audit::{self, weight};
@@ -50,7 +50,7 @@ pub struct SnapshotHeader {
     #[n(2)]
     pub made_ms: u64,
     #[cbor(n(3), with = "minicbor::bytes")]
-    mark: Vec<u8>,
+    position: Vec<u8>,
     #[cbor(n(4), with = "minicbor::bytes")]
     pub sums: Vec<u8>,
     /// In a cluster, the board that wrote the snapshot.
@@ -184,12 +184,12 @@ pub fn write(
     lacks: Option<String>,
     to: &mut dyn Write,
 ) -> Result<(), WriteError> {
-    let mark = held.encoded_mark()?;
+    let position = held.encoded_position()?;
     let sums = held.sums()?;
-    let members = decode_mark(&mark).and_then(|mark| Members::decode(&mark.members));
+    let members = decode_position(&position).and_then(|position| Members::decode(&position.members));
     let board = members.as_ref().map(|_| identity);
     let identity = members.map_or(identity, |members| members.cluster);
-    let head = SnapshotHeader { format: FORMAT, identity, made_ms: wall_ms(), mark, sums, board, lacks };
+    let head = SnapshotHeader { format: FORMAT, identity, made_ms: wall_ms(), position, sums, board, lacks };
     let mut block = Vec::new();
     let mut from_key = Vec::new();
     let mut sums = KeyGroupChecksums::new();
@@ -217,7 +217,7 @@ pub struct IncomingSnapshot<'r> {
     /// The last block read, still encoded.
     block: Vec<u8>,
     pub head: SnapshotHeader,
-    pub mark: LogPosition,
+    pub position: LogPosition,
 }
 
 impl<'r> IncomingSnapshot<'r> {
@@ -228,9 +228,13 @@ impl<'r> IncomingSnapshot<'r> {
         if head.format != FORMAT {
             return Err(ReadError::Format(head.format));
         }
-        let mark = if head.mark.is_empty() { Some(LogPosition::default()) } else { decode_mark(&head.mark) };
-        let mark = mark.ok_or(ReadError::HeaderUnreadable)?;
-        Ok(Self { input, block, head, mark })
+        let position = if head.position.is_empty() {
+            Some(LogPosition::default())
+        } else {
+            decode_position(&head.position)
+        };
+        let position = position.ok_or(ReadError::HeaderUnreadable)?;
+        Ok(Self { input, block, head, position })
     }
 
     /// Reads the whole snapshot and passes each block to `take`, encoded and decoded. Returns a description
@@ -389,7 +393,7 @@ mod tests {
             write(&view, 7, None, &mut file).unwrap();
             let mut input = &file[..];
             let incoming = IncomingSnapshot::open(&mut input).unwrap();
-            let head = (incoming.mark.clone(), incoming.head.sums.clone());
+            let head = (incoming.position.clone(), incoming.head.sums.clone());
             let lacks = incoming.read(&mut |_, part| {
                 records.extend_from_slice(&part.records);
                 Ok(())

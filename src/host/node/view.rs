@@ -12,7 +12,7 @@ use fogfun_core::state::base::EntryVisitor;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame::encode_record;
 use fogfun_core::state::key::group_number;
-use fogfun_disk::base::{LmdbReader, encode_mark};
+use fogfun_disk::base::{LmdbReader, encode_position};
 use fogfun_store::PendingFold;
 use fogfun_store::audit::{GroupChecksums, seal};
 use fogfun_store::part::{BaseChunk, PART_BYTES};
@@ -31,10 +31,10 @@ impl From<LmdbReader> for SnapshotView {
 }
 
 impl SnapshotView {
-    pub(super) fn encoded_mark(&self) -> Result<Vec<u8>, BaseError> {
+    pub(super) fn encoded_position(&self) -> Result<Vec<u8>, BaseError> {
         self.pending
             .as_ref()
-            .map_or_else(|| self.base.encoded_mark(), |pending| Ok(encode_mark(&pending.mark)))
+            .map_or_else(|| self.base.encoded_position(), |pending| Ok(encode_position(&pending.position)))
     }
 
     /// Returns the checksum of each key group, with the log's changes applied. The checksum of a damaged
@@ -74,7 +74,7 @@ impl SnapshotView {
             if self.fill(&mut part, &from_key, &of_base).is_err() {
                 // Distinguish damage from a read transaction that has ended: only in the second case does
                 // reading the base's log position fail too.
-                self.base.encoded_mark()?;
+                self.base.encoded_position()?;
                 part.records.truncate(before);
                 part.next_key.clear();
                 self.fill(&mut part, &from_key, &|_| Ok(()))?;

@@ -171,8 +171,8 @@ impl SnapshotTask {
             newest => newest?,
         };
         let newest = newest.and_then(|mut newest| {
-            let IncomingSnapshot { head, mark, .. } = IncomingSnapshot::open(&mut *newest).ok()?;
-            Some((head, mark))
+            let IncomingSnapshot { head, position, .. } = IncomingSnapshot::open(&mut *newest).ok()?;
+            Some((head, position))
         });
         progress.newest = own.last().zip(newest.as_ref()).map(|(name, (head, _))| StoredSnapshot {
             name: name.clone(),
@@ -189,7 +189,9 @@ impl SnapshotTask {
         if let Some(rest) = rest.filter(|rest| !rest.is_zero()) {
             return Ok(rest);
         }
-        if newest.is_some_and(|(head, mark)| mark == incoming.mark && head.lacks == incoming.head.lacks) {
+        if newest.is_some_and(|(head, position)| {
+            position == incoming.position && head.lacks == incoming.head.lacks
+        }) {
             return Ok(self.every);
         }
 
@@ -258,7 +260,7 @@ pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<RestoreO
     files::become_owner(data)?;
     let identity = incoming.head.identity;
     // Clear the Raft term and the member list, so that the restored node starts as a single board.
-    let mark = LogPosition { term: 0, members: Default::default(), ..incoming.mark.clone() };
+    let position = LogPosition { term: 0, members: Default::default(), ..incoming.position.clone() };
     let mut disk = FileDisk::open(&log)?;
     let failed = |error| RestoreError::Directory(PathError::at(data)(error));
 
@@ -270,7 +272,7 @@ pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<RestoreO
     let is_set_aside = matches!(fogfun_store::identity(&mut disk), Err(OpenError::RestoreUnfinished));
     let reserved = if is_set_aside { Ok(()) } else { set_aside(&mut disk, identity) };
     let done =
-        reserved.map_err(failed).and_then(|()| fill(incoming, file, &base, &mark)).and_then(|restored| {
+        reserved.map_err(failed).and_then(|()| fill(incoming, file, &base, &position)).and_then(|restored| {
             let noted =
                 restored.lacks.as_ref().map(|lacks| format!("the restored snapshot was incomplete: {lacks}"));
             found(&mut disk, identity, noted).map(|()| restored).map_err(failed)
@@ -320,14 +322,14 @@ fn fill(
     incoming: IncomingSnapshot<'_>,
     file: &str,
     directory: &Path,
-    mark: &LogPosition,
+    position: &LogPosition,
 ) -> Result<RestoreOutcome, RestoreError> {
     let of_base = |source| RestoreError::Base { directory: directory.to_owned(), source };
     let failed = |error: BaseError| of_base(io::Error::other(error));
     let map_bytes = start::map_bytes(&fogfun_module::BoardProfile::default());
     let (mut base, reader) = LmdbBase::open(directory, map_bytes).map_err(failed)?;
     let committed = GroupChecksums::decode(&incoming.head.sums);
-    let read = incoming.read(&mut |_, part| part.put(&mut base, Some(mark)).map_err(io::Error::other));
+    let read = incoming.read(&mut |_, part| part.put(&mut base, Some(position)).map_err(io::Error::other));
     let lacks = read.map_err(|error| match error {
         ReadError::NotTaken(source) => of_base(source),
         source => RestoreError::Read { file: file.to_owned(), source },
@@ -343,7 +345,7 @@ fn fill(
     base.withhold(KeyGroup::all().filter(|group| sum(&committed, *group) != sum(&restored, *group)));
     // Commit twice, because a repair may fall back on LMDB's second-to-last commit, which must therefore be
     // complete too.
-    (0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(mark))).map_err(failed)?;
+    (0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(position))).map_err(failed)?;
     Ok(RestoreOutcome { lacks, has_moved: MovePhase::decode(&phase).has_left(), impact })
 }
 

@@ -24,7 +24,7 @@ pub(super) struct DurableLog {
 impl DurableLog {
     pub(super) fn new(store: &Store<SimDisk, SimBase>) -> Self {
         let log = store.shared_log();
-        Self { folded: log.mark.entry, terms: log.entries.iter().map(|entry| entry.term).collect() }
+        Self { folded: log.position.entry, terms: log.entries.iter().map(|entry| entry.term).collect() }
     }
 
     /// The index of the last entry.
@@ -88,10 +88,10 @@ impl Simulation {
             return;
         }
         cluster_machines.compared = Some(reported);
-        // The base ends at the checkpoint, so its mark has the members that wrote that entry. The log may
+        // The base ends at the checkpoint, so its position has the members that wrote that entry. The log may
         // already continue in another branch.
-        let mark = board.base.mark().ok().flatten();
-        let members = mark.and_then(|mark| Members::decode(&mark.members)).unwrap_or_default();
+        let position = board.base.position().ok().flatten();
+        let members = position.and_then(|position| Members::decode(&position.members)).unwrap_or_default();
         let (digest, first) = self.digests.first(&members, reported, index);
         self.counts.comparisons += u64::from(first != index);
         if digest != reported.digest {

@@ -69,9 +69,9 @@ impl Simulation {
 
     pub(super) fn read_part(&mut self, index: BoardIndex, to: BoardId, from_key: Vec<u8>) {
         let base = &self.boards[index.0].base;
-        // The mark is read first: the values may be newer than the mark, but never older.
-        if let (Ok(mark), Ok(part)) = (base.mark(), BaseChunk::read(base, &from_key, PART_BYTES)) {
-            self.send_to_peer(index, to, PeerMessage::Part { from_key, mark, part });
+        // The position is read first: the values may be newer than the position, but never older.
+        if let (Ok(position), Ok(part)) = (base.position(), BaseChunk::read(base, &from_key, PART_BYTES)) {
+            self.send_to_peer(index, to, PeerMessage::Part { from_key, position, part });
         }
     }
 
@@ -80,7 +80,7 @@ impl Simulation {
         index: BoardIndex,
         from: BoardId,
         from_key: &[u8],
-        mark: Option<LogPosition>,
+        position: Option<LogPosition>,
         part: BaseChunk,
     ) {
         let own = entry_of(&self.boards[index.0].base);
@@ -88,20 +88,20 @@ impl Simulation {
         let download = &mut cluster_machines.download;
         let Some(now) = download.as_mut().filter(|download| download.from == from) else { return };
         let is_first = now.copy.wanted().is_some_and(<[u8]>::is_empty);
-        if is_first && mark.as_ref().map_or(0, |mark| mark.entry) < own {
+        if is_first && position.as_ref().map_or(0, |position| position.entry) < own {
             // The log that follows the other base is gone. The timeout will repeat the request.
             return;
         }
-        let last_mark = mark.clone();
+        let last_position = position.clone();
         // Fails if the disk has failed, or if the part answers an abandoned request.
-        let Ok(true) = now.copy.take(from_key, mark, part) else { return };
+        let Ok(true) = now.copy.take(from_key, position, part) else { return };
         let is_planted = matches!(self.plan.sabotage, PlantedBug::HalfACopy | PlantedBug::CopyBehindFold);
         if now.copy.wanted().is_some() && self.plan.sabotage != PlantedBug::HalfACopy {
             return self.ask_for_part(index);
         }
         let Some(mut base) = download.take().map(|download| download.copy.into_base()) else { return };
         if is_planted {
-            let _failed = base.apply(&mut std::iter::empty(), last_mark.as_ref());
+            let _failed = base.apply(&mut std::iter::empty(), last_position.as_ref());
         }
         self.counts.copies += 1;
         self.boards[index.0].arrived = Some(base);
@@ -117,7 +117,7 @@ impl Simulation {
 }
 
 fn entry_of(base: &SimBase) -> u64 {
-    base.mark().ok().flatten().map_or(0, |mark| mark.entry)
+    base.position().ok().flatten().map_or(0, |position| position.entry)
 }
 
 /// Bytes of a part: a few keys, so that a base has many.

@@ -81,7 +81,7 @@ pub(super) enum PeerMessage {
     },
     Part {
         from_key: Vec<u8>,
-        mark: Option<LogPosition>,
+        position: Option<LogPosition>,
         part: BaseChunk,
     },
 }

@@ -76,8 +76,8 @@ impl Simulation {
         let Some(newest) = segments.last() else { return };
         // Without members in its base, a board that has no log must fetch a base first, which only the host
         // does.
-        let mark = self.boards[index.0].base.mark().ok().flatten();
-        let may_lose_all = mark.is_some_and(|mark| !mark.members.is_empty());
+        let position = self.boards[index.0].base.position().ok().flatten();
+        let may_lose_all = position.is_some_and(|position| !position.members.is_empty());
         match self.random.u8(0..4) {
             0 if may_lose_all => segments.iter().for_each(|name| disk.take_away(name)),
             1 if may_lose_all || segments.len() > 1 => disk.take_away(newest),

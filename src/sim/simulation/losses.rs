@@ -64,9 +64,9 @@ impl Simulation {
             let Some(status) = machine.membership().status() else { return false };
             let log = store.shared_log();
             let committed = status.committed;
-            let entries = (log.mark.entry + 1..=committed).zip(&log.entries).map(|(_, entry)| entry);
+            let entries = (log.position.entry + 1..=committed).zip(&log.entries).map(|(_, entry)| entry);
             let last = entries.filter(|entry| entry.kind == ReplicatedEntry::MEMBERS).last();
-            let members = last.map_or(&log.mark.members, |entry| &entry.payload);
+            let members = last.map_or(&log.position.members, |entry| &entry.payload);
             Members::decode(members).is_some_and(|members| members.voters == all)
                 && status.members.voters == all
         };
@@ -169,13 +169,14 @@ impl Simulation {
     fn is_cut_off(&self, board: BoardIndex) -> bool {
         let log = |board: BoardIndex| self.boards[board.0].store.as_ref().map(Store::shared_log);
         let Some(own) = log(board) else { return true };
-        let last = own.mark.entry + own.entries.len() as u64;
-        let last_term = own.entries.last().map_or(own.mark.term, |entry| entry.term);
+        let last = own.position.entry + own.entries.len() as u64;
+        let last_term = own.entries.last().map_or(own.position.term, |entry| entry.term);
         self.all_boards().filter_map(log).any(|other| {
-            let behind_mark = usize::try_from(last.saturating_sub(other.mark.entry)).unwrap_or(usize::MAX);
-            let same = behind_mark
+            let behind_position =
+                usize::try_from(last.saturating_sub(other.position.entry)).unwrap_or(usize::MAX);
+            let same = behind_position
                 .checked_sub(1)
-                .map_or(Some(other.mark.term), |place| other.entries.get(place).map(|entry| entry.term));
+                .map_or(Some(other.position.term), |place| other.entries.get(place).map(|entry| entry.term));
             same.is_some_and(|term| last_term < term)
         })
     }

@@ -191,7 +191,9 @@ impl Simulation {
             _ if self.boards[index.0].member.as_ref().is_none_or(|it| !it.membership().hears(from)) => {}
             PeerMessage::Compute(message) => self.receive_compute(index, from, message),
             PeerMessage::Ask { from_key } => self.read_part_soon(index, from, from_key),
-            PeerMessage::Part { from_key, mark, part } => self.take_part(index, from, &from_key, mark, part),
+            PeerMessage::Part { from_key, position, part } => {
+                self.take_part(index, from, &from_key, position, part)
+            }
         }
     }
 

@@ -20,7 +20,7 @@ impl Simulation {
     /// Alters the state that a member reads at its start.
     pub(super) fn sabotage_start(&self, start: &mut MemberStart) {
         match self.plan.sabotage {
-            PlantedBug::MarkWithoutTerm => start.raft.folded.position.term = 1,
+            PlantedBug::PositionWithoutTerm => start.raft.folded.position.term = 1,
             PlantedBug::ForgetsLogEnd => start.raft.lost_end = None,
             PlantedBug::VoteFreed => start.raft.ballot = TermAndVote::default(),
             _ => {}

@@ -9,7 +9,7 @@ use fogfun_core::connector::io::TimerHold;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::{FrameBuilder, read_sections};
 use fogfun_core::state::key::{HTTP_OUTBOX, Key, KeyKind};
-use fogfun_core::state::value::{TimerCancellationTag, decode_closed_window, decode_timer_mark};
+use fogfun_core::state::value::{TimerCancellationTag, decode_closed_window, decode_timer_tag};
 use fogfun_kafka::fake_broker::PlantedMistake;
 use fogfun_store::fake::disk::IgnoredSyncs;
 use fogfun_worker::io::{CatchUpItem, ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
@@ -127,7 +127,7 @@ pub enum PlantedBug {
     /// After a start, a worker does not learn which messages of other workers follow from live records.
     HoldsLiveTimers,
     /// A fold loses the term of the last folded entry.
-    MarkWithoutTerm,
+    PositionWithoutTerm,
     /// A member whose log has lost its end votes as if the log were whole.
     ForgetsLogEnd,
     /// A fold loses the board's vote, so the board can vote twice in a term.
@@ -146,7 +146,7 @@ pub enum PlantedBug {
     ChangesBase,
     /// The first part of a copied base counts as the whole base.
     HalfACopy,
-    /// A copied base gets the mark that was read with its last part instead of its first.
+    /// A copied base gets the position that was read with its last part instead of its first.
     CopyBehindFold,
     /// Lost boards that return ignore that the others have recovered without them.
     RecoveredAndBack,
@@ -250,7 +250,7 @@ impl PlantedBug {
         ("fires-before-records", Self::FiresBeforeRecords),
         ("sorts-own-timers-only", Self::SortsOwnTimersOnly),
         ("holds-live-timers", Self::HoldsLiveTimers),
-        ("mark-without-term", Self::MarkWithoutTerm),
+        ("mark-without-term", Self::PositionWithoutTerm),
         ("forgets-log-end", Self::ForgetsLogEnd),
         ("vote-freed", Self::VoteFreed),
         ("late-yes", Self::LateYes),
@@ -340,7 +340,7 @@ impl PlantedBug {
                 | Self::FoldsBelowStart
                 | Self::ConnectsLate
                 | Self::ForgetsTime
-                | Self::MarkWithoutTerm
+                | Self::PositionWithoutTerm
                 | Self::ForgetsLogEnd
                 | Self::VoteFreed
                 | Self::LateYes
@@ -542,7 +542,7 @@ fn alter_catch_up(sabotage: PlantedBug, item: &mut ChannelItem) {
 
 fn is_cancellation(key: &[u8], value: Option<&[u8]>) -> bool {
     matches!(Key::decode(key), Some(Key::Mailbox { .. }))
-        && value.and_then(decode_timer_mark) == Some(TimerCancellationTag::Cancelled)
+        && value.and_then(decode_timer_tag) == Some(TimerCancellationTag::Cancelled)
 }
 
 fn is_window(value: Option<&[u8]>) -> bool {

@@ -31,14 +31,15 @@ impl Simulation {
         let all: Vec<BoardIndex> = self.all_boards().collect();
         let restored = all[below(&mut self.random, all.len() as u64)];
         self.recovery.returning.insert(restored);
-        let Some((values, mark)) = older.or_else(|| self.snapshot()) else { return false };
-        self.trace.remark(self.now, &format!("board {} gets a snapshot of entry {}", restored.0, mark.entry));
+        let Some((values, position)) = older.or_else(|| self.snapshot()) else { return false };
+        self.trace
+            .remark(self.now, &format!("board {} gets a snapshot of entry {}", restored.0, position.entry));
         for board in &all {
             self.boards[board.0].is_off = true;
             self.replace(*board, "is switched off");
         }
         self.lose_disk(restored);
-        self.fill(restored, &values, &mark);
+        self.fill(restored, &values, &position);
         let others: Vec<BoardIndex> = all.into_iter().filter(|board| *board != restored).collect();
         self.run_until(self.now + Duration::from_secs(5));
         self.switch_on(&others);
@@ -91,7 +92,7 @@ impl Simulation {
     }
 
     /// Writes a snapshot to a new disk, as `fogfun snapshot restore` does.
-    fn fill(&mut self, index: BoardIndex, values: &BTreeMap<Vec<u8>, Vec<u8>>, mark: &LogPosition) {
+    fn fill(&mut self, index: BoardIndex, values: &BTreeMap<Vec<u8>, Vec<u8>>, position: &LogPosition) {
         let identity = self.cluster;
         let random = self.random.u32(..);
         let mut disk = SimDisk::default();
@@ -99,7 +100,7 @@ impl Simulation {
         let reader = base.clone();
         let mut changes = values.iter().map(|(key, value)| (&key[..], Some(&value[..])));
         let filled = base
-            .apply(&mut changes, Some(mark))
+            .apply(&mut changes, Some(position))
             .and_then(|()| renew(&mut base, &reader, KeyGroup::all(), random));
         let is_ready = set_aside(&mut disk, identity).and_then(|()| found(&mut disk, identity, None)).is_ok();
         assert!(filled.is_ok() && is_ready, "seed {}: a new disk takes everything", self.plan.seed);

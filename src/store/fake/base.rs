@@ -1,4 +1,4 @@
-//! An in-memory base for the store: a sorted map with a mark, changed in atomic transactions.
+//! An in-memory base for the store: a sorted map with a position, changed in atomic transactions.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +42,7 @@ struct BaseContent {
     /// Values with their checksums, as they are stored on disk.
     values: BTreeMap<Vec<u8>, Vec<u8>>,
     audit: GroupChecksums,
-    mark: Option<LogPosition>,
+    position: Option<LogPosition>,
     transactions: u64,
     keys_max: usize,
     space: Option<usize>,
@@ -204,7 +204,7 @@ impl BaseWriter for SimBase {
     fn apply(
         &mut self,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
-        mark: Option<&LogPosition>,
+        position: Option<&LogPosition>,
     ) -> Result<(), BaseError> {
         let failed = |error: std::io::Error| BaseError::Failed(error.to_string());
         let fault = self.disk.begin_operation().map_err(failed)?;
@@ -240,8 +240,8 @@ impl BaseWriter for SimBase {
             };
         }
         content.keys_max = content.keys_max.max(keys);
-        if let Some(mark) = mark {
-            content.mark = Some(mark.clone());
+        if let Some(position) = position {
+            content.position = Some(position.clone());
         }
         if fault == Some(DiskFault::Crash) {
             self.disk.lose_power();
@@ -250,8 +250,8 @@ impl BaseWriter for SimBase {
         Ok(())
     }
 
-    fn mark(&self) -> Result<Option<LogPosition>, BaseError> {
-        Ok(self.content.borrow().mark.clone())
+    fn position(&self) -> Result<Option<LogPosition>, BaseError> {
+        Ok(self.content.borrow().position.clone())
     }
 
     fn first_key(&self, from: &[u8]) -> Result<Option<Vec<u8>>, BaseError> {

@@ -154,7 +154,7 @@ fn session_records_behind_a_corruption_are_kept() {
 }
 
 #[test]
-fn a_log_that_ends_before_the_mark_is_corrupt() {
+fn a_log_that_ends_before_the_position_of_the_base_is_corrupt() {
     let (disk, base, mut store) = written(3);
     fold_whole(&mut store);
     drop(store);

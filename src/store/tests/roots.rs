@@ -132,7 +132,7 @@ fn a_lost_log_is_reported_with_the_time_of_the_last_intact_epoch() {
         (5..=9).for_each(|epoch| assert!(append(&mut store, vec![frame(epoch)])));
         drop(store);
         names(&disk, "log-").iter().for_each(|name| disk.take_away(name));
-        give_up_log(&mut disk, &base.mark().unwrap().unwrap(), 1).unwrap();
+        give_up_log(&mut disk, &base.position().unwrap().unwrap(), 1).unwrap();
         let lost = open(&disk, &base, 2).unwrap().0.status().lost().unwrap();
         assert_eq!(lost, format!("lost epochs 5 and later: every id's changes since {since} may be lost"));
     }

@@ -93,19 +93,19 @@ impl Model {
         if recovered.damaged_entries != 0 {
             return Err("a power cut is no damage".to_owned());
         }
-        let ReplicatedLog { ballot, mark, digest, entries, lost_end, .. } = store.shared_log();
+        let ReplicatedLog { ballot, position, digest, entries, lost_end, .. } = store.shared_log();
         if lost_end.is_some() {
             return Err("a power cut loses no synced entry".to_owned());
         }
-        let folded = usize::try_from(mark.entry).unwrap();
+        let folded = usize::try_from(position.entry).unwrap();
         if self.committed < folded {
             return Err(format!("{folded} entries are folded, {} committed", self.committed));
         }
         let mut found = self.entries[..folded].to_vec();
         let members = found.iter().rfind(|entry| entry.kind == ReplicatedEntry::MEMBERS);
         let members = members.map_or(&[][..], |entry| &entry.payload);
-        if mark.term != found.last().map_or(0, |entry| entry.term) || mark.members != members {
-            return Err(format!("the mark {mark:?} is not that of entry {folded}"));
+        if position.term != found.last().map_or(0, |entry| entry.term) || position.members != members {
+            return Err(format!("the mark {position:?} is not that of entry {folded}"));
         }
         self.digests += u64::from(digest.is_some());
         if digest.is_some_and(|digest| digest != digest_of(&values_of(&found))) {
@@ -178,7 +178,7 @@ fn a_crash_at_any_operation_leaves_what_was_answered_or_what_was_asked_for() {
     let (disk, base) = new_disk();
     let mut model = Model::default();
     model.work(&disk, &base, 40).unwrap();
-    assert!(base.mark().unwrap().unwrap().entry > 20, "folds are among them");
+    assert!(base.position().unwrap().unwrap().entry > 20, "folds are among them");
     let mut digests = 0;
     for operation in 0..disk.operations() {
         for crash in [
@@ -276,7 +276,7 @@ fn what_was_cut_off_is_neither_folded_nor_read() {
     assert_eq!(store.status().log_bytes, 0);
     drop(store);
     let store = open_shared(&disk, &base).unwrap();
-    assert_eq!(store.shared_log().mark.term, 2);
+    assert_eq!(store.shared_log().position.term, 2);
     assert_eq!(store.shared_log().entries, []);
 }
 
@@ -328,9 +328,9 @@ fn a_log_of_a_board_alone_is_shared_as_a_whole_or_not_yet() {
         disk.crash(CrashMode::LosesUnsynced);
         share(&disk, &base);
         let (store, recovered) = Store::open_shared(disk.clone(), base.clone(), TINY, 7).unwrap();
-        let ReplicatedLog { mark, entries, .. } = store.shared_log();
-        assert!(recovered.is_shared && entries.is_empty() && mark.members[..] == b"us"[..]);
-        assert_eq!((base.values(), mark.epoch), (model(9), Epoch(9)));
+        let ReplicatedLog { position, entries, .. } = store.shared_log();
+        assert!(recovered.is_shared && entries.is_empty() && position.members[..] == b"us"[..]);
+        assert_eq!((base.values(), position.epoch), (model(9), Epoch(9)));
     }
 }
 

@@ -1,7 +1,7 @@
 //! Opens a store: reads its directory, and makes what it found durable.
 //!
 //! ```text
-//!  base's mark ─┐
+//!  base's position ─┐
 //!  manifest ────┼─▶ Found ─▶ Store ─▶ loss on record ─▶ new segment with the unproven end ─▶ Recovered
 //!  segments ────┘
 //! ```
@@ -63,9 +63,9 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
     /// Opens the directory of a single board, or initialises an empty one. Refuses a log that has members,
     /// because a single board must not append to a replicated log.
     ///
-    /// Passes every record after the base's mark to `replay`, in order. Before returning, rewrites and syncs
-    /// the entries that are not proven to be synced: in a new segment that also takes later appends, or in
-    /// their place if the disk is full. `entropy` is a fresh random number for each start. After an error,
+    /// Passes every record after the base's position to `replay`, in order. Before returning, rewrites and
+    /// syncs the entries that are not proven to be synced: in a new segment that also takes later appends, or
+    /// in their place if the disk is full. `entropy` is a fresh random number for each start. After an error,
     /// the caller must discard what was replayed.
     pub fn open(
         mut disk: D,
@@ -114,10 +114,10 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
     /// either fully converted or not at all.
     pub fn share(&mut self, members: Bytes) -> Result<(), BaseError> {
         self.fold_all()?;
-        self.mark.members = members;
-        self.synced = self.mark.clone();
+        self.position.members = members;
+        self.synced = self.position.clone();
         self.unfolded = UnfoldedChanges::Shared(VecDeque::new());
-        self.base.apply(&mut std::iter::empty(), Some(&self.mark))
+        self.base.apply(&mut std::iter::empty(), Some(&self.position))
     }
 
     /// Folds the whole log at once, and returns the base, which then has all state.
@@ -167,7 +167,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
             store.save_manifest()?;
         }
 
-        store.log.release(store.mark.entry);
+        store.log.release(store.position.entry);
         store.remove_old_manifests(first_manifest);
         if !is_manifest_whole {
             // Rewrite the manifest, which does not have two intact copies. If that fails, as on a full disk,
@@ -221,7 +221,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
     }
 
     fn new(disk: D, base: B, limits: StoreLimits, entropy: u64, found: DirectoryContents) -> (Self, LogScan) {
-        let DirectoryContents { listing, mark, manifest, unfolded, scan, .. } = found;
+        let DirectoryContents { listing, position, manifest, unfolded, scan, .. } = found;
         let mut log = Log::new(disk, limits, entropy);
         let commit_note = match unfolded {
             UnfoldedChanges::Alone(_) => None,
@@ -242,7 +242,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
             manifest,
             manifest_number: listing.manifests.last().copied().unwrap_or(0),
             synced: scan.last.clone(),
-            mark: mark.unwrap_or_default(),
+            position: position.unwrap_or_default(),
             unfolded_bytes: scan.unfolded_bytes,
             unfolded,
             fold: None,
@@ -279,7 +279,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
 /// What a start finds, before it writes anything.
 struct DirectoryContents {
     listing: DirectoryListing,
-    mark: Option<LogPosition>,
+    position: Option<LogPosition>,
     /// The manifest, updated with any data loss that this start has found.
     manifest: Manifest,
     is_manifest_whole: bool,
@@ -296,30 +296,35 @@ impl DirectoryContents {
         replay: &mut ChangeVisitor<'_>,
     ) -> Result<Self, OpenError> {
         let listing = DirectoryListing::read(disk)?;
-        let mark = base.mark()?;
-        let is_new = listing.manifests.is_empty() && listing.logs.is_empty() && mark.is_none();
+        let position = base.position()?;
+        let is_new = listing.manifests.is_empty() && listing.logs.is_empty() && position.is_none();
         let (mut manifest, is_manifest_whole) =
             if is_new { (Manifest::new(entropy), true) } else { Manifest::load(disk, &listing)? };
 
         // Missing segments mean a lost log only if the manifest is `ready`. A directory that was just
         // restored has a database and no log either.
         let is_log_lost = listing.logs.is_empty() && manifest.ready;
-        let has_members = mark.as_ref().is_some_and(|mark| !mark.members.is_empty());
+        let has_members = position.as_ref().is_some_and(|position| !position.members.is_empty());
         if is_log_lost && !(has_members && matches!(unfolded, UnfoldedChanges::Shared(_))) {
             return Err(OpenError::LogLost);
         }
 
         let mut scan =
-            scan(disk, &listing.logs, mark.clone(), &mut |entry, content, mark| match &mut unfolded {
-                UnfoldedChanges::Alone(changes) => content.visit(|key, value| {
-                    changes.note(key, value, Some(base));
-                    replay(key, value);
-                }),
-                UnfoldedChanges::Shared(entries) => {
-                    entries.push_back((mark.clone(), entry.to_entry()));
-                    content.visit(|_, _| ())
-                }
-            })?;
+            scan(
+                disk,
+                &listing.logs,
+                position.clone(),
+                &mut |entry, content, position| match &mut unfolded {
+                    UnfoldedChanges::Alone(changes) => content.visit(|key, value| {
+                        changes.note(key, value, Some(base));
+                        replay(key, value);
+                    }),
+                    UnfoldedChanges::Shared(entries) => {
+                        entries.push_back((position.clone(), entry.to_entry()));
+                        content.visit(|_, _| ())
+                    }
+                },
+            )?;
 
         compare_with_last_stop(&mut scan, &mut manifest, &listing);
         if is_log_lost {
@@ -349,7 +354,7 @@ impl DirectoryContents {
         if let Some(lost) = scan.lost.clone() {
             manifest.degraded = Some(lost.merged(manifest.degraded));
         }
-        Ok(Self { listing, mark, manifest, is_manifest_whole, unfolded, scan })
+        Ok(Self { listing, position, manifest, is_manifest_whole, unfolded, scan })
     }
 }
 

@@ -83,7 +83,7 @@ pub(super) fn list_timers(
 
     let address = function_type.zip(id).and_then(|(function_type, id)| address_of(function_type, id));
     let instance = address.and_then(|address| instances.get(&address));
-    let is_firing = instance.is_some_and(|instance| instance.mailbox.timer_marks().next().is_some());
+    let is_firing = instance.is_some_and(|instance| instance.mailbox.timer_tags().next().is_some());
     Ok(AdminReply::Timers { now_ms: now.as_millis(), timers, next, is_firing })
 }
 

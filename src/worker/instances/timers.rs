@@ -46,18 +46,18 @@ impl Instances {
         now: Instant,
         timer: Message,
         arrival: u64,
-        mark: TimerCancellationTag,
+        tag: TimerCancellationTag,
     ) {
         let (target, envelope) = split(timer);
         let index = self.find_or_insert(&target);
         let index = self.enqueue(now, index, arrival, envelope);
-        self.mark_timer(index, arrival, mark);
+        self.tag_timer(index, arrival, tag);
     }
 
     /// Marks a message of this instance as its own timer.
-    pub(crate) fn mark_timer(&mut self, index: InstanceIndex, arrival: u64, mark: TimerCancellationTag) {
+    pub(crate) fn tag_timer(&mut self, index: InstanceIndex, arrival: u64, tag: TimerCancellationTag) {
         let instance = self.at(index);
-        instance.mailbox.mark_timer(arrival, mark);
+        instance.mailbox.tag_timer(arrival, tag);
         let function_type = instance.address.function_type().clone();
         self.types_with_timers.insert(function_type);
     }
@@ -78,17 +78,17 @@ impl Instances {
             let is_sender = index == sender;
             let cancelling =
                 effects.iter().filter(|it| is_sender || matches!(it, DelayedEffect::Cancel { .. }));
-            let mut marks: BTreeSet<_> =
+            let mut tags: BTreeSet<_> =
                 cancelling.filter_map(DelayedEffect::token).map(TimerCancellationTag::from_token).collect();
             let Instance { address, mailbox, status, called_envelopes, .. } = &*self.at(index);
             if is_sender && effects.iter().any(is_forget) {
-                marks.extend(mailbox.timer_marks());
+                tags.extend(mailbox.timer_tags());
             }
             // A timer is always the first message of its batch, so only the first message can be a timer
             // whose call has started.
             let is_in_call = is_sender || *status == SchedulingState::Calling || *called_envelopes > 0;
             let begun = if is_in_call && !mailbox.is_overtaking() { mailbox.first_arrival() } else { None };
-            for arrival in mailbox.find_timers(&marks).filter(|arrival| Some(*arrival) != begun) {
+            for arrival in mailbox.find_timers(&tags).filter(|arrival| Some(*arrival) != begun) {
                 found.0.push((index, mailbox.read(address, arrival, base)?));
             }
         }

@@ -6,16 +6,16 @@
 //!
 //! | a crash comes after the commit that has | the next start finds |
 //! |---|---|
-//! | fired the timer | the mark of its token, so a message before it still cancels it |
-//! | cancelled it | the mark `Cancelled`, which wins over an older one in the log or the base |
+//! | fired the timer | the tag of its token, so a message before it still cancels it |
+//! | cancelled it | the tag `Cancelled`, which wins over an older one in the log or the base |
 //! | skipped it | no message |
 //!
-//! A withdrawn request of an operator has the mark `Cancelled` too. A message in its *last attempt* is stored
-//! with that mark, but lacks it in memory. So the attempt can still succeed, but a restart skips the message.
+//! A withdrawn request of an operator has the tag `Cancelled` too. A message in its *last attempt* is stored
+//! with that tag, but lacks it in memory. So the attempt can still succeed, but a restart skips the message.
 //!
 //! Invariants:
-//! - Each mark belongs to a message of the mailbox, and stays in memory while that message is spilled.
-//! - A cancelled timer is stored whole, because an older FogFun release ignores the mark and delivers the
+//! - Each tag belongs to a message of the mailbox, and stays in memory while that message is spilled.
+//! - A cancelled timer is stored whole, because an older FogFun release ignores the tag and delivers the
 //!   message.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -25,12 +25,12 @@ use fogfun_core::state::value::{Envelope, TimerCancellationTag};
 /// Tracks which messages of a mailbox are the address's own timers, which it can still cancel by token.
 /// Boxed, because most mailboxes have none and then need only a pointer.
 #[derive(Default, Debug)]
-pub(super) struct CancellableTimers(Option<Box<MarkedTimers>>);
+pub(super) struct CancellableTimers(Option<Box<TaggedTimers>>);
 
 #[derive(Default, Debug)]
-struct MarkedTimers {
-    /// Arrival numbers in ascending order, each with its mark.
-    marks: VecDeque<(u64, TimerCancellationTag)>,
+struct TaggedTimers {
+    /// Arrival numbers in ascending order, each with its tag.
+    tags: VecDeque<(u64, TimerCancellationTag)>,
     /// The stored timers that the working epoch has cancelled. They count towards the epoch's size limit.
     rewrites: BTreeMap<u64, Envelope>,
     /// The arrival number of the message that is in its last attempt.
@@ -39,48 +39,48 @@ struct MarkedTimers {
 
 impl CancellableTimers {
     #[inline]
-    pub(super) fn mark_of(&self, arrival: u64) -> Option<TimerCancellationTag> {
-        let marked = self.0.as_ref()?;
-        Some(marked.marks[marked.search(arrival).ok()?].1)
+    pub(super) fn tag_of(&self, arrival: u64) -> Option<TimerCancellationTag> {
+        let tagged = self.0.as_ref()?;
+        Some(tagged.tags[tagged.search(arrival).ok()?].1)
     }
 
-    /// The mark with which a message is stored.
+    /// The tag with which a message is stored.
     #[inline]
-    pub(super) fn stored_mark_of(&self, arrival: u64) -> Option<TimerCancellationTag> {
+    pub(super) fn stored_tag_of(&self, arrival: u64) -> Option<TimerCancellationTag> {
         if self.is_last_attempt(arrival) {
             Some(TimerCancellationTag::Cancelled)
         } else {
-            self.mark_of(arrival)
+            self.tag_of(arrival)
         }
     }
 
     #[inline]
     pub(super) fn is_last_attempt(&self, arrival: u64) -> bool {
-        self.0.as_ref().is_some_and(|marked| marked.last_attempt == Some(arrival))
+        self.0.as_ref().is_some_and(|tagged| tagged.last_attempt == Some(arrival))
     }
 
     pub(super) fn mark_last_attempt(&mut self, arrival: u64) {
         self.0.get_or_insert_default().last_attempt = Some(arrival);
     }
 
-    /// The arrival numbers of the timers that have one of these marks.
+    /// The arrival numbers of the timers that have one of these tags.
     pub(super) fn find(&self, wanted: &BTreeSet<TimerCancellationTag>) -> impl Iterator<Item = u64> {
-        let marks = self.0.iter().flat_map(|marked| &marked.marks);
-        marks.filter(|(_, mark)| wanted.contains(mark)).map(|(arrival, _)| *arrival)
+        let tags = self.0.iter().flat_map(|tagged| &tagged.tags);
+        tags.filter(|(_, tag)| wanted.contains(tag)).map(|(arrival, _)| *arrival)
     }
 
-    pub(super) fn marks(&self) -> impl Iterator<Item = TimerCancellationTag> {
-        self.0.iter().flat_map(|marked| &marked.marks).map(|(_, mark)| *mark)
+    pub(super) fn tags(&self) -> impl Iterator<Item = TimerCancellationTag> {
+        self.0.iter().flat_map(|tagged| &tagged.tags).map(|(_, tag)| *tag)
     }
 
     /// Marks the message with this arrival number as a timer with a token, or as cancelled. A cancelled timer
     /// stays cancelled.
-    pub(super) fn mark(&mut self, arrival: u64, mark: TimerCancellationTag) {
-        let marked = self.0.get_or_insert_default();
-        match marked.search(arrival) {
-            Ok(index) if mark == TimerCancellationTag::Cancelled => marked.marks[index].1 = mark,
+    pub(super) fn tag(&mut self, arrival: u64, tag: TimerCancellationTag) {
+        let tagged = self.0.get_or_insert_default();
+        match tagged.search(arrival) {
+            Ok(index) if tag == TimerCancellationTag::Cancelled => tagged.tags[index].1 = tag,
             Ok(_) => {}
-            Err(index) => marked.marks.insert(index, (arrival, mark)),
+            Err(index) => tagged.tags.insert(index, (arrival, tag)),
         }
     }
 
@@ -89,19 +89,19 @@ impl CancellableTimers {
     }
 
     pub(super) fn take_rewrites(&mut self) -> BTreeMap<u64, Envelope> {
-        self.0.as_mut().map(|marked| std::mem::take(&mut marked.rewrites)).unwrap_or_default()
+        self.0.as_mut().map(|tagged| std::mem::take(&mut tagged.rewrites)).unwrap_or_default()
     }
 
     /// Forgets a message that has left the mailbox.
     #[inline]
     pub(super) fn remove(&mut self, arrival: u64) {
-        let Some(marked) = &mut self.0 else { return };
-        if let Ok(index) = marked.search(arrival) {
-            marked.marks.remove(index);
+        let Some(tagged) = &mut self.0 else { return };
+        if let Ok(index) = tagged.search(arrival) {
+            tagged.tags.remove(index);
         }
-        marked.last_attempt.take_if(|last| *last == arrival);
-        marked.rewrites.remove(&arrival);
-        if marked.marks.is_empty() && marked.last_attempt.is_none() {
+        tagged.last_attempt.take_if(|last| *last == arrival);
+        tagged.rewrites.remove(&arrival);
+        if tagged.tags.is_empty() && tagged.last_attempt.is_none() {
             self.0 = None;
         }
     }
@@ -112,13 +112,13 @@ impl CancellableTimers {
 
     #[inline]
     pub(super) fn memory_bytes(&self) -> usize {
-        let Some(marked) = &self.0 else { return 0 };
-        size_of::<MarkedTimers>() + marked.marks.capacity() * size_of::<(u64, TimerCancellationTag)>()
+        let Some(tagged) = &self.0 else { return 0 };
+        size_of::<TaggedTimers>() + tagged.tags.capacity() * size_of::<(u64, TimerCancellationTag)>()
     }
 }
 
-impl MarkedTimers {
+impl TaggedTimers {
     fn search(&self, arrival: u64) -> Result<usize, usize> {
-        self.marks.binary_search_by_key(&arrival, |(arrival, _)| *arrival)
+        self.tags.binary_search_by_key(&arrival, |(arrival, _)| *arrival)
     }
 }

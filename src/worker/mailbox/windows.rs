@@ -25,7 +25,7 @@ use std::ops::Range;
 use fogfun_core::admin::windows::{MESSAGE_TYPENAME, is_closed_window};
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
-use fogfun_core::state::value::{Envelope, TimerCancellationTag, encode_marked_envelope};
+use fogfun_core::state::value::{Envelope, TimerCancellationTag, encode_tagged_envelope};
 use fogfun_core::value::TypedValue;
 
 use super::message::WaitingMessage;
@@ -51,9 +51,9 @@ impl ClosedWindows {
     }
 
     /// Notes a window or a tombstone from the log or the base, in any order.
-    pub(super) fn recover(&mut self, arrival: u64, mark: Option<TimerCancellationTag>) {
+    pub(super) fn recover(&mut self, arrival: u64, tag: Option<TimerCancellationTag>) {
         self.waiting.end = self.waiting.end.max(arrival + 1);
-        if mark == Some(TimerCancellationTag::Cancelled) {
+        if tag == Some(TimerCancellationTag::Cancelled) {
             self.pass(arrival);
         }
     }
@@ -125,8 +125,8 @@ impl ClosedWindows {
         for arrival in std::mem::take(&mut self.tombstones) {
             let value = TypedValue::new(MESSAGE_TYPENAME, TOMBSTONE.to_vec());
             let tombstone = Envelope { caller: None, value, headers: None };
-            let mark = Some(TimerCancellationTag::Cancelled);
-            frame.put(&key_of(arrival), |out| encode_marked_envelope(&tombstone, mark, out));
+            let tag = Some(TimerCancellationTag::Cancelled);
+            frame.put(&key_of(arrival), |out| encode_tagged_envelope(&tombstone, tag, out));
         }
     }
 
@@ -142,5 +142,5 @@ impl ClosedWindows {
     }
 }
 
-/// A window without content, so that a release that ignores the mark cannot count the window twice.
+/// A window without content, so that a release that ignores the tag cannot count the window twice.
 const TOMBSTONE: &[u8] = br#"{"closed":{}}"#;

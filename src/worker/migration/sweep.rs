@@ -388,23 +388,23 @@ impl MigrationSweep {
         let mut moved = 0;
         for (from, to) in moves {
             let from = parts.instances.find_or_insert(from);
-            while let Some((mut waiting, mark)) = parts.take_first_message(from)? {
+            while let Some((mut waiting, tag)) = parts.take_first_message(from)? {
                 let bytes = waiting.memory_bytes();
                 renaming.apply_to_caller(&mut waiting.envelope);
                 if let Some(message) = self.plan.rename_windows(&renaming.new, &waiting.envelope.value) {
                     waiting.envelope.value = message;
                 }
-                let renamed_mark = |mark| tokens::renamed_mark(mark, &waiting.envelope.value, renaming);
-                let mark = mark.map(|mark| renamed_mark(mark).unwrap_or(mark));
+                let renamed_tag = |tag| tokens::renamed_tag(tag, &waiting.envelope.value, renaming);
+                let tag = tag.map(|tag| renamed_tag(tag).unwrap_or(tag));
 
-                let is_tombstone = mark == Some(TimerCancellationTag::Cancelled)
-                    && is_closed_window(&waiting.envelope.value);
+                let is_tombstone =
+                    tag == Some(TimerCancellationTag::Cancelled) && is_closed_window(&waiting.envelope.value);
                 if !is_tombstone {
                     let arrival = parts.storage.next_arrival(to.key_group());
                     let to = parts.instances.find_or_insert(to);
                     parts.instances.append(waiting.since, to, arrival, waiting.envelope);
-                    if let Some(mark) = mark {
-                        parts.instances.mark_timer(to, arrival, mark);
+                    if let Some(tag) = tag {
+                        parts.instances.tag_timer(to, arrival, tag);
                     }
                 }
 
@@ -514,7 +514,7 @@ impl<B: BaseRead> MigrationContext<'_, B> {
         }
         let Instance { address, mailbox, failures, .. } = self.instances.at(index);
         mailbox.first(address, self.storage.base(), self.account.page_bytes())?;
-        let mark = mailbox.first_mark();
+        let tag = mailbox.first_tag();
         if let Some(arrival) = mailbox.first_key() {
             self.epochs.delete(&key_of(address, arrival));
         }
@@ -531,7 +531,7 @@ impl<B: BaseRead> MigrationContext<'_, B> {
         {
             self.instances.set_status(index, SchedulingState::Idle);
         }
-        Ok(Some((waiting, mark)))
+        Ok(Some((waiting, tag)))
     }
 }
 

@@ -31,10 +31,10 @@ pub(super) fn renamed(token: &str, message: &TypedValue, old: &str, new: &str) -
 /// For a fired timer that waits in its sender's mailbox, returns the hash of its cancellation token under the
 /// new function type.
 ///
-/// A mark is only a hash, so the token, `TYPE.method` or `TYPE.method:key`, must be guessed. That works only
+/// A tag is only a hash, so the token, `TYPE.method` or `TYPE.method:key`, must be guessed. That works only
 /// if it has no key, or if its key is one of the call's arguments.
-pub(super) fn renamed_mark(
-    mark: TimerCancellationTag,
+pub(super) fn renamed_tag(
+    tag: TimerCancellationTag,
     message: &TypedValue,
     renaming: &TypeRename,
 ) -> Option<TimerCancellationTag> {
@@ -51,7 +51,7 @@ pub(super) fn renamed_mark(
     });
     let mut rests = std::iter::once(format!(".{method}")).chain(keyed);
     let rest =
-        rests.find(|rest| TimerCancellationTag::from_token(&format!("{}{rest}", renaming.old)) == mark)?;
+        rests.find(|rest| TimerCancellationTag::from_token(&format!("{}{rest}", renaming.old)) == tag)?;
     Some(TimerCancellationTag::from_token(&format!("{}{rest}", renaming.new)))
 }
 

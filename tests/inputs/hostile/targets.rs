@@ -620,7 +620,7 @@ impl BaseWriter for Nothing {
     fn first_key(&self, _: &[u8]) -> Result<Option<Vec<u8>>, BaseError> {
         Ok(None)
     }
-    fn mark(&self) -> Result<Option<LogPosition>, BaseError> {
+    fn position(&self) -> Result<Option<LogPosition>, BaseError> {
         Ok(None)
     }
     fn audit(&mut self, _: usize) -> Result<Vec<String>, BaseError> {

@@ -125,8 +125,8 @@ fn replace_lost_log(
         return Err(why);
     }
     let base = LmdbBase::open_read_only(&directory, start::map_bytes(&start.board));
-    let mark = base.and_then(|(base, _)| base.mark()).ok().flatten();
-    if mark.is_none_or(|mark| mark.members.is_empty()) {
+    let position = base.and_then(|(base, _)| base.position()).ok().flatten();
+    if position.is_none_or(|position| position.members.is_empty()) {
         return Err(RunError::MembershipUnknown(Box::new(why)));
     }
     Ok(aside::begin_anew(&start.data).map_err(PathError::at(&start.data))?)

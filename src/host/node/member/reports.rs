@@ -153,6 +153,6 @@ fn note_restart(data: &Path, restart: RestartReason) {
                 let _may_be_missing = std::fs::remove_file(data.join(marker));
             }
         }
-        RestartReason::GivesUp { entries } => aside::mark(data, entries),
+        RestartReason::GivesUp { entries } => aside::position(data, entries),
     }
 }

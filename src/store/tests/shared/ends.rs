@@ -55,7 +55,7 @@ fn a_member_without_its_log_may_have_had_anything_until_it_is_repaired() {
     assert!(matches!(open(&disk, &base, 1), Err(OpenError::LogLost)), "a single board has no other copy");
     for _start in 0..2 {
         let log = open_shared(&disk, &base).unwrap().shared_log();
-        assert_eq!((log.mark.entry, log.lost_end), (6, Some(ANY_END)));
+        assert_eq!((log.position.entry, log.lost_end), (6, Some(ANY_END)));
     }
     open_shared(&disk, &base).unwrap().forget_lost_end().unwrap();
     assert_eq!(open_shared(&disk, &base).unwrap().shared_log().lost_end, None);

@@ -26,30 +26,30 @@ pub(super) struct LogPositionOnDisk {
 }
 
 impl From<&LogPosition> for LogPositionOnDisk {
-    fn from(mark: &LogPosition) -> Self {
+    fn from(position: &LogPosition) -> Self {
         Self {
-            entry: mark.entry,
-            epoch: mark.epoch.0,
-            view: mark.view,
-            runtime_ms: mark.time.runtime_ms,
-            proven: mark.time.proven,
-            term: (mark.term != 0).then_some(mark.term),
-            members: mark.members.to_vec(),
-            later: mark.later,
+            entry: position.entry,
+            epoch: position.epoch.0,
+            view: position.view,
+            runtime_ms: position.time.runtime_ms,
+            proven: position.time.proven,
+            term: (position.term != 0).then_some(position.term),
+            members: position.members.to_vec(),
+            later: position.later,
         }
     }
 }
 
 impl From<LogPositionOnDisk> for LogPosition {
-    fn from(mark: LogPositionOnDisk) -> Self {
+    fn from(position: LogPositionOnDisk) -> Self {
         Self {
-            entry: mark.entry,
-            epoch: Epoch(mark.epoch),
-            view: mark.view,
-            time: EpochTimestamp { runtime_ms: mark.runtime_ms, proven: mark.proven },
-            term: mark.term.unwrap_or_default(),
-            members: mark.members.into(),
-            later: mark.later,
+            entry: position.entry,
+            epoch: Epoch(position.epoch),
+            view: position.view,
+            time: EpochTimestamp { runtime_ms: position.runtime_ms, proven: position.proven },
+            term: position.term.unwrap_or_default(),
+            members: position.members.into(),
+            later: position.later,
         }
     }
 }
