@@ -1,4 +1,5 @@
-//! Tracks how much of the log and the ballot is durable on this board's disk, and what is being written.
+//! Tracks how much of the log and of the term and vote is durable on this board's disk, and what is being
+//! written.
 //!
 //! At most one write is in flight. Entries that arrive meanwhile are batched into the next one, so a slow
 //! disk gets few large writes.
@@ -14,14 +15,14 @@ pub struct LogWrite {
     pub follows: u64,
     pub entries: Vec<ReplicatedEntry>,
     /// The term and vote, if they have changed.
-    pub ballot: Option<TermAndVote>,
+    pub term_and_vote: Option<TermAndVote>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct DurabilityTracker {
     /// The durable log matches the log in memory up to this index.
     pub(super) synced: u64,
-    pub(super) ballot: TermAndVote,
+    pub(super) term_and_vote: TermAndVote,
     /// The last log index that has been handed to the disk. `synced` reaches it when the write in flight
     /// completes.
     given: u64,
@@ -33,25 +34,36 @@ pub(super) struct DurabilityTracker {
 struct WriteInFlight {
     /// The index of this write's last entry. It is lowered if the log is truncated during the write.
     last: u64,
-    ballot: TermAndVote,
+    term_and_vote: TermAndVote,
     began: Instant,
 }
 
 impl DurabilityTracker {
-    pub(super) fn new(last: u64, ballot: TermAndVote) -> Self {
-        Self { synced: last, ballot, given: last, write: None, slowest: Duration::MIN }
+    pub(super) fn new(last: u64, term_and_vote: TermAndVote) -> Self {
+        Self { synced: last, term_and_vote, given: last, write: None, slowest: Duration::MIN }
     }
 
     /// The state of a disk that is only known to have the entries up to `folded`. The write of the rest, up
-    /// to `last`, and of the ballot (term and vote) is in flight.
-    pub(super) fn unwritten(now: Instant, folded: u64, last: u64, ballot: TermAndVote) -> Self {
-        let write = Some(WriteInFlight { last, ballot, began: now });
-        Self { synced: folded, ballot: TermAndVote::default(), given: last, write, slowest: Duration::MIN }
+    /// to `last`, and of the term and vote is in flight.
+    pub(super) fn unwritten(now: Instant, folded: u64, last: u64, term_and_vote: TermAndVote) -> Self {
+        let write = Some(WriteInFlight { last, term_and_vote, began: now });
+        Self {
+            synced: folded,
+            term_and_vote: TermAndVote::default(),
+            given: last,
+            write,
+            slowest: Duration::MIN,
+        }
     }
 
     /// Starts the next write, if there is something to write and no write is in flight.
-    pub(super) fn begin(&mut self, now: Instant, log: &RaftLog, ballot: TermAndVote) -> Option<LogWrite> {
-        let is_new = log.last().index != self.given || ballot != self.ballot;
+    pub(super) fn begin(
+        &mut self,
+        now: Instant,
+        log: &RaftLog,
+        term_and_vote: TermAndVote,
+    ) -> Option<LogWrite> {
+        let is_new = log.last().index != self.given || term_and_vote != self.term_and_vote;
         if !is_new || self.write.is_some() {
             return None;
         }
@@ -59,15 +71,19 @@ impl DurabilityTracker {
         let entries =
             if follows < log.last().index { log.from(follows + 1, WRITE_BYTES_MAX) } else { Vec::new() };
         self.given += entries.len() as u64;
-        self.write = Some(WriteInFlight { last: self.given, ballot, began: now });
-        Some(LogWrite { follows, entries, ballot: (ballot != self.ballot).then_some(ballot) })
+        self.write = Some(WriteInFlight { last: self.given, term_and_vote, began: now });
+        Some(LogWrite {
+            follows,
+            entries,
+            term_and_vote: (term_and_vote != self.term_and_vote).then_some(term_and_vote),
+        })
     }
 
     /// Records that the write in flight is durable.
     pub(super) fn end(&mut self, now: Instant) {
         let Some(write) = self.write.take() else { unreachable!("no write is in flight") };
         self.synced = write.last;
-        self.ballot = write.ballot;
+        self.term_and_vote = write.term_and_vote;
         self.slowest = (now - write.began).min(SLOW_MAX).max(self.slowest * 7 / 8);
     }
 

@@ -51,7 +51,7 @@ pub use member::{
 };
 pub use members::{BoardId, Members};
 pub use membership::Membership;
-pub use message::{BallotKind, MalformedMessage, RaftMessage, Rpc};
+pub use message::{ElectionKind, MalformedMessage, RaftMessage, Rpc};
 pub use raft::{RaftEvent, RaftInput, RaftStart};
 pub use replicated::{
     MemberStart, MemberStatus, NewLeaderContext, ReplicatedInput, ReplicatedOutput, ReplicatedStore,

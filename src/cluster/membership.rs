@@ -555,9 +555,10 @@ impl Membership {
             kind: ReplicatedEntry::MEMBERS,
             payload: members.encode().into(),
         }];
-        start.raft.ballot = TermAndVote { term: 1, vote: 0 };
+        start.raft.term_and_vote = TermAndVote { term: 1, vote: 0 };
         start.raft.entries.clone_from(&entries);
-        let write = StoreCommand::Write { follows: 0, entries, ballot: Some(start.raft.ballot) };
+        let write =
+            StoreCommand::Write { follows: 0, entries, term_and_vote: Some(start.raft.term_and_vote) };
         self.outputs.push_back(MembershipOutput::Member(ReplicatedOutput::Store(write)));
     }
 

@@ -29,12 +29,12 @@ pub struct RaftMessage {
 pub enum Rpc {
     /// Requests a pre-vote or a vote. A request for a vote is sent only once the sender's own vote and its
     /// whole log are durable.
-    RequestVote { ballot: BallotKind, last: EntryPosition },
+    RequestVote { election: ElectionKind, last: EntryPosition },
     /// Grants a pre-vote, or a vote once the vote is durable. `last` is the end of the sender's log, and
     /// `committed` the highest commit index that it knows of. `runtime_ms` is the sender's copy of the
     /// runtime clock, which it got from the leader of `runtime_term`.
     VoteGranted {
-        ballot: BallotKind,
+        election: ElectionKind,
         last: EntryPosition,
         committed: u64,
         runtime_ms: u64,
@@ -69,7 +69,7 @@ pub enum Rpc {
 
 /// The kind of election.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum BallotKind {
+pub enum ElectionKind {
     /// Pre-vote: changes no term, so a partitioned board cannot depose a healthy leader.
     PreVote,
     Real,
@@ -177,9 +177,9 @@ mod tests {
     fn messages_come_back_from_their_bytes() {
         let last = EntryPosition { term: 1, index: 2 };
         let rpcs = [
-            Rpc::RequestVote { ballot: BallotKind::PreVote, last },
+            Rpc::RequestVote { election: ElectionKind::PreVote, last },
             Rpc::VoteGranted {
-                ballot: BallotKind::HandedOver,
+                election: ElectionKind::HandedOver,
                 last,
                 committed: 3,
                 runtime_ms: 4,

@@ -43,14 +43,14 @@ use leader::Leader;
 use super::disk::{DurabilityTracker, LogWrite};
 use super::log::{EntryPosition, FoldedPrefix, RaftLog};
 use super::members::{BoardId, Members};
-use super::message::{BallotKind, RaftMessage, Rpc};
+use super::message::{ElectionKind, RaftMessage, Rpc};
 use super::runtime::RuntimeClock;
 
 /// The persistent state, as read from disk at startup.
 #[derive(Clone, Debug)]
 pub struct RaftStart {
     pub id: BoardId,
-    pub ballot: TermAndVote,
+    pub term_and_vote: TermAndVote,
     /// The prefix of the log that has been applied to the database. Empty for a board that has never been a
     /// member.
     pub folded: FoldedPrefix,
@@ -165,7 +165,7 @@ pub enum RaftEvent {
 pub struct Raft {
     id: BoardId,
     random: fastrand::Rng,
-    ballot: TermAndVote,
+    term_and_vote: TermAndVote,
     log: RaftLog,
     /// The last position that the log may have had before damage shortened it. Until the durable log reaches
     /// it again, the board votes as if its log ended there.
@@ -218,13 +218,14 @@ impl Raft {
         // seen its term.
         let lost_end = if is_log_lost { None } else { start.lost_end };
         let term = log.last().max(lost_end.unwrap_or_default()).term;
-        let ballot = if start.ballot.term < term { TermAndVote { term, vote: 0 } } else { start.ballot };
+        let term_and_vote =
+            if start.term_and_vote.term < term { TermAndVote { term, vote: 0 } } else { start.term_and_vote };
 
         let mut raft = Self {
             id: start.id,
             random: fastrand::Rng::with_seed(start.seed),
-            ballot,
-            disk: DurabilityTracker::new(log.last().index, start.ballot),
+            term_and_vote,
+            disk: DurabilityTracker::new(log.last().index, start.term_and_vote),
             log,
             lost_end: start.lost_end,
             term_reporters: is_log_lost.then(BTreeSet::new),
@@ -262,7 +263,8 @@ impl Raft {
     /// Declares that the store could not sync the log, term and vote at startup. That write counts as in
     /// flight until [`handle_written`](Self::handle_written). Call it before any input.
     pub fn note_unwritten(&mut self, now: Instant) {
-        self.disk = DurabilityTracker::unwritten(now, self.folded, self.log.last().index, self.disk.ballot);
+        self.disk =
+            DurabilityTracker::unwritten(now, self.folded, self.log.last().index, self.disk.term_and_vote);
     }
 
     pub fn handle_input(&mut self, now: Instant, input: RaftInput) {
@@ -278,7 +280,9 @@ impl Raft {
             RaftInput::Copied(folded) => self.on_copied(folded),
             RaftInput::HandOverTo { board } => self.choose_successor(now, |voter| voter == board),
             RaftInput::Confirm { question } => self.on_confirm(question),
-            RaftInput::Runtime { runtime_ms } => self.runtime.advance(now, self.ballot.term, runtime_ms),
+            RaftInput::Runtime { runtime_ms } => {
+                self.runtime.advance(now, self.term_and_vote.term, runtime_ms)
+            }
             RaftInput::HandOver => self.hand_over(now),
             RaftInput::Members { wanted } => self.wanted = Some(wanted),
             RaftInput::RaiseAbove { generation } => self.raises_above = self.raises_above.max(generation),
@@ -312,7 +316,7 @@ impl Raft {
     /// or is transferring leadership; in the latter case the caller may retry.
     pub fn propose(&mut self, now: Instant, entries: Vec<ReplicatedEntry>) -> Option<u64> {
         let may_propose = matches!(&self.role, Role::Leader(lead) if lead.may_propose());
-        if !may_propose || entries.iter().any(|entry| entry.term != self.ballot.term) {
+        if !may_propose || entries.iter().any(|entry| entry.term != self.term_and_vote.term) {
             return None;
         }
         self.append(now, entries);
@@ -337,7 +341,7 @@ impl Raft {
     }
 
     pub fn term(&self) -> u64 {
-        self.ballot.term
+        self.term_and_vote.term
     }
 
     /// The leader of the current term, if known. It may be this board.
@@ -465,19 +469,21 @@ impl Raft {
         match &self.role {
             Role::Leader(_) => self.lead(now),
             Role::Follower(_) | Role::Candidate(_) if self.may_stand() && self.election_at <= now => {
-                self.campaign(now, BallotKind::PreVote);
+                self.campaign(now, ElectionKind::PreVote);
             }
             Role::Follower(_) | Role::Candidate(_) => {}
         }
-        if let Some(write) = self.disk.begin(now, &self.log, self.ballot) {
+        if let Some(write) = self.disk.begin(now, &self.log, self.term_and_vote) {
             self.outputs.push_back(RaftOutput::Write(write));
         }
     }
 
     fn on_message(&mut self, now: Instant, from: BoardId, RaftMessage { term, rpc }: RaftMessage) {
         match rpc {
-            Rpc::RequestVote { ballot, last } => return self.on_request_vote(now, from, term, ballot, last),
-            Rpc::VoteGranted { ballot, last, committed, runtime_ms, runtime_term } => {
+            Rpc::RequestVote { election, last } => {
+                return self.on_request_vote(now, from, term, election, last);
+            }
+            Rpc::VoteGranted { election, last, committed, runtime_ms, runtime_term } => {
                 // Adopt the voter's runtime clock, so that time does not go back under the new leader. A
                 // majority has seen the time of the last answer to a client, so at least one voter knows it.
                 // A voter that missed a leader may be ahead of that leader's clock, so its time is ignored.
@@ -485,18 +491,18 @@ impl Raft {
                 if runtime_ms != 0 && self.log.last().term <= runtime_term && self.leader().is_none() {
                     self.runtime.advance(now, runtime_term, runtime_ms);
                 }
-                return self.on_vote_granted(now, from, term, ballot, last, committed);
+                return self.on_vote_granted(now, from, term, election, last, committed);
             }
             _ => {}
         }
         let is_of_leader = matches!(rpc, Rpc::AppendEntries { .. });
-        if term < self.ballot.term {
+        if term < self.term_and_vote.term {
             if is_of_leader {
                 self.send(from, Rpc::StaleTerm);
             }
             return;
         }
-        if term > self.ballot.term {
+        if term > self.term_and_vote.term {
             self.enter_term(now, term);
         }
         match rpc {
@@ -511,7 +517,7 @@ impl Raft {
             }
             Rpc::AppendAck { synced, held, round } => self.on_append_ack(now, from, synced, held, round),
             Rpc::LogMismatch { common, round } => self.on_log_mismatch(now, from, common, round),
-            Rpc::TimeoutNow => self.campaign(now, BallotKind::HandedOver),
+            Rpc::TimeoutNow => self.campaign(now, ElectionKind::HandedOver),
             Rpc::RequestVote { .. } | Rpc::VoteGranted { .. } | Rpc::StaleTerm => {}
         }
     }
@@ -587,7 +593,7 @@ impl Raft {
     }
 
     fn send(&mut self, to: BoardId, rpc: Rpc) {
-        let message = RaftMessage { term: self.ballot.term, rpc };
+        let message = RaftMessage { term: self.term_and_vote.term, rpc };
         self.emit(RaftEvent::Send { to, message });
     }
 }

@@ -114,14 +114,22 @@ impl MemberStart {
     /// Builds the start state from a store that was opened with a replicated log. `None` if a newer version
     /// wrote the member list.
     pub fn new(recovered: &RecoveredState, log: ReplicatedLog, seed: u64) -> Option<Self> {
-        let ReplicatedLog { ballot, position: base, digest, entries, committed, lost_end, write_blocked } =
-            log;
+        let ReplicatedLog {
+            term_and_vote,
+            position: base,
+            digest,
+            entries,
+            committed,
+            lost_end,
+            write_blocked,
+        } = log;
         let lost_end = lost_end.map(|(term, index)| EntryPosition { term, index });
         let members =
             if base.members.is_empty() { Members::default() } else { Members::decode(&base.members)? };
         let position = EntryPosition { term: base.term, index: base.entry };
         let folded = FoldedPrefix { position, members };
-        let raft = RaftStart { id: BoardId(recovered.identity), ballot, folded, entries, lost_end, seed };
+        let raft =
+            RaftStart { id: BoardId(recovered.identity), term_and_vote, folded, entries, lost_end, seed };
         let runtime_ms = base.time.runtime_ms;
         let checkpoint = digest.map(|digest| CheckpointHash { position, digest, runtime_ms });
         Some(Self {
@@ -649,9 +657,13 @@ impl ReplicatedStore {
             _ => return,
         }
         let is_full = self.is_full();
-        if let Some(LogWrite { follows, entries, ballot }) = self.write.take_if(|_| !is_full) {
+        if let Some(LogWrite { follows, entries, term_and_vote }) = self.write.take_if(|_| !is_full) {
             self.store = StorePhase::Writing;
-            self.outputs.push_back(ReplicatedOutput::Store(StoreCommand::Write { follows, entries, ballot }));
+            self.outputs.push_back(ReplicatedOutput::Store(StoreCommand::Write {
+                follows,
+                entries,
+                term_and_vote,
+            }));
         } else if self.is_fold_due(now) {
             let up_to = *self.fold.get_or_insert(self.raft.fold_end());
             self.store = StorePhase::Folding;

@@ -35,7 +35,7 @@ impl<'d, D: LogDirectory> LogCoverageReader<'d, D> {
         for &number in &listing.logs {
             let header = SegmentHeader::read(disk, number)?;
             beginnings.extend(header.map(|header| header.follows));
-            has_voted |= header.is_some_and(|header| header.ballot.is_some());
+            has_voted |= header.is_some_and(|header| header.term_and_vote.is_some());
         }
         beginnings.sort_unstable();
         Ok(Self { disk, numbers: listing.logs, beginnings, has_voted, is_lost, stopped, degraded })
@@ -59,10 +59,11 @@ impl<'d, D: LogDirectory> LogCoverageReader<'d, D> {
     /// Whether the board belongs to a cluster.
     pub fn is_shared(&mut self) -> Result<bool, OpenError> {
         // Only a cluster member has a term or vote. Scanning the newest segment is enough, since its header
-        // repeats the ballot of the older ones.
+        // repeats the term and vote of the older ones.
         let position =
             LogPosition { entry: self.beginnings.last().copied().unwrap_or(0), ..LogPosition::default() };
-        Ok(self.has_voted || self.scan(position, &mut |_, _, _| Ok(()))?.ballot != TermAndVote::default())
+        Ok(self.has_voted
+            || self.scan(position, &mut |_, _, _| Ok(()))?.term_and_vote != TermAndVote::default())
     }
 
     /// The last log entry that a start could replay onto a database that has the entries up to `position`.

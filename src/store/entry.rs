@@ -193,7 +193,7 @@ impl<'a> StoredEntry<'a> {
     }
 
     /// The term and vote, if this record stores a ballot rather than a log entry.
-    pub(super) fn ballot(&self) -> Option<TermAndVote> {
+    pub(super) fn term_and_vote(&self) -> Option<TermAndVote> {
         let vote = self.payload.first_chunk().copied().map(u64::from_le_bytes)?;
         (self.kind == KIND_BALLOT).then_some(TermAndVote { term: self.term, vote })
     }
@@ -288,9 +288,16 @@ pub(super) fn encode_entries(
 
 /// Encodes a term and vote into `out`, to be written after the log entry `synced`. The bytes of `more` follow
 /// the vote.
-pub(super) fn encode_ballot(out: &mut Vec<u8>, random: u64, synced: u64, ballot: TermAndVote, more: &[u8]) {
-    let payload = &[&ballot.vote.to_le_bytes(), more].concat();
-    let stored = StoredEntry { number: synced + 1, term: ballot.term, synced, kind: KIND_BALLOT, payload };
+pub(super) fn encode_ballot(
+    out: &mut Vec<u8>,
+    random: u64,
+    synced: u64,
+    term_and_vote: TermAndVote,
+    more: &[u8],
+) {
+    let payload = &[&term_and_vote.vote.to_le_bytes(), more].concat();
+    let stored =
+        StoredEntry { number: synced + 1, term: term_and_vote.term, synced, kind: KIND_BALLOT, payload };
     encode_one(out, stored, random, CompressionMode::None);
 }
 

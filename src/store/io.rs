@@ -11,11 +11,11 @@ use super::{CompressionMode, LogEntry, ReplicatedEntry, TermAndVote};
 pub enum StoreCommand {
     /// Appends the entries with one write and one sync. Only for a single board.
     Append(Vec<LogEntry>),
-    /// Truncates the log after the entry `follows`, appends `entries` and stores `ballot`, all in one durable
-    /// step. Only for a shared log ([`Store::open_shared`](super::Store::open_shared)). Entries of a finished
-    /// or running fold must not be truncated, and every entry must be
+    /// Truncates the log after the entry `follows`, appends `entries` and stores `term_and_vote`, all in one
+    /// durable step. Only for a shared log ([`Store::open_shared`](super::Store::open_shared)). Entries of a
+    /// finished or running fold must not be truncated, and every entry must be
     /// [understood](ReplicatedEntry::is_understood).
-    Write { follows: u64, entries: Vec<ReplicatedEntry>, ballot: Option<TermAndVote> },
+    Write { follows: u64, entries: Vec<ReplicatedEntry>, term_and_vote: Option<TermAndVote> },
     /// After [`StoreEvent::Failed`]: repeats the failed write in a new segment.
     Rewrite,
     /// Runs one step of a fold, which compacts the log into the LMDB base, and starts a fold if none is

@@ -10,7 +10,7 @@
 //!   within the log's bound plus two segments.
 //! - A write may follow an entry other than the last. It then starts a new segment, which supersedes the
 //!   rest.
-//! - The ballot (term and vote) is in each segment's header, and between entries wherever it changed, so
+//! - The term and vote are in each segment's header, and between entries wherever they changed, so
 //!   recycling old segments never loses it.
 //! - The log overwrites a spare only after the spare's name is durable.
 
@@ -27,7 +27,7 @@ pub(super) struct Log<D: LogDirectory> {
     limits: StoreLimits,
     identity: u64,
     /// The term and vote of the last write; durable if that write succeeded.
-    ballot: TermAndVote,
+    term_and_vote: TermAndVote,
     /// Generates the random numbers that distinguish the uses of a recycled file. Seeded, so that simulations
     /// are reproducible.
     random: fastrand::Rng,
@@ -54,7 +54,7 @@ impl<D: LogDirectory> Log<D> {
             disk,
             limits,
             identity: 0,
-            ballot: TermAndVote::default(),
+            term_and_vote: TermAndVote::default(),
             random: fastrand::Rng::with_seed(entropy),
             number_next: 1,
             closed: Vec::new(),
@@ -76,25 +76,25 @@ impl<D: LogDirectory> Log<D> {
         self.number_next = number_next;
     }
 
-    pub(super) fn ballot(&self) -> TermAndVote {
-        self.ballot
+    pub(super) fn term_and_vote(&self) -> TermAndVote {
+        self.term_and_vote
     }
 
-    /// Durably appends entries after the entry `follows`, and the ballot if it changed.
+    /// Durably appends entries after the entry `follows`, and the term and vote if they changed.
     pub(super) fn append(
         &mut self,
         follows: u64,
         entries: &[ReplicatedEntry],
-        ballot: TermAndVote,
+        term_and_vote: TermAndVote,
     ) -> io::Result<()> {
-        let is_new_ballot = std::mem::replace(&mut self.ballot, ballot) != ballot;
+        let is_new_term_or_vote = std::mem::replace(&mut self.term_and_vote, term_and_vote) != term_and_vote;
         let Some(active) = self.active.as_mut().filter(|active| active.segment.last == follows) else {
-            return self.begin(follows, entries, ballot);
+            return self.begin(follows, entries, term_and_vote);
         };
 
         self.buffer.clear();
-        if is_new_ballot {
-            encode_ballot(&mut self.buffer, active.segment.random, follows, ballot, &[]);
+        if is_new_term_or_vote {
+            encode_ballot(&mut self.buffer, active.segment.random, follows, term_and_vote, &[]);
         }
         let last = encode_entries(
             &mut self.buffer,
@@ -108,7 +108,7 @@ impl<D: LogDirectory> Log<D> {
         let end = active.segment.end + bytes;
         let bound = u64::from(self.limits.segment_bytes);
         if end > bound {
-            return self.begin(follows, entries, ballot);
+            return self.begin(follows, entries, term_and_vote);
         }
 
         extend_with_zeros(&mut self.buffer, end, active.length, bound);
@@ -135,9 +135,9 @@ impl<D: LogDirectory> Log<D> {
         &mut self,
         follows: u64,
         entries: &[ReplicatedEntry],
-        ballot: TermAndVote,
+        term_and_vote: TermAndVote,
     ) -> io::Result<()> {
-        self.ballot = ballot;
+        self.term_and_vote = term_and_vote;
         let (spare, file, length) = self.take_spare()?;
         let prepared = match self.prepare(file, length, follows, entries) {
             Ok(prepared) => prepared,
@@ -197,9 +197,9 @@ impl<D: LogDirectory> Log<D> {
         self.number_next += 1;
         let random = self.random.u64(..);
         self.buffer.clear();
-        let ballot = (self.ballot != TermAndVote::default()).then_some(self.ballot);
+        let term_and_vote = (self.term_and_vote != TermAndVote::default()).then_some(self.term_and_vote);
         let header =
-            SegmentHeader { format: FORMAT, number, random, follows, identity: self.identity, ballot };
+            SegmentHeader { format: FORMAT, number, random, follows, identity: self.identity, term_and_vote };
         header.encode(&mut self.buffer);
         let last = encode_entries(&mut self.buffer, random, follows, entries, self.limits.compression);
         let end = self.buffer.len() as u64;

@@ -154,7 +154,7 @@ pub(super) struct MemberLogEnd {
     #[n(1)]
     pub(super) entry: u64,
     #[n(2)]
-    pub(super) ballot: TermAndVote,
+    pub(super) term_and_vote: TermAndVote,
     /// The number of the newest segment.
     #[n(3)]
     pub(super) segment: u64,

@@ -110,7 +110,7 @@ pub fn truncate_contradicted<D: LogDirectory, B: BaseWriter>(
     if log.entries.first().is_none_or(|entry| log.position.term <= entry.term) {
         return Ok(());
     }
-    let cut = StoreCommand::Write { follows: log.position.entry, entries: Vec::new(), ballot: None };
+    let cut = StoreCommand::Write { follows: log.position.entry, entries: Vec::new(), term_and_vote: None };
     match store.handle(cut) {
         StoreEvent::Failed { failure, text } => Err(LogTruncationError { failure, text }),
         _ => Ok(()),

@@ -44,7 +44,7 @@ pub(super) struct LogScan {
     /// end.
     pub(super) tail_bytes: Vec<u8>,
     /// The highest term and vote found anywhere in the log.
-    pub(super) ballot: TermAndVote,
+    pub(super) term_and_vote: TermAndVote,
     /// The keys and values of the MQTT session entries found after a corruption. They are kept, because they
     /// record what the broker knows.
     pub(super) salvage: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -144,7 +144,7 @@ impl LogScanner {
     }
 
     fn superseded(&mut self, header: &SegmentHeader) {
-        self.scan.ballot = self.scan.ballot.max(header.ballot.unwrap_or_default());
+        self.scan.term_and_vote = self.scan.term_and_vote.max(header.term_and_vote.unwrap_or_default());
         self.scan.segments.push(Segment::empty(header.number, header.random, header.follows));
     }
 
@@ -203,8 +203,8 @@ impl LogScanner {
                 continue;
             };
 
-            if let Some(ballot) = entry.ballot() {
-                self.scan.ballot = self.scan.ballot.max(ballot);
+            if let Some(term_and_vote) = entry.term_and_vote() {
+                self.scan.term_and_vote = self.scan.term_and_vote.max(term_and_vote);
             } else {
                 self.entry(&entry, offset, visit)?;
                 expected += 1;
@@ -331,7 +331,7 @@ impl LogScanner {
     fn lost_end(&self) -> Option<(u64, u64)> {
         let (first, _) = self.hole.as_ref()?;
         let last = if self.is_hole_damage { u64::MAX } else { self.scan.proven.max(self.next - 1) };
-        let term = self.term.max(self.position.term).max(self.scan.ballot.term);
+        let term = self.term.max(self.position.term).max(self.scan.term_and_vote.term);
         (self.is_hole_damage || *first <= self.scan.proven).then_some((term, last))
     }
 

@@ -44,7 +44,7 @@ pub(super) struct SegmentHeader {
     #[n(4)]
     pub(super) identity: u64,
     #[n(5)]
-    pub(super) ballot: Option<TermAndVote>,
+    pub(super) term_and_vote: Option<TermAndVote>,
 }
 
 impl SegmentHeader {
@@ -55,7 +55,13 @@ impl SegmentHeader {
         out.resize(start + COPY_OFFSET, 0);
         out.extend_from_within(start..start + COPY_OFFSET);
         let more = [self.number.to_le_bytes(), self.identity.to_le_bytes()];
-        encode_ballot(out, self.random, self.follows, self.ballot.unwrap_or_default(), more.as_flattened());
+        encode_ballot(
+            out,
+            self.random,
+            self.follows,
+            self.term_and_vote.unwrap_or_default(),
+            more.as_flattened(),
+        );
     }
 
     /// Reads the header of the segment `number`; `None` if no copy can be read. A copy with another number is
@@ -81,11 +87,12 @@ impl SegmentHeader {
     fn from_ballot(bytes: &[u8]) -> Option<Self> {
         let random = u64::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
         let stored = StoredEntry::decode(bytes, random)?;
-        let ballot = Some(stored.ballot()?).filter(|ballot| *ballot != TermAndVote::default());
+        let term_and_vote =
+            Some(stored.term_and_vote()?).filter(|term_and_vote| *term_and_vote != TermAndVote::default());
         let [_vote, number, identity] = stored.payload.as_chunks().0 else { return None };
         let number = u64::from_le_bytes(*number);
         let identity = u64::from_le_bytes(*identity);
-        Some(Self { format: FORMAT, number, random, follows: stored.synced, identity, ballot })
+        Some(Self { format: FORMAT, number, random, follows: stored.synced, identity, term_and_vote })
     }
 
     /// Decodes the sealed header at the start of `bytes`.

@@ -228,7 +228,7 @@ fn entries(disk: &SimDisk) -> Vec<(String, usize, usize, u64)> {
             bytes.get(offset..).and_then(|bytes| StoredEntry::decode(bytes, header.random))
         {
             let size = ENTRY_HEADER_BYTES + entry.payload.len();
-            if entry.ballot().is_none() {
+            if entry.term_and_vote().is_none() {
                 found.push((name.clone(), offset, size, entry.number));
             }
             offset += entry.size();

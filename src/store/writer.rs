@@ -69,13 +69,13 @@ enum UnfoldedChanges {
 struct PendingWrite {
     follows: u64,
     entries: Vec<ReplicatedEntry>,
-    ballot: TermAndVote,
+    term_and_vote: TermAndVote,
 }
 
 /// The contents of a cluster member's replicated log, from which Raft starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReplicatedLog {
-    pub ballot: TermAndVote,
+    pub term_and_vote: TermAndVote,
     /// The log position up to which entries have been folded into the LMDB base.
     pub position: LogPosition,
     /// The hash of the database at `position`, from [`Store::digest`].
@@ -88,8 +88,8 @@ pub struct ReplicatedLog {
     /// If damage has shortened the log: the term and number of the last entry that it may have had. Stays on
     /// record until [`Store::forget_lost_end`]. [`ANY_END`] if the whole log is lost.
     pub lost_end: Option<(u64, u64)>,
-    /// Why the store could not write at startup. `ballot` and `entries` are then not known to be durable
-    /// until a [`StoreCommand::Rewrite`] has succeeded.
+    /// Why the store could not write at startup. `term_and_vote` and `entries` are then not known to be
+    /// durable until a [`StoreCommand::Rewrite`] has succeeded.
     pub write_blocked: Option<String>,
 }
 
@@ -151,7 +151,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
         };
         let is_log_lost = self.manifest.is_log_lost == Some(true);
         ReplicatedLog {
-            ballot: self.log.ballot(),
+            term_and_vote: self.log.term_and_vote(),
             position: self.position.clone(),
             digest: self.digest(),
             entries,
@@ -210,8 +210,8 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
                 self.folded(true, None)
             }
             StoreCommand::Append(entries) => self.append(&entries),
-            StoreCommand::Write { follows, entries, ballot } => {
-                self.write(follows, entries, ballot.unwrap_or(self.kept.ballot))
+            StoreCommand::Write { follows, entries, term_and_vote } => {
+                self.write(follows, entries, term_and_vote.unwrap_or(self.kept.term_and_vote))
             }
             StoreCommand::Rewrite => self.rewrite(),
             StoreCommand::Fold => self.handle_fold(u64::MAX),
@@ -262,7 +262,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
 
     fn needs_copy(&self) -> Option<String> {
         let Manifest { degraded, damaged, lacks, lost_end, .. } = &self.manifest;
-        let is_alone = self.synced.members.is_empty() && self.kept.ballot == TermAndVote::default();
+        let is_alone = self.synced.members.is_empty() && self.kept.term_and_vote == TermAndVote::default();
         if is_alone || lacks.is_some() {
             return None;
         }
@@ -319,7 +319,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
         let last =
             if self.write_blocked.is_some() { self.position_at(self.kept.follows) } else { &self.synced };
         let segment = self.log.segment_numbers().into_iter().max().unwrap_or(0);
-        MemberLogEnd { term: last.term, entry: last.entry, ballot: self.log.ballot(), segment }
+        MemberLogEnd { term: last.term, entry: last.entry, term_and_vote: self.log.term_and_vote(), segment }
     }
 
     /// Clears the recorded damage, because the database has been replaced by a copy or a rebuilt one.
@@ -388,12 +388,17 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
         }
         let follows = self.synced.entry + self.kept.entries.len() as u64;
         let entries = entries.iter().map(|entry| ReplicatedEntry::new(TERM_ALONE, entry)).collect();
-        self.write(follows, entries, self.kept.ballot)
+        self.write(follows, entries, self.kept.term_and_vote)
     }
 
-    fn write(&mut self, follows: u64, mut entries: Vec<ReplicatedEntry>, ballot: TermAndVote) -> StoreEvent {
+    fn write(
+        &mut self,
+        follows: u64,
+        mut entries: Vec<ReplicatedEntry>,
+        term_and_vote: TermAndVote,
+    ) -> StoreEvent {
         let kept = &mut self.kept;
-        kept.ballot = ballot;
+        kept.term_and_vote = term_and_vote;
         if kept.entries.is_empty() {
             kept.follows = self.synced.entry;
         }
@@ -415,15 +420,16 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
     }
 
     fn write_kept(&mut self, in_new_segment: bool) -> StoreEvent {
-        let PendingWrite { follows, ref entries, ballot } = self.kept;
-        let is_new = !entries.is_empty() || follows != self.synced.entry || ballot != self.log.ballot();
+        let PendingWrite { follows, ref entries, term_and_vote } = self.kept;
+        let is_new =
+            !entries.is_empty() || follows != self.synced.entry || term_and_vote != self.log.term_and_vote();
         if !is_new && !in_new_segment {
             return self.appended();
         }
         let written = if in_new_segment {
-            self.log.begin(follows, entries, ballot)
+            self.log.begin(follows, entries, term_and_vote)
         } else {
-            self.log.append(follows, entries, ballot)
+            self.log.append(follows, entries, term_and_vote)
         };
         match written {
             Ok(()) => {

@@ -28,7 +28,7 @@ impl Rig {
         };
         let raft = RaftStart {
             id: BoardId(1),
-            ballot: TermAndVote { term: 1, vote: 0 },
+            term_and_vote: TermAndVote { term: 1, vote: 0 },
             folded: FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members },
             entries: Vec::new(),
             lost_end: None,

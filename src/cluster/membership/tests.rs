@@ -20,7 +20,7 @@ struct Cluster {
 #[derive(Default)]
 struct Board {
     folded: FoldedPrefix,
-    ballot: TermAndVote,
+    term_and_vote: TermAndVote,
     entries: Vec<ReplicatedEntry>,
     /// The disk does not complete writes.
     hangs: bool,
@@ -77,11 +77,11 @@ impl Cluster {
 
     /// Starts a process on this board's disk, and connects it to all running boards.
     fn start(&mut self, id: u64, mut board: Board) {
-        let Board { ballot, folded, entries, left_behind, .. } = &board;
-        let ballot = *ballot;
+        let Board { term_and_vote, folded, entries, left_behind, .. } = &board;
+        let term_and_vote = *term_and_vote;
         let folded = folded.clone();
         let entries = entries.clone();
-        let raft = RaftStart { id: BoardId(id), ballot, folded, entries, lost_end: None, seed: id };
+        let raft = RaftStart { id: BoardId(id), term_and_vote, folded, entries, lost_end: None, seed: id };
         let checkpoint_every = Duration::from_secs(100_000);
         let start = MemberStart {
             raft,
@@ -173,13 +173,13 @@ impl Cluster {
                     self.carry_out(id, output);
                 }
                 let board = self.boards.get_mut(&id).unwrap();
-                if let Some(StoreCommand::Write { follows, entries, ballot }) =
+                if let Some(StoreCommand::Write { follows, entries, term_and_vote }) =
                     board.asked.take_if(|_| !board.hangs)
                 {
                     is_quiet = false;
                     board.entries.truncate(usize::try_from(follows).unwrap());
                     board.entries.extend(entries);
-                    board.ballot = ballot.unwrap_or(board.ballot);
+                    board.term_and_vote = term_and_vote.unwrap_or(board.term_and_vote);
                     let event =
                         StoreEvent::Appended { synced: board.entries.len() as u64, log: LogFill::Room };
                     self.hear(id, MembershipInput::Member(ReplicatedInput::Store(event)));

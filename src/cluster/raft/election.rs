@@ -6,7 +6,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_store::{ReplicatedEntry, TermAndVote};
 
 use super::follower::Follower;
-use super::{BallotKind, ELECTION_TIMEOUT, Raft, Role};
+use super::{ELECTION_TIMEOUT, ElectionKind, Raft, Role};
 use crate::log::EntryPosition;
 use crate::members::BoardId;
 use crate::message::{RaftMessage, Rpc};
@@ -14,7 +14,7 @@ use crate::raft::{RaftEvent, RaftOutput};
 
 #[derive(Clone, Debug)]
 pub(super) struct Candidate {
-    ballot: BallotKind,
+    election: ElectionKind,
     votes: BTreeSet<BoardId>,
     /// Whether the vote requests have been sent: immediately in a pre-vote, otherwise once the log and this
     /// board's own vote are durable.
@@ -23,18 +23,18 @@ pub(super) struct Candidate {
 
 impl Raft {
     /// Starts a pre-vote, which changes no term, or an election.
-    pub(super) fn campaign(&mut self, now: Instant, ballot: BallotKind) {
+    pub(super) fn campaign(&mut self, now: Instant, election: ElectionKind) {
         if !self.may_stand() || matches!(self.role, Role::Leader(_)) {
             return;
         }
         self.postpone_election(now);
-        if ballot != BallotKind::PreVote {
+        if election != ElectionKind::PreVote {
             self.elections += 1;
-            self.ballot = TermAndVote { term: self.ballot.term + 1, vote: self.id.0 };
+            self.term_and_vote = TermAndVote { term: self.term_and_vote.term + 1, vote: self.id.0 };
         }
         let votes = BTreeSet::from([self.id]);
-        self.set_role(Role::Candidate(Candidate { ballot, votes, has_asked: false }));
-        if ballot == BallotKind::PreVote {
+        self.set_role(Role::Candidate(Candidate { election, votes, has_asked: false }));
+        if election == ElectionKind::PreVote {
             self.request_votes(now);
         }
     }
@@ -42,7 +42,8 @@ impl Raft {
     /// Requests votes once the log and this board's own vote are durable. Otherwise a late vote could elect a
     /// log that a crash has shortened.
     pub(super) fn request_votes_if_durable(&mut self, now: Instant) {
-        let is_settled = self.disk.ballot == self.ballot && self.disk.synced == self.log.last().index;
+        let is_settled =
+            self.disk.term_and_vote == self.term_and_vote && self.disk.synced == self.log.last().index;
         if is_settled && matches!(&self.role, Role::Candidate(candidate) if !candidate.has_asked) {
             self.request_votes(now);
         }
@@ -51,8 +52,8 @@ impl Raft {
     fn request_votes(&mut self, now: Instant) {
         let Role::Candidate(candidate) = &mut self.role else { return };
         candidate.has_asked = true;
-        let term = self.ballot.term + u64::from(candidate.ballot == BallotKind::PreVote);
-        let rpc = Rpc::RequestVote { ballot: candidate.ballot, last: self.log.last() };
+        let term = self.term_and_vote.term + u64::from(candidate.election == ElectionKind::PreVote);
+        let rpc = Rpc::RequestVote { election: candidate.election, last: self.log.last() };
         for to in self.log.members().voters.iter().copied().filter(|board| *board != self.id) {
             let message = RaftMessage { term, rpc: rpc.clone() };
             self.outputs.push_back(RaftOutput::Event(RaftEvent::Send { to, message }));
@@ -65,17 +66,17 @@ impl Raft {
         now: Instant,
         from: BoardId,
         term: u64,
-        ballot: BallotKind,
+        election: ElectionKind,
         last: EntryPosition,
     ) {
-        if term < self.ballot.term {
+        if term < self.term_and_vote.term {
             return self.send(from, Rpc::StaleTerm);
         }
-        if ballot != BallotKind::HandedOver && self.hears_leader(now, from) {
+        if election != ElectionKind::HandedOver && self.hears_leader(now, from) {
             return;
         }
 
-        if ballot != BallotKind::PreVote && term > self.ballot.term {
+        if election != ElectionKind::PreVote && term > self.term_and_vote.term {
             self.enter_term(now, term);
         }
 
@@ -87,27 +88,27 @@ impl Raft {
             }
             return;
         }
-        if self.ballot.term == term && ![0, from.0].contains(&self.ballot.vote) {
+        if self.term_and_vote.term == term && ![0, from.0].contains(&self.term_and_vote.vote) {
             // This board has voted for another in this term. Say so, because a pre-candidate may not know
             // that the term is in use.
             return self.send(from, Rpc::StaleTerm);
         }
 
-        if ballot == BallotKind::PreVote {
+        if election == ElectionKind::PreVote {
             // Granting a pre-vote means that the leader is silent. Forget that leader, or `status` would keep
             // showing it if the candidate never wins.
             self.forget_leader();
             // Give the candidate time to win before competing with it.
             self.election_at = self.election_at.max(now + self.election(now));
-            let rpc = self.vote(now, ballot, self.log.last());
+            let rpc = self.vote(now, election, self.log.last());
             let message = RaftMessage { term, rpc };
             return self.emit(RaftEvent::Send { to: from, message });
         }
 
-        self.ballot.vote = from.0;
+        self.term_and_vote.vote = from.0;
         self.postpone_election(now);
         if let Role::Follower(follower) = &mut self.role {
-            follower.owes_vote = Some(ballot);
+            follower.owes_vote = Some(election);
         }
         self.send_durable_replies(now);
     }
@@ -117,14 +118,14 @@ impl Raft {
         now: Instant,
         from: BoardId,
         term: u64,
-        ballot: BallotKind,
+        election: ElectionKind,
         last: EntryPosition,
         committed: u64,
     ) {
-        let asked = self.ballot.term + u64::from(ballot == BallotKind::PreVote);
+        let asked = self.term_and_vote.term + u64::from(election == ElectionKind::PreVote);
         let has_lost = self.has_lost(from, last);
         let Role::Candidate(candidate) = &mut self.role else { return };
-        if term == asked && ballot == candidate.ballot && !has_lost {
+        if term == asked && election == candidate.election && !has_lost {
             self.committed_known = self.committed_known.max(committed);
             candidate.votes.insert(from);
             self.count_votes(now);
@@ -137,9 +138,9 @@ impl Raft {
         if candidate.votes.intersection(&members.voters).count() < members.majority() {
             return;
         }
-        match candidate.ballot {
-            BallotKind::PreVote => self.campaign(now, BallotKind::Real),
-            BallotKind::Real | BallotKind::HandedOver => self.become_leader(now),
+        match candidate.election {
+            ElectionKind::PreVote => self.campaign(now, ElectionKind::Real),
+            ElectionKind::Real | ElectionKind::HandedOver => self.become_leader(now),
         }
     }
 
@@ -160,9 +161,13 @@ impl Raft {
         }
         let members = members.recovered(self.id, self.log.last().index, at_seconds, self.random.u64(..));
         self.end_term_recovery();
-        self.enter_term(now, self.ballot.term + 1);
+        self.enter_term(now, self.term_and_vote.term + 1);
         let payload = members.encode().into();
-        self.log.push(ReplicatedEntry { term: self.ballot.term, kind: ReplicatedEntry::MEMBERS, payload });
+        self.log.push(ReplicatedEntry {
+            term: self.term_and_vote.term,
+            kind: ReplicatedEntry::MEMBERS,
+            payload,
+        });
         self.election_at = now;
         self.advance(now);
         true
@@ -170,7 +175,7 @@ impl Raft {
 
     /// Becomes a follower in a higher term, whose leader is unknown.
     pub(super) fn enter_term(&mut self, now: Instant, term: u64) {
-        self.ballot = TermAndVote { term, vote: 0 };
+        self.term_and_vote = TermAndVote { term, vote: 0 };
         self.step_down(now);
     }
 

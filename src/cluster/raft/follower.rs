@@ -3,7 +3,7 @@
 use embassy_time::Instant;
 use fogfun_store::ReplicatedEntry;
 
-use super::{ANSWER_AGAIN_AFTER, BallotKind, Raft, RaftEvent, RaftOutput, Role};
+use super::{ANSWER_AGAIN_AFTER, ElectionKind, Raft, RaftEvent, RaftOutput, Role};
 use crate::log::{EntryPosition, FoldedPrefix, RaftLog};
 use crate::members::BoardId;
 use crate::message::Rpc;
@@ -20,7 +20,7 @@ pub(super) struct Follower {
     /// The highest heartbeat round received.
     round: u64,
     /// A vote that this follower has granted, but sends only once the vote is durable.
-    pub(super) owes_vote: Option<BallotKind>,
+    pub(super) owes_vote: Option<ElectionKind>,
     /// Whether this follower has requested a copy of the leader's database.
     copies: bool,
     /// The leader lacks entries that are committed here.
@@ -54,7 +54,7 @@ impl Raft {
                 assert_eq!(
                     follower.leader, None,
                     "Election Safety: two leaders in term {}",
-                    self.ballot.term
+                    self.term_and_vote.term
                 );
                 follower.leader = Some(leader);
                 follower.heard = now;
@@ -64,7 +64,9 @@ impl Raft {
             Role::Candidate(_) => {
                 self.set_role(Role::Follower(Follower::new(Some(leader), now, self.committed)));
             }
-            Role::Leader(_) => unreachable!("Election Safety: another leader in term {}", self.ballot.term),
+            Role::Leader(_) => {
+                unreachable!("Election Safety: another leader in term {}", self.term_and_vote.term)
+            }
         }
         if let Role::Follower(follower) = &mut self.role {
             follower.answered = now;
@@ -141,7 +143,7 @@ impl Raft {
             // a leader whose log matches no longer counts this board's acknowledgements of lost entries, so
             // only committed entries still depend on this board. A `lost_end` of an earlier term needs no
             // change, since the first entry of a later term is beyond it anyway.
-            if let Some(end) = self.lost_end.as_mut().filter(|end| end.term == self.ballot.term) {
+            if let Some(end) = self.lost_end.as_mut().filter(|end| end.term == self.term_and_vote.term) {
                 end.index = end.index.min(committed);
             }
             // Answer each heartbeat even while the disk is busy, so that the leader keeps its majority.
@@ -220,18 +222,18 @@ impl Raft {
     /// Sends a pending vote if it is durable, and acknowledges the durable entries.
     pub(super) fn send_durable_replies(&mut self, now: Instant) {
         let Role::Follower(follower) = &mut self.role else { return };
-        if self.disk.ballot == self.ballot
-            && let Some(ballot) = follower.owes_vote.take()
+        if self.disk.term_and_vote == self.term_and_vote
+            && let Some(election) = follower.owes_vote.take()
         {
-            let rpc = self.vote(now, ballot, self.last_durable());
-            self.send(BoardId(self.ballot.vote), rpc);
+            let rpc = self.vote(now, election, self.last_durable());
+            self.send(BoardId(self.term_and_vote.vote), rpc);
         }
         self.acknowledge();
     }
 
-    pub(super) fn vote(&self, now: Instant, ballot: BallotKind, last: EntryPosition) -> Rpc {
+    pub(super) fn vote(&self, now: Instant, election: ElectionKind, last: EntryPosition) -> Rpc {
         Rpc::VoteGranted {
-            ballot,
+            election,
             last: last.max(self.lost_end.unwrap_or_default()),
             committed: self.committed_known,
             runtime_ms: self.runtime.encode(now),
@@ -243,7 +245,7 @@ impl Raft {
         let Role::Follower(Follower { leader: Some(leader), matched, round, .. }) = self.role else { return };
         // Until this term is durable, the board might follow an older leader after a power cut, and truncate
         // entries that the current leader has counted.
-        let knows_term = self.disk.ballot.term == self.ballot.term;
+        let knows_term = self.disk.term_and_vote.term == self.term_and_vote.term;
         let synced = if knows_term { self.disk.synced.min(matched) } else { 0 };
         self.send(leader, Rpc::AppendAck { synced, held: matched, round });
     }

@@ -92,7 +92,7 @@ impl Raft {
         self.append(
             now,
             vec![ReplicatedEntry {
-                term: self.ballot.term,
+                term: self.term_and_vote.term,
                 kind: ReplicatedEntry::LEADS,
                 payload: Bytes::new(),
             }],
@@ -267,7 +267,7 @@ impl Raft {
         if !lead.is_announced && self.committed.min(self.disk.synced) >= lead.begins {
             lead.is_announced = true;
             let Leader { begins: up_to, is_degraded, .. } = *lead;
-            self.outputs.push_back(RaftOutput::Leads { term: self.ballot.term, up_to, is_degraded });
+            self.outputs.push_back(RaftOutput::Leads { term: self.term_and_vote.term, up_to, is_degraded });
         }
     }
 
@@ -351,7 +351,7 @@ impl Raft {
         let payload = members.encode().into();
         self.append(
             now,
-            vec![ReplicatedEntry { term: self.ballot.term, kind: ReplicatedEntry::MEMBERS, payload }],
+            vec![ReplicatedEntry { term: self.term_and_vote.term, kind: ReplicatedEntry::MEMBERS, payload }],
         );
     }
 }

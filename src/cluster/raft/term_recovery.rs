@@ -15,7 +15,7 @@
 
 use embassy_time::Instant;
 
-use super::{BallotKind, Raft, RaftEvent};
+use super::{ElectionKind, Raft, RaftEvent};
 use crate::log::EntryPosition;
 use crate::members::BoardId;
 use crate::message::{RaftMessage, Rpc};
@@ -24,7 +24,7 @@ impl Raft {
     /// Asks `board` for its current term, if this board has lost its log and `board` has not answered yet.
     pub(super) fn ask_for_term(&mut self, board: BoardId) {
         if self.term_reporters.as_ref().is_some_and(|answered| !answered.contains(&board)) {
-            let rpc = Rpc::RequestVote { ballot: BallotKind::PreVote, last: EntryPosition::default() };
+            let rpc = Rpc::RequestVote { election: ElectionKind::PreVote, last: EntryPosition::default() };
             self.emit(RaftEvent::Send { to: board, message: RaftMessage { term: 0, rpc } });
         }
     }
@@ -32,7 +32,7 @@ impl Raft {
     pub(super) fn on_message_in_term_recovery(&mut self, now: Instant, from: BoardId, message: &RaftMessage) {
         match message.rpc {
             Rpc::StaleTerm => {
-                if message.term > self.ballot.term {
+                if message.term > self.term_and_vote.term {
                     self.enter_term(now, message.term);
                 }
                 if let Some(answered) = &mut self.term_reporters {
@@ -67,9 +67,9 @@ impl Raft {
         if self.term_reporters.take().is_none() {
             return;
         }
-        if self.ballot.vote == 0 {
-            self.ballot.vote = self.id.0;
+        if self.term_and_vote.vote == 0 {
+            self.term_and_vote.vote = self.id.0;
         }
-        self.lost_end = Some(EntryPosition { term: self.ballot.term, index: u64::MAX });
+        self.lost_end = Some(EntryPosition { term: self.term_and_vote.term, index: u64::MAX });
     }
 }

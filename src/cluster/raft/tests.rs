@@ -127,7 +127,7 @@ fn a_follower_keeps_answering_while_a_large_entry_arrives() {
     let leader = BoardId(2);
     let start = RaftStart {
         id: BoardId(1),
-        ballot: TermAndVote::default(),
+        term_and_vote: TermAndVote::default(),
         folded: FoldedPrefix::default(),
         entries: Vec::new(),
         lost_end: None,

@@ -4,7 +4,7 @@ use fogfun_store::{StoreFailure, TermAndVote};
 
 use super::*;
 use crate::log::EntryPosition;
-use crate::message::{BallotKind, RaftMessage, Rpc};
+use crate::message::{ElectionKind, RaftMessage, Rpc};
 
 /// Members on links without delay. Their disks sync immediately, or hang.
 struct Cluster {
@@ -34,10 +34,10 @@ impl Cluster {
         let members = Members::new((1..=count).map(BoardId));
         let folded = FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members };
         let board = |id: u64| {
-            let ballot = TermAndVote { term: 1, vote: 0 };
+            let term_and_vote = TermAndVote { term: 1, vote: 0 };
             let raft = RaftStart {
                 id: BoardId(id),
-                ballot,
+                term_and_vote,
                 folded: folded.clone(),
                 entries: Vec::new(),
                 lost_end: None,
@@ -88,9 +88,9 @@ impl Cluster {
         let MemberStatus { term, members, .. } = self.boards[at].member.status();
         let folded = FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members };
         let id = BoardId(at as u64 + 1);
-        let ballot = TermAndVote { term, vote: 0 };
+        let term_and_vote = TermAndVote { term, vote: 0 };
         let lost_end = Some(EntryPosition { term, index });
-        let raft = RaftStart { id, ballot, folded, entries: Vec::new(), lost_end, seed: 7 };
+        let raft = RaftStart { id, term_and_vote, folded, entries: Vec::new(), lost_end, seed: 7 };
         let start = MemberStart {
             raft,
             log: LogFill::Room,
@@ -373,7 +373,7 @@ fn a_leader_that_only_asks_for_votes_is_none_and_holds_up_no_recovery() {
     // The leader has restarted and reconnected, and the third board is gone.
     let message = RaftMessage {
         term: cluster.boards[1].member.status().term + 1,
-        rpc: Rpc::RequestVote { ballot: BallotKind::PreVote, last: EntryPosition { term: 9, index: 99 } },
+        rpc: Rpc::RequestVote { election: ElectionKind::PreVote, last: EntryPosition { term: 9, index: 99 } },
     };
     cluster.boards[1]
         .member
@@ -416,7 +416,7 @@ fn a_candidate_takes_a_voters_time_only_from_the_last_leader_of_its_log() {
         let term = member.status().term;
         let last = EntryPosition::default();
         let rpc = Rpc::VoteGranted {
-            ballot: BallotKind::PreVote,
+            election: ElectionKind::PreVote,
             last,
             committed: 0,
             runtime_ms: 2 * HOUR_MS,

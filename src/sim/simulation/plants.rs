@@ -22,7 +22,7 @@ impl Simulation {
         match self.plan.sabotage {
             PlantedBug::PositionWithoutTerm => start.raft.folded.position.term = 1,
             PlantedBug::ForgetsLogEnd => start.raft.lost_end = None,
-            PlantedBug::VoteFreed => start.raft.ballot = TermAndVote::default(),
+            PlantedBug::VoteFreed => start.raft.term_and_vote = TermAndVote::default(),
             _ => {}
         }
     }

@@ -10,10 +10,10 @@ use crate::{ReplicatedEntry, ReplicatedLog, TermAndVote};
 #[derive(Clone, Default, Debug)]
 struct Model {
     entries: Vec<ReplicatedEntry>,
-    ballot: TermAndVote,
+    term_and_vote: TermAndVote,
     /// The number of entries that are never truncated and may be folded.
     committed: usize,
-    /// The unacknowledged write: the number of entries it keeps, and the resulting log and ballot.
+    /// The unacknowledged write: the number of entries it keeps, and the resulting log, term and vote.
     asked: Option<(usize, Vec<ReplicatedEntry>, TermAndVote)>,
     steps: u64,
     /// The number of starts at which the base had a digest.
@@ -49,9 +49,9 @@ fn write(
     store: &mut SimStore,
     follows: usize,
     entries: &[ReplicatedEntry],
-    ballot: Option<TermAndVote>,
+    term_and_vote: Option<TermAndVote>,
 ) -> StoreEvent {
-    store.handle(StoreCommand::Write { follows: follows as u64, entries: entries.to_vec(), ballot })
+    store.handle(StoreCommand::Write { follows: follows as u64, entries: entries.to_vec(), term_and_vote })
 }
 
 /// The values that these entries produce in a fresh store.
@@ -93,7 +93,7 @@ impl Model {
         if recovered.damaged_entries != 0 {
             return Err("a power cut is no damage".to_owned());
         }
-        let ReplicatedLog { ballot, position, digest, entries, lost_end, .. } = store.shared_log();
+        let ReplicatedLog { term_and_vote, position, digest, entries, lost_end, .. } = store.shared_log();
         if lost_end.is_some() {
             return Err("a power cut loses no synced entry".to_owned());
         }
@@ -120,14 +120,16 @@ impl Model {
         if found != self.entries && !self.asked.as_ref().is_some_and(is_asked) {
             return Err(format!("{} entries, answered were {}", found.len(), self.entries.len()));
         }
-        if ballot != self.ballot && self.asked.as_ref().is_none_or(|(_, _, asked)| ballot != *asked) {
-            return Err(format!("{ballot:?}, answered was {:?}", self.ballot));
+        if term_and_vote != self.term_and_vote
+            && self.asked.as_ref().is_none_or(|(_, _, asked)| term_and_vote != *asked)
+        {
+            return Err(format!("{term_and_vote:?}, answered was {:?}", self.term_and_vote));
         }
         if values_of_log(store, base.values()) != values_of(&found) {
             return Err("base and log together are not what the entries say".to_owned());
         }
         self.entries = found;
-        self.ballot = ballot;
+        self.term_and_vote = term_and_vote;
         self.asked = None;
         Ok(())
     }
@@ -146,10 +148,10 @@ impl Model {
             let follows = if step.is_multiple_of(4) { self.committed } else { last };
             let count = if step % 5 == 2 && follows == last { 0 } else { 1 + step % 2 };
             let new: Vec<ReplicatedEntry> = (0..count).map(|at| entry(term, 2 * step + at)).collect();
-            let ballot = TermAndVote { term, vote: if step % 4 < 2 { 0 } else { 7 } };
+            let term_and_vote = TermAndVote { term, vote: if step % 4 < 2 { 0 } else { 7 } };
             let asked = [&self.entries[..follows], &new].concat();
-            self.asked = Some((follows, asked.clone(), ballot));
-            let mut event = write(&mut store, follows, &new, Some(ballot));
+            self.asked = Some((follows, asked.clone(), term_and_vote));
+            let mut event = write(&mut store, follows, &new, Some(term_and_vote));
             for _ in 0..3 {
                 if matches!(event, StoreEvent::Failed { .. }) && !disk.is_crashed() {
                     event = store.handle(StoreCommand::Rewrite);
@@ -158,7 +160,7 @@ impl Model {
             let StoreEvent::Appended { synced, .. } = event else { return Ok(()) };
             assert_eq!(synced, asked.len() as u64);
             self.entries = asked;
-            self.ballot = ballot;
+            self.term_and_vote = term_and_vote;
             self.asked = None;
             self.committed = self.committed.max(self.entries.len().saturating_sub(2));
             store.handle(StoreCommand::FoldUpTo { last: self.committed as u64 });
@@ -373,15 +375,15 @@ fn a_node_begins_with_the_entries_that_it_is_told_to() {
 #[test]
 fn no_fold_frees_a_vote() {
     let (disk, base, mut store) = with_entries(1);
-    let ballot = TermAndVote { term: 9, vote: u64::MAX };
-    write(&mut store, 1, &[], Some(ballot));
+    let term_and_vote = TermAndVote { term: 9, vote: u64::MAX };
+    write(&mut store, 1, &[], Some(term_and_vote));
     for number in 2..80 {
         write(&mut store, usize::try_from(number - 1).unwrap(), &[entry(9, number)], None);
         fold_up_to(&mut store, number);
     }
     assert!(!disk.names().iter().any(|name| name == "log-0000000000000002"), "its segment is free");
     drop(store);
-    assert_eq!(open_shared(&disk, &base).unwrap().shared_log().ballot, ballot);
+    assert_eq!(open_shared(&disk, &base).unwrap().shared_log().term_and_vote, term_and_vote);
 }
 
 #[test]

@@ -191,11 +191,17 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
         self.kept = match self.unfolded {
             UnfoldedChanges::Alone(_) if scan.lost.is_none() && is_log_unchanged => {
                 self.log.rewrite_in_place(&scan.tail_bytes)?;
-                PendingWrite { follows: scan.last.entry, entries: Vec::new(), ballot: scan.ballot }
+                PendingWrite {
+                    follows: scan.last.entry,
+                    entries: Vec::new(),
+                    term_and_vote: scan.term_and_vote,
+                }
             }
-            UnfoldedChanges::Shared(_) if !self.synced.members.is_empty() => {
-                PendingWrite { follows: scan.proven, entries: scan.tail.into(), ballot: scan.ballot }
-            }
+            UnfoldedChanges::Shared(_) if !self.synced.members.is_empty() => PendingWrite {
+                follows: scan.proven,
+                entries: scan.tail.into(),
+                term_and_vote: scan.term_and_vote,
+            },
             _ => return Err(error),
         };
         self.write_blocked = Some((failure, error.to_string()));
@@ -249,7 +255,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
             is_verified: false,
             last_frame: (scan.last.view, scan.last.epoch),
             commit_note,
-            kept: PendingWrite { follows: 0, entries: Vec::new(), ballot: scan.ballot },
+            kept: PendingWrite { follows: 0, entries: Vec::new(), term_and_vote: scan.term_and_vote },
             write_blocked: None,
         };
         (store, scan)
@@ -359,7 +365,7 @@ impl DirectoryContents {
 }
 
 /// Notes a loss in `scan` if the log ends earlier than the manifest recorded at the last stop. A member also
-/// keeps the ballot of that stop, unless the log has a later one.
+/// keeps the term and vote of that stop, unless the log has later ones.
 fn compare_with_last_stop(scan: &mut LogScan, manifest: &mut Manifest, listing: &DirectoryListing) {
     if let Some(end) = manifest.stopped.as_ref().and_then(|stopped| stopped.lost_behind(&scan.last)) {
         scan.lost = Some(scan.lost.take().unwrap_or_else(|| end.clone()).merged(Some(end)));
@@ -369,7 +375,7 @@ fn compare_with_last_stop(scan: &mut LogScan, manifest: &mut Manifest, listing: 
     }
 
     if let Some(end) = manifest.shared_end {
-        scan.ballot = scan.ballot.max(end.ballot);
+        scan.term_and_vote = scan.term_and_vote.max(end.term_and_vote);
         if end.is_lost(listing, &scan.last) {
             scan.lost_end = scan.lost_end.max(Some((end.term, end.entry)));
             scan.damaged += u64::from(scan.lost.is_none());
@@ -391,6 +397,6 @@ fn begin_log<D: LogDirectory>(log: &mut Log<D>, scan: &LogScan) -> io::Result<(L
         unfolded_bytes += salvage.size();
         entries.push(salvage);
     }
-    log.begin(scan.proven, &entries, scan.ballot)?;
+    log.begin(scan.proven, &entries, scan.term_and_vote)?;
     Ok((synced, unfolded_bytes))
 }

@@ -4,7 +4,7 @@ use super::*;
 
 #[derive(Clone, Default)]
 pub(super) struct Disk {
-    pub(super) ballot: TermAndVote,
+    pub(super) term_and_vote: TermAndVote,
     pub(super) folded: FoldedPrefix,
     /// A checksum of all folded entries.
     pub(super) sum: u64,
@@ -24,7 +24,7 @@ impl Disk {
     }
 
     pub(super) fn write(&mut self, write: &LogWrite) {
-        self.ballot = write.ballot.unwrap_or(self.ballot);
+        self.term_and_vote = write.term_and_vote.unwrap_or(self.term_and_vote);
         if !write.entries.is_empty() {
             assert!(write.follows <= self.last(), "a log has no gap");
             self.entries.truncate(at(write.follows - self.folded.position.index));

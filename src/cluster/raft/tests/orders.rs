@@ -69,7 +69,7 @@ impl State {
         let members = Members::new((1..=3).map(BoardId));
         let disk = Disk {
             folded: FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members },
-            ballot: TermAndVote { term: 1, vote: 0 },
+            term_and_vote: TermAndVote { term: 1, vote: 0 },
             ..Disk::default()
         };
         let boards = [0, 1, 2].map(|index| Board::start(index, disk.clone()));
@@ -85,10 +85,13 @@ impl State {
 
     fn hash_board(&mut self, index: usize) {
         let Board { raft, disk, write, hash: known } = &mut self.boards[index];
-        let Raft { ballot, log, disk: disk_state, role, committed, committed_known, had, .. } = raft;
-        let here = format_args!("{ballot:?}{log:?}{disk_state:?}{role:?}{committed}{committed_known}{had:?}");
-        *known =
-            hash(format_args!("{here}{:?}{:?}{write:?}{:?}", disk.ballot, disk.entries, self.links[index]));
+        let Raft { term_and_vote, log, disk: disk_state, role, committed, committed_known, had, .. } = raft;
+        let here =
+            format_args!("{term_and_vote:?}{log:?}{disk_state:?}{role:?}{committed}{committed_known}{had:?}");
+        *known = hash(format_args!(
+            "{here}{:?}{:?}{write:?}{:?}",
+            disk.term_and_vote, disk.entries, self.links[index]
+        ));
     }
 
     fn steps(&self) -> Vec<Step> {
@@ -166,7 +169,7 @@ impl State {
 
     /// Drops responses that are older than the receiver's durable term, since they have no effect.
     fn forget_answers_to(&mut self, index: usize) {
-        let term = self.boards[index].disk.ballot.term;
+        let term = self.boards[index].disk.term_and_vote.term;
         let is_of_use = |message: &RaftMessage| {
             term <= message.term || matches!(message.rpc, Rpc::RequestVote { .. } | Rpc::AppendEntries { .. })
         };
@@ -185,9 +188,9 @@ impl State {
                 }
                 RaftOutput::Write(write) => {
                     if self.left.is_hasty
-                        && let Some(ballot) = write.ballot
+                        && let Some(term_and_vote) = write.term_and_vote
                     {
-                        self.boards[index].raft.disk.ballot = ballot;
+                        self.boards[index].raft.disk.term_and_vote = term_and_vote;
                         self.boards[index].raft.send_durable_replies(NOW);
                     }
                     self.boards[index].write = Some(write);
@@ -214,8 +217,8 @@ impl State {
 
 impl Board {
     fn start(index: usize, disk: Disk) -> Self {
-        let Disk { ballot, folded, entries, .. } = disk.clone();
-        let start = RaftStart { id: id(index), ballot, folded, entries, lost_end: None, seed: 0 };
+        let Disk { term_and_vote, folded, entries, .. } = disk.clone();
+        let start = RaftStart { id: id(index), term_and_vote, folded, entries, lost_end: None, seed: 0 };
         Self { raft: Raft::new(NOW, start), disk, write: None, hash: 0 }
     }
 }

@@ -104,7 +104,7 @@ impl World {
         let members = Members::new((1..=plan.members).map(BoardId));
         let founded = Disk {
             folded: FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members },
-            ballot: TermAndVote { term: 1, vote: 0 },
+            term_and_vote: TermAndVote { term: 1, vote: 0 },
             ..Disk::default()
         };
         let board = |index: u64| Board {
@@ -223,8 +223,8 @@ impl World {
                     *round = u64::MAX;
                 }
                 match (self.plan.plant, &mut message.rpc) {
-                    (Some(Plant::DeposesTheLiving), Rpc::RequestVote { ballot, .. }) => {
-                        *ballot = BallotKind::HandedOver
+                    (Some(Plant::DeposesTheLiving), Rpc::RequestVote { election, .. }) => {
+                        *election = ElectionKind::HandedOver
                     }
                     (Some(Plant::ForgetsWhatOthersHad), Rpc::AppendEntries { had, .. }) => *had = None,
                     _ => {}
@@ -358,12 +358,12 @@ impl World {
         if board.raft.is_some() {
             return;
         }
-        let Disk { ballot, folded, entries, .. } = board.disk.clone();
+        let Disk { term_and_vote, folded, entries, .. } = board.disk.clone();
         board.committed = folded.position.index;
         board.question = (0, 0);
         board.proposed.clear();
         let seed = self.random.u64(..);
-        let start = RaftStart { id: id(index), ballot, folded, entries, lost_end: None, seed };
+        let start = RaftStart { id: id(index), term_and_vote, folded, entries, lost_end: None, seed };
         board.raft = Some(Raft::new(self.now, start));
         (0..self.boards.len()).for_each(|other| self.open(index, other));
     }
@@ -402,7 +402,7 @@ impl World {
         let up_to = bound.saturating_sub(self.random.u64(..20)).max(before);
         board.disk.fold(up_to);
         match self.plan.plant {
-            Some(Plant::VoteFreed) => board.disk.ballot = TermAndVote::default(),
+            Some(Plant::VoteFreed) => board.disk.term_and_vote = TermAndVote::default(),
             Some(Plant::MarkWithoutTerm) => board.disk.folded.position.term = 1,
             _ => {}
         }
@@ -564,7 +564,7 @@ impl World {
                     earlier.entries.truncate(kept);
                     earlier.follows = earlier.follows.min(write.follows);
                     earlier.entries.extend(write.entries);
-                    earlier.ballot = write.ballot.or(earlier.ballot);
+                    earlier.term_and_vote = write.term_and_vote.or(earlier.term_and_vote);
                 }
                 None => {
                     board.write = Some(write);

@@ -12,7 +12,7 @@ fn found(at: usize, frames: usize) -> MemberStart {
     entries.resize(1 + frames, entry(ReplicatedEntry::FRAME));
     let raft = RaftStart {
         id: BoardId(at as u64 + 1),
-        ballot: TermAndVote { term: TERM, vote: 1 },
+        term_and_vote: TermAndVote { term: TERM, vote: 1 },
         folded: FoldedPrefix {
             position: EntryPosition { term: 1, index: 1 },
             members: Members::new([1, 2, 3].map(BoardId)),
@@ -34,7 +34,7 @@ fn found(at: usize, frames: usize) -> MemberStart {
 fn without_log(at: usize) -> MemberStart {
     let mut start = found(at, 0);
     start.raft.entries.clear();
-    start.raft.ballot = TermAndVote::default();
+    start.raft.term_and_vote = TermAndVote::default();
     start.raft.lost_end = Some(EntryPosition::ANY);
     start
 }

@@ -1,6 +1,6 @@
 //! Writes the steps of elections to the debug log.
 
-use fogfun_cluster::{BallotKind, BoardId, Frame, RaftMessage, Rpc};
+use fogfun_cluster::{BoardId, ElectionKind, Frame, RaftMessage, Rpc};
 
 use super::MemberThread;
 
@@ -8,10 +8,10 @@ impl MemberThread {
     /// Logs a frame for the board `to` if it asks for a vote, grants one, or hands the leadership over.
     pub(super) fn log_vote(&self, to: BoardId, frame: &Frame) {
         let Frame::Raft(RaftMessage { term, rpc }) = frame else { return };
-        let vote = |kind: &BallotKind| if *kind == BallotKind::PreVote { "pre-vote" } else { "vote" };
+        let vote = |kind: &ElectionKind| if *kind == ElectionKind::PreVote { "pre-vote" } else { "vote" };
         let step = match rpc {
-            Rpc::RequestVote { ballot, .. } => format!("asks for the {} of", vote(ballot)),
-            Rpc::VoteGranted { ballot, .. } => format!("grants its {} to", vote(ballot)),
+            Rpc::RequestVote { election, .. } => format!("asks for the {} of", vote(election)),
+            Rpc::VoteGranted { election, .. } => format!("grants its {} to", vote(election)),
             Rpc::TimeoutNow => "hands the leadership over to".to_owned(),
             _ => return,
         };

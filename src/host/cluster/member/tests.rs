@@ -17,7 +17,7 @@ use crate::cluster::key::ClusterKey;
 #[derive(Clone, Default)]
 struct Disk {
     folded: FoldedPrefix,
-    ballot: TermAndVote,
+    term_and_vote: TermAndVote,
     entries: Vec<ReplicatedEntry>,
     checkpoint: Option<CheckpointHash>,
     repaired_ms: Option<u64>,
@@ -42,8 +42,9 @@ impl Board {
         let key = ClusterKey::parse(KEY).unwrap();
         let links = PeerLinks::open(&key, id, fastrand::u64(..), port, peers).unwrap();
         let port = links.port();
-        let Disk { folded, ballot, entries, checkpoint, repaired_ms, data } = disk.lock().unwrap().clone();
-        let raft = RaftStart { id: BoardId(id), ballot, folded, entries, lost_end: None, seed: id };
+        let Disk { folded, term_and_vote, entries, checkpoint, repaired_ms, data } =
+            disk.lock().unwrap().clone();
+        let raft = RaftStart { id: BoardId(id), term_and_vote, folded, entries, lost_end: None, seed: id };
         let inbox = Arc::<Inbox<MemberCommand>>::default();
         let outputs = Arc::<Mutex<Vec<MemberOutput>>>::default();
         let own_disk = Arc::clone(&disk);
@@ -51,12 +52,12 @@ impl Board {
         let own_outputs = Arc::clone(&outputs);
         let emit = move |event| match event {
             MemberReport::Member(MemberOutput::Replicated(ReplicatedOutput::Store(
-                StoreCommand::Write { follows, entries, ballot },
+                StoreCommand::Write { follows, entries, term_and_vote },
             ))) => {
                 let mut disk = own_disk.lock().unwrap();
                 disk.entries.truncate(usize::try_from(follows).unwrap());
                 disk.entries.extend(entries);
-                disk.ballot = ballot.unwrap_or(disk.ballot);
+                disk.term_and_vote = term_and_vote.unwrap_or(disk.term_and_vote);
                 let synced = disk.entries.len() as u64;
                 own_inbox.input(ReplicatedInput::Store(StoreEvent::Appended { synced, log: LogFill::Room }));
             }

@@ -34,7 +34,7 @@ fn a_member_notices_an_end_that_was_lost_after_its_stop_and_keeps_its_vote() {
     for _start in 0..2 {
         let log = open_shared(&disk, &base).unwrap().shared_log();
         assert!(log.entries.len() < 2);
-        assert_eq!((log.lost_end, log.ballot), (Some((2, 8)), VOTE));
+        assert_eq!((log.lost_end, log.term_and_vote), (Some((2, 8)), VOTE));
     }
 }
 

@@ -51,7 +51,7 @@ impl World {
         let members = self.boards[emptied].disk.folded.members.clone();
         let folded = FoldedPrefix { position: EntryPosition { term: 1, index: 1 }, members };
         self.boards[emptied].disk =
-            Disk { folded, ballot: TermAndVote { term: 1, vote: 0 }, ..Disk::default() };
+            Disk { folded, term_and_vote: TermAndVote { term: 1, vote: 0 }, ..Disk::default() };
         self.boards[leader].sleeps_until = self.now + Duration::from_secs(5);
         self.blocked.iter_mut().for_each(|row| row.fill(false));
         self.run(Duration::from_secs(5));
