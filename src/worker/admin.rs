@@ -262,7 +262,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 | SchedulingState::Queued
                 | SchedulingState::Held
                 | SchedulingState::Calling => {}
-                SchedulingState::WaitingForMemory | SchedulingState::Damaged | SchedulingState::Paused => {}
+                SchedulingState::WaitingForMemory
+                | SchedulingState::Damaged
+                | SchedulingState::PausedForMigration => {}
             }
         }
 
@@ -336,7 +338,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if !self.storage.owns(address.key_group()) {
             return Err(TaskError::Refused(format!("{address} belongs to another worker")));
         }
-        if self.instances.is_paused(address.function_type()) {
+        if self.instances.is_paused_for_migration(address.function_type()) {
             return Err(TaskError::Refused(format!(
                 "the states of {function_type} are being renamed or deleted: see `fogfun status`"
             )));

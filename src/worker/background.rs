@@ -226,7 +226,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let outcome = act(&mut self.passes.migrator, &mut parts);
 
         // A migration renames or deletes states without a call.
-        self.large_states.forget(|function_type| self.instances.is_paused(function_type));
+        self.large_states.forget(|function_type| self.instances.is_paused_for_migration(function_type));
         outcome
     }
 
@@ -268,7 +268,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     pub(super) fn subtract_downtime(&mut self, now: Instant) {
         // Wait during a migration, because its scan would miss a timer that this step moves to an earlier
         // time.
-        let has_room = self.has_spare_room() && !self.must_pause() && !self.instances.has_pause();
+        let has_room = self.has_spare_room() && !self.must_pause() && !self.instances.has_migration_pause();
         let Self { downtime: Some(downtime), storage, timers, instances, epochs, account, .. } = self else {
             return;
         };

@@ -412,7 +412,7 @@ fn fails(instance: &Instance, instances: &Instances, remote: &RemoteCalls) -> bo
         SchedulingState::Unbound | SchedulingState::Damaged | SchedulingState::WaitingForLimit { .. } => true,
         // A function that is paused although no migration runs waits for an absent board or for the operator.
         // That may take long, so it counts as failing.
-        SchedulingState::Paused if !instances.has_pause() => true,
+        SchedulingState::PausedForMigration if !instances.has_migration_pause() => true,
         _ => {
             let remotely = instances.find(&instance.address).and_then(|index| remote.has_failed(index));
             let is_retrying = matches!(instance.status(), SchedulingState::Retrying { .. });

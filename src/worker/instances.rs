@@ -10,7 +10,7 @@
 //! except the one borrowed last, which is the only one that can have changed.
 
 mod loads;
-pub(super) mod pause;
+pub(super) mod migration_pause;
 mod timers;
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -26,7 +26,7 @@ use fogfun_core::value::{Address, TypeName};
 use fogfun_core::watch::QueueTrend;
 use foldhash::fast::FixedState;
 use loads::{FunctionLoadIndex, FunctionLoads};
-use pause::{MigrationPause, RenameRedirections};
+use migration_pause::{MigrationPause, RenameRedirections};
 pub(crate) use timers::is_forget;
 
 use super::mailbox::{Mailbox, WaitingMessage};
@@ -137,7 +137,7 @@ pub(crate) enum SchedulingState {
     /// The instance's key group is damaged.
     Damaged,
     /// The function type must not run: a migration is changing its states, or a rename of it is unresolved.
-    Paused,
+    PausedForMigration,
 }
 
 impl SchedulingState {
@@ -150,7 +150,7 @@ impl SchedulingState {
                 | Self::Held
                 | Self::Unbound
                 | Self::Damaged
-                | Self::Paused
+                | Self::PausedForMigration
         )
     }
 }
@@ -179,10 +179,10 @@ pub(crate) struct Instances {
     /// Instances whose effects did not fit in memory, with the bytes that each needs.
     memory_waiters: VecDeque<(InstanceIndex, usize)>,
     touched: Vec<InstanceIndex>,
-    pause: Option<MigrationPause>,
+    migration_pause: Option<MigrationPause>,
     /// The function types for which a timer that an address set for itself has entered a mailbox.
     types_with_timers: BTreeSet<TypeName>,
-    detours: Option<RenameRedirections>,
+    redirections: Option<RenameRedirections>,
     /// The source of jitter.
     random: fastrand::Rng,
 }
@@ -204,9 +204,9 @@ impl Instances {
             retries: BTreeSet::default(),
             memory_waiters: VecDeque::new(),
             touched: Vec::new(),
-            pause: None,
+            migration_pause: None,
             types_with_timers: BTreeSet::new(),
-            detours: None,
+            redirections: None,
             random,
         }
     }
@@ -393,7 +393,7 @@ impl Instances {
         arrival: u64,
         mut envelope: Envelope,
     ) -> InstanceIndex {
-        let index = if self.has_pause_or_detour() { self.end_of_queue(index, &mut envelope) } else { index };
+        let index = if self.pauses_or_redirects() { self.end_of_queue(index, &mut envelope) } else { index };
         self.append(now, index, arrival, envelope);
         index
     }

@@ -42,7 +42,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if self.waits_for_repair(now, index) {
             return;
         }
-        if self.instances.has_pause_or_detour() && self.instances.hold_if_paused(index) {
+        if self.instances.pauses_or_redirects() && self.instances.hold_if_paused(index) {
             self.abandon_call(now, index);
             return;
         }

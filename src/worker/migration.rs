@@ -103,7 +103,7 @@ impl Migrator {
         let (migration, stage) = decode_migration(&value).ok_or_else(|| damaged(&key))?;
         let plan = MigrationPlan::new(&migration).map_err(|_| damaged(&key))?;
         if let Some(pause) = plan.pause(stage) {
-            instances.pause(pause);
+            instances.pause_for_migration(pause);
         }
         if coordinator_of(config) == config.index {
             self.coordinator =
@@ -133,7 +133,7 @@ impl Migrator {
                 self.renames.set_name_check(rename, NameCheck::Unanswered);
             }
         }
-        parts.instances.set_detours(self.renames.detours());
+        parts.instances.set_redirections(self.renames.redirections());
         if coordinator_of(parts.config) == parts.config.index {
             self.store_former_names(parts);
         }
@@ -156,10 +156,10 @@ impl Migrator {
         check: NameCheck,
     ) {
         self.renames.set_name_check(&parts.config.renames[index], check);
-        parts.instances.set_detours(self.renames.detours());
+        parts.instances.set_redirections(self.renames.redirections());
         // Resume the paused functions, unless a migration is running, which resumes them when it ends.
-        if !parts.instances.has_pause() {
-            parts.instances.resume();
+        if !parts.instances.has_migration_pause() {
+            parts.instances.resume_after_migration();
         }
         self.due = Some(parts.now);
     }
@@ -325,7 +325,7 @@ impl Migrator {
                     unreachable!("the coordinator has checked it")
                 };
                 if let Some(pause) = plan.pause(stage) {
-                    parts.instances.pause(pause);
+                    parts.instances.pause_for_migration(pause);
                 }
                 self.sweep = Some(MigrationSweep::new(plan, stage));
             }
@@ -354,8 +354,8 @@ impl Migrator {
             }
             MigrationItem::End(former_names) => {
                 self.renames.set_stored(former_names);
-                parts.instances.set_detours(self.renames.detours());
-                parts.instances.resume();
+                parts.instances.set_redirections(self.renames.redirections());
+                parts.instances.resume_after_migration();
                 self.begin_declared(parts);
             }
         }

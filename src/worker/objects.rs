@@ -156,7 +156,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             Some(OLDER_BOARD)
         } else if self.intake_status().is_some() || self.lifecycle.is_stopping() {
             Some("the node is not accepting messages right now")
-        } else if self.instances.has_pause_or_detour() {
+        } else if self.instances.pauses_or_redirects() {
             Some("states are being renamed or deleted")
         } else {
             None

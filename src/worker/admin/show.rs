@@ -109,7 +109,7 @@ pub(super) fn next_timers(
 pub(super) fn trouble(instance: Option<&Instance>, letters: Option<u64>) -> Option<String> {
     let status = instance.and_then(|instance| match instance.status() {
         SchedulingState::Damaged => Some("waits for the repair of damaged storage"),
-        SchedulingState::Paused => Some("waits until states are renamed or deleted"),
+        SchedulingState::PausedForMigration => Some("waits until states are renamed or deleted"),
         SchedulingState::WaitingForLimit { .. } => Some("waits for a limit to be raised"),
         _ if instance.failures > 0 => Some("fails"),
         SchedulingState::Unbound => Some("has no function"),

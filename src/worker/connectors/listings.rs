@@ -158,7 +158,7 @@ impl IdListings {
     ) -> Option<IdPage> {
         // Wait while the function type is being renamed, because the listing would miss the ids whose states
         // are stored under its other name.
-        if instances.is_paused(&query.function_type) {
+        if instances.is_paused_for_migration(&query.function_type) {
             return None;
         }
 

@@ -12,7 +12,7 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::TimerCancellationTag;
 use fogfun_core::value::message::Message;
 
-use super::pause::with_type;
+use super::migration_pause::with_type;
 use super::{Instance, InstanceIndex, Instances, SchedulingState};
 use crate::channels::split;
 use crate::mailbox::WaitingMessage;

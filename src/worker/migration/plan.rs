@@ -7,7 +7,7 @@ use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_core::wiring::RESERVED_NAMESPACE;
 
 use super::windows;
-use crate::instances::pause::{EarlierMessagesLocation, MigrationPause, TypeRename};
+use crate::instances::migration_pause::{EarlierMessagesLocation, MigrationPause, TypeRename};
 
 /// The temporary function type under which messages wait while the rename of a state rewrites some of them.
 const ASIDE: TypeName = TypeName::from_static("fogfun.rename/waiting");

@@ -23,7 +23,7 @@ use fogfun_core::admin::{Action, Migration, NameCheck, Rename, RenameStatus};
 use fogfun_core::state::migration::RenameProgress;
 
 use super::plan::MigrationPlan;
-use crate::instances::pause::RenameRedirections;
+use crate::instances::migration_pause::RenameRedirections;
 use crate::instances::{Instances, SchedulingState};
 
 #[derive(Default)]
@@ -104,35 +104,35 @@ impl Renames {
         has_freed
     }
 
-    pub(super) fn detours(&self) -> RenameRedirections {
-        let mut detours = RenameRedirections::default();
+    pub(super) fn redirections(&self) -> RenameRedirections {
+        let mut redirections = RenameRedirections::default();
         for rename in self.declared().chain(self.undeclared()) {
             let Ok(plan) = MigrationPlan::new(&rename.migration()) else { continue };
             if !self.is_declared(rename) {
-                detours.held.push(plan.source.function_type);
+                redirections.held.push(plan.source.function_type);
             } else if self.is_settled(rename) {
-                detours.settled.extend(plan.renaming());
+                redirections.settled.extend(plan.renaming());
             } else {
-                detours.pending.extend(plan.renaming());
-                detours.held.push(plan.source.function_type);
-                detours.held.extend(plan.target.map(|target| target.function_type));
+                redirections.pending.extend(plan.renaming());
+                redirections.held.push(plan.source.function_type);
+                redirections.held.extend(plan.target.map(|target| target.function_type));
             }
         }
         for (rename, _) in &self.unconfirmed {
             let Some(function_type) = rename.present_type() else { continue };
             if rename.name.is_none() && !self.is_settled(rename) {
-                detours.held_namespaces.push(function_type.namespace().to_owned());
+                redirections.held_namespaces.push(function_type.namespace().to_owned());
             }
-            detours.held.push(function_type);
+            redirections.held.push(function_type);
         }
-        detours
+        redirections
     }
 
     /// The renames that wait for their programs to confirm the new name. A program that has not answered is
     /// reported only while messages wait.
     pub(super) fn unconfirmed(&self, instances: &Instances) -> Vec<RenameStatus> {
         let holds_messages =
-            || instances.iter().any(|(_, instance)| instance.status() == SchedulingState::Paused);
+            || instances.iter().any(|(_, instance)| instance.status() == SchedulingState::PausedForMigration);
         let mut status = Vec::new();
         for (rename, name_check) in self.unconfirmed.iter().cloned() {
             if name_check == NameCheck::Failed || holds_messages() {
@@ -145,8 +145,9 @@ impl Renames {
     /// The stored renames that are missing from the module, if messages wait because of that.
     pub(super) fn missed(&self, instances: &Instances) -> Vec<RenameStatus> {
         let holds_messages = |rename: &&Rename| {
-            let mut paused =
-                instances.iter().filter(|(_, instance)| instance.status() == SchedulingState::Paused);
+            let mut paused = instances
+                .iter()
+                .filter(|(_, instance)| instance.status() == SchedulingState::PausedForMigration);
             paused.any(|(_, instance)| instance.address.function_type().as_str() == rename.function_type)
         };
         let is_being_undone = |rename: &Rename| {

@@ -39,7 +39,7 @@ use crate::dead_letters::DeadLetters;
 use crate::delayed::{DelayedMessage, TimerKey, Timers, entry_bytes};
 use crate::downtime::DowntimeAdjustment;
 use crate::epochs::EpochTracker;
-use crate::instances::pause::{TypeRename, with_type};
+use crate::instances::migration_pause::{TypeRename, with_type};
 use crate::instances::{Instance, InstanceIndex, Instances, SchedulingState};
 use crate::io::MigrationReport;
 use crate::mailbox::{WaitingMessage, key_of};
@@ -527,7 +527,7 @@ impl<B: BaseRead> MigrationContext<'_, B> {
         self.offload.discard_response(index);
         let instance = self.instances.at(index);
         if instance.mailbox.is_empty()
-            && matches!(instance.status(), SchedulingState::Unbound | SchedulingState::Paused)
+            && matches!(instance.status(), SchedulingState::Unbound | SchedulingState::PausedForMigration)
         {
             self.instances.set_status(index, SchedulingState::Idle);
         }

@@ -9,7 +9,7 @@ use fogfun_core::value::{Address, TypedValue};
 use serde_json::Value;
 use smol_str::{SmolStr, format_smolstr};
 
-use crate::instances::pause::TypeRename;
+use crate::instances::migration_pause::TypeRename;
 
 /// The beginning of the tokens of the timers that `sender` sets for `target`.
 pub(super) fn prefix(sender: &Address, target: &Address) -> SmolStr {

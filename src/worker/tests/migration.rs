@@ -363,7 +363,9 @@ fn a_count_writes_nothing_and_pauses_nothing() {
     let written = bench.log_bytes();
     begin(&mut bench, &migration("test/old", Some("rows"), Action::Count));
     step(&mut bench);
-    assert!(is_running(&mut bench) && bench.workers.iter().all(|worker| !worker.instances.has_pause()));
+    assert!(
+        is_running(&mut bench) && bench.workers.iter().all(|worker| !worker.instances.has_migration_pause())
+    );
     let found = finish(&mut bench).unwrap().found;
     assert_eq!((found.ids, found.entries, bench.log_bytes()), (1, 120, written));
 }
@@ -494,7 +496,10 @@ fn damage_refuses_a_rename_and_keeps_one_that_has_begun_from_ending() {
         }
         let status = progress(&mut bench).unwrap();
         assert!(status.problem.unwrap().starts_with("storage is damaged"));
-        assert_eq!((status.is_running, bench.workers[0].instances.has_pause()), (has_begun, has_begun));
+        assert_eq!(
+            (status.is_running, bench.workers[0].instances.has_migration_pause()),
+            (has_begun, has_begun)
+        );
     }
 }
 

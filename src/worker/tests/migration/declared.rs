@@ -193,8 +193,9 @@ fn after_a_rename_only_its_function_waits_for_the_program_at_each_start() {
         start(&mut bench, &ear, &[spec]);
         heard(&mut bench, &ear);
         start_with_program(&mut bench, &ear, spec);
-        let is_held =
-            |bench: &Bench| bench.workers[0].instances.is_paused(address("test/new", "0").function_type());
+        let is_held = |bench: &Bench| {
+            bench.workers[0].instances.is_paused_for_migration(address("test/new", "0").function_type())
+        };
         assert!(is_held(&bench));
         assert_eq!(seen_by(&mut bench, &ear, "test/a").len(), 1);
         tell_all(&mut bench, Broadcast::NameChecked(0, NameCheck::Passed));

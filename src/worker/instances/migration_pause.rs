@@ -71,48 +71,49 @@ impl TypeRename {
 }
 
 impl Instances {
-    pub(crate) fn pause(&mut self, pause: MigrationPause) {
-        self.pause = Some(pause);
+    pub(crate) fn pause_for_migration(&mut self, pause: MigrationPause) {
+        self.migration_pause = Some(pause);
     }
 
-    pub(crate) fn set_detours(&mut self, detours: RenameRedirections) {
-        let is_any = !detours.held.is_empty() || !detours.settled.is_empty();
-        self.detours = is_any.then_some(detours);
+    pub(crate) fn set_redirections(&mut self, redirections: RenameRedirections) {
+        let is_any = !redirections.held.is_empty() || !redirections.settled.is_empty();
+        self.redirections = is_any.then_some(redirections);
     }
 
     /// Ends the pause, and queues the addresses that were paused.
-    pub(crate) fn resume(&mut self) {
-        self.pause = None;
-        let paused = self.iter().filter(|(_, instance)| instance.status == SchedulingState::Paused);
+    pub(crate) fn resume_after_migration(&mut self) {
+        self.migration_pause = None;
+        let paused =
+            self.iter().filter(|(_, instance)| instance.status == SchedulingState::PausedForMigration);
         for index in paused.map(|(index, _)| index).collect::<Vec<_>>() {
             self.queue_next(index);
         }
     }
 
     #[inline]
-    pub(crate) fn has_pause(&self) -> bool {
-        self.pause.is_some()
+    pub(crate) fn has_migration_pause(&self) -> bool {
+        self.migration_pause.is_some()
     }
 
     #[inline]
-    pub(crate) fn has_pause_or_detour(&self) -> bool {
-        self.has_pause() || self.detours.is_some()
+    pub(crate) fn pauses_or_redirects(&self) -> bool {
+        self.has_migration_pause() || self.redirections.is_some()
     }
 
     /// Whether a migration runs, or a function type or a message waits for one.
     pub(crate) fn awaits_migration(&self) -> bool {
-        self.has_pause()
-            || self.detours.as_ref().is_some_and(|detours| !detours.pending.is_empty())
-            || self.iter().any(|(_, instance)| instance.status == SchedulingState::Paused)
+        self.has_migration_pause()
+            || self.redirections.as_ref().is_some_and(|redirections| !redirections.pending.is_empty())
+            || self.iter().any(|(_, instance)| instance.status == SchedulingState::PausedForMigration)
     }
 
-    pub(crate) fn is_paused(&self, function_type: &TypeName) -> bool {
+    pub(crate) fn is_paused_for_migration(&self, function_type: &TypeName) -> bool {
         self.is_migrating(function_type)
-            || self.detours.as_ref().is_some_and(|detours| detours.holds(function_type))
+            || self.redirections.as_ref().is_some_and(|redirections| redirections.holds(function_type))
     }
 
     fn is_migrating(&self, function_type: &TypeName) -> bool {
-        match &self.pause {
+        match &self.migration_pause {
             None => false,
             Some(MigrationPause::Apart(types)) => types.contains(function_type),
             Some(MigrationPause::Joined(TypeRename { old, new }, _)) => {
@@ -126,11 +127,14 @@ impl Instances {
     #[cold]
     pub(crate) fn hold_if_paused(&mut self, index: InstanceIndex) -> bool {
         let function_type = self.at(index).address.function_type().clone();
-        let is_paused = self.is_paused(&function_type);
+        let is_paused = self.is_paused_for_migration(&function_type);
         if is_paused {
             let instance = self.at(index);
-            instance.status =
-                if instance.mailbox.is_empty() { SchedulingState::Idle } else { SchedulingState::Paused };
+            instance.status = if instance.mailbox.is_empty() {
+                SchedulingState::Idle
+            } else {
+                SchedulingState::PausedForMigration
+            };
         }
         is_paused
     }
@@ -143,7 +147,7 @@ impl Instances {
     #[cold]
     pub(super) fn end_of_queue(&mut self, index: InstanceIndex, envelope: &mut Envelope) -> InstanceIndex {
         let mut target = self.at(index).address.clone();
-        for renaming in self.detours.iter().flat_map(|detours| &detours.settled) {
+        for renaming in self.redirections.iter().flat_map(|redirections| &redirections.settled) {
             renaming.apply(&mut target);
             renaming.apply_to_caller(envelope);
         }
@@ -152,7 +156,7 @@ impl Instances {
     }
 
     fn end_of_joined(&self, target: &Address, envelope: &mut Envelope) -> Option<Address> {
-        let Some(MigrationPause::Joined(renaming, front)) = &self.pause else { return None };
+        let Some(MigrationPause::Joined(renaming, front)) = &self.migration_pause else { return None };
         renaming.apply_to_caller(envelope);
         if !self.is_migrating(target.function_type()) {
             return None;
@@ -167,7 +171,7 @@ impl Instances {
     }
 
     fn end_of_pending(&self, target: &Address) -> Option<Address> {
-        let pending = &self.detours.as_ref()?.pending;
+        let pending = &self.redirections.as_ref()?.pending;
         let renaming = pending.iter().find(|renaming| renaming.new == *target.function_type())?;
         (!self.has_messages(target)).then(|| with_type(target, &renaming.old))
     }
